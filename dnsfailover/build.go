@@ -140,7 +140,7 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 	for _, ns := range spec.NS {
 		name := absolute(ns.Name, apex)
 		if err := checkName(name, false); err != nil {
-			faults = append(faults, fmt.Errorf("zone %s: ignoring an invalid name server: %w", apex, err))
+			faults = append(faults, fmt.Errorf("zone %s: a name server in `ns` is ignored because its name is invalid: %w", apex, err))
 			continue
 		}
 		zone.NS = append(zone.NS, NameServer{Name: name, Addrs: ns.Addrs})

@@ -117,7 +117,7 @@ func TestBuildLeavesOutWhatIsFaulty(t *testing.T) {
 	wantFaults(t, err,
 		`zone "bad zone" is not served`, "broken.example.test. A is not served", "primary.pg.example.test. A is not served",
 		`member "node.with.dots" gets no DNS name`, `name "replica" is reserved`, `cluster "pg" of zone example.test. appears twice`,
-		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `"sometimes" for the DNS name of the primary is unknown`, "no fixed address is set",
+		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `unknown value "sometimes". The DNS name of the primary uses the default policy`, "no fixed address is set",
 	)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 5432 primary.pg.example.test.")
@@ -187,7 +187,7 @@ func TestBuildFindsAllFaults(t *testing.T) {
 		}}}, []string{
 			"x.a.test. A is not served: the record has no values", "outside the zone", "contains the character ' '", "SOA and NS records at the apex", "a wildcard cannot have NS",
 			"belongs in its parent zone", "there is no NS record", "a DNAME must have exactly one value", "DNSSEC", "not allowed at the zone apex", "exactly one value", "cannot be stored in a zone", "set in the `ns` list", "not an IPv6 address",
-			"line break", "s.a.test. SRV", "2147483647", "is defined twice", "coexist with other records (A)", "cannot be marked as tracking", "does not fit into one DNS response",
+			"line break", "s.a.test. SRV", "2147483647", "is defined twice", "coexist with other records (A)", "is marked as generated for a cluster or a pool", "does not fit into one DNS response",
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

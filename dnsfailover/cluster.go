@@ -118,11 +118,12 @@ func (b *clusterBuild) policy(role string, p RolePolicy) RolePolicy {
 	for i, value := range []*Policy{&p.WhenEmpty, &p.WhenStale} {
 		field := [...]string{"when_empty", "when_stale"}[i]
 		if !value.known() {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: the %s policy %q for the DNS name of the %s is unknown, so the default policy is used", b.c.Name, field, *value, role))
+			b.faults = append(b.faults, fmt.Errorf("cluster %q: `%s` has the unknown value %q. The DNS name of the %s uses the default policy instead", b.c.Name, field, *value, role))
 			*value = ""
 		}
 		if *value == PolicyFixed && len(p.Fallback) == 0 {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: the DNS name of the %s uses the default policy. `%s` is `fixed`, but no fixed address is set", b.c.Name, role, field))
+			b.faults = append(b.faults, fmt.Errorf("cluster %q: `%s` is `fixed`, but no fixed address is set. "+
+				"The DNS name of the %s uses the default policy instead", b.c.Name, field, role))
 			*value = ""
 		}
 	}

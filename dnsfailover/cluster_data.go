@@ -13,7 +13,7 @@ func CheckCluster(c ClusterView) []error {
 	b := clusterBuild{c: &c, zone: &zone, origin: fqdn(c.Name + "." + zone.Name)}
 	b.further(b.role(rolePrimary, nil, nil, RolePolicy{}), rolePrimary, nil, nil, RolePolicy{}) // the other role has the same
 	for _, t := range c.Members {
-		b.faults = append(b.faults, checkData(zone.Name, rolePrimary+"."+b.origin, "cluster "+c.Name+": member "+t.Name, t.Data)...)
+		b.faults = append(b.faults, checkData(zone.Name, rolePrimary+"."+b.origin, "cluster "+c.Name+", member "+t.Name, t.Data)...)
 	}
 	return b.faults
 }
@@ -30,7 +30,7 @@ func (b *clusterBuild) further(sets []RRset, role string, now, last []Target, p 
 		}
 		f, err := readData(owner, t.Data)
 		if err != nil && role == rolePrimary {
-			b.faults = append(b.faults, named("cluster "+b.c.Name+": member "+t.Name, err))
+			b.faults = append(b.faults, named("cluster "+b.c.Name+", member "+t.Name, err))
 		}
 		of[fold(t.Name)] = f
 		all = append(all, f)
@@ -68,7 +68,8 @@ func (b *clusterBuild) merge(sets []RRset, rs RRset) []RRset {
 	case rs.Type == dns.TypeTXT:
 		sets[at].Values = append(sets[at].Values, rs.Values...)
 	case rs.Type == dns.TypeSRV && rs.Role == rolePrimary:
-		b.faults = append(b.faults, fmt.Errorf("cluster %s: %s SRV is generated from the ports of the members and cannot be set in `dns_records`. Set the port of each member instead", b.c.Name, rs.Name))
+		b.faults = append(b.faults, fmt.Errorf("cluster %s: %s SRV cannot be set in `dns_records`. The record is generated from the ports of the members. "+
+			"Set the port of each member instead", b.c.Name, rs.Name))
 	}
 	return sets
 }

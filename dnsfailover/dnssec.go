@@ -176,7 +176,7 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 	for i, k := range z.Keys {
 		loaded, err := k.load(zs.apex, z.NSTTL)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("zone %s: key %d: %w", zs.apex, i+1, err))
+			faults = append(faults, fmt.Errorf("zone %s: cannot load DNSSEC key number %d: %w", zs.apex, i+1, err))
 			continue
 		}
 		zs.keys = append(zs.keys, loaded)

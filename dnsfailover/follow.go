@@ -84,7 +84,7 @@ func checkData(zone, owner, target string, data map[string]string) []error {
 				continue
 			}
 			if _, err := parseValue(zone, key.name, key.typ, 0, value); err != nil {
-				faults = append(faults, fmt.Errorf("%s: %s: %w", target, declared, err))
+				faults = append(faults, fmt.Errorf("%s: invalid %s record in `dns_records`: %w", target, declared, err))
 			}
 		}
 	}

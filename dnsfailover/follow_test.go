@@ -82,8 +82,8 @@ func TestClusterDataFaults(t *testing.T) {
 		all.WriteString(f.Error() + "\n")
 	}
 	for _, want := range []string{
-		`pg1: NS records are not supported`, "pg1: `dns_records` key \"a b MX\"", "CNAME cannot coexist with other records at primary.pg.example.test.", `pg1: MX: value "mail": bad MX Pref: "mail"` + "\n",
-		"_postgresql._tcp.primary.pg.example.test. SRV is generated from the ports", "pg2: `dns_records` key \"WHAT\"", `pg2: x CNAME: value "b b"`, "coexist with other records at x.primary.pg.example.test.",
+		`pg1: NS records are not supported`, "pg1: `dns_records` key \"a b MX\"", "CNAME cannot coexist with other records at primary.pg.example.test.", "pg1: invalid MX record in `dns_records`: value \"mail\" cannot be parsed: bad MX Pref: \"mail\"\n",
+		"_postgresql._tcp.primary.pg.example.test. SRV cannot be set in `dns_records`. The record is generated from the ports", "pg2: `dns_records` key \"WHAT\"", "pg2: invalid x CNAME record in `dns_records`: value \"b b\"", "coexist with other records at x.primary.pg.example.test.",
 	} {
 		if strings.Count(all.String(), want) != 1 {
 			t.Errorf("not once %q in\n%s", want, &all)

@@ -214,7 +214,7 @@ func (z *zoneIndex) add(rs *RRset) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("zone %s: queries for %s %s return SERVFAIL because the record is invalid: %w", z.apex, name, typeName(rs.Type), err)
+		return fmt.Errorf("zone %s: the record %s %s is invalid. Queries for it return SERVFAIL. Cause: %w", z.apex, name, typeName(rs.Type), err)
 	}
 	return nil
 }
@@ -280,13 +280,13 @@ func parseValue(zone, name string, typ uint16, ttl uint32, value string) (dns.RR
 	rr, ok := zp.Next()
 	if err := zp.Err(); err != nil {
 		msg, _, _ := strings.Cut(err.Error(), " at line: ") // that of this one value
-		return nil, fmt.Errorf("value %q: %s", value, strings.TrimPrefix(msg, "dns: "))
+		return nil, fmt.Errorf("value %q cannot be parsed: %s", value, strings.TrimPrefix(msg, "dns: "))
 	}
 	if !ok || rr.Header().Rrtype != typ {
 		return nil, fmt.Errorf("value %q is not valid data for a %s record", value, typeName(typ))
 	}
 	if err := packable(rr); err != nil {
-		return nil, fmt.Errorf("value %q: %w", value, err)
+		return nil, fmt.Errorf("value %q cannot be encoded in a DNS response: %w", value, err)
 	}
 	return rr, nil
 }

@@ -67,7 +67,7 @@ func within(name, zone string) bool {
 // underscores only, whatever DNS would allow.
 func checkLabel(label string) error {
 	if label == "" {
-		return errors.New("empty label")
+		return errors.New("empty label (a label is the part of a DNS name between two dots)")
 	}
 	if len(label) > 63 {
 		return fmt.Errorf("label %q has %d characters, but the limit is 63", label, len(label))
@@ -100,7 +100,7 @@ func checkName(name string, wildcard bool) error {
 			continue
 		}
 		if err := checkLabel(label); err != nil {
-			return fmt.Errorf("name %q: %w", name, err)
+			return fmt.Errorf("name %q is invalid: %w", name, err)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func checkOwner(name string) error {
 		return errors.New("the DNS root (.) is not allowed as a name")
 	}
 	if strings.Contains(name, "..") || name[0] == '.' {
-		return fmt.Errorf("name %q: empty label", name)
+		return fmt.Errorf("name %q has an empty label (a leading dot, or two dots in a row)", name)
 	}
 	if i := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 {
 		return fmt.Errorf("name %q contains the character %q, which must be escaped as \\%03d", name, name[i], name[i])

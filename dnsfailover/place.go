@@ -27,7 +27,7 @@ func (t typesByName) misplaced(apex string, rs *RRset) error {
 	var faults []error
 	for _, typ := range t[rs.Name] {
 		if typ != rs.Type && typ == dns.TypeCNAME {
-			faults = append(faults, fmt.Errorf("a CNAME cannot coexist with other records (%s)", typeName(rs.Type)))
+			faults = append(faults, fmt.Errorf("a CNAME cannot coexist with other records (%s) at the same name", typeName(rs.Type)))
 		}
 	}
 	if rs.Type == dns.TypeDS && !t.has(rs.Name, dns.TypeNS) {
@@ -35,7 +35,7 @@ func (t typesByName) misplaced(apex string, rs *RRset) error {
 	}
 	address := rs.Type == dns.TypeA || rs.Type == dns.TypeAAAA
 	if rs.Name != apex && t.has(rs.Name, dns.TypeNS) && !address && rs.Type != dns.TypeNS && rs.Type != dns.TypeDS {
-		faults = append(faults, errors.New("the name is delegated to other name servers, so only NS, DS and glue (A, AAAA) records are allowed here"))
+		faults = append(faults, errors.New("the name is delegated to other name servers. Only NS, DS and glue (A, AAAA) records are allowed here"))
 	}
 	for name := rs.Name; name != apex && within(name, apex); {
 		name = parent(name)
@@ -43,7 +43,7 @@ func (t typesByName) misplaced(apex string, rs *RRset) error {
 		case t.has(name, dns.TypeDNAME):
 			faults = append(faults, fmt.Errorf("no records are allowed below %s, which has a DNAME (RFC 6672 section 2.4)", name))
 		case name != apex && t.has(name, dns.TypeNS) && !address:
-			faults = append(faults, fmt.Errorf("%s is delegated to other name servers, so only glue (A, AAAA) records are allowed below it", name))
+			faults = append(faults, fmt.Errorf("%s is delegated to other name servers. Only glue (A, AAAA) records are allowed below it", name))
 		}
 	}
 	return errors.Join(faults...)

@@ -87,7 +87,7 @@ func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 			}
 		}
 		for _, t := range p.All {
-			out[i] = append(out[i], checkData(z.Name, absolute(p.Record, z.Name), "pool "+p.Name+": target "+t.Name, t.Data)...)
+			out[i] = append(out[i], checkData(z.Name, absolute(p.Record, z.Name), "pool "+p.Name+", target "+t.Name, t.Data)...)
 		}
 	}
 	return out
@@ -120,7 +120,7 @@ func poolSets(zone *Zone, p *PoolView) ([]RRset, error) {
 	for _, key := range keys {
 		rs := b.set(key)
 		if fault := checkType(zone, &rs); fault != nil {
-			err = errors.Join(err, fmt.Errorf("pool %s: %s %s: %w", p.Name, rs.Name, typeName(rs.Type), fault))
+			err = errors.Join(err, fmt.Errorf("pool %s cannot have the record %s %s: %w", p.Name, rs.Name, typeName(rs.Type), fault))
 			continue
 		}
 		sets = append(sets, rs)
@@ -142,7 +142,7 @@ func (b *poolBuild) keys() ([]setKey, error) {
 			}
 			f, err := readData(b.owner, t.Data)
 			if err != nil {
-				faults = append(faults, named("pool "+b.p.Name+": target "+t.Name, err))
+				faults = append(faults, named("pool "+b.p.Name+", target "+t.Name, err))
 			}
 			b.further[t.Name] = f
 			all = append(all, f)

@@ -194,7 +194,7 @@ func TestPoolFaults(t *testing.T) {
 		{"x", with("a b MX", "1 a"), "Use a record type"},
 		{"x", with("WHAT", "1 a"), "Use a record type"},
 		{"x", with("CNAME", "b"), "CNAME cannot coexist"},
-		{"x", with("MX", "mail"), "target a: MX: value \"mail\""},
+		{"x", with("MX", "mail"), "target a: invalid MX record in `dns_records`: value \"mail\""},
 		{"mail", a, "record mail.example.test. A is not served because the name belongs to pool p"},
 		{"www", a, "record www.example.test. CNAME is not served"},
 		{"x.sub", a, "sub.example.test. NS is not served"},

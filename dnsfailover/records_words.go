@@ -18,13 +18,13 @@ func worded(msg string) string {
 		case typ == "owner" && part == "name":
 			return fmt.Sprintf("%q is not a valid domain name", got)
 		case strings.TrimSpace(got) == "":
-			return fmt.Sprintf("%s: the field %s is missing", typ, part)
+			return fmt.Sprintf("the field %[2]s is missing from this %[1]s record", typ, part)
 		case typ == "A":
 			return fmt.Sprintf("%q is not an IPv4 address", got)
 		case typ == "AAAA":
 			return fmt.Sprintf("%q is not an IPv6 address", got)
 		}
-		return fmt.Sprintf("%s: %q is not valid for the field %s", typ, got, part)
+		return fmt.Sprintf("%[2]q is not valid for the field %[3]s of this %[1]s record", typ, got, part)
 	}
 	if got, ok := strings.CutPrefix(msg, "not a TTL: "); ok {
 		return got + " is not a record type, class or TTL"

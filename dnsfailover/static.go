@@ -84,7 +84,7 @@ func checkStatic(zone *Zone, rs *RRset) error {
 		faults = append(faults, errors.New("the name is outside the zone"))
 	}
 	if rs.Managed {
-		faults = append(faults, errors.New("a record from the zone configuration cannot be marked as tracking a cluster or a pool"))
+		faults = append(faults, errors.New("this record comes from the zone configuration, but is marked as generated for a cluster or a pool"))
 	}
 	if rs.TTL > 1<<31-1 {
 		faults = append(faults, fmt.Errorf("TTL %d exceeds the limit of 2147483647 (RFC 2181 section 8)", rs.TTL))

@@ -36,7 +36,7 @@ func newKeyring(keys []Key) (keyring, error) {
 		secret, err := base64.StdEncoding.DecodeString(k.Secret)
 		switch {
 		case checkName(k.Name, false) != nil:
-			faults = append(faults, fmt.Errorf("TSIG key %q: %w", k.Name, checkName(k.Name, false)))
+			faults = append(faults, fmt.Errorf("TSIG key %q has an invalid name: %w", k.Name, checkName(k.Name, false)))
 		case !slices.Contains(tsigAlgorithms, k.Algorithm):
 			faults = append(faults, fmt.Errorf("TSIG key %s: algorithm %q is not one of hmac-sha224, hmac-sha256, hmac-sha384, hmac-sha512", k.Name, k.Algorithm))
 		case err != nil || len(secret) < 16:

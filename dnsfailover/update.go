@@ -119,7 +119,7 @@ func (s *Server) write(req *dns.Msg, by string) (rcode int, why error) {
 			return rcode, nil // an answer, not a failure
 		}
 		if rcode := z.prescan(req.Ns); rcode != dns.RcodeSuccess {
-			return rcode, errors.New("the update section is not valid according to RFC 2136")
+			return rcode, errors.New("the request contains a record change that is not valid according to RFC 2136")
 		}
 		index, err := s.cfg.Updates.Write(ctx, Change{Zone: zone, Base: p.ix.view.Index, By: by, Records: req.Ns})
 		switch {

@@ -117,7 +117,7 @@ func (a *attempt) prove(ctx, long context.Context, r Reading) error {
 
 // noContact is why a device that says nothing is given up.
 func noContact(t Timing) error {
-	return fmt.Errorf("the device did not respond within %v on first contact", t.Contact)
+	return fmt.Errorf("the device did not respond within %v of the first contact attempt", t.Contact)
 }
 
 // firstContact has one budget for connecting, logging in and the first reading together.
@@ -169,7 +169,7 @@ func (a *attempt) read(ctx context.Context) (Reading, error) {
 		return r, a.gaveUp(context.Cause(ctx))
 	}
 	if silence := time.Since(a.contact); silence >= a.t.Contact {
-		return r, fmt.Errorf("the device stopped responding (no response for %v): %w", a.t.Contact, err)
+		return r, fmt.Errorf("the device stopped responding for at least %v: %w", a.t.Contact, err)
 	}
 	return Reading{State: PowerUnknown}, nil
 }
@@ -256,9 +256,9 @@ func (a *attempt) firstSeen() {
 
 func (a *attempt) gaveUp(cause error) error {
 	if a.want == PowerOff && a.last.State == PowerOff && a.effect == none {
-		cause = fmt.Errorf("%w. The device reports off but accepted no power-off command, so nothing ensures that the host stays off", cause)
+		cause = fmt.Errorf("%w. The device reports off, but the host may not stay off, because the device accepted no power-off command", cause)
 	}
-	return fmt.Errorf("%w (last state %s, reported as %q, after %d command(s))", cause, a.last.State, clip(a.last.Raw, maxRaw), a.commands)
+	return fmt.Errorf("%w (last state %s, which the device reported as %q, after %d command(s))", cause, a.last.State, clip(a.last.Raw, maxRaw), a.commands)
 }
 
 // withCause puts the reason why ctx ended, where it has, before the error that this produced, unless that says it already.

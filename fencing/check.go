@@ -53,7 +53,7 @@ func Check(ctx context.Context, host Host, t Timing) HostState {
 				s.Readiness, s.Reading = &ready, ready.Reading.sober()
 				if err != nil {
 					s.Reading.State = PowerUnknown
-					s.Error, s.Permanent = clip(withCause(call, err).Error(), maxText), errors.Is(err, ErrPermanent)
+					s.Error, s.Permanent = clip(errorText(withCause(call, err)), maxText), errors.Is(err, ErrPermanent)
 				}
 				closing, stop := context.WithTimeout(context.WithoutCancel(ctx), t.Close)
 				defer stop()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -108,6 +109,11 @@ func (r Reading) sober() Reading {
 // An Off or On that returns it has certainly not been carried out.
 var ErrPermanent = errors.New("permanent error")
 
+// errorText returns the text of err for an operator. It omits the marker of [ErrPermanent], which is meant for code.
+func errorText(err error) string {
+	return strings.ReplaceAll(err.Error(), ErrPermanent.Error()+": ", "")
+}
+
 // ErrAlready marks the answer of a device that did not take a command because it believes to be in that state already: a BMC
 // does so after a power-off, and while it is still starting and knows nothing of the machine that runs. So "off" proves
 // something only when it lasts (Timing.Linger). A device of several outlets returns it only if no outlet has another error.
@@ -168,7 +174,7 @@ func ReadinessOf(reading Reading, err error) (Readiness, error) {
 // Fault notes err, unless it is nil.
 func (r *Readiness) Fault(err error) {
 	if err != nil {
-		r.Faults = append(r.Faults, err.Error())
+		r.Faults = append(r.Faults, errorText(err))
 	}
 }
 

@@ -62,7 +62,7 @@ func (a *attempt) trySkipLinger(ctx context.Context) {
 	sameBoot := a.last.BootTime.Sub(h.BootTime).Abs() <= bootTimeTolerance
 	if a.last.State == PowerOff && sameBoot && h.HostSilent(ctx) {
 		a.log.SkippedLinger = true
-		a.log.step("trusting the off state without waiting. The device passed a power-off test and has not restarted since. The host is also unreachable", nil)
+		a.log.step("trusting the off state without waiting, because the host is unreachable too. The device passed a power-off test and has not restarted since", nil)
 	}
 }
 

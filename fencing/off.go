@@ -37,11 +37,11 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 	}
 	if !op.sent {
 		return op.finish(Refused, GradeUnknown, 0, fmt.Sprintf(
-			"%s was not powered off because no device accepted the command. %s. %s",
-			host.Name, op.failures(), op.advice(host.Name)))
+			"%s was not powered off and may still be running, because no device accepted the command. %s.%s",
+			host.Name, op.failures(), op.advice()))
 	}
 	return op.finish(Unknown, GradeUnknown, 0, fmt.Sprintf(
-		"%s may still be running. %s. %s", host.Name, op.failures(), op.advice(host.Name)))
+		"%s may still be running. %s.%s", host.Name, op.failures(), op.advice()))
 }
 
 // operation collects what all levels of one operation did.
@@ -77,7 +77,7 @@ func (op *operation) record(r *run) {
 	op.sent = op.sent || r.sent
 	r.log.since = r.first
 	if r.err != nil {
-		r.log.Error = clip(r.err.Error(), maxText)
+		r.log.Error = clip(errorText(r.err), maxText)
 		if r.log.Stopped = errors.Is(r.err, errLevelFailed); !r.log.Stopped { // the device that failed first is the one to name
 			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) failed: %s", r.log.Device, r.log.Level, r.log.Error))
 			op.classifyFailure(r)
@@ -102,8 +102,8 @@ func (op *operation) classifyFailure(r *run) {
 
 // advice returns the next step after a power-off that was not confirmed. An unreachable device is
 // normal during a site failure, so it is no reason to change the configuration.
-func (op *operation) advice(host string) string {
-	advice := "Treat " + host + " as running."
+func (op *operation) advice() string {
+	advice := ""
 	if op.unreachable {
 		advice += " A fence device is unreachable, so its site may be down or cut off from the network."
 	}
@@ -136,7 +136,8 @@ func (op *operation) proven(runs []*run) (Grade, bool) {
 		case r.proves == GradeFeedsOff:
 			grade = GradeFeedsOff
 		default:
-			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) reports off, but its driver did not say whether the host or an outlet is off", r.log.Device, r.log.Level))
+			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) reports off, which does not count as fencing. "+
+				"Its driver did not say whether the host or an outlet is off", r.log.Device, r.log.Level))
 			return GradeUnknown, false
 		}
 	}

@@ -25,5 +25,5 @@ func (u unusable) On(context.Context) error              { return u.err }
 func (u unusable) Close(context.Context) error           { return nil }
 
 func (u unusable) Check(context.Context) (Readiness, error) {
-	return Readiness{Faults: []string{u.err.Error()}}, u.err
+	return Readiness{Faults: []string{errorText(u.err)}}, u.err
 }

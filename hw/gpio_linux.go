@@ -20,7 +20,7 @@ func (r Root) openChip(want string) (*gpiocdev.Chip, error) {
 	for _, path := range r.list("dev/gpiochip*") {
 		chip, err := gpiocdev.NewChip(r.path(path), gpiocdev.WithConsumer("quorate"))
 		if err != nil {
-			last = fmt.Errorf("%s: %w", path, err)
+			last = fmt.Errorf("cannot open the GPIO chip %s: %w", path, err)
 			continue
 		}
 		if want == chip.Label || want == chip.Name {

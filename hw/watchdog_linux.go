@@ -17,7 +17,7 @@ func (r Root) arm(w Watchdog, want time.Duration) (*Dog, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	switch {
 	case errors.Is(err, unix.EBUSY):
-		return nil, fmt.Errorf("%w: %s, %s", ErrFed, path, w.Identity)
+		return nil, fmt.Errorf("%w (device %s, %s)", ErrFed, path, w.Identity)
 	case err != nil:
 		return nil, fmt.Errorf("cannot arm the watchdog %s: %w", w.Identity, err)
 	}

@@ -139,7 +139,7 @@ func zstd(data []byte, level int) ([]byte, error) {
 	var out, complaint bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(data), &out, &complaint
 	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("zstd failed (Debian package zstd): %w: %s", err, complaint.String())
+		return nil, fmt.Errorf("cannot compress the image with zstd (Debian package zstd): %w. Output: %s", err, complaint.String())
 	}
 	return out.Bytes(), nil
 }

@@ -66,7 +66,7 @@ const releaseSector = 16
 func (a *Appliance) System(parts string) ([]byte, error) {
 	kernel, err := os.ReadFile(filepath.Join(parts, "kernel/vmlinuz"))
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the Raspberry Pi kernel. Run image/rpi.sh first: %w", err)
+		return nil, fmt.Errorf("cannot read the Raspberry Pi kernel. Run image/rpi.sh first. Cause: %w", err)
 	}
 	// Everything is built in, so there are no modules; but who looks finds that in the list.
 	root, err := a.root([]File{{Path: "/lib/modules/index", Mode: 0o644}})

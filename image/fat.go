@@ -25,7 +25,7 @@ func (f *fat) write(file string) error {
 	}
 	epoch := []string{fmt.Sprintf("SOURCE_DATE_EPOCH=%d", f.created.Unix())}
 	if err := run(epoch, "/usr/sbin/mkfs.vfat", "--invariant", "-F", "32", "-s", "1", "-n", f.label, file); err != nil {
-		return fmt.Errorf("cannot create the FAT file system. Check that the packages dosfstools and mtools are installed: %w", err)
+		return fmt.Errorf("cannot create the FAT file system. Check that the packages dosfstools and mtools are installed. Cause: %w", err)
 	}
 	work, err := os.MkdirTemp("", "quorate-fat-")
 	if err != nil {

@@ -58,8 +58,11 @@ func WriteGPT(disk io.WriterAt, sectors uint64, id GUID, parts []Partition) erro
 	le := binary.LittleEndian
 	next := uint64(2 + tableSectors)
 	for i, p := range parts {
-		if p.First < next || p.Last < p.First || p.Last >= sectors-1-tableSectors {
-			return fmt.Errorf("image: partition %s overlaps another partition or lies outside the disk", p.Name)
+		if p.First < next {
+			return fmt.Errorf("image: partition %s starts before the end of what precedes it on the disk", p.Name)
+		}
+		if p.Last < p.First || p.Last >= sectors-1-tableSectors {
+			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range on this disk", p.First, p.Last, p.Name)
 		}
 		next = p.Last + 1
 		e := entries[i*entrySize:]

@@ -34,8 +34,11 @@ func (r *Initramfs) Bytes() ([]byte, error) {
 	}
 	all := map[string]entry{}
 	add := func(name string, e entry) error {
-		if _, twice := all[name]; twice && e.mode&modeType != modeDir || !path.IsAbs(name) || path.Clean(name) != name {
-			return fmt.Errorf("image: %q is a duplicate or is not a clean absolute path", name)
+		if !path.IsAbs(name) || path.Clean(name) != name {
+			return fmt.Errorf("image: cannot add %q to the initramfs. The path must be absolute and normalized", name)
+		}
+		if _, twice := all[name]; twice && e.mode&modeType != modeDir {
+			return fmt.Errorf("image: cannot add %q to the initramfs twice", name)
 		}
 		all[name] = e
 		for dir := path.Dir(name); dir != "/"; dir = path.Dir(dir) {

@@ -20,8 +20,13 @@ func WriteMBR(disk io.WriterAt, id uint32, kinds []byte, parts []Partition) erro
 	le.PutUint32(table[440:], id)
 	next := uint64(1)
 	for i, p := range parts {
-		if i == 4 || p.First < next || p.Last < p.First || p.Last > 0xffffffff {
-			return fmt.Errorf("image: partition %s overlaps another partition or exceeds the limits of an MBR partition table", p.Name)
+		switch {
+		case i == 4:
+			return fmt.Errorf("image: cannot add partition %s, because an MBR holds only four partitions", p.Name)
+		case p.First < next:
+			return fmt.Errorf("image: partition %s starts before the end of what precedes it on the disk", p.Name)
+		case p.Last < p.First || p.Last > 0xffffffff:
+			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range in an MBR", p.First, p.Last, p.Name)
 		}
 		next = p.Last + 1
 		e := table[446+16*i:]

@@ -109,8 +109,11 @@ func (o *OCI) layer() ([]byte, error) {
 	tw := tar.NewWriter(&buf)
 	made := map[string]bool{"/": true}
 	for i, f := range files {
-		if !path.IsAbs(f.Path) || path.Clean(f.Path) != f.Path || i > 0 && files[i-1].Path == f.Path {
-			return nil, fmt.Errorf("image: %q is a duplicate or is not a clean absolute path", f.Path)
+		if !path.IsAbs(f.Path) || path.Clean(f.Path) != f.Path {
+			return nil, fmt.Errorf("image: cannot add %q to the container image. The path must be absolute and normalized", f.Path)
+		}
+		if i > 0 && files[i-1].Path == f.Path {
+			return nil, fmt.Errorf("image: cannot add %q to the container image twice", f.Path)
 		}
 		if err := o.dirs(tw, path.Dir(f.Path), made); err != nil {
 			return nil, err

@@ -49,8 +49,11 @@ func UKI(stub []byte, sections []Section) ([]byte, error) {
 	out := pad(bytes.Clone(stub[:end]), opt.FileAlignment)
 	memory = align(memory, opt.SectionAlignment)
 	for i, s := range sections {
-		if len(s.Name) > 8 || len(s.Data) == 0 {
-			return nil, fmt.Errorf("image: section %q is empty, or its name is too long", s.Name)
+		if len(s.Name) > 8 {
+			return nil, fmt.Errorf("image: the name of kernel image section %q is longer than 8 bytes", s.Name)
+		}
+		if len(s.Data) == 0 {
+			return nil, fmt.Errorf("image: kernel image section %q is empty", s.Name)
 		}
 		h := make([]byte, sectionHeaderSize)
 		copy(h, s.Name)

@@ -34,7 +34,7 @@ func (a *Appliance) CanConvert(format string) error {
 		return fmt.Errorf("image: the ova format supports only amd64. Use qcow2 or vhdx for %s", a.Arch)
 	}
 	if _, err := exec.LookPath("qemu-img"); err != nil {
-		return fmt.Errorf("image: qemu-img is required. Install the Debian package qemu-utils: %w", err)
+		return fmt.Errorf("image: qemu-img is required. Install the Debian package qemu-utils. Cause: %w", err)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func (s *State) CheckQuota(principal string, cmd entry.Command, now entry.Time) 
 		return nil
 	}
 	return &entry.Error{Code: entry.CodeExhausted, Rule: RuleQuota, Msg: fmt.Sprintf(
-		"the request was refused, because %s has reached its rate limit for commands. Try again in %s",
+		"the request was refused, because the rate limit for commands by %s is reached. Try again in %s",
 		owner, wait.Truncate(time.Second)+time.Second)}
 }
 

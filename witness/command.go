@@ -95,7 +95,8 @@ func decodeAny(raw []byte) (entry.Command, entry.Stamp, error) {
 	}
 	row, ok := commands[env.Kind]
 	if !ok {
-		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of the unknown kind %q. A newer version of Quorate wrote it. Upgrade this witness",
+		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of the unknown kind %q. "+
+			"A newer version of Quorate wrote the entry. Upgrade this witness",
 			env.Kind)
 	}
 	c, err := row.Decode(env.Cmd)

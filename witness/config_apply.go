@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -56,7 +57,11 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	}
 	cfg := cmd.Config.Indexed()
 	if faults := cfg.Validate(nil); len(faults) > 0 {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "%s (and %d more errors)", faults[0], len(faults)-1)
+		text := faults[0].String()
+		if more := len(faults) - 1; more > 0 {
+			text += " (and " + textutil.Count(more, "more error") + ")"
+		}
+		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", text)
 		return
 	}
 	if err := cmp.Or(tx.clusters().MayReplace(cfg, cfg.Clusters), tx.State.Book.MayReplace(cfg)); err != nil {

@@ -68,8 +68,15 @@ func validateBackup(v *host.Validator, b *BackupSpec) {
 				"%q is not a valid age public key. Check for typos: a key starts with age1 and has 62 characters", r)
 		}
 	}
-	if b.Every != 0 && time.Duration(b.Every) < minBackupEvery || b.Keep < 0 || b.Keep > 1000 || b.MaxAge < 0 || b.AlarmAfter < 0 {
-		v.Add("backup", "`interval` must be at least %s, `keep` must be at most 1000, and no value may be negative", minBackupEvery)
+	switch {
+	case b.Every != 0 && time.Duration(b.Every) < minBackupEvery:
+		v.Add("backup", "the backup `interval` must be at least %s", minBackupEvery)
+	case b.Keep < 0 || b.Keep > 1000:
+		v.Add("backup", "`keep`, the number of backups to keep, must be at most 1000 and must not be negative")
+	case b.MaxAge < 0:
+		v.Add("backup", "`max_age` of the backups must not be negative")
+	case b.AlarmAfter < 0:
+		v.Add("backup", "`alert_after` of the backups must not be negative")
 	}
 }
 

@@ -167,9 +167,12 @@ func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error
 		}
 	}
 	switch {
-	case !textutil.GoodName(p.ID) || p.Number < 0 || p.Number >= maxParts:
+	case !textutil.GoodName(p.ID) || p.Number < 0:
 		return nil, entry.Errorf(entry.CodeInvalid,
-			"the configuration upload has an invalid ID or more than %d parts. Apply fewer files at a time",
+			"the configuration was not applied, because its upload has an invalid ID or part number")
+	case p.Number >= maxParts:
+		return nil, entry.Errorf(entry.CodeInvalid,
+			"the configuration change is too large (more than %d upload parts). Apply fewer files at a time",
 			maxParts)
 	case p.Base != s.ConfigVersion:
 		return nil, s.staleBase(p.Base)
@@ -182,7 +185,8 @@ func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error
 
 func (s *State) staleBase(base uint64) *entry.Error {
 	return entry.Errorf(entry.CodeConflict,
-		"the configuration is now at version %d, but your change is based on version %d. Review it with `witnessctl apply --dry-run`, and apply it again",
+		"the configuration is now at version %d, but your change is based on version %d. "+
+			"Review the change with `witnessctl apply --dry-run`, and apply it again",
 		s.ConfigVersion, base)
 }
 

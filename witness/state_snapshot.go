@@ -110,7 +110,7 @@ func (s *State) Marshal() ([]byte, error) {
 func Unmarshal(raw []byte) (*State, error) {
 	snap := snapshot{KV: kv.New()}
 	if err := json.Unmarshal(raw, &snap); err != nil {
-		return nil, fmt.Errorf("cannot read the state: %w", err)
+		return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
 	}
 	if snap.Format != snapshotFormat {
 		return nil, fmt.Errorf("cannot read the witness's saved state. It has format %d, and this version supports format %d. "+
@@ -123,7 +123,8 @@ func Unmarshal(raw []byte) (*State, error) {
 			snap.Level, entry.Level)
 	}
 	if snap.Config == nil || snap.KV == nil {
-		return nil, fmt.Errorf("cannot read the state, because its configuration or its key-value store is missing")
+		return nil, fmt.Errorf("cannot read the witness's saved state, because it is incomplete. " +
+			"It must contain a configuration and a key-value store")
 	}
 	s := &State{digest: snap.Digest, changes: snap.configChanges, Log: entry.Log{
 		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, Level: snap.Level,
@@ -145,7 +146,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Diary.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
 	); err != nil {
-		return nil, fmt.Errorf("cannot read the state: %w", err)
+		return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
 	}
 	return s, nil
 }

@@ -71,7 +71,7 @@ func disk(args []string) error {
 			return err
 		}
 		if signer, err = update.ParseKey(text); err != nil {
-			return fmt.Errorf("%s: %w", *key, err)
+			return fmt.Errorf("cannot use %s as the key for signing updates: %w", *key, err)
 		}
 		a.Programs = append(a.Programs, image.File{Path: "/etc/update.pub", Mode: 0o644, Data: signer.Public().(ed25519.PublicKey)})
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"net"
 
 	"github.com/spf13/cobra"
@@ -34,7 +35,7 @@ Add one line for each member to haproxy.cfg. This example is for member a of the
 			}
 			l, err := net.Listen("tcp", listen)
 			if err != nil {
-				return err
+				return fmt.Errorf("cannot listen for HAProxy agent checks (--listen): %w", err)
 			}
 			s.Log = log
 			s.Log.Info("listening for HAProxy agent checks", "listen", l.Addr(), "witnesses", s.Witnesses)

@@ -63,7 +63,7 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.Code, string) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return drbd.Refused, err.Error()
+		return drbd.Refused, "DRBD is not allowed to write, because the agent's configuration cannot be read: " + err.Error()
 	}
 	config, _ := agent.Parse(raw) // its faults are those of the next start, and no reason to stay frozen
 	name = cmp.Or(name, h.Resource)

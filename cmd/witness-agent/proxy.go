@@ -96,7 +96,7 @@ func (o *proxyOptions) identify(p *proxy.Proxy) error {
 	ca, caErr := readCert(o.ca)
 	pair, err := tls.LoadX509KeyPair(o.cert, o.key)
 	if err = errors.Join(caErr, err); err != nil {
-		return err
+		return fmt.Errorf("cannot load the files in --ca, --cert and --key: %w", err)
 	}
 	name := pair.Leaf.Subject.CommonName
 	if o.cluster != "" && o.cluster != name {

@@ -44,7 +44,7 @@ Exit codes:
 			}
 			raw, err := os.ReadFile(path)
 			if err != nil {
-				return err
+				return fmt.Errorf("cannot read the agent's configuration: %w", err)
 			}
 			config, faults := agent.Parse(raw)
 			witnesses, err := leaseclient.New(config.Client)

@@ -263,7 +263,7 @@ func (d *demo) until(ctx context.Context, limit time.Duration, what string, ok f
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("timed out after %s while waiting until %s: %w", limit, what, cause)
+			return fmt.Errorf("timed out after %s while waiting until %s. Last error: %w", limit, what, cause)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

@@ -40,7 +40,7 @@ func (m *member) serve(ctx context.Context) (stop func(), err error) {
 		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(m.addr, port))
 		if err != nil {
 			stop()
-			return nil, fmt.Errorf("%s cannot listen: %w", m.name, err)
+			return nil, fmt.Errorf("the simulated database %s cannot listen on its port: %w", m.name, err)
 		}
 		srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 		servers = append(servers, srv)

@@ -45,7 +45,8 @@ func (a *Asker) find(ctx context.Context, zone string) ([]server, error) {
 		}
 	}
 	if len(out) > maxServers {
-		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses, but the witnesses query at most %d", len(out), maxServers)
+		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses. The witnesses query at most %d. "+
+			"List the servers in `parent_servers` of the zone", len(out), maxServers)
 	}
 	return out, nil
 }

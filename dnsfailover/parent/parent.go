@@ -147,7 +147,7 @@ func judge(asked []server) (Answer, error) {
 			continue
 		}
 		if s.err != nil {
-			faults = append(faults, fmt.Errorf("%s (%s): %w", s.name, s.address, s.err))
+			faults = append(faults, fmt.Errorf("parent name server %s (%s): %w", s.name, s.address, s.err))
 		}
 		out.Servers = append(out.Servers, s.name)
 	}

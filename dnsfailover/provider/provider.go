@@ -83,7 +83,8 @@ func (t *Target) Write(ctx context.Context, entry uint64, addresses []string) (c
 		case err != nil:
 			return changed, err
 		case now.entry > entry:
-			return changed, fmt.Errorf("the DNS record was not changed because this witness has older data. The record was written by the newer Raft log entry %d. This witness has not applied that entry yet", now.entry)
+			return changed, fmt.Errorf("the DNS record was not changed because this witness has older data. "+
+				"The record was last written for Raft log entry %d, which is newer than the update of this witness", now.entry)
 		case now.entry == entry && slices.Equal(now.addresses, want):
 			return changed, nil
 		case refused != nil && slices.EqualFunc(now.records, before, func(a, b libdns.Record) bool { return a.RR() == b.RR() }):

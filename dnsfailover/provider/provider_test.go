@@ -88,7 +88,7 @@ func conform(t *testing.T, p Provider, conditional bool, shown func() []string) 
 	write(8, "192.0.2.2")
 	write(8, "192.0.2.2") // the answer was lost, and somebody tries again
 	write(9)
-	if _, err := at(p, "db").Write(t.Context(), 8, []string{"192.0.2.2"}); err == nil || !strings.Contains(err.Error(), "written by the newer Raft log entry 9") {
+	if _, err := at(p, "db").Write(t.Context(), 8, []string{"192.0.2.2"}); err == nil || !strings.Contains(err.Error(), "last written for Raft log entry 9, which is newer") {
 		t.Errorf("an old entry: %v", err)
 	}
 	write(10, "192.0.2.3")

@@ -104,7 +104,8 @@ func (p *route53) findZone(ctx context.Context, name string) (string, error) {
 		}
 	}
 	if len(ids) != 1 {
-		return "", p.failed("this AWS account has %d public hosted zones named %s %v instead of exactly one. Set `zone_id` to the ID of the hosted zone", len(ids), name, ids)
+		return "", p.failed("this AWS account has %d public hosted zones named %s instead of exactly one (IDs: %v). "+
+			"Set `zone_id` to the ID of the hosted zone", len(ids), name, ids)
 	}
 	return ids[0], nil
 }

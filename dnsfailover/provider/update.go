@@ -49,7 +49,7 @@ func (u *updates) converse(ctx context.Context, questions ...*dns.Msg) ([]*dns.M
 		// A dns.Conn would sign each question as the next part of the one before.
 		reply, _, err := client.ExchangeWithConnContext(ctx, m, &dns.Conn{Conn: plain, TsigSecret: secrets})
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", u.server, u.worded(reply, err))
+			return nil, fmt.Errorf("the request to name server %s failed: %w", u.server, u.worded(reply, err))
 		}
 		out = append(out, reply)
 	}
@@ -88,7 +88,7 @@ func (u *updates) Find(ctx context.Context, zone string, names ...string) ([]lib
 	var out []libdns.Record
 	for i, reply := range replies {
 		if reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError {
-			return nil, fmt.Errorf("name server %s returned %s", u.server, dns.RcodeToString[reply.Rcode])
+			return nil, fmt.Errorf("cannot read the current records, because name server %s returned %s", u.server, dns.RcodeToString[reply.Rcode])
 		}
 		for _, rr := range reply.Answer {
 			head, asked := rr.Header(), questions[i].Question[0]

@@ -82,8 +82,10 @@ func New(c Config) (*Device, error) {
 	}
 	t.checkOptions(&faults, c.Options)
 	for i, plug := range c.Plugs {
-		if slices.Contains(c.Plugs[:i], plug) || plug == "" || strings.ContainsAny(plug, "\r\n\x00=,") {
-			faults.Add("plug: %q is invalid or listed twice", plug)
+		if slices.Contains(c.Plugs[:i], plug) {
+			faults.Add("plug: %q is listed twice", plug)
+		} else if plug == "" || strings.ContainsAny(plug, "\r\n\x00=,") {
+			faults.Add("plug: %q is invalid. A plug must be one non-empty line without '=' or ','", plug)
 		}
 	}
 	c.Proves = cmp.Or(c.Proves, t.proves)

@@ -148,7 +148,7 @@ func (d *Device) status(ctx context.Context, plug string) (fencing.Part, error) 
 	part := fencing.Part{Name: plug, State: fencing.PowerUnknown, Raw: fmt.Sprintf("exit %d: %s", code, says)}
 	switch {
 	case err != nil:
-		return part, fmt.Errorf("%s: %w (%s)", d.what("status", plug), err, says)
+		return part, fmt.Errorf("%s failed: %w (output: %q)", d.what("status", plug), err, says)
 	case code == 0 && contradicts(says, "off"), code == 2 && contradicts(says, "on"):
 		return part, nil // its words say the opposite of its code: believe neither
 	case code == 2 && says != "" && !offWord.MatchString(says):
@@ -158,7 +158,7 @@ func (d *Device) status(ctx context.Context, plug string) (fencing.Part, error) 
 	case code == 2:
 		part.State = fencing.PowerOff
 	case code == 1:
-		return part, fmt.Errorf("%s: the fence agent cannot reach the device (exit 1): %s", d.what("status", plug), says)
+		return part, fmt.Errorf("%s failed with exit code 1, which means that the fence agent cannot reach the device: %s", d.what("status", plug), says)
 	}
 	return part, nil
 }
@@ -175,7 +175,7 @@ func (d *Device) doubtAbsent(ctx context.Context, parts []fencing.Part) error {
 		err = fmt.Errorf("exit code %d", code)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w (%s)", d.what("list", ""), err, d.mask.hide(lastWords(output)))
+		return fmt.Errorf("%s failed: %w (output: %q)", d.what("list", ""), err, d.mask.hide(lastWords(output)))
 	}
 	there := map[string]bool{}
 	for line := range strings.Lines(output) { // NUMBER,NAME
@@ -200,7 +200,11 @@ func contradicts(says, state string) bool {
 }
 
 func (d *Device) what(action, plug string) string {
-	return strings.TrimSpace(d.config.Agent + " " + action + " " + plug)
+	what := fmt.Sprintf("the %s action of %s", action, d.config.Agent)
+	if plug != "" {
+		what += " for plug " + plug
+	}
+	return what
 }
 
 // alreadyWord is what the agents of fence-agents say ("Success: Already OFF", exit 0) when their own look at the device has kept
@@ -222,11 +226,11 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 		code, says, err := d.call(ctx, action, plug, d.config.CallTimeout)
 		switch {
 		case err != nil:
-			errs[i] = fmt.Errorf("%s: %w (%s)", d.what(action, plug), err, says)
+			errs[i] = fmt.Errorf("%s failed: %w (output: %q)", d.what(action, plug), err, says)
 		case code != 0:
 			errs[i] = fmt.Errorf("%s failed with exit code %d: %s", d.what(action, plug), code, says)
 		case alreadyWord.MatchString(says):
-			already[i] = fmt.Errorf("%w: %s: %s", fencing.ErrAlready, d.what(action, plug), says)
+			already[i] = fmt.Errorf("%w (%s printed %q)", fencing.ErrAlready, d.what(action, plug), says)
 		}
 	})
 	if err := errors.Join(errs...); err != nil {

@@ -47,7 +47,7 @@ var (
 	machine = trait{proves: fencing.GradeObservedOff, risk: low}
 	ipmi    = trait{
 		proves: fencing.GradeObservedOff, risk: medium, forbid: []string{"method"},
-		why: "Quorate rejects method=cycle because a power cycle cannot be verified",
+		why: "This agent cannot verify a power cycle, so Quorate does not allow its option method=cycle",
 	}
 	cloud = trait{
 		proves: fencing.GradeObservedOff, risk: medium,

@@ -49,7 +49,9 @@ func Open(settings map[string]string, here string, lines Lines) (fencing.Device,
 
 func parseLine(value string) (int, error) {
 	n, err := strconv.Atoi(value)
-	if err == nil && (n < 0 || n > 1023) {
+	if err != nil {
+		err = fmt.Errorf("%q is not a GPIO line number", value)
+	} else if n < 0 || n > 1023 {
 		err = fmt.Errorf("%d is not a valid GPIO line number (0 to 1023)", n)
 	}
 	return n, err

@@ -97,7 +97,7 @@ func (d *Device) open(ctx context.Context) error {
 	if d.guid == nil || slices.ContainsFunc(orders(d.session.guid), func(guid []byte) bool { return bytes.Equal(guid, d.guid) }) {
 		return nil
 	}
-	return fmt.Errorf("%w: this is the wrong machine. The BMC at %s has GUID %s, but %s is configured. No command was sent",
+	return fmt.Errorf("%w: the device points to the wrong machine. The BMC at %s has GUID %s, but %s is configured. No command was sent",
 		fencing.ErrPermanent, d.address, format(d.session.guid[:]), format(d.guid))
 }
 
@@ -141,14 +141,14 @@ func (d *Device) control(ctx context.Context, what chassis.ChassisControl, name 
 	})
 	code, refused := completion(err)
 	if refused && sent > 1 {
-		return fmt.Errorf("the BMC may have executed the %s command. The command was sent more than once, and the BMC rejected the last attempt: %w", name, err)
+		return fmt.Errorf("the BMC may have executed the %s command, although it rejected a repeated attempt: %w", name, err)
 	} else if code == types.CodeNotSupported { // "in present state" (IPMI 2.0, table 5-2): BMCs say so of a machine that is off
-		return fmt.Errorf("%w: %s: %w", fencing.ErrAlready, name, err)
+		return fmt.Errorf("%w. It rejected the %s command: %w", fencing.ErrAlready, name, err)
 	} else if refused {
 		if forgotten := d.refused(ctx, err); forgotten != nil {
 			err = forgotten
 		}
-		return fmt.Errorf("%s: %w", name, err)
+		return fmt.Errorf("the BMC rejected the %s command: %w", name, err)
 	}
 	if err != nil {
 		d.lost(ctx)
@@ -191,7 +191,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.Warn("the BMC responds but does not report a power state (%s)", reading.Raw)
 	}
 	if d.guid == nil {
-		ready.Warn("the identity of the machine is not pinned. "+
+		ready.Warn("the identity of the machine is not pinned in the device settings. "+
 			"Set `guid` to %q so that a swapped board or cable cannot cause the wrong machine to be fenced", format(d.session.guid[:]))
 	}
 	if d.session.suite == 3 {

@@ -55,7 +55,7 @@ func (d *Device) connect(ctx context.Context) error {
 			d.session = s
 			return nil
 		}
-		faults = append(faults, fmt.Errorf("cipher suite %d: %w", number, err))
+		faults = append(faults, fmt.Errorf("the attempt with cipher suite %d failed: %w", number, err))
 		if !suiteRefused(err) && !errors.Is(err, errIgnored) {
 			break
 		}
@@ -64,7 +64,7 @@ func (d *Device) connect(ctx context.Context) error {
 	if suiteRefused(faults[len(faults)-1]) {
 		err = fmt.Errorf("%w: the BMC supports none of the cipher suites %v. Enable cipher suite 17 or 3 on the BMC", fencing.ErrPermanent, d.config.CipherSuites)
 	}
-	return fmt.Errorf("cannot log in to %s: %w", d.address, d.permanently(err))
+	return fmt.Errorf("cannot log in to the BMC at %s: %w", d.address, d.permanently(err))
 }
 
 // login goes the steps of IPMI 2.0, 13.15, itself: the library's Connect takes any algorithm that the BMC answers with,
@@ -109,7 +109,7 @@ func (d *Device) login(ctx context.Context, number int, patient bool) (s *sessio
 	}
 	challenge, err := answer(ctx, d, func(ctx context.Context) (*rmcpplus.RAKPMessage2, error) { return s.client.RAKPMessage1(ctx) })
 	if err != nil {
-		return nil, fmt.Errorf("login failed: %w", err)
+		return nil, fmt.Errorf("authentication did not complete: %w", err)
 	}
 	s.guid = challenge.ManagedSystemGUID
 	request := rmcpplus.RAKPMessage1{RequestedMaximumPrivilegeLevel: d.privilege, NameOnlyLookup: true}
@@ -120,7 +120,7 @@ func (d *Device) login(ctx context.Context, number int, patient bool) (s *sessio
 	call, cancel := context.WithTimeout(ctx, d.config.Resend)
 	defer cancel()
 	if _, err = s.client.RAKPMessage3(call); err != nil {
-		return nil, fmt.Errorf("login failed: %w", err)
+		return nil, fmt.Errorf("authentication did not complete: %w", err)
 	}
 	if _, err = answer(ctx, d, func(ctx context.Context) (*app.SetSessionPrivilegeLevelResponse, error) {
 		return s.client.SetSessionPrivilegeLevel(ctx, d.privilege)
@@ -217,7 +217,7 @@ func (d *Device) Close(ctx context.Context) error {
 	defer stop()
 	if err := s.client.Close(ctx); err != nil {
 		_ = s.guard.Close()
-		return fmt.Errorf("cannot log out of %s, so the session stays open until it times out: %w", d.address, err)
+		return fmt.Errorf("cannot log out of the BMC at %s, so the session stays open until it times out: %w", d.address, err)
 	}
 	return nil
 }

@@ -80,9 +80,9 @@ func (d *Device) Off(context.Context) error { return d.order("manual power-off")
 func (d *Device) On(context.Context) error { return d.order("manual power-on") }
 
 func (d *Device) order(what string) error {
-	text := fmt.Sprintf("%s required: %s", what, d.config.Instructions)
+	text := fmt.Sprintf("a %s is required. Instructions: %s", what, d.config.Instructions)
 	if d.config.Contact != "" {
-		text += " (" + d.config.Contact + ")"
+		text += " (contact: " + d.config.Contact + ")"
 	}
 	return fmt.Errorf("%w: %s. Confirm a power-off with `witnessctl fence confirm-off`", fencing.ErrPermanent, text)
 }
@@ -91,7 +91,7 @@ func (d *Device) order(what string) error {
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	return fencing.Readiness{Reading: reading, Warnings: []string{
-		"this fencing level requires manual action by an operator: " + d.config.Instructions,
+		"this fencing level requires manual action. Instructions for the operator: " + d.config.Instructions,
 	}}, err
 }
 

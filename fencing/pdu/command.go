@@ -67,7 +67,7 @@ func (d *Device) prepare(ctx context.Context) error {
 func (d *Device) mayWrite(ctx context.Context) error {
 	if i := slices.Index(d.shown, false); i >= 0 && d.model.readsBack() {
 		return d.named(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. "+
-			"The status OID of model %s returned neither on nor off. "+
+			"The SNMP object that holds this state on model %s returned neither on nor off. "+
 			"Check the setting `model`",
 			d.outlets[i].name, d.model.name))
 	}

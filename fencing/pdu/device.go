@@ -99,7 +99,7 @@ func (d *Device) open(ctx context.Context) error {
 }
 
 // named puts the PDU before what happened.
-func (d *Device) named(err error) error { return fmt.Errorf("%s: %w", d.config.Address, err) }
+func (d *Device) named(err error) error { return fmt.Errorf("PDU at %s: %w", d.config.Address, err) }
 
 // failed gives up a session that the PDU no longer knows, so that the next call begins anew, and identifies the PDU again.
 func (d *Device) failed(err error) error {
@@ -149,7 +149,7 @@ func raw(parts []fencing.Part) string {
 }
 
 func (d *Device) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, d.config.CallTimeout, fmt.Errorf("no response within %v", d.config.CallTimeout))
+	return context.WithTimeoutCause(ctx, d.config.CallTimeout, fmt.Errorf("timed out after %v", d.config.CallTimeout))
 }
 
 // Close drops the connection; SNMP has no session to log out of.

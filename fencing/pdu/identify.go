@@ -26,7 +26,7 @@ func (d *Device) identify(ctx context.Context, id gosnmp.SnmpPDU, name string) e
 		return d.wrongModel(ctx, objectID)
 	}
 	if d.config.SysName != "" && name != d.config.SysName {
-		return d.named(fmt.Errorf("%w: this is the wrong PDU. Its sysName is %q, but %q is configured. No command was sent", fencing.ErrPermanent, name, d.config.SysName))
+		return d.named(fmt.Errorf("%w: the address belongs to the wrong PDU. Its sysName is %q, but %q is configured. No command was sent", fencing.ErrPermanent, name, d.config.SysName))
 	}
 	m, err := d.form(ctx, fits)
 	if err != nil {
@@ -132,7 +132,7 @@ func (d *Device) wrongModel(ctx context.Context, objectID string) error {
 		return d.named(fmt.Errorf("%w: the wrong model (%s) is configured. The PDU (sysObjectID %s) is %s. No command was sent",
 			fencing.ErrPermanent, d.forms[0].name, objectID, advice))
 	}
-	return d.named(fmt.Errorf("%w: wrong model. The PDU's sysObjectID %s matches neither %s nor any other built-in model. "+
+	return d.named(fmt.Errorf("%w: wrong model. The PDU is neither model %[3]s nor any other built-in model (sysObjectID %[2]s). "+
 		"Check the address, or describe the PDU with `model: custom`. No command was sent",
 		fencing.ErrPermanent, objectID, d.forms[0].name))
 }
@@ -162,7 +162,7 @@ func (d *Device) noOutlet(ctx context.Context, o outlet) error {
 	for _, m := range d.fits {
 		list, err := d.survey(ctx, m, maxSurvey)
 		if err != nil {
-			return d.named(fmt.Errorf("%w: the PDU has no outlet %s. Correct the setting `outlets`. Listing the available outlets failed: %v", fencing.ErrPermanent, o.name, err))
+			return d.named(fmt.Errorf("%w: the PDU has no outlet %s. Correct the setting `outlets`. The available outlets could not be listed: %v", fencing.ErrPermanent, o.name, err))
 		}
 		if len(list) > 0 {
 			return d.named(fmt.Errorf("%w: the PDU has no outlet %s. Its outlets are %s. Correct the setting `outlets` (model %s uses the format %s)",

@@ -50,7 +50,7 @@ func (d *Device) dial(ctx context.Context) (*session, error) {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
-		return nil, fmt.Errorf("cannot reach %s: %w", c.Address, err)
+		return nil, fmt.Errorf("cannot reach the PDU at %s: %w", c.Address, err)
 	}
 	if d.wire != nil {
 		_ = snmp.Conn.Close() // nothing went through it
@@ -123,13 +123,13 @@ func (s *session) send(ctx context.Context, request func() (*gosnmp.SnmpPacket, 
 	case report != "" && (err != nil || packet.PDUType == gosnmp.Report):
 		return answer{}, fmt.Errorf("%w: %s", fencing.ErrPermanent, report)
 	case ctx.Err() != nil:
-		return answer{}, fmt.Errorf("no response: %w", context.Cause(ctx))
+		return answer{}, fmt.Errorf("the SNMP request got no response (%w)", context.Cause(ctx))
 	case errors.Is(err, gosnmp.ErrMaxRetriesExceeded), errors.Is(err, context.DeadlineExceeded):
 		tries := s.snmp.Retries + 1
 		if s.snmp.ExponentialTimeout { // the second one has twice the time
 			tries++
 		}
-		return answer{}, fmt.Errorf("no response within %v", s.snmp.Timeout*time.Duration(tries))
+		return answer{}, fmt.Errorf("the SNMP request got no response within %v", s.snmp.Timeout*time.Duration(tries))
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return answer{}, errors.New("the SNMP port is closed. Enable SNMP on the PDU, or correct the address")
 	case err != nil:
@@ -210,7 +210,7 @@ func (c *conn) report() (why string, stale bool) {
 	case 2, 4: // notInTimeWindows, unknownEngineIDs: what gosnmp could not take care of itself
 		return "", true
 	case 3:
-		return "the PDU does not know this user. Check the setting `user`", false
+		return "the PDU does not know the configured SNMP user. Check the setting `user`", false
 	case 5:
 		return "the PDU rejects the login. Check the settings `auth_password` and `auth_protocol`", false
 	case 6:

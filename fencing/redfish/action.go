@@ -21,7 +21,7 @@ func (d *Device) action(kind gofishsystem.ResetType) (resource, target string, e
 	}
 	target, chassisErr := d.chassisAction(kind)
 	if chassisErr != nil {
-		return "", "", fmt.Errorf("the BMC does not support %s for this system, and the configured chassis cannot be used instead: %w", kind, chassisErr)
+		return "", "", fmt.Errorf("the BMC does not support %s for this system. The configured chassis cannot be used instead: %w", kind, chassisErr)
 	}
 	return d.config.Chassis, target, nil
 }
@@ -47,7 +47,7 @@ func (d *Device) usable(resource, name string, action resetAction, kind gofishsy
 	case d.last.power == "Off" && onlyOn(allowed):
 		return "", fmt.Errorf("%w (the BMC currently allows only %s)", fencing.ErrAlready, strings.Join(allowed, ", "))
 	default:
-		return "", fmt.Errorf("%w: the BMC does not support %s (supported: %s). Use another fence device for this host",
+		return "", fmt.Errorf("%w: the BMC does not support %s, the immediate power-off that fencing needs (supported: %s). Use another fence device for this host",
 			fencing.ErrPermanent, kind, strings.Join(allowed, ", "))
 	}
 }
@@ -64,7 +64,7 @@ func (d *Device) chassisAction(kind gofishsystem.ResetType) (string, error) {
 	}
 	o, err := parseObject(r.body)
 	if err != nil {
-		return "", fmt.Errorf("%w: %s: %w", errOdd, d.config.Chassis, err)
+		return "", fmt.Errorf("%w when reading %s: %w", errOdd, d.config.Chassis, err)
 	}
 	if kind := o.text("@odata.type"); !strings.HasPrefix(kind, "#Chassis.") {
 		return "", fmt.Errorf("%w: %s is not a chassis. Correct the setting `chassis`", fencing.ErrPermanent, d.config.Chassis)

@@ -21,7 +21,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return ready, err
 	}
 	if !d.answered {
-		ready.Fault(fmt.Errorf("the BMC responds, but its system resource cannot be read (%s), so the power state of the host is unknown", reading.Raw))
+		ready.Fault(fmt.Errorf("the power state of the host is unknown. The BMC responds, but its system resource cannot be read (%s)", reading.Raw))
 		return ready, nil
 	}
 	if reading.State == fencing.PowerOn {
@@ -54,7 +54,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	case reading.Raw == "":
 		ready.Fault(errors.New("a power-off cannot be confirmed because the BMC's system resource has no PowerState. Use a PDU to fence this host"))
 	default:
-		ready.Fault(fmt.Errorf("a power-off cannot be confirmed because the BMC reports %q, which is not a valid Redfish power state", reading.Raw))
+		ready.Fault(fmt.Errorf("a power-off cannot be confirmed through this BMC. It reports %q, which is not a valid Redfish power state", reading.Raw))
 	}
 	if d.last.virtual() {
 		ready.Warn("%s is a virtual machine. Fencing it does not power off the physical host", describe(d.uri, d.last))

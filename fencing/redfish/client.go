@@ -42,7 +42,7 @@ func (d *Device) connectBy(auth Auth) error {
 		client, err = d.login(AuthBasic)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot log in to %s: %w", d.origin, d.permanently(err))
+		return fmt.Errorf("cannot log in to the Redfish service at %s: %w", d.origin, d.permanently(err))
 	}
 	d.client = client
 	return nil
@@ -162,7 +162,7 @@ func (d *Device) reply(resp *http.Response, err error) (reply, error) {
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return reply{}, fmt.Errorf("the response is incomplete: %w", err)
+		return reply{}, fmt.Errorf("the Redfish response is incomplete: %w", err)
 	}
 	r := reply{status: resp.StatusCode, body: data, etag: resp.Header.Get("ETag")}
 	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
@@ -179,10 +179,10 @@ func (d *Device) failure(what string, r reply) error {
 	if r.status < 300 {
 		return nil
 	}
-	err := fmt.Errorf("%w: HTTP %d for %s: %s", errOdd, r.status, what, cmp.Or(r.fault, http.StatusText(r.status)))
+	err := fmt.Errorf("%w (HTTP %d) when %s: %s", errOdd, r.status, what, cmp.Or(r.fault, http.StatusText(r.status)))
 	switch r.status {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return fmt.Errorf("%s: %w", what, d.permanently(&common.Error{HTTPReturnedStatusCode: r.status}))
+		return fmt.Errorf("%s failed: %w", what, d.permanently(&common.Error{HTTPReturnedStatusCode: r.status}))
 	case http.StatusMethodNotAllowed, http.StatusNotImplemented:
 		return fmt.Errorf("%w: %w (the BMC does not implement this request)", fencing.ErrPermanent, err)
 	default:
@@ -209,7 +209,7 @@ func (d *Device) Close(ctx context.Context) error {
 	d.wire.call = ctx
 	resp, err := client.Delete(session) // gofish's Logout hides its error
 	if r, err := d.reply(resp, err); err != nil || r.status >= 300 {
-		return fmt.Errorf("cannot log out of %s, so the session stays open until it times out: %w", d.origin, cmp.Or(err, d.failure("logout", r)))
+		return fmt.Errorf("cannot log out of %s, so the session stays open until it times out: %w", d.origin, cmp.Or(err, d.failure("logging out", r)))
 	}
 	return nil
 }

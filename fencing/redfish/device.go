@@ -158,7 +158,7 @@ func (d *Device) reset(ctx context.Context, kind gofishsystem.ResetType) error {
 	if kind == gofishsystem.ForceOffResetType {
 		return d.offed(string(kind), r, d.last.power == "Off")
 	}
-	return d.failure(string(kind), r)
+	return d.failure("sending the command "+string(kind), r)
 }
 
 // prepare makes sure that the machine is the right one and takes the order, and returns where that goes.
@@ -200,7 +200,7 @@ func (d *Device) reread() error {
 	}
 	reading, err := d.judge(r)
 	if err == nil && !d.answered {
-		err = fmt.Errorf("cannot read the system resource (%s)", reading.Raw)
+		err = fmt.Errorf("cannot read the host's system resource from the BMC (%s)", reading.Raw)
 	}
 	return err
 }

@@ -20,7 +20,7 @@ var (
 
 // offed judges the answer to an order to switch off. wasOff: the device said Off just before.
 func (d *Device) offed(what string, r reply, wasOff bool) error {
-	err := d.failure(what, r)
+	err := d.failure("sending the command "+what, r)
 	if r.status != http.StatusBadRequest && r.status != http.StatusConflict {
 		return err
 	}

@@ -90,7 +90,7 @@ func (d *Device) choose(all []neighbour) (string, error) {
 		return found[0].path, nil
 	case len(found) <= 1 && len(silent) > 0:
 		// The path comes first because the evidence keeps only the start of this text.
-		return "", fmt.Errorf("%w: %s cannot be read, so Quorate cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
+		return "", fmt.Errorf("%w: %s cannot be read. Quorate therefore cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
 			errOdd, silent[0].path, len(all), d.hint(), silent[0].err)
 	case d.pinned() && len(found) == 0:
 		return "", fmt.Errorf("%w: none of the BMC's %d systems has the configured %s. Available systems: %s", fencing.ErrPermanent, len(all), strings.Join(d.pins(), " and "), list(all))
@@ -161,7 +161,7 @@ func (d *Device) guest() error {
 	if err != nil || !strings.EqualFold(host.word("UUID"), d.config.UUID) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s is a virtual machine on %s. VM and host share uuid %s. "+
+	return fmt.Errorf("%w: the system to fence is ambiguous. %s is a virtual machine on %s, and both have uuid %s. "+
 		"To fence the host, set `system` to %s. To fence the VM, remove `uuid`",
 		fencing.ErrPermanent, d.uri, path, d.config.UUID, path)
 }
@@ -234,7 +234,7 @@ func (d *Device) fetch(path string) (object, error) {
 	}
 	o, err := parseObject(r.body)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", errOdd, path, err)
+		return nil, fmt.Errorf("%w when reading %s: %w", errOdd, path, err)
 	}
 	return o, nil
 }

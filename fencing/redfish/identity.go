@@ -27,7 +27,7 @@ func (d *Device) pinned() bool { return len(d.claims(system{})) > 0 }
 func (d *Device) contradicts(sys system) error {
 	for _, c := range d.claims(sys) {
 		if c.got != "" && c.got != c.want {
-			return fmt.Errorf("%w: this is the wrong machine. %s has %s %q, but %q is configured. No command was sent",
+			return fmt.Errorf("%w: the device points to the wrong machine. %s has %s %q, but %q is configured. No command was sent",
 				fencing.ErrPermanent, describe(d.uri, sys), c.setting, c.got, c.want)
 		}
 	}

@@ -198,7 +198,7 @@ func (d *Outlets) control(ctx context.Context, state string, want fencing.PowerS
 		case want == fencing.PowerOff:
 			err = d.link.offed(what, r, s.last.power == "Off")
 		default:
-			err = d.link.failure(what, r)
+			err = d.link.failure("sending the command "+what, r)
 		}
 		switch {
 		case err == nil:
@@ -231,7 +231,7 @@ func (d *Outlets) target(s *socket, state string) (string, error) {
 			return "", err
 		}
 		if !s.seen {
-			return "", fmt.Errorf("cannot read %s (%s)", s.name, part.Raw)
+			return "", fmt.Errorf("cannot read the state of %s from the PDU (%s)", s.name, part.Raw)
 		}
 	}
 	if s.last.target == "" {

@@ -93,7 +93,7 @@ func (d *Outlets) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, s := range d.all() {
 		if s.last.locked {
-			ready.Warn("%s is locked, so the PDU may reject a power-off", s.name)
+			ready.Warn("%s is locked on the PDU, so the PDU may reject a power-off", s.name)
 		}
 		if s.last.delay > 0 {
 			ready.Warn("%s waits %g s before it powers off, which delays fencing. Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.delay)

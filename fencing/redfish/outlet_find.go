@@ -104,7 +104,7 @@ func (d *Outlets) findPDU() error {
 	}
 	serial := o.text("SerialNumber")
 	if d.config.Serial != "" && serial != d.config.Serial {
-		return fmt.Errorf("%w: this is the wrong PDU. %s has serial %q, but %q is configured. No command was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
+		return fmt.Errorf("%w: the device points to the wrong PDU. %s has serial %q, but %q is configured. No command was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
 	}
 	d.pdu, d.serial = uri, serial
 	return nil

@@ -52,7 +52,7 @@ func (d *Device) unpinned(others []neighbour) []string {
 		}
 		reasons = append(reasons, reason)
 	}
-	why := "the identity of the machine is not pinned"
+	why := "the identity of the machine is not pinned in the device settings"
 	if len(reasons) > 0 {
 		why += ". The configured " + strings.Join(reasons, " and ")
 	}

@@ -46,7 +46,7 @@ func (d *Device) recognise(ctx context.Context) error {
 		return fmt.Errorf("relay %s did not report its identity (HTTP %d). Quorate sends no command until it can "+
 			"compare the MAC address or serial number with the setting `identity`. Check the settings `url` and `model`", d.origin.Host, status)
 	case got != plain(d.config.Identity):
-		return fmt.Errorf("%w: this is the wrong device. Relay %s has the MAC address or serial number %q, but %q is configured. No command was sent", fencing.ErrPermanent, d.origin.Host, got, d.config.Identity)
+		return fmt.Errorf("%w: the setting `url` points to the wrong device. Relay %s has the MAC address or serial number %q, but %q is configured. No command was sent", fencing.ErrPermanent, d.origin.Host, got, d.config.Identity)
 	}
 	d.identity = got
 	return nil
@@ -59,10 +59,10 @@ func (d *Device) refused(status int, body []byte) error {
 	}
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return fmt.Errorf("%w: %s rejects the login of user %q (HTTP %d). Check the user name and password, and that the HTTP API is enabled",
+		return fmt.Errorf("%w: the relay at %s rejects the login of user %q (HTTP %d). Check the user name and password, and that the HTTP API is enabled",
 			fencing.ErrPermanent, d.origin.Host, d.config.Username, status)
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		return fmt.Errorf("%w: %s does not have the expected API endpoint (HTTP %d). Check that the model is %s and that the output exists", fencing.ErrPermanent, d.origin.Host, status, d.config.Model)
+		return fmt.Errorf("%w: the relay at %s does not have the expected API endpoint (HTTP %d). Check that the model is %s and that the output exists", fencing.ErrPermanent, d.origin.Host, status, d.config.Model)
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (d *Device) switchAll(ctx context.Context, value string) error {
 		case i == 0 && errors.Is(err, fencing.ErrPermanent):
 			return err // nothing was switched, and the others would be refused as well
 		default: // not marked as permanent: another output may have been switched
-			failed = errors.Join(failed, fmt.Errorf("output %d: %s", output, err.Error()))
+			failed = errors.Join(failed, fmt.Errorf("cannot switch output %d: %s", output, err.Error()))
 		}
 	}
 	return failed
@@ -169,7 +169,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, part := range reading.Parts {
 		if part.State == fencing.PowerUnknown {
-			ready.Faults = append(ready.Faults, fmt.Sprintf("cannot read the state of %s (%s). %s", part.Name, part.Raw, d.present(ctx)))
+			ready.Faults = append(ready.Faults, fmt.Sprintf("cannot read the state of relay %s (%s). %s", part.Name, part.Raw, d.present(ctx)))
 		}
 	}
 	for _, output := range d.config.Outputs {

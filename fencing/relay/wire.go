@@ -93,7 +93,7 @@ func (d *Device) exchange(ctx context.Context, r request) (status int, body []by
 	defer resp.Body.Close()
 	body, err = io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	if err != nil {
-		return 0, nil, fmt.Errorf("%s: the response is incomplete: %w", d.origin.Host, d.unreached(ctx, err))
+		return 0, nil, d.unreached(ctx, fmt.Errorf("the response is incomplete (%w)", err))
 	}
 	return resp.StatusCode, body, nil
 }
@@ -107,11 +107,11 @@ func (d *Device) unreached(ctx context.Context, err error) error {
 	var chain *tls.CertificateVerificationError
 	switch {
 	case errors.As(err, &chain), errors.Is(err, errPin):
-		return fmt.Errorf("%w: %s: %w", fencing.ErrPermanent, d.origin.Host, err)
+		return fmt.Errorf("%w: cannot connect securely to the relay at %s: %w", fencing.ErrPermanent, d.origin.Host, err)
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s: %w", d.origin.Host, context.Cause(ctx))
+		return fmt.Errorf("the HTTP request to the relay at %s failed: %w", d.origin.Host, context.Cause(ctx))
 	default:
-		return fmt.Errorf("%s: %w", d.origin.Host, err)
+		return fmt.Errorf("the HTTP request to the relay at %s failed: %w", d.origin.Host, err)
 	}
 }
 

@@ -40,7 +40,7 @@ const shortestWatchdog = 6 * time.Second
 // Validate returns the fault of the settings, or nil.
 func (c *Config) Validate() error {
 	if c.Watchdog != 0 && c.Watchdog < shortestWatchdog {
-		return fmt.Errorf("hardware.watchdog_timeout: %s is too short, because a slow disk write could make the watchdog reboot the machine. Use %s or more", c.Watchdog, shortestWatchdog)
+		return fmt.Errorf("hardware.watchdog_timeout: %s is too short. A slow disk write could make the watchdog reboot the machine. Use %s or more", c.Watchdog, shortestWatchdog)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (m *Machine) Close(orderly bool) {
 		err = errors.Join(err, m.lamp.Close())
 	}
 	if err != nil {
-		m.log.Warn("cannot disarm the watchdog, restore the status LED or record the clean shutdown", "err", err)
+		m.log.Warn("the cleanup of the watchdog, the status LED and the shutdown record failed while the witness was stopping", "err", err)
 	}
 }
 

@@ -107,7 +107,8 @@ func run(ctx context.Context) (*guard, error) {
 	g.leave.Store(0) // the disk answers
 	context.AfterFunc(ctx, func() { g.leave.Store(g.now()) })
 	sayFirmware()
-	sayFault("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot", g.takeOrders(ctx, settings.WitnessSocket, restart))
+	sayFault("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot. "+
+		"The init process cannot accept requests from the witness", g.takeOrders(ctx, settings.WitnessSocket, restart))
 	return g, g.bringUp(ctx, drivers)
 }
 
@@ -118,7 +119,7 @@ func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
 	}
 	set, told := importSettings(drivers)
 	if len(told.Faults) > 0 {
-		say("ignoring invalid settings: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
+		say("continuing to boot despite problems with the settings or the boot partition: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
 	}
 	sayFault("cannot set the host name", unix.Sethostname([]byte(set.hostname())))
 	drivers.load("nf_tables", "nft_ct")

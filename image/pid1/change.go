@@ -139,7 +139,7 @@ func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error)
 	if err := save(filepath.Join(c.dir, changeFile), t); err != nil {
 		return nil, err
 	}
-	say("testing new settings for up to %s, requested by %s: %s", limit, t.By, t.Change)
+	say("%s requested new settings, which are now tested for up to %s: %s", t.By, limit, t.Change)
 	c.last = t
 	go c.try(ctx, t, to, limit)
 	return new(t.Trial), nil
@@ -198,7 +198,7 @@ func (c *changes) end(t *change, state string) {
 	} else {
 		say("the new settings were rolled back: %s", t.Reason)
 	}
-	sayFault("the outcome of the settings change may be missing from the event log", errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))))
+	sayFault("cannot finish recording the settings change, so its outcome may be missing from the event log", errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))))
 }
 
 // start takes the kept settings, and ends a trial that the last start has left open.

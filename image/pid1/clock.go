@@ -99,7 +99,7 @@ func (c *clock) first(ctx context.Context) {
 	say("the clock shows %s, which is in the past. "+
 		"Advancing the clock to the last known time, %s, until the correct time is available", now.UTC().Format(time.DateOnly), floor.UTC().Format(time.DateTime))
 	guessed.Store(true)
-	sayFault("clock", setClock(floor))
+	sayFault("the clock is still wrong", setClock(floor))
 	wait, cancel := context.WithTimeout(ctx, firstWait)
 	defer cancel()
 	for !c.ask(ctx) && retry.Sleep(wait, time.Second) {
@@ -174,7 +174,7 @@ func measure(servers []string) (time.Duration, error) {
 // choose returns the median of the offsets that agree, if they are most of them.
 func choose(offsets []time.Duration) (time.Duration, error) {
 	if len(offsets) == 0 {
-		return 0, errors.New("no server responds")
+		return 0, errors.New("no time server responds")
 	}
 	slices.Sort(offsets)
 	var best []time.Duration
@@ -188,7 +188,7 @@ func choose(offsets []time.Duration) (time.Duration, error) {
 		}
 	}
 	if 2*len(best) <= len(offsets) {
-		return 0, fmt.Errorf("the servers disagree by %s", (offsets[len(offsets)-1] - offsets[0]).Round(time.Second))
+		return 0, fmt.Errorf("the time servers disagree by %s", (offsets[len(offsets)-1] - offsets[0]).Round(time.Second))
 	}
 	return best[len(best)/2], nil
 }

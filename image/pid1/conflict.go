@@ -69,7 +69,7 @@ func (s *machineSettings) acquire(ctx context.Context, link netlink.Link, p neti
 			break
 		}
 		if !said {
-			say("no response from %v on %s, so the port may still be blocked. "+
+			say("the switch port may still be blocked, because %v did not respond on %s. "+
 				"Waiting up to %s for the switch before checking that the address %s is unused", near, link.Attrs().Name, blockedTime, a)
 		}
 	}

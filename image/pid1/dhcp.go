@@ -178,7 +178,7 @@ func (s *machineSettings) renew(ctx context.Context, link netlink.Link, got *ncl
 			_, err = s.use(ctx, link, got.ACK)
 		}
 		if err != nil && !lost && ctx.Err() == nil {
-			say("cannot renew the DHCP lease. Keeping the address %s: %v", before.Address[0].Addr(), err)
+			say("cannot renew the DHCP lease, so this machine keeps the address %s. Cause: %v", before.Address[0].Addr(), err)
 		}
 		lost = err != nil
 		if news := before.Diff(&s.uplink.Load().Settings); news != "" {

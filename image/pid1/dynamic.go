@@ -52,7 +52,7 @@ func (s *machineSettings) goOn(ctx context.Context, link netlink.Link, silent er
 	if err != nil {
 		return netip.Addr{}, errors.Join(silent, err)
 	}
-	say("continuing with the previous address %s: %v", s.known, silent)
+	say("continuing with the previous address %s, because DHCP provided none. Cause: %v", s.known, silent)
 	address, err := s.take(ctx, link, *g)
 	if err == nil {
 		s.work.Go(func() { s.renew(ctx, link, nil) })

@@ -74,7 +74,7 @@ func forgetAttempt(folder string) error {
 // hypervisor hands over there. A copy would not do: the ID can change at any moment.
 func grantGeneration() {
 	if err := os.Chown(hw.GenerationFile, uid, gid); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		say("cannot give the witness access to the VM generation ID, which it needs to detect a restored VM snapshot: %v", err)
+		say("the witness may not detect a restored VM snapshot. It cannot be given access to the VM generation ID: %v", err)
 	}
 }
 

@@ -107,7 +107,11 @@ func (g *guard) run(ctx context.Context) {
 func (g *guard) givesUp(file string) bool {
 	before := g.gaveUp
 	if g.gaveUp = g.hopeless(); g.gaveUp && !before {
-		say("the watchdog will reboot this machine because the witness has not recovered, or because boot or shutdown is stuck")
+		if at := g.leave.Load(); at != 0 && g.now()-at > int64(leaveTime/time.Second) {
+			say("the watchdog will reboot this machine because it has been stuck for %s while booting or shutting down", leaveTime)
+		} else {
+			say("the watchdog will reboot this machine because the witness has not recovered")
+		}
 		if g.leave.Load() == 0 && !g.trying.Load() { // the tries of a new version are few, and no fault of the old one
 			go g.countRestart(file) // which may wait for a dead disk for ever
 		}

@@ -173,7 +173,7 @@ func importBoot() error {
 			err = errKnown
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("cannot import the directory %s: %w", nodeFolder, err))
+			faults = append(faults, fmt.Errorf("cannot import the directory `%s`: %w", nodeFolder, err))
 		} else {
 			taken = append(taken, node)
 		}
@@ -204,7 +204,7 @@ func removeBoot(names []string) error {
 		return errors.Join(faults...)
 	})
 	if err != nil {
-		return fmt.Errorf("cannot delete %s from the boot partition. Delete these files manually, because they may contain secrets: %w", strings.Join(names, " "), err)
+		return fmt.Errorf("cannot delete %s from the boot partition. Delete these files manually, because they may contain secrets. Cause: %w", strings.Join(names, " "), err)
 	}
 	return nil
 }

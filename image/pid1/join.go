@@ -45,7 +45,7 @@ func (n *newcomer) giveUp(setting, why string) {
 	told.Faults = append(slices.Clone(told.Faults), settings.Fault{Setting: setting, Text: why})
 	if setting == "address" {
 		next.Address, next.Gateway = nil, nil
-		sayFault("network", clearNetwork())
+		sayFault("cannot reset the network configuration", clearNetwork())
 	}
 	n.told.Store(&told)
 	n.known.Store(next)

@@ -37,7 +37,7 @@ func findLoader(boot string) loader {
 		return newTryboot(boot)
 	}
 	if _, err := os.Stat(variables); err != nil {
-		say("this machine was not booted with UEFI: %v", err)
+		say("this machine was not booted with UEFI, because the UEFI variables are unavailable: %v", err)
 	}
 	return uefi{}
 }

@@ -180,7 +180,7 @@ func answers(ctx context.Context, link netlink.Link, own netip.Addr, addresses .
 	}
 	defer n.Close()
 	if n.whoHas(ctx, own, addresses...) == nil {
-		return errors.New("no response on " + link.Attrs().Name)
+		return errors.New("the address does not respond on the network interface " + link.Attrs().Name)
 	}
 	return nil
 }

@@ -69,8 +69,10 @@ func (g *guard) obey(ctx context.Context, order, text string) (string, error) {
 		if err = yaml.Unmarshal([]byte(text), &change); err == nil {
 			answer, err = c.begin(ctx, change)
 		}
+	case order == settings.OrderChange:
+		err = fmt.Errorf("the settings change has %d bytes, but the limit is %d", len(text), longestChange)
 	default:
-		err = fmt.Errorf("unknown or oversized request %.20q (%d bytes)", order, len(text))
+		err = fmt.Errorf("the init process of the appliance does not know the request %.20q", order)
 	}
 	if err != nil {
 		return "", err

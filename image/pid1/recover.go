@@ -73,7 +73,7 @@ func recoverAlone(ctx context.Context) {
 	}
 	err := tryRecovery(ctx)
 	for ; err != nil && there(halfWay); err = tryRecovery(ctx) {
-		say("the witness cannot start until the interrupted recovery is complete, retrying in %s: %v", recoverWait, err)
+		say("the witness cannot start until the interrupted recovery is complete. Retrying in %s. The last attempt failed: %v", recoverWait, err)
 		if !retry.Sleep(ctx, recoverWait) {
 			return
 		}

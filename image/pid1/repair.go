@@ -24,7 +24,7 @@ func tidyBoot() error {
 	defer writing.Unlock()
 	device := partition(bootName)
 	if err := unix.Unmount(bootDir, 0); err != nil {
-		say("skipping the check of the boot partition: %v", err)
+		say("the boot partition is not checked for damage, because it cannot be accessed exclusively: %v", err)
 		return nil
 	}
 	repairBoot(device)
@@ -34,13 +34,13 @@ func tidyBoot() error {
 func repairBoot(device string) {
 	f, err := os.OpenFile(device, os.O_RDWR, 0)
 	if err != nil {
-		say("skipping the check of the boot partition: %v", err)
+		say("the boot partition is not checked for damage, because it cannot be accessed exclusively: %v", err)
 		return
 	}
 	defer f.Close()
 	freed, err := fatrepair.Repair(f, unfinishedShort)
 	if err != nil {
-		say("the boot partition is damaged, so the new version may not fit. Check it on another computer with fsck.vfat: %v", err)
+		say("the boot partition is damaged, so the new version may not fit. Check it on another computer with fsck.vfat. Cause: %v", err)
 	} else if freed > 0 {
 		say("removed %d MB left over from an upgrade that was interrupted by a power loss", (freed+1e6-1)/1e6)
 	}

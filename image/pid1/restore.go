@@ -27,8 +27,8 @@ const (
 	restoringFile = dataDir + "/restoring"
 )
 
-var errRestores = errors.New("the boot partition has both a witness configuration (`quorate` directory) " +
-	"and a backup (`restore` directory). Remove one of them")
+var errRestores = errors.New("the boot partition has both a witness configuration and a backup. " +
+	"Remove either the `quorate` directory (configuration) or the `restore` directory (backup)")
 
 // restoreFromBoot restores the backup on the boot partition. If that cannot be, the files stay, and the page says why.
 func (n *newcomer) restoreFromBoot() {

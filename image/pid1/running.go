@@ -75,7 +75,7 @@ func (r *running) use(next *settings.Settings, address netip.Addr) {
 	r.endNetwork = background(r.ctx, func(ctx context.Context) {
 		err := s.attend(ctx, r.drivers, r.guard.lamp.cutOff, func(address netip.Addr) {
 			say("%s has the address %s", s.hostname(), address)
-			sayFault("cannot save the address, so the next boot will take longer", write(heldFile, []byte(address.String())))
+			sayFault("the next boot will take longer, because the current IP address cannot be saved", write(heldFile, []byte(address.String())))
 			s.keepTime(ctx)
 			isUp()
 		})

@@ -38,7 +38,7 @@ func Load(dir string) (*Signer, error) {
 	}
 	key, cert := read("db.key"), read("db.crt")
 	if err := errors.Join(faults...); err != nil {
-		return nil, fmt.Errorf("cannot read the Secure Boot keys. Create them with `mkimage keys`: %w", err)
+		return nil, fmt.Errorf("cannot read the Secure Boot keys. Create them with `mkimage keys`. Cause: %w", err)
 	}
 	block, _ := pem.Decode(key)
 	if block == nil {

@@ -170,7 +170,7 @@ func (s *Settings) set(name, value *yaml.Node) string {
 	case value.Kind == yaml.ScalarNode:
 		return fmt.Sprintf("%q is not %s", value.Value, form)
 	default:
-		return fmt.Sprintf("%q is not %s", err, form)
+		return fmt.Sprintf("each value must be %s. Invalid: %q", form, err)
 	}
 }
 

@@ -36,7 +36,7 @@ unhealthy_timeout: 5s
 	if want := []string{"address", "adress", "bond", "gateway", "interface", "join", "name", "syslog", "unhealthy_timeout", "vlan"}; !slices.Equal(got, want) {
 		t.Errorf("faults of %v, want %v:\n%v", got, want, err)
 	}
-	if !strings.Contains(err.Error(), `"10.0.2.11, here" is not an address with a prefix length`) {
+	if !strings.Contains(err.Error(), `each value must be an address with a prefix length, such as 10.0.2.11/24. Invalid: "10.0.2.11, here"`) {
 		t.Errorf("the wrong addresses are not named:\n%v", err)
 	}
 	if s == nil || s.Site != "south" || len(s.Address) != 1 {

@@ -106,7 +106,7 @@ func (r *Release) parse(text []byte) error {
 		}
 	}
 	if r.Version == "" || r.Arch == "" || strings.ContainsAny(r.Version, `/\+ `) {
-		return fmt.Errorf("the update has an invalid version or architecture: %q, %q", r.Version, r.Arch)
+		return fmt.Errorf("the update has invalid release information (version %q, architecture %q)", r.Version, r.Arch)
 	}
 	return nil
 }

@@ -42,7 +42,9 @@ func set(field any, value string) (err error) {
 	case *string:
 		*to = value
 	case *bool:
-		*to, err = strconv.ParseBool(value)
+		if *to, err = strconv.ParseBool(value); err != nil {
+			err = fmt.Errorf("must be true or false, not %q", value)
+		}
 	case *time.Duration:
 		if *to, err = time.ParseDuration(value); err == nil && *to <= 0 {
 			err = errors.New("must be positive")

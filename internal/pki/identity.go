@@ -139,7 +139,7 @@ func describe(name string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err // it has the name
 	}
-	return fmt.Errorf("%s: %w", name, err)
+	return fmt.Errorf("cannot load %s: %w", name, err)
 }
 
 // CheckWitness returns every reason why this is not the certificate of a witness

@@ -92,7 +92,7 @@ var formats = []*format{
 		name: "appliance", title: "Appliance settings", goType: reflect.TypeFor[appliance.Settings](),
 		intro: "The appliance reads `appliance.yaml` from its boot partition when it boots. " +
 			"If you omit a key, its setting stays unchanged. To reset a setting to its default, write the key without a value. " +
-			"A list can also be written as one string with commas.",
+			"You can write a list either in YAML syntax or as one comma-separated string.",
 		emptyResets: true,
 		load:        func(_ *testing.T, document []byte) (any, error) { return appliance.Parse(document) },
 	},

@@ -74,9 +74,12 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 		return entry.Errorf(entry.CodeNotFound, "no principal has the SSO login %q", textutil.Short(c.Login))
 	case old.AccountOf(c.Login) == c.Account:
 		return nil
-	case old.AccountOf(c.Login) != "" || tx.State.PrincipalOfAccount(c.Account) != nil:
+	case old.AccountOf(c.Login) != "":
 		return entry.Errorf(entry.CodeConflict, "cannot link the SSO login %q to this identity provider account. "+
-			"Either the login is already linked to another account, or the account to another login", c.Login)
+			"The login is already linked to another account", c.Login)
+	case tx.State.PrincipalOfAccount(c.Account) != nil:
+		return entry.Errorf(entry.CodeConflict, "cannot link the SSO login %q to this identity provider account. "+
+			"The account is already linked to another login", c.Login)
 	}
 	p := *old
 	p.Links = append(slices.Clone(old.Links), c.LinkedLogin)

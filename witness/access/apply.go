@@ -157,9 +157,14 @@ func (tx Tx) dropToken(c DropToken) *entry.Error {
 }
 
 func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
-	if len(c.Principals) == 0 || len(c.Principals) > maxPrincipals || c.By == "" || len(c.By)+len(c.Reason) > maxAccessText {
-		return entry.Errorf(entry.CodeInvalid, "an access review must name the reviewer and at least one principal. "+
-			"The reason is optional and must be short")
+	switch {
+	case len(c.Principals) == 0 || c.By == "":
+		return entry.Errorf(entry.CodeInvalid, "an access review must name the reviewer and at least one principal")
+	case len(c.Principals) > maxPrincipals:
+		return entry.Errorf(entry.CodeInvalid, "an access review can cover at most %d principals", maxPrincipals)
+	case len(c.By)+len(c.Reason) > maxAccessText:
+		return entry.Errorf(entry.CodeInvalid,
+			"the reviewer and the reason of an access review must have at most %d bytes together", maxAccessText)
 	}
 	for _, name := range c.Principals {
 		if tx.State.Principal(name) == nil {
@@ -182,7 +187,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 {
-		return entry.Errorf(entry.CodeNotFound, "nothing was changed, because cluster %q has no exemption from access control", c.Cluster)
+		return entry.Errorf(entry.CodeNotFound, "nothing was changed, because cluster %q has no exemption from access control that could be removed", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
 	tx.Event(entry.Event{

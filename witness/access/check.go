@@ -14,14 +14,20 @@ import (
 func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	var faults []string
 	add := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
-	if !textutil.GoodName(p.Name) || p.Name == AnonymousName || p.Name == BreakGlassName {
-		add("%q is reserved or not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
+	if p.Name == AnonymousName || p.Name == BreakGlassName {
+		add("%q is reserved and cannot be the name of a principal. Choose another name", p.Name)
+	} else if !textutil.GoodName(p.Name) {
+		add("%q is not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
 	}
 	if p.Kind != Person && p.Kind != Program {
 		add("the kind of a principal must be `%s` or `%s`, not %q", Person, Program, p.Kind)
 	}
-	if owner := s.Principal(p.Owner); p.Owner != "" && (p.Kind != Program || owner == nil || owner.Kind != Person) {
-		add("%q cannot be the owner. Only a service account has an owner, and the owner must be a configured user", p.Owner)
+	switch owner := s.Principal(p.Owner); {
+	case p.Owner == "":
+	case p.Kind != Program:
+		add("%q cannot be the owner of %s, because only a service account has an owner", p.Owner, p.Name)
+	case owner == nil || owner.Kind != Person:
+		add("%q cannot be the owner of %s, because the owner must be a configured user", p.Owner, p.Name)
 	}
 	if len(p.Roles) > maxGrants || len(p.Certificates) > maxAliases || len(p.Logins) > maxAliases {
 		add("a principal can have at most %d roles, %d certificates and %d logins", maxGrants, maxAliases, maxAliases)
@@ -32,16 +38,20 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 		}
 	}
 	for _, name := range p.Certificates {
-		if other := s.PrincipalOfCertificate(name); badAlias(name) || other != nil && other.Name != p.Name {
-			add("cannot assign the certificate name %q to %s. The name is invalid or belongs to another principal", name, p.Name)
+		if badAlias(name) {
+			add("cannot assign the certificate name %q to %s. The name must have 1 to 300 bytes and not be blank", name, p.Name)
+		} else if other := s.PrincipalOfCertificate(name); other != nil && other.Name != p.Name {
+			add("cannot assign the certificate name %q to %s. The name belongs to another principal", name, p.Name)
 		}
 	}
 	if other, taken := s.Known.certificates.Get(p.Name); taken && other != p.Name {
 		add("the name %q is taken. Certificates with that name already identify principal %s. Choose another name", p.Name, other)
 	}
 	for _, name := range p.Logins {
-		if other := s.PrincipalOfLogin(name); badAlias(name) || other != nil && other.Name != p.Name {
-			add("cannot assign the SSO login %q to %s. The login is invalid or belongs to another principal", name, p.Name)
+		if badAlias(name) {
+			add("cannot assign the SSO login %q to %s. The login must have 1 to 300 bytes and not be blank", name, p.Name)
+		} else if other := s.PrincipalOfLogin(name); other != nil && other.Name != p.Name {
+			add("cannot assign the SSO login %q to %s. The login belongs to another principal", name, p.Name)
 		}
 	}
 	if len(faults) > 0 {
@@ -84,8 +94,15 @@ func (g Grant) fault() string {
 }
 
 func (s *Directory) checkToken(t *Token) *entry.Error {
-	if !textutil.GoodName(t.ID) || len(t.Hash) != 64 || strings.Trim(t.Hash, "0123456789abcdef") != "" || len(t.By)+len(t.Text) > maxAccessText || t.Expires < 0 || len(t.Roles) > maxGrants {
-		return entry.Errorf(entry.CodeInvalid, "the token record is invalid or too large")
+	isHash := len(t.Hash) == 64 && strings.Trim(t.Hash, "0123456789abcdef") == ""
+	switch {
+	case !textutil.GoodName(t.ID) || !isHash || t.Expires < 0:
+		return entry.Errorf(entry.CodeInvalid, "the token was not created, because its ID, hash or expiry time is invalid")
+	case len(t.By)+len(t.Text) > maxAccessText:
+		return entry.Errorf(entry.CodeInvalid, "the token was not created. "+
+			"Its description and the name of its creator must have at most %d bytes together", maxAccessText)
+	case len(t.Roles) > maxGrants:
+		return entry.Errorf(entry.CodeInvalid, "the token was not created, because it has more than %d roles", maxGrants)
 	}
 	for _, g := range t.Roles {
 		if why := g.fault(); why != "" {
@@ -93,8 +110,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 		}
 	}
 	if len(t.Accounts) > maxAccountsText {
-		return entry.Errorf(entry.CodeExhausted, "the token was not created. A token records the accounts behind the tokens that created it, "+
-			"and this token would record too many accounts. Sign in with the identity provider and try again")
+		return entry.Errorf(entry.CodeExhausted, "the token was not created, because too many SSO accounts were involved in creating your credential. "+
+			"Every token must record these accounts. Sign in directly with the identity provider and try again")
 	}
 	if p, _ := s.PrincipalOfToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)

@@ -85,7 +85,8 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 			faults = append(faults, guard.Reset(a.config.Guard))
 		}
 		faults = append(faults, fmt.Errorf("the agent stopped, because %w. "+
-			"The agent first stepped down from its leases. Start the agent again", guard.ErrGone))
+			"Without that process, the agent cannot safely run a primary, so it stepped down from its leases. "+
+			"Start the agent again", guard.ErrGone))
 	}
 	wait, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
 	defer cancel()

@@ -42,7 +42,8 @@ func (c *command) Tell(_ context.Context, o guard.Order) error {
 		c.over = o.Term
 		return c.alarm.Set(0)
 	case o.Term <= c.over:
-		return errors.New("the self-fencing deadline has already passed, so the command is not allowed to run")
+		return errors.New("the command given to `witness-agent exec` is not allowed to run. " +
+			"The agent has already stepped down as the lease holder")
 	case o.Strike > 0:
 		c.strike.Store(int64(o.Strike))
 		c.tellKeeper()
@@ -146,6 +147,6 @@ func (c *command) down(ctx context.Context, how func(*guard.Kept)) error {
 	case <-k.Done:
 		return nil
 	case <-ctx.Done():
-		return errors.New("the command did not exit in time")
+		return errors.New("the command given to `witness-agent exec` did not exit in time after the agent signaled it to stop")
 	}
 }

@@ -116,11 +116,13 @@ func Parse(raw []byte) (*Config, error) {
 }
 
 func (l *Lease) check(seen map[string]bool) (faults []string) {
-	if !fileName.MatchString(l.Name) || seen[l.Name] {
-		faults = append(faults, "name: must be the name of a cluster in the Quorate configuration, and must be unique in this file")
+	if !fileName.MatchString(l.Name) {
+		faults = append(faults, "name: must be the name of a cluster in the Quorate configuration")
+	} else if seen[l.Name] {
+		faults = append(faults, "name: must be unique in this file, but an earlier lease has the same name")
 	}
 	if seen[l.Name] = true; l.Member == "" {
-		faults = append(faults, "member: is missing. Set it to this host's member name from the Quorate configuration")
+		faults = append(faults, "member: the setting is missing. Set it to this host's member name from the Quorate configuration")
 	}
 	if l.Timeout = cmp.Or(l.Timeout, 10*time.Minute); l.Timeout < time.Second {
 		faults = append(faults, "timeout: must be at least 1s")

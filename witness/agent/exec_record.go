@@ -207,7 +207,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		retry.Sleep(ctx, releasePause)
 	}
 	return fmt.Errorf("%w. A previous witness-agent process on this host exited without releasing the lease. "+
-		"The attempt to release it now timed out: %w", ErrNotGranted, errors.Join(err, ctx.Err()))
+		"The attempt to release it now timed out. Cause: %w", ErrNotGranted, errors.Join(err, ctx.Err()))
 }
 
 // readAbandoned locks and reads a record. It returns false if the record's agent is running, or if

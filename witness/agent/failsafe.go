@@ -61,7 +61,7 @@ func listenFailsafe(c FailsafeConfig, log *slog.Logger) *failsafeSocket {
 	conn, fallbackErr := net.ListenUDP("udp", &net.UDPAddr{})
 	if fallbackErr != nil {
 		log.Warn("failsafe mode is unavailable, because the agent cannot open a UDP port. "+
-			"A primary steps down if it cannot reach the witnesses", "err", fallbackErr)
+			"A primary on this host will therefore step down whenever it cannot reach the witnesses", "err", fallbackErr)
 		return nil
 	}
 	s := &failsafeSocket{conn}
@@ -171,7 +171,7 @@ func (h *holder) savePromises() error {
 	if err != nil {
 		err = fmt.Errorf("the agent cannot write %s: %w", h.failsafe.path, rootCause(err))
 	}
-	h.fault("promise", "failsafe mode is unavailable", err)
+	h.fault("promise", "failsafe mode, which keeps the primary writable without the witnesses, is unavailable", err)
 	return err
 }
 

@@ -93,7 +93,7 @@ func (d *disk) save(r core.Record) error {
 // lock waits until no other agent or guard has the folder.
 func lock(ctx context.Context, dir string, log *slog.Logger) (*os.File, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return nil, fmt.Errorf("state_dir: %w", err)
+		return nil, fmt.Errorf("cannot create the agent's state directory (state_dir): %w", err)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	for tries := 0; err == nil; tries++ {

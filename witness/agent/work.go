@@ -81,7 +81,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 	h.token.Store(&holder)
 	scope := h.scope(holder)
 	if err := h.guard.Tell(ctx, guard.Order{Lease: h.Name, Term: j.Term, Scope: new(scope)}); err != nil {
-		return err
+		return fmt.Errorf("cannot register the promotion with self-fencing: %w", err)
 	}
 	scope.Watch = func(ctx context.Context, group int) error {
 		ctx, cancel := context.WithTimeout(ctx, h.stopLimit)

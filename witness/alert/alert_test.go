@@ -237,7 +237,7 @@ func TestReview(t *testing.T) {
 	w.step = minute
 	w.hold(10*minute, down).hold(3*hour).hold(20*minute, down).hold(3*hour).hold(10*minute, of(alert.ClusterDown, "crm")).ack()
 	april := time.Date(2027, 4, 1, 9, 0, 0, 0, time.UTC)
-	must.Equal(t, w.s.Alerts.Monthly(april)[0].Text, "no operator acknowledged 2 of the 3 alerts in 2027-03: cluster/shop (2 times)")
+	must.Equal(t, w.s.Alerts.Monthly(april)[0].Text, "no operator acknowledged 2 of the 3 alerts in 2027-03. Unacknowledged alerts: cluster/shop (2 times)")
 	must.Equal(t, len(w.s.Alerts.Monthly(april.AddDate(0, 0, 9)))+len(w.s.Alerts.Monthly(april.AddDate(0, 1, 0))), 0)
 }
 

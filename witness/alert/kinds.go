@@ -77,9 +77,8 @@ var witnessKinds = []Kind{
 			"stopped",
 		Means: "Clusters whose primary is at the site are down until they fail over. All other problems at the site " +
 			"are grouped into this alert.",
-		Causes: "No witness and no host at the site responds, because the site has lost power or its network " +
-			"connection.",
-		Ends: "when a witness or a host at the site responds again",
+		Causes: "The site has lost power or its network connection, so none of its witnesses and hosts respond.",
+		Ends:   "when a witness or a host at the site responds again",
 		Do: "Find out whether the site has lost power or only its network connection.\n" +
 			"Run `witnessctl status`, and follow the steps for each cluster that is still down.\n" +
 			"If a failover is blocked and you know that the old primary's host is off, run `witnessctl fence " +
@@ -156,9 +155,9 @@ var witnessKinds = []Kind{
 		Louder:   true,
 		Title:    "a witness has lost its Raft log",
 		Next:     "the other witnesses continue to reject this witness",
-		Means: "The witness does not count toward the quorum. Without its Raft log, the witness could vote " +
-			"twice in one Raft election. The other witnesses therefore do not let it rejoin under the " +
-			"same name.",
+		Means: "The witness does not count toward the quorum. Without its Raft log, it has forgotten its votes and " +
+			"could vote twice in one election. To prevent a second vote, the other witnesses do not let it rejoin " +
+			"under the same name.",
 		Causes: "The witness started with an empty or different data directory, for example because its disk is " +
 			"not mounted.",
 		Ends: "when the witness has its Raft log again, or is removed",
@@ -180,8 +179,8 @@ var witnessKinds = []Kind{
 		Ends: "when an operator runs `witnessd confirm-move`, or the witness runs in its original location " +
 			"again",
 		Do: "Shut down all copies of the witness except one.\n" +
-			"If the remaining copy does not vote, run `witnessd confirm-move` on it. See " +
-			"docs/guides/replace-witness.md.",
+			"If the remaining witness still does not count toward the quorum, run `witnessd confirm-move` on its " +
+			"machine. See docs/guides/replace-witness.md.",
 	},
 	{
 		ID:       WitnessDiverged,
@@ -240,9 +239,9 @@ var witnessKinds = []Kind{
 		Severity: Info,
 		Title:    "clients may still use the old address of a witness",
 		Next:     "clients that still use the old address have one fewer witness to fall back on",
-		Means: "A client that still uses the old address has one fewer witness to fall back on. Quorate " +
-			"cannot read the configuration files of its clients, so this alert appears even if you have " +
-			"already updated them.",
+		Means: "A client that still uses a witness's old address has one fewer witness to fall back on. This alert " +
+			"appears even if you have already updated all clients, because Quorate cannot read their " +
+			"configuration files.",
 		Causes: "A witness has changed its address or was removed.",
 		Ends: "after one day. If the old address is in the `--server` list of witnessctl, the condition " +
 			"clears when you correct that list",
@@ -258,8 +257,8 @@ var witnessKinds = []Kind{
 		Causes:   "The certificate was not renewed in time.",
 		Ends:     "when the certificate is replaced with a newer certificate",
 		Do: "Run `witnessctl cert list` to see all certificates and their expiry dates.\n" +
-			"Renew the certificate. For a client, use `witnessctl cert issue`. A witness reloads renewed " +
-			"certificate files automatically.",
+			"Renew the certificate. To renew a client's certificate, use `witnessctl cert issue`. A witness " +
+			"reloads renewed certificate files automatically.",
 	},
 	{
 		ID:       Hardware,
@@ -268,8 +267,8 @@ var witnessKinds = []Kind{
 		Title:    "a witness has a hardware problem",
 		Next:     "the witness may fail",
 		Means:    "The witness may fail. The witness cluster would then tolerate fewer failures.",
-		Causes: "The witness has detected a problem with its power supply, temperature, disk or watchdog. An appliance " +
-			"also reports network and clock problems.",
+		Causes: "The witness has detected a problem with its power supply, temperature, disk or watchdog. On a " +
+			"Quorate appliance, network and clock problems also raise this alert.",
 		Ends: "when the witness no longer detects the problem. If the problem was a stalled disk, you must " +
 			"also restart the witness",
 		Do: "Run `witnessctl status`, and follow the steps shown for the problem. See also " +
@@ -281,13 +280,14 @@ var witnessKinds = []Kind{
 		Louder:   true,
 		Title:    "a background job on a witness has crashed",
 		Next:     "the witness keeps running and restarts the job, but the job may crash again",
-		Means: "The crashed job may not do its work. If it is the job that decides failovers or fences hosts, automatic " +
-			"failover may be unavailable.",
-		Causes: "A bug in Quorate caused a panic in a background job or a request. The alert names the function.",
-		Ends:   "ten minutes after the last panic",
+		Means: "The crashed job may not do its work. Automatic failover may be unavailable if the crashed job is " +
+			"responsible for failover decisions or fencing.",
+		Causes: "A bug in Quorate caused a panic in a background job or a request. The alert names the Go function " +
+			"that crashed.",
+		Ends: "ten minutes after the last panic",
 		Do: "Find the stack trace in the log of the witness, and report it as a bug.\n" +
-			"If the panic started after a change to a check, plan, receiver or zone, undo that configuration " +
-			"change.",
+			"If the panic started after you changed a health check, recovery plan, alert receiver or DNS zone, " +
+			"undo that change.",
 	},
 	{
 		ID:       Room,
@@ -307,8 +307,8 @@ var witnessKinds = []Kind{
 		Severity: Warning,
 		Title:    "a witness is rejecting a client",
 		Next:     "the witness continues to reject the client",
-		Means: "The rejected client cannot use this witness. If the client is a corosync node, the alert has " +
-			"the severity `warning`. For other clients, the severity is `info`.",
+		Means: "The rejected client cannot use this witness. This alert has the severity `warning` if the rejected " +
+			"client is a corosync node, and `info` for any other client.",
 		Causes: "The settings of a corosync cluster differ from those in the Quorate configuration. " +
 			"Alternatively, a client sent a DNS update without permission, or presented an untrusted certificate.",
 		Ends: "ten minutes after the last rejection",
@@ -359,9 +359,10 @@ var witnessKinds = []Kind{
 		Title:    "the clocks of the witnesses differ",
 		Next:     "certificate checks, signatures and timestamps may be wrong, but failover is not affected",
 		Means:    "Certificate checks, signatures and timestamps may be wrong. Failover decisions are not affected.",
-		Causes:   "A witness has no time server or cannot reach it, so two clocks are more than one second apart.",
-		Ends:     "within a minute after the clocks agree",
-		Do:       "Configure a reachable NTP server on the affected witness.",
+		Causes: "A witness has no reachable NTP server, so its clock differs from another witness's clock by more " +
+			"than one second.",
+		Ends: "within a minute after the clocks agree",
+		Do:   "Configure a reachable NTP server on the affected witness.",
 	},
 	{
 		ID:       Drift,
@@ -369,11 +370,12 @@ var witnessKinds = []Kind{
 		Title:    "the witnesses differ in software version or network setup",
 		Next:     "clients may see different behavior from different witnesses",
 		Means:    "A client may see different behavior, depending on which witness it connects to.",
-		Causes: "The witnesses differ in version, open ports or firewall rules, or a witness does not report its " +
-			"setup.",
+		Causes: "The witnesses differ in software version, open ports or firewall rules. This alert is also raised if " +
+			"a witness does not report these details.",
 		Ends: "within a minute after all witnesses report the same version, open ports and firewall rules",
 		Do: "Run `witnessctl doctor` to list the differences.\n" +
-			"If the versions differ, upgrade the remaining witnesses. Otherwise, correct the witness that differs.",
+			"If the software versions differ, upgrade the witnesses that run the older version. If the open ports " +
+			"or firewall rules differ, make them the same on all witnesses.",
 	},
 	{
 		ID:       Unguarded,

@@ -50,8 +50,8 @@ var tried = []Kind{
 		Severity: Warning,
 		Title:    "the TLS certificate of a monitored service expires soon",
 		Next:     "clients reject the service after the certificate expires",
-		Means: "Clients will reject the service when a certificate in its chain expires. The check's `warn_days` " +
-			"setting determines how early this alert is raised.",
+		Means: "Clients will reject the service when a certificate in its chain expires. The `warn_days` setting of " +
+			"the TLS health check sets how many days before the expiry this alert is raised.",
 		Causes: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
 		Ends:   "when the check sees a newer certificate",
 		Do: "Renew the certificate that the alert names.\n" +
@@ -64,9 +64,9 @@ var tried = []Kind{
 		Louder:   true,
 		Title:    "a cluster has no recent backup",
 		Next:     "a restore would take longer or lose more data",
-		Means:    "A restore of the database would take longer, lose more data or be impossible.",
-		Causes: "No backup has been reported within the check's `max_age`. Backups are failing or not scheduled, or " +
-			"witness-agent is not reporting them.",
+		Means:    "Without a recent backup, restoring the database could take longer, lose more data or be impossible.",
+		Causes: "Backups are failing or not scheduled, or witness-agent is not reporting them. This alert is raised " +
+			"when the newest reported backup is older than the `max_age` setting of the backup check.",
 		Ends: "within five minutes after a new backup",
 		Do: "Run `pgbackrest info` or `barman check`, and take a backup if there is no recent backup.\n" +
 			"If a recent backup exists, check the log of witness-agent on the backup host.",
@@ -98,8 +98,8 @@ var tried = []Kind{
 		Next:     "the lag is expected to exceed its limit within 15 minutes",
 		Means: "At the current rate, the replica's lag will exceed its limit within 15 minutes. A failover would " +
 			"then skip this replica, or lose more data than the RPO allows.",
-		Causes: "The lag has grown steadily for more than two minutes. The write load on the primary is high, or the " +
-			"replica's disk or network is slow.",
+		Causes: "The write load on the primary is high, or the replica's disk or network is slow. This alert is " +
+			"raised when the lag has grown steadily for more than two minutes.",
 		Ends: "when the lag stops growing",
 		Do: "Reduce the write load on the primary.\n" +
 			"Check the replica's disk and its network connection to the primary.",
@@ -112,11 +112,12 @@ var tried = []Kind{
 		Means: "Clients may see slow responses, and the slowdown may be an early sign of a failure. The " +
 			"alert names the affected value: a round-trip time, connection time, check duration, " +
 			"replication lag or lease renewal interval.",
-		Causes: "Network routing, disk performance or load has changed. The value was far above its baseline (its usual " +
-			"value at this hour) in 15 of the last 20 minutes.",
+		Causes: "Network routing, disk performance or load has changed. This alert is raised when a measurement was " +
+			"far above its usual value for this hour in 15 of the last 20 minutes.",
 		Ends: "when the value returns to normal. If the value stays high for three weeks, Quorate treats it " +
 			"as the new normal",
-		Do: "Run `witnessctl check baselines` to compare the value with its weekly baseline.\n" +
+		Do: "Run `witnessctl check baselines` to compare the current measurement with its usual value at this " +
+			"time of the week.\n" +
 			"Find out what has changed. If the change was intended, acknowledge the alert.",
 	},
 }

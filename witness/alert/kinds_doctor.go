@@ -30,11 +30,11 @@ var DoctorsKinds = []Kind{
 		Next:     "the witnesses may make different decisions",
 		Means: "Failover decisions may depend on which witness is the Raft leader, because the witnesses have " +
 			"computed different states from the same Raft log.",
-		Causes: "A faulty disk, faulty memory, or a bug in Quorate.",
+		Causes: "A witness has a faulty disk or faulty memory, or Quorate has a bug.",
 		Ends:   "when all witnesses have the same state",
 		Do: "Keep the logs of both witnesses for a bug report.\n" +
 			"Stop the witness whose state differs from the state of the other witnesses.\n" +
-			"Add that machine to the witness cluster again, under a new witness name.",
+			"Add the stopped witness's machine to the witness cluster again, under a new witness name.",
 	},
 	{
 		ID:       "config",
@@ -85,9 +85,9 @@ var DoctorsKinds = []Kind{
 		Next:     "slow disk writes delay every decision",
 		Means: "A slow disk delays failovers, because every decision must be written to disk. A witness that cannot " +
 			"write at all does not count toward the quorum.",
-		Causes: "A small test write with fsync failed or was slow. The disk is slow, failing, or shared with another " +
-			"busy workload.",
-		Ends: "when the test write succeeds quickly enough",
+		Causes: "The disk is slow, failing, or shared with another busy workload. The `doctor` command detects this " +
+			"with a small test write and fsync.",
+		Ends: "when a test write to the disk succeeds quickly enough",
 		Do:   "Move the data directory to a faster or dedicated disk.",
 	},
 	{
@@ -118,8 +118,8 @@ var DoctorsKinds = []Kind{
 		Title:    "the DNS port of a witness does not respond",
 		Next:     "resolvers query the other witnesses",
 		Means:    "Resolvers may get no DNS responses from this witness, and then have to query the other witnesses.",
-		Causes: "A test query from the witness's own machine got no response. A local firewall blocks the port, or the " +
-			"witness's DNS server has a problem.",
+		Causes: "A local firewall blocks the DNS port, or the witness's DNS server has a problem. The `doctor` " +
+			"command detects this with a test query from the witness's own machine.",
 		Ends: "when the DNS port responds",
 		Do: "Check the firewall rules on the witness.\n" +
 			"Check the log of the witness.",

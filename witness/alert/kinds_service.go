@@ -37,8 +37,8 @@ var serviceKinds = []Kind{
 		Ends:   "when the cluster has a new primary and the old primary has rejoined",
 		Do: "Wait for the failover to finish.\n" +
 			"Run `witnessctl cluster history CLUSTER` to find out why the primary failed.\n" +
-			"Run `witnessctl cluster explain CLUSTER` to check whether Quorate will power the fenced host back on, " +
-			"as it usually does. If the host will stay off, run `witnessctl fence on HOST`.",
+			"Run `witnessctl cluster explain CLUSTER` to see whether Quorate will power the old primary's host " +
+			"back on automatically. If Quorate will not, power the host on with `witnessctl fence on HOST`.",
 	},
 	{
 		ID:       Unprotected,
@@ -59,12 +59,12 @@ var serviceKinds = []Kind{
 		Severity: Info,
 		Title:    "a cluster is only partly protected",
 		Next:     "some kinds of failure may cause an outage that lasts until an operator intervenes",
-		Means: "The cluster fails over automatically if only the primary's host fails. After a larger " +
-			"failure, such as a site outage, the failover may need an operator or may rely on an " +
-			"unverified assumption.",
-		Causes: "If the primary's BMC or site failed, the failover would need an operator, or Quorate cannot " +
-			"predict the result. Alternatively, a fence device is untested, or a failover would only assume " +
-			"that the old primary has stopped.",
+		Means: "The cluster is protected against a failure of the primary's host alone. After a larger failure, such " +
+			"as a site outage, the failover may need an operator. It may also proceed without proof that the old " +
+			"primary has stopped.",
+		Causes: "The cluster would not fail over automatically if the primary's BMC or site failed, or Quorate cannot " +
+			"tell whether it would. This alert is also raised if a fence device is untested, or if a failover " +
+			"would proceed without proof that the old primary has stopped.",
 		Ends: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Do: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -75,16 +75,16 @@ var serviceKinds = []Kind{
 		For:      30 * time.Second,
 		Title:    "a cluster can no longer use one of its failover safeguards",
 		Next:     "after a site failure, the cluster may stay down until an operator intervenes",
-		Means: "If the old primary cannot be powered off, a failover may now be blocked. Until now, " +
-			"synchronous replication or a watchdog guaranteed that an unreachable primary could not keep " +
-			"committing writes. That safeguard is no longer in effect.",
+		Means: "A failover may now be blocked if Quorate cannot power off the failed primary. The cluster relied on " +
+			"synchronous replication or a watchdog to stop an unreachable primary from committing writes. That " +
+			"safeguard no longer works.",
 		Causes: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
 		Ends: "when the safeguard works again, or when the cluster's `accepted_evidence` setting no longer " +
 			"includes it",
 		Do: "Run `witnessctl status` to see which setting has changed, and restore the setting.\n" +
-			"If the change was intended, edit the cluster's `accepted_evidence`, which lists the " +
-			"safeguards that a failover may rely on. List only the safeguards that still work.\n" +
+			"If the change was intended, remove the lost safeguard from the cluster's `accepted_evidence` " +
+			"setting. This setting lists the safeguards that a failover may rely on.\n" +
 			"Run `witnessctl cluster show CLUSTER` to see which failures the cluster now survives.",
 	},
 	{
@@ -95,11 +95,12 @@ var serviceKinds = []Kind{
 		Next:     "a failure of the primary's site would need an operator and could lose acknowledged commits",
 		Means: "A failure of the primary's site can lose acknowledged commits, because no other site is guaranteed " +
 			"to have them.",
-		Causes: "No standby at another site is synchronous. If the cluster has no member at another site at " +
-			"all, the alert has the severity `info`.",
+		Causes: "No standby at another site is synchronous. If all members of the cluster are at one site, this alert " +
+			"has only the severity `info`.",
 		Ends: "when a standby at another site is synchronous",
-		Do: "With Patroni, force the choice of a synchronous standby at another site. Either tag the standbys at " +
-			"the primary's site `nosync`, or raise `synchronous_node_count` above the number of those standbys.\n" +
+		Do: "If you use Patroni, make it choose a synchronous standby at another site. To do so, set the `nosync` " +
+			"tag on every standby at the primary's site. Alternatively, set `synchronous_node_count` higher than " +
+			"the number of standbys at the primary's site.\n" +
 			"Without Patroni, run the synchronous standby at another site.",
 	},
 	{
@@ -171,9 +172,9 @@ var serviceKinds = []Kind{
 		For:      5 * time.Second,
 		Title:    "the etcd keys of a cluster are close to their quota",
 		Next:     "etcd writes that exceed the quota are rejected",
-		Means: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that " +
-			"exceed the quota. Each of Patroni's keys has its own quota. All other keys under the " +
-			"cluster's prefix share one quota.",
+		Means: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that exceed " +
+			"the quota. Each etcd key that Patroni writes has its own size quota. All other keys under the " +
+			"cluster's key prefix share one quota.",
 		Causes: "One of Patroni's keys, such as `history`, has grown large. Alternatively, a client other than " +
 			"Patroni writes under the cluster's prefix.",
 		Ends: "when usage falls below 75%",
@@ -209,8 +210,8 @@ var serviceKinds = []Kind{
 		Next:     "Quorate does not accept this device's power state as confirmation of fencing",
 		Means: "Quorate cannot confirm through this device that the host is fenced, so a failover may be blocked. " +
 			"The device may control the power of another machine.",
-		Causes: "The device reported the host as off while the host was running. The configuration names the wrong BMC " +
-			"or PDU outlet, or the cabling has changed.",
+		Causes: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. This alert is " +
+			"raised when a fence device reports a running host as powered off.",
 		Ends: "when the correct fence device is configured",
 		Do: "Configure the correct BMC or outlet for the host.\n" +
 			"Find out which machine the wrong device controls.",
@@ -220,8 +221,8 @@ var serviceKinds = []Kind{
 		Severity: Warning,
 		Title:    "two machines claim to be the same cluster member",
 		Next:     "requests from the second machine are rejected",
-		Means: "A second machine is using the name or the agent session of a member that already runs on " +
-			"another host. The witnesses reject all such requests from the second machine.",
+		Means: "A second machine identifies itself as a cluster member that already runs on another host. The " +
+			"witnesses reject the requests that the second machine sends as that member.",
 		Causes: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Ends:   "two minutes after the last request from the second machine",
 		Do: "Stop witness-agent on the second machine, or correct `member` in that machine's " +
@@ -234,10 +235,10 @@ var serviceKinds = []Kind{
 		Severity: Info,
 		Title:    "a member could be mistaken for another member",
 		Next:     "Quorate could fence the wrong host if an agent is configured with another member's name",
-		Means: "Quorate cannot verify which member sends a request. If an agent is configured with another " +
-			"member's name by mistake, Quorate could fence the wrong host.",
-		Causes: "A member connects from an IP address that the Quorate configuration does not list for its " +
-			"host. A member uses a credential that other members can also use.",
+		Means: "Quorate cannot verify which cluster member a request comes from. If a witness-agent is configured " +
+			"with another member's name by mistake, Quorate could fence the wrong host.",
+		Causes: "A member connects from an IP address that is not configured for the member's host. Alternatively, a " +
+			"member uses a credential that other members can also use.",
 		Ends: "when every member has reconnected from a configured address with its own credential",
 		Do: "Add the IP address that the member connects from to its host's `addresses`. If the address " +
 			"belongs to a NAT gateway or a proxy, add it to `nat_addresses` instead.\n" +
@@ -249,11 +250,13 @@ var serviceKinds = []Kind{
 		Severity: Info,
 		Title:    "a fence device is untested",
 		Next:     "a failover takes longer than with a tested fence device",
-		Means: "Quorate has not verified that the fence device controls the right host. A failover therefore " +
-			"also waits for the primary's lease to expire, which takes longer.",
+		Means: "Quorate has not verified that the fence device controls the right host. A failover is therefore " +
+			"slower, because Quorate waits for the old primary's lease to expire even after the device reports a " +
+			"power-off.",
 		Causes: "The host has never been powered off through this fence device.",
 		Ends:   "when every host of the cluster has been powered off once through its fence device",
-		Do:     "In a maintenance window, run `witnessctl fence reboot HOST` for one host at a time.",
+		Do: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. For Pacemaker, run " +
+			"`witnessctl fence reboot HOST` for one standby node at a time.",
 	},
 
 	// Orders, plans and drills.
@@ -296,7 +299,8 @@ var serviceKinds = []Kind{
 			"time or was not allowed to start.",
 		Ends: "when the drill passes, or an operator accepts the result",
 		Do: "Fix the cause that the alert names, and repeat the drill with `witnessctl drill run`.\n" +
-			"If the result needs no fix, accept it with `witnessctl report accept`, which clears this alert.",
+			"If nothing needs to be fixed, clear this alert by accepting the drill's result with `witnessctl " +
+			"report accept`.",
 	},
 	{
 		ID:       DrillOverdue,
@@ -306,8 +310,8 @@ var serviceKinds = []Kind{
 		Title:    "a drill is overdue",
 		Next:     "the Raft leader records the drill as missed",
 		Means:    "The recovery procedure that this drill covers has not been tested on schedule.",
-		Causes: "The clocks of the witnesses differ, so the drill only appears overdue to this witness. " +
-			"Alternatively, the witnesses have no quorum and cannot start the drill.",
+		Causes: "The witnesses have no quorum and cannot start the drill. Alternatively, the drill is not due yet, " +
+			"but this witness's clock is ahead of the other witnesses' clocks.",
 		Ends: "when the Raft leader records a result for the drill",
 		Do:   "Run `witnessctl doctor` to check the clocks and the quorum of the witnesses.",
 	},
@@ -348,11 +352,12 @@ var serviceKinds = []Kind{
 		Next:     "the override stays active until an operator removes it",
 		Means: "DNS responses for the pool may include a failed target or omit a healthy target, because the override " +
 			"takes precedence over the health checks.",
-		Causes: "An operator has forced a target up or down, or has frozen the pool's DNS responses (put the " +
-			"pool on hold). The override has no expiry time.",
+		Causes: "An operator has forced a target up or down, or has put the pool on hold, which freezes its DNS " +
+			"responses. The operator did not set an expiry time for this override.",
 		Ends: "when the override is removed",
-		Do: "When the override is no longer needed, remove it with `witnessctl dns override`. Use the argument " +
-			"`clear` for a target, or `release` for a pool that is on hold.",
+		Do: "When the override is no longer needed, remove it with `witnessctl dns override`. Pass `clear` to " +
+			"stop forcing a target up or down. Pass `release` to unfreeze the DNS responses of a pool that is on " +
+			"hold.",
 	},
 	{
 		ID:       ExternalRecord,

@@ -75,7 +75,7 @@ func (b *Board) Monthly(now time.Time) []Condition {
 	if count == 0 {
 		return nil
 	}
-	c := New(AlertsUnheeded, r.Month, "no operator acknowledged %d of the %s in %s: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
+	c := New(AlertsUnheeded, r.Month, "no operator acknowledged %d of the %s in %s. Unacknowledged alerts: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
 	c.Do = []api.Remedy{{Text: "review these alerts, fix recurring causes, and lower the severity of alerts that need no action:", Run: "witnessctl alert review " + r.Month}}
 	return []Condition{c}
 }

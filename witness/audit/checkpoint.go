@@ -168,8 +168,15 @@ func (tx Tx) signKey(c SignKey) {
 	}
 	public, err := ParsePublic(c.Public)
 	switch {
-	case err != nil || c.Node == "" || len(c.Node) > textutil.MaxNamed || old == nil && tx.State.signers.Len() >= maxSigners:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot publish the audit signing key, because the key or the witness name is invalid")
+	case err != nil:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot publish the audit signing key: %v", err)
+		return
+	case old == nil && tx.State.signers.Len() >= maxSigners:
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"cannot publish the audit signing key, because the limit of %d signing witnesses is reached", maxSigners)
+		return
+	case c.Node == "" || len(c.Node) > textutil.MaxNamed:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot publish the audit signing key, because the witness name is invalid")
 		return
 	case used != nil && used.Public == c.Public:
 		return
@@ -207,9 +214,14 @@ func (tx Tx) auditCheckpoint(c Checkpoint) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the signature of the audit log was rejected, because it does not match key %s", used.ID)
 		return
 	}
-	if c.Seq > tx.State.LastEvent() || old.Last != nil && c.Seq <= old.Last.Seq {
+	if c.Seq > tx.State.LastEvent() {
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"the signature of audit event %d was rejected, because the event does not exist yet", c.Seq)
+		return
+	}
+	if old.Last != nil && c.Seq <= old.Last.Seq {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the signature of audit event %d was rejected. "+
-			"Either the event does not exist yet, or witness %s has already signed this event or a later one", c.Seq, c.Node)
+			"Witness %s has already signed this event or a later one", c.Seq, c.Node)
 		return
 	}
 	next := *old

@@ -86,7 +86,7 @@ func (s *Trail) Forwards() []*Forward { return textutil.Values(s.forwards.All())
 func (s *Trail) LateCollectors() (out []string) {
 	for _, f := range s.forwards.All() {
 		if f.Stage != ForwardFine {
-			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
+			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. Cause: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
 		}
 	}
 	return out

@@ -166,7 +166,7 @@ type Backup struct {
 func Read(r io.Reader) (*Backup, error) {
 	files, err := unpack(r)
 	if err != nil {
-		return nil, fmt.Errorf("the file is damaged or is not a Quorate backup: %w", err)
+		return nil, fmt.Errorf("cannot read the file as a Quorate backup: %w", err)
 	}
 	b := &Backup{manifest: files[manifestName], sealed: files[contentName]}
 	if err := json.Unmarshal(b.manifest, &b.Manifest); err != nil || b.sealed == nil {
@@ -219,7 +219,7 @@ func (b *Backup) Open(key io.Reader) (*Content, error) {
 	}
 	plain, err := age.Decrypt(bytes.NewReader(b.sealed), ids...)
 	if err != nil {
-		return nil, fmt.Errorf("this key cannot decrypt the backup. Use the private key that belongs to %s: %w", strings.Join(b.Recipients, ", "), err)
+		return nil, fmt.Errorf("this key cannot decrypt the backup. Use the private key that belongs to the public key %s. Cause: %w", strings.Join(b.Recipients, ", "), err)
 	}
 	zip, err := gzip.NewReader(plain)
 	if err != nil {

@@ -81,7 +81,7 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	withdraws := p.Refuse && r.Effect() == api.EffectPending
 	switch {
 	case late && !p.Refuse && !replaces: // the leader has stalled since it decided
-		return entry.Errorf(entry.CodeConflict, "request %d: %s", r.ID, why)
+		return entry.Errorf(entry.CodeConflict, "cannot start request %d: %s", r.ID, why)
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", p.Request)
 	case p.Await && !s.wantsApproval(r):

@@ -51,12 +51,16 @@ func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 			return c.kind.MayDrop(c)
 		case spec == nil && c.PendingFence == nil:
 			continue
-		case spec != nil && (spec.Kind != c.Spec.Kind || spec.QnetdName() != c.Spec.QnetdName()):
+		case spec != nil && spec.Kind != c.Spec.Kind:
 			return entry.Refusedf("config.rebind",
-				"cannot change the kind or the corosync cluster name of the existing cluster %[1]s. "+
-					"Its kind is %[2]s, and its corosync cluster name is %[3]q. "+
+				"cannot change the kind of the existing cluster %s from %s to %s. "+
 					"Configure a new cluster with another name instead",
-				name, c.Spec.Kind, c.Spec.QnetdName())
+				name, c.Spec.Kind, spec.Kind)
+		case spec != nil && spec.QnetdName() != c.Spec.QnetdName():
+			return entry.Refusedf("config.rebind",
+				"cannot change the corosync cluster name of the existing cluster %s from %q to %q. "+
+					"Configure a new cluster with another name instead",
+				name, c.Spec.QnetdName(), spec.QnetdName())
 		case spec != nil && spec.Prefix() != c.Spec.Prefix():
 			return entry.Refusedf("config.rebind",
 				"cannot change the `namespace` or `scope` of cluster %s. Its etcd keys would move from %s to %s. "+

@@ -64,10 +64,16 @@ func (s *Registry) Evidence(c *Cluster) []Evidence {
 	for i := range all {
 		e := &all[i]
 		if e.Grade != host.GradeAssumed && !c.Spec.Unlocks(e.Grade) {
+			safeguard := "synchronous replication"
+			if e.Grade == host.GradeSelf {
+				safeguard = "a hardware watchdog"
+			}
+			fix := fmt.Sprintf("to rely on %s, make sure that it is set up, "+
+				"and add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Grade, c.Name)
 			*e = Evidence{
 				Grade: e.Grade,
-				Why:   fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped (see `accepted_evidence`)", c.Name, e.Grade),
-				Fix:   []api.Remedy{{Text: fmt.Sprintf("add %s to `accepted_evidence` in the configuration of %s", e.Grade, c.Name)}},
+				Why:   fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped. See `accepted_evidence`", c.Name, e.Grade),
+				Fix:   []api.Remedy{{Text: fix}},
 			}
 		}
 		if e.Grade == host.GradeSelf && e.Holds {
@@ -214,8 +220,11 @@ func checkRelease(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
 // checkRevoke refuses to end a live lease early, unless the state shows that the primary is
 // unreachable and that synchronous replication will allow a failover at once.
 func checkRevoke(s *Registry, c *Cluster) *entry.Error {
-	if c == nil || c.Lost() || !s.FastFailover(c.Spec) {
-		return entry.Unsafe("fast failover cannot start, because it is disabled or the primary has no valid lease")
+	if c == nil || c.Lost() {
+		return entry.Unsafe("fast failover cannot start, because the primary has no valid lease")
+	}
+	if !s.FastFailover(c.Spec) {
+		return entry.Unsafe("fast failover cannot start, because it is disabled for %s", c.Name)
 	}
 	if !suspected(s, c) {
 		return entry.Unsafe("fast failover requires two independent signals that %s is down", c.HolderHost)

@@ -41,7 +41,7 @@ func (q *RequestJudge) confirmOff() {
 		return
 	}
 	q.Plan("confirm.operator",
-		fmt.Sprintf("%s confirmed that %s is off: %s", q.Request.By, q.Request.Host, q.Request.Reason),
+		fmt.Sprintf("%s confirmed that %s is off%s", q.Request.By, q.Request.Host, message.Comment(q.Request.Reason)),
 		PlanItem{Kind: q.Request.Kind, Host: q.Request.Host})
 }
 
@@ -72,7 +72,7 @@ type RequestJudge struct {
 func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
 	if !ok && q.Request.Overrides(f.Rule) {
 		f.Verdict = health.Overridden
-		f.Text += ". Overridden by " + q.Request.By + ": " + q.Request.Reason
+		f.Text += ". Overridden by " + q.Request.By + message.Comment(q.Request.Reason)
 		if !slices.Contains(q.overrode, f.Rule) {
 			q.overrode = append(q.overrode, f.Rule)
 		}
@@ -89,7 +89,7 @@ func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
 // Plan settles the request. The caller may turn the plan into a refusal, a wait or a join.
 func (q *RequestJudge) Plan(rule, why string, items ...PlanItem) *Plan {
 	if len(items) > 0 && len(q.overrode) > 0 {
-		why += " (overrides " + strings.Join(q.overrode, ", ") + ")"
+		why += ". The request overrides " + strings.Join(q.overrode, ", ")
 	}
 	p := &Plan{Rule: rule, Why: why, Rules: q.Verdict.Findings, Actions: items, Request: q.Request.ID, Cluster: q.Request.Cluster}
 	if p.Cluster == "" {
@@ -129,7 +129,7 @@ func (q *RequestJudge) fenceOff() {
 	if !q.leadsToFailover() || !q.mayOff(name) {
 		return
 	}
-	q.Plan("fence.request", fmt.Sprintf("%s requested a power-off of %s: %s", q.Request.By, name, q.Request.Reason),
+	q.Plan("fence.request", fmt.Sprintf("%s requested a power-off of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
 		PlanItem{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 
@@ -185,7 +185,7 @@ func (q *RequestJudge) fenceOn() {
 	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Gate(q.State.RuleDevice(name)) || !q.Gate(ruleUnfence(q.State, name)) {
 		return
 	}
-	q.Plan("unfence.request", fmt.Sprintf("%s requested a power-on of %s: %s", q.Request.By, name, q.Request.Reason),
+	q.Plan("unfence.request", fmt.Sprintf("%s requested a power-on of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
 		PlanItem{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
 }
 

@@ -70,7 +70,7 @@ func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, hea
 	ok := hit <= max(n/2, 2)
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("hosts=%d members=%d window=%s", hit, n, window),
-		Text: fmt.Sprintf("including %s, %d of the %d hosts of %s would have been powered off within %s. The limit is %d",
+		Text: fmt.Sprintf("if %s were powered off too, %d of the %d hosts of %s would have been powered off within %s. The limit is %d",
 			host, hit, n, c.Name, window, max(n/2, 2)),
 	}
 }

@@ -71,12 +71,17 @@ func (v View) NextFailure(c *Cluster) health.Health {
 	}
 	for _, e := range evidence {
 		if e.Lost {
-			why := fmt.Sprintf("a failover can no longer rely on %s to prevent split-brain. "+
+			why := fmt.Sprintf("a failover can no longer rely on %s evidence to prevent split-brain. "+
 				"Reason: %s", e.Grade, e.Why)
 			assessments = append(assessments, Assessment{Cause: health.CauseEvidenceLost, Why: why, Fix: e.Fix})
 		}
 	}
 	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.rank() - b.rank() })
+	// The first scenario that needs an operator is reported, which would hide the site failure.
+	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Why == assessments[1].Why
+	if isHostAndBMC && outlook.Site == health.OutcomeManual {
+		worst.Why += ". A site failure would also need a manual failover"
+	}
 	conjunction := "and"
 	h := health.Of(c.Name, health.CauseReady, "", "failover is automatic if a host, its BMC or its site fails")
 	if worst.Cause != "" {
@@ -312,7 +317,7 @@ func EvidenceFixes(evidence []Evidence) (fix []api.Remedy) {
 		switch {
 		case e.Holds || e.Grade == host.GradeAssumed:
 		case len(e.Fix) == 0:
-			fix = append(fix, api.Remedy{Text: fmt.Sprintf("a failover cannot rely on %s at the moment: %s", e.Grade, e.Why)})
+			fix = append(fix, api.Remedy{Text: fmt.Sprintf("a failover cannot rely on %s evidence at the moment: %s", e.Grade, e.Why)})
 		default:
 			fix = append(fix, e.Fix...)
 		}

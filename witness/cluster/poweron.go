@@ -117,7 +117,7 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 		return &powerOnBlocker{rule: rulePowerOnOperator, why: "an operator requested or confirmed the power-off"}
 	}
 	if h.PowerOn.Attempts >= maxPowerOnAttempts {
-		why := fmt.Sprintf("%d attempts failed: %s", h.PowerOn.Attempts, h.PowerOn.LastError)
+		why := fmt.Sprintf("%d attempts failed. Last error: %s", h.PowerOn.Attempts, h.PowerOn.LastError)
 		return &powerOnBlocker{rule: rulePowerOnAttempts, why: why}
 	}
 	if err := s.CheckStartsReadOnly(name); err != nil {
@@ -165,7 +165,7 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	case state.Attempts == 0:
 		blocker.why = fmt.Sprintf("a fenced host stays off for at least %s", minOffTime)
 	default:
-		blocker.why = fmt.Sprintf("attempt %d of %d failed: %s", state.Attempts, maxPowerOnAttempts, state.LastError)
+		blocker.why = fmt.Sprintf("attempt %d of %d failed. Cause: %s", state.Attempts, maxPowerOnAttempts, state.LastError)
 	}
 	return blocker
 }

@@ -124,12 +124,16 @@ func (s *Registry) RuleProven(host string) (bool, health.Finding) {
 		text = fmt.Sprintf("the fence device of %[1]s is untested and might control another machine. "+
 			"Its power-off report is not trusted while %[1]s may %[2]s. "+
 			"Test the device in a maintenance window with `%[3]s`",
-			host, s.leads(host), proveBy(host))
+			host, s.leads(host), proveBy(s.Cluster(s.Placed[host].Cluster), host))
 	}
 	return ok, health.Finding{Rule: provenRule, Verdict: health.YesOrNo(ok), Text: text}
 }
 
-func proveBy(host string) string {
+// proveBy returns the command that tests the fence device of a host. c is its cluster, or nil.
+func proveBy(c *Cluster, host string) string {
+	if c != nil && c.Traits().SinglePrimary {
+		return "witnessctl cluster test-fencing " + c.Name
+	}
 	return "witnessctl fence reboot " + host + " --reason 'test the fence device'"
 }
 
@@ -151,7 +155,7 @@ func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []a
 }
 
 // untestedDevices returns the hosts of a cluster whose fence devices are untested, and the steps
-// that test the next one.
+// that test them.
 func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy) {
 	holds := func(m *MemberSpec) bool { return c.kind.Standing(s, c, m.Name).Holds }
 	var next *MemberSpec // a replica first
@@ -170,22 +174,19 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy)
 	}
 	r := api.Remedy{
 		Text: "in a maintenance window, test the fence devices by power-cycling one host at a time:",
-		Run:  proveBy(next.Host),
+		Run:  proveBy(c, next.Host),
 	}
-	switch {
-	case !holds(next):
-	case !c.Traits().SinglePrimary:
+	if c.Traits().SinglePrimary { // The command switches over and waits for `fence_window` as needed.
+		return hosts, []api.Remedy{r}
+	}
+	if holds(next) {
 		r.Text = "in a maintenance window, move the resources off " + next.Host + ", and then power-cycle it to test its fence device:"
 		r.Run += " --override fence.primary"
-	default:
-		do = append(do,
-			api.Remedy{Text: "in a maintenance window, switch " + c.Name + " over to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'test a fence device'"})
-		r.Text = "then power-cycle " + next.Host + " to test its fence device:"
 	}
 	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {
 		r.Text = "wait until `fence_window` (10 minutes by default) has passed since the other hosts were powered off. Then power-cycle " + next.Host + " to test its fence device:"
 	}
-	return hosts, append(do, r)
+	return hosts, []api.Remedy{r}
 }
 
 func gradeNotAccepted(spec *ClusterSpec, g host.Grade) message.Message {

@@ -37,7 +37,8 @@ func (q *RequestJudge) reboot() {
 		return
 	}
 	q.Plan("reboot.off",
-		fmt.Sprintf("%[2]s is being powered off for a reboot that %[1]s requested: %[3]s", q.Request.By, name, q.Request.Reason),
+		fmt.Sprintf("%[2]s is being powered off for a reboot that %[1]s requested%[3]s",
+			q.Request.By, name, message.Comment(q.Request.Reason)),
 		PlanItem{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 

@@ -168,14 +168,14 @@ func (r *Request) validate(s *Registry) *entry.Error {
 	}
 	for name, v := range map[string]string{"by": r.By, "reason": r.Reason, "key": r.Key} {
 		if len(v) > 500 {
-			faults = append(faults, name+" is longer than 500 characters")
+			faults = append(faults, "the field "+name+" is longer than 500 characters")
 		}
 	}
 	if r.Timeout < 0 || r.Timeout > maxTimeout {
 		faults = append(faults, fmt.Sprintf("timeout must be between 0s and %s", maxTimeout))
 	}
 	if len(r.Requester) > 200 {
-		faults = append(faults, "requester is longer than 200 characters")
+		faults = append(faults, "the field requester is longer than 200 characters")
 	}
 	if r.Host != "" && r.Cluster != "" {
 		faults = append(faults, "a request must name a host or a cluster, not both")

@@ -56,7 +56,7 @@ func UnknownOverrides(overrides, known []string, subject string) (errs []string)
 	for _, rule := range overrides {
 		if !slices.Contains(known, rule) {
 			errs = append(errs,
-				fmt.Sprintf("override: %s cannot override the rule %q. %s", subject, textutil.Clip(rule), choices))
+				fmt.Sprintf("%s cannot override the rule %q. %s", subject, textutil.Clip(rule), choices))
 		}
 	}
 	return errs
@@ -65,7 +65,7 @@ func UnknownOverrides(overrides, known []string, subject string) (errs []string)
 // OverrideErrors returns a validation error for each override that does not apply to a request.
 func (s *Registry) OverrideErrors(r *Request) []string {
 	if len(r.Override) > maxOverrides {
-		return []string{fmt.Sprintf("override: a request can override at most %d rules", maxOverrides)}
+		return []string{fmt.Sprintf("a request can override at most %d rules", maxOverrides)}
 	}
 	if len(r.Override) == 0 {
 		return nil

@@ -70,10 +70,11 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 		return
 	}
 	if strings.Contains(c.Scope, "/") || strings.Contains(own, "//") || strings.HasPrefix(own, "/./") || strings.Contains(own, "/../") {
-		v.Add(p+".scope",
-			"cluster %q has the invalid etcd key prefix %s. "+
-				"`scope` must not contain a slash, and `namespace` must not have an empty segment",
-			c.Name, own)
+		advice := "The prefix must not have an empty segment or a segment of dots. Check `namespace` and `scope`"
+		if strings.Contains(c.Scope, "/") {
+			advice = "`scope` must not contain a slash"
+		}
+		v.Add(p+".scope", "cluster %q has the invalid etcd key prefix %s. %s", c.Name, own, advice)
 		return
 	}
 	if other, dup := seen[own]; dup {
@@ -149,9 +150,9 @@ func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec, traits Traits) 
 		at := fmt.Sprintf("%s.accepted_evidence[%d]", p, i)
 		switch {
 		case !slices.Contains(unlockable, g):
-			v.Add(at, "%q is not one of %s, %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson)
+			v.Add(at, "in `accepted_evidence`, %q is not one of %s, %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson)
 		case seen[g]:
-			v.Add(at, "%q is listed twice", g)
+			v.Add(at, "%q is listed twice in `accepted_evidence`", g)
 		case g == host.GradeSync && !traits.SyncEvidence:
 			v.Add(at, "the evidence %s is supported only for Patroni clusters. Remove it", g)
 		}

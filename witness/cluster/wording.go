@@ -21,6 +21,11 @@ func UnconfirmedText(c *Cluster, attempts int) string {
 		c.Name, c.PendingFence.Host, c.Holder, textutil.Count(attempts, "attempt"))
 }
 
+// RetryingText is [UnconfirmedText] while the next attempt is in progress.
+func RetryingText(c *Cluster, attempts int) string {
+	return UnconfirmedText(c, attempts) + ". The witnesses are trying again"
+}
+
 // Ineligible names a member together with the reason why it cannot be promoted.
 func Ineligible(member, reason string) string { return member + " (" + reason + ")" }
 

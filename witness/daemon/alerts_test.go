@@ -63,7 +63,7 @@ receivers:
 		result = get[api.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
 		return result != nil
 	})
-	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob acknowledged the test alert: awake", "receiver anna accepted", "receiver bob accepted")
+	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob acknowledged the test alert (reason: awake)", "receiver anna accepted", "receiver bob accepted")
 }
 
 // After a power failure one witness comes back alone. It may apply nothing of its log, and has to know whom to tell.

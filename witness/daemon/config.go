@@ -213,8 +213,11 @@ func (c *Config) Validate() error {
 				"Use a scheme, a lowercase host name and an optional port, such as https://status.example.org", origin)
 		}
 	}
-	if c.Etcd.Connections < 0 || c.Probe.Rate < 0 {
-		add("`etcd.max_connections` and `probe.clusters_per_second` must not be negative. Omit them to use the defaults")
+	if c.Etcd.Connections < 0 {
+		add("`etcd.max_connections` must not be negative. Omit it to use the default")
+	}
+	if c.Probe.Rate < 0 {
+		add("`probe.clusters_per_second` must not be negative. Omit it to use the default")
 	}
 	for name, url := range map[string]string{"etcd.advertise": c.Etcd.Advertise, "http.advertise": c.HTTP.Advertise} {
 		if url != "" && !strings.HasPrefix(url, "http://") && !strings.HasPrefix(url, "https://") {

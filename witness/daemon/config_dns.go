@@ -47,12 +47,12 @@ func (c *DNSConfig) signingKeys() (map[string][]dnsfailover.SigningKey, error) {
 	for i, k := range c.Keys {
 		text, err := os.ReadFile(k.File)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("dns.keys[%d]: %w", i, err))
+			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot read the DNSSEC key file: %w", i, err))
 			continue
 		}
 		key := dnsfailover.SigningKey{Private: string(text), SEP: k.SEP, Published: k.Published}
 		if _, err := key.DS(k.Zone); err != nil {
-			faults = append(faults, fmt.Errorf("dns.keys[%d]: %s: %w", i, k.File, err))
+			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot use the DNSSEC key in %s: %w", i, k.File, err))
 		}
 		zone := strings.ToLower(strings.TrimSuffix(k.Zone, ".")) + "."
 		out[zone] = append(out[zone], key)

@@ -109,7 +109,7 @@ func (p *parts) openDNS() error {
 		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Node, Version: p.cfg.version,
 		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
 		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {
-			p.rejected.Keep(drift.PortDNS, key, client, "zone "+zone+": "+why)
+			p.rejected.Keep(drift.PortDNS, key, client, "DNS update of zone "+zone+": "+why)
 		}),
 	})
 	if err != nil {
@@ -137,7 +137,7 @@ func (p *parts) openHTTP() error {
 		panics.Go(func() { ended <- panics.Try(func() error { return web.Serve(l) }) })
 		select {
 		case err := <-ended:
-			return errors.Join(fmt.Errorf("HTTP API: %w", err), web.Close())
+			return errors.Join(fmt.Errorf("the HTTP API has stopped serving: %w", err), web.Close())
 		case <-ctx.Done():
 		}
 		defer func() { <-ended }()

@@ -36,7 +36,8 @@ func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Restore)
 // sayBegin says from where everything goes on, and that this was taken from a clock.
 func sayBegin(w io.Writer, who string, s *witness.State) {
 	fmt.Fprintf(w, "%s has the new witness cluster ID %016x.\n", who, s.ClusterID)
-	fmt.Fprintf(w, "Epochs, etcd revisions and DNS serials must never decrease. They are now based on the current time, %s.\n"+
+	fmt.Fprintf(w, "Epochs (the numbers of successive primaries), etcd revisions and DNS serials must never decrease.\n"+
+		"They are now based on the current time, %s.\n"+
 		"If that time is wrong, start over and give the correct time with --clock.\n"+
 		"A wrong time could make these numbers decrease in a later restore.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))

@@ -172,7 +172,8 @@ func checkPorts(ctx context.Context, p *Machine) []api.Condition {
 		if portTaken(err) {
 			do = "stop the program that uses the port (`ss -lntup` shows it), or choose another port"
 		}
-		out = append(out, one(true, do, "%s: the witness cannot listen on %s over %s: %v", l.Setting, l.Addr, l.Network, err)...)
+		out = append(out, one(true, do, "the witness cannot listen on %s over %s (setting %s): %v",
+			l.Addr, l.Network, l.Setting, err)...)
 	}
 	return out
 }

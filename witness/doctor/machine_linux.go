@@ -27,7 +27,7 @@ func checkOwner(_ context.Context, p *Machine) []api.Condition {
 		return one(true, "correct the path and the owner of the data directory", "cannot access the data directory: %v", err)
 	}
 	if !info.IsDir() {
-		return one(true, "correct `data_dir` in the witness configuration", "%s is not a directory", p.Data)
+		return one(true, "correct `data_dir` in the witness configuration", "the configured data path %s is not a directory", p.Data)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
 		return one(false, "chmod 700 "+p.Data, "other users can access the data directory, which contains keys (mode %04o)", info.Mode().Perm())

@@ -38,7 +38,7 @@ func checkReach(_ context.Context, c *Witnesses) (out []api.Condition) {
 			out = append(out, one(c.Best == nil, "the witness is running but returned an error, so follow the advice in that error", "cannot get the status from %s: %v", server, apiErr)...)
 			continue
 		}
-		out = append(out, one(c.Best == nil, c.howToStart(server)+", or correct --server", "%s is unreachable: %v", server, c.Errs[server])...)
+		out = append(out, one(c.Best == nil, c.howToStart(server)+", or correct --server", "the witness at %s is unreachable: %v", server, c.Errs[server])...)
 	}
 	return out
 }

@@ -90,12 +90,12 @@ func Compare(all []Heard, now time.Time) []Difference {
 		heard = append(heard, h)
 	}
 	slices.SortFunc(heard, func(a, b Heard) int { return cmp.Compare(a.Node, b.Node) })
-	odd(heard, "drift.version", false, "version", func([]string) []api.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
+	odd(heard, "drift.version", false, "the Quorate version", func([]string) []api.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
 	updateZones := each("update the tzdata package, and then restart the witness:", "systemctl restart witnessd")
-	odd(heard, "drift.version", false, "time zone data", updateZones, func(r *Self) string { return r.TZData }, add)
+	odd(heard, "drift.version", false, "the version of the time zone data", updateZones, func(r *Self) string { return r.TZData }, add)
 	settings(heard, add)
 	sockets(heard, add)
-	odd(heard, "drift.firewall", false, "firewall", each("compare the firewall rules with those of another witness:", "nft list ruleset"), func(r *Self) string { return r.Firewall }, add)
+	odd(heard, "drift.firewall", false, "the rule set of the firewall", each("compare the firewall rules with those of another witness:", "nft list ruleset"), func(r *Self) string { return r.Firewall }, add)
 	for i := range heard {
 		certificates(&heard[i], now, add)
 		clock(&heard[i], add)
@@ -166,7 +166,7 @@ func settings(heard []Heard, add func(Difference)) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		odd(heard, "drift.settings", true, name, each("set "+name+" in witnessd.yaml to the same value as on the other witnesses, and then restart the witness:", "systemctl restart witnessd"),
+		odd(heard, "drift.settings", true, "the setting "+name, each("set "+name+" in witnessd.yaml to the same value as on the other witnesses, and then restart the witness:", "systemctl restart witnessd"),
 			func(r *Self) string { return cmp.Or(r.Settings[name], "none") }, add)
 	}
 }

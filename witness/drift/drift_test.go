@@ -64,7 +64,7 @@ func TestCompare(t *testing.T) {
 		}, "drift.hardware w2", "w2: its power"},
 		{"a renamed corosync cluster", func(h []Heard) {
 			h[1].Refused = []Refusal{{Port: PortQnetd, Who: "shop2", From: "10.0.0.5", Why: "it is not declared here", Count: 9}}
-		}, "drift.refused w2", `the corosync cluster "shop2" at 10.0.0.5: it is not declared`},
+		}, "drift.refused w2", `the corosync cluster "shop2", which connects from 10.0.0.5: it is not declared`},
 		{"a client with an old certificate", func(h []Heard) {
 			h[2].Refused = []Refusal{{Port: "etcd", Who: "db7", From: "10.0.0.7", Why: "expired certificate", Count: 2}}
 		}, "drift.refused w3", "rejects db7 on its etcd port"},

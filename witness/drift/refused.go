@@ -29,7 +29,7 @@ func refused(s *Self, add func(Difference)) {
 		switch r.Port {
 		case PortQnetd:
 			d.Grave = true // it runs without its quorum device
-			d.Text = fmt.Sprintf("%s rejects the corosync cluster %q at %s: %s", s.Node, r.Who, r.From, r.Why)
+			d.Text = fmt.Sprintf("%s rejects the corosync cluster %q, which connects from %s: %s", s.Node, r.Who, r.From, r.Why)
 			d.Do = []api.Remedy{{Text: "copy corosync.conf from one of the cluster's nodes. Use the copy to update the cluster's configuration and certificate:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
 		case PortDNS:
 			d.Text = fmt.Sprintf("%s rejected DNS updates with key %s from %s in the last 10 minutes: %s", s.Node, r.Who, r.From, r.Why)

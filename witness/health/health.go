@@ -141,7 +141,7 @@ var HealthCauses = []HealthCause{
 	},
 	{
 		CauseUntested, Partial, "a fence device is untested, so it may be connected to the wrong machine",
-		"run `witnessctl fence reboot HOST` in a maintenance window",
+		"in a maintenance window, run `witnessctl cluster test-fencing CLUSTER` (Pacemaker: `witnessctl fence reboot HOST`)",
 	},
 	{CauseUnknownSite, Partial, "a host or a witness has no site, so the effect of a site failure is unknown", "set `site` for all hosts and witnesses"},
 	{CauseApplyLag, Partial, "all replicas are behind in applying the changes they received, so a failover would be delayed", "find out what slows down or blocks replication"},
@@ -156,7 +156,7 @@ var HealthCauses = []HealthCause{
 	},
 	{
 		CausePaused, Unprotected, "the cluster is in maintenance mode and does not fail over",
-		"run `patronictl resume`, or `witnessctl cluster resume` for a lease cluster",
+		"run `patronictl -c /etc/patroni/config.yml resume`, or `witnessctl cluster resume` for a lease cluster",
 	},
 	{
 		CauseNoCandidate, Unprotected, "no replica could be promoted if the primary failed",

@@ -107,13 +107,13 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 	if all && len(sites) == 1 {
 		out = append(out, Risk{"site", sites[0], "", fmt.Sprintf(
 			"%s cannot be fenced if site %s fails, because all its fence devices are at that site. "+
-				"Automatic failover then needs synchronous replication or a watchdog", h.Name, sites[0])})
+				"Automatic failover then relies on synchronous replication or a watchdog", h.Name, sites[0])})
 	}
 	switch {
 	case len(switching) == 1:
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
 			"%s is the only fence device of %s. If the host and the device fail together, "+
-				"automatic failover needs synchronous replication or a watchdog. "+
+				"automatic failover relies on synchronous replication or a watchdog. "+
 				"Adding a PDU as a second fencing level covers a failed BMC, but not a site failure", switching[0], h.Name)})
 	case len(switching) == 0 && len(h.Fence) > 0:
 		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf(

@@ -190,11 +190,15 @@ func RuleSession(v View, host string) (bool, health.Finding) {
 		}
 	}
 	ok := down > 0 && up == 0
+	text := "no witness reports that " + host + " has disconnected"
+	if down > 0 {
+		text = fmt.Sprintf("%s has lost its connections to %s and is %s", host, textutil.Count(down, "witness"),
+			textutil.Either(up == 0, "connected to no other witness", "still connected to "+textutil.Count(up, "witness")))
+	}
 	return ok, health.Finding{
 		Rule: "signal.session", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("disconnected_from=%d connected_to=%d", down, up),
-		Text: fmt.Sprintf("%s has lost its connections to %s and is still connected to %d", host,
-			textutil.Count(down, "witness"), up),
+		Text:   text,
 	}
 }
 
@@ -232,9 +236,9 @@ func RuleHeard(v View, host string) (bool, health.Finding) {
 		switch {
 		case v.Now.Sub(sig.At) > signalFresh:
 		case sig.Kind == SignalTurnedAway:
-			refused = append(refused, fmt.Sprintf("%s rejected its requests (%s)", sig.Witness, sig.Detail))
+			refused = append(refused, fmt.Sprintf("witness %s rejected the host's requests (%s)", sig.Witness, sig.Detail))
 		case sig.Kind == SignalDeaf:
-			deaf = append(deaf, fmt.Sprintf("%s was overloaded (%s)", sig.Witness, sig.Detail))
+			deaf = append(deaf, fmt.Sprintf("witness %s was overloaded (%s)", sig.Witness, sig.Detail))
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })
 		}
 	}
@@ -242,6 +246,6 @@ func RuleHeard(v View, host string) (bool, health.Finding) {
 	ok := len(refused) == 0 && (len(deaf) == 0 || len(listening) > len(v.Voters)/2)
 	f.Verdict = health.YesOrNo(ok)
 	f.Text = textutil.Either(ok, "there is no sign that "+host+" only appears to be down because a witness is overloaded",
-		fmt.Sprintf("%s may still be healthy and only appear to be down, because %s", host, strings.Join(append(refused, deaf...), ", ")))
+		fmt.Sprintf("%s may still be healthy and only appear to be down: %s", host, strings.Join(append(refused, deaf...), ", ")))
 	return ok, f
 }

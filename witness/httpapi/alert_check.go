@@ -11,7 +11,6 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
 )
@@ -46,8 +45,8 @@ func (in *reportBackupInput) target(s *witness.State) access.Target {
 
 func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.BackupReported, error) {
 	s := a.b.State()
-	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Body.Host) == nil {
-		return api.BackupReported{}, errorf(entry.CodeNotFound, "cannot accept the backup report, because cluster %q or host %q is not configured. Correct the task in agent.yaml", in.Cluster, in.Body.Host)
+	if err := checkAgentTask(s, "cannot accept the backup report", in.Cluster, in.Body.Host); err != nil {
+		return api.BackupReported{}, err
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
 		return api.BackupReported{}, err

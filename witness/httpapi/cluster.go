@@ -83,6 +83,7 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 		way = cluster.Way{Do: h.Do}
 	}
 	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.Missing, Do: way.Do}
+	out.Sentence += describeLastFailover(s.Cluster(in.Cluster))
 	if ver.Plan != nil {
 		out.Plan = apiconv.Decision(ver.Plan)
 		out.Plan.Rules = nil // they are the findings
@@ -91,6 +92,19 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 		out.Sentence = "this witness has had no quorum for " + ago(a.b.Node().Contact) + ", so its information may be outdated. Last known state: " + out.Sentence
 	}
 	return out, nil
+}
+
+// describeLastFailover returns sentences to append if the working primary took over without a switchover.
+func describeLastFailover(c *cluster.Cluster) string {
+	if c.Lost() || len(c.Runs) == 0 {
+		return ""
+	}
+	run := c.Runs[len(c.Runs)-1]
+	if run.Kind == cluster.RunSwitchover || run.NewEpoch != c.Epoch {
+		return ""
+	}
+	return ". " + c.Holder + " became the primary in the last " + run.Kind +
+		". For details, run `witnessctl cluster history " + c.Name + " --id last`"
 }
 
 func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (api.History, error) {

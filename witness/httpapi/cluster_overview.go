@@ -79,7 +79,7 @@ func viewPath(v witness.View, name string, step host.FenceStep) api.PathView {
 		case v.Lost > 0 || slices.Contains(v.Able(), p.Witness):
 			ready = append(ready, p.Witness)
 		default:
-			faults = append(faults, p.Witness+" can reach the device, but that witness is down or unhealthy")
+			faults = append(faults, p.Witness+" is down or unhealthy, so its last check of the device is outdated")
 		}
 	}
 	checked := textutil.Either(len(ready) > 0, "reachable from "+strings.Join(ready, ", "), "no witness has checked the device")

@@ -32,6 +32,9 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 			m := &out.Members[i]
 			report := record.Copy(m.Name).Report
 			m.Position = report.Position
+			if !lease.IsLagKnown(c, m.Name) {
+				m.Lag = nil
+			}
 			m.Maintenance = report.Maintenance
 			m.Warnings = lease.Warnings(c, m.Name)
 		}

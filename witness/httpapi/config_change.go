@@ -50,7 +50,7 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	}
 	cfg, faults := edit(s.Config, a.checks(s))
 	if cfg == nil {
-		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied: " + faults.Error(), Faults: faults}
+		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied:\n" + faults.Error(), Faults: faults}
 	}
 	stale := in.Base != 0 && in.Base != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {

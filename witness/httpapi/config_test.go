@@ -182,7 +182,7 @@ func TestRecordsAreChecked(t *testing.T) {
 	d.serve(httpapi.Options{Checks: manifest.Checks{Zones: view.Check, Records: view.CheckRecords}, ZoneWarnings: view.Warnings})
 	const zone = "zones:\n- name: db.test\n  ns: [{name: ns, address: 10.0.0.1}]\n  records: |\n    www A 192.0.2.1\n"
 	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", "sites: [{nom: a}]\n"+zone+"    mail MX here\n").Faults.Error()
-	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: MX: "here" is not valid for the field Pref`)
+	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: "here" is not valid for the field Pref of this MX record`)
 	good := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate?file=my.yaml", zone+"    app CNAME primary.pg\n")
 	if !good.Valid || len(good.Warnings) != 1 || !strings.HasPrefix(good.Warnings.Error(), "my.yaml:6: app.db.test. CNAME points to primary.pg.db.test.") {
 		t.Errorf("%+v", good)

@@ -107,7 +107,7 @@ func parseFor(text string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d <= 0 {
-		return 0, errorf(entry.CodeInvalid, "for: %q must be a positive duration, such as 30m", text)
+		return 0, errorf(entry.CodeInvalid, "the parameter `for` must be a positive duration such as 30m, not %q", text)
 	}
 	return d, nil
 }

@@ -57,7 +57,8 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command
 		return nil, errorf(entry.CodeConflict, "DNSSEC is already being disabled for zone %s. See `witnessctl dns key list`",
 			strings.TrimSuffix(keys[at].Zone, "."))
 	case at < 0:
-		return nil, errorf(entry.CodeConflict, "zone %s has no DNSSEC key that is waiting for its DS record. Check `witnessctl dns key list`", in.Zone)
+		return nil, errorf(entry.CodeConflict, "zone %s has no DNSSEC key that is waiting for its DS record in the parent zone. "+
+			"Check `witnessctl dns key list`", in.Zone)
 	}
 	stage := map[string]string{"": zone.KeyActive, "start": zone.KeyEnding, "ds-withdrawn": zone.KeyLeaving, "cancel": zone.KeyIncoming}[in.Body.Leave]
 	return zone.MoveZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTime: wait, By: by}, nil

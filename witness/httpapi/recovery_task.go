@@ -23,9 +23,21 @@ func (in *tasksInput) target(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Host)
 }
 
+// checkAgentTask returns an error that starts with impact if an agent names an unknown cluster or host.
+func checkAgentTask(s *witness.State, impact, clusterName, hostName string) error {
+	const format = "%s, because %s %q is not configured. Correct the task in agent.yaml"
+	switch {
+	case s.Cluster(clusterName) == nil:
+		return errorf(entry.CodeNotFound, format, impact, "cluster", clusterName)
+	case s.Config.Host(hostName) == nil:
+		return errorf(entry.CodeNotFound, format, impact, "host", hostName)
+	}
+	return nil
+}
+
 func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (api.TasksBody, error) {
-	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Host) == nil {
-		return api.TasksBody{}, errorf(entry.CodeNotFound, "cannot list the agent's tasks, because cluster %q or host %q is not configured. Correct the task in agent.yaml", in.Cluster, in.Host)
+	if err := checkAgentTask(s, "cannot list the agent's tasks", in.Cluster, in.Host); err != nil {
+		return api.TasksBody{}, err
 	}
 	if err := checkNotOtherHost(ctx, s, in.Host); err != nil {
 		return api.TasksBody{}, err
@@ -87,7 +99,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskEnded, err
 	case c == nil || step == nil || step.Cluster != in.Cluster || step.Agent != o.Host:
 		return api.TaskEnded{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
 	case o.From != "" && c.Spec.Member(o.From) == nil:
-		return api.TaskEnded{}, errorf(entry.CodeInvalid, "from: %q is not a member of %s", o.From, in.Cluster)
+		return api.TaskEnded{}, errorf(entry.CodeInvalid, "the field `from` is invalid, because %q is not a member of %s", o.From, in.Cluster)
 	case step.Over():
 		return api.TaskEnded{}, nil
 	}

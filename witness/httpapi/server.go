@@ -284,7 +284,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if p := r.URL.EscapedPath(); p != path.Clean(p) { // the router would redirect, and an empty name would turn it into another operation
-		a.refuse(dw, r, errorf(entry.CodeNotFound, "the URL path %s is invalid, because a segment is empty or a dot. Check for a missing name", p))
+		a.refuse(dw, r, errorf(entry.CodeNotFound, "the URL path %s is invalid. One of its segments is empty, `.` or `..`. Check for a missing name", p))
 		return
 	}
 	a.mux.ServeHTTP(dw, r)

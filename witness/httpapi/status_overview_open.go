@@ -40,7 +40,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 				continue
 			}
 			step := e.Step(id)
-			text := fmt.Sprintf("%s is waiting for approval at step %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), textutil.Because(e.Who.Reason))
+			text := fmt.Sprintf("%s is waiting for approval at step %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), requestReason(e.Who.Reason))
 			out = append(out, api.Gate{
 				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
 				Left: seconds(max(step.Began.Add(step.Limit()).Sub(v.Now)-s.Leaderless, 0)), MayAgree: mayAgree(ctx, s, e, step),
@@ -51,7 +51,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 		if r.Status != cluster.StatusApproval || !sees(r.Cluster, r.Host) {
 			continue
 		}
-		text := fmt.Sprintf("%s of %s is waiting for approval from a second user%s", r.Kind, r.Host+r.Cluster, textutil.Because(r.Reason))
+		text := fmt.Sprintf("%s of %s is waiting for approval from a second user%s", r.Kind, r.Host+r.Cluster, requestReason(r.Reason))
 		g := api.Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires.Sub(v.Now), 0))}
 		for name := range s.AffectedNames(r.Cluster, r.Host) {
 			if sees(name, "") {
@@ -62,6 +62,14 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 		out = append(out, g)
 	}
 	return out
+}
+
+// requestReason returns the requester's comment as a further sentence, or "" if there is none.
+func requestReason(reason string) string {
+	if strings.TrimSpace(reason) == "" {
+		return ""
+	}
+	return ". Reason for the request: " + reason
 }
 
 func executionName(e *recovery.Execution) string {

@@ -77,7 +77,7 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 	}
 	next, err := snap.restore()
 	if err != nil {
-		return fmt.Errorf("the key-value snapshot is damaged. Use another snapshot. Cause: %w", err)
+		return fmt.Errorf("the key-value snapshot is damaged: %w", err)
 	}
 	*s = *next
 	return nil

@@ -81,7 +81,7 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 			if old.settings[k] == "" || !sameOpenly(old, s) {
 				faults = append(faults, host.Fault{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
-					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its %s. "+
+					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its `%s` setting. "+
 						"The placeholder %s means the stored secret, which cannot be reused with new or changed settings", s.what, k, Mask),
 				})
 				continue

@@ -134,7 +134,7 @@ func (j *memberJudge) find(name string) *Member {
 // refuse notes the first rule that forbids the change, unless it is overridden.
 func (j *memberJudge) refuse(rule string, overridable bool, format string, args ...any) {
 	if overridable && slices.Contains(j.change.Override, rule) {
-		j.v.Warnings = append(j.v.Warnings, rule+" is overridden: "+fmt.Sprintf(format, args...))
+		j.v.Warnings = append(j.v.Warnings, rule+" was overridden, although it would forbid this change: "+fmt.Sprintf(format, args...))
 		return
 	}
 	if j.v.Rule == "" {
@@ -214,7 +214,7 @@ func (j *memberJudge) promote(name string) error {
 	}
 	if why := j.leansOn(name); why != "" && j.change.Op != MemberReplace {
 		if j.change.Op == MemberAdd && !slices.Contains(j.change.Override, ruleNewcomer) {
-			j.v.Warnings = append(j.v.Warnings, name+" is added as a non-voting witness for now: "+why)
+			j.v.Warnings = append(j.v.Warnings, name+" is added as a non-voting witness for now. "+why)
 			return nil
 		}
 		j.refuse(ruleNewcomer, true, "%s", why)

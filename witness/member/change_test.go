@@ -90,7 +90,7 @@ func TestJudgeMember(t *testing.T) {
 func TestRemovedNames(t *testing.T) {
 	l := memlog.Empty(t)
 	l.DoAt(7, member.MemberCmd{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
-	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "by anna: its disk died") {
+	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "by anna (reason: its disk died)") {
 		t.Errorf("events %+v", l.Last)
 	}
 	l.Restart()

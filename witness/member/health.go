@@ -27,7 +27,7 @@ func (v View) Witnesses() health.Health {
 		}
 		return h
 	case spare < 0:
-		h := health.Of("", health.CauseNoQuorum, "", "there is no quorum: only %s%s", reliable(alive, voters, impaired), reasons(impaired))
+		h := health.Of("", health.CauseNoQuorum, "", "there is no quorum, because only %s%s", reliable(alive, voters, impaired), reasons(impaired))
 		h.Do = wayBack(silent, impaired)
 		return h
 	case spare == 0:

@@ -180,8 +180,15 @@ func (tx Tx) invite(c Invite) {
 		}
 	}
 	switch {
-	case len(c.Hash) != 64 || c.TTL <= 0 || c.TTL > maxInviteTTL || max(len(c.Name), len(c.Witness)) > 63 || len(c.By) > textutil.MaxNamed:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. Its lifetime must be at most %s, and the witness name at most 63 characters", maxInviteTTL)
+	case c.TTL <= 0 || c.TTL > maxInviteTTL:
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"the invitation is invalid. Its lifetime must be positive and at most %s", maxInviteTTL)
+	case max(len(c.Name), len(c.Witness)) > 63:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. A witness name must have at most 63 characters")
+	case len(c.By) > textutil.MaxNamed:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The name of its creator is too long")
+	case len(c.Hash) != 64:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The hash of its secret is malformed")
 	case tx.State.authority == nil:
 		tx.Err = entry.Errorf(entry.CodeRefused, "cannot create an invitation, because the witness cluster has no built-in CA. "+
 			"Give the new witness a certificate from your own CA, start it with `join: true`, and run `witnessctl witness add`")

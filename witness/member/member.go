@@ -113,8 +113,11 @@ func (s *Roster) NodePublic(node string) string { k, _ := s.nodeKeys.Get(node); 
 func (tx Tx) nodeKey(c NodeKey) {
 	known := tx.State.NodePublic(c.Node)
 	switch {
-	case c.Node == "" || c.Public == "" || len(c.Node)+len(c.Public) > entry.MaxKeyText || tx.State.nodeKeys.Len() >= maxNodeKeys:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot store the public key of a witness, because the key is invalid or too many keys are stored")
+	case tx.State.nodeKeys.Len() >= maxNodeKeys:
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"cannot store the public key of a witness, because the limit of %d keys is reached", maxNodeKeys)
+	case c.Node == "" || c.Public == "" || len(c.Node)+len(c.Public) > entry.MaxKeyText:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot store the public key of a witness, because the key or the witness name is invalid")
 	case tx.State.Removed(c.Node) != 0:
 		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was removed from the witness cluster", c.Node)
 	case known == c.Public:

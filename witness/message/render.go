@@ -46,6 +46,7 @@ func catalogEntries(yield func(code, source string) bool) {
 
 var functions = template.FuncMap{
 	"because": textutil.Because,
+	"comment": Comment,
 	"person":  textutil.OrUnknown,
 	"span":    textutil.Span,
 	"days":    textutil.Days,

@@ -1,6 +1,18 @@
 package message
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
+
+// Comment labels the reason that a user gave for a command, so that it is not read as a finding of the
+// witnesses. The result starts with a space. It is empty if there is no reason.
+func Comment(reason string) string {
+	if strings.TrimSpace(reason) == "" {
+		return ""
+	}
+	return " (reason: " + reason + ")"
+}
 
 // ActionName returns the noun that messages use for a kind of request or action, such as "fence-off".
 func ActionName(kind string) string {

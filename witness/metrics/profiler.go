@@ -20,7 +20,7 @@ func ServeProfiler(ctx context.Context, data string, log *slog.Logger) {
 	path := filepath.Join(data, profilerSocket)
 	l, err := listenPrivate(path)
 	if err != nil {
-		log.Info("no profiler is offered; all else works", "socket", path, "err", err)
+		log.Info("cannot start the Go profiler (pprof). The witness runs normally without it", "socket", path, "err", err)
 		return
 	}
 	defer func() { _ = os.Remove(path) }() // or the next start replaces it
@@ -31,7 +31,7 @@ func ServeProfiler(ctx context.Context, data string, log *slog.Logger) {
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		log.Warn("the profiler has stopped; all else works", "err", err)
+		log.Warn("the Go profiler (pprof) has stopped. The witness runs normally without it", "err", err)
 	}
 }
 

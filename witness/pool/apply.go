@@ -106,7 +106,7 @@ func (tx Tx) ForgetResults(of func(witness string) bool) {
 func (tx Tx) poolVerdict(c PoolVerdict) {
 	old := tx.State.Pool(c.Pool)
 	if old == nil || old.Version != c.Parent {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the choice of DNS targets for pool %s was discarded because the pool has changed in the meantime", c.Pool)
+		tx.Err = entry.Errorf(entry.CodeConflict, "pool %s changed while its DNS targets were being chosen, so that choice was discarded", c.Pool)
 		return
 	}
 	for _, name := range c.Chosen {
@@ -215,7 +215,7 @@ func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {
 	case c.State == entry.OverrideRelease && hold == nil:
 		return entry.Errorf(entry.CodeConflict, "pool %s is not on hold, so there is nothing to release", p.Name)
 	case hold != nil && c.State != entry.OverrideHold && c.State != entry.OverrideRelease:
-		return entry.Refusedf("pool.on-hold", "cannot change pool %s because %s put it on hold (%s). A hold freezes the pool's DNS responses. "+
+		return entry.Refusedf("pool.on-hold", "cannot change pool %s because %s put it on hold (comment: %s). A hold freezes the pool's DNS responses. "+
 			"End the hold with `witnessctl dns override %s release`",
 			p.Name, hold.By, hold.Reason, p.Name)
 	case c.State == entry.OverridePrepare, c.State == entry.OverrideHold, c.State == entry.OverrideRelease, c.State == entry.OverrideClear && c.Target == "":

@@ -70,7 +70,7 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 		return false, "its host is fenced"
 	}
 	if f := p.overrideOf(t.Name, v.Now); f != nil && f.State != entry.OverridePrimary {
-		return f.State == entry.OverrideUp, fmt.Sprintf("overridden by %s (%s)", f.By, f.Reason)
+		return f.State == entry.OverrideUp, fmt.Sprintf("overridden by %s (comment: %s)", f.By, f.Reason)
 	}
 	if p.Spec.Check.Kind == CheckNone {
 		return true, ""
@@ -106,16 +106,16 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 // choose returns the healthy targets that are answered.
 func choose(v View, p *Pool, up []string) (chosen []string, why string) {
 	if kept, f := keep(v, p); len(kept) > 0 {
-		return kept, fmt.Sprintf("DNS keeps returning %s regardless of health checks because %s put the pool on hold (%s)", strings.Join(kept, ", "), f.By, f.Reason)
+		return kept, fmt.Sprintf("DNS keeps returning %s regardless of health checks because %s put the pool on hold (comment: %s)", strings.Join(kept, ", "), f.By, f.Reason)
 	}
 	for i := len(p.Overrides) - 1; i >= 0; i-- {
 		f := &p.Overrides[i]
 		if f.State == entry.OverridePrimary && !f.Over(v.Now) && slices.Contains(up, f.Target) {
-			return []string{f.Target}, fmt.Sprintf("DNS returns %s because of an override by %s (%s)", f.Target, f.By, f.Reason)
+			return []string{f.Target}, fmt.Sprintf("DNS returns %s because of an override by %s (comment: %s)", f.Target, f.By, f.Reason)
 		}
 	}
 	if doubted := doubt(v, p, len(up)); len(doubted) > len(up) {
-		return doubted, fmt.Sprintf("DNS returns %s regardless of health checks, because only %d of %d targets are healthy and min_up requires %d",
+		return doubted, fmt.Sprintf("DNS returns %s regardless of health checks. The number of healthy targets is %d of %d, but min_up requires %d",
 			strings.Join(doubted, ", "), len(up), len(p.Targets), p.Spec.least())
 	}
 	if len(up) == 0 {

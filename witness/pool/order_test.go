@@ -60,7 +60,7 @@ func TestPoolFaults(t *testing.T) {
 	})
 	memlog.Faults(t, cfg,
 		"pools[0].zone", "pools[0].routing_policy: \"best\"", "pools[0].failback", "negative `min_up`", "pools[0].below_min_up", "has no port", "must start with a slash", "must be 100ms or more",
-		"dns_policy.when_stale", "dns_policy.fixed", `"a" is defined twice`, `"h9", which is not configured`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "must be configured together",
+		"dns_policy.when_stale", "dns_policy.fixed", `"a" is defined twice`, `"h9", which is not configured`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "which requires `routing_policy: network`",
 	)
 	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) {
 		p.Check, p.Answers = pool.CheckSpec{Kind: pool.CheckNone}, host.AnswerPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}

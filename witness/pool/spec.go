@@ -118,8 +118,14 @@ func Validate(v *host.Validator, list []PoolSpec) {
 		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
 		v.OneOf(at+".initial_state", p.Unknown, "", "up", "down")
 		v.OneOf(at+".below_min_up", p.BelowMinUp, "", BelowHealthy, BelowAll)
-		if p.MinUp < 0 || p.HoldDown < 0 || p.FailbackAfter < 0 {
-			v.Add(at, "pool %q has a negative `min_up`, `hold_down` or `failback_after`. Use zero or a positive value", p.Name)
+		const negative = "pool %q has a negative `%s`. Use zero or a positive value"
+		switch {
+		case p.MinUp < 0:
+			v.Add(at, negative, p.Name, "min_up")
+		case p.HoldDown < 0:
+			v.Add(at, negative, p.Name, "hold_down")
+		case p.FailbackAfter < 0:
+			v.Add(at, negative, p.Name, "failback_after")
 		}
 		if p.MinUp > len(p.Targets) {
 			v.Add(at+".min_up", "`min_up` of pool %q is %d, but the pool has only %d targets", p.Name, p.MinUp, len(p.Targets))
@@ -146,8 +152,10 @@ func validateCheck(v *host.Validator, at string, p *PoolSpec) {
 	if c.Status != 0 && (c.Status < 100 || c.Status > 599) {
 		v.Add(at+".status", "%d is not a valid HTTP status code", c.Status)
 	}
-	if c.Interval != 0 && c.Interval < minInterval || c.Timeout < 0 || c.Fall < 0 || c.Rise < 0 {
-		v.Add(at, "the `interval` of a health check must be %s or more, and `timeout`, `fall` and `rise` must not be negative", time.Duration(minInterval))
+	if c.Interval != 0 && c.Interval < minInterval {
+		v.Add(at, "the `interval` of a health check must be %s or more", time.Duration(minInterval))
+	} else if c.Timeout < 0 || c.Fall < 0 || c.Rise < 0 {
+		v.Add(at, "the `timeout`, `fall` and `rise` of a health check must not be negative")
 	}
 }
 
@@ -187,10 +195,13 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	named := func(t TargetSpec) bool { return len(t.Networks) > 0 }
 	placed := func(t TargetSpec) bool { h := v.Config.Host(t.Host); return h != nil && h.Site != "" }
 	near := p.Choice == ChoiceNetwork && v.Located && slices.ContainsFunc(p.Targets, placed)
-	if some := slices.ContainsFunc(p.Targets, named); (some || near) != (p.Choice == ChoiceNetwork) {
-		v.Add(at+".routing_policy", "pool %q: `routing_policy: network` and client networks must be configured together. "+
-			"The policy requires `networks` on the targets or on the sites of their hosts. "+
-			"With any other policy, remove `networks` from the targets", p.Name)
+	switch hasNetworks := near || slices.ContainsFunc(p.Targets, named); {
+	case p.Choice == ChoiceNetwork && !hasNetworks:
+		v.Add(at+".routing_policy", "pool %q has `routing_policy: network`, but no client networks. "+
+			"Set `networks` on the targets or on the sites of their hosts", p.Name)
+	case p.Choice != ChoiceNetwork && hasNetworks:
+		v.Add(at+".routing_policy", "the targets of pool %q have `networks`, which requires `routing_policy: network`. "+
+			"Set that policy, or remove `networks` from the targets", p.Name)
 	}
 }
 

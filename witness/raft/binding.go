@@ -62,7 +62,7 @@ func (m machineIdentity) changes(current machineIdentity) []string {
 		}
 	}
 	if recorded > 0 && common == 0 {
-		changed = append(changed, "the machine has none of the identifiers that were recorded for it")
+		changed = append(changed, "all recorded machine identifiers")
 	}
 	return changed
 }
@@ -136,7 +136,7 @@ func ConfirmMove(o Options, by string, force bool) error {
 	if _, needed := record.needsConfirmation(current); !needed && !force {
 		return errors.New("nothing was changed, because this witness has not moved. " +
 			"A copy of this witness on an identical machine cannot be detected as a move. " +
-			"To take the Raft vote away from such a copy, repeat the command here with --force and restart this witness")
+			"To stop such a copy from voting, repeat the command on this machine with --force and restart this witness")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }

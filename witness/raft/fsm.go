@@ -237,7 +237,7 @@ func readSnapshot(r io.Reader) (*witness.State, error) {
 	}
 	s, err := witness.Unmarshal(body)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the Raft snapshot: %w", err)
+		return nil, fmt.Errorf("the Raft snapshot is unusable: %w", err)
 	}
 	// The state is encoded again on purpose. A hash of the body would find damage, but not
 	// a field that this version does not know and has dropped in silence.

@@ -94,7 +94,8 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	cfg.LogOutput = gossipLog{n.opts.Refused}
 	list, err := memberlist.Create(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("cannot listen for gossip from the other witnesses on %s. Check `peer.gossip` in witnessd.yaml: %w", n.opts.GossipListen, err)
+		return nil, fmt.Errorf("cannot listen for gossip from the other witnesses on %s. "+
+			"Check `peer.gossip` in witnessd.yaml. Cause: %w", n.opts.GossipListen, err)
 	}
 	if len(n.opts.GossipSeeds) > 0 {
 		if _, err := list.Join(n.opts.GossipSeeds); err != nil {

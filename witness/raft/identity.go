@@ -59,11 +59,11 @@ func claimDataDir(o *Options) (identity, error) {
 		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}, nil
 	}
 	if err := atomicfile.MkdirAll(o.DataDir, 0o700); err != nil {
-		return identity{}, fmt.Errorf("cannot create the data directory. Check its path and owner: %w", err)
+		return identity{}, fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
 	}
 	if err := proveWritable(o.DataDir); err != nil {
 		return identity{}, fmt.Errorf("data directory %s is not writable. "+
-			"Free up disk space, remount it read-write or replace the disk, and start the witness again: %w", o.DataDir, err)
+			"Free up disk space, remount it read-write or replace the disk, and start the witness again. Cause: %w", o.DataDir, err)
 	}
 	path := filepath.Join(o.DataDir, identityFile)
 	raw, err := os.ReadFile(path)
@@ -75,7 +75,8 @@ func claimDataDir(o *Options) (identity, error) {
 	}
 	var id identity
 	if err := json.Unmarshal(raw, &id); err != nil {
-		return identity{}, fmt.Errorf("%s is damaged. Empty the data directory %s and join this witness under a new name: %w", path, o.DataDir, err)
+		return identity{}, fmt.Errorf("%s is damaged. "+
+			"Empty the data directory %s and join this witness under a new name. Cause: %w", path, o.DataDir, err)
 	}
 	if id.Node != o.Name {
 		return identity{}, fmt.Errorf("data directory %s belongs to witness %q, but this witness is named %q. "+

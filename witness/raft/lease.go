@@ -33,7 +33,7 @@ func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
 		now := time.Now() // not the tick's own time, which is as old as a pause
 		if pause := gap.paused(now); pause > 0 {
 			n.metrics.pauses.Inc()
-			n.opts.Log.Warn("this witness process was paused and may have missed lease renewals, so the TTL of every lease restarts", "pause", pause)
+			n.opts.Log.Warn("the TTL of every lease restarts, because this witness was paused and may have missed renewals", "pause", pause)
 			l.lease.Resume(now, n.State())
 			continue
 		}

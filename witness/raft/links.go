@@ -180,7 +180,7 @@ func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byt
 	defer cancel()
 	resp, err := n.links.call(ctx, node, method, req)
 	if err != nil {
-		return nil, asNoQuorum(err, "witness %q did not respond: %v", node, err)
+		return nil, asNoQuorum(err, "witness %q did not respond. Cause: %v", node, err)
 	}
 	return resp, nil
 }

@@ -289,8 +289,12 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c m
 			return nil
 		}
 		if !retry.Sleep(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
-			return &entry.Error{Code: entry.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s was added, but cannot vote yet. It did not copy the Raft log in time. "+
-				"Check that it is running and reachable, and repeat the command (last error: %v)", c.Name, c.Peer, err)}
+			text := fmt.Sprintf("witness %q at %s was added, but cannot vote yet. It did not copy the Raft log in time. "+
+				"Check that it is running and reachable, and repeat the command", c.Name, c.Peer)
+			if err != nil {
+				text += ". The last attempt to contact it failed: " + err.Error()
+			}
+			return &entry.Error{Code: entry.CodeNoQuorum, Msg: text}
 		}
 	}
 }

@@ -103,7 +103,7 @@ func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bo
 	case gone == nil && run != "":
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("witness %q is unreachable at %s, so the other witnesses keep using %s: %w", name, to, from, err)
+		return false, fmt.Errorf("witness %q is unreachable at %s. The other witnesses keep using %s. Cause: %w", name, to, from, err)
 	}
 	return true, ctx.Err()
 }

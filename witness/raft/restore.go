@@ -174,7 +174,7 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 	if again == nil {
 		had, err := raft.GetConfiguration(cfg, newFSM(), st.log, st.stable, st.snaps, trans)
 		if err != nil {
-			return nil, fmt.Errorf("cannot read the list of witnesses: %w", err)
+			return nil, fmt.Errorf("cannot read the list of witnesses from the data directory: %w", err)
 		}
 		if err := allNamed(had, o.Name, lost); err != nil {
 			return nil, err
@@ -190,7 +190,7 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 	// It applies the whole log to m, committed or not, and replaces it by a snapshot. A
 	// second run finds only that snapshot, and so changes nothing.
 	if err := raft.RecoverCluster(cfg, m, st.log, st.stable, st.snaps, trans, o.alone()); err != nil {
-		return nil, fmt.Errorf("cannot convert this witness into a single-witness cluster: %w", err)
+		return nil, fmt.Errorf("the recovery cannot make this witness the only witness of its cluster: %w", err)
 	}
 	old := m.cur.Load().state
 	if again != nil && again.ClusterID != 0 && again.ClusterID == old.ClusterID {

@@ -249,7 +249,7 @@ func (n *Node) loadServers() error {
 	}
 	servers, err := n.stores.servers(&n.opts)
 	if err != nil {
-		return fmt.Errorf("cannot read the list of witnesses: %w", err)
+		return fmt.Errorf("cannot read the list of witnesses from the data directory: %w", err)
 	}
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()

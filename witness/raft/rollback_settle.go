@@ -43,7 +43,7 @@ func (n *Node) resolveRollback(q *inquiry) error {
 	// A vote for a name that no witness has uses up the vote of this term: whomever it had
 	// chosen in it, it cannot choose a second one.
 	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
-		return fmt.Errorf("this witness cannot vote again after its rollback, because it cannot save the current Raft term: %w", err)
+		return fmt.Errorf("this witness cannot vote again after its rollback to an earlier state. Saving the Raft term failed: %w", err)
 	}
 	r.Settled, m.Floor, n.guard.settled = true, floor, true
 	m.run = randomHex() // what was seen of this process until now does not count any more

@@ -69,9 +69,9 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 	provenByCrash := r.Crashed != nil && r.Crashed.Entry == at && r.Crashed.NeverApplied
 	switch {
 	case applied >= at.Index:
-		return fmt.Errorf("entry %d cannot be skipped, because this witness has already applied it", at.Index)
+		return fmt.Errorf("Raft log entry %d cannot be skipped, because this witness has already applied it", at.Index)
 	case at.Index <= r.VersionFrom && !provenByCrash:
-		return fmt.Errorf("entry %d cannot be skipped, because another version of Quorate may have applied it on this witness. "+
+		return fmt.Errorf("Raft log entry %d cannot be skipped. Another version of Quorate may have applied it on this witness. "+
 			"Start the previous Quorate version instead", at.Index)
 	}
 	return nil
@@ -141,9 +141,9 @@ func (n *Node) crashAt(l *raft.Log, cause any) {
 		"witnessd skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
 		"If only this witness stops, upgrade or replace it", l.Index, l.Term)
 	if unsafe != nil {
-		next = "Do not try to skip the entry: " + unsafe.Error()
+		next = "Do not try to skip the entry. " + unsafe.Error()
 	}
-	message := fmt.Sprintf("this witness stops because it cannot apply Raft log entry %d (term %d, %s): %v\n%s. "+
+	message := fmt.Sprintf("this witness stops because it cannot apply Raft log entry %d (term %d, command %s): %v\n%s. "+
 		"See docs/guides/replace-witness.md", l.Index, l.Term, skippedCommand(l).Kind, cause, next)
 	n.opts.Log.Error(message)
 	n.opts.crash(message)

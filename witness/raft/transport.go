@@ -286,7 +286,7 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
 		tc := tls.Server(c, cfg)
 		if err := tc.Handshake(); err != nil {
-			return nil, 0, handshake{}, fmt.Errorf("TLS: %w", err)
+			return nil, 0, handshake{}, fmt.Errorf("the TLS handshake failed: %w", err)
 		}
 		conn = tc
 	}
@@ -364,7 +364,7 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 	}
 	if err != nil {
 		_ = c.Close()
-		return nil, fmt.Errorf("witness %q at %s: %w", name, addr, err)
+		return nil, fmt.Errorf("cannot connect to witness %q at %s: %w", name, addr, err)
 	}
 	return conn, c.SetDeadline(time.Time{})
 }
@@ -380,7 +380,7 @@ func (p *transport) exchange(c *trackedConn, kind byte, self handshake) (net.Con
 		}
 		tc := tls.Client(conn, cfg)
 		if err := tc.Handshake(); err != nil {
-			return nil, handshake{}, fmt.Errorf("TLS: %w", err)
+			return nil, handshake{}, fmt.Errorf("the TLS handshake failed: %w", err)
 		}
 		conn = tc
 	}

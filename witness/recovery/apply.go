@@ -121,7 +121,7 @@ func (tx Tx) open(id uint64, step string, states ...string) (*Execution, *Step) 
 	case e == nil || e.Step(step) == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or has no step %q", id, textutil.Short(step))
 	case !e.Open() || !slices.Contains(states, e.Step(step).State):
-		tx.Err = entry.Errorf(entry.CodeConflict, "the action is not possible for step %s of execution %d. The step's state is %s", step, id, e.Step(step).State)
+		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d cannot accept this request, because the step's state is %s", step, id, e.Step(step).State)
 	default:
 		e, tx.ID = e.copy(), id
 		return e, e.edit(step)

@@ -56,7 +56,7 @@ func (tx Tx) answer(c Answer) {
 		return
 	}
 	if stale := tx.stopIfStale(e); stale != nil {
-		tx.Err = entry.Refusedf(stale.Rule, "execution %d was stopped: %s", e.ID, stale.Msg)
+		tx.Err = entry.Refusedf(stale.Rule, "execution %d was stopped and can no longer be approved or denied. Cause: %s", e.ID, stale.Msg)
 		return
 	}
 	a := c.Approval

@@ -178,7 +178,7 @@ func (v View) watch(e *Execution, s *Step) entry.Command {
 		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("timed out after %s: %s", textutil.Span(s.Limit()), o.Text)}
 		if s.Agent != "" { // one that listens speaks before the limit
 			o.Text = fmt.Sprintf("timed out after %s without a response from the agent on %s. "+
-				"Check that witness-agent runs there, and that its agent.yaml has a task for %s", textutil.Span(s.Limit()), s.Agent, s.Cluster)
+				"Check that witness-agent runs there, and that its agent.yaml has a task for cluster %s", textutil.Span(s.Limit()), s.Agent, s.Cluster)
 		}
 	case s.Kind == StepApprove && s.Asked < len(s.Approvers) && age >= time.Duration(s.NextAfter)*time.Duration(s.Asked):
 		return AskNext{Execution: e.ID, Step: s.ID, Asked: s.Asked + 1}
@@ -223,7 +223,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "waiting for request %d (status: %s). Run `witnessctl events` to follow its progress", r.ID, r.Status)
 	case s.Kind == StepFailover && c.Traits().SinglePrimary && r != nil && r.Status == cluster.StatusFailed && c.Epoch == s.Epoch:
 		// If the host is off after all, its lease ends, and the witnesses go on by themselves.
-		return say(false, "the power-off of the old primary is unconfirmed: %s. Run `witnessctl cluster explain %s`", r.Msg, c.Name)
+		return say(false, "the power-off of the old primary is unconfirmed. Run `witnessctl cluster explain %[2]s`. Cause: %[1]s", r.Msg, c.Name)
 	case r != nil && r.Status != cluster.StatusDone && (r.Status == cluster.StatusRefused || s.Kind != StepFailover || !c.Traits().SinglePrimary):
 		return Outcome{Rule: r.Rule, Text: r.Msg.String()}, true
 	case s.Kind == StepFence && r == nil:
@@ -269,7 +269,10 @@ func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
 		return true, cmp.Or(holder, c.Name) + " accepts writes"
 	case UntilRejoined:
 		from := e.Aim(c.Name).From
-		if from == "" || from == holder || c.Spec.Member(from) == nil {
+		if from != "" && from == holder {
+			return true, "the original primary " + from + " is the primary now. This step does not wait for other members"
+		}
+		if from == "" || c.Spec.Member(from) == nil {
 			return true, "no former primary needs to rejoin"
 		}
 		if why := v.Standby(c, from).Unfit; why != "" {

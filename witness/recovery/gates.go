@@ -19,7 +19,9 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 		for _, text := range f.During {
 			if w, err := calendar.Parse(text); err == nil && w.Contains(now) && (len(f.Clusters) == 0 || slices.Contains(f.Clusters, name)) {
 				until := textutil.Either(w.End(now).Sub(now) > 365*24*time.Hour, "for more than a year", "until "+w.End(now).UTC().Format("2006-01-02 15:04 UTC"))
-				out = append(out, no("freeze."+f.Name, "change freeze %s (%s) blocks planned changes to %s %s%s", f.Name, text, name, until, textutil.Because(f.Reason)))
+				reason := textutil.Either(f.Reason == "", "", ". Reason for the freeze: "+f.Reason)
+				out = append(out, no("freeze."+f.Name, "change freeze %s blocks planned changes to %s %s. Its time window is %s%s",
+					f.Name, name, until, text, reason))
 				break
 			}
 		}
@@ -30,7 +32,7 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 // judged lets a no not count if the execution overrides its rule.
 func (e *Execution) judged(f health.Finding) health.Finding {
 	if f.Verdict == health.No && slices.Contains(e.Override, f.Rule) {
-		f.Verdict, f.Text = health.Overridden, fmt.Sprintf("%s (overridden by %s: %s)", f.Text, e.Who, e.Who.Reason)
+		f.Verdict, f.Text = health.Overridden, fmt.Sprintf("%s (overridden by %s, who gave the reason %q)", f.Text, e.Who, e.Who.Reason)
 	}
 	return f
 }
@@ -115,7 +117,7 @@ func (s Standby) Behind() string {
 	case s.Unfit != "":
 		return "not eligible for promotion: " + s.Unfit
 	case !s.Timed:
-		return fmt.Sprintf("%s behind at its last report; a working postgres endpoint is needed to measure time lag and sync state", textutil.Count(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at its last report; the time lag and sync state are unknown without a working postgres endpoint", textutil.Count(s.LagBytes, "byte"))
 	}
 	return fmt.Sprintf("%s, %s behind", textutil.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }

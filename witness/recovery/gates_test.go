@@ -59,7 +59,7 @@ func TestAGateNeverOpensByItself(t *testing.T) {
 func TestFreeze(t *testing.T) {
 	const freeze = `freezes: [{name: holidays, during: ["2000-01-01..2027-01-05"], clusters: [db], reason: nobody is there}]`
 	r := newRig(t, freeze)
-	r.refused(recovery.Wish{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC: nobody is there")
+	r.refused(recovery.Wish{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC. ", "Reason for the freeze: nobody is there")
 	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
 	r.Must(entry.Touch{})
 	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
@@ -68,7 +68,7 @@ func TestFreeze(t *testing.T) {
 	direct.Override = []string{"freeze.holidays"}
 	r.Refused(cluster.RequestCmd{Request: direct}, "cannot override")
 	id := r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
-	r.Says("rule-overridden", "overridden by anna: practice")
+	r.Says("rule-overridden", `overridden by anna, who gave the reason "practice"`)
 	r.ends(id, recovery.Completed, "ns")
 
 	cfg := r.Config()
@@ -92,7 +92,7 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
   - {name: spare, clusters: [db], invariant: has-replica}`)
-	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "a working postgres endpoint is needed")
+	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "unknown without a working postgres endpoint")
 	r.standbys = []recovery.Standby{{Member: "s", Timed: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0

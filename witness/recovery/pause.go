@@ -73,14 +73,17 @@ func (tx Tx) hold(e *Execution, who entry.Attribution) {
 	abort := fmt.Sprintf("Let the execution continue, or run `witnessctl execution abort %d --reason TEXT`", e.ID)
 	switch {
 	case before != nil:
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has already been paused by %s: %s", e.ID, before.By, before.Reason)
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has already been paused by %s, who gave the reason %q", e.ID, before.By, before.Reason)
 	case e.Mode == ModeAfter:
 		tx.Err = entry.Refusedf("pause.needed", "cannot pause execution %d, because it runs the urgent steps after a change of primary. "+
 			"These steps redirect clients and protect the data. %s", e.ID, abort)
 	case len(e.held()) == 0:
 		tx.Err = entry.Refusedf("pause.needed", "cannot pause execution %d, because none of its remaining steps can safely be delayed. %s", e.ID, abort)
-	case left <= 0 || len(e.Pauses) >= maxPauses:
-		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has used all of its pause time, or reached the limit of %d pauses. %s", e.ID, maxPauses, abort)
+	case left <= 0:
+		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has used all of its pause time. %s",
+			e.ID, abort)
+	case len(e.Pauses) >= maxPauses:
+		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has reached the limit of %d pauses. %s", e.ID, maxPauses, abort)
 	default:
 		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", message.New("execution.paused",
 			"by", who.String(), "reason", who.Reason, "left_seconds", left, "execution", e.ID))
@@ -95,7 +98,7 @@ func (tx Tx) resume(e *Execution, who entry.Attribution) {
 	case e.Paused == nil:
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not paused", e.ID)
 	case why != "":
-		tx.Err = entry.Refusedf("pause.expired", "cannot resume execution %d, which is about to be aborted: %s", e.ID, why)
+		tx.Err = entry.Refusedf("pause.expired", "cannot resume execution %d. It is about to be aborted, because %s", e.ID, why)
 	default:
 		if tx.Err = cmp.Or(people.StillThere(who.Principal), people.StillThere(e.Who.Principal)); tx.Err == nil {
 			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", message.New("execution.resumed",

@@ -56,7 +56,7 @@ func paused(t *testing.T) (*rig, uint64) {
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.turn()
 	r.Must(pause(id))
-	r.Says("execution-paused", "paused by anna: practice. It will be aborted in 1h")
+	r.Says("execution-paused", "paused by anna (reason: practice). It will be aborted in 1h")
 	r.Restarts = false
 	return r, id
 }

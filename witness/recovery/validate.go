@@ -142,9 +142,11 @@ func (c checker) rule(at string, r *RuleSpec) {
 	case r.Site == "" && r.Always == IsAtSite:
 		c.Add(at, "rule %q requires `site`, because its invariant is `at-site`. Name the site where the primary must stay", r.Name)
 	}
-	if r.Lag < 0 || (r.Lag > 0 || r.LagBytes > 0) != (is == HasLowLag) {
-		c.Add(at, "the condition `low-lag` requires a positive `max_lag_time` (such as 2s) or `max_lag`. "+
-			"These two settings cannot be used with other conditions")
+	switch hasLimit := r.Lag > 0 || r.LagBytes > 0; {
+	case is == HasLowLag && (r.Lag < 0 || !hasLimit):
+		c.Add(at, "the condition `low-lag` requires a positive `max_lag_time` (such as 2s) or `max_lag` (in bytes)")
+	case is != HasLowLag && (r.Lag < 0 || hasLimit):
+		c.Add(at, "`max_lag_time` and `max_lag` cannot be used with the condition %s. They apply only to `low-lag`", is)
 	}
 }
 

@@ -143,7 +143,7 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 		lacks((s.For == 0) == (s.Until == ""), "exactly one of `duration` and `until`")
 		lacks(s.Timeout != 0 && s.Timeout <= s.For, "a timeout that is longer than its duration")
 	case StepCheck:
-		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster, and must not set `endpoint`. The `agent` check queries Pacemaker through witness-agent")
+		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster, and must not set `endpoint`. The step's `agent` check queries Pacemaker through witness-agent")
 	case StepVerify:
 		lacks(len(s.Checks) == 0, "at least one entry in `checks`")
 		client := c.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...)

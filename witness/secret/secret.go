@@ -144,7 +144,9 @@ func (tx Tx) sealKey(c SealKey) {
 			continue
 		}
 		if tx.State.Users.NodePublic(c.Node) != c.Public || c.Public == "" || c.Key == "" || len(c.Key) > entry.MaxKeyText {
-			break
+			tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets with witness %s. "+
+				"Data key %d was not correctly encrypted with the public key of that witness", c.Node, c.Version)
+			return
 		}
 		if tx.State.WrappedKey(c.Version, c.Node) != "" {
 			return // somebody else was faster
@@ -158,7 +160,8 @@ func (tx Tx) sealKey(c SealKey) {
 		})
 		return
 	}
-	tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets. Data key %d does not exist, or witness %s has a different public key", c.Version, c.Node)
+	tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets. "+
+		"Data key %d, which was meant for witness %s, does not exist", c.Version, c.Node)
 }
 
 // DropDataKeys forgets the old data keys that no secret is sealed with.

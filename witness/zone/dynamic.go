@@ -86,7 +86,7 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", c.Zone)
 		return
 	case c.Base != tx.State.DNSIndex:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the dynamic DNS update was not applied, because the records changed after its prerequisites were checked")
+		tx.Err = entry.Errorf(entry.CodeConflict, "the dynamic DNS update was not applied. The records changed after its prerequisites were checked")
 		return
 	case len(c.Records) > MaxWritten:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "TSIG key %s has reached its quota in zone %s (%d bytes of records). "+

@@ -72,8 +72,10 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 	for i, f := range list {
 		p := fmt.Sprintf("external_records[%d]", i)
 		v.Name(seen, p+".name", f.Name, "external record")
-		if !dnsName(f.Zone) || f.Record != "@" && !dnsName(f.Record) {
-			v.Add(p, "external record %q requires a valid `zone` and `record`. The record is a name relative to the zone, or @", f.Name)
+		if !dnsName(f.Zone) {
+			v.Add(p, "external record %q requires a valid `zone`, such as example.com", f.Name)
+		} else if f.Record != "@" && !dnsName(f.Record) {
+			v.Add(p, "external record %q requires a valid `record`. Use a name relative to the zone, or @", f.Name)
 		}
 		whole := textutil.FQDN(f.Record) + textutil.FQDN(f.Zone)
 		if other := written[whole]; other != "" {
@@ -81,7 +83,8 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		}
 		written[whole] = f.Name
 		if v.Declared("zone")[textutil.FQDN(f.Zone)] {
-			v.Add(p+".zone", "zone %s is served by the witnesses, but external records are for zones at other DNS providers. Use a static CNAME record in the zone instead", textutil.FQDN(f.Zone))
+			v.Add(p+".zone", "zone %s is served by the witnesses. External records are only for zones at other DNS providers. "+
+				"Use a static CNAME record in the zone instead", textutil.FQDN(f.Zone))
 		}
 		if !v.Declared("provider")[f.Provider] {
 			v.Missing("provider", f.Provider, p+".provider", "external record %q refers to provider %q, which is not configured", f.Name, f.Provider)
@@ -150,7 +153,7 @@ func (s *Zones) DueExternal() []ExternalPlan {
 func (tx Tx) planExternal(c ExternalPlan) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Parent {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the planned update of external record %s was discarded because the record has changed in the meantime", c.Name)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the planned update of external record %s was discarded. The record has changed in the meantime", c.Name)
 		return
 	}
 	if !slices.Equal(c.Values, named(c.Values, tx.State.OffAddresses())) {
@@ -169,8 +172,12 @@ func (tx Tx) planExternal(c ExternalPlan) {
 
 func (tx Tx) externalDone(c ExternalDone) {
 	old, ok := tx.State.external.Get(c.Name)
-	if !ok || old.Index != c.Index || old.Done {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s is already complete or was superseded by a newer update", c.Name)
+	if !ok || old.Index != c.Index {
+		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s was superseded by a newer change", c.Name)
+		return
+	}
+	if old.Done {
+		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s is already complete", c.Name)
 		return
 	}
 	f := *old

@@ -73,7 +73,7 @@ func TestExternalRecordFollows(t *testing.T) {
 	p.Restart()
 	cfg.External = []zone.ExternalSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
 	cfg.Providers = append(cfg.Providers, zone.Provider{Name: "other"})
-	memlog.Faults(t, cfg, "requires a valid `zone` and `record`", "is served by the witnesses", `provider "none", which is not configured`, `"other" is defined twice`, "has no driver", "exactly one of `cluster` and `pool`", `cluster "none" is not configured`)
+	memlog.Faults(t, cfg, "requires a valid `record`", "is served by the witnesses", `provider "none", which is not configured`, `"other" is defined twice`, "has no driver", "exactly one of `cluster` and `pool`", `cluster "none" is not configured`)
 }
 
 // After a restore every external record is written anew: the lost witnesses may have changed it since

@@ -129,7 +129,7 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	case at < 0 && !tx.State.Config.HasZone(k.Zone):
 		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", k.Zone)
 	case k.ID == "" || k.DS == "" || !entry.Sealed(k.Private) || len(k.ID)+len(k.DS)+len(k.Private) > 4*entry.MaxKeyText:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a DNSSEC key requires an ID, a DS record and an encrypted private key")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot add the DNSSEC key. It requires an ID, a DS record and an encrypted private key")
 	case at >= 0 && tx.State.zoneKeys[at].DS != k.DS:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s already has a different DNSSEC key with the ID %s. Run the command again to generate a key with another ID", k.Zone, k.ID)
 	case at < 0 && tx.State.LeavesDNSSEC(k.Zone):

@@ -30,9 +30,10 @@ viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME. The rol
 cluster:NAME is for the clients of one cluster, such as Patroni. A role applies
 everywhere unless you limit it with --cluster, --site or --tier.
 
-The role cluster:NAME applies to a single member if you pass --member, or if the
-principal has the same name as a member. With --shared, the role applies to all members.
-A shared role is less secure, because one host can then act as any member.
+With the role cluster:NAME, --member lets the principal act only as the member that you
+name. A principal that is named after a member is limited to that member automatically.
+With --shared, the principal can act as any member. --shared is less secure, because a
+host with these credentials can impersonate any member.
 
 The first principal must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -63,9 +64,10 @@ access control and prints the admin's token. From then on, requests must be auth
 points out unused principals and tokens, tokens that expire soon or never, and
 unrestricted admin roles.
 
-If you name no principal, the review also lists every other means of access: invitations,
-certificates without a principal, break-glass codes, clusters that do not enforce
-access control, backup keys, and the keys and users in each witness's local files.
+Without arguments, the review also lists every other way to gain access. These are witness
+invitations, break-glass codes, backup keys, and certificates that belong to no principal.
+The review also lists clusters that accept unauthenticated clients, and the keys and users
+that are defined in each witness's local files.
 
 With --certify, the audit log records that you have reviewed and approved the access
 of these principals.`,
@@ -73,10 +75,10 @@ of these principals.`,
 			},
 			{
 				use: "enforce CLUSTER", args: cobra.ExactArgs(1), changes: needsReason, run: a.closeCluster, short: "Require authentication from the clients of a cluster",
-				long: `Clusters that existed before access control was enabled still accept unauthenticated
-clients, such as Patroni and fence agents. This command ends that exception for one
-cluster. Give its clients credentials first. Otherwise, a Patroni primary can no longer
-renew its leader key, and loses that key.`,
+				long: `If a cluster existed before access control was enabled, its clients (such as Patroni and
+fence agents) can still use the witnesses without credentials. This command makes the
+witnesses require credentials from them. Give the clients credentials first, because a
+Patroni primary without credentials loses its leader key.`,
 				example: "  witnessctl access enforce demo --reason 'Patroni now has a token'",
 			},
 			a.tokenCommand(),
@@ -178,7 +180,7 @@ func (a *app) grant(c *cobra.Command) action {
 	c.Flags().StringVar(&kind, "kind", "", "kind of principal: user or service-account "+
 		"(default: user). The default is service-account if you give --as or --owner, or grant cluster:NAME or etcd-reader")
 	c.Flags().BoolVar(&shared, "shared", false, "with the role cluster:NAME, let the principal act as any member of the cluster. "+
-		"By default, a principal that has the name of a member can act only as that member")
+		"Without this flag, a user or service account named after a member can act only as that member")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "", "user who is responsible for this service account (this user cannot approve the account's requests)")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil, "common name of a certificate from your own CA, if it differs from the principal's name")
@@ -243,7 +245,7 @@ func scopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Cluster, "cluster", "", "limit the role to this cluster and its hosts")
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
-	c.Flags().StringVar(&g.As, "as", "", "limit the role to fencing requests made on behalf of this host (see fence off --requester)")
+	c.Flags().StringVar(&g.As, "as", "", "allow only fencing requests that name this host as their sender (see fence off --requester)")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the role cluster:NAME to this member")
 }
 

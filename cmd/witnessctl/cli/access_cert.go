@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -106,6 +108,7 @@ func (a *app) signed(ctx context.Context, order api.CertOrder) (crypto.Signer, *
 func certificates(signed, authority string) (cert, ca *x509.Certificate, err error) {
 	certs, err := pki.ParseCerts([]byte(signed + authority))
 	if err != nil || len(certs) != 2 {
+		err = cmp.Or(err, errors.New("expected one new certificate and one CA certificate"))
 		return nil, nil, fmt.Errorf("the certificate request failed, because the witness's response contains no valid certificate: %w", err)
 	}
 	return certs[0], certs[1], nil

@@ -136,7 +136,7 @@ func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration
 			r.Notes = append(r.Notes, "token "+t.ID+" expires on "+when(t.Expires)[:10])
 		}
 		if idle(t.Used, t.Made) {
-			r.Notes = append(r.Notes, "token "+t.ID+" not used for "+days(unused))
+			r.Notes = append(r.Notes, "token "+t.ID+" was not used for "+days(unused))
 		} else if t.Used.IsZero() {
 			r.Notes = append(r.Notes, "token "+t.ID+" was never used")
 		}
@@ -165,7 +165,7 @@ func right(name, kind, opens, used string, notes ...string) review {
 func certificateNote(c *api.Certificate, standing string) string {
 	note := fmt.Sprintf("certificate %.8s valid until %s", c.Serial, when(c.Until)[:10])
 	if standing != witness.StandingCame && standing != "" {
-		note += ": " + standing
+		note += " (owner status: " + standing + ")"
 	}
 	return note
 }

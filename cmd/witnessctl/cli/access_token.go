@@ -101,9 +101,9 @@ network outage.`,
 			},
 			{
 				use: "use", changes: needsReason, run: a.breakGlass, short: "Exchange a break-glass code for 30 minutes of admin access",
-				long: `Reads a code from standard input and prints an admin token that is valid for 30
-minutes. This works on any witness and needs no identity provider. Using a code raises
-an alert. If the witness has no quorum, the token is read-only and is valid only on
+				long: `Reads a code from standard input and prints an admin token that is valid for 30 minutes.
+This works on any witness and needs no identity provider. Using a code raises an alert. If
+the witness that you contact has no quorum, the token is read-only and is valid only on
 that witness.`,
 				example: "  witnessctl access break-glass use --by anna --reason 'the identity provider is down'",
 			},

@@ -131,7 +131,7 @@ func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites ma
 		}
 		found, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, fmt.Errorf("cannot resolve the address of witness %s: %w", m.Name, err)
 		}
 		addresses = append(addresses, found...)
 		for _, address := range found {
@@ -173,8 +173,11 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 		switch {
 		case i < 0:
 			fresh.Clusters = append(fresh.Clusters, c)
-		case now.Config.Clusters[i].Kind != c.Kind || !sameHosts(&now.Config.Clusters[i], &c):
-			faults = append(faults, fmt.Errorf("a cluster named %s is already configured with other members or of another kind. Cluster names must be unique", c.Name))
+		case now.Config.Clusters[i].Kind != c.Kind:
+			faults = append(faults, fmt.Errorf("a cluster named %s is already configured, with the different kind %s. "+
+				"Cluster names must be unique", c.Name, now.Config.Clusters[i].Kind))
+		case !sameHosts(&now.Config.Clusters[i], &c):
+			faults = append(faults, fmt.Errorf("a cluster named %s is already configured with other members. Cluster names must be unique", c.Name))
 		}
 	}
 	if err := errors.Join(faults...); err != nil {
@@ -202,7 +205,7 @@ func writeAdopted(w io.Writer, found *adopt.Cluster) {
 func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[string]string, optional bool) error {
 	for name := range given {
 		if !slices.ContainsFunc(found.Config.Hosts, func(h host.Host) bool { return h.Name == name }) {
-			return fmt.Errorf("--bmc %s: the cluster has no such host. Use --dry-run to list its hosts", name)
+			return fmt.Errorf("--bmc names the host %s, but the cluster has no such host. Use --dry-run to list its hosts", name)
 		}
 	}
 	for i := range found.Config.Hosts {

@@ -25,13 +25,13 @@ import (
 
 const adoptPairHelp = `With --mariadb, --redis or --valkey, adopt takes over a running primary and its
 replica without interrupting writes. Install witness-agent on both hosts first.
-adopt logs in to the hosts with ssh and checks both servers. If the checks find
+The command logs in to the hosts with ssh and checks both servers. If the checks find
 problems, adopt lists them, changes nothing and exits with 2.
 
 Otherwise, adopt lists the planned changes and asks for confirmation. It then
 configures the servers, removes the pair from every Sentinel, and starts the agents.
-Finally, the witnesses must report that the primary is unchanged and that the
-replica is replicating. If they do not, adopt rolls its changes back.
+Finally, adopt checks that the primary is unchanged and that the replica is
+replicating. If this check fails, adopt rolls its changes back.
 See docs/guides/mariadb.md and docs/guides/redis.md.
 
 `

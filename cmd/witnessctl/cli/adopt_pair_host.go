@@ -57,7 +57,8 @@ func (h *pairHost) call(ctx context.Context, step pairproto.Step) (*pairproto.Re
 	output, err := cmd.Output()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return nil, fmt.Errorf("cannot run witness-agent on %s. Check that you can log in with ssh, and that the package "+
-			"quorate-agent is installed on that host.\n  Failed command: %s: %w: %s", h.report.Name, strings.Join(cmd.Args, " "),
+			"quorate-agent is installed on that host.\n  Failed command: %s\n  Result: %w\n  Error output: %s",
+			h.report.Name, strings.Join(cmd.Args, " "),
 			cmp.Or(ctx.Err(), err), escape.Line(strings.TrimSpace(stderr.String())))
 	}
 	// Login scripts may print text before the response, which is the last line.
@@ -68,7 +69,7 @@ func (h *pairHost) call(ctx context.Context, step pairproto.Step) (*pairproto.Re
 			"Check that witness-agent and witnessctl have the same version. Cause: %w", h.report.Name, err)
 	}
 	if response.Error != "" {
-		return nil, fmt.Errorf("the adoption step %s failed on %s: %s", step, h.report.Name, escape.Lines(response.Error))
+		return nil, fmt.Errorf("the adoption step `%s` failed on %s: %s", step, h.report.Name, escape.Lines(response.Error))
 	}
 	return &response, nil
 }

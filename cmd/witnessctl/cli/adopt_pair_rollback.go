@@ -24,7 +24,7 @@ const rollbackTimeout = 20 * time.Minute
 
 // fail rolls back after an error, and returns an error that says what state the pair is in.
 func (p *pairAdoption) fail(ctx context.Context, cause error) error {
-	p.app.say("The adoption failed: %s\nRolling back.", escape.Lines(cause.Error()))
+	p.app.say("The adoption failed. Cause: %s\nRolling back.", escape.Lines(cause.Error()))
 	code := ExitError
 	if exit, ok := errors.AsType[*exitError](cause); ok {
 		code = exit.code
@@ -41,7 +41,7 @@ func (p *pairAdoption) fail(ctx context.Context, cause error) error {
 	return errors.Join(p.app.print(p.report, func(io.Writer) {}), &exitError{code, outcome})
 }
 
-// incompleteRollback does not wrap its cause, because an error of the API would be reported alone.
+// incompleteRollback does not wrap its cause, because an API error would replace the exit code.
 func (p *pairAdoption) incompleteRollback(cause error) error {
 	return fmt.Errorf("the rollback of %s is incomplete, and the pair may have no automatic failover.\n  %s\n"+
 		"To continue the rollback, run the same command with --rollback", p.report.Cluster, cause.Error())

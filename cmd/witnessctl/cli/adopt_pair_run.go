@@ -61,7 +61,8 @@ func (p *pairAdoption) execute(ctx context.Context) error {
 func (p *pairAdoption) finish(ctx context.Context) {
 	for _, h := range p.hosts {
 		if _, err := h.call(ctx, pairproto.StepFinish); err != nil {
-			p.app.say("Warning: the adoption succeeded, but the rollback data on %s could not be deleted: %s", h.report.Name, err)
+			p.app.say("Warning: the adoption succeeded, but the rollback data on %s could not be deleted. Cause: %s",
+				h.report.Name, err)
 		}
 	}
 }
@@ -75,13 +76,13 @@ func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step pairproto.
 	}
 	for _, warning := range response.Warnings {
 		if !slices.Contains(h.report.Warnings, warning) {
-			fmt.Fprintf(shown(p.app.err), "Warning: %s: %s\n", h.report.Name, warning)
+			fmt.Fprintf(shown(p.app.err), "Warning for host %s: %s\n", h.report.Name, warning)
 		}
 	}
 	h.report.Add(pairproto.Findings{Problems: response.Problems, Warnings: response.Warnings})
 	var problems []error
 	for _, problem := range response.Problems {
-		problems = append(problems, fmt.Errorf("%s: %s", h.report.Name, problem))
+		problems = append(problems, fmt.Errorf("a check found a problem on %s: %s", h.report.Name, problem))
 	}
 	return errors.Join(problems...)
 }
@@ -133,8 +134,8 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("timed out after %s waiting for the agent. "+
-				"Check `journalctl -u witness-agent` on both hosts. The last check failed: %w", timeout, err)
+			return fmt.Errorf("timed out after %s waiting for the agent on %s. "+
+				"Check `journalctl -u witness-agent` on both hosts. The last check failed: %w", timeout, h.report.Name, err)
 		}
 		if !retry.Sleep(ctx, pairPollInterval) {
 			return errors.New("the command was interrupted")
@@ -154,7 +155,8 @@ func memberView(view *adminapi.ClusterView, name string) api.MemberView {
 func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := memberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
-		return fmt.Errorf("%s has not reported its replication position: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
+		return fmt.Errorf("%s has not reported its replication position. Current state: %s",
+			replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
 	}
 	return nil
 }
@@ -167,7 +169,7 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	case view.Holder != primary || view.Epoch != 1:
 		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s", primary, view.Health.Why)
 	case !replica.Ready:
-		return fmt.Errorf("%s cannot take over: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
+		return fmt.Errorf("replica %s could not take over if the primary failed: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
 	case !isSteady(view.Health):
 		return fmt.Errorf("the cluster's health status is %s: %s", view.Health.Word, view.Health.Why)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:

@@ -117,7 +117,7 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 	}
 	hosts := found.Config.Hosts
 	if hosts[0].Site != "" && !slices.ContainsFunc(hosts, func(h host.Host) bool { return h.Site != hosts[0].Site }) {
-		found.Notes = append(found.Notes, fmt.Sprintf("%s cannot survive the loss of %s, because all its hosts are there",
+		found.Notes = append(found.Notes, fmt.Sprintf("%s cannot survive the loss of site %s, because all its hosts are there",
 			spec.Name, hosts[0].Site))
 	}
 	if configured == nil {
@@ -167,23 +167,25 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 }
 
 func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
-	fmt.Fprintf(w, "%s is configured on the witnesses. Patroni does not use the witnesses until you run the script.\n", o.Cluster)
+	fmt.Fprintf(w, "%s is configured on the witnesses. The database hosts are unchanged until you run the script.\n", o.Cluster)
 	fmt.Fprintf(w, "Site failover will be %s.\n\n", siteFailoverOutcomes[o.SiteFailover])
-	fmt.Fprintln(w, "Programs that read the old DCS (such as etcd) stop working when Patroni moves to the witnesses.")
+	fmt.Fprintln(w, "This paragraph applies only if Patroni is running with another DCS, such as etcd.")
+	fmt.Fprintln(w, "Programs that read the old DCS stop working when Patroni moves to the witnesses.")
 	fmt.Fprintln(w, "On the database hosts, the script reconfigures vip-manager. If any other program on these hosts")
 	fmt.Fprintln(w, "reads the old DCS, the script refuses to run.")
 	fmt.Fprintln(w, "On other hosts, first stop all programs that read the old DCS, such as confd on a load balancer.")
 	fmt.Fprintln(w)
-	fmt.Fprintln(w, "1. If Patroni is running, check each host and then pause the cluster:")
+	fmt.Fprintln(w, "1. For a new cluster, skip this step. If Patroni is running, check each host and pause the cluster:")
 	fmt.Fprintf(w, "     ssh root@HOST python3 - --check < %s\n", o.Script)
-	fmt.Fprintln(w, "     patronictl pause --wait")
+	fmt.Fprintln(w, "     ssh root@HOST patronictl -c /etc/patroni/config.yml pause --wait")
 	fmt.Fprintln(w, "2. Run the script on each host, the primary first:")
 	for _, h := range hosts {
 		fmt.Fprintf(w, "     ssh root@%s python3 - < %s\n", h.Addresses[0], o.Script)
 	}
 	fmt.Fprintln(w, "   The script points Patroni at the witnesses and restarts Patroni. It also turns on")
 	fmt.Fprintln(w, "   failsafe_mode and use_pg_rewind, unless you have turned them off.")
-	fmt.Fprintln(w, "3. If you paused Patroni, resume it: patronictl resume --wait")
+	fmt.Fprintln(w, "3. If you paused the cluster in step 1, resume it:")
+	fmt.Fprintln(w, "     ssh root@HOST patronictl -c /etc/patroni/config.yml resume --wait")
 	fmt.Fprintf(w, "4. Delete %s, which contains the private keys of all members.\n", o.Script)
 	if o.Fencing != cluster.FencingSelf {
 		fmt.Fprintln(w, "5. Test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
@@ -207,7 +209,12 @@ func (a *app) openKeys(ctx context.Context, principal, cluster, member string) e
 			if slices.Contains(p.Roles, role) && !p.Disabled {
 				return nil
 			}
-			return fmt.Errorf("the principal %s already exists, but is disabled or lacks the role %s. Check it with `witnessctl access list`", principal, role)
+			if p.Disabled {
+				return fmt.Errorf("the principal %s already exists, but is disabled. "+
+					"Check it with `witnessctl access list`", principal)
+			}
+			return fmt.Errorf("the principal %s already exists, but lacks the role %s. "+
+				"Check it with `witnessctl access list`", principal, role)
 		}
 	}
 	return a.send(ctx, put(path("access", "principals", principal), order), nil)

@@ -41,7 +41,7 @@ func (o *patroniAPIOptions) client() (*http.Client, error) {
 	if o.ca != "" {
 		pem, err := os.ReadFile(o.ca)
 		if err != nil {
-			return nil, fmt.Errorf("--patroni-ca: %w", err)
+			return nil, fmt.Errorf("cannot read the file given with --patroni-ca: %w", err)
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
@@ -51,7 +51,7 @@ func (o *patroniAPIOptions) client() (*http.Client, error) {
 	if o.cert != "" || o.key != "" {
 		cert, err := tls.LoadX509KeyPair(o.cert, cmp.Or(o.key, o.cert))
 		if err != nil {
-			return nil, fmt.Errorf("--patroni-cert and --patroni-key: %w", err)
+			return nil, fmt.Errorf("cannot load the client certificate from --patroni-cert and --patroni-key: %w", err)
 		}
 		config.Certificates = []tls.Certificate{cert}
 	}
@@ -125,7 +125,7 @@ func (o *adoptOptions) readAPI(ctx context.Context, address string) (*adopt.Clus
 			if base.Scheme == "https" {
 				advice = "For a private CA, add --patroni-ca. For mTLS, add --patroni-cert and --patroni-key"
 			}
-			return nil, fmt.Errorf("cannot read Patroni's REST API. %s.\n%w", advice, err)
+			return nil, fmt.Errorf("cannot read Patroni's REST API. %s.\nCause: %w", advice, err)
 		}
 	}
 	return adopt.PatroniAnswers(bodies[0], bodies[1], bodies[2], o.namespace)

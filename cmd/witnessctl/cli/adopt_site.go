@@ -16,7 +16,7 @@ import (
 func applySites(found *adopt.Cluster, sites map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(sites)) {
 		if !found.SetSite(name, sites[name]) {
-			return fmt.Errorf("--site %s: the cluster has no such host. Use --dry-run to list its hosts", name)
+			return fmt.Errorf("--site names the host %s, but the cluster has no such host. Use --dry-run to list its hosts", name)
 		}
 	}
 	return nil

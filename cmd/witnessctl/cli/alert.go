@@ -107,7 +107,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 	}
 	lines := []line{{al.Since, "problem first detected"}}
 	for i, s := range al.Stages {
-		lines = append(lines, line{s.Time, fmt.Sprintf("%s as %s, %s", textutil.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
+		lines = append(lines, line{s.Time, fmt.Sprintf("%s as %s, with severity %s", textutil.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
 	}
 	for _, d := range al.Deliveries {
 		if d.Told > 0 {
@@ -118,7 +118,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 		}
 	}
 	if al.Ack != nil {
-		lines = append(lines, line{al.Ack.Time, "acknowledged by " + textutil.OrUnknown(al.Ack.Who.String()) + textutil.Because(al.Ack.Who.Reason)})
+		lines = append(lines, line{al.Ack.Time, "acknowledged by " + textutil.OrUnknown(al.Ack.Who.String()) + givenReason(al.Ack.Who.Reason)})
 	}
 	if !al.Open() {
 		lines = append(lines, line{al.Ended, "resolved"})

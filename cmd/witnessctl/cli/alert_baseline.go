@@ -17,16 +17,18 @@ import (
 
 func (a *app) baselineCommand() command {
 	return command{
-		use: "baselines [NAME]", args: cobra.MaximumNArgs(1), short: "Compare current measurements with their usual values, and evaluate lease TTLs",
+		use: "baselines [NAME]", args: cobra.MaximumNArgs(1), short: "Compare latency and lag with their usual values, and help choose a lease TTL",
 		long: `Shows the latest value of each measurement next to its usual value (the baseline). The
-values come from the witness that responds. NAME is a cluster, a check, a host or a witness.
+values come from the witness that responds. Give the NAME of a cluster, check, host or
+witness to see only its measurements.
 
-The Week column has one bar for every six hours, starting on Monday at 00:00 UTC. A bar
-shows the highest median in that period, on a logarithmic scale. A dot means that there
-is no data yet.
+The Week column is a small bar chart of the baseline over a week. Each bar covers six
+hours, starting on Monday at 00:00 UTC. A bar shows the highest median in that period, on
+a logarithmic scale. A dot means that there is no data yet.
 
-The lease statistics combine the data of all witnesses. For each possible lease TTL, they
-show how often a late renewal by a running primary would have caused a failover.`,
+The output also helps you choose a lease TTL. If a healthy primary renews its lease too late,
+an unnecessary failover starts. For several TTL values, the output shows how often that would
+have happened, based on the data of all witnesses.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
 			return do(ctx, a, get("/v1/baselines", query("name", strings.Join(args, ""))), writeBaselines)
@@ -66,7 +68,8 @@ func writeTimeouts(w io.Writer, t baseline.Timeouts) {
 	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n", t.Cluster, t.Latest, textutil.Either(t.Observed < 14*day, " (less than 14 days of data, which is too little to justify a shorter TTL)", ""))
 	for _, c := range t.Candidates {
 		count := textutil.Either(c.Failovers == 0, "no unnecessary failover", textutil.Either(c.More, "at least ", "")+textutil.Count(c.Failovers, "unnecessary failover"))
-		fmt.Fprintf(w, "  a lease TTL of %2g s, with a renewal every %.3g s, would have caused %s in %s%s\n", c.TTL, c.Pause, count, observed, textutil.Either(c.Present, " (current setting)", ""))
+		fmt.Fprintf(w, "  lease TTL of %2g s, renewed every %.3g s%s: this TTL would have caused %s in %s\n",
+			c.TTL, c.Pause, textutil.Either(c.Present, " (current setting)", ""), count, observed)
 	}
 }
 

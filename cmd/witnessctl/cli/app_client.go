@@ -9,9 +9,11 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
@@ -36,6 +38,20 @@ type call struct {
 	again  bool          // doing it twice does no harm
 	state  bool          // it reads the state, so --consistent holds for it
 	brief  bool          // it is one of many: a silent witness is soon given up, and the one that answers is asked first from then on
+
+	harmless bool // The call is not a GET, but it changes nothing that an operator would have to check.
+}
+
+// changesState reports whether the call changes anything when a witness executes it.
+func (c call) changesState() bool {
+	if c.method == http.MethodGet || c.harmless || c.query.Has("dry_run") {
+		return false
+	}
+	var body struct {
+		DryRun bool `json:"dry_run"`
+	}
+	raw, err := json.Marshal(c.json)
+	return err != nil || json.Unmarshal(raw, &body) != nil || !body.DryRun
 }
 
 // get reads the state at a path.
@@ -93,10 +109,12 @@ func (a *app) only(server string) *app {
 
 // send tries the witnesses in turn. A witness that is down, or has no quorum,
 // leads to the next one; so does an answer to a read from a witness that is cut
-// off, which is kept in case no other one is better.
+// off, which is kept in case no other one is better. If a change was sent and
+// got no response, the error reports that the outcome is unknown.
 func (a *app) send(ctx context.Context, c call, out any) error {
 	var failures []error
-	var noQuorum, old error
+	var noQuorum, old *api.Error
+	var wasSent bool
 	var oldRaw []byte
 	for i, server := range a.servers {
 		raw, err := a.attempt(ctx, server, c)
@@ -121,7 +139,8 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 			}
 			return apiErr
 		}
-		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
+		failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, reason(err)))
+		wasSent = wasSent || !neverSent(err)
 		if ctx.Err() != nil || !c.again && !neverSent(err) {
 			break
 		}
@@ -129,6 +148,10 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 	switch {
 	case oldRaw != nil:
 		return a.decode(oldRaw, out)
+	case wasSent && c.changesState() && (noQuorum == nil || noQuorum.Effect != api.EffectUnknown):
+		// A no-quorum error with an unknown effect is better, because it includes the idempotency key.
+		return withFailures("the outcome is unknown, because the request was sent but no response arrived\n"+
+			"The request may have been executed. Check `witnessctl events` and the current state before you run the command again.", failures)
 	case old != nil:
 		return old
 	case noQuorum != nil:
@@ -141,7 +164,12 @@ func nobodyAnswers(failures []error) error {
 	if len(failures) == 1 { // Other witnesses may be running, so the message names none of them.
 		return fmt.Errorf("no witness is reachable at this address. Check --server, and check that the witness is running. Cause: %w", failures[0])
 	}
-	return fmt.Errorf("no witness is reachable. Check --server, and check that the witnesses are running"+strings.Repeat("\n  %w", len(failures)), each(failures, func(err error) any { return err })...)
+	return withFailures("no witness is reachable. Check --server, and check that the witnesses are running", failures)
+}
+
+// withFailures returns an error that lists each failure on its own line below a summary.
+func withFailures(summary string, failures []error) error {
+	return fmt.Errorf(summary+strings.Repeat("\n  %w", len(failures)), each(failures, func(err error) any { return err })...)
 }
 
 func decode(raw []byte, out any) error {
@@ -164,10 +192,19 @@ func readOnly(raw []byte) bool {
 	return json.Unmarshal(raw, &m) == nil && m.ReadOnly
 }
 
-// neverSent says whether a failed request certainly had no effect.
-func neverSent(err error) bool {
-	var op *net.OpError
-	return errors.As(err, &op) && op.Op == "dial"
+// undeliveredError marks the failure of a request that certainly did not reach a witness.
+type undeliveredError struct{ error }
+
+func (e undeliveredError) Unwrap() error { return e.error }
+
+// neverSent reports whether a failed request to a single witness certainly had no effect.
+func neverSent(err error) bool { return errors.As(err, new(undeliveredError)) }
+
+// isTLSAlert reports whether the server rejected the connection. With TLS 1.3, a client learns that its
+// certificate was rejected only after it has written the request.
+func isTLSAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error"
 }
 
 // reason takes the method and the URL out of an error of net/http.
@@ -181,12 +218,21 @@ func reason(err error) error {
 func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, textutil.Either(c.brief, briefTime, attemptTime)+c.wait)
 	defer cancel()
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	res, err := a.request(ctx, server, c)
 	if err != nil {
+		if !connected.Load() || isTLSAlert(err) {
+			err = undeliveredError{err}
+		}
 		return nil, err
 	}
 	defer res.Body.Close()
 	if err := client.CheckResponse(res); err != nil {
+		// A proxy may return a 5xx status after it has forwarded the request, but not a 4xx status.
+		if codeOf(err) == "" && res.StatusCode/100 == 4 {
+			err = undeliveredError{err}
+		}
 		return nil, err
 	}
 	return io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))

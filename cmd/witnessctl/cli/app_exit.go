@@ -65,9 +65,13 @@ func (a *app) exit(err error) int {
 	case err == nil:
 	case errors.As(err, &apiErr):
 		if a.format != formatTable && !errors.As(err, new(*reported)) {
-			_ = a.structured(apiErr) // the sentence on the error output says the same
+			document := *apiErr
+			if err.Error() != apiErr.Error() {
+				document.Message = err.Error()
+			}
+			_ = a.structured(&document) // Standard error gets the same message.
 		}
-		a.reportAPI(apiErr)
+		a.reportAPI(err, apiErr)
 	case !errors.As(err, &exit) || exit.err != nil:
 		usererror.Print(a.err, Name, err)
 	}
@@ -87,25 +91,36 @@ func exitCode(err error) int {
 	return ExitError
 }
 
-// reportAPI words a failure that a witness answered.
-func (a *app) reportAPI(e *api.Error) {
+// summarize returns the message for an error that a witness returned, without its configuration errors.
+func summarize(e *api.Error) string {
+	switch {
+	case len(e.Faults) > 0:
+		return fmt.Sprintf("the configuration has %s, so nothing was applied", count(len(e.Faults), "error"))
+	case e.Rule != "":
+		return fmt.Sprintf("refused by rule %s: %v", e.Rule, e)
+	case e.Code == api.CodeUnproven:
+		return "the power action is unconfirmed, so the host may be on or off. Cause: " + e.Error()
+	case e.Code == api.CodeInvalid && strings.HasPrefix(e.Message, "query."):
+		return "the witness rejected the value of a flag or an argument: " + e.Error()
+	}
+	return e.Error()
+}
+
+// reportAPI prints err, which is or wraps the error e that a witness returned.
+func (a *app) reportAPI(err error, e *api.Error) {
+	before, after := err.Error(), ""
+	if i := strings.LastIndex(before, e.Error()); i >= 0 {
+		before, after = before[:i], before[i+len(e.Error()):]
+	} else {
+		before += "\n"
+	}
+	usererror.Print(a.err, Name, errors.New(before+summarize(e)+after))
 	if len(e.Faults) > 0 {
-		fmt.Fprintf(a.err, "witnessctl: the configuration has %s, so nothing was applied\n", count(len(e.Faults), "error"))
 		fmt.Fprintln(a.err, e.Faults.Error())
 		if e.Explain != "" {
 			fmt.Fprintln(a.err, " ", escape.Line(e.Explain))
 		}
 		return
-	}
-	switch {
-	case e.Rule != "":
-		usererror.Print(a.err, Name, fmt.Errorf("refused by rule %s: %w", e.Rule, e))
-	case e.Code == api.CodeUnproven:
-		usererror.Print(a.err, Name, fmt.Errorf("the power action is unconfirmed, so the host may be on or off: %w", e))
-	case e.Code == api.CodeInvalid && strings.HasPrefix(e.Message, "query."):
-		usererror.Print(a.err, Name, fmt.Errorf("the witness rejected the value of a flag or an argument: %w", e))
-	default:
-		usererror.Print(a.err, Name, e)
 	}
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
 		fmt.Fprintf(a.err, "  It is unknown whether the request was accepted. If it was, it can start at any time before %s.\n"+

@@ -63,7 +63,7 @@ func loadClient() (*clientConfig, error) {
 	dec := yaml.NewDecoder(bytes.NewReader(raw))
 	dec.KnownFields(true)
 	if err := dec.Decode(c); err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, fmt.Errorf("the client configuration %s is invalid: %w", path, err)
 	}
 	for _, name := range []*string{&c.CA, &c.Cert, &c.Key} {
 		if *name != "" && !filepath.IsAbs(*name) {

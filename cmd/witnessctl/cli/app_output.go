@@ -237,8 +237,21 @@ const detailMark = "  - "
 
 // writeMessage prints the first sentence of a message after a label, and the details below it.
 func writeMessage(w io.Writer, label, text string) {
-	lines := usererror.Split(escape.Line(text), utf8.RuneCountInString(label))
+	// A quoted error stays on one line, so that its sentences do not look like separate problems.
+	text, cause, hasCause := strings.Cut(escape.Line(text), " Last error: ")
+	lines := usererror.Split(text, utf8.RuneCountInString(label))
+	if hasCause {
+		lines = append(lines, "Last error: "+cause)
+	}
 	fmt.Fprintln(w, label+strings.Join(lines, "\n"+detailMark))
+}
+
+// givenReason marks a user's comment as such, for the end of a line. It returns "" if there is no comment.
+func givenReason(reason string) string {
+	if strings.TrimSpace(reason) == "" {
+		return ""
+	}
+	return " (reason given: " + reason + ")"
 }
 
 func sorted(names []string) []string { slices.Sort(names); return names }

@@ -37,14 +37,15 @@ func (a *app) clusterCommand() command {
 			},
 			{
 				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/overview", writeCluster), short: "Show a cluster's members, policy, fence devices and failover forecast",
-				long: `Show the details of one cluster. The output ends with a forecast for three scenarios:
-host failure, host and BMC failure, and site failure. For each scenario, the forecast shows:
+				long: `Show the details of one cluster. The output ends with a forecast of how the cluster would
+fail over in three scenarios: the primary's host fails, that host and its BMC fail together,
+or the primary's site fails. For each scenario, the forecast shows:
   - whether the failover would be automatic
   - how the witnesses would confirm that the old primary has stopped
   - the expected failover time and data loss, and how to reduce them
 
-The forecast is a simulation that uses the real failover rules. With -o json, the forecast
-is in the field forecast.scenarios.`,
+To predict what would happen in a failure, the witnesses simulate it with the real failover
+rules. With -o json, the predictions are in the field forecast.scenarios.`,
 				example: "  witnessctl cluster show demo\n  witnessctl cluster show demo -o json | jq .forecast",
 			},
 			{
@@ -54,7 +55,7 @@ is in the field forecast.scenarios.`,
 			{
 				use: "explain CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/explain", writeExplanation), short: "Explain why a cluster is or is not failing over",
 				long: `Print the current decision of the witnesses about a cluster, followed by every rule that
-was evaluated, with its ID, result and inputs. This also works when no failover is needed.`,
+was evaluated, with its ID, result and inputs. You can also run it for a healthy cluster.`,
 				example: "  witnessctl cluster explain demo",
 			},
 			{
@@ -81,11 +82,11 @@ normal TTL returns after the time given with --for, or when you use --clear.
 				short: "Adopt a running Patroni, corosync, MariaDB or Redis cluster",
 				long: `adopt reads the configuration of a Patroni cluster: one file or directory for each
 member, or the REST API of any member. Use the REST API if PATRONI_* variables set
-names or addresses. adopt asks for the site and the BMC of each host, configures the
-cluster with fast failover, and checks that the witnesses can log in to the BMCs.
+names or addresses. The command asks for the site and the BMC of each host. It adds the
+cluster to Quorate with fast_failover on, and checks that the witnesses can log in to the BMCs.
 Without a terminal, it reads the BMC passwords from standard input, one per line.
 
-It then writes a script to run on each host. The script points Patroni and
+The command also writes a script that you run on each database host. The script points Patroni and
 vip-manager at the witnesses and verifies the change. If a step fails, the script
 rolls back. The script also verifies and arms the hardware watchdog if there is one.
 
@@ -97,10 +98,11 @@ Without a terminal, give your choice with --site-failover:
 
 ` + siteFailoverChoices + `
 
-With --corosync, adopt reads corosync.conf instead. You can omit the BMC of a node for
-which Pacemaker has its own fence agent. adopt signs the cluster's certificate and writes
-a script to run once on each node. The script makes the witnesses the quorum device, and
-removes settings that conflict with a quorum device, such as two_node.
+To adopt a corosync cluster, pass its corosync.conf with --corosync. If Pacemaker already
+has a fence agent for a node, you can omit that node's BMC. The command signs the
+cluster's certificate and writes a script to run once on each node. The script makes the
+witnesses the quorum device, and removes settings that conflict with a quorum device, such
+as two_node.
 
 ` + adoptPairHelp + exitHelp,
 				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n" +
@@ -235,7 +237,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		if p.Left > 0 {
 			until = "for another " + since(p.Left)
 		}
-		fmt.Fprintf(w, "dns ttl     lowered %s, by %s: %s\n", until, p.By, p.Reason)
+		fmt.Fprintf(w, "dns ttl     lowered %s, by %s%s\n", until, p.By, givenReason(p.Reason))
 	}
 	if r := c.Release; r != nil {
 		fmt.Fprintf(w, "old primary %s, was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)

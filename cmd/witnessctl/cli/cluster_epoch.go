@@ -44,7 +44,7 @@ func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Want) 
 	}
 	keys, err := epoch.ReadKeys(raw)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", f.keys, err)
+		return nil, fmt.Errorf("cannot load the public keys of the witnesses from %s: %w", f.keys, err)
 	}
 	t, err := verify(keys, epoch.Want{Cluster: cluster, Holder: f.member})
 	if err == nil {
@@ -65,19 +65,19 @@ func (a *app) epochCommand() command {
 				use: "get CLUSTER", args: cobra.ExactArgs(1), flags: a.getEpoch, short: "Fetch a signed token that shows that this member is the primary",
 				long: `Request a signed token that names this member as the current primary, verify the token,
 and write it to a file. A primary whose lease has expired, or whose host is being
-fenced, gets no token. The token is valid for a few seconds, only on this machine, and
-not after a reboot.`,
+fenced, gets no token. The token is valid only on this machine. It expires after a few
+seconds, or when the machine reboots.`,
 				example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
 			},
 			a.verifyEpochCommand(),
 			{
-				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Verify offline that a write comes with the token of the latest known primary",
-				long: `Run this command on the machine that receives the writes, such as a backup server. It
-succeeds if a witness signed the writer's token for this cluster, and this machine has
-not seen a token with a higher epoch. The epoch increases with every promotion, so a
-lower epoch belongs to a former primary. The command stores the epoch for the next check.
-No witness is contacted.
-witness-agent passes the token to its hooks and commands in QUORATE_EPOCH_TOKEN.
+				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Verify a writer's signed token offline, to reject writes from a former primary",
+				long: `Run this command on the machine that receives the writes, such as a backup server. The
+writer sends a token that contains its epoch, a number that increases with every
+promotion. The command succeeds if a witness signed the token for this cluster, and this
+machine has not seen a higher epoch. The command stores the highest epoch that it has seen
+in a local file, and does not contact any witness. witness-agent passes the token to its
+hooks and commands in QUORATE_EPOCH_TOKEN.
 
 Exit codes of this command:
   0  the token is valid, and no newer primary has been seen

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -71,16 +72,51 @@ func (a *app) history(c *cobra.Command) action {
 }
 
 func writeStory(w io.Writer, name string, run *report.Story) {
+	seen := map[string]bool{}
+	for i := range run.Phases {
+		run.Phases[i].Text = withoutRepeatedError(run.Phases[i].Text, seen)
+	}
 	_ = report.Timeline(w, run.Run, name) // w is a buffer
+	shown := map[string]api.Finding{}
 	for _, p := range run.Phases {
-		if len(p.Rules) > 0 {
-			fmt.Fprintf(w, "safety rules checked in the phase %s (deciding rule: %s):\n", p.Name, p.Rule)
-			writeFindings(w, p.Rules, p.Rule)
+		changed := slices.DeleteFunc(slices.Clone(p.Rules), func(f api.Finding) bool { return shown[f.Rule] == f })
+		if len(changed) == 0 {
+			continue
+		}
+		fmt.Fprintf(w, "safety rules checked in the phase %s (deciding rule: %s)%s:\n", p.Name, p.Rule,
+			textutil.Either(len(changed) < len(p.Rules), ", without the unchanged rules", ""))
+		writeFindings(w, changed, p.Rule)
+		for _, f := range changed {
+			shown[f.Rule] = f
 		}
 	}
 	for _, ev := range run.Events {
+		ev.Text = withoutRepeatedError(ev.Text, seen)
 		fmt.Fprintln(w, eventLine(ev))
 	}
+}
+
+// withoutRepeatedError removes the sentences of a fencing error that are in seen, and adds the others to it.
+// Every retry of a power-off reports the same advice.
+func withoutRepeatedError(text string, seen map[string]bool) string {
+	for _, result := range []string{" is unconfirmed", " was refused"} {
+		head, cause, found := strings.Cut(text, result+": ")
+		if !found {
+			continue
+		}
+		var fresh []string
+		for _, sentence := range strings.Split(strings.TrimSuffix(cause, "."), ". ") {
+			if !seen[sentence] {
+				fresh = append(fresh, sentence)
+			}
+			seen[sentence] = true
+		}
+		if len(fresh) == 0 {
+			return head + result + " (same error as above)"
+		}
+		return head + result + ": " + strings.Join(fresh, ". ")
+	}
+	return text
 }
 
 func writeRuns(w io.Writer, list *api.RunList) {

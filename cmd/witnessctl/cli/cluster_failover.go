@@ -37,20 +37,18 @@ What happens depends on the state of the cluster:
   failover in progress  the command only waits for the new primary
   failover blocked      the command prints the cause and the next step
 
-The command is also refused in these cases:
-  - No replica is eligible for promotion.
-  - The cluster is in maintenance mode.
-  - The primary's host has no working fence device.
-  - The primary's host also runs the primary of another cluster.
+The command is also refused if no replica can be promoted, or if the cluster is in
+maintenance mode. It also refuses to power off a host that has no working fence device, or
+that runs the primary of another cluster too.
 
 The command overrides one safety rule, fence.primary, which forbids powering off a running
-primary. The audit log records the override. The command never declares a host off without
-evidence from a fence device. To do that yourself, use "witnessctl fence confirm-off".
+primary. The audit log records the override. The command treats the host as off only when
+a fence device confirms the power-off. To confirm it manually, use "witnessctl fence confirm-off".
 
-A power-off can remain unconfirmed, which is normal if the fence device has not been tested.
-The command then keeps waiting, because the failover may continue once the primary's lease
-has expired. The command fails if the primary still renews its lease, or if the failover
-is blocked.
+If the fence device has not been tested, the witnesses may not accept its report of a
+power-off at first. The command then keeps waiting, because the failover may continue once
+the primary's lease has expired. The command fails if the primary still renews its lease, or
+if the failover is blocked.
 
 To choose the new primary, or to fail over a corosync cluster, use
 "witnessctl plan run CLUSTER --failover --to TARGET".
@@ -291,7 +289,7 @@ func mayHavePoweredOff(body *adminapi.RequestBody) bool {
 func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration) {
 	f.leaseDeadline = time.Now().Add(2 * ttl) // A new Raft leader restarts the TTL, so allow for one election.
 	f.progress(func(w io.Writer) {
-		writeMessage(w, "", fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Msg))
+		writeMessage(w, "", fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Msg))
 		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\n",
 			request.Host, f.report.PreviousPrimary, textutil.Span(ttl))
 	})
@@ -415,8 +413,10 @@ func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) 
 			"Check that the fence device works and controls this host", c.Holder, r.Host))
 	case !hasActivePrimary(c) || !isReady:
 		return false, nil
+	case c.Holder == r.PreviousPrimary && c.Epoch == r.Epoch:
+		return true, fmt.Errorf("%s did not fail over. %s is still the primary", c.Name, c.Holder)
 	case c.Holder == r.PreviousPrimary:
-		return true, fmt.Errorf("%s did not fail over. %s is still the primary, or has become the primary again", c.Name, c.Holder)
+		return true, fmt.Errorf("%s did not fail over. %s has become the primary again", c.Name, c.Holder)
 	}
 	r.Primary, r.Epoch = c.Holder, c.Epoch
 	if r.Host != "" {
@@ -438,8 +438,8 @@ func (f *failoverRun) finish(err error) error {
 		r.Result = "dry-run"
 	}
 	r.Result = cmp.Or(r.Result, failoverResults[exitCode(err)])
-	if apiErr, ok := errors.AsType[*api.Error](err); ok {
-		err = &reported{apiErr} // The report is the only document on standard output.
+	if codeOf(err) != "" {
+		err = &reported{err} // The report is the only document on standard output.
 	}
 	printErr := f.app.print(r, func(w io.Writer) {
 		switch {

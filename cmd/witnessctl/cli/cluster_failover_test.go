@@ -69,7 +69,7 @@ func TestFailoverChangesNothing(t *testing.T) {
 			"maintenance mode",
 			[]string{"patroni is paused"},
 			forcedFailover,
-			[]string{"in maintenance mode", "patronictl resume demo", "[exit 2]"},
+			[]string{"in maintenance mode", "patronictl -c /etc/patroni/config.yml resume demo", "[exit 2]"},
 		},
 		{
 			"unreachable fence device",

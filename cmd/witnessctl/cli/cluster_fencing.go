@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
@@ -28,15 +29,15 @@ func (a *app) testFencingCommand() command {
 		changes:  recorded,
 		flags:    a.testFencing,
 		long: `Verify that each fence device powers off the right host. The command cuts the power of
-one replica at a time, powers the replica on, and waits until it has rejoined. The
-primary comes last. It is switched over, tested, and switched back.
+one replica at a time, powers the replica on, and waits until it has rejoined. To test
+the primary's host, the command then switches over to a replica, and afterward switches back.
 
 Run the test in a maintenance window. Each switchover interrupts writes, and commits wait
 while a synchronous standby is off. If a fence device is misconfigured, the test can power
 off the wrong machine.
 
 Hosts that are already tested are skipped, so an interrupted test can be resumed.
-A cluster allows only a limited number of power-offs within the time set by fence_window.
+The witnesses limit how many power-offs a cluster can have in a period (fence_window).
 If that limit is reached, the command waits.
 
 ` + exitHelp,
@@ -107,8 +108,8 @@ func (a *app) testFencing(c *cobra.Command) action {
 			}
 			err = test.run(ctx, report)
 		}
-		if apiErr, ok := errors.AsType[*api.Error](err); ok {
-			err = &reported{apiErr} // The report is the only document on standard output.
+		if codeOf(err) != "" {
+			err = &reported{err} // The report is the only document on standard output.
 		}
 		return errors.Join(err, a.print(report, report.write))
 	}
@@ -243,7 +244,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	if err != nil {
 		return err
 	}
-	t.app.say("Power-cycling %s with %s.", h.Host, strings.Join(h.Devices, ", "))
+	t.app.say("Power-cycling %s with the %s %s.", h.Host, textutil.Either(len(h.Devices) == 1, "fence device", "fence devices"), strings.Join(h.Devices, ", "))
 	how := &ordering{wait: true, timeout: t.timeout}
 	order.Key = how.idempotencyKey()
 	if err := t.app.order(ctx, how, "/v1/fences", order); err != nil {
@@ -272,7 +273,7 @@ func isRateLimit(rule string) bool { return rule == "fence.blast-radius" || rule
 // awaitRateLimit waits while a limit that ends with time would refuse the power-off.
 func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest) error {
 	order.DryRun = true
-	return t.await(ctx, "the limit on power-offs", func() (string, error) {
+	return t.await(ctx, "the limit on power-offs to allow a test", func() (string, error) {
 		var body adminapi.RequestBody
 		if err := t.app.send(ctx, post("/v1/fences", order).repeatable(), &body); err != nil {
 			return "", err
@@ -320,7 +321,7 @@ func isRunning(m *api.MemberView) bool {
 }
 
 func (t *fencingTest) awaitAllRunning(ctx context.Context) (view *adminapi.ClusterOverview, err error) {
-	err = t.await(ctx, "all members", func() (string, error) {
+	err = t.await(ctx, "all members to be running", func() (string, error) {
 		if view, err = t.overview(ctx); err != nil {
 			return "", err
 		}

@@ -22,7 +22,7 @@ func writeLag(w io.Writer, body *api.LagBody) {
 		}
 	}
 	if to == 0 {
-		fmt.Fprintf(w, "no lag data is available, because no replica has reported its position since witness %s was started\n", body.Node)
+		fmt.Fprintf(w, "no lag data is available. No replica has reported its position since witness %s was started\n", body.Node)
 		return
 	}
 	amount := func(n int64) string { return textutil.Either(body.Unit == "bytes", size(n), fmt.Sprint(n)) }
@@ -41,6 +41,6 @@ func writeLag(w io.Writer, body *api.LagBody) {
 		t.add(s.Member, string(line), amount(last), amount(highest))
 	}
 	t.write(w)
-	fmt.Fprintf(w, "from %s to %s, %s per bar, as measured by %s\n",
+	fmt.Fprintf(w, "from %s to %s, %s per bar, as measured by witness %s\n",
 		when(time.UnixMilli(from)), when(time.UnixMilli(to)), time.Duration(width)*time.Millisecond, body.Node)
 }

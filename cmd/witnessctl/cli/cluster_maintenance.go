@@ -21,12 +21,13 @@ func (a *app) pauseCommand() command {
 		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
 		flags: a.setMaintenance("pause"), short: "Put a cluster that runs under witness-agent into maintenance mode",
 		long: `Stop automatic failover of a lease cluster (a cluster that runs under witness-agent), like
-"patronictl pause". You can then stop, restart and reconfigure the servers. The agents do
-not start servers or repair replication, and no host is fenced automatically. A
-switchover is still possible.
+"patronictl pause". You can then stop, restart and reconfigure the servers. During the
+pause, witness-agent does not start servers or repair replication, and no host is fenced
+automatically. A switchover is still possible.
 
-Keep the agent on the primary running, because it must still renew the lease. A restarted
-primary accepts writes again as soon as the agent has checked the primary's data.
+Keep the agent on the primary running, because it must still renew the lease. If you
+restart the database server on the primary, it accepts writes again once the agent has
+checked its data.
 
 The command returns when every running agent has confirmed maintenance mode.
 
@@ -39,8 +40,8 @@ func (a *app) resumeCommand() command {
 	return command{
 		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
 		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a cluster that runs under witness-agent",
-		long: `Allow automatic failover again. The agents start servers that are stopped. If the
-primary does not return within one lease TTL, a replica is promoted.
+		long: `Allow automatic failover again. On each host, the agent starts the database server if it
+is stopped. If the primary does not return within one lease TTL, a replica is promoted.
 
 ` + exitHelp,
 		example: "  witnessctl cluster resume shop --reason 'the upgrade is finished'",

@@ -76,24 +76,26 @@ func (ch *change) carriedOut(plan *adminapi.Applied) string {
 	return strings.Join(words, " ")
 }
 
-const confirmHelp = `A change is disruptive if a running cluster or zone would lose its quorum device vote, its
-split-brain protection, its fencing or its DNS names. The command shows such a change first,
-and asks you to type the name of the cluster or zone. Without a terminal, pass --yes NAME.
---dry-run lists the changes, and then prints a command that you can run to apply them.
-That command is refused if the configuration has changed since the dry run.
+const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it removes the quorum
+device vote, split-brain protection, fencing or DNS names of a running cluster or DNS
+zone. To confirm such a change, type the name of the cluster or zone when prompted. In a
+script, pass that name with --yes NAME. --dry-run lists the changes, and then prints a
+command that you can run to apply them. That command is refused if the configuration has
+changed since the dry run.
 `
 
 func (a *app) applyCommand() command {
 	return command{
 		use: "apply -f FILE", changes: recorded, flags: a.apply, short: "Create or update configuration from YAML files",
-		long: `Apply the configuration in the given files and directories. Each item completely replaces
-an existing item of the same name. Items that are not in the files are kept, unless you
-pass --prune.
+		long: `Apply the configuration in the given files and directories. Each item in the files, such
+as a host or a cluster, completely replaces the existing item of the same name. Items that
+are not in the files are kept, unless you pass --prune.
 
 ` + confirmHelp + `
 All errors are reported at once, with file and line. If there is an error, nothing is
-applied. You can edit and apply the output of "witnessctl config show". If a device is
-otherwise unchanged, a masked secret (********) keeps its stored value.
+applied. You can edit and apply the output of "witnessctl config show". That output shows
+each secret as asterisks. If you leave the asterisks in place and change none of the device's
+other settings, the device keeps its stored secret.
 
 ` + exitHelp,
 		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'

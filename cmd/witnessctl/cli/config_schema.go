@@ -19,8 +19,9 @@ func schemaCommand() command {
 		long: `Print a JSON Schema that editors use to complete and check a configuration file.
 This command needs no running witness.
 
-FORMAT selects the file. The default, "quorate", is the cluster configuration. The other
-values are witnessd, agent, appliance and client. For example, "agent" selects agent.yaml.
+FORMAT selects the kind of configuration file. The default is "quorate", the file that
+defines your hosts and clusters. The other values are witnessd, agent, appliance and
+client. For example, "agent" selects agent.yaml.
 
 To use the schema with yaml-language-server, save it next to the configuration file,
 and add this comment as the first line of that file:

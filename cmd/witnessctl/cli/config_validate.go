@@ -103,10 +103,10 @@ and the DNS records. All errors are printed as file:line: message. By default, n
 is contacted, and the files must contain the whole configuration.
 
 With --online, a witness also checks the files against the current configuration and the
-running clusters. The witness queries the fence devices without switching any power. It
-reports an error if an outlet does not exist, or if a device reports a different model or
-machine than the configured one. The witness also connects to the alert receivers without
-sending a message. To send a test message, use "witnessctl alert test".
+running clusters. The witness queries the fence devices without powering anything on or
+off. It reports an error if a configured PDU outlet does not exist, or if a device's model
+or machine identity differs from the configuration. The witness also connects to the alert
+receivers without sending a message. To send a test message, use "witnessctl alert test".
 
 The command warns if a single failure would make it impossible to fence a host. It also
 warns about DNS records that point to a nonexistent name. Warnings do not prevent an apply.`,
@@ -173,7 +173,7 @@ func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *adminapi.C
 	}
 	look := call{
 		method: http.MethodPost, path: "/v1/config/validate", query: url.Values{"devices": {"true"}, "receivers": {"true"}}, body: raw, kind: "application/yaml",
-		wait: devicesTime, again: true,
+		wait: devicesTime, again: true, harmless: true,
 	}
 	if err := a.send(ctx, look, checked); err != nil {
 		return inFiles(err, d, raw)

@@ -29,10 +29,12 @@ func (a *app) dnsCommand() command {
 				long: `Replaces the static records of a configured zone with the records in a zone file, such
 as one from BIND, NSD or Knot. The command shows the changes and asks for confirmation.
 
-Records that the witnesses generate are skipped and listed. These are the zone's SOA and
-NS records, the addresses of its name servers, and all DNSSEC records. $INCLUDE and
-$GENERATE are not supported. Expand them with named-compilezone first. If the file has
-errors, all of them are reported with their line numbers, and nothing is changed.
+The witnesses generate the zone's SOA and NS records, the addresses of its name servers, and
+all DNSSEC records. The import skips these records and lists them.
+
+The directives $INCLUDE and $GENERATE are not supported. Expand them with
+named-compilezone first. If the file has errors, the command lists them with their line
+numbers, and imports nothing.
 
 ` + exitHelp,
 				example: "  witnessctl dns import /etc/bind/db.example.org --zone db.example.org --dry-run\n  witnessctl dns import db.zone --zone db.example.org --yes --reason 'moved from BIND'",
@@ -63,7 +65,8 @@ errors, all of them are reported with their line numbers, and nothing is changed
   clear     Remove overrides.
 
 Marking a target as down requires --force if the pool would have fewer healthy targets
-than its min_up setting. DNS never returns a target whose host is confirmed off.
+than its min_up setting. Even with an override, DNS never returns a target whose host is
+confirmed off.
 
 ` + exitHelp,
 				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n" +
@@ -88,11 +91,12 @@ the TTL, or serves a record after its TTL has expired, keeps clients on the old 
 after a failover. If the name points to a cluster's primary, the test also reports resolvers
 that still return an outdated address when the test ends.
 
---local resolves the name with getent, as applications do, so nscd and /etc/hosts apply.
---local also looks for connections to members that are not the primary, and lists those that
-stay open for the whole test. On a former primary, the list shows the clients that have not
-reconnected. On a client or a proxy, it shows outgoing connections, including intentional
-connections to a replica. Run the command as root to see which process owns each connection.
+--local resolves the name as applications do (with getent), including nscd and /etc/hosts.
+With --local, the command also lists connections to non-primary members that stay open for
+the whole test. If you run it on a former primary, the list shows the clients that have
+not moved to the new primary. If you run it on a client or a proxy, the list shows
+outgoing connections, including intentional connections to a replica. Run the command as
+root to see which process owns each connection.
 
 The command exits with 1 unless all tests pass.`,
 				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n  witnessctl dns test primary.pg.db.example.org --local",
@@ -101,9 +105,9 @@ The command exits with 1 unless all tests pass.`,
 				use: "propagation [NAME]", args: cobra.MaximumNArgs(1), run: a.propagation, short: "Show when resolvers fetched the new DNS response after a change",
 				long: "Lists the resolvers that fetched the new DNS response within ten minutes of a change.\n" +
 					"The data comes from each witness in --server.\n\n" +
-					"A resolver is marked late if it fetched the response after the old TTL had expired.\n" +
+					"A resolver is marked as late if it fetched the new response after the old one had expired.\n" +
 					"Either no client asked that resolver earlier, or the resolver caches records for too\n" +
-					"long. To check its caching, run `witnessctl dns test`. The output also shows the number\n" +
+					"long. To test a resolver, run `witnessctl dns test`. The output also shows the number\n" +
 					"of late resolvers in each network.",
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
 			},
@@ -144,7 +148,7 @@ func writeExternal(w io.Writer, body *adminapi.ExternalRecordsBody) {
 }
 
 func (a *app) trace(c *cobra.Command) action {
-	client := c.Flags().String("client", "", "client IP address to trace for, if the response depends on the client")
+	client := c.Flags().String("client", "", "show the DNS response that a client with this IP address would get")
 	return func(ctx context.Context, args []string) error {
 		return do(ctx, a, get("/v1/trace", query("name", args[0], "type", optional(args, 1), "client", *client)), writeTrace)
 	}

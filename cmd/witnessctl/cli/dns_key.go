@@ -27,13 +27,13 @@ func (a *app) dnsKeyCommand() command {
 					"shown. The first key signs the zone immediately. Adding a second key starts a\n" +
 					"rollover, during which both keys sign.\n\n" +
 					"Wait until `witnessctl dns key list` shows the key as ready. In a rollover, the new\n" +
-					"key is ready after two hours. A first key is ready when the unsigned responses have\n" +
-					"expired from all caches. Then add the DS record to the parent zone, or let the parent\n" +
-					"read the CDS record. The witnesses detect the new DS record. They remove the old key\n" +
-					"after the old DS record has expired from caches.\n\n" +
+					"key is ready after two hours. A zone's first key is ready when the earlier, unsigned\n" +
+					"responses have expired from all caches. Once the key is ready, add its DS record to the\n" +
+					"parent zone, or let the parent read the CDS record. The witnesses detect the new DS\n" +
+					"record. They remove the old key after the old DS record has expired from caches.\n\n" +
 					"With --zsk, the command generates a zone signing key (ZSK). The ZSK then signs the\n" +
 					"records, and the existing key signs only the DNSKEY set. Repeat the command to replace\n" +
-					"the ZSK. This needs no change in the parent zone.",
+					"the ZSK. Replacing the ZSK needs no change in the parent zone.",
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
@@ -51,7 +51,7 @@ is removed after its DS record has expired from caches.`,
 					"The witnesses check every name server of the parent zone. They keep signing the zone\n" +
 					"until the DS records have expired from caches, and for at least one day. Until then,\n" +
 					"you can undo this with `witnessctl dns key cancel-removal`.\n\n" +
-					"If the zone is no longer configured, its keys are deleted immediately.",
+					"If the zone has already been removed from the configuration, the command deletes its\nkeys immediately.",
 				example: "  witnessctl dns key remove db.example.org",
 			},
 			{
@@ -60,9 +60,9 @@ is removed after its DS record has expired from caches.`,
 			},
 			{
 				use: "ds-withdrawn ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Leave: "ds-withdrawn"}, "TTL that the DS record had in the parent zone"),
-				short: "Confirm that the parent zone has deleted the DS record, to disable DNSSEC",
+				short: "Confirm that the parent zone has deleted the DS record, so that signing can end",
 				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
-					"parent zone. They stop signing the zone after its DS records have expired from caches.",
+					"parent zone. The witnesses stop signing the zone after its DS records\nhave expired from caches.",
 				example: "  witnessctl dns key ds-withdrawn db.example.org --ds-ttl 24h",
 			},
 			{
@@ -71,8 +71,9 @@ is removed after its DS record has expired from caches.`,
 Copy the file to every witness, add it to dns.keys in each witnessd.yaml, and restart
 the witnesses one at a time. Only then add the DS record to the parent zone.
 
-By default, the key signs the whole zone. With --zsk, the key is a zone signing key (ZSK),
-which has no DS record. The zone then also needs a key signing key, marked with ksk: true.`,
+By default, the generated key signs all records of the zone, including the DNSKEY set.
+With --zsk, the key is a zone signing key (ZSK), which has no DS record. A zone with a ZSK
+also needs a key signing key (KSK). Mark the KSK with ksk: true in dns.keys.`,
 				example: "  witnessctl dns key generate db.example.org --out db.example.org.key",
 			},
 			{
@@ -168,7 +169,7 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 		case k.DS != "" && k.Stage == "ready":
 			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
 		case k.DS != "" && k.Stage == "incoming": // too early, it would make resolvers take the zone for forged
-			fmt.Fprintf(w, "Wait %s, because resolvers could reject the zone if you continue earlier. "+
+			fmt.Fprintf(w, "Wait %s, because resolvers could reject the zone if the DS record is added too early. "+
 				"Then add this DS record to the parent zone: %s\n", since(k.Rest), k.DS)
 		}
 	}

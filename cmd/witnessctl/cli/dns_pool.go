@@ -58,14 +58,15 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 	t.write(w)
 	for _, p := range body.Pools {
 		if p.Why != "" {
-			fmt.Fprintf(w, "%s: %s (Raft log entry %d)\n", p.Name, p.Why, p.Index)
+			fmt.Fprintf(w, "pool %s: %s (Raft log entry %d)\n", p.Name, p.Why, p.Index)
 		}
 		for _, f := range p.Overrides {
 			until := "until it is cleared"
 			if !f.Expires.IsZero() {
 				until = "for another " + since(f.Expires.Sub(body.Now).Seconds())
 			}
-			fmt.Fprintf(w, "%s: override \"%s\" applies %s, set by %s: %s\n", p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, f.Reason)
+			fmt.Fprintf(w, "pool %s: override \"%s\" applies %s, set by %s%s\n",
+				p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, givenReason(f.Reason))
 		}
 	}
 }

@@ -57,7 +57,8 @@ func (a *app) propagation(ctx context.Context, args []string) error {
 	for i, err := range faults {
 		// The outer error would say that no witness is reachable, although another witness has responded.
 		cause := cmp.Or(errors.Unwrap(err), err)
-		fmt.Fprintf(a.err, "warning: the results of %s are missing, because the query failed: %v\n", failed[i], cause)
+		cause = cmp.Or(errors.Unwrap(cause), cause) // The next error would repeat the address.
+		fmt.Fprintf(a.err, "warning: the results of the witness at %s are missing, because the query failed: %v\n", failed[i], cause)
 	}
 	changes := merge(bodies, args)
 	return a.print(changes, func(w io.Writer) { writeSpreading(w, changes) })
@@ -135,14 +136,14 @@ func writeSpreading(w io.Writer, changes []*spreading) {
 		}
 		fmt.Fprintf(w, "%s  %s changed (Raft log entry %d, previous TTL %d s): fetched by %s, %d of them after the previous TTL had expired (late)\n", when(s.Time), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
 		for _, n := range s.Late {
-			fmt.Fprintf(w, "  late in %s: %d of %s\n", n.Network, n.Late, count(n.Of, "resolver"))
+			fmt.Fprintf(w, "  late in network %s: %d of %s\n", n.Network, n.Late, count(n.Of, "resolver"))
 		}
 		for _, f := range s.Resolvers {
 			mark := ""
 			if f.Late {
-				mark = "  late"
+				mark = " (late)"
 			}
-			fmt.Fprintf(w, "  %7.1f s  %s from %s%s\n", f.After, f.Resolver, f.From, mark)
+			fmt.Fprintf(w, "  after %5.1f s, resolver %s fetched the response from witness %s%s\n", f.After, f.Resolver, f.From, mark)
 		}
 	}
 }

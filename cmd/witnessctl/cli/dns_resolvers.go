@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 )
 
@@ -62,8 +63,8 @@ func (a *app) testResolvers(c *cobra.Command) action {
 		}
 		reports = append(reports, local...)
 		if err := a.print(reports, func(w io.Writer) {
-			for _, r := range reports {
-				fmt.Fprintf(w, "%s: %s\n", r.Resolver, r.Says)
+			for i, r := range reports {
+				fmt.Fprintf(w, "%s%s: %s\n", textutil.Either(i < len(*resolvers), "resolver ", ""), r.Resolver, r.Says)
 			}
 		}); err != nil {
 			return err

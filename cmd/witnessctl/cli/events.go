@@ -160,7 +160,7 @@ func told(ev *api.Event) string {
 		out += ", by " + by
 	}
 	if why := ev.Who.Reason; why != "" && !strings.Contains(ev.Text, why) {
-		out += ": " + why
+		out += givenReason(why)
 	}
 	if t := ev.Who.Ticket; t != "" && !strings.Contains(ev.Text, t) {
 		out += " [" + t + "]"

@@ -29,9 +29,10 @@ func (a *app) auditCommand() command {
 			{use: "status", run: show(a, "/v1/audit", writeAudit), short: "Show how much of the audit log is archived and signed"},
 			{
 				use: "export", flags: a.exportAudit, short: "Write the audit log to standard output",
-				long: `Write the witness's archived events in JSON Lines format. The output includes the
-signatures and public keys for verifying the events. --since and --until accept a date, a
-time or a duration. The CEF format is for SIEM systems and cannot be verified.`,
+				long: `Write the audit log of one witness in JSON Lines format. The output includes the
+signatures and public keys for verifying the events. The flags --since and --until accept a
+date, a time or a duration. With --format cef, the output is suitable for a SIEM system, but
+"audit verify" cannot check it.`,
 				example: "  witnessctl audit export > history.jsonl\n  witnessctl audit export --since 2026-11-01 --until 2026-12-01 > november.jsonl\n  witnessctl audit export --since 24h --format cef",
 			},
 			{
@@ -39,11 +40,12 @@ time or a duration. The CEF format is for SIEM systems and cannot be verified.`,
 				long: `Verify a file from ` + "`audit export`" + `. The command reports the first event that was
 changed, removed, reordered or forged, and lists the witnesses that signed the events.
 
-Without --keys, the command uses the public keys from the file itself. A forged file could
-pass that check, so the command exits with 5 instead of 0.
+Pass the witnesses' public keys with --keys. Without --keys, the command checks the signatures
+with the keys in the exported file itself. A forger could have replaced those keys too, so the
+command exits with 5 (not fully verified) instead of 0.
 
-A report in HTML or JSON needs the signatures of two witnesses, and its visible content
-must match the signed data.
+The command also verifies drill and execution reports in HTML or JSON. A report is valid if two
+witnesses have signed it, and its visible content matches the signed data.
 
 Exit codes of this command:
   0  the whole file is verified
@@ -67,9 +69,9 @@ func writeAudit(w io.Writer, body *api.AuditBody) {
 	readOnlyNote(w, &body.Meta)
 	fmt.Fprintf(w, "the latest event is %d, with hash %s\n", body.Last, dash(body.Head))
 	if body.Archived == 0 {
-		fmt.Fprintf(w, "%s has archived no events\n", body.Node)
+		fmt.Fprintf(w, "witness %s has archived no events\n", body.Node)
 	} else {
-		fmt.Fprintf(w, "%s has archived events %d to %d\n", body.Node, body.First, body.Archived)
+		fmt.Fprintf(w, "witness %s has archived events %d to %d\n", body.Node, body.First, body.Archived)
 	}
 	t := &table{head: []string{"Witness", "Signed up to", "Signed at", "Key"}}
 	for _, p := range body.Signers {
@@ -131,7 +133,7 @@ func (a *app) download(ctx context.Context, path string, query url.Values) error
 	for _, server := range a.servers {
 		res, err := a.request(ctx, server, call{method: http.MethodGet, path: path, query: query})
 		if err != nil {
-			failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
+			failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, reason(err)))
 			continue
 		}
 		defer res.Body.Close()
@@ -177,7 +179,7 @@ func readKeys(path string) ([]archive.Key, error) {
 	}
 	for _, k := range body.Keys {
 		if _, err := audit.ParsePublic(k.Public); err != nil {
-			return nil, fmt.Errorf("%s: key %s of %s is invalid: %w", path, k.ID, k.Witness, err)
+			return nil, fmt.Errorf("the key %s of witness %s in %s is invalid: %w", k.ID, k.Witness, path, err)
 		}
 	}
 	return body.Keys, nil
@@ -217,8 +219,10 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		switch {
 		case r.Bad != nil:
 			return &exitError{ExitRefused, fmt.Errorf("verification failed at line %d: %s", r.Bad.Line, r.Bad.Why)}
+		case len(r.Gaps) > 0:
+			return &exitError{ExitUnproven, errors.New("no tampering was found, but some events are missing")}
 		case !r.Complete():
-			return &exitError{ExitUnproven, errors.New("no tampering was found, but some events are missing or have no trusted signature")}
+			return &exitError{ExitUnproven, errors.New("no tampering was found, but the file is not fully covered by trusted signatures")}
 		case !r.Trusted:
 			return &exitError{ExitUnproven, errors.New("the file is consistent, but its origin is not verified. A forged file could contain its own keys. " +
 				"Pass trusted keys with --keys (save them with `witnessctl audit keys -o json`)")}

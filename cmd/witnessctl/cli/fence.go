@@ -49,8 +49,8 @@ this host is off.
 				long: `Power off a host, confirm that it is off, and power it on again. The reset function of the
 fence device is never used, because a reset cannot be verified. The command is refused in
 the same cases as "witnessctl fence off", for example if the host runs an active primary.
-If the power-off is confirmed but the power-on fails, the command still succeeds and
-reports the failure. Check the host in that case.
+If the power-off is confirmed but the power-on fails, the command prints the failure but
+still exits with 0. The host may then still be off.
 
 ` + exitHelp,
 				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
@@ -67,7 +67,7 @@ Check the host first. If it is still running, your confirmation can cause split-
 				example: "  witnessctl fence confirm-off db1 --by 'Ann Lee' --reason 'pulled both power cords'",
 			},
 			{
-				use: "approve REQUEST", args: cobra.ExactArgs(1), changes: needsReason, flags: a.approve, short: "Approve a request that needs a second user",
+				use: "approve REQUEST", args: cobra.ExactArgs(1), changes: needsReason, flags: a.approve, short: "Approve another user's pending request",
 				long: `Approve a pending request, such as a power-off. You cannot approve your own request. Before
 the request starts, the witnesses check again that it is safe, for example that the host has
 not become the primary. A request that is not approved within approval_timeout is refused.
@@ -76,15 +76,15 @@ not become the primary. A request that is not approved within approval_timeout i
 				example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",
 			},
 			{
-				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("deny"), short: "Deny a request that needs a second user",
+				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("deny"), short: "Deny another user's pending request",
 				long:    "Deny a request that is waiting for approval. To withdraw your own request, use \"fence cancel\".\n\n" + exitHelp,
 				example: "  witnessctl fence deny 4711 --by 'Ben Ott' --reason 'wrong rack'",
 			},
 			{
 				use: "cancel REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("cancel"), short: "Cancel a request that has not been sent to a fence device yet",
-				long: `Cancel a request that is still waiting. A request can wait for an approval, for another action
-to finish, or for a fence device's first response. You can also cancel a switchover that has
-not started. The exit code is 0 only if the request was stopped before it had any effect.
+				long: `Cancel a fencing request that is waiting for an approval, for another action to finish, or
+for the fence device to respond for the first time. You can also cancel a switchover that has
+not started. The exit code is 0 only if the request was canceled before it changed anything.
 
 ` + exitHelp,
 				example: "  witnessctl fence cancel 4711 --reason 'wrong host'",
@@ -235,13 +235,13 @@ func writePaths(w io.Writer, b *adminapi.FencesBody) {
 		var lost findings
 		for _, p := range h.Paths {
 			if !p.Ready && p.Detail != host.PathPassive {
-				lost.add(p.Witness, fmt.Sprintf("cannot use %s: %s", p.Device, dash(p.Detail)))
+				lost.add(p.Witness, fmt.Sprintf("cannot use %s to fence %s: %s", p.Device, h.Name, dash(p.Detail)))
 			}
 		}
-		lost.write(w, "! "+h.Name+": %s %s\n")
+		lost.write(w, "! %s %s\n")
 		for _, t := range h.Trust {
 			if t.Wrong != "" {
-				fmt.Fprintf(w, "! %s: the fence device %s may control another machine: %s\n", h.Name, t.Device, t.Wrong)
+				fmt.Fprintf(w, "! the fence device %s of %s may control another machine. Evidence: %s\n", t.Device, h.Name, t.Wrong)
 			}
 		}
 		for _, text := range h.Warnings {
@@ -251,7 +251,8 @@ func writePaths(w io.Writer, b *adminapi.FencesBody) {
 	if never := neverFollowed(b); len(never) > 0 {
 		fmt.Fprintf(w, "? untested fence devices: %s\n"+
 			"    An untested device may be wired to the wrong machine, so a failover waits for the primary's lease to expire.\n"+
-			"    In a maintenance window, test one replica at a time with `witnessctl fence reboot HOST`.\n",
+			"    In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`.\n"+
+			"    For Pacemaker, test one standby node at a time with `witnessctl fence reboot HOST`.\n",
 			strings.Join(never, ", "))
 	}
 }

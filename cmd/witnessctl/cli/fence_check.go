@@ -43,7 +43,7 @@ func (a *app) testFence(ctx context.Context, host string) []fenceTest {
 		all.Go(func() {
 			tests[i].Server = server
 			err := a.only(server).send(ctx, call{
-				method: http.MethodPost, path: path("hosts", host, "fence-test"), wait: fenceTestTime, again: true,
+				method: http.MethodPost, path: path("hosts", host, "fence-test"), wait: fenceTestTime, again: true, harmless: true,
 			}, &tests[i])
 			if err != nil {
 				tests[i].Error = err.Error()
@@ -59,7 +59,7 @@ func (a *app) testHost(ctx context.Context, args []string) error {
 	var failed []string
 	for i := range tests {
 		if tests[i].Error != "" {
-			failed = append(failed, tests[i].Server+": "+tests[i].Error)
+			failed = append(failed, "no test result from "+tests[i].Server+": "+tests[i].Error)
 		}
 	}
 	if len(failed) == len(tests) {
@@ -85,7 +85,7 @@ func writeTests(w io.Writer, tests []fenceTest) {
 	told := map[string]bool{}
 	for i := range tests {
 		for _, d := range tests[i].Test.Devices {
-			if line := fmt.Sprintf("= %s is %s\n", d.Device, d.Found); d.Found != "" && !told[line] {
+			if line := fmt.Sprintf("= fence device %s is %s\n", d.Device, d.Found); d.Found != "" && !told[line] {
 				told[line] = true
 				fmt.Fprint(w, line)
 			}
@@ -94,19 +94,19 @@ func writeTests(w io.Writer, tests []fenceTest) {
 	var faults, warnings findings
 	for i := range tests {
 		if tests[i].Error != "" {
-			fmt.Fprintf(w, "! %s: %s\n", tests[i].Server, tests[i].Error)
+			fmt.Fprintf(w, "! no test result from %s: %s\n", tests[i].Server, tests[i].Error)
 		}
 		for _, d := range tests[i].Test.Devices {
 			for _, text := range d.Faults {
-				faults.add(tests[i].Node, d.Device+": "+text)
+				faults.add(tests[i].Node, "fence device "+d.Device+" failed: "+text)
 			}
 			for _, text := range d.Warnings {
-				warnings.add(tests[i].Node, d.Device+": "+text)
+				warnings.add(tests[i].Node, "fence device "+d.Device+" got a warning: "+text)
 			}
 		}
 	}
-	faults.write(w, "! %s, %s\n")
-	warnings.write(w, "? %s, %s\n")
+	faults.write(w, "! in the test run by %s, %s\n")
+	warnings.write(w, "? in the test run by %s, %s\n")
 }
 
 // findings has each text once, with all the witnesses that say it.

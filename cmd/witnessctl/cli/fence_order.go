@@ -249,7 +249,7 @@ func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
 }
 
 // reported is an error whose structured form is on the output already.
-type reported struct{ err *api.Error }
+type reported struct{ err error }
 
 func (r *reported) Error() string { return r.err.Error() }
 func (r *reported) Unwrap() error { return r.err }

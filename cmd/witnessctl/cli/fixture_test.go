@@ -81,9 +81,9 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			for _, name := range names {
 				switch cfg.Device(name).Settings["serial"] {
 				case "CZ9":
-					out[name] = api.DeviceTest{Certain: true, Faults: []string{`permanent error: this is the wrong machine. /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured. No command was sent`}}
+					out[name] = api.DeviceTest{Certain: true, Faults: []string{`the device points to the wrong machine. /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured. No command was sent`}}
 				case "CZ0":
-					out[name] = api.DeviceTest{Faults: []string{"the device did not respond within 4.9s on first contact"}}
+					out[name] = api.DeviceTest{Faults: []string{"the device did not respond within 4.9s of the first contact attempt"}}
 				}
 			}
 			return out

@@ -34,21 +34,21 @@ func (a *app) executionCommand() command {
 			{use: "deny ID", args: one, changes: needsReason, flags: a.answerGate("deny"), short: "Deny the approval that an execution is waiting for", example: "  witnessctl execution deny 412 --reason 'not before the sale is over'"},
 			{
 				use: "pause ID", args: one, changes: needsReason, run: a.pauseExecution, short: "Pause an execution for up to one hour",
-				long: `Running steps finish, but no new steps start. There is one exception, so that clients are
-not left waiting. Once client connections are paused at a proxy or a switchover has
-started, the steps that route clients to the primary still run.
+				long: `Running steps finish, but no new steps start. The exception is an execution that has already
+paused client connections or started a switchover. That execution continues until the
+clients can reach the primary again.
 
-The execution is aborted if it is not resumed in time, or if one of its clusters fails
-over during the pause.`,
+The execution is aborted if it has been paused for a total of one hour. It is also aborted
+if one of its clusters fails over during the pause.`,
 				example: "  witnessctl execution pause 412 --reason 'checking the dashboards'",
 			},
 			{use: "resume ID", args: one, changes: needsReason, flags: a.resumeExecution, short: "Resume a paused execution", long: exitHelp, example: "  witnessctl execution resume 412 --reason 'dashboards look normal'"},
 			{
 				use: "abort ID", args: one, changes: needsReason, flags: a.abortExecution, short: "Abort an execution (works without a quorum)",
-				long: `Waits for a switchover or failover that has already started. Then resumes the client
-connections that the execution has paused at a proxy, and restores lowered DNS TTLs.
-A witness without a quorum resumes the connections on its own, and records the abort
-when a Raft leader is available again.`,
+				long: `If a switchover or failover has already started, the abort lets it finish. The abort then
+resumes any client connections that are paused at a proxy, and restores any lowered DNS TTLs.
+If the witnesses have no quorum, the witness that you contact still resumes the connections.
+It records the abort when the quorum is back.`,
 				example: "  witnessctl execution abort 412 --rollback --reason 'errors in Dublin'",
 			},
 			{
@@ -100,7 +100,8 @@ func (a *app) showExecution(c *cobra.Command) action {
 
 func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	e := body.Execution
-	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Began), e.Who, e.Who.Reason, textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s%s%s\n", e.ID, e.Plan, e.Mode, stateOf(e),
+		when(e.Began), e.Who, givenReason(e.Who.Reason), textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
 	t, notes := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}}, slices.Clone(e.Gates)
 	for _, s := range e.Steps {
 		t.add(s.ID, s.State, textutil.Either(s.Begun, "+"+textutil.Span(s.Began.Sub(e.Began)), "-"), textutil.Either(s.Begun && s.Over(), textutil.Span(s.Ended.Sub(s.Began)), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Description))
@@ -109,19 +110,23 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	t.write(w)
 	for i, f := range notes {
 		if f.Verdict != health.Yes && slices.Index(notes, f) == i {
-			fmt.Fprintf(w, "%s, %s: %s\n", f.Rule, f.Verdict, f.Text)
+			fmt.Fprintf(w, "Rule %s (result: %s): %s\n", f.Rule, f.Verdict, f.Text)
 		}
 	}
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measured; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Phases of %s (step %s), measured from the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p api.MeasuredPhase) string { return p.Name + " " + textutil.Span(p.At.Std()) }), ", "))
+			fmt.Fprintf(w, "Phases of %s (step %s), measured from the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p api.MeasuredPhase) string {
+				return p.Name + " " + textutil.Span(p.At.Std().Abs()) + textutil.Either(p.At < 0, " before that write", "")
+			}), ", "))
 		}
 	}
 	for _, p := range e.Pauses {
-		fmt.Fprintf(w, "Paused at +%s for %s by %s: %s\n", textutil.Span(p.Began.Sub(e.Began)), textutil.Span(p.Ended.Sub(p.Began)), p.By, p.Reason)
+		fmt.Fprintf(w, "Paused at +%s for %s by %s%s\n",
+			textutil.Span(p.Began.Sub(e.Began)), textutil.Span(p.Ended.Sub(p.Began)), p.By, givenReason(p.Reason))
 	}
 	if p := e.Paused; p != nil {
-		fmt.Fprintf(w, "Paused by %s: %s\nThe execution is aborted at %s unless you run `witnessctl execution resume %d --reason TEXT`.\n", p.By, p.Reason, when(p.Until), e.ID)
+		fmt.Fprintf(w, "Paused by %s%s\nThe execution is aborted at %s unless you run `witnessctl execution resume %d --reason TEXT`.\n",
+			p.By, givenReason(p.Reason), when(p.Until), e.ID)
 	}
 	if e.Why != "" {
 		fmt.Fprintf(w, "Cause: %s\nNext step: %s\n", e.Why, dash(e.WayOut))
@@ -170,7 +175,7 @@ func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
 			_ = a.only(server).send(ctx, c, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "The abort is queued, because %s has no Raft leader. "+
+			fmt.Fprintf(w, "The abort is queued, because witness %s has no Raft leader. "+
 				"If the execution has paused client connections, this witness resumes them without a leader. "+
 				"The abort is recorded when a leader is elected.\n", body.Node)
 		})
@@ -284,7 +289,7 @@ func (a *app) concludeExecution(body *api.ExecutionBody, left bool) error {
 	case atGate(e):
 		return &exitError{ExitApproval, fmt.Errorf("execution %d is waiting for approval. An approver must run `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
 	case e.Open() && (failed < 0 || !left):
-		return textutil.Either(left, nil, fmt.Errorf("stopped waiting, but execution %d is still %s", e.ID, e.State))
+		return textutil.Either(left, nil, fmt.Errorf("the command stopped waiting, but execution %d is still %s", e.ID, e.State))
 	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.Open():
 		return &reported{&api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Why}}
 	case e.Why == "":

@@ -54,8 +54,9 @@ func (a *app) switchoverCommand() command {
 			"`witnessctl plan show CLUSTER`.\n\n" +
 			"You do not need this command if the primary is down, because the witnesses then fail\n" +
 			"over automatically. If that failover is delayed, run `witnessctl cluster explain CLUSTER`.\n\n" +
-			"For a cluster that runs under witness-agent, the switchover is refused if no member has\n" +
-			"all the data. To accept the data loss, add --to MEMBER --override lease.behind.\n\n" + runHelp,
+			"For a cluster that runs under witness-agent, the switchover is refused if every member\n" +
+			"lacks some of the last primary's writes. To switch over anyway and lose those writes,\n" +
+			"add --to MEMBER --override lease.behind.\n\n" + runHelp,
 		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n  witnessctl switchover shop --to dublin --dry-run\n  witnessctl switchover shop --to pg2 --reason 'new disks' --ticket CHG-4711",
 	}
 }
@@ -77,7 +78,7 @@ func writePlans(w io.Writer, body *api.PlansBody) {
 }
 
 func (a *app) showPlan(c *cobra.Command) action {
-	generated := c.Flags().Bool("generated", false, "show the steps that Quorate generates by default, instead of the plan's custom steps")
+	generated := c.Flags().Bool("generated", false, "show the default steps for the plan's clusters, even if the plan defines its own steps")
 	return func(ctx context.Context, args []string) error {
 		return do(ctx, a, get(path("plans", args[0]), query("generated", textutil.Either(*generated, "true", ""))), func(w io.Writer, body *adminapi.PlanBody) {
 			p := body.Plan
@@ -129,7 +130,8 @@ func (o *starting) toFlag(c *cobra.Command) {
 func (a *app) runPlan(c *cobra.Command) action {
 	o := startFlags(c)
 	o.toFlag(c)
-	c.Flags().BoolVar(&o.failover, "failover", false, "power off the primaries instead of switching over gracefully (writes that no replica has received are lost)")
+	c.Flags().BoolVar(&o.failover, "failover", false, "power off the primaries instead of switching over gracefully. "+
+		"Writes that no replica has received are lost")
 	return func(ctx context.Context, args []string) error {
 		return a.start(ctx, o, path("plans", args[0], "executions"))
 	}
@@ -239,14 +241,14 @@ func writeForecast(w io.Writer, body *api.ExecutionBody) {
 	}
 	for _, f := range body.Forecasts {
 		aim := e.Aim(f.Cluster)
-		fmt.Fprintf(w, "%s%s; downtime of previous primary changes: %s%s\n", f.Cluster, textutil.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "its current primary"), aim.To)),
+		fmt.Fprintf(w, "Cluster %s%s; downtime of previous primary changes: %s%s\n", f.Cluster, textutil.Either(aim.To == "", "", fmt.Sprintf(": the primary role moves from %s to %s", cmp.Or(aim.From, "its current primary"), aim.To)),
 			spans(f.Outages), textutil.Either(aim.RTO == 0, "", fmt.Sprintf(" (RTO %s)", aim.RTO)))
 		if f.Expected != nil {
 			objective := ""
 			if aim.RPO != nil {
 				objective = fmt.Sprintf(" (RPO %s)", *aim.RPO)
 			}
-			fmt.Fprintf(w, "  %s%s: %s is %s\n", textutil.Either(e.Mode == recovery.ModeFailover, "expected data loss", "possible data loss if the primary fails during the switchover"),
+			fmt.Fprintf(w, "  %s%s: %s is %s\n", textutil.Either(e.Mode == recovery.ModeFailover, "expected data loss", "current replication lag"),
 				objective, f.Expected.Member, f.Expected.Text)
 		}
 	}

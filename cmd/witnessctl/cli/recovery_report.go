@@ -30,14 +30,16 @@ At least two witnesses sign each report. To check the signatures offline, run
 			{
 				use: "note ID KIND TEXT", args: cobra.ExactArgs(3), changes: recorded, flags: a.addNote, short: "Add a note to a report",
 				long: `Adds a note to a report, with its author and time. KIND is scenario, assumption,
-third-party, observation, action or done. An action is a follow-up task, with --owner
-and --due. Use done to record the outcome of an action.
+third-party, observation, action or done. A note of kind "action" is a follow-up task, to
+which you assign an owner (--owner) and a due date (--due). A note of kind "done" records
+the outcome of such a task.
 
-A note cannot add an RTO or RPO objective. Configure objectives before the execution starts.`,
+You cannot add an RTO or RPO objective to a report afterward. Configure the objectives
+before you run the drill or plan.`,
 				example: "  witnessctl report note 812 action 'raise the timeout of the pooler' --owner bob --due 2027-03-31",
 			},
 			{
-				use: "accept ID", args: cobra.ExactArgs(1), changes: needsReason, short: "Accept the result of a drill or plan run, which clears its status warning",
+				use: "accept ID", args: cobra.ExactArgs(1), changes: needsReason, short: "Accept the result of a drill or plan run, and clear the warning about it",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
 					return a.note(ctx, args[0], api.NoteBody{Kind: drill.NoteAccepted, Text: a.reason})

@@ -18,8 +18,9 @@ func (a *app) secretsCommand() command {
 			{use: "status", run: show(a, "/v1/secrets", writeSecrets), short: "Show the current encryption key version, and which witnesses can decrypt secrets"},
 			{
 				use: "rotate", changes: needsReason, run: a.rotateSecrets, short: "Rotate the encryption key (data key) and re-encrypt all secrets",
-				long: `Create a new data key for the current voting witnesses. All secrets are re-encrypted with
-it within seconds. Rotate the key after you remove a witness, so that the removed witness
+				long: `Create a new key for encrypting stored secrets, such as fence device passwords. Only the
+current voting witnesses receive the key. All secrets are re-encrypted with it within seconds.
+Rotate the key after you remove a witness, so that the removed witness
 cannot decrypt future secrets.
 
 A removed witness still has the old secrets. If its disk may be compromised, also change

@@ -186,7 +186,7 @@ func (a *app) begin(ctx context.Context, w *newWitness, limit time.Duration, cli
 				"Run `witnessctl doctor` for a diagnosis. Last error: %w", w.Name, limit, err)
 		} else if now.Sub(told) > 10*time.Second {
 			told = now
-			a.say("  %s: %v", now.Sub(began).Round(time.Second), err)
+			a.say("  still waiting after %s: %v", now.Sub(began).Round(time.Second), err)
 		}
 		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()

@@ -99,8 +99,12 @@ func (o *initOptions) list() ([]*newWitness, error) {
 	var out []*newWitness
 	add := func(name, address, site, dir string, service bool) {
 		w := &newWitness{Name: name, Address: address, Dir: dir, site: site, cluster: o.cluster, data: o.data, peers: map[string]string{}, service: service}
-		if slices.ContainsFunc(out, func(other *newWitness) bool { return other.Name == name || other.Address == address }) {
-			faults = append(faults, fmt.Errorf("--witness %s=%s repeats a name or an address. Each witness needs its own name and address", name, address))
+		if slices.ContainsFunc(out, func(other *newWitness) bool { return other.Name == name }) {
+			faults = append(faults, fmt.Errorf("--witness %s=%s repeats a name. Each witness needs its own name",
+				name, address))
+		} else if slices.ContainsFunc(out, func(other *newWitness) bool { return other.Address == address }) {
+			faults = append(faults, fmt.Errorf("--witness %s=%s repeats an address. Each witness needs its own address",
+				name, address))
 		}
 		faults = append(faults, pki.CheckName("witness name", name), w.free())
 		out = append(out, w)
@@ -273,7 +277,9 @@ func (o *initOptions) next(w io.Writer, made *founded) {
 			return
 		}
 		fmt.Fprintf(w, "Witness %s is set up in %s. witnessctl authenticates as %q with the certificate in %s.\nNext steps:\n\n", first.Name, first.Dir, operator, made.Client)
-		fmt.Fprintf(w, "  witnessd --config %s\n  witnessctl status\n  witnessctl witness invite          # once for each additional witness\n", filepath.Join(first.Dir, daemonFile))
+		fmt.Fprintf(w, "  witnessd --config %s\n", filepath.Join(first.Dir, daemonFile))
+		fmt.Fprintln(w, "  witnessctl status")
+		fmt.Fprintln(w, "  witnessctl witness invite          # once for each additional witness")
 		return
 	}
 	fmt.Fprintln(w, "Copy each directory to /etc/quorate on its machine, delete the local copy, and start witnessd there:")

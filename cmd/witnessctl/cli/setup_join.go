@@ -42,17 +42,19 @@ leaves it. No secret is sent until the server has proven that it belongs to the 
 cluster that issued the token.
 
 With systemd, the command enables and starts the witness, and waits until it is a voter.
-Without systemd, with --no-start or with another --dir, start witnessd yourself. The
-other witnesses add it automatically, and it becomes a voter once it has copied the
-Raft log.
+You must start witnessd yourself if the machine has no systemd, or if you pass --no-start or
+a non-default --dir. The existing witnesses add the new witness automatically. It becomes
+a voter once it has copied the Raft log.
 
-Afterward, witnessctl on this machine authenticates as the witness. That identity has
-read access and can remove its own witness, but cannot make other changes. To make
-changes, use your own token or certificate. An admin can issue a certificate with
+After the join, witnessctl on this machine authenticates with the new witness's
+certificate. That identity has read access and can remove its own witness, but cannot make
+other changes. To make changes, use your own token or certificate. An admin can issue a
+certificate with
 ` + "`witnessctl cert issue NAME --out NAME`" + `.
 
-Exit code 2 means that retrying will not help. The token is invalid, expired, already
-used or from another witness cluster, or the name or the address is already in use.`,
+Exit code 2 means that retrying will not help. One possible cause is a token that is invalid,
+expired, already used or from another witness cluster. The other is a witness name or address
+that is already in use.`,
 		example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south",
 	}
 }
@@ -171,7 +173,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 		var ca *x509.Certificate
 		pinned := pki.Pinned(token.Authority, func(c *x509.Certificate) { ca = c })
 		if !strings.HasPrefix(server, "https://") {
-			failures = append(failures, fmt.Errorf("%s: skipped, because this address does not use HTTPS and the token must not be sent without TLS", server))
+			failures = append(failures, fmt.Errorf("%s was skipped, because it does not use HTTPS. The token must not be sent without TLS", server))
 			others++
 			continue
 		}
@@ -193,7 +195,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 		case refused.Code == api.CodeNoQuorum:
 			code = ExitNoQuorum
 		}
-		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
+		failures = append(failures, fmt.Errorf("the request to %s failed: %w", server, reason(err)))
 	}
 	if others > len(token.Servers)/2 { // a single stranger may have got the address of a witness that is down
 		code = ExitRefused

@@ -25,19 +25,20 @@ func (a *app) statusCommand() command {
 		long: `The first line shows the worst health status among the witnesses and the clusters:
 ` + wordsHelp + `
 
-The output then lists the problems that need an operator, the witnesses, and three failure
-scenarios for each of the ten least protected clusters: host failure, host and BMC
-failure, and site failure.
+The output then lists the problems that need an operator, and the witnesses. For each of
+the ten least protected clusters, it forecasts whether failover would be automatic, how
+long it would take, and how much data would be lost. The forecast covers three scenarios:
+the primary's host fails, that host and its BMC fail together, or the primary's site fails.
 
 With --watch, the command shows a live overview until you press q or Ctrl-C. The overview
 lists required actions, running operations, clusters, and the latest events. If the
 output is not a terminal, the overview is printed after each change. If a witness fails
 or loses its quorum, the command continues with another witness.
 
-With --exit-code, the exit code is 0 for protected, partial and unfenced, 10 for unprotected,
-11 for switchover, 12 for suspect, 13 for failover and 14 for down. --strict does the same,
-but exits with 15 for partial and unfenced. Without these flags, the exit code is 0
-whenever a witness responds.`,
+With --exit-code, the exit code reports the worst health status. It is 0 for protected,
+partial and unfenced, 10 for unprotected, 11 for switchover, 12 for suspect, 13 for
+failover and 14 for down. The flag --strict works like --exit-code, but returns 15 for
+partial and unfenced. Without these flags, the exit code is 0 whenever a witness responds.`,
 		example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code\n" +
 			"  witnessctl status --watch\n  witnessctl status --watch --name shop --status down,failover",
 	}
@@ -204,10 +205,11 @@ func (a *app) wordsCommand() command {
 		long: `Explain the health statuses that "witnessctl status" and "witnessctl cluster list" show:
 ` + wordsHelp + `
 
-With a status, the command lists its possible causes and how to resolve them. You can also
-give the ID of one cause, as shown in the "cause" field of "witnessctl status -o json".
-With an alert kind, the command prints the runbook. To see why a specific
-cluster is or is not failing over, use "witnessctl cluster explain".`,
+If you name a health status, the command lists its possible causes and how to resolve
+them. You can also give the ID of one cause, as shown in the "cause" field of "witnessctl
+status -o json". If you name a kind of alert, the command prints the runbook for that
+alert. To see why a specific cluster is or is not failing over, use "witnessctl cluster
+explain".`,
 		example: "  witnessctl explain unprotected\n  witnessctl explain device-unreachable\n  witnessctl explain site-down",
 	}
 }

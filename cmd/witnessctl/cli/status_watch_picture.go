@@ -50,7 +50,7 @@ func (v *picture) writeWitnesses(w io.Writer) {
 		return m.Name + textutil.Either(m.Name == v.Leader, " (leader)", "")
 	})
 	trips := each(v.Trips, func(t api.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
-	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), textutil.Either(len(trips) > 0, "; ", ""), strings.Join(trips, ", "))
+	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), textutil.Either(len(trips) > 0, "; round-trip times: ", ""), strings.Join(trips, ", "))
 	fmt.Fprintf(w, "clusters: %s\n", wordCounts(v.Words))
 }
 

@@ -2,14 +2,12 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/witness/adminapi"
-	"github.com/quorate/quorate/witness/api"
 )
 
 func (a *app) versionCommand() command {
@@ -43,8 +41,8 @@ func (a *app) showVersions(c *cobra.Command) action {
 		if !*clientOnly {
 			report.Witnesses, err = a.witnessVersions(ctx)
 		}
-		if apiErr, ok := errors.AsType[*api.Error](err); ok {
-			err = &reported{apiErr} // The report is the only document on standard output.
+		if codeOf(err) != "" {
+			err = &reported{err} // The report is the only document on standard output.
 		}
 		if printErr := a.print(report, report.write); printErr != nil {
 			return printErr

@@ -57,10 +57,10 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		{"held without a candidate", []string{"pg2 stops", "pg3 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
 		{"held by the rate", []string{"one power-off in an hour", "witnessctl fence off db1 --yes --reason test --override fence.primary", "witnessctl fence on db1 --reason test", "pg1 is back", "witnessctl switchover demo --to pg1 --reason test", "pg1 dies"}, "witnessctl fence off db1 --override fence.rate"},
 		{"held because all hosts are silent", []string{"all hosts are silent", "pg1 dies"}, "witnessctl fence off db1"},
-		{"held by Patroni's maintenance mode", []string{"patroni is paused", "pg1 dies"}, "db2$ patronictl resume demo"},
-		{"Patroni's maintenance mode was forgotten", []string{"patroni is paused"}, "db1$ patronictl resume demo"},
+		{"held by Patroni's maintenance mode", []string{"patroni is paused", "pg1 dies"}, "db2$ patronictl -c /etc/patroni/config.yml resume demo"},
+		{"Patroni's maintenance mode was forgotten", []string{"patroni is paused"}, "db1$ patronictl -c /etc/patroni/config.yml resume demo"},
 		{"a replica is away", []string{"pg3 stops"}, "db3$ systemctl restart patroni"},
-		{"a replica cannot start", []string{"pg3 fails"}, "db3$ patronictl reinit demo pg3"},
+		{"a replica cannot start", []string{"pg3 fails"}, "db3$ patronictl -c /etc/patroni/config.yml reinit demo pg3"},
 		{"a host was powered off and forgotten", []string{"witnessctl fence off db3 --yes --reason test"}, "witnessctl fence on db3"},
 		{"a request waits", []string{"policy two-person", "witnessctl fence off db3 --yes --by anna --reason test"}, "witnessctl fence approve"},
 		{"a lost witness", []string{"w2 dies"}, "w2$ systemctl restart witnessd"},
@@ -168,9 +168,9 @@ func (w *walker) happen(what string) {
 	member := "pg" + strings.TrimPrefix(hostName, "db")
 	f := strings.Fields(what)
 	switch {
-	case printed && command == "systemctl restart patroni", printed && command == "patronictl reinit demo "+member:
+	case printed && command == "systemctl restart patroni", printed && command == "patronictl -c /etc/patroni/config.yml reinit demo "+member:
 		w.start(member)
-	case printed && command == "patronictl resume demo":
+	case printed && command == "patronictl -c /etc/patroni/config.yml resume demo":
 		w.mem.Put(w.t, "config", `{"ttl":20,"loop_wait":5}`, 0)
 	case printed && command == "systemctl restart corosync-qdevice":
 		w.connects(hostName)

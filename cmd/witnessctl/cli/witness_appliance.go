@@ -36,16 +36,19 @@ func (a *app) applianceCommand() command {
 				use: "set NAME SETTING=VALUE...", args: cobra.MinimumNArgs(2), changes: recorded, flags: a.changeAppliance, short: "Change the settings of an appliance, with automatic rollback",
 				long: `The settings are address, gateway, dns, ntp, interface, bond, vlan, syslog and
 unhealthy_timeout (see docs/guides/appliance.md). Settings that you omit are unchanged.
-An empty value, as in ntp=, restores the default. Separate list items with commas.
+An empty value, as in ntp=, restores the default. If a setting has several values,
+separate them with commas.
 
-The appliance applies the change provisionally. It keeps the change once the servers in
-the new settings respond, the witness is part of the quorum, and this command has reached
-the appliance again. Otherwise, or if you interrupt this command, the appliance rolls the
-change back after --timeout.
+The appliance tries the new settings, and keeps them only if three checks pass. The
+servers that the settings name, such as DNS and NTP servers, must respond. The witness
+must be part of the quorum. This command must be able to reach the appliance again. If the
+checks do not pass, or if you interrupt this command, the appliance restores its old
+settings after --timeout.
 
 Changing address, interface, bond or vlan makes the witness unreachable for a few
-seconds. The witness membership, the certificate and the name server records follow a
-new address automatically. You must update the address on the database hosts yourself, and
+seconds. If the address changes, Quorate updates it in the list of witnesses, in the witness's
+certificate and in the name server records. You must update the witness's address in the
+clients on the database hosts yourself, and
 ` + "`witnessctl doctor`" + ` reminds you to do so.
 
 The exit code is 2 if the change was refused, and 1 if it was rolled back.`,
@@ -114,8 +117,11 @@ func (a *app) changeAppliance(c *cobra.Command) action {
 		var faults []error
 		for _, arg := range args[1:] {
 			name, text, ok := strings.Cut(arg, "=")
-			if _, twice := order.Settings[name]; !ok || twice {
-				faults = append(faults, fmt.Errorf("%q is invalid or repeated. Give each setting once as SETTING=VALUE, such as ntp=10.0.2.1,10.0.1.1", arg))
+			if _, twice := order.Settings[name]; !ok {
+				faults = append(faults, fmt.Errorf("%q is not in the form SETTING=VALUE, such as ntp=10.0.2.1", arg))
+			} else if twice {
+				faults = append(faults, fmt.Errorf("the setting %s is repeated. Give each setting once, and "+
+					"separate several values with commas, as in ntp=10.0.2.1,10.0.1.1", name))
 			}
 			order.Settings[name] = text
 		}
@@ -186,7 +192,7 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (admina
 		}
 		if why != said {
 			said = why
-			a.say("  %s: %s", time.Since(began).Round(time.Second), why)
+			a.say("  still waiting after %s: %s", time.Since(began).Round(time.Second), why)
 		}
 	}
 }

@@ -58,7 +58,7 @@ Run this on another machine every few months, to be sure that you can restore.`,
 				example: "  witnessctl backup key create --out backup.key",
 				sub: []command{
 					{
-						use: "create --out FILE", flags: a.newBackupKey, short: "Create a backup key and print the configuration for it",
+						use: "create --out FILE", flags: a.newBackupKey, short: "Create a key for encrypting backups, and print the settings that enable it",
 						long: `Creates a key pair in the age format. Backups cannot be decrypted without the private
 key file, so store it in two safe places away from the witnesses. Add the public key to
 backup.recipients, which can list several keys.`,
@@ -94,7 +94,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 	c.Flags().StringVar(&out, "out", "", "file to write (default: CLUSTER-TIME.backup)")
 	return func(ctx context.Context, _ []string) error {
 		var raw []byte
-		if err := a.send(ctx, call{method: http.MethodPost, path: "/v1/backup", again: true}, &raw); err != nil {
+		if err := a.send(ctx, call{method: http.MethodPost, path: "/v1/backup", again: true, harmless: true}, &raw); err != nil {
 			return err
 		}
 		b, err := backup.Read(bytes.NewReader(raw))
@@ -180,7 +180,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 			out.Events++
 		}
 		if out.Secrets, err = seal.Check(s.Config, content.Keys); err != nil {
-			return fmt.Errorf("the backup is not fully usable, because a secret cannot be decrypted with the keys in the backup: %w", err)
+			return fmt.Errorf("the backup is not fully usable: %w", err)
 		}
 		if ca := s.Authority(); ca != nil {
 			open := func(place, text string) (string, error) { return seal.OpenText(content.Keys, place, text) }

@@ -35,16 +35,17 @@ Each NAME gets its own token. With -o json, each token is printed as a separate 
 			},
 			{
 				use: "check", run: a.checkMembers, short: "Check whether a single failure could break the quorum",
-				long: `Looks for dependencies that several witnesses share. The check uses the configured
-site, uplink, hypervisor, power_feed and depends_on of each witness, and the measured
-round-trip times. Risks that would break the quorum are marked with "!!", and make the
-command exit with 2.`,
+				long: `Looks for single points of failure that several witnesses share. The check uses the
+configured site, uplink, hypervisor, power_feed and depends_on of each witness, and the
+measured round-trip times. Risks that would break the quorum are marked with "!!", and
+cause the command to exit with 2.`,
 			},
 			{
 				use: "add NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(addMember), short: "Add a witness that is waiting to join",
-				long: `Adds a witness that was started with join: true. The witness becomes a voter once it
-has copied the Raft log. Until then, you can safely repeat the command. If another witness
-is down, the new witness stays a non-voter as long as its own failure would break the quorum.
+				long: `Adds a running witness that has "join: true" in witnessd.yaml. The witness becomes a voter
+once it has copied the Raft log. You can safely repeat the command while the log is being
+copied. While another witness is down, the new witness may have to stay a non-voter. It
+gets its vote only when the witnesses could keep their quorum without it.
 
 A witness that has lost its disk must join under a new name, so that it cannot vote
 twice in the same election.`,
@@ -52,8 +53,9 @@ twice in the same election.`,
 			},
 			{
 				use: "replace OLD NEW PEER-ADDRESS", args: cobra.ExactArgs(3), changes: recorded, flags: a.replaceMember, short: "Replace a witness with a new one",
-				long: `Adds a witness that was started with join: true, waits until it has copied the Raft
-log, makes it a voter, and removes the old witness. The old witness is removed first if
+				long: `First start the new witness with "join: true" in its witnessd.yaml. The command adds that
+witness, and makes it a voter once it has copied the Raft log. The command then removes
+the old witness. The old witness is removed first if
 it is down, or if the new witness uses its address. The new witness needs a name that
 has never been used.
 
@@ -64,8 +66,8 @@ If the command is interrupted, run it again to continue.`,
 				use: "set-address NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(updateMember), short: "Update the address of a witness",
 				long: `Tells the other witnesses to use a new address for a witness. The witness keeps its
 Raft log and stays a voter. If it does not respond at the new address, nothing is changed.
-You do not need this command if you have put the new address in that witness's
-witnessd.yaml, because the other witnesses then learn the address automatically.`,
+You usually do not need this command. If you put the new address in the witness's own
+witnessd.yaml, the other witnesses learn it automatically.`,
 				example: "  witnessctl witness set-address w3 10.0.3.12:7400 --reason 'new uplink'",
 			},
 			{
@@ -148,7 +150,7 @@ func (a *app) replaceMember(c *cobra.Command) action {
 			if codeOf(err) != api.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
-			fmt.Fprintln(a.err, "The replacement is not finished, retrying:", err)
+			fmt.Fprintln(a.err, "The replacement is not finished yet, so the command tries again. Cause:", err)
 			if !retry.Sleep(ctx, 2*time.Second) {
 				return err
 			}

@@ -55,8 +55,8 @@ quorum. It also waits until the witness cluster can tolerate a failure again.
 Each appliance verifies the signature and refuses older versions. An appliance that does
 not become healthy with the new version rolls back automatically, and the upgrade stops.
 
-The command waits during leader elections and connection failures. If it is interrupted,
-run it again. Witnesses that already run the new version are skipped.`,
+If the witnesses are electing a Raft leader or are briefly unreachable, the command waits.
+If the command is interrupted, run it again. Witnesses that already run the new version are skipped.`,
 		example: "  witnessctl appliance upgrade --image quorate-amd64.update\n  witnessctl appliance upgrade --image quorate-amd64.update w2",
 	}
 }
@@ -75,7 +75,7 @@ func (a *app) upgradeAll(c *cobra.Command) action {
 		}
 		r, err := release.Read(bytes.NewReader(u.raw))
 		if err != nil {
-			return fmt.Errorf("%s: %w", file, err)
+			return fmt.Errorf("cannot use the update file %s: %w", file, err)
 		}
 		u.version = r.Version
 		done, err := u.run(ctx, names)
@@ -103,7 +103,7 @@ func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
 			return done, err
 		}
 		if err := u.wait(ctx, m.Name); err != nil {
-			return done, fmt.Errorf("%s: %w", m.Name, err)
+			return done, err
 		}
 		done = append(done, upgraded{m.Name, u.version, m.Version})
 	}
@@ -133,9 +133,10 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 			}
 		}
 		if !retry.Sleep(ctx, u.every) {
-			return fmt.Errorf("the upgrade has stopped after waiting %s. This witness does not yet vote "+
-				"with version %s, or the witness cluster is not fully healthy. Check `witnessctl status` and the "+
-				"witness's console. The remaining witnesses were not upgraded", u.limit, u.version)
+			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. The upgrade continues only "+
+				"when that witness votes with version %s and the witness cluster is fully healthy. "+
+				"Check `witnessctl status` and the witness's console. The remaining witnesses were not upgraded",
+				u.limit, name, u.version)
 		}
 	}
 }
@@ -151,8 +152,8 @@ func (u *upgrade) outcome(s *adminapi.StatusBody, name string, ago time.Duration
 		if ago < leaveTime {
 			return false, nil
 		}
-		return false, fmt.Errorf("the witness runs version %s instead of %s. The installation failed or was rolled back. "+
-			"Check the witness's console for the cause. The remaining witnesses were not upgraded", m.Version, u.version)
+		return false, fmt.Errorf("witness %s runs version %s instead of %s. The installation failed or was rolled back. "+
+			"Check the witness's console for the cause. The remaining witnesses were not upgraded", name, m.Version, u.version)
 	}
 	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Witnesses.Word == health.Protected), nil
 }
@@ -234,10 +235,10 @@ func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) 
 	for at := 0; at < len(u.raw); at += api.UpdatePiece {
 		err := there.send(ctx, call{
 			method: http.MethodPut, path: "/v1/update", query: url.Values{"offset": {strconv.Itoa(at)}},
-			body: u.raw[at:min(at+api.UpdatePiece, len(u.raw))], kind: "application/octet-stream", wait: time.Minute,
+			body: u.raw[at:min(at+api.UpdatePiece, len(u.raw))], kind: "application/octet-stream", wait: time.Minute, harmless: true,
 		}, nil)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", m.Name, err)
+			return nil, fmt.Errorf("cannot upload the update to witness %s: %w", m.Name, err)
 		}
 	}
 	// On a slow line that took minutes, in which another witness may have gone.
@@ -252,7 +253,7 @@ func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) 
 	case unanswered(err) && !neverSent(err): // it may be about to go, so nobody else must
 		fmt.Fprintf(u.err, "%s has not confirmed the installation of version %s. Waiting for it.\n", m.Name, u.version)
 	default:
-		return nil, fmt.Errorf("%s: %w", m.Name, err)
+		return nil, fmt.Errorf("cannot install the update on witness %s: %w", m.Name, err)
 	}
 	return m, nil
 }

@@ -185,7 +185,7 @@
 - key: leases[].redis.discard_diverged_data
   like: leases[].valkey.discard_diverged_data
 - key: leases[].pacemaker
-  text: The driver for Pacemaker resources that may run only where the lease is held.
+  text: The driver for Pacemaker resources. A resource may run only on the node or at the site to which the witnesses have granted the lease.
 - key: leases[].pacemaker.ticket
   text: The Pacemaker ticket that the agent grants while this node holds the lease. With a ticket, the witnesses choose the site that runs the resources. Without a ticket, Pacemaker chooses the node, and the agent requests the lease when Pacemaker starts the resource.
   typical: true
@@ -198,7 +198,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: tasks
-  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses send only the name of a command, never a command line. Each entry needs `commands`, `pacemaker`, `pgbackrest` or `barman`.
+  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses send only the name of a command, never a command line. Each entry in `tasks` must set at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`.
 - key: tasks[].cluster
   text: The name of the cluster. Each cluster can have only one entry.
   required: true
@@ -215,13 +215,13 @@
   text: Programs that verify the result of a command. Give each program the same name as its entry in `commands`. The program runs after the command has succeeded, and the step fails if the program fails.
   example: {flush-cache: [/usr/local/bin/cache-is-empty]}
 - key: tasks[].pacemaker
-  text: Lets switchover steps move Pacemaker resources.
+  text: Allows a recovery plan to move Pacemaker resources through this agent during a switchover.
 - key: tasks[].pacemaker.resources
   text: The IDs of the primitives, groups or promotable clones to move. Colocated resources follow them.
   required: true
   example: [shop-group]
 - key: tasks[].pgbackrest
-  text: Takes backups, tests restores and reports the age of backups with pgBackRest. It cannot be combined with `barman`.
+  text: Takes backups, tests restores and reports the age of backups with pgBackRest. A task cannot have both `pgbackrest` and `barman`.
 - key: tasks[].pgbackrest.stanza
   text: The name of the stanza.
   required: true

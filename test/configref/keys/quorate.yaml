@@ -248,7 +248,7 @@
   like: devices[].settings(redfish).name
 
 - key: devices[].settings(pdu)
-  text: "Switches off the outlets of a PDU with SNMP. Use `model: custom` and the OID settings for a PDU that is not listed."
+  text: "Switches off the outlets of a PDU with SNMP. If your PDU is not among the values of `model`, set `model: custom` and configure the PDU's SNMP OIDs."
 - key: devices[].settings(pdu).address
   text: The address of the PDU, as `HOST` or `HOST:PORT`. The default port is UDP 161.
   required: true
@@ -466,7 +466,7 @@
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
-  text: Records a host's watchdog in its list of fence devices, for information only. This device never confirms a power-off. A host can fence itself with its watchdog even if you do not configure this device.
+  text: Documents that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. A host can fence itself with its watchdog even if you do not configure this device.
 - key: devices[].settings(watchdog).timeout
   text: "The timeout of the watchdog, as shown by `wdctl`, from 1s to 10m. With `on_unconfirmed_fencing: lease-expiry`, the cluster's `self_fencing_margin` must be at least this long."
   required: true
@@ -901,7 +901,7 @@
   like: clusters[].primary_dns_policy.fixed
 
 - key: external_records
-  text: Records at an external DNS provider that Quorate updates after a failover. Each record points to either a `cluster` or a `pool`. If you remove an entry, its record stays at the provider.
+  text: DNS records that are hosted at an external provider. Quorate updates these records after a failover. Each record points to either a `cluster` or a `pool`. If you remove an entry, its record stays at the provider.
 - key: external_records[].name
   text: The name of this entry.
   required: true
@@ -1459,7 +1459,7 @@
   example: 170h
 
 - key: endpoints
-  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. A database endpoint runs a synthetic client, which writes continuously to measure the RTO and RPO. A cluster can have only one synthetic client.
+  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. For a database endpoint, Quorate runs a synthetic client. This test client writes to the database continuously to measure downtime (RTO) and data loss (RPO). A cluster can have only one synthetic client.
 - key: endpoints[].name
   text: The name of the endpoint.
   required: true
@@ -1477,7 +1477,7 @@
   typical: true
 
 - key: endpoints[].settings(postgres)
-  text: A synthetic client for PostgreSQL. The `check` and `verify` steps of a recovery plan also use this endpoint to check replication and data.
+  text: Writes test data to PostgreSQL to measure downtime and data loss. Recovery plans also connect to this endpoint to check replication (`check` steps) and to compare data (`verify` steps).
 - key: endpoints[].settings(postgres).database
   text: The database that contains the `quorate` schema.
   required: true
@@ -1532,7 +1532,7 @@
   example: PEM-TEXT-OF-THE-KEY
 
 - key: endpoints[].settings(mariadb)
-  text: A synthetic client for MariaDB.
+  text: Writes test data to MariaDB to measure downtime and data loss.
 - key: endpoints[].settings(mariadb).database
   text: The database that contains the synthetic client's table.
   default: quorate
@@ -1564,7 +1564,7 @@
   like: endpoints[].settings(postgres).client_key
 
 - key: endpoints[].settings(redis)
-  text: A synthetic client for Redis and Valkey.
+  text: Writes test data to Redis or Valkey to measure downtime and data loss.
 - key: endpoints[].settings(redis).database
   text: The number of the database.
   default: 0
@@ -1605,7 +1605,7 @@
   like: endpoints[].settings(postgres).client_key
 
 - key: endpoints[].settings(tcp)
-  text: A synthetic client that only opens TCP connections, so it cannot measure data loss. Set `address` to connect to a fixed address, or `port` to connect to the current primary.
+  text: Opens TCP connections to a service to measure downtime. This driver writes no data, so it cannot measure data loss. To connect to a fixed address, set `address`. To connect to whichever member is the primary, set `port` instead.
 - key: endpoints[].settings(tcp).address
   like: endpoints[].settings(postgres).address
   example: "10.0.1.100:2049"
@@ -1716,7 +1716,7 @@
   text: The target time for the whole plan, excluding the time spent waiting for operators.
   example: 15m
 - key: plans[].steps
-  text: The steps of the plan. Each kind of step accepts only the keys that apply to it.
+  text: The steps of the plan. The `kind` of a step determines which of the other keys the step accepts.
   default_text: generated from `clusters`
 - key: plans[].steps[].id
   text: The ID of the step, which is unique in the plan. The ID `start` is reserved.
@@ -1792,7 +1792,7 @@
   example: 5m
 
 - key: freezes
-  text: Change freezes. During a freeze, recovery plans cannot run planned switchovers or power hosts off, unless an operator overrides the freeze. Automatic failovers continue.
+  text: Periods in which planned changes are not allowed. During a freeze, recovery plans cannot run planned switchovers or power hosts off, unless an operator overrides the freeze. Automatic failovers continue.
 - key: freezes[].name
   text: The name of the freeze.
   required: true
@@ -1810,7 +1810,7 @@
   example: Year-end closing
 
 - key: rules
-  text: Your own conditions that must be met before a recovery plan switches a cluster over or powers off one of its hosts. Each rule has either an `invariant` or a `precondition`. Rules do not block automatic failovers.
+  text: Safety rules that you define for recovery plans. A plan checks these rules before it switches a cluster over or powers off a host. Each rule sets either a `precondition`, which must be true before a step starts, or an `invariant`, which the step must not make false. Rules do not block automatic failovers.
 - key: rules[].name
   text: The name of the rule.
   required: true

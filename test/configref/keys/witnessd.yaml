@@ -288,7 +288,7 @@
   example: 1s
 
 - key: probe
-  text: How this witness detects that a host is down. Use the same values on all witnesses.
+  text: Settings for the probes with which this witness detects that a host is down. Use the same values on all witnesses.
 - key: probe.interval
   text: The time between probes of a host.
   default: 500ms
@@ -312,7 +312,7 @@
   example: 64
 
 - key: fencing
-  text: How this witness uses fence devices.
+  text: Settings that control how this witness checks and operates fence devices.
 - key: fencing.check_interval
   text: How often the witness checks that each fence device responds. This check does not power anything off.
   typical: true

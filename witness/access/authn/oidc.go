@@ -146,7 +146,7 @@ func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey
 		p.tried = time.Now()
 	}
 	p.mu.Unlock()
-	err := errors.New("the signing keys were last requested a few seconds ago. Try again shortly")
+	err := errors.New("the last attempt was only a few seconds ago. Try again shortly")
 	if ask {
 		var fresh []jose.JSONWebKey
 		var about discovery
@@ -158,7 +158,7 @@ func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey
 		}
 	}
 	if keys == nil || age > keepKeys {
-		return nil, fmt.Errorf("cannot fetch the signing keys of %s, and none were cached in the last %s: %w", p.cfg.Issuer, keepKeys, err)
+		return nil, fmt.Errorf("cannot fetch the signing keys of %s. No keys were cached in the last %s. Cause: %w", p.cfg.Issuer, keepKeys, err)
 	}
 	return keys, nil
 }
@@ -219,7 +219,7 @@ func (p *Provider) ask(ctx context.Context, at, authorization string, out any) e
 	if res.StatusCode != http.StatusOK {
 		var why struct{ Error string }
 		_ = body.Decode(&why) // then it does not say why
-		return fmt.Errorf("%s returned %s: %s", at, res.Status, errorCode(why.Error))
+		return fmt.Errorf("%s returned %s (%s)", at, res.Status, errorCode(why.Error))
 	}
 	return body.Decode(out)
 }

@@ -61,7 +61,7 @@ func (g *Gate) ToProvider(h http.Header, r *http.Request) (location string, err 
 	about, err := p.discovery(r.Context())
 	at, _ := url.Parse(about.Authorize)
 	if err == nil && (at == nil || at.Host == "") {
-		err = errors.New("its discovery document has no authorization_endpoint")
+		err = errors.New("the provider's OIDC discovery document has no authorization_endpoint")
 	}
 	if err != nil {
 		return "", g.unknown("access.provider-down", host(r.RemoteAddr), "", "cannot start the sign-in at the identity provider: %s", err)
@@ -173,7 +173,7 @@ func (p *Provider) exchange(ctx context.Context, endpoint, code, verifier, callb
 	tokens, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, p.client), code, oauth2.VerifierOption(verifier))
 	// The library's error quotes the response body, which must not reach the event log.
 	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		return nil, fmt.Errorf("%s returned %s: %s", endpoint, refused.Response.Status, errorCode(refused.ErrorCode))
+		return nil, fmt.Errorf("%s returned %s (%s)", endpoint, refused.Response.Status, errorCode(refused.ErrorCode))
 	}
 	return tokens, err
 }

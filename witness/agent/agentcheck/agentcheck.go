@@ -160,13 +160,13 @@ func (s *Server) askAll(ctx context.Context, path string) (heard []verdict, faul
 func (s *Server) ask(ctx context.Context, witness, path string) (v verdict, err error) {
 	resp, err := s.Client.Send(ctx, witness, client.Request{Method: http.MethodGet, Path: path})
 	if err != nil {
-		return v, fmt.Errorf("%s: %w", witness, err)
+		return v, fmt.Errorf("cannot query the witness at %s: %w", witness, err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	answers := resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusServiceUnavailable
 	if err == nil && (!answers || json.Unmarshal(body, &v) != nil || v.Cluster == "") {
-		err = fmt.Errorf("%s: %s: %.200s", witness+path, resp.Status, body)
+		err = fmt.Errorf("the role check %s returned %s: %.200s", witness+path, resp.Status, body)
 	}
 	return v, err
 }

@@ -102,7 +102,7 @@ func (c *Core) unready(now time.Duration) string {
 	case t != nil && c.bad >= patience: // the witnesses move the lease if somebody can take it
 		return cmp.Or(c.status.Unfit, c.trouble)
 	case t != nil && t.readOnly:
-		return "the service was made read-only in maintenance mode"
+		return "the service was made read-only while the cluster was in maintenance mode"
 	case t != nil:
 		return ""
 	case c.Unable != nil:
@@ -116,7 +116,7 @@ func (c *Core) unready(now time.Duration) string {
 	case c.status.Role != driver.Replica:
 		return "the service is " + string(c.status.Role)
 	case now < c.cool:
-		return "the member failed recently: " + c.cooling
+		return "the member failed recently, and waits before it tries to become the primary again. Cause: " + c.cooling
 	}
 	return c.status.Unfit
 }

@@ -175,7 +175,8 @@ func (c *Core) failsafeReport() api.FailsafeReport {
 	for _, p := range c.failsafe.peers {
 		r.Reached = r.Reached && p.answered && p.missed <= missedRounds
 		if p.missed > missedRounds {
-			r.Error = cut(fmt.Sprintf("%s gets no reply from %s at %s, UDP port %d. Check the firewall, and the agent's log on %[2]s",
+			r.Error = cut(fmt.Sprintf("%s gets no reply to its failsafe requests from %s at %s, UDP port %d. "+
+				"Check the firewall, and the agent's log on %[2]s",
 				c.Member, p.Member, strings.Join(p.Addresses, ", "), p.Port))
 		}
 	}

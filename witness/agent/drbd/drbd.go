@@ -75,8 +75,9 @@ func (h Handler) FencePeer(ctx context.Context) (Code, string) {
 		case <-ctx.Done():
 			return Refused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
 				"This host holds the lease, but the agent must first confirm that no other member can take over. "+
-				"That confirmation is missing from %[1]s. "+
-				"If I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd", mark, h.Resource)
+				"The agent writes that confirmation to %[1]s, and has not done so in time. "+
+				"If I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd "+
+				"(see docs/guides/storage.md)", mark, h.Resource)
 		}
 	}
 }
@@ -91,7 +92,7 @@ func (h Handler) refuse(ctx context.Context, why error) (Code, string) {
 		return Refused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
 			"Querying the witnesses for the lease holder failed: %v", h.Resource, why, err)
 	case other != "":
-		return PeerPrimary, fmt.Sprintf("the local data of %s is outdated. %s holds the lease and is writing without replicating to this host. "+
+		return PeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. %s holds the lease and is writing without replicating to this host. "+
 			"Reconnect the DRBD resource", h.Resource, other)
 	}
 	return Refused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+

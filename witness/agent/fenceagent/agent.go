@@ -194,7 +194,8 @@ func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
 	var body api.SBDBody
 	path := "/v1/hosts/" + url.PathEscape(self.Name) + "/sbd"
 	if err := a.client.post(ctx, path, thisNode.inspectSBD(ctx), &body); err != nil {
-		fmt.Fprintln(a.errs, "fence_witness: cannot report the SBD status to the witnesses:", err)
+		fmt.Fprintln(a.errs, "fence_witness: cannot report the SBD status to the witnesses. "+
+			"They need these reports to accept an SBD watchdog reset as fencing. Cause:", err)
 		return false
 	}
 	fmt.Fprintln(a.out, body.SelfFencing.Why)

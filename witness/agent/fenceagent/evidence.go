@@ -41,7 +41,7 @@ func (a *agent) fence(ctx context.Context, v *view, h *api.Host) error {
 		return a.acceptEvidence(h.Name, grade)
 	}
 	if selfFences {
-		return fmt.Errorf("%w. Self-fencing by SBD is not confirmed yet either: %s", err, h.SelfFencing.Why)
+		return fmt.Errorf("%w. The node could also fence itself with its SBD watchdog. Self-fencing by SBD is not confirmed yet either: %s", err, h.SelfFencing.Why)
 	}
 	return err
 }

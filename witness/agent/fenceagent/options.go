@@ -151,7 +151,7 @@ func (o *options) validate() error {
 		// Opened, not only looked for: the fencer may run as another user than who made
 		// the file.
 		if f, err := os.Open(path); err != nil {
-			add("%s: %w", name, err)
+			add("%s: cannot read the file: %w", name, err)
 		} else {
 			_ = f.Close()
 		}

@@ -39,7 +39,7 @@ func (e *endedError) Error() string {
 	text := e.request.Msg
 	switch e.request.Status {
 	case api.StatusRefused:
-		text = fmt.Sprintf("refused by rule %s: %s", e.request.Rule, e.request.Msg)
+		text = fmt.Sprintf("the request was refused by rule %s: %s", e.request.Rule, e.request.Msg)
 	case api.StatusFailed:
 		text = "the power action is unconfirmed: " + e.request.Msg
 	}

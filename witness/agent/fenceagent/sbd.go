@@ -178,7 +178,7 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 		} `xml:"cluster_property_set>nvpair"`
 	}
 	if err := xml.Unmarshal([]byte(out), &config); err != nil {
-		return fmt.Errorf("the cluster properties cannot be read: %w", err)
+		return fmt.Errorf("the Pacemaker cluster properties cannot be read: %w", err)
 	}
 	for _, p := range config.Properties {
 		value := strings.ToLower(p.Value)

@@ -72,7 +72,8 @@ func mayReset(c Config) error {
 		return errors.New("the environment variable QUORATE_NEVER_RESET is set, so the agent may not reset this host. " +
 			"Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
 	case c.Reset != "none" && InContainer():
-		return errors.New("reset: sysrq cannot be used in a container, because it would reset the whole host. Set `reset: none`")
+		return errors.New("the default `reset: sysrq` cannot be used in a container, because it would reset the whole host. " +
+			"Add `reset: none` at the top level of the agent's configuration file (by default /etc/quorate/agent.yaml)")
 	}
 	return nil
 }
@@ -89,14 +90,14 @@ func openMachine(c Config) (m *machine, err error) {
 	if c.Reset == "sysrq" {
 		if m.sysrq, err = os.OpenFile(sysrqTrigger, os.O_WRONLY, 0); err != nil {
 			return nil, fmt.Errorf("reset: the agent has no access to sysrq. It needs sysrq to reset this host if a service fails to stop. "+
-				"Run the agent as root, or set `reset: none`. Cause: %w", err)
+				"Run the agent as root, or set `reset: none` at the top level of agent.yaml. Cause: %w", err)
 		}
 	}
 	if c.Watchdog == "" {
 		return m, nil
 	}
 	if m.dog, err = hw.Root("/").ArmNamed(filepath.Base(c.Watchdog), c.WatchdogTimeout); err != nil {
-		return nil, fmt.Errorf("watchdog: %w", err)
+		return nil, fmt.Errorf("cannot arm the watchdog that is set in agent.yaml: %w", err)
 	}
 	if m.dog.Timeout == 0 {
 		return nil, errors.Join(fmt.Errorf("watchdog: %s does not report its timeout, so self-fencing cannot rely on it. "+

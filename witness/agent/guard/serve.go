@@ -167,7 +167,8 @@ func (w *watch) take(r request, now time.Duration) {
 	case r.Group != nil && *r.Group == 0:
 		p.group = 0
 	case p.over || p.danger && now >= p.Strike:
-		w.reply(r.ID, "the self-fencing deadline has already passed, so the service is not allowed to accept writes")
+		w.reply(r.ID, "the service is not allowed to accept writes. The self-fencing deadline has already passed or the service "+
+			"was demoted, so this member can no longer rely on its lease")
 		return
 	case r.Group != nil:
 		p.group = *r.Group

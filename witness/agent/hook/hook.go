@@ -158,7 +158,7 @@ func Gone(ctx context.Context, group int) error {
 		if files, _ := filepath.Glob("/proc/[0-9]*/stat"); !slices.ContainsFunc(files, member) {
 			break
 		} else if ctx.Err() != nil {
-			return fmt.Errorf("process group %d was killed but has not exited", group)
+			return fmt.Errorf("a hook or script (process group %d) was killed but has not exited", group)
 		}
 	}
 	return nil

@@ -129,7 +129,7 @@ func unsupportedServer(version string) error {
 func (s *mariadbServer) query(ctx context.Context, statement string, args ...any) ([]map[string]string, error) {
 	rows, err := s.db.QueryContext(ctx, statement, args...)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", statement, err)
+		return nil, fmt.Errorf("`%s` failed: %w", statement, err)
 	}
 	defer rows.Close()
 	columns, err := rows.Columns()
@@ -157,7 +157,7 @@ func (s *mariadbServer) query(ctx context.Context, statement string, args ...any
 // exec runs a statement. Its error does not contain the arguments, which may be passwords.
 func (s *mariadbServer) exec(ctx context.Context, statement string, args ...any) error {
 	if _, err := s.db.ExecContext(ctx, statement, args...); err != nil {
-		return fmt.Errorf("%s: %w", statement, err)
+		return fmt.Errorf("`%s` failed: %w", statement, err)
 	}
 	return nil
 }
@@ -416,7 +416,7 @@ func checkLinkRunning(link map[string]string) error {
 	if link["Slave_IO_Running"] == "Yes" && link["Slave_SQL_Running"] == "Yes" {
 		return nil
 	}
-	return fmt.Errorf("replication is not running (Slave_IO_Running: %s, Slave_SQL_Running: %s): %s",
+	return fmt.Errorf("replication is not running (Slave_IO_Running: %s, Slave_SQL_Running: %s). Last error: %s",
 		link["Slave_IO_Running"], link["Slave_SQL_Running"],
-		cmp.Or(link["Last_IO_Error"], link["Last_SQL_Error"], "the server reports no error"))
+		cmp.Or(link["Last_IO_Error"], link["Last_SQL_Error"], "none"))
 }

@@ -197,7 +197,7 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 	if bound, own := s.variables["bind_address"], s.request.Self.Address; !listensOn(strings.Split(bound, ","), own) {
 		options["bind_address"] = bound + "," + own
 		planned["bind_address"] = options["bind_address"]
-		reasons = append(reasons, "listening on "+own)
+		reasons = append(reasons, "connections to the address "+own)
 	}
 	if len(reasons) == 0 {
 		return

@@ -269,8 +269,10 @@ func (h *host) plan(ctx context.Context, e engine, u *unit) (*plan, error) {
 }
 
 func (h *host) prepare(ctx context.Context, e engine, u *unit) error {
-	if j, err := readJournal(); err != nil || j != nil {
-		return errors.Join(errors.New("another adoption is in progress on this host"), err)
+	if j, err := readJournal(); err != nil {
+		return fmt.Errorf("cannot check whether another adoption is in progress on this host: %w", err)
+	} else if j != nil {
+		return errors.New("another adoption is in progress on this host")
 	}
 	now, err := e.discover(ctx, &h.response.Findings)
 	if err != nil {

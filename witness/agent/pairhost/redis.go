@@ -117,7 +117,7 @@ func (s *redisServer) dialLocal(ctx context.Context) (redis.Conn, error) {
 func (s *redisServer) do(command string, args ...any) (any, error) {
 	reply, err := s.conn.Do(command, args...)
 	if err != nil {
-		return nil, fmt.Errorf("%s %v: %w", command, args[0], err)
+		return nil, fmt.Errorf("`%s %v` failed: %w", command, args[0], err)
 	}
 	return reply, nil
 }

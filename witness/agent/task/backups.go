@@ -45,7 +45,7 @@ func (b *Barman) Newest(ctx context.Context) (label string, ended time.Time, err
 	}
 	raw, err := hook.Output(ctx, append(argv, "list-backups", b.Server)...)
 	if err != nil {
-		return "", ended, fmt.Errorf("`barman list-backups %s` failed with %w", b.Server, err)
+		return "", ended, fmt.Errorf("`barman list-backups %s` failed: %w", b.Server, err)
 	}
 	var servers map[string]json.RawMessage // and its warnings
 	var backups []struct {

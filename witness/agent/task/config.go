@@ -48,8 +48,10 @@ func Check(all []*Config) error {
 }
 
 func (c *Config) check(seen map[string]bool) (faults []string) {
-	if !textutil.GoodName(c.Cluster) || c.Cluster[0] == '.' || seen[c.Cluster] {
-		faults = append(faults, "cluster: must be the name of a cluster in the Quorate configuration, and must be unique among the tasks")
+	if !textutil.GoodName(c.Cluster) || c.Cluster[0] == '.' {
+		faults = append(faults, "cluster: must be the name of a cluster in the Quorate configuration")
+	} else if seen[c.Cluster] {
+		faults = append(faults, "cluster: must be unique among the tasks, but an earlier task has the same cluster")
 	}
 	seen[c.Cluster] = true
 	name, _ := os.Hostname()

@@ -35,11 +35,11 @@ type record struct {
 
 func openJournal(dir string) (*journal, error) {
 	if err := atomicfile.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("state_dir: %w", err)
+		return nil, fmt.Errorf("cannot open the task journal in the agent's state directory (state_dir): %w", err)
 	}
 	f, err := os.Open(dir)
 	if err != nil {
-		return nil, fmt.Errorf("state_dir: %w", err)
+		return nil, fmt.Errorf("cannot open the task journal in the agent's state directory (state_dir): %w", err)
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("another agent is already running tasks with the state directory %s. Stop that agent first. "+

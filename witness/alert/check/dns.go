@@ -60,7 +60,7 @@ func (c *Checker) dns(s *settings) probe {
 		}
 		if len(resolvers) == 0 { // those of the machine may well be on it
 			if resolvers, err = parent.System(); err != nil {
-				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings: %w", err)
+				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings. Cause: %w", err)
 			}
 			dial = c.DialOwn
 		}

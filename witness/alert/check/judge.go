@@ -75,15 +75,15 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 			}
 			continue
 		case st.Verdict == failing && st.Driver == alert.CheckBackup:
-			add(alert.BackupStale, ": %s", fault)
+			add(alert.BackupStale, " is failing: %s", fault)
 		case st.Verdict == failing:
-			add(alert.CheckFailing, " is failing from %s: %s", strings.Join(from, ", "), fault).Grave = true
+			add(alert.CheckFailing, " is failing from %s. Cause: %s", strings.Join(from, ", "), fault).Grave = true
 			unsure[alert.Subject(alert.TLSExpiring, st.Name)] = end == "" // nobody was shown a newer one
 		case st.Verdict == path && st.Driver != alert.CheckBackup: // every witness has the same reports, a moment later
-			add(alert.CheckPath, " is failing only from %s: %s", strings.Join(from, ", "), fault).Witness = from[0]
+			add(alert.CheckPath, " is failing only from %s. Cause: %s", strings.Join(from, ", "), fault).Witness = from[0]
 		}
 		if end != "" {
-			add(alert.TLSExpiring, ": %s", end)
+			add(alert.TLSExpiring, " found that %s", end)
 		}
 	}
 	for _, l := range lags {

@@ -194,7 +194,7 @@ func (c *Checker) http(s *settings) probe {
 		r.Text = fmt.Sprintf("%s returned HTTP status %d", req.URL.Host, got)
 		if err != nil {
 			r.Refused = got == http.StatusUnauthorized || got == http.StatusForbidden
-			return fmt.Errorf("%s: %w", req.URL.Host, err)
+			return fmt.Errorf("the HTTP request to %s failed: %w", req.URL.Host, err)
 		}
 		return nil
 	}
@@ -234,7 +234,7 @@ func databaseProbe[D database](
 		r.Text = "a test value was written and read back through " + through
 		r.Refused = postgres.Unprepared(err) || errors.Is(err, synthetic.ErrUnprepared)
 		if err != nil {
-			return fmt.Errorf("%s: %w", through, err)
+			return fmt.Errorf("cannot write and read a test value through %s: %w", through, err)
 		}
 		return nil
 	}

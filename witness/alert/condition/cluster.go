@@ -50,7 +50,7 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 	out = append(out, ofIdentity(v, c)...)
 	out = append(out, ofProtection(s, c, &h, out)...)
 	if key, used := s.RoomUsed(c); used >= nearlyFull {
-		what, do := "non-Patroni keys under the cluster's prefix use", api.Remedy{Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. Never delete the whole prefix, " +
+		what, do := "non-Patroni keys under the cluster's etcd prefix use", api.Remedy{Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. Never delete the whole prefix, " +
 			"which also contains Patroni's keys. To list the keys, run this with Patroni's etcd endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
 		if key != "" {
 			what, do = "the etcd key "+key+" uses", api.Remedy{Text: "reduce the size of the key's value. For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:", Run: "etcdctl get " + key}
@@ -185,11 +185,11 @@ func ofHost(v witness.View, name string) []alert.Condition {
 	case s.NobodyCan(name):
 		var faults []string
 		for _, p := range s.Host(name).Paths {
-			if text := p.Device + ": " + p.Detail; !p.Ready && !slices.Contains(faults, text) {
+			if text := "device " + p.Device + ": " + p.Detail; !p.Ready && !slices.Contains(faults, text) {
 				faults = append(faults, text)
 			}
 		}
-		c = with(alert.New(alert.Unfenceable, name, "%s cannot be fenced. Its fence devices have failed on every witness that checked them: %s", name, strings.Join(faults, "; ")),
+		c = with(alert.New(alert.Unfenceable, name, "%s cannot be fenced. Its fence devices have failed on every witness that checked them. Cause: %s", name, strings.Join(faults, "; ")),
 			api.Remedy{Text: "fix the fence device or its configuration, and test it again:", Run: "witnessctl fence test " + name})
 		c.Grave, c.Causes = true, deviceCauses(v, name)
 	default:

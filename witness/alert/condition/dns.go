@@ -26,14 +26,14 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		}
 		for i := range p.Overrides {
 			if f := &p.Overrides[i]; f.Expires == 0 {
-				c := alert.New(alert.PoolOverride, p.Name, "pool %s has a manual override with no expiry (%s), set by %s: %s", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
+				c := alert.New(alert.PoolOverride, p.Name, "pool %s has a manual override with no expiry (%s). It was set by %s, who gave the reason %q", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
 				add(with(c, api.Remedy{Text: "remove the override when it is no longer needed:", Run: back(p.Name, f)}), record, p.Spec.Zone)
 			}
 		}
 	}
 	for _, f := range s.ExternalRecords() {
 		if !f.Done && f.Reason != "" {
-			c := alert.New(alert.ExternalRecord, f.Spec.Provider, "the record has not been updated to %s at DNS provider %s: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
+			c := alert.New(alert.ExternalRecord, f.Spec.Provider, "this DNS record has not been updated to %s at DNS provider %s. Cause: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
 			add(c, f.Spec.Record, f.Spec.Zone)
 		}
 	}

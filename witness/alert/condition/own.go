@@ -42,7 +42,7 @@ func (o *Own) Conditions(wall time.Time) []alert.Condition {
 		out = append(out, alert.New(alert.Audit, "", "%s", text))
 	}
 	if o.BackupLate && o.BackupFault != "" {
-		out = append(out, alert.New(alert.Backup, "", "this witness has no recent backup: %s", o.BackupFault))
+		out = append(out, alert.New(alert.Backup, "", "this witness has no recent backup. Cause: %s", o.BackupFault))
 	} else if o.BackupLate {
 		out = append(out, with(alert.New(alert.Backup, "", "this witness has no recent backup"), api.Remedy{Text: "find the cause in the log of the witness:", On: name, Run: "journalctl -u witnessd"}))
 	}

@@ -25,7 +25,7 @@ func ofRequests(s *witness.State) (out []alert.Condition) {
 		if r.Host != "" {
 			name, _, _ = s.MemberOn(r.Host)
 		}
-		c := about(s, name, alert.New(alert.Approval, fmt.Sprint("request/", id), "request %d by %s (%s of %s) is waiting for approval from a second user. Reason: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
+		c := about(s, name, alert.New(alert.Approval, fmt.Sprint("request/", id), "request %d by %s (%s of %s) is waiting for approval from a second user. The requester's reason: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
 		if c.Host, c.Do = r.Host, health.SecondPerson(id); name != "" && s.Cluster(name) != nil && s.Cluster(name).Lost() {
 			c.Causes = []string{alert.Subject(alert.ClusterDown, name)}
 		}
@@ -47,7 +47,9 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 				api.Remedy{Text: "approve the step (or deny it instead):", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'reviewed'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
 		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v).Sub(e.Ended) < 24*time.Hour:
-			c := with(alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), api.Remedy{Run: show()})
+			result := textutil.Either(e.State == recovery.Completed, "completed with a problem", e.State)
+			c := alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, result, e.Why)
+			c = with(c, api.Remedy{Run: show()})
 			c.Causes = troubled(e.Clusters())
 			out = append(out, aboutAll(s, e.Clusters(), c))
 		}

@@ -20,7 +20,7 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 	if len(c.Expected) > 0 {
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
-				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Grade), "failover can no longer rely on %s as evidence that the old primary has stopped: %s", e.Grade, e.Why)
+				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Grade), "failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s", e.Grade, e.Why)
 				out = append(out, with(lost, e.Fix...))
 			}
 		}

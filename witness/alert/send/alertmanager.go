@@ -203,8 +203,8 @@ func (am *alertmanager) probe(ctx context.Context) error {
 	}
 	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
 		return &webhook.Failure{Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size %d, but "+
-			"the receiver's `url` lists %d. In `url`, list every instance of that Alertmanager cluster "+
-			"and no other instance", am.url.Host, n, am.instances)}
+			"the receiver's `url` lists %s. In `url`, list every instance of that Alertmanager cluster "+
+			"and no other instance", am.url.Host, n, textutil.Count(am.instances, "instance"))}
 	}
 	return nil
 }

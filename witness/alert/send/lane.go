@@ -110,7 +110,7 @@ func (l *lane) step(ctx context.Context) time.Duration {
 // reportDelay reports a delivery that takes long, until stop is called. A mail server may take
 // minutes to reply, and operators should learn of the delay through another receiver.
 func (l *lane) reportDelay() (stop func()) {
-	text := "the delivery of a notification has taken more than " + maxPause.String() + ", and the witness is still waiting for the receiver's reply"
+	text := "the delivery of a notification has taken more than " + maxPause.String() + ". The witness is still waiting for the receiver's reply"
 	timer := panics.AfterFunc(maxPause, func() { l.fault.CompareAndSwap(nil, &text) })
 	return func() {
 		timer.Stop()

@@ -67,7 +67,7 @@ func (w *Watcher) conditions(v witness.View) (conditions []alert.Condition) {
 			}
 		}
 	}
-	crashed := alert.New(alert.JobPanic, "", "alert evaluation has crashed, so no other alert can be raised or resolved. Report this as a bug: %s", err)
+	crashed := alert.New(alert.JobPanic, "", "alert evaluation has crashed, so no other alert can be raised or resolved. Report this as a bug. Cause: %s", err)
 	crashed.Witness = w.Node.Name()
 	return append(conditions, crashed)
 }

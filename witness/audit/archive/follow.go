@@ -99,7 +99,7 @@ func (f *Follower) report(err error) {
 	switch {
 	case err != nil && !f.failed:
 		f.Archive.opts.Log.Error("cannot write the audit archive. Check the disk. If this lasts too long, the archive will miss events", "err", err)
-		f.note(audit.NoteDisk, "witness %s cannot write its audit archive: %v", f.Archive.opts.Witness, err)
+		f.note(audit.NoteDisk, "witness %s cannot write its audit archive. Cause: %v", f.Archive.opts.Witness, err)
 	case err == nil && f.failed:
 		f.note(audit.NoteResumed, "witness %s can write its audit archive again", f.Archive.opts.Witness)
 	}

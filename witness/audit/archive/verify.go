@@ -12,6 +12,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -85,7 +86,7 @@ func Verify(r io.Reader, keys []Key) (*Report, error) {
 			return nil, err
 		}
 		if err != nil {
-			v.bad("the line is truncated or too long")
+			v.bad("the line is %s", textutil.Either(errors.Is(err, errLong), "too long", "truncated"))
 		} else {
 			v.take(raw)
 		}

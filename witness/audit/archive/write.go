@@ -119,7 +119,7 @@ func (a *Archive) write(lines []byte, next *chain) error {
 	}
 	if err != nil { // half a line must not stay before the next one
 		_, serr := a.out.Seek(at.size, io.SeekStart)
-		return errors.Join(fmt.Errorf("cannot write the audit archive: %w", err), a.out.Truncate(at.size), serr)
+		return errors.Join(fmt.Errorf("a disk write failed: %w", err), a.out.Truncate(at.size), serr)
 	}
 	at.size += int64(len(lines))
 	at.wall = next.wall
@@ -144,13 +144,13 @@ func (a *Archive) roll(first *Start) error {
 	path := a.path(start.From)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		return fmt.Errorf("cannot write the audit archive: %w", err)
+		return fmt.Errorf("a disk write failed: %w", err)
 	}
 	if _, err = f.Write(lines); err == nil {
 		err = errors.Join(f.Sync(), atomicfile.SyncDir(a.opts.Dir))
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("cannot write the audit archive: %w", err), f.Close(), os.Remove(path))
+		return errors.Join(fmt.Errorf("a disk write failed: %w", err), f.Close(), os.Remove(path))
 	}
 	if a.out != nil {
 		err = a.out.Close()

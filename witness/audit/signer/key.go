@@ -49,7 +49,7 @@ func loadPair(dir string) (*pair, error) {
 	}
 	seed, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(seed) != ed25519.SeedSize {
-		return nil, fmt.Errorf("%s contains no valid signing key. Delete the file, and this witness creates and publishes a new key", path)
+		return nil, fmt.Errorf("%s contains no valid audit signing key. Delete the file, so that this witness creates and publishes a new key", path)
 	}
 	return newPair(seed), nil
 }

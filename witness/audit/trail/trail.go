@@ -82,7 +82,7 @@ func (a *Trail) Archive(ctx context.Context) error {
 			a.failed.Store(nil)
 			return
 		}
-		a.failed.Store(new("this witness cannot write its audit archive: " + err.Error()))
+		a.failed.Store(new("this witness cannot write its audit archive. Cause: " + err.Error()))
 	}}).Run(ctx)
 }
 

@@ -362,7 +362,8 @@ class Adoption:
             return ["this member runs as a primary, but the leader at the witnesses is %s. Find out which one is "
                     "the real primary" % leader]
         if not has_primary_role(self.state) and not leader:
-            return ["this member is a standby, and the witnesses have no leader. Run the script on the primary first"]
+            return ["this member is a standby, and the witnesses have no leader key for its cluster. "
+                    "Run the script on the primary first"]
         return []
 
     def query_roles(self):
@@ -425,7 +426,8 @@ class Adoption:
         if expects_running and json.loads(own.value).get("state") not in ("running", "creating replica"):
             raise Pending("PostgreSQL is not running. See `journalctl -u %s`" % self.member.unit)
         if "leader" not in keys or "config" not in keys:
-            raise Pending("the witnesses have no leader. See `witnessctl cluster explain %s`" % H["cluster"])
+            raise Pending("Patroni has not written its leader and config keys to the witnesses. "
+                          "See `witnessctl cluster explain %s`" % H["cluster"])
         if has_primary_role(state) and keys["leader"].lease != own.lease:
             raise Pending("%s is a primary, but has not acquired the leader key at the witnesses" % name)
         return state, keys
@@ -519,7 +521,7 @@ class Adoption:
     def report_check(self):
         member = self.member
         if is_configured(member) and "members/" + member.name in self.keys:
-            print("%s is registered at the witnesses. Nothing was changed." % member.name)
+            print("%s passed the checks and already uses the witnesses. Nothing was changed." % member.name)
             return
         units = [member.unit] + [vip.manager.program.unit for vip in self.virtual_ips if vip.manager.reads_dcs]
         print("%s passed the checks. Nothing was changed. The script will edit %s and restart %s."

@@ -70,7 +70,7 @@ func PatroniAnswers(cluster, patroniStatus, config []byte, namespace string) (*C
 	for _, m := range list.Members {
 		port, err := strconv.ParseUint(m.Port.String(), 10, 16)
 		if err != nil || m.Host == "" {
-			return nil, fmt.Errorf("%s has not published its address. Adopt the cluster when all members are running", m.Name)
+			return nil, fmt.Errorf("Patroni member %s has not published its address. Adopt the cluster when all members are running", m.Name)
 		}
 		nodes = append(nodes, node{name: m.Name, host: m.Host, port: standard(port), watchdog: m.Tags.Watchdog})
 	}

@@ -114,15 +114,16 @@ func (c *dynamicConfig) advice() []string {
 	var notes []string
 	if least := c.LoopWait + 2*c.RetryTimeout; least > c.TTL {
 		notes = append(notes, fmt.Sprintf("the primary can lose its lease if the witnesses respond slowly. "+
-			"Patroni's ttl is less than loop_wait + 2 × retry_timeout. Run `patronictl edit-config -s ttl=%d`", least))
+			"Patroni's ttl is less than loop_wait + 2 × retry_timeout. "+
+			"Run `patronictl -c /etc/patroni/config.yml edit-config -s ttl=%d`", least))
 	}
 	if isTurnedOff(c.FailsafeMode) {
 		notes = append(notes, "failsafe_mode is off, so the primary stops if it loses all witnesses. "+
-			"Run `patronictl edit-config -s failsafe_mode=true`")
+			"Run `patronictl -c /etc/patroni/config.yml edit-config -s failsafe_mode=true`")
 	}
 	if isTurnedOff(c.PostgreSQL.UsePgRewind) {
 		notes = append(notes, "use_pg_rewind is off, so a former primary may be unable to rejoin. "+
-			"Run `patronictl edit-config -s postgresql.use_pg_rewind=true`")
+			"Run `patronictl -c /etc/patroni/config.yml edit-config -s postgresql.use_pg_rewind=true`")
 	}
 	return notes
 }

@@ -197,14 +197,14 @@ func judgeSelfFencing(j *cluster.Judge) {
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	n := Of(c).Node(c.Spec.Member(member).Node)
 	if n == nil || !Of(c).awaitsSelfFencing(n) {
-		return entry.Unsafe("%s has not dropped out of %s with SBD armed", member, c.Name)
+		return entry.Unsafe("%s does not count as self-fenced. It has not dropped out of %s with SBD armed", member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)
 	switch {
 	case err != nil:
 		return entry.Unsafe("%s", err)
 	case left > 0:
-		return entry.Unsafe("the watchdog of %s may need another %s", member, left)
+		return entry.Unsafe("the watchdog of %s may need another %s to reset the node", member, left)
 	}
 	return nil
 }

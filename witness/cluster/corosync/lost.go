@@ -52,7 +52,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 	switch {
 	case failed:
 		return health.Of(c.Name, health.CauseUnproven, "",
-			"failover of %s is blocked. Node %s could not be fenced, and %s", c.Name, m.Name, noSBD), true
+			"failover of %s is blocked. Node %s could not be fenced, "+
+				"and the witnesses cannot assume that its watchdog (SBD) has reset it. Details: %s", c.Name, m.Name, noSBD), true
 	case awaited:
 		return health.Of(c.Name, health.CauseFencing, "",
 			"%s has lost the quorum device's vote and is being fenced. Pacemaker recovers its resources after that", m.Name), true

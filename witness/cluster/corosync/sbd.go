@@ -126,7 +126,8 @@ func (r SBDReport) IsNews(s *cluster.Registry, now entry.Time) bool {
 func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 	c, n := NodeOn(tx.State, cmd.Host)
 	if n == nil {
-		tx.Err = entry.Errorf(entry.CodeNotFound, "%q is not a corosync node that uses the quorum device", cmd.Host)
+		tx.Err = entry.Errorf(entry.CodeNotFound,
+			"cannot record the SBD status, because %q is not a corosync node that uses the quorum device", cmd.Host)
 		return
 	}
 	c = copyOf(tx, c.Name)
@@ -162,11 +163,12 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 	n, name := Of(c).Node(id), NodeName(c.Spec, id)
 	switch {
 	case !c.Spec.Unlocks(host.GradeSelf):
-		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped (see `accepted_evidence`)", c.Name, host.GradeSelf)
+		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped. See `accepted_evidence`", c.Name, host.GradeSelf)
 	case n != nil && n.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
 	case n == nil || n.SBD == nil:
-		return fmt.Errorf("fence_witness has not reported the state of SBD on %s", name)
+		return fmt.Errorf("fence_witness has not reported the state of SBD on %s. "+
+			"It is therefore unknown whether that node resets itself when it loses quorum", name)
 	case n.SBD.Problem != message.None:
 		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, n.SBD.Problem)
 	case n.SBD.ageAt(s, at) > ReportLifetime:

@@ -142,6 +142,9 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 		if i := slices.IndexFunc(standbys, func(s recovery.Standby) bool { return s.Member == name && s.Timed && s.Unfit == "" }); i >= 0 {
 			timed = append(timed, standbys[i].Lag)
 		}
+		if !t.model.isLagKnown(t, name) {
+			continue
+		}
 		if m := c.MemberNamed(name); m != nil && m.Position > 0 && c.Position > 0 {
 			lags = append(lags, c.Behind(m, s.Now))
 		}
@@ -155,10 +158,11 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 		f.Loss, by = new(slices.Min(timed).Round(time.Millisecond).Seconds()), "this witness's test writes"
 		amount = textutil.Either(*f.Loss > 0, about(slices.Min(timed))+" of writes", "")
 	case f.Lag == nil:
-		f.note("forecast.loss", "", "no eligible replica has reported its position")
+		f.note("forecast.loss", "", "no eligible replica has reported a position that can be compared with the primary's")
 		return "An unknown amount of data would be lost. "
 	case *f.Lag > 0:
-		amount = textutil.Either(c.Traits().WALPositions, baseline.Show("bytes", float64(*f.Lag))+" of WAL", textutil.Count(uint64(*f.Lag), "position"))
+		amount = textutil.Either(c.Traits().WALPositions, baseline.Show("bytes", float64(*f.Lag))+" of WAL",
+			textutil.Count(uint64(*f.Lag), "position")+" of the replication log (bytes for Redis, transactions for MariaDB)")
 	}
 	f.note("forecast.loss", "",
 		"replication is asynchronous, so the loss could be larger. The estimate is the lag of the best replica, according to %s",

@@ -30,6 +30,8 @@ type model interface {
 	hasData(t *trial) bool
 	// isSynchronous reports whether only a member with every acknowledged write can take over.
 	isSynchronous(t *trial) bool
+	// isLagKnown reports whether the position of a member can be compared with the primary's.
+	isLagKnown(t *trial, member string) bool
 }
 
 // models has the kinds that differ from defaultModel.
@@ -49,6 +51,7 @@ func (defaultModel) released(*trial)                    {}
 func (defaultModel) promotionTime(*trial) time.Duration { return promoteTime }
 func (defaultModel) applyLag(*trial) time.Duration      { return 0 }
 func (defaultModel) hasData(*trial) bool                { return true }
+func (defaultModel) isLagKnown(*trial, string) bool     { return true }
 
 // fail lets the primary's host fail halfway between two renewals.
 func (defaultModel) fail(t *trial) {

@@ -13,6 +13,8 @@ type leaseModel struct{ defaultModel }
 
 func (leaseModel) hasData(t *trial) bool { return lease.Of(t.was).Data.Epoch > 0 }
 
+func (leaseModel) isLagKnown(t *trial, member string) bool { return lease.IsLagKnown(t.was, member) }
+
 func (leaseModel) isSynchronous(t *trial) bool { return lease.Of(t.was).Data.Mode == api.ModeSync }
 
 func (leaseModel) applyLag(t *trial) (longest time.Duration) {

@@ -225,7 +225,7 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
 		e.Why += fmt.Sprintf(". In failsafe mode, the primary keeps running as long as its replicas allow it. "+
-			"The failover waits until %s reports that it no longer does so",
+			"The failover waits until %s reports that it no longer allows this",
 			strings.Join(Of(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseGuardDeadline(s, c):
 		e.Why += ". The failover waits longer than that, because the primary may have kept running in failsafe mode"

@@ -87,7 +87,7 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 			w.reportDown("a", host.SignalReach, "w1", "w2")
 			w.reportDown("a", host.SignalSession, "w1")
 		}},
-		"an untested device": {why: "fence reboot a", events: func(w *world) { w.fallSilent("a") }},
+		"an untested device": {why: "cluster test-fencing", events: func(w *world) { w.fallSilent("a") }},
 		"fast off":           {why: "no failover is needed", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastOff }},
 		"fast observe":       {why: "With `fast_failover: on`", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastObserve }},
 		"a grace period":     {why: "grace period", events: silent, edit: func(c *cluster.ClusterSpec) { c.Grace = entry.Duration(time.Second) }},

@@ -157,7 +157,11 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		case spec.Name == c.Holder || w.Off(spec):
 		case Of(c).Copy(spec.Name).Session == 0:
 			w.Miss(spec, "is not connected to the witnesses")
-			w.Add("the agent of "+spec.Name+" is not connected. Start it, or the unit that runs `witness-agent exec --wait`:", spec.Host, restartAgent)
+			advice := "the agent of " + spec.Name + " is not connected. Start the agent"
+			if Of(c).Data.Epoch == 0 { // A cluster with replicated data cannot be using `witness-agent exec`.
+				advice += " (if you use `witness-agent exec --wait`, start that command instead)"
+			}
+			w.Add(advice+":", spec.Host, restartAgent)
 		case why != "":
 			w.Miss(spec, "is not ready: "+why)
 			w.Add(spec.Name+" is not ready. `witnessctl cluster show "+c.Name+"` gives the cause, and the agent's log has the details:", spec.Host, "journalctl -u witness-agent -e")

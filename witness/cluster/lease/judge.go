@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Dirty reports whether a witness cannot reach the primary's host, which may lead to a fast failover.
@@ -49,7 +50,7 @@ func (k Kind) Judge(j *cluster.Judge) {
 		for _, m := range c.Spec.Members {
 			inputs := fmt.Sprintf("member=%s position=%s", m.Name, Of(c).Copy(m.Name).Report.Position)
 			if err := mayGrant(s, c, m.Name, j.View.Now); err != nil {
-				j.Find(err.Rule, health.No, inputs, m.Name+": "+err.Msg)
+				j.Find(err.Rule, health.No, inputs, m.Name+" cannot acquire the lease: "+err.Msg)
 			} else {
 				j.Find("lease.turn", health.Yes, inputs, m.Name+" is allowed to acquire the lease")
 			}
@@ -88,6 +89,11 @@ func byPower(j *cluster.Judge) {
 		j.Gate(false, health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf(format, args...)})
 	}
 	if s.PoweringOff(g.Host) != nil {
+		failed := attempts(s, g.Host).Attempts
+		if failed > 0 && heldCause(j.View, c, "fence.pending") == health.CauseUnproven {
+			wait("fence.pending", "%s", cluster.RetryingText(c, failed))
+			return
+		}
 		wait("fence.pending", "%[2]s is failing over. A replica will be promoted when %[1]s is confirmed off", g.Host, c.Name)
 		return
 	}
@@ -125,7 +131,7 @@ func byPower(j *cluster.Judge) {
 	case !proven && c.Kind().Leading(s, c, c.Holder, now) > 0:
 		wait(f.Rule, "%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s", g.Host, f.Text)
 	case tries.Attempts > 0 && (tries != g || now < g.RetryAt):
-		wait("fence.unconfirmed", "%s: %s", cluster.UnconfirmedText(c, tries.Attempts), tries.LastWhy)
+		wait("fence.unconfirmed", "%s. Last error: %s", cluster.UnconfirmedText(c, tries.Attempts), tries.LastWhy)
 		hold(j)
 	default:
 		j.Settle("failover.fence", "%s", cluster.FencingText(c))
@@ -271,9 +277,9 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		if c.Holder == "" {
 			why = cmp.Or(why, unheard(s, c, to), unsettled(s, c, to, q.View.Now))
 		}
-		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data that is required for a promotion", to+" may be missing writes: "+why)}) && q.Approved() {
+		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data that is required for a promotion", "promoting "+to+" could lose writes: "+why)}) && q.Approved() {
 			q.Plan("switchover.request",
-				fmt.Sprintf("%s requested a switchover of %s to %s: %s", q.Request.By, c.Name, to, q.Request.Reason),
+				fmt.Sprintf("%s requested a switchover of %s to %s%s", q.Request.By, c.Name, to, message.Comment(q.Request.Reason)),
 				cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
 		}
 	}

@@ -193,6 +193,14 @@ func Warnings(c *cluster.Cluster, member string) []string {
 	return warnings
 }
 
+// IsLagKnown reports whether a member has reported every history that the primary has written to.
+// Around a promotion, a missing history would count from zero, although its numbers continue those of
+// the previous history. The result is only for display, and no promotion rule uses it.
+func IsLagKnown(c *cluster.Cluster, member string) bool {
+	r := Of(c)
+	return member == r.Data.Member || sameHistories(r.Copy(member).Report.Position, r.Copy(r.Data.Member).High)
+}
+
 // sortByData orders members so that the one with the newest data comes first.
 func sortByData(c *cluster.Cluster, members []string) {
 	r := Of(c)

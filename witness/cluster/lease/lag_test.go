@@ -70,6 +70,29 @@ func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 	}
 }
 
+// After a promotion, Redis continues its offset under a new replication ID. The two members do not
+// report the new ID, or drop the old ID, at the same moment.
+func TestTheLagIsUnknownWhileTheHistoriesDiffer(t *testing.T) {
+	for _, position := range []api.Position{{"h": 10800}, {"new": 10932}} {
+		w := database(t, "ab", "")
+		primary, replica := writing(0, "", 2), at(0, 1, 0)
+		primary.Position, replica.Position = api.Position{"h": 10800, "new": 10932}, position
+		w.renews("db/a", primary, api.AdviceServe)
+		w.renews("db/b", replica, api.AdviceFollow)
+		if f := w.forecasts(forecast.Failover); f.Lag != nil {
+			t.Errorf("the replica is at %s, and its lag is reported as %d", position, *f.Lag)
+		}
+
+		primary.Position = api.Position{"h": 10800, "new": 11032}
+		replica.Position = api.Position{"h": 10800, "new": 11000}
+		w.renews("db/a", primary, api.AdviceServe)
+		w.renews("db/b", replica, api.AdviceFollow)
+		if f := w.forecasts(forecast.Failover); f.Lag == nil || *f.Lag != 32 {
+			t.Errorf("want a lag of 32: %s", f.Sentence)
+		}
+	}
+}
+
 func TestAReplicaThatCatchesUpIsACandidateAgain(t *testing.T) {
 	w := database(t, "ab", "")
 	for n := uint64(100); n <= 500; n += 100 { // The replica keeps receiving, but stays two TTLs behind.

@@ -107,7 +107,7 @@ func maintenanceReason(s *cluster.Registry, c *cluster.Cluster, member string, n
 // describeMaintenance is the sentence for a cluster that is in maintenance mode.
 func describeMaintenance(c *cluster.Cluster) string {
 	m := Of(c).Maintenance
-	return fmt.Sprintf("%s is in maintenance mode and does not fail over (paused by %s: %s)", c.Name, m.By, m.Reason)
+	return fmt.Sprintf("%s is in maintenance mode and does not fail over (paused by %s, reason: %s)", c.Name, m.By, m.Reason)
 }
 
 func resumeCommand(c *cluster.Cluster) string {

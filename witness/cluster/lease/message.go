@@ -12,12 +12,12 @@ const maxHistory = 128
 func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > api.MaxText {
-			return entry.Errorf(entry.CodeInvalid, "a warning has %d bytes, but the limit is %d", len(warning), api.MaxText)
+			return entry.Errorf(entry.CodeInvalid, "a warning in the member's report has %d bytes, but the limit is %d", len(warning), api.MaxText)
 		}
 	}
 	for _, member := range r.Unreachable {
 		if len(member) > api.MaxText {
-			return entry.Errorf(entry.CodeInvalid, "a member name has %d bytes, but the limit is %d", len(member), api.MaxText)
+			return entry.Errorf(entry.CodeInvalid, "a member name in the report has %d bytes, but the limit is %d", len(member), api.MaxText)
 		}
 	}
 	for history := range r.Position {

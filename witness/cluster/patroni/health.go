@@ -47,7 +47,8 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 			strings.Join(fit, " and "))
 	}
 	return health.Of(c.Name, health.CauseElecting, "",
-		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s (%[2]s)",
+		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s. "+
+			"It no longer has that role (%[2]s)",
 		textutil.OrName(c.Last, "unknown"), how, strings.Join(fit, " or "), c.Name)
 }
 
@@ -80,7 +81,7 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 			}
 			return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 		}
-		return health.Of(c.Name, health.CauseUnproven, "", "%s: %s", cluster.UnconfirmedText(c, g.Attempts), g.LastWhy)
+		return health.Of(c.Name, health.CauseUnproven, "", "%s. Last error: %s", cluster.UnconfirmedText(c, g.Attempts), g.LastWhy)
 	case cluster.EvidenceRule(host.GradeSync), cluster.EvidenceRule(host.GradeSelf), cluster.EvidenceRule(host.GradeAssumed),
 		"fence.confirmed", cluster.SettleRule, cluster.RuleReturned:
 		return health.Of(c.Name, health.CauseFencing, "", "%s", why)

@@ -216,7 +216,11 @@ func judgePendingFence(j *cluster.Judge) {
 			j.ProposeRelease(ready)
 			return
 		}
-		j.Find("fence.pending", health.Wait, "action="+pending.Action, "a power-off of "+pending.Host+" is in progress")
+		j.Find("fence.pending", health.Wait, "action="+pending.Action, "the witnesses are trying to power off "+pending.Host)
+		if !tries(j.View, c) {
+			j.Settle("fence.pending", "%s", cluster.RetryingText(c, pending.Attempts))
+			return
+		}
 		j.Settle("fence.pending", "%[2]s is failing over. A replica will be promoted when %[1]s is confirmed off",
 			pending.Host, c.Name)
 		return

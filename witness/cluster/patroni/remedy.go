@@ -135,12 +135,12 @@ func makeFit(w *cluster.Guide, r *race, spec *cluster.MemberSpec, m *cluster.Mem
 }
 
 // patronictl words a command for a cluster: Patroni knows it by its scope, and one of
-// Citus by a group besides.
+// Citus by a group besides. The witnesses do not know the configuration's path, so this uses Debian's.
 func patronictl(c *cluster.Cluster, verb string, members ...string) string {
 	parts := strings.Split(strings.Trim(c.Spec.Prefix(), "/"), "/")
 	scope, group := parts[len(parts)-1], ""
 	if _, err := strconv.Atoi(scope); err == nil && len(parts) > 2 {
 		scope, group = parts[len(parts)-2], " --group "+scope
 	}
-	return strings.Join(append([]string{"patronictl", verb, scope}, members...), " ") + group
+	return strings.Join(append([]string{"patronictl -c /etc/patroni/config.yml", verb, scope}, members...), " ") + group
 }

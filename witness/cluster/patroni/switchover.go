@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Switchover lets a living holder hand over to a member that Patroni would accept.
@@ -35,7 +36,8 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		to = bestCandidate(q.State, c)
 	}
 	q.Plan("switchover.request",
-		fmt.Sprintf("%s requested a switchover of %s from %s to %s: %s", q.Request.By, c.Name, c.Holder, to, q.Request.Reason),
+		fmt.Sprintf("%s requested a switchover of %s from %s to %s%s",
+			q.Request.By, c.Name, c.Holder, to, message.Comment(q.Request.Reason)),
 		cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
 }
 
@@ -49,6 +51,8 @@ func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, hea
 			return true, health.Finding{Rule: "candidate.exists", Verdict: health.Yes, Text: best + " can take over from " + c.Holder, Inputs: "best=" + best}
 		}
 		if ok, f := ruleCandidate(s, c); !ok {
+			f.Text = fmt.Sprintf("no replica of %s can take over from %s. %s",
+				c.Name, c.Holder, whyUnfit(cluster.View{State: s}, c))
 			return false, f
 		}
 		r := raceOf(s, c)
@@ -67,8 +71,10 @@ func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, hea
 	switch m := c.MemberNamed(to); {
 	case to == c.Holder:
 		why = "it is already the primary"
+	case m == nil && c.Spec.Member(to) == nil:
+		why = "it is not a member of " + c.Name
 	case m == nil:
-		why = "it is not a member, or is not connected to the witnesses"
+		why = "it is not connected to the witnesses"
 	default:
 		why = raceOf(s, c).unfitNow(m)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // barWidth is the width of the bars in columns: all of it is the whole run.
@@ -59,7 +60,7 @@ func heading(b *strings.Builder, run *api.Run, cluster string) {
 		fmt.Fprintf(b, "  %s\n", text)
 	}
 	if run.By != "" {
-		fmt.Fprintf(b, "  requested by %s: %s\n", run.By, run.Reason)
+		fmt.Fprintf(b, "  requested by %s%s\n", run.By, message.Comment(run.Reason))
 	} else if run.Reason != "" {
 		fmt.Fprintf(b, "  reason: %s\n", run.Reason)
 	}

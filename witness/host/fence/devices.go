@@ -38,12 +38,12 @@ func (f *Fencer) open(cfg *witness.Config, name string) fencing.Device {
 	if f.Reveal != nil {
 		var err error
 		if settings, err = f.Reveal(name, settings); err != nil {
-			return fencing.Unusable(name, fmt.Errorf("device %s: %w", name, err))
+			return fencing.Unusable(name, fmt.Errorf("cannot read the secrets of device %s: %w", name, err))
 		}
 	}
 	dev, err := driver(settings)
 	if err != nil {
-		return fencing.Unusable(name, fmt.Errorf("device %s: %w", name, err))
+		return fencing.Unusable(name, fmt.Errorf("the settings of device %s are invalid: %w", name, err))
 	}
 	return dev
 }

@@ -81,7 +81,7 @@ func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck, 
 		case d.State == fencing.PowerOn:
 			d.Alive = alive
 		case d.State == fencing.PowerOff && sign != "":
-			d.Wrong = fmt.Sprintf("%s; %s", sign, wrong(s.Config, []string{d.Device}))
+			d.Wrong = fmt.Sprintf("%s, although %s reports Off", sign, describeDevice(s.Config, d.Device))
 		}
 	}
 }
@@ -109,14 +109,18 @@ func (c *Checker) power(res *HostCheck) (items []host.Observation, wrong bool) {
 func wrong(cfg *witness.Config, devices []string) string {
 	var out []string
 	for _, name := range devices {
-		text := name
-		if d := cfg.Device(name); d != nil && len(d.Switches()) > 0 {
-			text += " (" + strings.Join(d.Switches(), ", ") + ")"
-		}
-		out = append(out, text)
+		out = append(out, describeDevice(cfg, name))
 	}
 	if len(out) > 1 {
-		return strings.Join(out, " and ") + " report Off, so the host must have another power source"
+		return "Fence devices " + strings.Join(out, " and ") + " report Off, so the host must have another power source"
 	}
-	return strings.Join(out, "") + " reports Off, so it must control another machine"
+	return "Fence device " + strings.Join(out, "") + " reports Off, so it must control another machine"
+}
+
+// describeDevice returns the name of a device with the outlets or the machine that it switches.
+func describeDevice(cfg *witness.Config, name string) string {
+	if d := cfg.Device(name); d != nil && len(d.Switches()) > 0 {
+		return name + " (" + strings.Join(d.Switches(), ", ") + ")"
+	}
+	return name
 }

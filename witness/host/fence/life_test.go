@@ -26,7 +26,7 @@ func (b *body) Since(_ context.Context, host string, _ time.Time, look time.Dura
 	alive := b.alive
 	b.mu.Unlock()
 	if alive() {
-		return host + " still responds to w2: 10.0.0.1:5432 accepts connections"
+		return host + " still responds to w2 by accepting connections on 10.0.0.1:5432"
 	}
 	time.Sleep(look)
 	return ""

@@ -211,7 +211,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	follows := sign == "" && before.isAlive
 	if sign != "" {
 		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
-		out.Reason = fmt.Sprintf("%s, although %s. Treat %s as running", sign, wrong(s.Config, proved), spec.Name)
+		out.Reason = fmt.Sprintf("%s. %s. Treat %s as running", sign, wrong(s.Config, proved), spec.Name)
 	}
 	if sign == "" && !follows {
 		return

@@ -61,7 +61,7 @@ func (l *Life) Since(ctx context.Context, host string, after time.Time, look tim
 			return
 		}
 		if sign != "" {
-			sign = host + " still responds to " + l.Node.Name() + ": " + sign
+			sign = host + " still responds to " + l.Node.Name() + " by " + sign
 		}
 		signs <- sign
 	})
@@ -73,7 +73,7 @@ func (l *Life) Since(ctx context.Context, host string, after time.Time, look tim
 			}
 			sign := ""
 			if err == nil && json.Unmarshal(raw, &sign) == nil && sign != "" {
-				sign = host + " still responds to " + w + ": " + sign
+				sign = host + " still responds to " + w + " by " + sign
 			}
 			signs <- sign
 		})
@@ -127,7 +127,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 	for _, to := range places {
 		all.Go(func() {
 			if l.answers(ctx, to) {
-				say(to.addr + " accepts connections")
+				say("accepting connections on " + to.addr)
 			}
 		})
 	}
@@ -136,11 +136,11 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 			for _, text := range spec.Addresses {
 				addr, err := netip.ParseAddr(text)
 				if err == nil && l.Sockets.Heard(addr.Unmap(), time.Time{}).After(after) {
-					say("its connection from " + text + " is active")
+					say("keeping its connection from " + text + " active")
 				}
 			}
 			if l.Renewals.last(host).at.After(after) {
-				say("it renews its lease")
+				say("renewing its lease")
 			}
 			if retry.Sleep(ctx, socketPoll); ctx.Err() != nil {
 				return

@@ -65,7 +65,7 @@ func TestOpenConnectionsAreLife(t *testing.T) {
 	}
 	asked := time.Now()
 	must.Get(client.Write([]byte("renew")))(t)
-	if sign := w1.Since(t.Context(), "h1", asked, 10*time.Second); !strings.Contains(sign, "responds to w2: its connection from 127.0.0.7") {
+	if sign := w1.Since(t.Context(), "h1", asked, 10*time.Second); !strings.Contains(sign, "responds to w2 by keeping its connection from 127.0.0.7") {
 		t.Fatalf("after a request on an open connection: %q", sign)
 	}
 	_ = client.Close()

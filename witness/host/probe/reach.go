@@ -200,7 +200,7 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 		if r.Took != nil {
 			r.Took(p.host, now.Sub(began))
 		}
-		up := finding{known: true, detail: "connects"}
+		up := finding{known: true}
 		// A refusal is not a sign of life here, because a firewall may refuse for a host that is off.
 		if h := s.Host(p.host); h.Fenced && res.accepted {
 			up.afterProof = h.ProofIdx

@@ -61,7 +61,7 @@ func (r *Reporter) session(s *witness.State, h *host.Host, now time.Time) findin
 		if justFell && fellSilent(r.lastHeard(h), reach.since, now) {
 			return silentSession(reach)
 		}
-		return finding{known: true, detail: "connected"}
+		return finding{known: true}
 	}
 	if justFell {
 		if f := r.strandedSession(s, h.Name); f.known {
@@ -96,7 +96,7 @@ func (r *Reporter) agentSession(s *witness.State, h *host.Host, justFell bool, n
 	case justFell && fellSilent(heard, reach.since, now):
 		return silentSession(reach)
 	case heard.After(reach.since.Add(inFlight)):
-		return finding{known: true, detail: "connected"}
+		return finding{known: true}
 	case !justFell || !heard.IsZero():
 		return finding{}
 	case said != nil:

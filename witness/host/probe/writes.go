@@ -115,7 +115,7 @@ func (w *Writes) ask(ctx context.Context, apiURL string) ([]standby, error) {
 		return nil, err
 	}
 	if doc.Xlog.Location == nil || doc.Role != "master" && doc.Role != "primary" {
-		return nil, fmt.Errorf("%s, %s", doc.Role, doc.State)
+		return nil, fmt.Errorf("the member's Patroni reports the role %q and the state %q", doc.Role, doc.State)
 	}
 	return doc.Replication, nil
 }

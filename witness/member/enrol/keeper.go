@@ -137,7 +137,7 @@ func (k *Keeper) importAuthority(ctx context.Context) error {
 	}
 	ca, keyPEM, err := matching(raw, k.Identity.Now().Authorities)
 	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return fmt.Errorf("cannot import the CA key from %s: %w", path, err)
 	}
 	s := k.Node.State()
 	if now := s.Authority(); now != nil && now.Cert == string(ca.PEM()) {
@@ -225,7 +225,7 @@ func (k *Keeper) authority() (*pki.Authority, string, error) {
 	}
 	key, gossip, err := k.secrets(a)
 	if err != nil {
-		return nil, "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot use the CA key yet. Use another witness, or try again in a minute: " + err.Error()}
+		return nil, "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot use the CA key yet. Use another witness, or try again in a minute. Cause: " + err.Error()}
 	}
 	ca, err := pki.ParseAuthority([]byte(a.Cert), []byte(key))
 	return ca, gossip, err

@@ -14,7 +14,7 @@ import (
 func OpenAuthority(a *member.Authority, open func(place, text string) (string, error)) (*pki.Authority, error) {
 	keyPEM, err := open(placeKey, a.Key)
 	if err != nil {
-		return nil, fmt.Errorf("cannot decrypt the CA key in the backup: %w", err)
+		return nil, fmt.Errorf("cannot decrypt the CA key in the backup. Cause: %w", err)
 	}
 	return pki.ParseAuthority([]byte(a.Cert), []byte(keyPEM))
 }
@@ -39,7 +39,7 @@ func Certify(a *member.Authority, open func(place, text string) (string, error),
 	if a.Gossip != "" {
 		gossip, err := open(placeGossip, a.Gossip)
 		if err != nil {
-			return fmt.Errorf("cannot decrypt the gossip encryption key in the backup: %w", err)
+			return fmt.Errorf("cannot decrypt the gossip encryption key in the backup. Cause: %w", err)
 		}
 		folder := filepath.Dir(files.Cert)
 		if err := pki.MakeFolder(folder, ""); err != nil {

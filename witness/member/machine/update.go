@@ -62,14 +62,17 @@ func (u Updates) Take(offset int64, piece []byte) error {
 	}
 	f, err := os.OpenFile(u.file, flags, 0o600)
 	if err != nil {
-		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. Start the upgrade again: %v", err)
+		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. Start the upgrade again. Cause: %v", err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
-	if info.Size() != offset || offset+int64(len(piece)) > longest {
+	if offset+int64(len(piece)) > longest {
+		return entry.Errorf(entry.CodeConflict, "cannot accept the update, because it is larger than %d MB", longest>>20)
+	}
+	if info.Size() != offset {
 		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. "+
 			"The witness has received %d bytes, and this chunk starts at byte %d. Start the upgrade again", info.Size(), offset)
 	}

@@ -50,7 +50,7 @@ export function Cluster({ names: [name] }) {
           <${Table} rows=${paths} empty="No hosts are configured." columns=${{
             Host: p => p.host, Device: p => p.device && html`${p.device} <small>${p.driver}</small>`, State: p => html`${mark(p.status)} ${p.text}`,
           }} />
-          ${paths.some(p => p.status == 'untested') && html`<p><small>To test a fence device, power-cycle its host in a maintenance window: <code>witnessctl fence reboot HOST</code></small></p>`}`}<//>
+          ${paths.some(p => p.status == 'untested') && html`<p><small>To test the fence devices, run <code>witnessctl cluster test-fencing CLUSTER</code> in a maintenance window. For Pacemaker, use <code>witnessctl fence reboot HOST</code>.</small></p>`}`}<//>
         <${Section} title="DNS records" of=${overview} command=${names[0] && shell('dns', 'trace', names[0].name)}>${() => html`
           <${Table} rows=${names} empty="This cluster has no records in a zone that the witnesses serve." columns=${{
             Name: n => html`<code>${n.name}</code>`, Value: n => `${n.type} ${n.values.join(', ') || '(empty)'}`, TTL: n => span(n.ttl),

@@ -118,7 +118,7 @@ func lockDir(dir string) (*os.File, error) {
 }
 
 func inUse(path string) error {
-	return fmt.Errorf("the Raft log in %s is in use by another process. Stop that witness first", path)
+	return fmt.Errorf("the Raft log in %s is in use by another process. Stop the running witnessd process first", path)
 }
 
 // damaged tells the operator to wipe the witness, which cannot be undone: so not for a

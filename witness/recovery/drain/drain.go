@@ -142,7 +142,7 @@ func (s *Step) runAt(
 	text, err := repeat(ctx, address, do)
 	if err != nil && !errors.As(err, new(Refusal)) {
 		s.MarkUnconfirmed()
-		return "was skipped, because it has not confirmed the change. It runs on the host of the failed primary, so it may be down", nil
+		return "was skipped, because it did not respond as expected. It runs on the host of the failed primary, so it may be down", nil
 	}
 	return text, err
 }

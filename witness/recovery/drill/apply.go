@@ -122,7 +122,7 @@ func (tx Tx) begin(c Begin) {
 	case spec == nil || e.Mode != recovery.ModeDrill || e.Key != "" || c.Start.Within <= 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot start the drill. The request must name a configured drill and have a timeout")
 	case busy != "":
-		tx.Err = entry.Refusedf(RuleBusy, "%s", busy)
+		tx.Err = entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busy)
 	}
 	if tx.Err != nil || tx.Start(c.Start) == 0 {
 		return
@@ -172,7 +172,9 @@ func (d *Diary) busy() string {
 func (tx Tx) close(c Close) {
 	run, e := tx.State.Running, tx.State.book.Execution(c.Execution)
 	if run == nil || run.Execution != c.Execution || e != nil && e.Open() {
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record a drill result for execution %d. The execution is still running, or is not the current drill", c.Execution)
+		cause := textutil.Either(e != nil && e.Open(), "is still running", "is not the current drill")
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record a drill result for execution %d, because it %s",
+			c.Execution, cause)
 		return
 	}
 	e = cmp.Or(e, &recovery.Execution{Why: message.New("drill.execution-gone"), Wall: tx.State.clusters.Wall})

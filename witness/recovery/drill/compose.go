@@ -64,17 +64,17 @@ func (v View) hindrance(spec *Spec) *entry.Error {
 			"The drill's blackout windows cannot be checked without the correct time", stamp(v.Wall.UnixMilli()))
 	}
 	if what := v.times(spec).blocks(v.Wall); what != "" {
-		return entry.Refusedf(RuleBlocked, "the drill can take up to %s and would overlap %s", spec.reserved(), what)
+		return entry.Refusedf(RuleBlocked, "the drill cannot start now. It can take up to %s and would overlap %s", spec.reserved(), what)
 	}
 	if busy := v.Diary.busy(); busy != "" {
-		return entry.Refusedf(RuleBusy, "%s", busy)
+		return entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busy)
 	}
 	if h := v.Witnesses(); !h.Word.OK() || len(v.Able()) < len(v.Voters) {
-		return entry.Refusedf(RuleWrong, "a drill requires all witnesses to be healthy: %s", h.Why)
+		return entry.Refusedf(RuleWrong, "a drill requires all witnesses to be healthy. Current status: %s", h.Why)
 	}
 	for name, c := range v.Diary.clusters.Clusters() {
 		if h := v.Health(name); !h.Word.OK() {
-			return entry.Refusedf(RuleWrong, "a drill requires all clusters to be healthy, but %s is %s: %s", name, h.Word, h.Why)
+			return entry.Refusedf(RuleWrong, "a drill requires all clusters to be healthy, but %s is %s. Cause: %s", name, h.Word, h.Why)
 		}
 		for _, m := range c.Spec.Members {
 			if v.Diary.clusters.Host(m.Host).Fenced {

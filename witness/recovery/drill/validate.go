@@ -53,11 +53,13 @@ func (s *Spec) validateTimes(v *host.Validator, at string) {
 		v.Add(at+".interval", "drill %q sets `windows` or `announce_before`, but is never scheduled. Set `interval`, for example to 30d", s.Name)
 	case s.Every != "" && (p < time.Second || p > year):
 		v.Add(at+".interval", "%q is not a valid interval. Use a duration from 1s to 366d, such as 30d or 12h", s.Every)
-	case s.Warn < 0 || p > 0 && time.Duration(s.Warn) >= p:
-		v.Add(at+".announce_before", "`announce_before` must be shorter than `interval`, and must not be negative")
+	case s.Warn < 0:
+		v.Add(at+".announce_before", "`announce_before` must not be negative")
+	case p > 0 && time.Duration(s.Warn) >= p:
+		v.Add(at+".announce_before", "`announce_before` must be shorter than `interval`")
 	}
 	if s.Within < 0 || s.For < 0 || s.Limit() > day || s.Limit() <= s.lasts() {
-		v.Add(at+".timeout", "the timeout must be longer than `duration` and at most 24h. Neither value can be negative")
+		v.Add(at+".timeout", "the drill's `timeout` must be longer than its `duration`, and at most 24h. Neither value can be negative")
 	}
 	if max(len(s.Windows), len(s.Blocked)) > maxWindows {
 		v.Add(at, "drill %q has more than %d windows or blackout windows", s.Name, maxWindows)

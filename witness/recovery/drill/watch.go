@@ -38,7 +38,7 @@ func (v View) watch() entry.Command {
 	if why := v.failure(run, e); why != "" && i >= 0 && run.Kind == WitnessLoss {
 		return end(e.Steps[i], false, "while witness %s was offline, %s", run.Subject, why)
 	} else if why != "" {
-		return recovery.Abort{Execution: e.ID, Rollback: true, By: Calendar, Reason: "a drill cannot continue during a real failure or an unrelated switchover: " + why}
+		return recovery.Abort{Execution: e.ID, Rollback: true, By: Calendar, Reason: "a drill cannot continue during a real failure or an unrelated switchover, and " + why}
 	}
 	if i < 0 {
 		return nil
@@ -63,7 +63,7 @@ func (v View) watch() entry.Command {
 	case s.ID == StepServe:
 		return v.served(e, s, end)
 	case s.ID == stepReturn && slices.Contains(v.Able(), run.Subject):
-		return end(s, true, "witness %s is back online: %s", run.Subject, v.Witnesses().Why)
+		return end(s, true, "witness %s is back online. Witness cluster status: %s", run.Subject, v.Witnesses().Why)
 	}
 	return nil
 }

@@ -171,7 +171,7 @@ func (j *job) checkReachable(ctx context.Context, servers []server, member strin
 			return err
 		}
 		if status = strings.TrimPrefix(status, "* "); slices.Contains(connectionErrors, status) {
-			return fmt.Errorf("%s cannot serve clients, because its health check fails to connect (%s). "+
+			return fmt.Errorf("server %s cannot serve clients, because its health check fails to connect (%s). "+
 				"Check the port, the TLS settings and any firewall between HAProxy and %s", s, status, member)
 		}
 	}
@@ -296,7 +296,7 @@ func (j *job) end(ctx context.Context) (string, error) {
 	text := "sends clients to " + holder
 	if j.mayMissOldSessions(servers, j.step.Former) {
 		j.step.MarkUnconfirmed()
-		text += ", but " + oldSessionsWarning
+		text += ". However, " + oldSessionsWarning
 	}
 	return text, j.checkReachable(ctx, servers, holder)
 }

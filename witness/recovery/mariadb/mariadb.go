@@ -97,7 +97,8 @@ func (s *session) checkGrants(ctx context.Context) error {
 		}
 		// Only the privilege is quoted, because the grant also contains the password hash.
 		if match := ignoresReadOnly.FindStringSubmatch(grant); match != nil {
-			return fmt.Errorf("the account has the privilege %s, so it could write to a replica despite read_only; %w", match[1], synthetic.ErrUnprepared)
+			return fmt.Errorf("%w. Quorate's account has the privilege %s, so it could write to a replica despite read_only",
+				synthetic.ErrUnprepared, match[1])
 		}
 	}
 	return rows.Err()
@@ -169,7 +170,7 @@ func errorNumber(err error) uint16 {
 func explain(err error) error {
 	switch errorNumber(err) {
 	case errDatabaseDenied, errAccessDenied, errUnknownDatabase, errTableDenied, errColumnDenied, errUnknownTable:
-		return fmt.Errorf("%w; %w", err, synthetic.ErrUnprepared)
+		return fmt.Errorf("%w. Cause: %w", synthetic.ErrUnprepared, err)
 	}
 	return err
 }

@@ -108,7 +108,7 @@ func (c *console) run(ctx context.Context, command string, keep func(row) bool) 
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", command, err)
+		return nil, fmt.Errorf("the console command %s failed: %w", command, err)
 	}
 	return rows, nil
 }

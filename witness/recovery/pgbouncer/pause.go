@@ -83,7 +83,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 		}
 		commands.Go(func() {
 			if _, err := p.spares[i].Query(ctx, fmt.Sprintf("PAUSE %q", db["name"])); err != nil {
-				cancel(fmt.Errorf("PAUSE %s: %w", db["name"], err))
+				cancel(fmt.Errorf("the console command PAUSE %s failed: %w", db["name"], err))
 			}
 		})
 		j.step.RecordEffect()
@@ -102,7 +102,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 			return transactions + sessions, nil
 		default:
 			return 0, drain.Refusal(fmt.Sprintf("the pause was canceled, because %s did not finish within %s. "+
-				"Find them with SHOW SERVERS and try again. Alternatively, raise the endpoint's `drain_timeout`, "+
+				"Find the open transactions with SHOW SERVERS and try again. Alternatively, raise the endpoint's `drain_timeout`, "+
 				"or set `on_drain_timeout: terminate`",
 				textutil.Count(transactions, "transaction"), patience))
 		}

@@ -313,7 +313,7 @@ func (j *job) checkServers(ctx context.Context, p *process, name string) error {
 	for _, s := range servers {
 		isReused := s["database"] == name && s["close_needed"] != "1"
 		if member := j.otherServerAt(s["addr"], s["port"]); isReused && member != "" {
-			return fmt.Errorf("database %s still connects to %s: %w", name, member, errWrongServer)
+			return fmt.Errorf("database %s still connects to %s, which is not the primary. To find the cause, %w", name, member, errWrongServer)
 		}
 	}
 	pools, err := j.show(ctx, p, "POOLS", "database")
@@ -359,7 +359,7 @@ func (j *job) probe(ctx context.Context, database string) (server, error) {
 	}
 	rows := result.Rows
 	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
-		return server{}, fmt.Errorf("%w, because %s cannot log in to %s (%s)",
+		return server{}, fmt.Errorf("%w, because user %s cannot log in to database %s (%s)",
 			errCannotProbe, j.config.User, database, rejection.Message)
 	}
 	if err != nil || len(rows) != 1 || len(rows[0]) != 2 {
@@ -371,7 +371,7 @@ func (j *job) probe(ctx context.Context, database string) (server, error) {
 func (j *job) probePrimary(ctx context.Context, database string) error {
 	found, err := j.probe(ctx, database)
 	if err != nil && j.isFull(ctx, database) {
-		return fmt.Errorf("%w, because %s has reached max_db_connections", errCannotProbe, database)
+		return fmt.Errorf("%w, because database %s has reached max_db_connections", errCannotProbe, database)
 	}
 	if err != nil {
 		return err
@@ -379,7 +379,7 @@ func (j *job) probePrimary(ctx context.Context, database string) error {
 	holder := j.step.Holder
 	member := j.step.MemberAt(found.address, portOf(holder)).Member
 	if found.isReplica || member != "" && member != holder.Member {
-		return fmt.Errorf("a test connection to database %s reached %s instead of the primary: %w",
+		return fmt.Errorf("a test connection to database %s reached %s instead of the primary. To find the cause, %w",
 			database, cmp.Or(member, "a replica"), errWrongServer)
 	}
 	return nil

@@ -73,7 +73,7 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 			"Use scram-sha-256 on the server, or set `ca` so that its certificate can be verified")
 	}
 	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok { // Its text names the unused address.
-		return fmt.Errorf("the login failed: %w", innermost(connectErr))
+		return fmt.Errorf("the database login failed: %w", innermost(connectErr))
 	}
 	return err
 }

@@ -43,12 +43,12 @@ func (j *job) check(ctx context.Context) {
 	})
 	switch {
 	case v.primary == nil:
-		j.say(rulePrimary, textutil.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "cannot estimate the data loss, because witness %s has not reached the current primary (%v). "+
-			"Run `witnessctl cluster show %s` to see the WAL positions that the members reported",
-			j.client.Node.Name(), cmp.Or(v.trouble, errNoPrimary), j.client.Cluster)
+		j.say(rulePrimary, textutil.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "cannot estimate the data loss, because witness %s has not reached the current primary. "+
+			"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Cause: %v",
+			j.client.Node.Name(), j.client.Cluster, cmp.Or(v.trouble, errNoPrimary))
 		return
 	case !v.alive:
-		j.find(rulePrimary, no, "%s is not responding as primary (%v). It was last seen %s ago, and any later writes are unknown", v.primary.Member, cmp.Or(v.trouble, errNoPrimary), synthetic.Seconds(v.at-v.primary.At))
+		j.find(rulePrimary, no, "%s is not responding as primary. It was last seen %[3]s ago, and any later writes are unknown. Cause: %[2]v", v.primary.Member, cmp.Or(v.trouble, errNoPrimary), synthetic.Seconds(v.at-v.primary.At))
 	}
 	s := v.member(cmp.Or(j.Target.Member, v.best()))
 	if s == nil {
@@ -60,7 +60,7 @@ func (j *job) check(ctx context.Context) {
 		b.Unfit = textutil.Clip("its PostgreSQL server is not responding: " + s.Err.Error())
 	}
 	if j.expected = &b; b.Unfit != "" {
-		j.say(ruleFit, health.No, "cannot promote %s: %s. Fix this member, or choose another member", s.Member, b.Unfit)
+		j.say(ruleFit, health.No, "cannot promote %s, because %s. Fix this member, or choose another member", s.Member, b.Unfit)
 		return
 	}
 	j.find(ruleFit, health.Yes, "%s has the same timeline history as %s", s.Member, v.primary.Member)

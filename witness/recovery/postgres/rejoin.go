@@ -46,7 +46,8 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 	}
 	for _, name := range textutil.SortedKeys(open) {
 		j.say(ruleRejoin, health.No, "%s has not rejoined: %s. %s", name, open[name], textutil.Either(forks[name] != "",
-			fmt.Sprintf("Save any data that exists only on this member, then run `patronictl reinit %s %s`", j.client.Cluster, name), "Start the member, or check its Patroni log"))
+			fmt.Sprintf("Save any data that exists only on this member, "+
+				"then run `patronictl -c /etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name), "Start the member, or check its Patroni log"))
 	}
 	if len(open) == 0 {
 		j.say(ruleRejoin, health.Yes, "every replica has the same timeline history as %s, and has replayed its WAL beyond %s", primary.Member, lsn(primary.Position))
@@ -57,7 +58,7 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 func unjoined(s, primary *server) string {
 	switch {
 	case s.Err != nil:
-		return "it is not responding: " + s.Err.Error()
+		return "it is not responding (" + s.Err.Error() + ")"
 	case fork(s, primary) != "":
 		return fork(s, primary)
 	case !s.Standby:

@@ -110,8 +110,9 @@ func (j *job) againstStandby(ctx context.Context, first recovery.Table, same fun
 	}
 	again, err2 := j.digest(ctx, primary.Member, first.Name)
 	if err != nil || err2 != nil || again != first {
-		j.find(ruleTables, health.Wait, "table %s was not verified. It had %s, but a further read failed or found that the table had changed. "+
-			"Run the verify step while clients are drained", first.Name, show(first))
+		cause := textutil.Either(err != nil || err2 != nil, "a further read failed", "it changed during the check")
+		j.find(ruleTables, health.Wait, "table %s was not verified. It had %s at first, but %s. "+
+			"Run the verify step while clients are drained", first.Name, show(first), cause)
 		return
 	}
 	j.find(ruleTables, health.No, "table %s has %s on %s, but %s on %s at the same WAL position. One of the two copies is corrupt", first.Name, show(first), primary.Member, show(copied), s.Member)

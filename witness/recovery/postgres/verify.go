@@ -30,7 +30,7 @@ func (j *job) verify(ctx context.Context) {
 	}
 	v := j.await(ctx, j.Left, func(v *survey) bool { return v.alive })
 	if !v.alive {
-		j.say(rulePrimary, health.No, "cannot verify the data, because the primary is not responding (%v). Run `witnessctl status` to check the cluster", cmp.Or(v.trouble, errNoPrimary))
+		j.say(rulePrimary, health.No, "cannot verify the data, because the primary is not responding. Run `witnessctl status` to check the cluster. Cause: %v", cmp.Or(v.trouble, errNoPrimary))
 		return
 	}
 	if wants(recovery.CheckTimeline) {
@@ -81,7 +81,7 @@ func (j *job) timeline(v *survey, last synthetic.Attempt) {
 		"`pg_waldump --path DATA/pg_wal --timeline %d --start %s`", old.Timeline, lsn(at))
 	switch {
 	case had > at:
-		j.say(ruleDiverged, health.Wait, "only %s has the WAL from %s to at least %s (%d bytes). %s", old.Member, lsn(at), lsn(had), had-at, list)
+		j.say(ruleDiverged, health.Wait, "only %s has the WAL from %s to at least %s (%d bytes), so the new primary lacks these changes. %s", old.Member, lsn(at), lsn(had), had-at, list)
 	case j.move.Step == nil || j.move.Step.Kind == recovery.StepFailover:
 		j.find(ruleDiverged, health.Wait, "%s may have accepted more writes after it was last seen. %s", old.Member, list)
 	}

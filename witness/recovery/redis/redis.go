@@ -111,13 +111,13 @@ func (s *session) do(ctx context.Context, command string, args ...any) (any, err
 	}
 	refusal, refused := errors.AsType[redis.Error](err)
 	if !refused {
-		return nil, fmt.Errorf("no response to %s: %w", command, cmp.Or(ctx.Err(), err))
+		return nil, fmt.Errorf("no response to the %s command: %w", command, cmp.Or(ctx.Err(), err))
 	}
 	switch code, _, _ := strings.Cut(string(refusal), " "); code {
 	case "WRONGPASS", "NOAUTH", "NOPERM":
-		return nil, fmt.Errorf("%s: %w; %w", command, err, synthetic.ErrUnprepared)
+		return nil, fmt.Errorf("%w. The %s command failed: %w", synthetic.ErrUnprepared, command, err)
 	}
-	return nil, fmt.Errorf("%s: %w", command, err)
+	return nil, fmt.Errorf("the %s command failed: %w", command, err)
 }
 
 func (s *session) Read(ctx context.Context, name string) (synthetic.Reading, error) {
@@ -156,7 +156,7 @@ func (s *session) Increment(ctx context.Context, name string, synchronous bool) 
 		return n, synthetic.InDoubt, err
 	}
 	if replicas == 0 {
-		return n, synthetic.Unsaved, errors.New("no replica has acknowledged the write")
+		return n, synthetic.Unsaved, errors.New("no replica has acknowledged the test write")
 	}
 	return n, synthetic.Confirmed, nil
 }

@@ -103,12 +103,12 @@ func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []by
 				g.Witness, g.Public = name, used.Public
 			}
 			if err == nil && !g.covers(report) {
-				err = errors.New("the signature does not match this witness's published audit key")
+				err = errors.New("its signature does not match its published audit key")
 			}
 			if err == nil {
 				all[i] = g
 			} else {
-				faults[i] = fmt.Errorf("%s: %w", name, err)
+				faults[i] = fmt.Errorf("no valid signature from witness %s: %w", name, err)
 			}
 		})
 	}

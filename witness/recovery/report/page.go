@@ -197,6 +197,10 @@ func (p *page) topology(m *topology.Map) {
 	for _, point := range m.SinglePoints {
 		rows = append(rows, []string{point.Kind + " " + point.Name, point.Stops, point.Text})
 	}
+	if slices.ContainsFunc(m.SinglePoints, func(s topology.SinglePoint) bool { return s.Stops == topology.StopsFencing }) {
+		p.paragraph("Entries that affect fencing are listed even if the cluster already uses synchronous replication " +
+			"or a watchdog, and can therefore fail over without fencing.")
+	}
 	p.table("Single point of failure|Affects|Details and recommendation", rows, "")
 	if more := m.Total - len(rows); more > 0 {
 		p.paragraph("Not shown: %d more.", more)

@@ -139,14 +139,15 @@ func (p *page) measured(e *recovery.Execution) {
 			loss = fmt.Sprintf("%s; %s lost, %d with unknown outcome", loss, textutil.Count(int(l.Transactions), "transaction"), l.InDoubt)
 		}
 		for _, phase := range m.Phases {
-			phases = append(phases, phase.Name+" "+took(phase.At))
+			phases = append(phases, phase.Name+" "+took(phase.At.Abs())+textutil.Either(phase.At < 0, " before the last write", ""))
 		}
 		rows = append(rows, []string{s.ID, describeRecoveryTime(m, aim.RTO), loss, strings.Join(phases, ", ")})
 		if line := []string{m.Witness, took(m.Resolution), m.Method}; !slices.ContainsFunc(how, func(o []string) bool { return slices.Equal(o, line) }) {
 			how = append(how, line)
 		}
 	}
-	p.table("Step|Recovery time (RTO)|Data loss (RPO)|Phases", rows, "RTO and RPO were not measured, because no synthetic client observed a switchover or failover in this execution.")
+	p.table("Step|Recovery time (RTO)|Data loss (RPO)|Phases, measured from the last write", rows,
+		"RTO and RPO were not measured, because no synthetic client observed a switchover or failover in this execution.")
 	p.table("Measured from witness|Resolution|Method", how, "")
 }
 

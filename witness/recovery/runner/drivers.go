@@ -172,7 +172,7 @@ func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	}
 	var outcome recovery.Outcome
 	if err := panics.Catch(func() { outcome = e.driver.Do(ctx, w) }); err != nil {
-		return recovery.Outcome{Text: fmt.Sprintf("endpoint %s: %v", w.Step.Endpoint, err)}
+		return recovery.Outcome{Text: fmt.Sprintf("the driver of endpoint %s crashed: %v", w.Step.Endpoint, err)}
 	}
 	return outcome
 }

@@ -54,7 +54,7 @@ func (c Check) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	text := strings.Join(texts, "; ")
 	if slices.ContainsFunc(results, func(r result) bool { return r.isStale }) {
 		return recovery.Outcome{Text: "not all DNS secondaries serve the lowered TTL. " +
-			"Clients would keep using the old primary's cached address for longer. " + text}
+			"Clients would keep using the old primary's cached address for longer. Details: " + text}
 	}
 	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.For)))) {
 		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. " +

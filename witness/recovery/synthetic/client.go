@@ -148,7 +148,7 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 	for i := 0; ; i++ {
 		all := c.Addresses()
 		if len(all) == 0 {
-			return nil, "", errors.New(c.Through() + " has no address")
+			return nil, "", errors.New(c.Through() + " does not resolve to any address")
 		}
 		at := all[i%len(all)]
 		panics.Go(func() {

@@ -41,7 +41,7 @@ type Database struct {
 
 // ErrUnprepared is wrapped by the errors of a server that rejects the account, or lacks the table
 // or a privilege.
-var ErrUnprepared = errors.New("see docs/guides/measuring.md for how to prepare the server")
+var ErrUnprepared = errors.New("the server is not prepared for Quorate (see docs/guides/measuring.md)")
 
 // Counter is the endpoint driver for a database in which each witness increments its own counter.
 // It measures RTO and RPO. It connects only to the address that clients use, never to a replica.
@@ -101,7 +101,7 @@ func (c *Counter) WriteAndRead(ctx context.Context, name string) (through string
 	}
 	written, _, err := session.Increment(ctx, name, before.Synchronous)
 	if err != nil {
-		return through, fmt.Errorf("the write failed: %w", err)
+		return through, fmt.Errorf("the test write failed: %w", err)
 	}
 	after, err := session.Read(ctx, name)
 	if err == nil && after.Value < written {

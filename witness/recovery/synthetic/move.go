@@ -90,7 +90,7 @@ func (c *Client) Ready(ctx context.Context, w recovery.Work) health.Finding {
 			return health.Finding{Rule: RuleClient, Verdict: health.Yes, Text: fmt.Sprintf("the synthetic client on %s can use %s", c.Node.Name(), c.Through())}
 		}
 		if !Pause(ctx) {
-			return health.Finding{Rule: RuleClient, Verdict: health.No, Text: fmt.Sprintf("RTO and RPO cannot be measured. The synthetic client on %s cannot use %s. "+
+			return health.Finding{Rule: RuleClient, Verdict: health.No, Text: fmt.Sprintf("RTO and RPO cannot be measured. The synthetic client (Quorate's test client) on %s cannot use %s. "+
 				"Fix the service or the endpoint's settings. Cause: %v",
 				c.Node.Name(), c.Through(), cmp.Or(err, ErrNotYet))}
 		}
@@ -131,7 +131,7 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 		case errors.Is(err, ErrNoBefore):
 			return o, fmt.Errorf("cannot measure the outage, because %w. Run `witnessctl cluster history %s` to see the times that the witnesses recorded", err, c.Cluster)
 		case !Pause(ctx):
-			return o, fmt.Errorf("%w through %s (%v). Run `witnessctl status` to check the primary", err, c.Through(), cmp.Or(trouble, ctx.Err()))
+			return o, fmt.Errorf("%w through %s. Run `witnessctl status` to check the primary. Cause: %v", err, c.Through(), cmp.Or(trouble, ctx.Err()))
 		}
 	}
 }

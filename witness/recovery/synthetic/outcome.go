@@ -47,7 +47,7 @@ func (o *Outage) Sentence() string {
 		text += fmt.Sprintf(". Of the lost transactions, %d had been committed with a warning that no replica had received them", o.Unsaved)
 	}
 	if o.Loss.InDoubt > 0 {
-		text += fmt.Sprintf(". Transactions with an unknown outcome: %d", o.Loss.InDoubt)
+		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)", o.Loss.InDoubt)
 	}
 	if o.Loss.AtLeast {
 		text += ". Other clients may have continued to write, so the data loss is " + o.point()
@@ -101,7 +101,7 @@ func (o *Outage) Violations(m Move) []health.Finding {
 	default:
 		return nil
 	}
-	text := fmt.Sprintf("committed data was lost. Preserve the data of %s, which may be the only copy. %s. Measured: %s",
+	text := fmt.Sprintf("committed data was lost. Preserve the data of the old primary %s, which may be the only copy. %s. Measured: %s",
 		m.From, why, o.Sentence())
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }

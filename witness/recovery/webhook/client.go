@@ -136,7 +136,7 @@ func (c *Client) Do(ctx context.Context, r Request) (string, error) {
 	switch {
 	case slices.Contains(r.Pending, status):
 	case status/100 == 2 && r.Answer != nil && json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(r.Answer) != nil:
-		f.Text, f.Final = f.Text+", but the response is not the expected JSON. Check the URL", true
+		f.Text, f.Final = f.Text+", but the response is not the expected JSON. Check the configured URL", true
 	case status/100 == 2:
 		return f.Text, nil
 	case status/100 == 3:

@@ -89,7 +89,7 @@ func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
 			cause = f
 		}
 		if !retry.Sleep(ctx, max(pause, f.Wait)) {
-			return "", fmt.Errorf("%w. The step timed out. Check whether the webhook's server has processed request %s", cause, request.Key)
+			return "", fmt.Errorf("%w. The step timed out. Check whether the webhook's server has processed the request with the ID %s", cause, request.Key)
 		}
 	}
 }

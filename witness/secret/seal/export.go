@@ -45,7 +45,7 @@ func Adopt(dir, node string, s *witness.State, keys map[uint64][]byte) (public s
 
 func asKey(keys map[uint64][]byte, version uint64) (*key, error) {
 	if len(keys[version]) != keySize {
-		return nil, fmt.Errorf("cannot decrypt the secrets, because the backup does not contain their encryption key (data key %d)", version)
+		return nil, fmt.Errorf("the backup does not contain the key that is needed for decryption (data key %d)", version)
 	}
 	data := key(keys[version])
 	return &data, nil
@@ -66,7 +66,7 @@ func Check(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 				_, err = openValue(data, place, name, settings[name])
 			}
 			if err != nil {
-				return n, fmt.Errorf("cannot decrypt the secrets of %s: %w", place, err)
+				return n, fmt.Errorf("cannot decrypt the secrets of %s. Cause: %w", place, err)
 			}
 		}
 	}

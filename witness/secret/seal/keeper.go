@@ -114,7 +114,7 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 			}
 			text, err := wrap(data, public)
 			if err != nil {
-				return nil, fmt.Errorf("witness %s: %w", name, err)
+				return nil, fmt.Errorf("cannot encrypt the data key for witness %s: %w", name, err)
 			}
 			return secret.SealKey{Version: sealed.Version, Node: name, Public: public, Key: text}, nil
 		}
@@ -153,7 +153,7 @@ func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
 		}
 		text, err := wrap(&data, public)
 		if err != nil {
-			return nil, fmt.Errorf("witness %s: %w", name, err)
+			return nil, fmt.Errorf("cannot encrypt the data key for witness %s: %w", name, err)
 		}
 		out.Wrapped = append(out.Wrapped, secret.WrappedKey{Node: name, Key: text})
 	}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/crypto/nacl/secretbox"
 
 	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -119,18 +120,20 @@ func sealValue(data *key, version uint64, c content) (string, error) {
 }
 
 func openValue(data *key, device, setting, text string) (string, error) {
+	// A secret without a device, such as the CA key, does not come from the configuration.
+	advice := textutil.Either(device == "", "", ". Apply the configuration with this secret again")
 	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, entry.SealedPrefix), ":")
 	raw, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(raw) < nonceSize {
-		return "", fmt.Errorf("the stored value of %s is damaged. Apply the configuration with this secret again", setting)
+		return "", fmt.Errorf("the stored value of %s is damaged%s", setting, advice)
 	}
 	plain, ok := secretbox.Open(nil, raw[nonceSize:], (*[nonceSize]byte)(raw), data)
 	if !ok {
-		return "", fmt.Errorf("cannot decrypt the stored value of %s. Apply the configuration with this secret again", setting)
+		return "", fmt.Errorf("cannot decrypt the stored value of %s%s", setting, advice)
 	}
 	var c content
 	if err := json.Unmarshal(plain, &c); err != nil || c.Device != device || c.Setting != setting {
-		return "", fmt.Errorf("the stored value of %s was encrypted for a different setting. Apply the configuration with this secret again", setting)
+		return "", fmt.Errorf("the stored value of %s was encrypted for a different setting%s", setting, advice)
 	}
 	return c.Value, nil
 }

@@ -158,11 +158,11 @@ func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.P
 func (u *Updater) write(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider) (changed bool, err error) {
 	settings, err := u.Reveal(at.Place(), at.Settings)
 	if err != nil {
-		return false, fmt.Errorf("provider %s: %w", at.Name, err)
+		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", at.Name, err)
 	}
 	p, err := provider.Open(at.Driver, settings, u.Dial)
 	if err != nil {
-		return false, fmt.Errorf("provider %s: %w", at.Name, err)
+		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", at.Name, err)
 	}
 	plain := func(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 	target := provider.Target{

@@ -79,7 +79,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 	l.Must(t, pool.PoolOrder{Pool: "web", Target: "a", State: entry.OverrideDown, By: "anna", Reason: "test"})
 	written("192.0.2.2")
 	stop()
-	if _, err := f.write(t.Context(), old, at); err == nil || !strings.Contains(err.Error(), "has not applied that entry yet") {
+	if _, err := f.write(t.Context(), old, at); err == nil || !strings.Contains(err.Error(), "is newer than the update of this witness") {
 		t.Errorf("an old plan is written over a new one: %v", err)
 	}
 	if got, err := answers(); err != nil || !slices.Equal(got, []string{"192.0.2.2"}) {

@@ -65,7 +65,7 @@ func TestNetworksOfSitesAreChecked(t *testing.T) {
 	cfg := config("")
 	cfg.Hosts[0].Site = "paris"
 	cfg.Pools = []pool.PoolSpec{{Name: "web", Zone: "db.test", Choice: pool.ChoiceNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Host: "db1"}}}}
-	for network, want := range map[string]string{"": "must be configured together", "10.1.0.0": "is not a network", "10.1.0.0/16": ""} {
+	for network, want := range map[string]string{"": "but no client networks", "10.1.0.0": "is not a network", "10.1.0.0/16": ""} {
 		cfg.Sites = []host.Site{{Name: "paris"}}
 		if network != "" {
 			cfg.Sites[0].Networks = []string{network}

@@ -47,7 +47,7 @@ func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
 		if b.Open != nil {
 			keys, err := b.Open(s, absolute(z.Name))
 			if err != nil {
-				fault = errors.Join(fault, fmt.Errorf("zone %s is not served: %w: %w", z.Name, ErrKey, err))
+				fault = errors.Join(fault, fmt.Errorf("zone %s is not served because %w. Cause: %w", z.Name, ErrKey, err))
 			}
 			z.Keys = append(slices.Clip(z.Keys), keys...)
 		}

@@ -22,7 +22,7 @@ func TestCheck(t *testing.T) {
 	}{
 		{"", nil},
 		{"www A 192.0.2.1\ndemo TXT x\nother.demo2 A 192.0.2.1", nil},
-		{"\nwww A x\n  MX y", []host.Fault{{Line: 2, Msg: `"x" is not an IPv4 address`}, {Line: 3, Msg: `MX: "y" is not valid for the field Pref`}}},
+		{"\nwww A x\n  MX y", []host.Fault{{Line: 2, Msg: `"x" is not an IPv4 address`}, {Line: 3, Msg: `"y" is not valid for the field Pref of this MX record`}}},
 		{"x.demo A 192.0.2.1", []host.Fault{{Msg: "belong to cluster demo"}}},
 		{"demo DNAME x", []host.Fault{{Msg: "would hide the DNS names of cluster"}}},
 		{"@ DNAME x.test.", []host.Fault{{Msg: "would hide the DNS names of cluster"}}},
@@ -51,7 +51,7 @@ func TestCheckOfTheZoneItself(t *testing.T) {
 	for _, f := range Check(&cfg) {
 		fmt.Fprintln(&all, f.Path, f.Msg)
 	}
-	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" is not served", "zones[2] zone a.test.: admin", "zones[2] zone a.test.: ignoring an invalid name server", "has the wildcard address 0.0.0.0")
+	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" is not served", "zones[2] zone a.test.: admin", "zones[2] zone a.test.: a name server in `ns` is ignored", "has the wildcard address 0.0.0.0")
 	if n := strings.Count(all.String(), "\n"); n != 4 {
 		t.Errorf("%d faults:\n%s", n, &all)
 	}
@@ -149,8 +149,8 @@ func TestNamesOfPoolsApart(t *testing.T) {
 		{[]pool.PoolSpec{p("web", "", "api CNAME"), p("api", "api.web", "TXT")}, "pools[1].record pools web and api use the same DNS name api.web.db.test."},
 		{[]pool.PoolSpec{p("demo", "", "primary TXT")}, "pools[0] primary.demo.db.test.: the names below demo.db.test. belong to cluster demo. Use a different name for the pool"},
 		{[]pool.PoolSpec{p("root", "@", "TXT")}, ""},
-		{[]pool.PoolSpec{alias}, "pools[0] pool root: db.test. CNAME: a CNAME is not allowed at the zone apex"},
-		{[]pool.PoolSpec{p("ns1", "", "TXT")}, "pools[0] pool ns1: ns1.db.test. A: the address of a name server must be set in the `ns` list of the zone, not as a separate record\npools[0] pool ns1: ns1.db.test. AAAA: the address of a name server must be set in the `ns` list of the zone, not as a separate record"},
+		{[]pool.PoolSpec{alias}, "pools[0] pool root cannot have the record db.test. CNAME: a CNAME is not allowed at the zone apex"},
+		{[]pool.PoolSpec{p("ns1", "", "TXT")}, "pools[0] pool ns1 cannot have the record ns1.db.test. A: the address of a name server must be set in the `ns` list of the zone, not as a separate record\npools[0] pool ns1 cannot have the record ns1.db.test. AAAA: the address of a name server must be set in the `ns` list of the zone, not as a separate record"},
 	} {
 		cfg := config("")
 		cfg.Pools = tt.pools

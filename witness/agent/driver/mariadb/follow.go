@@ -50,7 +50,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 
 	source, err := s.connectPeer(ctx, net.JoinHostPort(h.Address, strconv.Itoa(int(h.Port))), st, n)
 	if err != nil {
-		return "", fmt.Errorf("cannot configure replication, because the agent cannot log in to the primary %s as %s: %s",
+		return "", fmt.Errorf("cannot configure replication. The agent cannot log in to the primary %s as %s: %s",
 			h.Member, s.Replication.User, stable(err))
 	}
 	defer source.Close()
@@ -145,7 +145,7 @@ func (s *server) join(
 	case strings.Contains(refusal, "is missing the GTID") && beyond(mine, h.Base) != "": // See skipNumbers.
 		return s.forked(st, mine, h.Base, h)
 	case now.link["Last_IO_Errno"] == notInBinlog:
-		return "", s.markBroken("The primary refuses to replicate to this member" + rebuild + ": " + refusal)
+		return "", s.markBroken("The primary refuses to replicate to this member" + rebuild + ". Cause: " + refusal)
 	case refusal != "":
 		return "", fmt.Errorf("replication from %s failed: %s", h.Member, refusal)
 	}
@@ -217,7 +217,7 @@ func (s *server) forked(st state, mine, theirs api.Position, h driver.Holder) (l
 		read += "--start-position=" + from + " "
 	}
 	read += st.vars["log_bin_basename"] + ".*[0-9]"
-	problem := fmt.Sprintf("This member has %s that %s lacks. Save them with `%s`%s", lost, h.Member, read, rebuild)
+	problem := fmt.Sprintf("This member has %s that %s lacks. Save those transactions with `%s`%s", lost, h.Member, read, rebuild)
 	return clip(fmt.Sprintf("%s (`%s`)", lost, read)), s.markBroken(problem)
 }
 

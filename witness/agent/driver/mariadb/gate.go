@@ -228,7 +228,7 @@ func setSocketMode(path string, mode fs.FileMode) error {
 		return err
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("%s must be a socket, not a symbolic link or another kind of file: %w", path, fs.ErrPermission)
+		return fmt.Errorf("cannot change the permissions of %s. It must be a socket, not a symbolic link or another kind of file. Cause: %w", path, fs.ErrPermission)
 	}
 	return os.Chmod(fmt.Sprint("/proc/self/fd/", f.Fd()), mode)
 }

@@ -96,7 +96,7 @@ func (s *server) wasReset(ctx context.Context, st state, a *anchor) (bool, error
 		return false, err
 	}
 	if start[0]["gtids"] == "unknown" {
-		return false, fmt.Errorf("%s cannot be read", files[0])
+		return false, fmt.Errorf("the binary log %s cannot be read", files[0])
 	}
 	return start[0]["gtids"] == "" && heads(a.Position) != "", nil
 }
@@ -153,7 +153,7 @@ func (s *server) findBreak(ctx context.Context, st state, n note) (string, error
 func (s *server) unreplicated(ctx context.Context, st state, n note) string {
 	reason, err := s.findBreak(ctx, st, n)
 	if reason = cmp.Or(reason, n.Break); reason == "" && err != nil {
-		return "The binary log cannot be checked for a reset: " + err.Error()
+		return "The replicas may lack writes. The agent cannot check whether the primary's binary log was reset: " + err.Error()
 	} else if reason == "" {
 		return ""
 	}

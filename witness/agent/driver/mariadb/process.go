@@ -156,7 +156,7 @@ func (s *server) Start(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, s.Config.Start[0], s.Config.Start[1:]...)
 		cmd.WaitDelay = 100 * time.Millisecond // the server may have kept the command's output
 		if out, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-			return fmt.Errorf("%s: %w: %s", cmd, err, strings.TrimSpace(string(out)))
+			return fmt.Errorf("`%s` failed (%w): %s", cmd, err, strings.TrimSpace(string(out)))
 		}
 	}
 	var said error
@@ -194,7 +194,7 @@ func (s *server) options(ctx context.Context, maxAge time.Duration) (row, error)
 	}
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("the server's option files cannot be read: %s: %w", cmd, err)
+		return nil, fmt.Errorf("the server's option files cannot be read. `%s` failed: %w", cmd, err)
 	}
 	file = parseOptions(string(out))
 	if len(unsafeAtStart(file)) == 0 { // A corrected file takes effect at once.

@@ -23,7 +23,7 @@ func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
 		if st.primary() || st.vars == nil && !s.wasReadOnly.Load() {
 			return err
 		}
-		return fmt.Errorf("%w: %w", driver.ErrNotPromoted, err)
+		return fmt.Errorf("%w. Cause: %w", driver.ErrNotPromoted, err)
 	}
 	if err := s.openForWrites(ctx, st); err != nil {
 		return err
@@ -129,13 +129,13 @@ func (s *server) drain(ctx context.Context) error {
 			}
 			if !st.applying() {
 				cause := cmp.Or(st.link["Last_SQL_Error"], "the SQL thread is not running")
-				return false, fmt.Errorf("%w: %s", errHalted, cause)
+				return false, fmt.Errorf("%w (%s)", errHalted, cause)
 			}
 			return false, nil
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the replica has not applied its whole relay log. It has received %s but applied only %s: %w",
+		return fmt.Errorf("the replica has not applied its whole relay log. It has received GTID %s but applied only %s. Cause: %w",
 			heads(st.received()), heads(st.applied()), err)
 	}
 	return nil
@@ -169,7 +169,7 @@ func (s *server) logGap(ctx context.Context, domain string, number uint64) error
 	settings := fmt.Sprintf("SET sql_log_bin = 1, gtid_domain_id = %s", domain)
 	for _, text := range []string{settings, fmt.Sprint("SET gtid_seq_no = ", number), gapStatement} {
 		if _, err := conn.ExecContext(ctx, text); err != nil {
-			return fmt.Errorf("%s: %w", text, err)
+			return fmt.Errorf("`%s` failed: %w", text, err)
 		}
 	}
 	return nil

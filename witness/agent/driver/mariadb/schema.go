@@ -84,7 +84,7 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	}
 	if len(names) > 0 {
 		warnings = append(warnings, "MEMORY tables lose their rows when a member restarts, which can stop "+
-			"replication. Convert them to InnoDB on the primary: "+textutil.Some(names, 8))
+			"replication. On the primary, convert these tables to InnoDB: "+textutil.Some(names, 8))
 	}
 	failure := s.gateFailure()
 	if failure != "" {

@@ -31,7 +31,7 @@ func checkSupported(vars row) error {
 	case isOtherProduct(version):
 		return unsupportedError("the server is Oracle MySQL or Percona Server " + version)
 	case older(version, 10, 11, 0):
-		return unsupportedError("the server is version " + version)
+		return unsupportedError("the server is MariaDB version " + version)
 	case vars["wsrep_on"] == "ON":
 		return errGalera
 	}

@@ -55,7 +55,7 @@ func skipProblem(st state, n note) string {
 	skipped := cmp.Or(n.Skipped, skippedUnderFilter(st, n))
 	switch {
 	case skipped != "" && filter != "":
-		return skipped + ". Remove " + filter + rebuild
+		return skipped + ". Remove the setting " + filter + rebuild
 	case skipped != "":
 		return skipped + rebuild
 	case filter != "":

@@ -184,7 +184,7 @@ func show(ctx context.Context, db *sql.DB, text string) (row, error) {
 func (s *server) run(ctx context.Context, statements ...string) error {
 	for _, text := range statements {
 		if _, err := s.db.ExecContext(ctx, text); err != nil {
-			return fmt.Errorf("%s: %w", text, err)
+			return fmt.Errorf("`%s` failed: %w", text, err)
 		}
 	}
 	return nil

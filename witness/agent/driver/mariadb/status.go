@@ -122,7 +122,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 		out.Unreachable = s.reachability.Unreachable()
 		out.WritesBlocked = s.checkGlobalLock(st)
 		if filter := st.replicationFilter(); filter != "" {
-			out.Warnings = append(out.Warnings, "This server would skip changes as a replica, because it has a replication filter or skip setting. Remove "+filter)
+			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. It has a replication filter or skip setting. Remove "+filter)
 		}
 	} else {
 		unfit = slices.Insert(unfit, 0, s.judgeReplica(ctx, st, n, &out))
@@ -174,7 +174,7 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 		return problem
 	}
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		return "As the primary, this server would not replicate all writes, because it filters its binary log. Remove " + filter + " and restart the server"
+		return "As the primary, this server would not replicate all writes. It filters its binary log. Remove " + filter + " and restart the server"
 	}
 	if !linked {
 		return ""

@@ -166,7 +166,7 @@ func (s *server) surveyReplicas(ctx context.Context, st state, n note, peers []a
 		case member >= 0:
 		case host >= 0 && errs[host] != nil:
 			found.unknown = append(found.unknown, fmt.Sprintf("Synchronous replication cannot be verified because "+
-				"%s cannot be queried as %s: %s", peers[host].Member, s.Replication.User, stable(errs[host])))
+				"%s cannot be queried as the user %s: %s", peers[host].Member, s.Replication.User, stable(errs[host])))
 		default:
 			found.outsiders = append(found.outsiders,
 				fmt.Sprintf("%s (server_id %s)", replica["Host"], replica["Server_id"]))

@@ -147,7 +147,7 @@ func (p *pacemaker) Stop(ctx context.Context) error { return p.Demote(ctx) }
 func run(ctx context.Context, argv ...string) ([]byte, error) {
 	out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).Output()
 	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
-		err = fmt.Errorf("%s: %w: %s", argv[0], err, strings.Join(strings.Fields(string(failed.Stderr)), " "))
+		err = fmt.Errorf("%s failed (%w): %s", argv[0], err, strings.Join(strings.Fields(string(failed.Stderr)), " "))
 	}
 	return out, err
 }

@@ -41,7 +41,7 @@ func New(c Config) (driver.Driver, error) {
 func (s script) run(ctx context.Context, verb string) (string, error) {
 	out, err := hook.Run(ctx, append(slices.Clone(s), verb)...)
 	if err != nil {
-		err = fmt.Errorf("%s %s: %w", s[0], verb, err)
+		err = fmt.Errorf("`%s %s` failed: %w", s[0], verb, err)
 	}
 	return out, err
 }

@@ -26,11 +26,11 @@ func TestStatus(t *testing.T) {
 		"monitor) echo sync=stuck; exit 8":                "{primary nothing   stuck}",
 		"monitor) tail --pid $PPID -f /dev/null & exit 0": "{replica nothing   }",
 		"monitor) echo sync=yes; exit 8":                  `printed the invalid value sync="yes"`,
-		"monitor) echo no socket >&2; exit 1":             "monitor: exit code 1: no socket",
+		"monitor) echo no socket >&2; exit 1":             "monitor` failed: exit code 1: no socket",
 		"monitor) kill -9 $$":                             "signal: killed",
 		"monitor | position) ":                            "printed 0 HISTORY:NUMBER values",
 		"monitor) ;; position) echo 17":                   `printed "17"`,
-		"monitor) ;; position) echo h:1; false":           "position: exit code 1",
+		"monitor) ;; position) echo h:1; false":           "position` failed: exit code 1",
 	} {
 		status, err := open(t, cases).Status(t.Context())
 		got := fmt.Sprintf("{%s %s %s %s %s}", status.Role, status.Position, status.Unfit, status.Source, status.Sync)

@@ -84,7 +84,7 @@ func (s *server) probeCommands(ctx context.Context, version string) (commandChec
 }
 
 const cannotPersist = "the server rejects writes because it cannot write to its disk. " +
-	"Check the free space and the server's log (%v)"
+	"Check the free space and the server's log. The server replied: %v"
 
 // checkPersistence reports a server that cannot write its files. A primary stays fit for as long as
 // it accepts writes.

@@ -293,13 +293,13 @@ func explain(c command, reply any) error {
 	switch {
 	case isUnknownCommand(reply):
 		return fmt.Errorf("the command %s is renamed or disabled. "+
-			"Add its new name to `rename_commands` in agent.yaml (%w)", c[0], quoted)
+			"Add its new name to `rename_commands` in agent.yaml. The server replied: %w", c[0], quoted)
 	case hasCode(reply, "NOPERM"):
-		return fmt.Errorf("the agent's user may not run %s. Allow the command with ACL SETUSER (%w)", c, quoted)
+		return fmt.Errorf("the agent's user may not run %s. Allow the command with ACL SETUSER. The server replied: %w", c, quoted)
 	case hasCode(reply, "NOAUTH"), hasCode(reply, "WRONGPASS"):
-		return fmt.Errorf("the login failed. Check `user` and `password_file` in agent.yaml (%w)", quoted)
+		return fmt.Errorf("the login failed. Check `user` and `password_file` in agent.yaml. The server replied: %w", quoted)
 	case isMaxClients(reply):
-		return fmt.Errorf("the server has reached its connection limit. Raise maxclients or close client connections (%w)", quoted)
+		return fmt.Errorf("the server has reached its connection limit. Raise maxclients or close client connections. The server replied: %w", quoted)
 	}
 	return fmt.Errorf("%s failed (%w)", c, quoted)
 }

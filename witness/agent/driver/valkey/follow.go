@@ -72,7 +72,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	}
 
 	if lost = st.describeLoss(primary.state, h); diverged.ownWrites && !diverged.resyncing {
-		lost = "any writes that did not come from the primary, because " + diverged.reason
+		lost = "any writes that did not come from the primary. Such writes are possible because " + diverged.reason
 	}
 	if lost != "" && !s.Discard {
 		file, err := s.saveSnapshot(ctx, st, h.Epoch)
@@ -240,9 +240,9 @@ func (st state) describeLoss(primary state, h driver.Holder) string {
 	case common.history == "":
 		return fmt.Sprintf("possibly all keys. This server (position %s) has no replication history in common with %s", own, h.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
-		return fmt.Sprintf("%s: exactly %d bytes", split, now.offset-min(now.offset, common.offset))
+		return fmt.Sprintf("%s (exactly %d bytes)", split, now.offset-min(now.offset, common.offset))
 	}
-	return fmt.Sprintf("possibly %s: at least %d bytes. The exact amount is unknown, because the server has restarted",
+	return fmt.Sprintf("possibly %s (at least %d bytes). The exact amount is unknown, because the server has restarted",
 		split, own[common.history]-min(own[common.history], common.offset))
 }
 

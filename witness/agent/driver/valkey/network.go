@@ -192,7 +192,7 @@ func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint
 		case timedOut && check.timeouts < maxAddressTimeouts:
 		case hasCode(err, "DENIED"):
 			closed = append(closed, fmt.Sprintf("clients cannot use the server at %s, because it is in protected mode. "+
-				"Set a password, or set protected-mode no (DENIED)", to))
+				"Set a password, or set protected-mode no. The server replied with DENIED", to))
 		case errors.Is(err, driver.ErrRefused), errors.Is(err, errTLS):
 			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
 		case timedOut && !isLocal(host): // Many NAT gateways do not forward connections from the inside.

@@ -61,7 +61,7 @@ func (s *server) queryPeer(ctx context.Context, local state, e api.Endpoint) (pe
 			candidates = append(candidates, peer{client: newClient(&s.Config, r.dialer(local)), route: r})
 		}
 	}
-	failure := errors.New("the member has no address and port in the cluster's configuration")
+	failure := errors.New("an unknown address. The member has no address and port in the cluster's configuration")
 	for i, p := range candidates {
 		err := p.refresh(ctx, e)
 		if err == nil {
@@ -261,13 +261,14 @@ func explainHandshake(c command, reply any) error {
 	case isMaxClients(reply):
 		return explain(c, reply)
 	case hasCode(reply, "DENIED"):
-		return errors.New("the primary is in protected mode. Set a password, or set protected-mode no (DENIED)")
+		return errors.New("the primary is in protected mode. Set a password, or set protected-mode no. The primary replied with DENIED")
 	case isUnknownCommand(reply):
 		return fmt.Errorf("the command %s is renamed or disabled on the primary, but replication needs it", c)
 	case c[0] == "AUTH", hasCode(reply, "NOAUTH"):
-		return fmt.Errorf("the primary rejects the replica's login. Check masteruser and masterauth (%s)", errorText(reply))
+		return fmt.Errorf("the primary rejects the replica's login. Check masteruser and masterauth. The primary replied: %s", errorText(reply))
 	case hasCode(reply, "NOPERM"):
-		return fmt.Errorf("the replication user lacks permissions. In the primary's ACL, masteruser needs +psync and +replconf (%s)", errorText(reply))
+		return fmt.Errorf("the replication user lacks permissions. In the primary's ACL, masteruser needs +psync and +replconf. "+
+			"The primary replied: %s", errorText(reply))
 	}
 	return fmt.Errorf("the primary rejects %s (%s)", c, errorText(reply))
 }

@@ -187,11 +187,11 @@ func (s *server) testWrite(ctx context.Context, st *state, r *report) error {
 	case hasCode(reply, "NOREPLICAS"):
 		if !s.Synchronous {
 			r.blockWrites("the primary rejects writes because of min-replicas-to-write. Too few replicas are connected. "+
-				"Reconnect a replica, or set min-replicas-to-write to 0 (%v)", reply)
+				"Reconnect a replica, or set min-replicas-to-write to 0. The server replied: %v", reply)
 		}
 	case hasCode(reply, "OOM"):
 		r.blockWrites("the primary rejects writes at its memory limit. A failover would not help, because replicas hold the same data. "+
-			"Raise maxmemory or delete keys (%v)", reply)
+			"Raise maxmemory or delete keys. The server replied: %v", reply)
 	case isUnavailable(reply):
 		r.warn("the agent cannot test whether the primary accepts writes: %v", explain(write, reply))
 	case hasCode(reply, "MISCONF"):

@@ -48,7 +48,7 @@ func waitUntil(ctx context.Context, text string, done func() (bool, error)) erro
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s: %w", text, ctx.Err())
+			return fmt.Errorf("%s. The agent stopped waiting: %w", text, ctx.Err())
 		case <-time.After(pollInterval):
 		}
 	}
@@ -112,7 +112,7 @@ func (s *server) waitForRepeatedLoad(ctx context.Context, st state) error {
 		return nil
 	}
 	return fmt.Errorf("the server cannot load its data. Repair the data file, or remove it if another member is "+
-		"the primary (%s)", failure)
+		"the primary. The server logged: %s", failure)
 }
 
 // waitForStart returns the first state of a started server, or the reason why it rejects the agent.
@@ -217,7 +217,7 @@ func (s *server) findListener(dialErr error) (int, error) {
 				}
 			}
 			return 0, fmt.Errorf("the agent cannot identify the process that listens on %s. "+
-				"Run the agent as root, and run the server and the agent outside of containers: %w", s.Socket, dialErr)
+				"Run the agent as root, and run the server and the agent outside of containers. Cause: %w", s.Socket, dialErr)
 		}
 	}
 	if errors.Is(dialErr, unix.ENOENT) || errors.Is(dialErr, unix.ECONNREFUSED) {

@@ -127,7 +127,7 @@ func (s *server) checkPrimary(ctx context.Context, st *state, r *report) error {
 func (s *server) checkReplica(ctx context.Context, st state, r *report) error {
 	if st.isWritable() { // Safety requires this repair, so it is also made in maintenance mode.
 		if err := s.control.do(ctx, anyRun, setReadOnly); err != nil {
-			r.reject("the replica accepts writes. Set replica-read-only yes (%v)", err)
+			r.reject("the replica accepts writes. Set replica-read-only yes. The agent's own attempt failed: %v", err)
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {
@@ -186,7 +186,7 @@ func (s *server) describeReplica(st state, r *report) {
 		r.LinkError = fmt.Sprintf("the server replicates from %s, which is not a member of the cluster", st.target())
 		r.reject("%s", r.LinkError)
 	case s.divergence.reason != "":
-		r.LinkError = "the replica's data may differ from the primary's until a full resync has finished: " + s.divergence.reason
+		r.LinkError = "the replica's data may differ from the primary's until a full resync has finished. Cause: " + s.divergence.reason
 		r.NoFailover = r.LinkError
 	case st.isLinkUp():
 		r.Source = st.sourceAddress()

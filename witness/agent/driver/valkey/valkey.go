@@ -57,11 +57,11 @@ func (c *Config) validate() error {
 			"Use the server's unixsocket, such as /run/valkey/valkey-server.sock", c.Socket))
 	}
 	if len(c.Start) == 0 {
-		errs = append(errs, errors.New("start: is missing. "+
+		errs = append(errs, errors.New("start: the setting is missing. "+
 			"Set it to the command that starts the server, such as [systemctl, start, valkey-server]"))
 	}
 	if c.User != "" && c.PasswordFile == "" {
-		errs = append(errs, fmt.Errorf("password_file: is missing, so the user %s cannot log in", c.User))
+		errs = append(errs, fmt.Errorf("password_file: the setting is missing, so the user %s cannot log in", c.User))
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {

@@ -162,7 +162,7 @@ func (c *Conn) Send(m wire.Message) error {
 	c.buf = raw
 	_ = c.net.SetWriteDeadline(time.Now().Add(writeTime))
 	if _, err := c.net.Write(raw); err != nil {
-		return fmt.Errorf("cannot send %v: %w", m.Type(), err)
+		return fmt.Errorf("cannot send the qnetd message %v to the witness: %w", m.Type(), err)
 	}
 	_ = c.net.SetWriteDeadline(time.Time{}) // TLS writes of its own accord, too
 	return nil

@@ -135,7 +135,7 @@ func (c *Core) lost(l *link, why string) {
 	// Such a witness takes a closed connection for a vote given up, and may pass it on at
 	// once.
 	if l.state == live && c.established && !c.promised {
-		c.end(fmt.Sprintf("lost the connection to the witness at index %d (%s). The proxy cannot switch to another "+
+		c.end(fmt.Sprintf("lost the connection to the witness at index %d of --witness (%s). The proxy cannot switch to another "+
 			"witness, because the lost witness does not keep the quorum device's vote reserved for a "+
 			"disconnected node", l.witness, why))
 		return

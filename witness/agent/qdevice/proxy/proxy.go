@@ -64,8 +64,10 @@ func (p *Proxy) Open() error {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
 		}
 	}
-	p.listener, err = net.Listen("tcp", p.Listen)
-	return err
+	if p.listener, err = net.Listen("tcp", p.Listen); err != nil {
+		return fmt.Errorf("cannot listen for corosync-qdevice (--listen): %w", err)
+	}
+	return nil
 }
 
 // Addr is the address that is listened on, once Open has returned.
@@ -86,7 +88,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 			return nil
 		}
 		if err != nil {
-			p.Log.Warn("cannot accept a connection", "err", err)
+			p.Log.Warn("cannot accept a connection from corosync-qdevice", "err", err)
 			select {
 			case <-ctx.Done():
 			case <-time.After(100 * time.Millisecond): // out of file descriptors, for example

@@ -38,7 +38,7 @@ func Simulate(ctx context.Context) (self string, stranded []string, err error) {
 		cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &said
 		if out, err = cmd.Output(); err != nil {
 			err = fmt.Errorf("cannot simulate a takeover, because %s failed. The simulation must run as root on a running "+
-				"Pacemaker node. Cause: %w %s", argv[0], err, escape.Line(strings.TrimSpace(said.String())))
+				"Pacemaker node. Cause: %w. Output: %s", argv[0], err, escape.Line(strings.TrimSpace(said.String())))
 		}
 		return out
 	}

@@ -34,8 +34,10 @@ func (c *Config) Faults() (faults []string) {
 		faults = append(faults, "pacemaker.resources: must list the primitives, groups or promotable clones to move")
 	}
 	for i, id := range c.Resources {
-		if !resourceID.MatchString(id) || slices.Contains(c.Resources[:i], id) {
-			faults = append(faults, fmt.Sprintf("pacemaker.resources: %q must be a valid resource ID, and must be listed only once", id))
+		if !resourceID.MatchString(id) {
+			faults = append(faults, fmt.Sprintf("pacemaker.resources: %q must be a valid resource ID", id))
+		} else if slices.Contains(c.Resources[:i], id) {
+			faults = append(faults, fmt.Sprintf("pacemaker.resources: %q must be listed only once", id))
 		}
 	}
 	return faults

@@ -50,10 +50,12 @@ func (c *Config) Faults() (faults []string) {
 		}
 	}
 	for _, name := range textutil.SortedKeys(c.Settings) {
-		if _, fixed := sealed[name]; fixed || strings.HasPrefix(name, "include") || !settingName.MatchString(name) {
-			faults = append(faults, fmt.Sprintf("pgbackrest.settings: %q is not allowed. Setting names must be lowercase and must not start "+
-				"with `include`. You also cannot override the settings that isolate the restore test from "+
-				"production", name))
+		if _, fixed := sealed[name]; fixed || strings.HasPrefix(name, "include") {
+			faults = append(faults, fmt.Sprintf("pgbackrest.settings: %q is not allowed. "+
+				"It could override the settings that isolate the restore test from production", name))
+		} else if !settingName.MatchString(name) {
+			faults = append(faults, fmt.Sprintf("pgbackrest.settings: %q is not allowed. "+
+				"Use the lowercase name of a PostgreSQL setting", name))
 		}
 	}
 	return faults
@@ -198,7 +200,7 @@ func (c *Config) runIn(ctx context.Context, outer []string, argv ...string) (str
 	}
 	out, err := hook.Output(ctx, slices.Concat(outer, argv)...)
 	if err != nil {
-		err = fmt.Errorf("%s failed with %w", name, err)
+		err = fmt.Errorf("%s failed: %w", name, err)
 	}
 	return out, err
 }

@@ -59,7 +59,7 @@ func (c *Config) runs(ctx context.Context) (bool, error) {
 func (c *Config) replayed(ctx context.Context, b *backup, last string) error {
 	files, _ := filepath.Glob(c.in("data/pg_wal/*.history"))
 	if len(files) == 0 {
-		return fmt.Errorf("cannot verify that the restored copy of %s replayed all WAL. The copy has no timeline "+
+		return fmt.Errorf("cannot verify that the restored copy of backup %s replayed all WAL. The copy has no timeline "+
 			"history file, which would show where the recovery ended", b.Label)
 	}
 	history, err := c.run(ctx, "cat", files[len(files)-1])

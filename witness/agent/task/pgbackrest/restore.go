@@ -84,7 +84,7 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 		Inputs: fmt.Sprintf("backup=%s bytes=%d age=%.0f restore=%.1f recovery=%.1f check=%.1f", b.Label, b.Info.Size, age.Seconds(), took[0].Seconds(), took[1].Seconds(), took[2].Seconds()),
 	})
 	if fresh := slices.DeleteFunc(after.histories, func(name string) bool { return slices.Contains(before.histories, name) }); len(fresh) > 0 {
-		text := fmt.Sprintf("%s appeared in the WAL archive during the restore test. Production standbys could switch to "+
+		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. Production standbys could switch to "+
 			"that timeline. If production failed over or switched over during the test, keep the file. "+
 			"Otherwise, remove it from %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{Rule: "restore.archive", Verdict: api.VerdictNo, Text: text})
@@ -121,7 +121,7 @@ func (c *Config) in(name string) string {
 func (c *Config) account() (*user.User, error) {
 	u, err := user.Lookup(c.User)
 	if err != nil {
-		return nil, fmt.Errorf("pgbackrest.user: %w", err)
+		return nil, fmt.Errorf("cannot look up the system user in pgbackrest.user: %w", err)
 	}
 	return u, nil
 }
@@ -141,7 +141,7 @@ func (c *Config) prepare() error {
 		conf += fmt.Sprintf("%s = '%s'\n", name, strings.NewReplacer("'", "''", `\`, `\\`, "\n", " ").Replace(settings[name]))
 	}
 	if err := os.Mkdir(c.in(""), 0o700); err != nil {
-		return fmt.Errorf("pgbackrest.scratch_dir: %w", err)
+		return fmt.Errorf("cannot create the directory for the restore test in pgbackrest.scratch_dir: %w", err)
 	}
 	var err error
 	for name, text := range map[string]string{"postgresql.conf": conf, "hba.conf": "local all all trust\n", "ident.conf": ""} {

@@ -84,7 +84,7 @@ func (s *Server) Open() error {
 	// Only a trial, so that a wrong address stops the start and is not just logged later.
 	l, err := net.Listen("tcp", s.Listen)
 	if err != nil {
-		return fmt.Errorf("qnetd cannot listen on %s. Check that this machine has that address and that no other program uses the port: %w",
+		return fmt.Errorf("qnetd cannot listen on %s. Check that this machine has that address and that no other program uses the port. Cause: %w",
 			s.Listen, err)
 	}
 	s.addr = l.Addr().String()

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
@@ -317,7 +318,7 @@ func (c *session) submit(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
 		// Another connection of the node has taken over, or the leader has given this one
 		// up.
 		case r.Gone:
-			c.drop(corosync.GoneDropped, "the session is no longer valid: "+r.Why)
+			c.drop(corosync.GoneDropped, "the session is no longer valid"+textutil.Because(r.Why))
 		default:
 			done(r)
 			c.replied(op.Op)

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/witness/api"
+)
+
+func TestSendReportsAnUnknownOutcome(t *testing.T) {
+	serve := func(handler http.HandlerFunc) string {
+		server := httptest.NewServer(handler)
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	respond := func(status int, body string) string {
+		return serve(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, body)
+		})
+	}
+	reset := serve(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	truncated := serve(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "10") })
+	noQuorum := respond(http.StatusServiceUnavailable, `{"code":"no-quorum","message":"no leader"}`)
+	badTLS := strings.Replace(reset, "http:", "https:", 1)
+	const down = "http://127.0.0.1:1"
+	change := post("/v1/secrets/rotate", nil)
+
+	const unknown, unreachable = "the outcome is unknown", "no witness is reachable"
+	for _, tc := range []struct {
+		name    string
+		call    call
+		servers []string
+		want    string
+	}{
+		{"reset", change, []string{reset, noQuorum}, unknown},
+		{"truncated response", change, []string{truncated}, unknown},
+		{"proxy timeout", change, []string{respond(http.StatusGatewayTimeout, "")}, unknown},
+		{"after a witness that is down", change, []string{down, reset}, unknown},
+		{"after a witness without quorum", change, []string{noQuorum, reset}, unknown},
+		{"repeatable change", change.repeatable(), []string{reset, noQuorum, down}, unknown},
+		{"connection refused", change, []string{down}, unreachable},
+		{"failed TLS handshake", change, []string{badTLS}, unreachable},
+		{"next witness after a failed TLS handshake", change, []string{badTLS, noQuorum}, "no leader"},
+		{"other web server", change, []string{respond(http.StatusNotFound, "")}, unreachable},
+		{"read", get("/v1/status", nil), []string{reset}, unreachable},
+		{"dry run", post("/v1/fences", api.FenceRequest{DryRun: true}).repeatable(), []string{reset}, unreachable},
+		{"dry run in the query", call{method: http.MethodPut, path: "/v1/config", query: query("dry_run", "1")}, []string{reset}, unreachable},
+	} {
+		err := (&app{servers: tc.servers}).send(t.Context(), tc.call, nil)
+		if err == nil || !strings.HasPrefix(err.Error(), tc.want) {
+			t.Errorf("%s: want %q, got: %v", tc.name, tc.want, err)
+		} else if tc.want == unknown && (exitCode(err) != ExitError || !strings.Contains(err.Error(), "`witnessctl events`")) {
+			t.Errorf("%s: exit code %d: %v", tc.name, exitCode(err), err)
+		}
+	}
+
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	silent := serve(func(_ http.ResponseWriter, r *http.Request) {
+		giveUp()
+		<-r.Context().Done()
+	})
+	if err := (&app{servers: []string{silent}}).send(ctx, change, nil); err == nil || !strings.HasPrefix(err.Error(), unknown) {
+		t.Errorf("no response: want %q, got: %v", unknown, err)
+	}
+}

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster/report"
+)
+
+func TestHistoryPrintsARepeatedErrorOnce(t *testing.T) {
+	story := &report.Story{Run: &api.Run{}}
+	rules := []api.Finding{{Rule: "fence.device", Text: "db1 has a fence device"}}
+	for i := range 3 {
+		cause := fmt.Sprintf(" is unconfirmed: Error %d. Check the BMC.", i/2)
+		story.Phases = append(story.Phases, api.Phase{Text: "the attempt" + cause, Rules: rules})
+		story.Events = append(story.Events, &api.Event{Text: "the power-off" + cause})
+	}
+	var out strings.Builder
+	writeStory(&out, "demo", story)
+	for _, text := range []string{"Error 0", "Error 1", "Check the BMC", "db1 has a fence device"} {
+		must.Equal(t, strings.Count(out.String(), text), 1, text)
+	}
+}
+
+func TestLastErrorStaysOnOneLine(t *testing.T) {
+	var out strings.Builder
+	writeMessage(&out, "", "demo is down. Last error: The BMC failed. Check the BMC.")
+	must.Equal(t, out.String(), "demo is down.\n  - Last error: The BMC failed. Check the BMC.\n", "the message")
+}
