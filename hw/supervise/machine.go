@@ -247,7 +247,7 @@ func (m *Machine) Close(orderly bool) {
 		err = errors.Join(err, m.lamp.Close())
 	}
 	if err != nil {
-		m.log.Warn("the cleanup of the watchdog, the status LED and the shutdown record failed while the witness was stopping", "err", err)
+		m.log.Warn("cannot clean up at shutdown. This may affect the watchdog, the status LED or the shutdown record", "err", err)
 	}
 }
 

@@ -29,7 +29,7 @@ func copyQnetd(from string) error {
 		files[name], faults = raw, append(faults, err)
 	}
 	if err := errors.Join(faults...); err != nil {
-		return fmt.Errorf("the directory `%s` on the boot partition must contain the files %v (see docs/guides/pacemaker.md). Cause: %w", qnetdFolder, qnetdFiles, err)
+		return fmt.Errorf("the directory `%s` on the boot partition is incomplete. It must contain the files %v (see docs/guides/pacemaker.md). Cause: %w", qnetdFolder, qnetdFiles, err)
 	}
 	for _, name := range qnetdFiles {
 		faults = append(faults, export(configDir, filepath.Join(qnetdFolder, name), files[name]))

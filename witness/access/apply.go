@@ -187,7 +187,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 {
-		return entry.Errorf(entry.CodeNotFound, "nothing was changed, because cluster %q has no exemption from access control that could be removed", c.Cluster)
+		return entry.Errorf(entry.CodeNotFound, "cluster %q has no exemption from access control, so nothing was changed", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
 	tx.Event(entry.Event{
