@@ -70,8 +70,8 @@ var formats = []*format{
 	},
 	{
 		name: "witnessd", title: "Witness configuration", goType: reflect.TypeFor[daemon.Config](),
-		intro: "Each witness reads `/etc/quorate/witnessd.yaml` when it starts. " +
-			"`witnessctl init` or `witnessctl join` creates the file. Relative paths start at the directory of the file.",
+		intro: "Each witness reads `/etc/quorate/witnessd.yaml` when it starts. `witnessctl init` or `witnessctl " +
+			"join` creates the file. Paths in the file are relative to its directory.",
 		load: loadWitnessd,
 	},
 	{
@@ -98,9 +98,9 @@ var formats = []*format{
 	},
 	{
 		name: "client", title: "Client configuration", goType: reflect.TypeFor[cli.ClientFile](),
-		intro: "`witnessctl` reads `~/.config/quorate/client.yaml`, or the file that `QUORATE_CONFIG` names. " +
-			"Flags override the environment, and the environment overrides the file. " +
-			"Relative paths start at the directory of the file.",
+		intro: "`witnessctl` reads `~/.config/quorate/client.yaml`, or the file that `QUORATE_CONFIG` names. Flags " +
+			"override the environment, and the environment overrides the file. Paths in the file are relative to " +
+			"its directory.",
 	},
 }
 

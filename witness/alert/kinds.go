@@ -140,8 +140,9 @@ var witnessKinds = []Kind{
 		Louder:   true,
 		Title:    "a witness was rolled back to an earlier state",
 		Next:     "the witness votes again after it has recovered its state from the other witnesses",
-		Means: "The witness does not count toward the quorum for now, because it may have forgotten a Raft " +
-			"vote and could vote twice. It first has to recover its state from the other witnesses.",
+		Means: "The witness does not count toward the quorum until it has recovered its state from the other " +
+			"witnesses. A rollback can erase the record of a Raft vote, so the witness could otherwise vote " +
+			"twice.",
 		Causes: "The witness's machine or data directory was restored from a snapshot.",
 		Ends:   "when the witness has recovered its state from the other witnesses",
 		Do: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
@@ -179,7 +180,7 @@ var witnessKinds = []Kind{
 		Ends: "when an operator runs `witnessd confirm-move`, or the witness runs in its original location " +
 			"again",
 		Do: "Shut down all copies of the witness except one.\n" +
-			"If the remaining witness still does not count toward the quorum, run `witnessd confirm-move` on its " +
+			"If the copy that you kept still does not count toward the quorum, run `witnessd confirm-move` on its " +
 			"machine. See docs/guides/replace-witness.md.",
 	},
 	{
@@ -207,7 +208,7 @@ var witnessKinds = []Kind{
 			"toward the quorum only after it has been promoted to a voter.",
 		Causes: "The witness has not been promoted to a voter, or its removal was interrupted.",
 		Ends:   "when the witness has been promoted or completely removed",
-		Do: "To give the witness a vote, run `witnessctl witness promote`.\n" +
+		Do: "To finish adding a witness, make it a voter with `witnessctl witness promote`.\n" +
 			"To finish a removal, run `witnessctl witness remove` again.",
 	},
 	{
@@ -227,8 +228,8 @@ var witnessKinds = []Kind{
 		Severity: Info,
 		Title:    "a single failure could break the witness quorum",
 		Next:     "a single failure, such as a site outage, could stop all failovers",
-		Means: "The failure of one shared site or component would take down too many witnesses for a quorum. " +
-			"No cluster could then fail over.",
+		Means: "Several witnesses depend on the same site or component. If it fails, the witnesses lose quorum and " +
+			"no cluster can fail over.",
 		Causes: "The witnesses share a site, an uplink, a hypervisor or a power feed.",
 		Ends:   "when the quorum would survive any single failure",
 		Do: "Run `witnessctl witness check` to list all placement risks.\n" +
@@ -239,9 +240,9 @@ var witnessKinds = []Kind{
 		Severity: Info,
 		Title:    "clients may still use the old address of a witness",
 		Next:     "clients that still use the old address have one fewer witness to fall back on",
-		Means: "A client that still uses a witness's old address has one fewer witness to fall back on. This alert " +
-			"appears even if you have already updated all clients, because Quorate cannot read their " +
-			"configuration files.",
+		Means: "A client that still uses a witness's old address has one fewer witness to fall back on. Quorate " +
+			"cannot see which addresses your clients use, so this alert appears even if you have updated them " +
+			"all.",
 		Causes: "A witness has changed its address or was removed.",
 		Ends: "after one day. If the old address is in the `--server` list of witnessctl, the condition " +
 			"clears when you correct that list",
@@ -309,8 +310,8 @@ var witnessKinds = []Kind{
 		Next:     "the witness continues to reject the client",
 		Means: "The rejected client cannot use this witness. This alert has the severity `warning` if the rejected " +
 			"client is a corosync node, and `info` for any other client.",
-		Causes: "The settings of a corosync cluster differ from those in the Quorate configuration. " +
-			"Alternatively, a client sent a DNS update without permission, or presented an untrusted certificate.",
+		Causes: "A corosync node's settings do not match its cluster's configuration in Quorate. Other causes are an " +
+			"unauthorized DNS update or an untrusted client certificate.",
 		Ends: "ten minutes after the last rejection",
 		Do: "Run `witnessctl status` to see which client is rejected and why.\n" +
 			"Update the Quorate configuration to match the client, or issue a new certificate for the client.",

@@ -38,20 +38,20 @@ var tried = []Kind{
 		For:      4 * time.Second,
 		Title:    "a health check fails on some witnesses",
 		Next:     "clients in the same networks as the failing witnesses may be unable to reach the service",
-		Means: "Clients in the same networks as the failing witnesses may be unable to reach the service. The service " +
-			"itself works, because the check passes on at least one witness.",
-		Causes: "There is a routing, firewall or DNS problem between the failing witnesses and the service.",
+		Means: "Some witnesses cannot reach the service, so clients in their networks may also be affected. The " +
+			"check passes on at least one witness, so the service itself is running.",
+		Causes: "There is a routing, firewall or DNS problem between some witnesses and the service.",
 		Ends:   "when the check passes on all witnesses",
-		Do: "Check the routes, firewalls and DNS resolvers of each failing witness.\n" +
-			"Check that the service accepts connections from the address of each failing witness.",
+		Do: "Check the routes, firewalls and DNS resolvers of each witness on which the check fails.\n" +
+			"Check that the service accepts connections from the address of every witness.",
 	},
 	{
 		ID:       TLSExpiring,
 		Severity: Warning,
 		Title:    "the TLS certificate of a monitored service expires soon",
 		Next:     "clients reject the service after the certificate expires",
-		Means: "Clients will reject the service when a certificate in its chain expires. The `warn_days` setting of " +
-			"the TLS health check sets how many days before the expiry this alert is raised.",
+		Means: "Clients will reject the service when a certificate in its chain expires. This alert is raised when " +
+			"the certificate expires within `warn_days`, a setting of the TLS health check.",
 		Causes: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
 		Ends:   "when the check sees a newer certificate",
 		Do: "Renew the certificate that the alert names.\n" +
@@ -113,7 +113,7 @@ var tried = []Kind{
 			"alert names the affected value: a round-trip time, connection time, check duration, " +
 			"replication lag or lease renewal interval.",
 		Causes: "Network routing, disk performance or load has changed. This alert is raised when a measurement was " +
-			"far above its usual value for this hour in 15 of the last 20 minutes.",
+			"unusually high during 15 of the last 20 minutes.",
 		Ends: "when the value returns to normal. If the value stays high for three weeks, Quorate treats it " +
 			"as the new normal",
 		Do: "Run `witnessctl check baselines` to compare the current measurement with its usual value at this " +

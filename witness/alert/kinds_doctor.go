@@ -21,7 +21,8 @@ var DoctorsKinds = []Kind{
 		Means:    "The witness is running, but it does not count toward the quorum.",
 		Causes:   "The witness was removed, or has not been added yet.",
 		Ends:     "when the witness is added or stopped",
-		Do:       "If the witness was removed on purpose, stop it. Otherwise, add it with `witnessctl witness add`.",
+		Do: "If the witness was removed on purpose, stop it. If it should be part of the witness cluster, add it " +
+			"with `witnessctl witness add`.",
 	},
 	{
 		ID:       "state-consistency",
@@ -32,7 +33,7 @@ var DoctorsKinds = []Kind{
 			"computed different states from the same Raft log.",
 		Causes: "A witness has a faulty disk or faulty memory, or Quorate has a bug.",
 		Ends:   "when all witnesses have the same state",
-		Do: "Keep the logs of both witnesses for a bug report.\n" +
+		Do: "Keep the logs of the witnesses that disagree, for a bug report.\n" +
 			"Stop the witness whose state differs from the state of the other witnesses.\n" +
 			"Add the stopped witness's machine to the witness cluster again, under a new witness name.",
 	},
@@ -96,9 +97,8 @@ var DoctorsKinds = []Kind{
 		Title:    "the Raft log of a witness cannot be read",
 		Next:     "the witness cannot start, and the other witnesses continue without it",
 		Means:    "The witness cannot start, so it does not count toward the quorum.",
-		Causes: "The data directory belongs to another witness. Alternatively, a Raft log entry or the file " +
-			"that identifies the witness is damaged.",
-		Ends: "when the Raft log can be read",
+		Causes:   "The data directory belongs to another witness, or contains a damaged Raft log or identity file.",
+		Ends:     "when the Raft log can be read",
 		Do: "Run `witnessctl doctor`, and follow the steps in its error message. See also " +
 			"docs/guides/replace-witness.md.",
 	},
@@ -119,7 +119,7 @@ var DoctorsKinds = []Kind{
 		Next:     "resolvers query the other witnesses",
 		Means:    "Resolvers may get no DNS responses from this witness, and then have to query the other witnesses.",
 		Causes: "A local firewall blocks the DNS port, or the witness's DNS server has a problem. The `doctor` " +
-			"command detects this with a test query from the witness's own machine.",
+			"command tests the port with a DNS query from the witness's own machine.",
 		Ends: "when the DNS port responds",
 		Do: "Check the firewall rules on the witness.\n" +
 			"Check the log of the witness.",

@@ -59,12 +59,11 @@ var serviceKinds = []Kind{
 		Severity: Info,
 		Title:    "a cluster is only partly protected",
 		Next:     "some kinds of failure may cause an outage that lasts until an operator intervenes",
-		Means: "The cluster is protected against a failure of the primary's host alone. After a larger failure, such " +
-			"as a site outage, the failover may need an operator. It may also proceed without proof that the old " +
+		Means: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
+			"as a site outage, the failover may need an operator or may risk split-brain.",
+		Causes: "Automatic failover might not work if the primary's BMC or whole site fails. An untested fence device " +
+			"also raises this alert. So does a configuration that allows a failover without proof that the old " +
 			"primary has stopped.",
-		Causes: "The cluster would not fail over automatically if the primary's BMC or site failed, or Quorate cannot " +
-			"tell whether it would. This alert is also raised if a fence device is untested, or if a failover " +
-			"would proceed without proof that the old primary has stopped.",
 		Ends: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
 		Do: "Run `witnessctl cluster show CLUSTER` to see which failures the cluster is not fully protected " +
 			"against, and what to change.",
@@ -75,16 +74,16 @@ var serviceKinds = []Kind{
 		For:      30 * time.Second,
 		Title:    "a cluster can no longer use one of its failover safeguards",
 		Next:     "after a site failure, the cluster may stay down until an operator intervenes",
-		Means: "A failover may now be blocked if Quorate cannot power off the failed primary. The cluster relied on " +
-			"synchronous replication or a watchdog to stop an unreachable primary from committing writes. That " +
-			"safeguard no longer works.",
+		Means: "Synchronous replication or a watchdog used to stop an unreachable primary from committing writes, " +
+			"but that safeguard no longer works. If the primary fails and Quorate cannot power it off, the " +
+			"failover may be blocked.",
 		Causes: "A change to a setting has disabled or weakened the cluster's synchronous replication or " +
 			"watchdog.",
-		Ends: "when the safeguard works again, or when the cluster's `accepted_evidence` setting no longer " +
-			"includes it",
-		Do: "Run `witnessctl status` to see which setting has changed, and restore the setting.\n" +
-			"If the change was intended, remove the lost safeguard from the cluster's `accepted_evidence` " +
-			"setting. This setting lists the safeguards that a failover may rely on.\n" +
+		Ends: "when synchronous replication or the watchdog works again, or you remove it from the cluster's " +
+			"`accepted_evidence` setting",
+		Do: "Run `witnessctl status` to see which replication or watchdog setting has changed, and restore it.\n" +
+			"If you turned off synchronous replication or the watchdog on purpose, remove it from the cluster's " +
+			"`accepted_evidence` setting. This setting lists the safeguards that a failover may rely on.\n" +
 			"Run `witnessctl cluster show CLUSTER` to see which failures the cluster now survives.",
 	},
 	{
@@ -101,7 +100,7 @@ var serviceKinds = []Kind{
 		Do: "If you use Patroni, make it choose a synchronous standby at another site. To do so, set the `nosync` " +
 			"tag on every standby at the primary's site. Alternatively, set `synchronous_node_count` higher than " +
 			"the number of standbys at the primary's site.\n" +
-			"Without Patroni, run the synchronous standby at another site.",
+			"If you do not use Patroni, configure a standby at another site as synchronous.",
 	},
 	{
 		ID:       Degraded,
@@ -173,14 +172,15 @@ var serviceKinds = []Kind{
 		Title:    "the etcd keys of a cluster are close to their quota",
 		Next:     "etcd writes that exceed the quota are rejected",
 		Means: "The cluster has used at least 75% of an etcd storage quota. The witnesses reject writes that exceed " +
-			"the quota. Each etcd key that Patroni writes has its own size quota. All other keys under the " +
-			"cluster's key prefix share one quota.",
+			"the quota. Each of Patroni's keys has its own size quota. Keys that other clients write under the " +
+			"cluster's prefix share one quota.",
 		Causes: "One of Patroni's keys, such as `history`, has grown large. Alternatively, a client other than " +
 			"Patroni writes under the cluster's prefix.",
 		Ends: "when usage falls below 75%",
-		Do: "If one of Patroni's keys is too large, reduce its size.\n" +
-			"If another client's keys fill the quota, delete those keys one by one. Never delete the whole " +
-			"prefix, because it contains Patroni's keys.",
+		Do: "If one of Patroni's keys is too large, shrink its value. For the `history` key, set Patroni's " +
+			"`max_timelines_history`.\n" +
+			"If a client other than Patroni has filled the quota, delete that client's keys one by one. Never " +
+			"delete the whole prefix, because it contains Patroni's keys.",
 	},
 
 	// Fence devices.
@@ -208,13 +208,13 @@ var serviceKinds = []Kind{
 		Louder:   true,
 		Title:    "a fence device appears to control the wrong host",
 		Next:     "Quorate does not accept this device's power state as confirmation of fencing",
-		Means: "Quorate cannot confirm through this device that the host is fenced, so a failover may be blocked. " +
-			"The device may control the power of another machine.",
+		Means: "The fence device may power off the wrong machine. Quorate does not trust the power state that it " +
+			"reports, so a failover may be blocked.",
 		Causes: "The configuration names the wrong BMC or PDU outlet, or the cabling has changed. This alert is " +
 			"raised when a fence device reports a running host as powered off.",
 		Ends: "when the correct fence device is configured",
 		Do: "Configure the correct BMC or outlet for the host.\n" +
-			"Find out which machine the wrong device controls.",
+			"Find out which machine the previously configured BMC or outlet really controls.",
 	},
 	{
 		ID:       MemberConflict,
@@ -225,10 +225,9 @@ var serviceKinds = []Kind{
 			"witnesses reject the requests that the second machine sends as that member.",
 		Causes: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Ends:   "two minutes after the last request from the second machine",
-		Do: "Stop witness-agent on the second machine, or correct `member` in that machine's " +
-			"agent.yaml.\n" +
-			"If there is no second machine, the member's host is connecting from an address that Quorate " +
-			"does not know. Add that address to the host's `addresses` or `nat_addresses`.",
+		Do: "Stop witness-agent on the second machine, or correct `member` in that machine's agent.yaml.\n" +
+			"This alert is also raised if the member's real host connects from an unconfigured IP address. In " +
+			"that case, add the address to the host's `addresses` or `nat_addresses`.",
 	},
 	{
 		ID:       WeakIdentity,
@@ -239,7 +238,8 @@ var serviceKinds = []Kind{
 			"with another member's name by mistake, Quorate could fence the wrong host.",
 		Causes: "A member connects from an IP address that is not configured for the member's host. Alternatively, a " +
 			"member uses a credential that other members can also use.",
-		Ends: "when every member has reconnected from a configured address with its own credential",
+		Ends: "when every member has reconnected with its own credential, from an IP address that is configured for " +
+			"its host",
 		Do: "Add the IP address that the member connects from to its host's `addresses`. If the address " +
 			"belongs to a NAT gateway or a proxy, add it to `nat_addresses` instead.\n" +
 			"Give each agent its own credential with `witnessctl access grant NAME cluster:CLUSTER " +
@@ -250,13 +250,12 @@ var serviceKinds = []Kind{
 		Severity: Info,
 		Title:    "a fence device is untested",
 		Next:     "a failover takes longer than with a tested fence device",
-		Means: "Quorate has not verified that the fence device controls the right host. A failover is therefore " +
-			"slower, because Quorate waits for the old primary's lease to expire even after the device reports a " +
-			"power-off.",
+		Means: "Quorate has not verified that the fence device controls the right host. As a precaution, Quorate " +
+			"powers off the old primary and also waits for its lease to expire, which slows the failover.",
 		Causes: "The host has never been powered off through this fence device.",
 		Ends:   "when every host of the cluster has been powered off once through its fence device",
-		Do: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. For Pacemaker, run " +
-			"`witnessctl fence reboot HOST` for one standby node at a time.",
+		Do: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +
+			"one standby node at a time with `witnessctl fence reboot HOST` instead.",
 	},
 
 	// Orders, plans and drills.
@@ -267,7 +266,7 @@ var serviceKinds = []Kind{
 		Title:    "a request is waiting for approval",
 		Next:     "the request expires without being executed",
 		Means:    "A power action, a switchover or a recovery plan cannot continue until it is approved.",
-		Causes:   "The approval policy requires a second user, or a plan has reached an approval step.",
+		Causes:   "A second user must approve this kind of request, or a recovery plan has reached an approval step.",
 		Ends:     "when the request is approved or denied, or expires",
 		Do: "Run `witnessctl status` to review the request and see the exact command that approves it.\n" +
 			"Approve the request with `witnessctl fence approve` or `witnessctl execution approve`. To deny the " +
@@ -312,8 +311,8 @@ var serviceKinds = []Kind{
 		Means:    "The recovery procedure that this drill covers has not been tested on schedule.",
 		Causes: "The witnesses have no quorum and cannot start the drill. Alternatively, the drill is not due yet, " +
 			"but this witness's clock is ahead of the other witnesses' clocks.",
-		Ends: "when the Raft leader records a result for the drill",
-		Do:   "Run `witnessctl doctor` to check the clocks and the quorum of the witnesses.",
+		Ends: "when the drill has run or has been recorded as missed",
+		Do:   "Run `witnessctl doctor` to check that the witnesses have a quorum and that their clocks agree.",
 	},
 
 	// DNS.
@@ -352,12 +351,11 @@ var serviceKinds = []Kind{
 		Next:     "the override stays active until an operator removes it",
 		Means: "DNS responses for the pool may include a failed target or omit a healthy target, because the override " +
 			"takes precedence over the health checks.",
-		Causes: "An operator has forced a target up or down, or has put the pool on hold, which freezes its DNS " +
-			"responses. The operator did not set an expiry time for this override.",
+		Causes: "An operator has forced one of the pool's servers (targets) up or down, or has frozen the pool's DNS " +
+			"responses. The override has no expiry time.",
 		Ends: "when the override is removed",
 		Do: "When the override is no longer needed, remove it with `witnessctl dns override`. Pass `clear` to " +
-			"stop forcing a target up or down. Pass `release` to unfreeze the DNS responses of a pool that is on " +
-			"hold.",
+			"stop forcing a target up or down. Pass `release` to unfreeze the pool's DNS responses.",
 	},
 	{
 		ID:       ExternalRecord,
@@ -377,8 +375,8 @@ var serviceKinds = []Kind{
 		Severity: Warning,
 		Title:    "a DNS update key is close to its record quota",
 		Next:     "dynamic DNS updates that exceed the key's quota are rejected",
-		Means: "Each key for dynamic DNS updates has a quota of records, and this key has used at least 75% " +
-			"of its quota. When the quota is full, the client that uses the key cannot add more records.",
+		Means: "A TSIG key for dynamic DNS updates has used at least 75% of its quota of DNS records. When the quota " +
+			"is full, the client that uses the key cannot add more records.",
 		Causes: "The client that uses the key adds records without deleting old records.",
 		Ends:   "when usage falls below 75%",
 		Do: "Make the client delete its obsolete records, or move permanent records into the Quorate " +

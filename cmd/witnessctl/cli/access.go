@@ -22,20 +22,20 @@ func (a *app) accessCommand() command {
 		example: "  witnessctl access list\n  witnessctl access grant anna fencer --cluster demo --reason 'on call'",
 		sub: []command{
 			{use: "list", run: show(a, "/v1/access", writeAccess), short: "List all principals (users and service accounts) and their roles"},
-			{use: "whoami", run: show(a, "/v1/access/me", writeWho), short: "Show which principal you are authenticated as"},
+			{use: "whoami", run: show(a, "/v1/access/me", writeWho), short: "Show which user or service account you are authenticated as"},
 			{
-				use: "grant NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.grant, short: "Grant a role to a principal, and create the principal if it is new",
+				use: "grant NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.grant, short: "Grant a role to a new or existing user or service account",
 				long: `Grants a role to a principal, which is a user or a service account. The roles are
 viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME. The role
 cluster:NAME is for the clients of one cluster, such as Patroni. A role applies
 everywhere unless you limit it with --cluster, --site or --tier.
 
 With the role cluster:NAME, --member lets the principal act only as the member that you
-name. A principal that is named after a member is limited to that member automatically.
-With --shared, the principal can act as any member. --shared is less secure, because a
-host with these credentials can impersonate any member.
+name. If the principal has the same name as a member, --member defaults to that member.
+With --shared, the principal can act as any member. This is less secure, because one
+compromised host could impersonate the others.
 
-The first principal must be an admin. When you create that admin, the command enables
+The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
 				example: "  witnessctl access grant anna admin --reason 'first admin'\n" +
 					"  witnessctl access grant bob fencer --site north --login bob@example.org --reason 'on call'\n" +
@@ -55,7 +55,7 @@ access control and prints the admin's token. From then on, requests must be auth
 				example: "  witnessctl access enable bob --reason 'laptop was found'",
 			},
 			{
-				use: "remove NAME", args: cobra.ExactArgs(1), changes: needsReason, run: a.drop("principals"), short: "Delete a principal and all its tokens",
+				use: "remove NAME", args: cobra.ExactArgs(1), changes: needsReason, run: a.drop("principals"), short: "Delete a user or service account and all its tokens",
 				example: "  witnessctl access remove bob --reason 'left the company'",
 			},
 			{
@@ -64,7 +64,7 @@ access control and prints the admin's token. From then on, requests must be auth
 points out unused principals and tokens, tokens that expire soon or never, and
 unrestricted admin roles.
 
-Without arguments, the review also lists every other way to gain access. These are witness
+If you give no NAME, the review also lists the other credentials that grant access: witness
 invitations, break-glass codes, backup keys, and certificates that belong to no principal.
 The review also lists clusters that accept unauthenticated clients, and the keys and users
 that are defined in each witness's local files.

@@ -21,7 +21,7 @@ func (a *app) tokenCommand() command {
 		example: "  witnessctl access token create patroni-demo --description 'Patroni of demo'\n  witnessctl access token list",
 		sub: []command{
 			{
-				use: "create NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.newToken, short: "Create an access token for a principal",
+				use: "create NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.newToken, short: "Create an access token for a user or service account",
 				long: `Creates a token and prints it. The token cannot be shown again, because the witnesses
 store only its hash. Use --role to limit the token to certain roles. A token never has more
 permissions than its principal.`,
@@ -102,7 +102,7 @@ network outage.`,
 			{
 				use: "use", changes: needsReason, run: a.breakGlass, short: "Exchange a break-glass code for 30 minutes of admin access",
 				long: `Reads a code from standard input and prints an admin token that is valid for 30 minutes.
-This works on any witness and needs no identity provider. Using a code raises an alert. If
+The command works on any witness, even if SSO is down. Using a code raises an alert. If
 the witness that you contact has no quorum, the token is read-only and is valid only on
 that witness.`,
 				example: "  witnessctl access break-glass use --by anna --reason 'the identity provider is down'",

@@ -28,7 +28,7 @@ replica without interrupting writes. Install witness-agent on both hosts first.
 The command logs in to the hosts with ssh and checks both servers. If the checks find
 problems, adopt lists them, changes nothing and exits with 2.
 
-Otherwise, adopt lists the planned changes and asks for confirmation. It then
+If both servers pass the checks, adopt lists the planned changes and asks for confirmation. It then
 configures the servers, removes the pair from every Sentinel, and starts the agents.
 Finally, adopt checks that the primary is unchanged and that the replica is
 replicating. If this check fails, adopt rolls its changes back.

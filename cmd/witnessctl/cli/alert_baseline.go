@@ -19,15 +19,15 @@ func (a *app) baselineCommand() command {
 	return command{
 		use: "baselines [NAME]", args: cobra.MaximumNArgs(1), short: "Compare latency and lag with their usual values, and help choose a lease TTL",
 		long: `Shows the latest value of each measurement next to its usual value (the baseline). The
-values come from the witness that responds. Give the NAME of a cluster, check, host or
+values come from the witness that you contact. Give the NAME of a cluster, check, host or
 witness to see only its measurements.
 
 The Week column is a small bar chart of the baseline over a week. Each bar covers six
 hours, starting on Monday at 00:00 UTC. A bar shows the highest median in that period, on
 a logarithmic scale. A dot means that there is no data yet.
 
-The output also helps you choose a lease TTL. If a healthy primary renews its lease too late,
-an unnecessary failover starts. For several TTL values, the output shows how often that would
+The output also helps you choose a lease TTL. If the TTL is too short, a late lease renewal
+causes an unnecessary failover. For several TTL values, the output shows how often that would
 have happened, based on the data of all witnesses.`,
 		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {

@@ -46,8 +46,8 @@ func newRoot(a *app) *cobra.Command {
 		Short: "Manage Quorate witnesses, clusters and fencing",
 		Long: `witnessctl is the command-line client of Quorate, a quorum witness and fencing service.
 
-Every witness accepts every command. If you list several with --server, the first one
-that is available is used. Without --server, the addresses and your credentials are read
+Every witness accepts every command. If --server lists several witnesses, witnessctl
+uses the first one that is available. Without --server, the addresses and your credentials are read
 from ~/.config/quorate/client.yaml, or from the file in QUORATE_CONFIG.
 ` + "`witnessctl init` and `witnessctl cert issue`" + ` create that file.
 

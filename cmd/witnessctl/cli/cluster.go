@@ -44,7 +44,7 @@ or the primary's site fails. For each scenario, the forecast shows:
   - how the witnesses would confirm that the old primary has stopped
   - the expected failover time and data loss, and how to reduce them
 
-To predict what would happen in a failure, the witnesses simulate it with the real failover
+The witnesses predict these results by simulating each failure with the real failover
 rules. With -o json, the predictions are in the field forecast.scenarios.`,
 				example: "  witnessctl cluster show demo\n  witnessctl cluster show demo -o json | jq .forecast",
 			},
@@ -83,7 +83,8 @@ normal TTL returns after the time given with --for, or when you use --clear.
 				long: `adopt reads the configuration of a Patroni cluster: one file or directory for each
 member, or the REST API of any member. Use the REST API if PATRONI_* variables set
 names or addresses. The command asks for the site and the BMC of each host. It adds the
-cluster to Quorate with fast_failover on, and checks that the witnesses can log in to the BMCs.
+cluster to Quorate, and checks that the witnesses can log in to the BMCs. It also turns on
+fast_failover, so a failover can start before Patroni's leader key expires.
 Without a terminal, it reads the BMC passwords from standard input, one per line.
 
 The command also writes a script that you run on each database host. The script points Patroni and

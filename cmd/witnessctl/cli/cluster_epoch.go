@@ -71,13 +71,15 @@ seconds, or when the machine reboots.`,
 			},
 			a.verifyEpochCommand(),
 			{
-				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Verify a writer's signed token offline, to reject writes from a former primary",
+				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Check a sender's signed token offline, to reject writes from a former primary",
 				long: `Run this command on the machine that receives the writes, such as a backup server. The
 writer sends a token that contains its epoch, a number that increases with every
-promotion. The command succeeds if a witness signed the token for this cluster, and this
-machine has not seen a higher epoch. The command stores the highest epoch that it has seen
-in a local file, and does not contact any witness. witness-agent passes the token to its
-hooks and commands in QUORATE_EPOCH_TOKEN.
+promotion. The command accepts a token for this cluster that has a witness's signature,
+unless this machine has already seen a higher epoch. The command keeps the highest epoch in a local file,
+and contacts no witness.
+
+On the primary, the hooks and commands of witness-agent find the token in the environment
+variable QUORATE_EPOCH_TOKEN.
 
 Exit codes of this command:
   0  the token is valid, and no newer primary has been seen
@@ -93,10 +95,10 @@ func (a *app) verifyEpochCommand() command {
 	return command{
 		use: "verify CLUSTER", args: cobra.ExactArgs(1), flags: a.verifyEpoch, short: "Verify offline, with a signed token, that this machine is the primary",
 		long: `Verify the token from "witnessctl epoch get". Run the command before an action that only
-the primary may take, such as mounting a volume. The token is valid if all of these are true:
-  - A witness signed the token for this cluster and member.
-  - This machine fetched the token in the last few seconds, and has not rebooted since.
-  - This machine has not seen a token from a later promotion (a higher epoch).
+the primary may take, such as mounting a volume. The command checks these conditions:
+  - The token must name this cluster and member, and have a witness's signature.
+  - This machine must have fetched the token in the last few seconds, without a reboot since.
+  - This machine must not have seen a token from a later promotion.
 
 Exit codes of this command:
   0  the member is the primary

@@ -38,17 +38,16 @@ What happens depends on the state of the cluster:
   failover blocked      the command prints the cause and the next step
 
 The command is also refused if no replica can be promoted, or if the cluster is in
-maintenance mode. It also refuses to power off a host that has no working fence device, or
-that runs the primary of another cluster too.
+maintenance mode. The command does not power off a host that has no working fence device,
+or that also runs another cluster's primary.
 
 The command overrides one safety rule, fence.primary, which forbids powering off a running
 primary. The audit log records the override. The command treats the host as off only when
 a fence device confirms the power-off. To confirm it manually, use "witnessctl fence confirm-off".
 
-If the fence device has not been tested, the witnesses may not accept its report of a
-power-off at first. The command then keeps waiting, because the failover may continue once
-the primary's lease has expired. The command fails if the primary still renews its lease, or
-if the failover is blocked.
+A power-off report from an untested fence device may not be enough for a failover. In that
+case, the command also waits for the primary's lease to expire. The command fails if the
+primary keeps renewing its lease, or if the failover is blocked.
 
 To choose the new primary, or to fail over a corosync cluster, use
 "witnessctl plan run CLUSTER --failover --to TARGET".

@@ -29,15 +29,16 @@ func (a *app) testFencingCommand() command {
 		changes:  recorded,
 		flags:    a.testFencing,
 		long: `Verify that each fence device powers off the right host. The command cuts the power of
-one replica at a time, powers the replica on, and waits until it has rejoined. To test
-the primary's host, the command then switches over to a replica, and afterward switches back.
+one replica at a time, powers the replica on, and waits until it has rejoined. The command
+then switches over to a replica, tests the former primary's host, and switches back.
 
 Run the test in a maintenance window. Each switchover interrupts writes, and commits wait
 while a synchronous standby is off. If a fence device is misconfigured, the test can power
 off the wrong machine.
 
 Hosts that are already tested are skipped, so an interrupted test can be resumed.
-The witnesses limit how many power-offs a cluster can have in a period (fence_window).
+For safety, the witnesses limit how many hosts of a cluster are powered off within the
+period set by fence_window.
 If that limit is reached, the command waits.
 
 ` + exitHelp,

@@ -26,8 +26,8 @@ pause, witness-agent does not start servers or repair replication, and no host i
 automatically. A switchover is still possible.
 
 Keep the agent on the primary running, because it must still renew the lease. If you
-restart the database server on the primary, it accepts writes again once the agent has
-checked its data.
+restart the database server on the primary, the agent checks the server's data and then
+makes it writable again.
 
 The command returns when every running agent has confirmed maintenance mode.
 

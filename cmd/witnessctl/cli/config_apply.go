@@ -79,9 +79,10 @@ func (ch *change) carriedOut(plan *adminapi.Applied) string {
 const confirmHelp = `Disruptive changes need confirmation. A change is disruptive if it removes the quorum
 device vote, split-brain protection, fencing or DNS names of a running cluster or DNS
 zone. To confirm such a change, type the name of the cluster or zone when prompted. In a
-script, pass that name with --yes NAME. --dry-run lists the changes, and then prints a
-command that you can run to apply them. That command is refused if the configuration has
-changed since the dry run.
+script, pass that name with --yes NAME.
+
+A dry run (--dry-run) lists the changes and prints a command that applies them. That
+command is refused if the configuration has changed since the dry run.
 `
 
 func (a *app) applyCommand() command {
@@ -94,8 +95,8 @@ are not in the files are kept, unless you pass --prune.
 ` + confirmHelp + `
 All errors are reported at once, with file and line. If there is an error, nothing is
 applied. You can edit and apply the output of "witnessctl config show". That output shows
-each secret as asterisks. If you leave the asterisks in place and change none of the device's
-other settings, the device keeps its stored secret.
+each secret as asterisks. If you leave the asterisks in a device's entry, the stored secret
+is kept, provided that the rest of the entry is unchanged.
 
 ` + exitHelp,
 		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'
@@ -258,7 +259,7 @@ func (a *app) configCommand() command {
 				use: "remove KIND/NAME...", args: cobra.MinimumNArgs(1), changes: recorded, flags: a.removeConfig, short: "Remove items from the configuration by name",
 				long: `Remove items from the configuration. Name each item as KIND/NAME, where KIND is one of:
 ` + strings.Join(manifest.Kinds(), ", ") + `.
-An item that other items refer to can be removed only together with them.
+If other items refer to an item, you must remove them in the same command.
 
 ` + confirmHelp + "\n" + exitHelp,
 				example: "  witnessctl config remove host/db4 device/bmc4\n  witnessctl config remove zone/db.example.org --yes db.example.org",

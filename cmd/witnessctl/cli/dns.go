@@ -47,7 +47,7 @@ numbers, and imports nothing.
 				example: "  witnessctl dns export db.example.org > db.example.org.zone",
 			},
 			{
-				use: "pool [POOL]", args: cobra.MaximumNArgs(1), run: a.showPools, short: "Show the targets of health-checked DNS names (pools), and which are in DNS",
+				use: "pool [POOL]", args: cobra.MaximumNArgs(1), run: a.showPools, short: "Show the servers behind each health-checked DNS name (pool)",
 				example: "  witnessctl dns pool\n  witnessctl dns pool web",
 			},
 			{
@@ -64,8 +64,8 @@ numbers, and imports nothing.
   release   End a hold.
   clear     Remove overrides.
 
-Marking a target as down requires --force if the pool would have fewer healthy targets
-than its min_up setting. Even with an override, DNS never returns a target whose host is
+You need --force to mark a target as down if that would leave the pool with fewer than
+min_up healthy targets. Even with an override, DNS never returns a target whose host is
 confirmed off.
 
 ` + exitHelp,
@@ -92,10 +92,9 @@ after a failover. If the name points to a cluster's primary, the test also repor
 that still return an outdated address when the test ends.
 
 --local resolves the name as applications do (with getent), including nscd and /etc/hosts.
-With --local, the command also lists connections to non-primary members that stay open for
-the whole test. If you run it on a former primary, the list shows the clients that have
-not moved to the new primary. If you run it on a client or a proxy, the list shows
-outgoing connections, including intentional connections to a replica. Run the command as
+It also lists connections that stay open to a member other than the primary throughout the
+test. On a former primary, these come from clients that have not moved to the new primary.
+On a client or a proxy, the list can include intentional connections to a replica. Run the command as
 root to see which process owns each connection.
 
 The command exits with 1 unless all tests pass.`,
@@ -103,10 +102,10 @@ The command exits with 1 unless all tests pass.`,
 			},
 			{
 				use: "propagation [NAME]", args: cobra.MaximumNArgs(1), run: a.propagation, short: "Show when resolvers fetched the new DNS response after a change",
-				long: "Lists the resolvers that fetched the new DNS response within ten minutes of a change.\n" +
+				long: "Lists the resolvers that queried a DNS name within ten minutes after its records changed.\n" +
 					"The data comes from each witness in --server.\n\n" +
-					"A resolver is marked as late if it fetched the new response after the old one had expired.\n" +
-					"Either no client asked that resolver earlier, or the resolver caches records for too\n" +
+					"A resolver is marked as late if it took longer than the TTL to fetch the new records.\n" +
+					"A late resolver may just have had no queries, or it may cache records for too\n" +
 					"long. To test a resolver, run `witnessctl dns test`. The output also shows the number\n" +
 					"of late resolvers in each network.",
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",

@@ -30,25 +30,26 @@ func (a *app) dnsKeyCommand() command {
 					"key is ready after two hours. A zone's first key is ready when the earlier, unsigned\n" +
 					"responses have expired from all caches. Once the key is ready, add its DS record to the\n" +
 					"parent zone, or let the parent read the CDS record. The witnesses detect the new DS\n" +
-					"record. They remove the old key after the old DS record has expired from caches.\n\n" +
+					"record automatically. In a rollover, they remove the old key after the old DS record\n" +
+					"has expired from caches.\n\n" +
 					"With --zsk, the command generates a zone signing key (ZSK). The ZSK then signs the\n" +
 					"records, and the existing key signs only the DNSKEY set. Repeat the command to replace\n" +
 					"the ZSK. Replacing the ZSK needs no change in the parent zone.",
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
-				use: "ds-published ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Seen: true}, "TTL of the old DS record in the parent zone, or the longest TTL in the zone if that is longer"),
+				use: "ds-published ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Seen: true}, "the old DS record's TTL or your zone's longest TTL, whichever is longer"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
-every five minutes. Use this command if they cannot query the parent zone. The old key
-is removed after its DS record has expired from caches.`,
+every five minutes. Use this command if they cannot query the parent zone. The witnesses remove
+the previous DNSSEC key after its DS record has expired from caches.`,
 				example: "  witnessctl dns key ds-published db.example.org --ds-ttl 24h",
 			},
 			{
 				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "start"}), short: "Disable DNSSEC for a zone without causing validation failures",
 				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
 					"records. If the parent does not read those records, delete the DS records yourself.\n" +
-					"The witnesses check every name server of the parent zone. They keep signing the zone\n" +
+					"The witnesses query the parent's name servers to detect the deletion. They sign the zone\n" +
 					"until the DS records have expired from caches, and for at least one day. Until then,\n" +
 					"you can undo this with `witnessctl dns key cancel-removal`.\n\n" +
 					"If the zone has already been removed from the configuration, the command deletes its\nkeys immediately.",
@@ -73,7 +74,7 @@ the witnesses one at a time. Only then add the DS record to the parent zone.
 
 By default, the generated key signs all records of the zone, including the DNSKEY set.
 With --zsk, the key is a zone signing key (ZSK), which has no DS record. A zone with a ZSK
-also needs a key signing key (KSK). Mark the KSK with ksk: true in dns.keys.`,
+also needs a key signing key (KSK). Set "ksk: true" on the KSK's entry in the dns.keys setting.`,
 				example: "  witnessctl dns key generate db.example.org --out db.example.org.key",
 			},
 			{

@@ -103,7 +103,7 @@ func (a *app) overridePool(c *cobra.Command) action {
 }
 
 func forFlag(c *cobra.Command) *time.Duration {
-	span := c.Flags().Duration("for", 0, "duration of the override (default: until it is cleared)")
+	span := c.Flags().Duration("for", 0, "how long the change stays in effect (default: until you clear it)")
 	_ = c.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
 	return span
 }

@@ -50,7 +50,7 @@ this host is off.
 fence device is never used, because a reset cannot be verified. The command is refused in
 the same cases as "witnessctl fence off", for example if the host runs an active primary.
 If the power-off is confirmed but the power-on fails, the command prints the failure but
-still exits with 0. The host may then still be off.
+still exits with 0. Exit code 0 therefore does not prove that the host is on again.
 
 ` + exitHelp,
 				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
@@ -82,8 +82,8 @@ not become the primary. A request that is not approved within approval_timeout i
 			},
 			{
 				use: "cancel REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("cancel"), short: "Cancel a request that has not been sent to a fence device yet",
-				long: `Cancel a fencing request that is waiting for an approval, for another action to finish, or
-for the fence device to respond for the first time. You can also cancel a switchover that has
+				long: `Cancel a fencing request that is still waiting for an approval, for another action to finish,
+or for an unreachable fence device. You can also cancel a switchover that has
 not started. The exit code is 0 only if the request was canceled before it changed anything.
 
 ` + exitHelp,

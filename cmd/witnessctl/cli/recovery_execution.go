@@ -34,9 +34,8 @@ func (a *app) executionCommand() command {
 			{use: "deny ID", args: one, changes: needsReason, flags: a.answerGate("deny"), short: "Deny the approval that an execution is waiting for", example: "  witnessctl execution deny 412 --reason 'not before the sale is over'"},
 			{
 				use: "pause ID", args: one, changes: needsReason, run: a.pauseExecution, short: "Pause an execution for up to one hour",
-				long: `Running steps finish, but no new steps start. The exception is an execution that has already
-paused client connections or started a switchover. That execution continues until the
-clients can reach the primary again.
+				long: `Running steps finish, but no new steps start. However, if the execution is already holding
+client connections or switching over, it continues until clients can reach the primary again.
 
 The execution is aborted if it has been paused for a total of one hour. It is also aborted
 if one of its clusters fails over during the pause.`,
@@ -47,8 +46,8 @@ if one of its clusters fails over during the pause.`,
 				use: "abort ID", args: one, changes: needsReason, flags: a.abortExecution, short: "Abort an execution (works without a quorum)",
 				long: `If a switchover or failover has already started, the abort lets it finish. The abort then
 resumes any client connections that are paused at a proxy, and restores any lowered DNS TTLs.
-If the witnesses have no quorum, the witness that you contact still resumes the connections.
-It records the abort when the quorum is back.`,
+The connections are resumed even if the witnesses have no quorum. In that case, the abort is
+recorded once the quorum is back.`,
 				example: "  witnessctl execution abort 412 --rollback --reason 'errors in Dublin'",
 			},
 			{

@@ -54,8 +54,8 @@ func (a *app) switchoverCommand() command {
 			"`witnessctl plan show CLUSTER`.\n\n" +
 			"You do not need this command if the primary is down, because the witnesses then fail\n" +
 			"over automatically. If that failover is delayed, run `witnessctl cluster explain CLUSTER`.\n\n" +
-			"For a cluster that runs under witness-agent, the switchover is refused if every member\n" +
-			"lacks some of the last primary's writes. To switch over anyway and lose those writes,\n" +
+			"In a cluster that runs under witness-agent, the switchover is refused if no member has\n" +
+			"all the writes of the most recent primary. To switch over anyway and lose those writes,\n" +
 			"add --to MEMBER --override lease.behind.\n\n" + runHelp,
 		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n  witnessctl switchover shop --to dublin --dry-run\n  witnessctl switchover shop --to pg2 --reason 'new disks' --ticket CHG-4711",
 	}

@@ -47,8 +47,9 @@ authority (CA) of the witness cluster, the witness's certificate and configurati
 and an admin certificate for witnessctl.
 
 With systemd, the command enables and starts the witness, waits until it is the Raft
-leader, and prints the join commands for two more machines. Without systemd, with
---no-start or with another --dir, start witnessd yourself. Then add more witnesses with
+leader, and prints the join commands for two more machines. You must start witnessd
+yourself if the machine has no systemd, or if you pass --no-start or a non-default --dir.
+Once witnessd is running, add more witnesses with
 ` + "`witnessctl witness invite`" + `.
 
 To prepare all witnesses at once, give --witness once for each of them. The command then

@@ -43,8 +43,8 @@ cluster that issued the token.
 
 With systemd, the command enables and starts the witness, and waits until it is a voter.
 You must start witnessd yourself if the machine has no systemd, or if you pass --no-start or
-a non-default --dir. The existing witnesses add the new witness automatically. It becomes
-a voter once it has copied the Raft log.
+a non-default --dir. Once it is running, the new witness joins automatically. It becomes
+a voter after it has copied the Raft log.
 
 After the join, witnessctl on this machine authenticates with the new witness's
 certificate. That identity has read access and can remove its own witness, but cannot make
@@ -52,9 +52,8 @@ other changes. To make changes, use your own token or certificate. An admin can 
 certificate with
 ` + "`witnessctl cert issue NAME --out NAME`" + `.
 
-Exit code 2 means that retrying will not help. One possible cause is a token that is invalid,
-expired, already used or from another witness cluster. The other is a witness name or address
-that is already in use.`,
+Exit code 2 means that retrying will not help. The token may be invalid, expired, already
+used or from another witness cluster. The witness's name or address may also be in use already.`,
 		example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south",
 	}
 }

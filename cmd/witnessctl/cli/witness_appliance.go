@@ -39,16 +39,16 @@ unhealthy_timeout (see docs/guides/appliance.md). Settings that you omit are unc
 An empty value, as in ntp=, restores the default. If a setting has several values,
 separate them with commas.
 
-The appliance tries the new settings, and keeps them only if three checks pass. The
-servers that the settings name, such as DNS and NTP servers, must respond. The witness
-must be part of the quorum. This command must be able to reach the appliance again. If the
+The appliance tries the new settings, and keeps them only if three checks pass. First,
+the configured servers, such as DNS and NTP servers, must respond. Second, the appliance's
+witness must be in the quorum. Third, witnessctl must be able to reconnect to the appliance. If the
 checks do not pass, or if you interrupt this command, the appliance restores its old
 settings after --timeout.
 
 Changing address, interface, bond or vlan makes the witness unreachable for a few
 seconds. If the address changes, Quorate updates it in the list of witnesses, in the witness's
-certificate and in the name server records. You must update the witness's address in the
-clients on the database hosts yourself, and
+certificate and in the name server records. Quorate does not update clients such as
+Patroni, so change the address there yourself.
 ` + "`witnessctl doctor`" + ` reminds you to do so.
 
 The exit code is 2 if the change was refused, and 1 if it was rolled back.`,

@@ -33,7 +33,7 @@ func (a *app) consoleCommand() command {
 server (RFC 5424) until the command is stopped. An appliance runs this command when its
 syslog setting is configured.
 
-While the server is unreachable, the lines stay in the kernel's buffer. If the buffer
+While the server is unreachable, unsent log lines stay in the kernel's buffer. If the buffer
 fills up, the oldest lines are lost, and their number is reported to the server.`,
 		example: "  witnessctl appliance forward-log 'udp 10.0.1.5'\n  witnessctl appliance forward-log 'tcp siem.example.org:1514'",
 	}

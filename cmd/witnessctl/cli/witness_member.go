@@ -45,7 +45,7 @@ cause the command to exit with 2.`,
 				long: `Adds a running witness that has "join: true" in witnessd.yaml. The witness becomes a voter
 once it has copied the Raft log. You can safely repeat the command while the log is being
 copied. While another witness is down, the new witness may have to stay a non-voter. It
-gets its vote only when the witnesses could keep their quorum without it.
+becomes a voter only when the quorum would not depend on it.
 
 A witness that has lost its disk must join under a new name, so that it cannot vote
 twice in the same election.`,
@@ -66,14 +66,14 @@ If the command is interrupted, run it again to continue.`,
 				use: "set-address NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(updateMember), short: "Update the address of a witness",
 				long: `Tells the other witnesses to use a new address for a witness. The witness keeps its
 Raft log and stays a voter. If it does not respond at the new address, nothing is changed.
-You usually do not need this command. If you put the new address in the witness's own
-witnessd.yaml, the other witnesses learn it automatically.`,
+Usually it is enough to put the new address in the witness's own witnessd.yaml, because
+the other witnesses then learn it automatically.`,
 				example: "  witnessctl witness set-address w3 10.0.3.12:7400 --reason 'new uplink'",
 			},
 			{
 				use: "remove NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(removeMember), short: "Remove a witness permanently",
-				long: `Removes a witness from the witness cluster. If it is the Raft leader, it transfers the
-leadership first. Its name can never be used again.
+				long: `Removes a witness from the witness cluster. If that witness is the Raft leader, it first
+hands over the leadership. Its name can never be used again.
 
 The removal is refused if it would break the quorum. It is also refused if the remaining
 witnesses could not tolerate a failure, unless you add --override witness.spare.`,

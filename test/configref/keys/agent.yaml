@@ -48,7 +48,7 @@
   example: 7412
 
 - key: leases
-  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker` or `script`. The file needs at least one entry in `leases` or `tasks`."
+  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker` or `script`. `agent.yaml` must have at least one entry in `leases` or `tasks`."
 - key: leases[].name
   text: The name of a cluster of the kind `lease`.
   required: true
@@ -115,7 +115,7 @@
   text: The addresses and networks that can connect while the server is a replica. Other clients are rejected.
   example: [10.0.5.0/24]
 - key: leases[].mariadb.replication
-  text: The account that replicas and agents use to connect to other members.
+  text: The MariaDB account that replicas and agents use to connect to the cluster's other servers.
   required: true
 - key: leases[].mariadb.replication.user
   text: The name of the replication account.
@@ -185,7 +185,7 @@
 - key: leases[].redis.discard_diverged_data
   like: leases[].valkey.discard_diverged_data
 - key: leases[].pacemaker
-  text: The driver for Pacemaker resources. A resource may run only on the node or at the site to which the witnesses have granted the lease.
+  text: The driver for Pacemaker resources. The witnesses grant a lease to one node or site, and the resources may run only there.
 - key: leases[].pacemaker.ticket
   text: The Pacemaker ticket that the agent grants while this node holds the lease. With a ticket, the witnesses choose the site that runs the resources. Without a ticket, Pacemaker chooses the node, and the agent requests the lease when Pacemaker starts the resource.
   typical: true
@@ -215,7 +215,7 @@
   text: Programs that verify the result of a command. Give each program the same name as its entry in `commands`. The program runs after the command has succeeded, and the step fails if the program fails.
   example: {flush-cache: [/usr/local/bin/cache-is-empty]}
 - key: tasks[].pacemaker
-  text: Allows a recovery plan to move Pacemaker resources through this agent during a switchover.
+  text: Lets this agent move Pacemaker resources when a recovery plan runs a switchover.
 - key: tasks[].pacemaker.resources
   text: The IDs of the primitives, groups or promotable clones to move. Colocated resources follow them.
   required: true

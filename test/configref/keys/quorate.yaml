@@ -466,7 +466,7 @@
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
-  text: Documents that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. A host can fence itself with its watchdog even if you do not configure this device.
+  text: Records in the configuration that a host has a watchdog. This device is for information only, and Quorate never uses it to confirm that the host is off. Watchdog self-fencing works without this entry.
 - key: devices[].settings(watchdog).timeout
   text: "The timeout of the watchdog, as shown by `wdctl`, from 1s to 10m. With `on_unconfirmed_fencing: lease-expiry`, the cluster's `self_fencing_margin` must be at least this long."
   required: true
@@ -1276,7 +1276,7 @@
   like: devices[].settings(redfish).spki_sha256
 
 - key: checks
-  text: Synthetic checks, with which every witness tests a service as a client would. A failing check raises an alert, but does not cause a failover. You can configure up to 1,000 checks.
+  text: Health checks in which every witness connects to a service like a real client. A failing check raises an alert, but does not cause a failover. You can configure up to 1,000 checks.
 - key: checks[].name
   text: The name of the check.
   required: true
@@ -1459,7 +1459,7 @@
   example: 170h
 
 - key: endpoints
-  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. For a database endpoint, Quorate runs a synthetic client. This test client writes to the database continuously to measure downtime (RTO) and data loss (RPO). A cluster can have only one synthetic client.
+  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. For a database endpoint, Quorate runs a test client (synthetic client) that writes continuously to measure downtime (RTO) and data loss (RPO). A cluster can have only one synthetic client.
 - key: endpoints[].name
   text: The name of the endpoint.
   required: true
@@ -1695,7 +1695,7 @@
   like: devices[].settings(redfish).spki_sha256
 
 - key: endpoints[].settings(backup)
-  text: Adds a database backup step to the recovery plan that Quorate creates automatically for the cluster. `witness-agent` runs the backup.
+  text: Adds a database backup step to the cluster's automatically created recovery plan. `witness-agent` runs the backup.
 - key: endpoints[].settings(backup).host
   text: The host whose agent runs the backup.
   typical: true
@@ -1792,7 +1792,7 @@
   example: 5m
 
 - key: freezes
-  text: Periods in which planned changes are not allowed. During a freeze, recovery plans cannot run planned switchovers or power hosts off, unless an operator overrides the freeze. Automatic failovers continue.
+  text: Periods in which planned changes are not allowed. Unless an operator overrides the freeze, recovery plans can neither run planned switchovers nor power off hosts. Automatic failovers continue.
 - key: freezes[].name
   text: The name of the freeze.
   required: true
@@ -1810,7 +1810,7 @@
   example: Year-end closing
 
 - key: rules
-  text: Safety rules that you define for recovery plans. A plan checks these rules before it switches a cluster over or powers off a host. Each rule sets either a `precondition`, which must be true before a step starts, or an `invariant`, which the step must not make false. Rules do not block automatic failovers.
+  text: Safety rules that you define for recovery plans. A plan checks these rules before it switches a cluster over or powers off a host. Each rule is either a `precondition` or an `invariant`. A precondition must be true before a step starts. An invariant is a condition that the step must not break. Rules do not block automatic failovers.
 - key: rules[].name
   text: The name of the rule.
   required: true

@@ -221,7 +221,7 @@
   example: [db.example.org]
 
 - key: tls
-  text: The certificate of this witness, if it comes from your own CA. By default, the witness uses the certificate in the directory `identity`, which `witnessctl init` or `witnessctl join` creates next to `witnessd.yaml`.
+  text: Makes this witness use a TLS certificate from your own CA. By default, the witness uses the certificate in the directory `identity`, which `witnessctl init` or `witnessctl join` creates next to `witnessd.yaml`.
   default_text: the files in `identity/`
 - key: tls.ca
   text: A PEM file with the CA that verifies witnesses and clients.
