@@ -28,8 +28,8 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	next.wire()
 	a := &applier{Tx: entry.Tx{State: &next.Log, Entry: e}, State: &next}
 	a.Rooms = a
-	if c, ok := e.Cmd.(Attributed); ok {
-		a.Entry.Cmd, a.Who = c.Cmd, &c.Who
+	if c, ok := e.Cmd.(AttributedCommand); ok {
+		a.Entry.Cmd, a.Who = c.Cmd, &c.Attribution
 	}
 	next.Index, next.Term = e.Index, e.Term
 	next.Now = max(s.Now, e.Stamp.Time)

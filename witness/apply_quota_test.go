@@ -39,7 +39,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		l := memlog.TwoSites(t)
 		l.Must(l.Principal("ann", access.Person, "operator"), l.Principal("bob", access.Person, "operator"))
 		overQuota := func(principal string, cmd entry.Command) bool {
-			err := l.Do(witness.Attributed{Who: entry.Attribution{Principal: principal}, Cmd: cmd}).Err
+			err := l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: principal}, Cmd: cmd}).Err
 			return err != nil && err.Rule == witness.RuleQuota
 		}
 		for range 150 {
@@ -58,7 +58,7 @@ func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
 	l := memlog.TwoSites(t)
 	l.Must(l.Principal("nodes", access.Program, "fencer cluster=crm"))
 	send := func(cmd entry.Command) *entry.Error {
-		return l.Do(witness.Attributed{Who: entry.Attribution{Principal: "nodes"}, Cmd: cmd}).Err
+		return l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: "nodes"}, Cmd: cmd}).Err
 	}
 	off := func(host, requester string) entry.Command {
 		return cluster.RequestCmd{Request: cluster.Request{

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Kind returns the name under which a command stands in the log.
-func Kind(c entry.Command) string { return c.CommandName() }
+// CommandName returns the name under which a command stands in the log.
+func CommandName(c entry.Command) string { return c.CommandName() }
 
 // envelope is the log form of a command.
 type envelope struct {
@@ -110,14 +110,14 @@ func decodeAny(raw []byte) (entry.Command, entry.Stamp, error) {
 	return c, s, nil
 }
 
-// Attributed is a command together with who gave it, and why. Each of its events
+// AttributedCommand is a command together with who gave it, and why. Each of its events
 // has both.
-type Attributed struct {
-	Who entry.Attribution
-	Cmd entry.Command // an entry.Attributable
+type AttributedCommand struct {
+	Attribution entry.Attribution
+	Cmd         entry.Command // an entry.Attributable
 }
 
-func (Attributed) CommandName() string { return "attributed" }
+func (AttributedCommand) CommandName() string { return "attributed" }
 
 // Attribute adds the author in ctx to a command that an operator can give. It returns other commands unchanged.
 func Attribute(ctx context.Context, c entry.Command) entry.Command {
@@ -125,7 +125,7 @@ func Attribute(ctx context.Context, c entry.Command) entry.Command {
 	if _, ok := c.(entry.Attributable); !ok || who == nil || *who == (entry.Attribution{}) {
 		return c
 	}
-	return Attributed{who.Clipped(), c}
+	return AttributedCommand{who.Clipped(), c}
 }
 
 type attributedJSON struct {
@@ -135,16 +135,16 @@ type attributedJSON struct {
 }
 
 // MarshalJSON writes the command with its kind.
-func (c Attributed) MarshalJSON() ([]byte, error) {
+func (c AttributedCommand) MarshalJSON() ([]byte, error) {
 	raw, err := json.Marshal(c.Cmd)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(attributedJSON{c.Who, c.Cmd.CommandName(), raw})
+	return json.Marshal(attributedJSON{c.Attribution, c.Cmd.CommandName(), raw})
 }
 
 // UnmarshalJSON reads it, and refuses what people do not command.
-func (c *Attributed) UnmarshalJSON(raw []byte) error {
+func (c *AttributedCommand) UnmarshalJSON(raw []byte) error {
 	var in attributedJSON
 	if err := json.Unmarshal(raw, &in); err != nil {
 		return err
@@ -160,14 +160,14 @@ func (c *Attributed) UnmarshalJSON(raw []byte) error {
 	if _, ok := cmd.(entry.Attributable); !ok {
 		return fmt.Errorf("a command of kind %q cannot have an author", in.Kind)
 	}
-	c.Who, c.Cmd = in.Who, cmd
+	c.Attribution, c.Cmd = in.Who, cmd
 	return nil
 }
 
 // IsAttributable says whether a command is in the name of a person or a program, who waits
 // for the answer.
 func IsAttributable(c entry.Command) bool {
-	if a, ok := c.(Attributed); ok {
+	if a, ok := c.(AttributedCommand); ok {
 		c = a.Cmd
 	}
 	_, ok := c.(entry.Attributable)

@@ -21,14 +21,14 @@ import (
 // Config is what operators declare: who is there and which policy holds. It is
 // applied as a whole, versioned in the log, and the same on every witness.
 type Config struct {
-	Sites    []host.Site           `json:"sites,omitempty" yaml:"sites,omitempty"`
-	Devices  []host.Device         `json:"devices,omitempty" yaml:"devices,omitempty"`
-	Hosts    []host.Host           `json:"hosts,omitempty" yaml:"hosts,omitempty"`
-	Clusters []cluster.ClusterSpec `json:"clusters,omitempty" yaml:"clusters,omitempty"`
-	Tiers    []Tier                `json:"tiers,omitempty" yaml:"tiers,omitempty"`
-	Zones    []zone.ZoneSpec       `json:"zones,omitempty" yaml:"zones,omitempty"`
-	Pools    []pool.PoolSpec       `json:"pools,omitempty" yaml:"pools,omitempty"`
-	External []zone.ExternalSpec   `json:"external_records,omitempty" yaml:"external_records,omitempty"`
+	Sites           []host.Site           `json:"sites,omitempty" yaml:"sites,omitempty"`
+	Devices         []host.Device         `json:"devices,omitempty" yaml:"devices,omitempty"`
+	Hosts           []host.Host           `json:"hosts,omitempty" yaml:"hosts,omitempty"`
+	Clusters        []cluster.ClusterSpec `json:"clusters,omitempty" yaml:"clusters,omitempty"`
+	Tiers           []Tier                `json:"tiers,omitempty" yaml:"tiers,omitempty"`
+	Zones           []zone.ZoneSpec       `json:"zones,omitempty" yaml:"zones,omitempty"`
+	Pools           []pool.PoolSpec       `json:"pools,omitempty" yaml:"pools,omitempty"`
+	ExternalRecords []zone.ExternalSpec   `json:"external_records,omitempty" yaml:"external_records,omitempty"`
 
 	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of external records
 
@@ -65,8 +65,8 @@ func (c *Config) HasZone(name string) bool {
 	return slices.ContainsFunc(c.Zones, func(z zone.ZoneSpec) bool { return textutil.FQDN(z.Name) == name })
 }
 
-// HasNames says whether DNS answers for anything, here or elsewhere.
-func (c *Config) HasNames() bool { return len(c.Zones)+len(c.External) > 0 }
+// HasDNSNames says whether DNS answers for anything, here or elsewhere.
+func (c *Config) HasDNSNames() bool { return len(c.Zones)+len(c.ExternalRecords) > 0 }
 
 // configIndex finds the things of one configuration by name.
 type configIndex struct {
@@ -157,8 +157,8 @@ func (c *Config) Collector(name string) *audit.Collector {
 	return nil
 }
 
-// Alerting returns what is declared about alerts.
-func (c *Config) Alerting() alert.Declared {
+// AlertConfig returns what is declared about alerts.
+func (c *Config) AlertConfig() alert.Declared {
 	return alert.Declared{Policy: c.Alerts, Receivers: c.Receivers, Checks: c.Checks}
 }
 
@@ -250,11 +250,11 @@ func (c *Config) Validate(drivers map[string]bool) []host.Fault {
 	validateTiers(v, c)
 	recovery.Validate(v, c, c.Clusters)
 	drill.Validate(v, c, c.Drills, c.leased)
-	alert.Validate(v, c.Alerting())
+	alert.Validate(v, c.AlertConfig())
 	audit.Validate(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)
-	zone.ValidateExternal(v, c.External)
+	zone.ValidateExternal(v, c.ExternalRecords)
 	return v.Faults
 }
 
@@ -268,8 +268,8 @@ func (c *Config) WitnessSite(name string) string {
 	return ""
 }
 
-// Risks returns, by host, what a single failure would take away from its fencing.
-func (c *Config) Risks() map[string][]host.Risk {
+// FencingRisks returns, by host, what a single failure would take away from its fencing.
+func (c *Config) FencingRisks() map[string][]host.Risk {
 	powers := map[string][]string{} // device → witnesses
 	for _, w := range c.Witnesses {
 		for _, d := range w.PoweredBy {
@@ -281,7 +281,7 @@ func (c *Config) Risks() map[string][]host.Risk {
 
 // Warnings returns the risks as places in the document.
 func (c *Config) Warnings() []host.Fault {
-	risks := c.Risks()
+	risks := c.FencingRisks()
 	out := append(host.OpenDoors(c.Devices), member.PlacementWarnings(c.Witnesses)...)
 	for i := range c.Hosts {
 		for _, r := range risks[c.Hosts[i].Name] {

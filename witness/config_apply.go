@@ -16,15 +16,15 @@ import (
 
 // Configure replaces the declared configuration. Base is the version that
 // the author saw; zero means "whatever is there". Confirmed has the names of
-// everything that loses something by it while it runs: see State.Losses.
+// everything that loses something by it while it runs: see State.ConfigLosses.
 type Configure struct {
-	Config    Config   `json:"config"`
-	Base      uint64   `json:"base,omitempty"`
-	By        string   `json:"by,omitempty"`
-	Confirmed []string `json:"confirmed,omitempty"`
+	Config          Config   `json:"config"`
+	BaseVersion     uint64   `json:"base,omitempty"`
+	By              string   `json:"by,omitempty"`
+	ConfirmedLosses []string `json:"confirmed,omitempty"`
 
-	// Last ends an edit that stands for the long lists of Config: see State.ConfigEntries.
-	Last *ConfigPart `json:"last,omitempty"`
+	// LastPart ends an edit that stands for the long lists of Config: see State.ConfigCommands.
+	LastPart *ConfigPart `json:"last,omitempty"`
 }
 
 func (Configure) CommandName() string { return "configure" }
@@ -43,7 +43,7 @@ var (
 
 // configure replaces the configuration as a whole, or changes nothing.
 func (tx *applier) configure(cmd Configure) {
-	if cmd.Last != nil {
+	if cmd.LastPart != nil {
 		tx.configureEdited(cmd)
 	} else {
 		tx.replaceConfig(cmd)
@@ -51,8 +51,8 @@ func (tx *applier) configure(cmd Configure) {
 }
 
 func (tx *applier) replaceConfig(cmd Configure) {
-	if cmd.Base != 0 && cmd.Base != tx.State.ConfigVersion {
-		tx.Err = tx.State.staleBase(cmd.Base)
+	if cmd.BaseVersion != 0 && cmd.BaseVersion != tx.State.ConfigVersion {
+		tx.Err = tx.State.staleBase(cmd.BaseVersion)
 		return
 	}
 	cfg := cmd.Config.Indexed()
@@ -68,7 +68,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		tx.Err = err
 		return
 	}
-	if names := host.Unconfirmed(tx.State.Losses(cfg), cmd.Confirmed); len(names) > 0 {
+	if names := host.Unconfirmed(tx.State.ConfigLosses(cfg), cmd.ConfirmedLosses); len(names) > 0 {
 		tx.Err = entry.Refusedf(api.RuleConfirm,
 			"the configuration was not applied. It would disrupt these services or weaken their protection: %s. "+
 				"To apply it anyway, confirm each service by name",
@@ -93,15 +93,15 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	})
 }
 
-// Losses returns what services that run now would lose by a configuration, clusters first. It
+// ConfigLosses returns what services that run now would lose by a configuration, clusters first. It
 // looks at nothing else that changes, nor at what [State.Apply] would refuse in any case.
-func (s *State) Losses(next *Config) []host.Loss {
+func (s *State) ConfigLosses(next *Config) []host.Loss {
 	var l host.Losses
 	next = next.Indexed()
 	s.Registry.Losses(&l, next, next.Clusters)
 	s.ZoneLosses(&l, s.Config.Zones, next.Zones)
 	s.Table.Losses(&l, next.Pools)
-	s.ExternalLosses(&l, next.External)
+	s.ExternalLosses(&l, next.ExternalRecords)
 	return l.Found
 }
 

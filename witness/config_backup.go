@@ -13,10 +13,10 @@ import (
 // them writes one to its own disk.
 type BackupSpec struct {
 	Recipients []string       `json:"recipients" yaml:"recipients"`                       // public keys of age
-	Every      entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`       // default 24h
+	Interval   entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`       // default 24h
 	Keep       int            `json:"keep,omitempty" yaml:"keep,omitempty"`               // newest copies on each witness; default 7
 	MaxAge     entry.Duration `json:"max_age,omitempty" yaml:"max_age,omitempty"`         // of a copy; default: none is too old
-	AlarmAfter entry.Duration `json:"alert_after,omitempty" yaml:"alert_after,omitempty"` // without a success; default: three times every
+	AlertAfter entry.Duration `json:"alert_after,omitempty" yaml:"alert_after,omitempty"` // without a success; default: three times every
 }
 
 // Defaults of a BackupSpec.
@@ -27,31 +27,31 @@ const (
 )
 
 func (b *BackupSpec) declared() bool {
-	return len(b.Recipients) > 0 || b.Every != 0 || b.Keep != 0 || b.MaxAge != 0 || b.AlarmAfter != 0
+	return len(b.Recipients) > 0 || b.Interval != 0 || b.Keep != 0 || b.MaxAge != 0 || b.AlertAfter != 0
 }
 
-// Interval returns how often a backup is written.
-func (b *BackupSpec) Interval() time.Duration {
-	if b.Every > 0 {
-		return time.Duration(b.Every)
+// EffectiveInterval returns how often a backup is written.
+func (b *BackupSpec) EffectiveInterval() time.Duration {
+	if b.Interval > 0 {
+		return time.Duration(b.Interval)
 	}
 	return defaultBackupEvery
 }
 
-// Copies returns how many backups each witness keeps.
-func (b *BackupSpec) Copies() int {
+// EffectiveKeep returns how many backups each witness keeps.
+func (b *BackupSpec) EffectiveKeep() int {
 	if b.Keep > 0 {
 		return b.Keep
 	}
 	return defaultBackupKeep
 }
 
-// Late returns how old the newest backup may get before that is an alarm.
-func (b *BackupSpec) Late() time.Duration {
-	if b.AlarmAfter > 0 {
-		return time.Duration(b.AlarmAfter)
+// EffectiveAlertAfter returns how old the newest backup may get before that is an alarm.
+func (b *BackupSpec) EffectiveAlertAfter() time.Duration {
+	if b.AlertAfter > 0 {
+		return time.Duration(b.AlertAfter)
 	}
-	return 3 * b.Interval()
+	return 3 * b.EffectiveInterval()
 }
 
 func validateBackup(v *host.Validator, b *BackupSpec) {
@@ -69,13 +69,13 @@ func validateBackup(v *host.Validator, b *BackupSpec) {
 		}
 	}
 	switch {
-	case b.Every != 0 && time.Duration(b.Every) < minBackupEvery:
+	case b.Interval != 0 && time.Duration(b.Interval) < minBackupEvery:
 		v.Add("backup", "the backup `interval` must be at least %s", minBackupEvery)
 	case b.Keep < 0 || b.Keep > 1000:
 		v.Add("backup", "`keep`, the number of backups to keep, must be at most 1000 and must not be negative")
 	case b.MaxAge < 0:
 		v.Add("backup", "`max_age` of the backups must not be negative")
-	case b.AlarmAfter < 0:
+	case b.AlertAfter < 0:
 		v.Add("backup", "`alert_after` of the backups must not be negative")
 	}
 }

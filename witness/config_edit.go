@@ -37,10 +37,10 @@ const (
 	spliceBytes = 32        // of a splice without what it adds, at most
 )
 
-// ConfigEntries returns the commands that do what c does to this state, in their order; the last one
+// ConfigCommands returns the commands that do what c does to this state, in their order; the last one
 // puts all of it into effect. They have only what differs, and each may be proposed again if its
 // answer was lost: id, which nobody has used, makes it count once.
-func (s *State) ConfigEntries(c Configure, id string) []entry.Command {
+func (s *State) ConfigCommands(c Configure, id string) []entry.Command {
 	old, next, e := s.Config.Indexed(), &c.Config, &editor{}
 	at := old.lookup()
 	editList(e, &e.last.Devices, old.Devices, next.Devices, at.devices, deviceName)
@@ -51,9 +51,9 @@ func (s *State) ConfigEntries(c Configure, id string) []entry.Command {
 	next.Devices, next.Hosts, next.Clusters, next.Zones, next.Pools, next.index = nil, nil, nil, nil, nil, nil
 	var out []entry.Command
 	for i, edit := range e.full {
-		out = append(out, ConfigPart{ID: id, Base: s.ConfigVersion, Number: i, Edit: edit})
+		out = append(out, ConfigPart{ID: id, BaseVersion: s.ConfigVersion, Number: i, Edit: edit})
 	}
-	c.Base, c.Last = s.ConfigVersion, &ConfigPart{ID: id, Base: s.ConfigVersion, Number: len(e.full), Edit: e.last}
+	c.BaseVersion, c.LastPart = s.ConfigVersion, &ConfigPart{ID: id, BaseVersion: s.ConfigVersion, Number: len(e.full), Edit: e.last}
 	return append(out, c)
 }
 
@@ -125,20 +125,20 @@ func splice[T any](to *[]T, old []T, edits []ConfigEdit, list func(ConfigEdit) [
 }
 
 // ConfigPart is a piece of a change of the configuration. It has no effect until a [Configure] brings
-// the last one; see [State.ConfigEntries].
+// the last one; see [State.ConfigCommands].
 type ConfigPart struct {
-	ID     string     `json:"id"`               // of the change
-	Base   uint64     `json:"base,omitempty"`   // the version that is edited; 0 = none was ever set
-	Number int        `json:"number,omitempty"` // how many parts came before
-	Edit   ConfigEdit `json:"edit"`
+	ID          string     `json:"id"`               // of the change
+	BaseVersion uint64     `json:"base,omitempty"`   // the version that is edited; 0 = none was ever set
+	Number      int        `json:"number,omitempty"` // how many parts came before
+	Edit        ConfigEdit `json:"edit"`
 }
 
 func (ConfigPart) CommandName() string { return "config-part" }
 
 // configChanges is what a state knows of changes by their ids. Its lists are replaced, never changed.
 type configChanges struct {
-	Drafts []configDraft   `json:"config_drafts,omitempty"` // the one that has waited longest first
-	Taken  []configReceipt `json:"config_taken,omitempty"`  // the latest ones that took effect
+	Drafts  []configDraft   `json:"config_drafts,omitempty"` // the one that has waited longest first
+	Applied []configReceipt `json:"config_taken,omitempty"`  // the latest ones that took effect
 }
 
 type configDraft struct {
@@ -174,8 +174,8 @@ func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error
 		return nil, entry.Errorf(entry.CodeInvalid,
 			"the configuration change is too large (more than %d upload parts). Apply fewer files at a time",
 			maxParts)
-	case p.Base != s.ConfigVersion:
-		return nil, s.staleBase(p.Base)
+	case p.BaseVersion != s.ConfigVersion:
+		return nil, s.staleBase(p.BaseVersion)
 	case p.Number > len(edits):
 		return nil, entry.Errorf(entry.CodeConflict,
 			"the configuration was not applied, because its upload timed out. Apply it again")
@@ -208,7 +208,7 @@ func (tx *applier) configPart(p ConfigPart) {
 
 // configureEdited puts a change together, and applies it as if it had come whole.
 func (tx *applier) configureEdited(c Configure) {
-	p, taken := c.Last, tx.State.changes.Taken
+	p, taken := c.LastPart, tx.State.changes.Applied
 	if i := slices.IndexFunc(taken, func(r configReceipt) bool { return r.ID == p.ID }); i >= 0 {
 		tx.ID = taken[i].Version
 		return
@@ -223,12 +223,12 @@ func (tx *applier) configureEdited(c Configure) {
 	if c.Config, fits = c.Config.edited(tx.State.Config, append(edits, p.Edit)); !fits || p.Number != len(edits) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"the configuration was not applied. "+
-				"The uploaded change is incomplete or does not match version %d of the stored configuration", p.Base)
+				"The uploaded change is incomplete or does not match version %d of the stored configuration", p.BaseVersion)
 		return
 	}
 	tx.Entry.Cmd = c // a refusal tells of all that was asked for
 	if tx.replaceConfig(c); tx.Err == nil {
-		tx.State.changes.Taken = append(slices.Clone(taken[max(0, len(taken)-keepReceipts+1):]), configReceipt{p.ID, tx.ID})
+		tx.State.changes.Applied = append(slices.Clone(taken[max(0, len(taken)-keepReceipts+1):]), configReceipt{p.ID, tx.ID})
 	}
 }
 

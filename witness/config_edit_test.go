@@ -44,13 +44,13 @@ func logged(t testing.TB, s *State, limit int, cmds ...entry.Command) *State {
 
 func withClusters(t testing.TB, n int) *State {
 	s := logged(t, New(), 100, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-	return logged(t, s, partBytes, s.ConfigEntries(Configure{Config: manyClusters(n)}, "first")...)
+	return logged(t, s, partBytes, s.ConfigCommands(Configure{Config: manyClusters(n)}, "first")...)
 }
 
 func TestTheLogCarriesWhatChanges(t *testing.T) {
 	s, cfg := withClusters(t, 2000), manyClusters(2000)
 	cfg.Clusters[700].Fast = cluster.FastObserve
-	if s = logged(t, s, 500, s.ConfigEntries(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.Fast != cluster.FastObserve {
+	if s = logged(t, s, 500, s.ConfigCommands(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.Fast != cluster.FastObserve {
 		t.Error("it is not changed")
 	}
 }
@@ -62,7 +62,7 @@ func TestAnEditDoesWhatTheWholeDoes(t *testing.T) {
 		cfg, before := manyClusters(n), s.ConfigVersion
 		rng.Shuffle(n, func(a, b int) { cfg.Hosts[a], cfg.Hosts[b] = cfg.Hosts[b], cfg.Hosts[a] })
 		cfg.Clusters = slices.DeleteFunc(cfg.Clusters, func(cluster.ClusterSpec) bool { return rng.IntN(9) == 0 })
-		cmds := s.ConfigEntries(Configure{Config: cfg}, fmt.Sprint(i))
+		cmds := s.ConfigCommands(Configure{Config: cfg}, fmt.Sprint(i))
 		for _, part := range cmds[:len(cmds)-1] {
 			raw, _ := logged(t, s, partBytes, part, part).Marshal()
 			if s, _ = Unmarshal(raw); s.ConfigVersion != before {
@@ -71,7 +71,7 @@ func TestAnEditDoesWhatTheWholeDoes(t *testing.T) {
 		}
 		whole := logged(t, s, 8<<20, Configure{Config: cfg})
 		s = logged(t, s, partBytes, cmds[len(cmds)-1])
-		if whole.changes.Taken = s.changes.Taken; whole.Hash() != s.Hash() {
+		if whole.changes.Applied = s.changes.Applied; whole.Hash() != s.Hash() {
 			t.Fatalf("change %d ends in another state", i)
 		}
 	}
@@ -80,15 +80,15 @@ func TestAnEditDoesWhatTheWholeDoes(t *testing.T) {
 func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
 	s := withClusters(t, 1)
 	hosts := func(list ...Splice[host.Host]) ConfigPart {
-		return ConfigPart{ID: "x", Base: s.ConfigVersion, Edit: ConfigEdit{Hosts: list}}
+		return ConfigPart{ID: "x", BaseVersion: s.ConfigVersion, Edit: ConfigEdit{Hosts: list}}
 	}
 	for _, p := range []ConfigPart{
 		{ID: "x"},
-		{Base: s.ConfigVersion},
-		{ID: "x", Base: s.ConfigVersion, Number: 1},
+		{BaseVersion: s.ConfigVersion},
+		{ID: "x", BaseVersion: s.ConfigVersion, Number: 1},
 		hosts(Splice[host.Host]{From: 3}), hosts(Splice[host.Host]{From: -1}), hosts(Splice[host.Host]{Keep: -1}), hosts(Splice[host.Host]{Keep: 2}, Splice[host.Host]{Keep: 2}),
 	} {
-		if next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Cmd: Configure{Last: &p}}); res.Err == nil || next.Config != s.Config {
+		if next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Cmd: Configure{LastPart: &p}}); res.Err == nil || next.Config != s.Config {
 			t.Errorf("%+v is taken", p)
 		}
 	}
@@ -136,7 +136,7 @@ func TestAccessCostsLittleAmongThousands(t *testing.T) {
 
 func BenchmarkOneChangeOfTenThousand(b *testing.B) {
 	s, cfg := withClusters(b, 10000), manyClusters(10001)
-	cmds := s.ConfigEntries(Configure{Config: cfg}, "next")
+	cmds := s.ConfigCommands(Configure{Config: cfg}, "next")
 	for b.Loop() {
 		logged(b, s, partBytes, cmds...)
 	}

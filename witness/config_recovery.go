@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Recovery returns what is declared for plans.
-func (c *Config) Recovery() recovery.Declared {
+// RecoveryConfig returns what is declared for plans.
+func (c *Config) RecoveryConfig() recovery.Declared {
 	return recovery.Declared{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
 }
 
@@ -32,8 +32,8 @@ func (c *Config) PrimaryTTLs(spec *cluster.ClusterSpec) (usual, low uint32) {
 	return spec.PrimaryAnswers.TTLs(c.Zones[i].TTL)
 }
 
-// StaleFor returns the difference between the usual and the low TTL of a primary's name.
-func (c *Config) StaleFor(spec *cluster.ClusterSpec) time.Duration {
+// TTLDifference returns the difference between the usual and the low TTL of a primary's name.
+func (c *Config) TTLDifference(spec *cluster.ClusterSpec) time.Duration {
 	usual, low := c.PrimaryTTLs(spec)
 	return time.Duration(usual-min(usual, low)) * time.Second
 }

@@ -20,13 +20,13 @@ type Tier struct {
 	// RPO is the span of writes that may be lost. 0 allows no loss, and nil sets no objective.
 	RPO *entry.Duration `json:"rpo,omitempty" yaml:"rpo,omitempty"`
 
-	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`                 // of its clusters, unless they say otherwise
-	ApprovalTime entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"` // as of a cluster
+	Approval        string         `json:"approval,omitempty" yaml:"approval,omitempty"`                 // of its clusters, unless they say otherwise
+	ApprovalTimeout entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"` // as of a cluster
 
 	// Roles that may do it; empty = all that can. An admin always may.
-	Fence      []string `json:"fence_roles,omitempty" yaml:"fence_roles,omitempty"`
-	Switchover []string `json:"switchover_roles,omitempty" yaml:"switchover_roles,omitempty"`
-	Approve    []string `json:"approve_roles,omitempty" yaml:"approve_roles,omitempty"`
+	FenceRoles      []string `json:"fence_roles,omitempty" yaml:"fence_roles,omitempty"`
+	SwitchoverRoles []string `json:"switchover_roles,omitempty" yaml:"switchover_roles,omitempty"`
+	ApproveRoles    []string `json:"approve_roles,omitempty" yaml:"approve_roles,omitempty"`
 }
 
 // Tier returns the declared tier called name, or nil.
@@ -39,16 +39,16 @@ func (c *Config) Tier(name string) *Tier {
 	return nil
 }
 
-// ApprovalOf returns which orders for a cluster need a second person, and how
+// ApprovalPolicy returns which orders for a cluster need a second person, and how
 // long they wait for one: as the cluster says, else as its tier does.
-func (c *Config) ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait time.Duration) {
+func (c *Config) ApprovalPolicy(spec *cluster.ClusterSpec) (policy string, wait time.Duration) {
 	policy, wait = spec.Approval, time.Duration(spec.ApprovalTime)
 	if t := c.Tier(spec.Tier); t != nil {
 		if policy == "" {
 			policy = t.Approval
 		}
 		if wait <= 0 {
-			wait = time.Duration(t.ApprovalTime)
+			wait = time.Duration(t.ApprovalTimeout)
 		}
 	}
 	if policy == "" {
@@ -60,8 +60,8 @@ func (c *Config) ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait time
 	return policy, min(wait, entry.Forever)
 }
 
-// TierLets says whether the tier of a cluster lets a role do something to it.
-func (s *State) TierLets(name, role string, p access.Permission) bool {
+// TierAllows says whether the tier of a cluster lets a role do something to it.
+func (s *State) TierAllows(name, role string, p access.Permission) bool {
 	spec := s.Config.Cluster(name)
 	if spec == nil {
 		return true
@@ -73,11 +73,11 @@ func (s *State) TierLets(name, role string, p access.Permission) bool {
 	var only []string
 	switch p {
 	case access.MayFence, access.MayConfirm:
-		only = t.Fence
+		only = t.FenceRoles
 	case access.MaySwitch:
-		only = t.Switchover
+		only = t.SwitchoverRoles
 	case access.MayApprove:
-		only = t.Approve
+		only = t.ApproveRoles
 	}
 	return len(only) == 0 || slices.Contains(only, role)
 }
@@ -92,7 +92,7 @@ func validateTiers(v *host.Validator, cfg *Config) {
 		for _, d := range [...]struct {
 			name string
 			n    *entry.Duration
-		}{{"rto", &t.RTO}, {"rpo", t.RPO}, {"approval_timeout", &t.ApprovalTime}} {
+		}{{"rto", &t.RTO}, {"rpo", t.RPO}, {"approval_timeout", &t.ApprovalTimeout}} {
 			if d.n != nil && *d.n < 0 {
 				v.Add(p+"."+d.name, "%s of tier %q must not be negative", d.name, t.Name)
 			}
@@ -101,7 +101,7 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			name  string
 			roles []string
 			p     access.Permission
-		}{{"fence_roles", t.Fence, access.MayFence}, {"switchover_roles", t.Switchover, access.MaySwitch}, {"approve_roles", t.Approve, access.MayApprove}} {
+		}{{"fence_roles", t.FenceRoles, access.MayFence}, {"switchover_roles", t.SwitchoverRoles, access.MaySwitch}, {"approve_roles", t.ApproveRoles, access.MayApprove}} {
 			for j, role := range l.roles {
 				if !(access.Grant{Role: role}).Allows(l.p) {
 					v.Add(fmt.Sprintf("%s.%s[%d]", p, l.name, j),

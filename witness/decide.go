@@ -27,7 +27,7 @@ func (v View) Clusters() cluster.View {
 
 // Drills returns the view of drills, on top of one that [View.Recovery] has made.
 func (v View) Drills(plans recovery.View) drill.View {
-	return drill.View{View: plans, Diary: &v.State.Diary, Drills: v.State.Config.Drills, Witnesses: v.Witnesses, Health: v.Health}
+	return drill.View{View: plans, Diary: &v.State.Drills, Drills: v.State.Config.Drills, Witnesses: v.WitnessHealth, Health: v.Health}
 }
 
 func (v View) pools() pool.View { return pool.View{State: &v.State.Table, Presence: v.Presence} }
@@ -42,29 +42,29 @@ func (v View) Recovery(wall time.Time) recovery.View {
 // refuse as things are, for example because another action on the host is
 // pending, is left for later, so that it does not hold up other clusters.
 func Decide(v View) *cluster.Plan {
-	if plans := DecideSome(v, 1, func(judge func()) { judge() }); len(plans) > 0 {
+	if plans := DecideBatch(v, 1, func(judge func()) { judge() }); len(plans) > 0 {
 		return plans[0]
 	}
 	return nil
 }
 
-// DecideSome is Decide for up to most plans that may be proposed side by side.
+// DecideBatch is Decide for up to most plans that may be proposed side by side.
 // See [cluster.View.DecideSome] for isolate.
-func DecideSome(v View, most int, isolate func(func())) []*cluster.Plan {
+func DecideBatch(v View, most int, isolate func(func())) []*cluster.Plan {
 	return v.Clusters().DecideSome(most, isolate)
 }
 
-// Duty is something that a subject wants the leader to propose beside the plans of [Decide], and that follows from a view
+// Job is something that a subject wants the leader to propose beside the plans of [Decide], and that follows from a view
 // alone. A command that comes too late is refused by the log, and made again for the newer state.
-type Duty struct {
-	Name  string
-	Every time.Duration // between two looks
-	News  bool          // look after each change of the state as well
-	Due   func(View) []entry.Command
+type Job struct {
+	Name        string
+	Interval    time.Duration // between two looks
+	RunOnChange bool          // look after each change of the state as well
+	DueCommands func(View) []entry.Command
 }
 
-// Duties returns those of all subjects. None may wait for another.
-func Duties() (all []Duty) {
+// Jobs returns those of all subjects. None may wait for another.
+func Jobs() (all []Job) {
 	for _, s := range subjects {
 		all = append(all, s.duties...)
 	}
@@ -78,46 +78,46 @@ func asCommands[C entry.Command](of []C) (out []entry.Command) {
 	return out
 }
 
-// Abandoned returns the actions that are overdue, and that nobody else may take over.
-func Abandoned(v View) []*cluster.Action { return v.Clusters().Abandoned() }
+// AbandonedActions returns the actions that are overdue, and that nobody else may take over.
+func AbandonedActions(v View) []*cluster.Action { return v.Clusters().Abandoned() }
 
 // DecidePools returns the verdicts on pools that the state lacks.
 func DecidePools(v View) []pool.PoolVerdict { return v.pools().DecidePools() }
 
-// Judge evaluates all rules for one cluster, for decisions and for non-decisions alike.
-func Judge(v View, name string) cluster.Verdict { return v.Clusters().Judge(name) }
+// Evaluate evaluates all rules for one cluster, for decisions and for non-decisions alike.
+func Evaluate(v View, name string) cluster.Verdict { return v.Clusters().Judge(name) }
 
-// JudgeRequest is the same for a pending request.
-func JudgeRequest(v View, r *cluster.Request) cluster.Verdict { return v.Clusters().JudgeRequest(r) }
+// EvaluateRequest is the same for a pending request.
+func EvaluateRequest(v View, r *cluster.Request) cluster.Verdict { return v.Clusters().JudgeRequest(r) }
 
-// Preview is the same for one that nobody has made; the error is for one that would not be taken at all.
-func Preview(v View, r cluster.Request) (cluster.Verdict, *entry.Error) {
+// PreviewRequest is the same for one that nobody has made; the error is for one that would not be taken at all.
+func PreviewRequest(v View, r cluster.Request) (cluster.Verdict, *entry.Error) {
 	return v.Clusters().Preview(r)
 }
 
-// WayOut says what a person has to do for a cluster.
-func WayOut(v View, name string) cluster.Way { return v.Clusters().WayOut(name) }
+// Remediation says what a person has to do for a cluster.
+func Remediation(v View, name string) cluster.Way { return v.Clusters().WayOut(name) }
 
 // Health says how protected a cluster is now.
 func (v View) Health(name string) health.Health { return v.Clusters().Health(name) }
 
-// Witnesses says how protected the witnesses themselves are.
-func (v View) Witnesses() health.Health {
+// WitnessHealth says how protected the witnesses themselves are.
+func (v View) WitnessHealth() health.Health {
 	return member.View{State: &v.State.Roster, Presence: v.Presence}.Witnesses()
 }
 
 // PreviewConfigure says why a configuration would be refused if it were applied now, or nil. That
-// something is lost by it is no reason; see State.Losses.
+// something is lost by it is no reason; see State.ConfigLosses.
 func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	cmd := Configure{Config: *cfg}
-	if need := Needs(cmd); s.Level > 0 && need > s.Level {
+	if need := RequiredFeatureLevel(cmd); s.Level > 0 && need > s.Level {
 		return entry.Refusedf("upgrade.level",
 			"this configuration needs features that are enabled only when all witnesses are upgraded. "+
 				"It requires feature level %d, but the witnesses use level %d. Upgrade all witnesses first",
 			need, s.Level)
 	}
-	for _, l := range s.Losses(cfg) {
-		cmd.Confirmed = append(cmd.Confirmed, l.Name)
+	for _, l := range s.ConfigLosses(cfg) {
+		cmd.ConfirmedLosses = append(cmd.ConfirmedLosses, l.Name)
 	}
 	_, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Stamp: entry.Stamp{Time: s.Now, Wall: s.Wall}, Cmd: cmd})
 	return res.Err

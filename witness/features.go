@@ -32,7 +32,7 @@ type subject struct {
 	commands  []entry.Row[*applier]
 	configure func(a *applier, before *Config) // follows a new configuration
 	restore   func(a *applier, c *Restore)     // follows a restore
-	duties    []Duty
+	duties    []Job
 }
 
 // subjects are told in this order. It is that of their events, which are part of the state: it never changes.
@@ -46,37 +46,39 @@ var subjects = []subject{
 		commands:  within((*applier).secrets, secret.Commands),
 		configure: func(a *applier, _ *Config) { a.Resealed() },
 		restore: func(a *applier, c *Restore) {
-			if c.Lost == nil {
-				a.State.Keyring.Load(c.Keys)
+			if c.LostWitnesses == nil {
+				a.State.Keyring.Load(c.DataKeys)
 			}
 		},
 	},
 	{
 		commands:  within((*applier).trail, audit.Commands),
 		configure: func(a *applier, _ *Config) { a.trail().Configure(a.State.Config.Collectors) },
-		restore:   func(a *applier, c *Restore) { a.trail().Restore(c.Lost) },
+		restore:   func(a *applier, c *Restore) { a.trail().Restore(c.LostWitnesses) },
 	},
 	{
 		commands: within((*applier).members, member.Commands),
-		restore:  func(a *applier, c *Restore) { a.members().Restore(c.Lost, c.Node, c.Public) },
+		restore:  func(a *applier, c *Restore) { a.members().Restore(c.LostWitnesses, c.Node, c.PublicKey) },
 	},
 	{commands: within((*applier).access, access.Commands)},
 	{
 		commands:  within((*applier).clusters, cluster.Commands),
 		configure: func(a *applier, _ *Config) { a.clusters().Configure(a.State.Config.Clusters) },
-		restore:   func(a *applier, c *Restore) { a.clusters().Restore(c.From) },
+		restore:   func(a *applier, c *Restore) { a.clusters().Restore(c.Source) },
 	},
 	{
 		commands:  within((*applier).pools, pool.Commands),
 		configure: func(a *applier, _ *Config) { a.pools().Configure(a.State.Config.Pools) },
-		restore:   func(a *applier, c *Restore) { a.pools().ForgetResults(func(string) bool { return c.Lost == nil }) },
-		duties:    []Duty{{"pools", 250 * time.Millisecond, true, func(v View) []entry.Command { return asCommands(DecidePools(v)) }}},
+		restore: func(a *applier, c *Restore) {
+			a.pools().ForgetResults(func(string) bool { return c.LostWitnesses == nil })
+		},
+		duties: []Job{{"pools", 250 * time.Millisecond, true, func(v View) []entry.Command { return asCommands(DecidePools(v)) }}},
 	},
 	{
 		commands:  within((*applier).zones, zone.Commands),
-		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.External) },
+		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.ExternalRecords) },
 		restore:   func(a *applier, _ *Restore) { a.zones().Restore() },
-		duties: []Duty{
+		duties: []Job{
 			{"external records", time.Second, true, func(v View) []entry.Command { return asCommands(v.State.DueExternal()) }},
 			{"zone keys", time.Minute, false, func(v View) []entry.Command { return asCommands(v.State.DueZoneKeys(v.Now)) }},
 		},
@@ -100,7 +102,7 @@ var commands = func() map[string]entry.Row[*applier] {
 		entry.On((*applier).reseal),
 		entry.On((*applier).observe),
 		entry.On((*applier).restore),
-		entry.On(func(*applier, Attributed) {
+		entry.On(func(*applier, AttributedCommand) {
 			panic("witness: an attributed command contains another attributed command")
 		}), // Apply unwraps it
 	}
@@ -142,7 +144,7 @@ func (tx *applier) members() member.Tx { return member.Tx{Tx: &tx.Tx, State: &tx
 func (tx *applier) secrets() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
 func (tx *applier) trail() audit.Tx    { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
 
-func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Diary} }
+func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Drills} }
 
 func (tx *applier) alerts() alert.Tx {
 	return alert.Tx{Tx: &tx.Tx, Board: &tx.State.Alerts, Drills: tx.drills()}

@@ -48,7 +48,7 @@ func applied(t *testing.T, s *witness.State, e entry.Entry) *witness.State {
 		}
 	}()
 	next, _, _ := s.Apply(e)
-	for _, v := range witness.Violations(s, next) {
+	for _, v := range witness.CheckInvariants(s, next) {
 		t.Fatalf("entry %d: invariant broken: %s\n%.9000s", e.Index, v, memlog.Encoded(t, e.Cmd, e.Stamp))
 	}
 	return next
@@ -62,7 +62,7 @@ func judgeAll(s *witness.State) {
 	}
 	plans := v.Recovery(time.UnixMilli(s.Wall))
 	for name := range s.Clusters() {
-		witness.Judge(v, name)
+		witness.Evaluate(v, name)
 		_, _ = plans.Compose(recovery.Wish{Plan: name, Who: entry.Attribution{By: "anna", Reason: "x"}})
 		plans.After(name)
 	}
@@ -70,7 +70,7 @@ func judgeAll(s *witness.State) {
 		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
 	}
 	for _, r := range s.Requests() {
-		witness.JudgeRequest(v, r)
+		witness.EvaluateRequest(v, r)
 	}
 }
 

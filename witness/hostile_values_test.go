@@ -103,7 +103,7 @@ func inAnnasName(c entry.Command) entry.Command {
 }
 
 // kinds are the names of all commands but the one that wraps another.
-var kinds = slices.DeleteFunc(witness.CommandNames(), func(k string) bool { return k == witness.Attributed{}.CommandName() })
+var kinds = slices.DeleteFunc(witness.CommandNames(), func(k string) bool { return k == witness.AttributedCommand{}.CommandName() })
 
 func (h *hostile) plain(log []entry.Entry) entry.Command {
 	kind := kinds[h.pick(len(kinds))]

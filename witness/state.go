@@ -34,7 +34,7 @@ type State struct {
 	secret.Keyring
 	audit.Trail
 	recovery.Book
-	Diary  drill.Diary
+	Drills drill.Diary
 	Alerts alert.Board
 
 	Config *Config
@@ -64,7 +64,7 @@ func (s *State) wire() {
 	s.Roster.Access = &s.Directory
 	s.Roster.Log, s.Trail.Log, s.Users = &s.Log, &s.Log, s
 	s.Book.StandOn(&s.Registry, s.Config, &s.Directory)
-	s.Diary.StandOn(&s.Book, &s.Registry, s.Config)
+	s.Drills.StandOn(&s.Book, &s.Registry, s.Config)
 }
 
 // declare makes the look-up tables for a new configuration.
@@ -93,14 +93,14 @@ func (s *State) ChangedHosts(old *State) iter.Seq[string] {
 // SamePools says whether nothing about pools has changed from one state to another.
 func (s *State) SamePools(o *State) bool { return s.Table.Same(&o.Table) }
 
-// Violations checks the safety rules that can be seen in one state and in the step from prev to it. It returns one line for each
+// CheckInvariants checks the safety rules that can be seen in one state and in the step from prev to it. It returns one line for each
 // fault; the simulator calls it after every entry.
-func Violations(prev, next *State) []string {
+func CheckInvariants(prev, next *State) []string {
 	return cluster.Violations(&prev.Registry, &next.Registry)
 }
 
-// SealedTexts returns all that is sealed with a data key, and may return more.
-func (s *State) SealedTexts() (texts []string) {
+// SealedValues returns all that is sealed with a data key, and may return more.
+func (s *State) SealedValues() (texts []string) {
 	for _, settings := range s.Config.Settings() {
 		texts = slices.AppendSeq(texts, maps.Values(settings))
 	}
@@ -113,9 +113,9 @@ func (s *State) SealedTexts() (texts []string) {
 	return texts
 }
 
-// Standing says whether the owner of a certificate has come since it was signed, or why
+// CertificateStatus says whether the owner of a certificate has come since it was signed, or why
 // they cannot. Logins are known by principal and to the hour, not by certificate.
-func (s *State) Standing(c *member.Certificate, members []string) string {
+func (s *State) CertificateStatus(c *member.Certificate, members []string) string {
 	came := false
 	switch c.Kind {
 	case "witness":
@@ -139,10 +139,10 @@ func (s *State) Standing(c *member.Certificate, members []string) string {
 		came = p.Used > 0 && p.Used >= c.From/int64(time.Hour/time.Second)
 	}
 	if came {
-		return StandingCame
+		return CertificateConnected
 	}
 	return "not connected yet"
 }
 
-// StandingCame is the one standing that needs no look.
-const StandingCame = "has connected"
+// CertificateConnected is the one standing that needs no look.
+const CertificateConnected = "has connected"

@@ -12,22 +12,22 @@ import (
 
 // Restore turns the state of a witness cluster, as a backup or a single survivor
 // has it, into the first one of a new cluster. It is applied before that cluster
-// has a log, and never proposed. Its index is that of [State.Beginning], from which
+// has a log, and never proposed. Its index is that of [State.RestoreIndex], from which
 // all epochs and the revision of the keys go on: nobody has seen these, whatever was
 // decided since the state was written. What the state says of holders is old, so
 // nobody is one any more; docs/dev/witness-lifecycle.md has the reason for each part.
 type Restore struct {
 	ClusterID uint64 `json:"id"` // new: witnesses of the old cluster are refused
 	Level     int    `json:"level"`
-	From      string `json:"from"` // what it was made from, in words
+	Source    string `json:"from"` // what it was made from, in words
 	By        string `json:"by,omitempty"`
-	// Lost names the witnesses that a survivor goes on without; their names are
+	// LostWitnesses names the witnesses that a survivor goes on without; their names are
 	// retired. Nil: everything is new, and so are the names.
-	Lost []string `json:"lost,omitempty"`
-	// Keys are the data keys, sealed to the first witness of the new cluster.
-	Keys   []secret.DataKey `json:"keys,omitempty"`
-	Node   string           `json:"node,omitempty"`
-	Public string           `json:"public,omitempty"` // key of Node
+	LostWitnesses []string `json:"lost,omitempty"`
+	// DataKeys are the data keys, sealed to the first witness of the new cluster.
+	DataKeys  []secret.DataKey `json:"keys,omitempty"`
+	Node      string           `json:"node,omitempty"`
+	PublicKey string           `json:"public,omitempty"` // key of Node
 }
 
 func (Restore) CommandName() string { return "reborn" }
@@ -49,7 +49,7 @@ func (tx *applier) restore(c Restore) {
 		Kind: "restored", Level: entry.LevelAlert,
 		Message: message.New("log.restored",
 			"old_id", fmt.Sprintf("%016x", old), "id", fmt.Sprintf("%016x", c.ClusterID),
-			"incarnation", tx.State.Incarnation+1, "source", c.From, "by", c.By, "epoch", tx.Entry.Index),
+			"incarnation", tx.State.Incarnation+1, "source", c.Source, "by", c.By, "epoch", tx.Entry.Index),
 	})
 	for _, s := range subjects {
 		if s.restore != nil {
@@ -61,13 +61,13 @@ func (tx *applier) restore(c Restore) {
 // firstDay is where the numbers of [Beginning] are counted from. It never changes.
 var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Beginning returns the index of the entry with which a state begins a new life, see
+// RestoreIndex returns the index of the entry with which a state begins a new life, see
 // [Restore], when the wall clock says now: the revision of the keys and all epochs go
 // on from the same number. It depends on the clock alone, and not on the state: a
 // backup that is restored twice, or an older one after a newer one, has to begin
 // above what was decided meanwhile, and nothing but time is known to have risen.
 // The error says what is wrong with the clock; wall times are Unix milliseconds.
-func (s *State) Beginning(now time.Time, made int64) (uint64, error) {
+func (s *State) RestoreIndex(now time.Time, made int64) (uint64, error) {
 	show := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	if last := time.UnixMilli(max(made, s.Wall)); now.Before(last.Add(-time.Minute)) { // clocks differ a little
 		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. The backup contains a later time (%s). "+

@@ -40,13 +40,13 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 	restore := func(name string, from *witness.State) {
 		t.Helper()
 		now = now.Add(2 * time.Minute)
-		index, err := from.Beginning(now, from.Wall)
+		index, err := from.RestoreIndex(now, from.Wall)
 		if err != nil {
 			t.Fatal(name, err)
 		}
 		sc.SetState(from)
 		sc.Freeze(now)
-		if res := sc.DoAt(index, witness.Restore{ClusterID: index, Level: entry.Level, From: "a backup", Node: "n1", Public: "key"}); res.Err != nil {
+		if res := sc.DoAt(index, witness.Restore{ClusterID: index, Level: entry.Level, Source: "a backup", Node: "n1", PublicKey: "key"}); res.Err != nil {
 			t.Fatal(name, res.Err)
 		}
 		first := top()
@@ -69,13 +69,13 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		now.Add(-2 * time.Hour): sc.State(), // before the state was written
 		{}:                      older,      // a machine without a clock
 	} {
-		if index, err := s.Beginning(clock, 0); err == nil {
+		if index, err := s.RestoreIndex(clock, 0); err == nil {
 			t.Errorf("at %s a life begins with %d", clock, index)
 		}
 	}
-	ahead, _ := older.Beginning(now.AddDate(5, 0, 0), 0)
-	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Restore{ClusterID: 9, Level: entry.Level, Node: "n1", Public: "key"}})
-	if _, err := next.Beginning(now, 0); err == nil {
+	ahead, _ := older.RestoreIndex(now.AddDate(5, 0, 0), 0)
+	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Restore{ClusterID: 9, Level: entry.Level, Node: "n1", PublicKey: "key"}})
+	if _, err := next.RestoreIndex(now, 0); err == nil {
 		t.Error("a life begins below one that had a clock ahead of time")
 	}
 }
@@ -92,7 +92,7 @@ func TestSerialOutrunsTheClock(t *testing.T) {
 		}
 		before := sc.State().Serial()
 		now = now.Add(2 * time.Minute)
-		index, _ := sc.State().Beginning(now, 0)
+		index, _ := sc.State().RestoreIndex(now, 0)
 		sc.DoAt(index, sc.Restore("n1"))
 		if int32(sc.State().Serial()-before) <= 0 {
 			t.Errorf("serial %d after %d", sc.State().Serial(), before)

@@ -27,56 +27,56 @@ import (
 // snapshot is the stored form of a State. Its fields keep their order, and
 // lists are sorted by key, so equal states have equal bytes.
 type snapshot struct {
-	Format      int                      `json:"format"`
-	Index       uint64                   `json:"index"`
-	Term        uint64                   `json:"term"`
-	Now         entry.Time               `json:"now"`
-	Wall        int64                    `json:"wall"`
-	ClusterID   uint64                   `json:"cluster_id"`
-	Level       int                      `json:"level,omitempty"`
-	Digest      uint64                   `json:"digest"`
-	EventSeq    uint64                   `json:"event_seq"`
-	ConfigVer   uint64                   `json:"config_version"`
-	DNSIndex    uint64                   `json:"dns_index"`
-	DNSWall     int64                    `json:"dns_wall,omitempty"`
-	Config      *Config                  `json:"config"`
-	Clusters    []*cluster.Cluster       `json:"clusters,omitempty"`
-	Hosts       []*host.HostState        `json:"hosts,omitempty"`
-	Actions     []*cluster.Action        `json:"actions,omitempty"`
-	Requests    []*cluster.Request       `json:"requests,omitempty"`
-	Events      []*entry.Event           `json:"events,omitempty"`
-	GrantedAt   []cluster.LeaseGrantedAt `json:"granted_at,omitempty"`
-	Remaining   []cluster.RemainingTTL   `json:"remaining,omitempty"`
-	Retired     []*cluster.Retired       `json:"retired,omitempty"`
-	NodeKeys    []member.NodeKey         `json:"node_keys,omitempty"`
-	DataKeys    []secret.DataKey         `json:"data_keys,omitempty"`
-	Former      []member.FormerAddress   `json:"former,omitempty"`
-	Removed     []member.RemovedName     `json:"removed,omitempty"`
-	Incarnation int                      `json:"incarnation,omitempty"`
-	Signers     []*audit.Signer          `json:"signers,omitempty"`
-	Pools       []*pool.Pool             `json:"pools,omitempty"`
-	ZoneKeys    []zone.ZoneKey           `json:"zone_keys,omitempty"`
-	Written     []zone.Written           `json:"written,omitempty"`
-	External    []*zone.ExternalRecord   `json:"external_records,omitempty"`
-	Head        string                   `json:"head,omitempty"`
-	Base        string                   `json:"base,omitempty"`
-	Forwards    []*audit.Forward         `json:"forwards,omitempty"`
-	Authority   *member.Authority        `json:"authority,omitempty"`
-	Invites     []*member.Invitation     `json:"invites,omitempty"`
-	Certs       []*member.Certificate    `json:"certificates,omitempty"`
-	KV          *kv.Store                `json:"kv"`
+	Format          int                      `json:"format"`
+	Index           uint64                   `json:"index"`
+	Term            uint64                   `json:"term"`
+	Now             entry.Time               `json:"now"`
+	Wall            int64                    `json:"wall"`
+	ClusterID       uint64                   `json:"cluster_id"`
+	Level           int                      `json:"level,omitempty"`
+	Digest          uint64                   `json:"digest"`
+	EventSeq        uint64                   `json:"event_seq"`
+	ConfigVersion   uint64                   `json:"config_version"`
+	DNSIndex        uint64                   `json:"dns_index"`
+	DNSWall         int64                    `json:"dns_wall,omitempty"`
+	Config          *Config                  `json:"config"`
+	Clusters        []*cluster.Cluster       `json:"clusters,omitempty"`
+	Hosts           []*host.HostState        `json:"hosts,omitempty"`
+	Actions         []*cluster.Action        `json:"actions,omitempty"`
+	Requests        []*cluster.Request       `json:"requests,omitempty"`
+	Events          []*entry.Event           `json:"events,omitempty"`
+	GrantedAt       []cluster.LeaseGrantedAt `json:"granted_at,omitempty"`
+	Remaining       []cluster.RemainingTTL   `json:"remaining,omitempty"`
+	Retired         []*cluster.Retired       `json:"retired,omitempty"`
+	NodeKeys        []member.NodeKey         `json:"node_keys,omitempty"`
+	DataKeys        []secret.DataKey         `json:"data_keys,omitempty"`
+	Former          []member.FormerAddress   `json:"former,omitempty"`
+	Removed         []member.RemovedName     `json:"removed,omitempty"`
+	Incarnation     int                      `json:"incarnation,omitempty"`
+	Signers         []*audit.Signer          `json:"signers,omitempty"`
+	Pools           []*pool.Pool             `json:"pools,omitempty"`
+	ZoneKeys        []zone.ZoneKey           `json:"zone_keys,omitempty"`
+	Written         []zone.Written           `json:"written,omitempty"`
+	ExternalRecords []*zone.ExternalRecord   `json:"external_records,omitempty"`
+	Head            string                   `json:"head,omitempty"`
+	Base            string                   `json:"base,omitempty"`
+	Forwards        []*audit.Forward         `json:"forwards,omitempty"`
+	CA              *member.Authority        `json:"authority,omitempty"`
+	Invites         []*member.Invitation     `json:"invites,omitempty"`
+	Certs           []*member.Certificate    `json:"certificates,omitempty"`
+	KV              *kv.Store                `json:"kv"`
 
-	Principals []*access.Principal     `json:"principals,omitempty"`
-	BreakGlass []access.BreakGlassCode `json:"break_glass,omitempty"`
-	Open       []string                `json:"open_clusters,omitempty"`
-	Reports    []access.ReportMark     `json:"access_reports,omitempty"`
-	Leaderless time.Duration           `json:"leaderless,omitempty"`
-	Budgets    []entry.Budget          `json:"budgets,omitempty"`
+	Principals    []*access.Principal     `json:"principals,omitempty"`
+	BreakGlass    []access.BreakGlassCode `json:"break_glass,omitempty"`
+	OpenClusters  []string                `json:"open_clusters,omitempty"`
+	AccessReports []access.ReportMark     `json:"access_reports,omitempty"`
+	Leaderless    time.Duration           `json:"leaderless,omitempty"`
+	RateLimits    []entry.Budget          `json:"budgets,omitempty"`
 	zone.Serials
-	Silent   []member.SilentWitness `json:"silent_witnesses,omitempty"`
-	Majority entry.Time             `json:"majority,omitempty"`
-	Blackout *entry.Blackout        `json:"blackout,omitempty"`
-	Risky    *member.RiskyChange    `json:"risky_change,omitempty"`
+	UnreachableWitnesses []member.SilentWitness `json:"silent_witnesses,omitempty"`
+	Majority             entry.Time             `json:"majority,omitempty"`
+	Blackout             *entry.Blackout        `json:"blackout,omitempty"`
+	RiskyChange          *member.RiskyChange    `json:"risky_change,omitempty"`
 	configChanges
 	Executions []*recovery.Execution `json:"executions,omitempty"`
 	Followed   map[string]uint64     `json:"followed,omitempty"`
@@ -91,17 +91,17 @@ const snapshotFormat = 2
 func (s *State) Marshal() ([]byte, error) {
 	snap := snapshot{
 		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.Level,
-		Digest: s.digest, ConfigVer: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
-		Leaderless: s.Leaderless, Blackout: s.Blackout, Silent: s.Silent, Majority: s.Majority, Risky: s.Risky, Serials: s.Serials, KV: s.KV,
+		Digest: s.digest, ConfigVersion: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
+		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.Silent, Majority: s.Majority, RiskyChange: s.Risky, Serials: s.Serials, KV: s.KV,
 		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
 	}
 	snap.Executions, snap.Followed = s.Book.Save()
-	snap.Drills, snap.Alerts = s.Diary.Save(), s.Alerts.Save()
-	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets = s.Log.Save()
+	snap.Drills, snap.Alerts = s.Drills.Save(), s.Alerts.Save()
+	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
-	snap.ZoneKeys, snap.Written, snap.External = s.Zones.Save()
-	snap.Principals, snap.BreakGlass, snap.Open, snap.Reports, snap.SignedOut = s.Directory.Save()
-	snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs = s.Roster.Save()
+	snap.ZoneKeys, snap.Written, snap.ExternalRecords = s.Zones.Save()
+	snap.Principals, snap.BreakGlass, snap.OpenClusters, snap.AccessReports, snap.SignedOut = s.Directory.Save()
+	snap.NodeKeys, snap.Former, snap.Removed, snap.CA, snap.Invites, snap.Certs = s.Roster.Save()
 	return json.Marshal(snap)
 }
 
@@ -128,22 +128,22 @@ func Unmarshal(raw []byte) (*State, error) {
 	}
 	s := &State{digest: snap.Digest, changes: snap.configChanges, Log: entry.Log{
 		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, Level: snap.Level,
-		ConfigVersion: snap.ConfigVer, DNSIndex: snap.DNSIndex, DNSWall: snap.DNSWall, Leaderless: snap.Leaderless, Blackout: snap.Blackout,
+		ConfigVersion: snap.ConfigVersion, DNSIndex: snap.DNSIndex, DNSWall: snap.DNSWall, Leaderless: snap.Leaderless, Blackout: snap.Blackout,
 	}}
-	s.KV, s.Serials, s.Silent, s.Majority, s.Risky = snap.KV, snap.Serials, snap.Silent, snap.Majority, snap.Risky
+	s.KV, s.Serials, s.Silent, s.Majority, s.Risky = snap.KV, snap.Serials, snap.UnreachableWitnesses, snap.Majority, snap.RiskyChange
 	s.declare(snap.Config)
 	s.Keyring.Load(snap.DataKeys)
 	if err := cmp.Or(
-		s.Log.Load(snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.Budgets),
+		s.Log.Load(snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits),
 		s.Inventory.Load(snap.Hosts),
 		s.Registry.Load(snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining),
 		s.Table.Load(snap.Pools),
-		s.Zones.Load(snap.ZoneKeys, snap.Written, snap.External, s.Config.External),
-		s.Directory.Load(snap.Principals, snap.BreakGlass, snap.Open, snap.Reports, snap.SignedOut),
-		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.Authority, snap.Invites, snap.Certs),
+		s.Zones.Load(snap.ZoneKeys, snap.Written, snap.ExternalRecords, s.Config.ExternalRecords),
+		s.Directory.Load(snap.Principals, snap.BreakGlass, snap.OpenClusters, snap.AccessReports, snap.SignedOut),
+		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.CA, snap.Invites, snap.Certs),
 		s.Trail.Load(snap.Signers, snap.Forwards),
 		s.Book.Load(snap.Executions, snap.Followed),
-		s.Diary.Load(snap.Drills),
+		s.Drills.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
 	); err != nil {
 		return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
@@ -158,11 +158,11 @@ func (s *State) Hash() string {
 	if err != nil {
 		panic(fmt.Sprintf("witness: cannot encode the state: %v", err))
 	}
-	return HashOf(raw)
+	return HashSnapshot(raw)
 }
 
-// HashOf returns the hash of the state that Marshal wrote raw for.
-func HashOf(raw []byte) string {
+// HashSnapshot returns the hash of the state that Marshal wrote raw for.
+func HashSnapshot(raw []byte) string {
 	sum := sha256.Sum256(raw)
 	return hex.EncodeToString(sum[:])
 }

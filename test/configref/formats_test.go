@@ -142,8 +142,8 @@ func clusterDefaults(keys map[string]*key) map[string]any {
 	drillTimeout := func(kind string) time.Duration { return (&drill.Spec{Kind: kind}).Limit() }
 	checkInterval := func(driver string) time.Duration { return (&alert.Check{Driver: driver}).Period() }
 	return map[string]any{
-		"backup.interval":              shortDuration(backup.Interval()),
-		"backup.keep":                  backup.Copies(),
+		"backup.interval":              shortDuration(backup.EffectiveInterval()),
+		"backup.keep":                  backup.EffectiveKeep(),
 		"checks[].interval":            durationsBy(alert.CheckDrivers, checkInterval),
 		"clusters[].ttl":               shortDuration(lease.TTL(&cluster.ClusterSpec{})),
 		"drills[].timeout":             durationsBy(keys["drills[].kind"].Values, drillTimeout),

@@ -155,7 +155,7 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 		}
 		site = spec.Site
 	}
-	if !s.Scopes.TierLets(cluster, g.Role, p) {
+	if !s.Scopes.TierAllows(cluster, g.Role, p) {
 		return false
 	}
 	if t.Part || g.unbounded() {

@@ -27,7 +27,7 @@ type Directory struct {
 
 // Scopes says what lies within the scope of a role. The rooms of the clusters and of the witnesses answer.
 type Scopes interface {
-	TierLets(cluster, role string, p Permission) bool
+	TierAllows(cluster, role string, p Permission) bool
 	PlaceOf(cluster string) (tier, site string, declared bool)
 	PrefixOf(cluster string) (prefix string, declared bool)
 	// AffectedNames returns the clusters that an action on a host, or else on a cluster, affects.

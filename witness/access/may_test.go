@@ -25,7 +25,7 @@ func crowded(t testing.TB, n int) (l *memlog.Log, names []string) {
 			Name: name, Kind: patroni.Name, Fencing: "none", Tier: []string{"", "gold"}[i%2], Members: []cluster.MemberSpec{{Name: "pg", Host: name}},
 		})
 	}
-	l.Must(witness.Configure{Config: cfg, Base: l.State().ConfigVersion, By: "test"})
+	l.Must(witness.Configure{Config: cfg, BaseVersion: l.State().ConfigVersion, By: "test"})
 	for _, c := range cfg.Clusters {
 		names = append(names, c.Name)
 	}

@@ -250,7 +250,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
 		Receivers: []alert.Receiver{{Name: "a", Driver: "opsgenie", Clusters: []string{"shop"}}},
 	}
 	memlog.Faults(t, cfg, "alerts.external_url", "alerts.flap_window", "has no times", `tier "gold"`, "during[0]", `"page"`, `"opsgenie"`, `cluster "shop"`)
-	must.Contain(t, fmt.Sprint(alert.Unknown(cfg.Alerting())), `unknown alert kind "fire"`)
+	must.Contain(t, fmt.Sprint(alert.Unknown(cfg.AlertConfig())), `unknown alert kind "fire"`)
 }
 
 func TestFlappingHidesNoOutageOfWhatWasNeverWell(t *testing.T) {

@@ -85,11 +85,11 @@ func TestRefusalsAreEvents(t *testing.T) {
 			}
 		}
 		if sc.State().LastEvent() != last+1 {
-			t.Errorf("%s: %d events", witness.Kind(cmd), sc.State().LastEvent()-last)
+			t.Errorf("%s: %d events", witness.CommandName(cmd), sc.State().LastEvent()-last)
 		}
 	}
 	last := sc.State().LastEvent()
-	if res := sc.Do(witness.Configure{Base: 99, By: "anna"}); res.Err == nil || sc.State().LastEvent() != last {
+	if res := sc.Do(witness.Configure{BaseVersion: 99, By: "anna"}); res.Err == nil || sc.State().LastEvent() != last {
 		t.Errorf("somebody else was faster: %+v, %d events; it is asked again", res.Err, sc.State().LastEvent()-last)
 	}
 	checkChain(t, sc.State())

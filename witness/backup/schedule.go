@@ -86,7 +86,7 @@ func (s *Schedule) look(now, started time.Time) {
 	if err == nil && len(files) > 0 {
 		st.Last = files[0].at
 	}
-	if err == nil && now.Sub(st.Last) >= spec.Interval() && now.Sub(s.tried) >= min(retryAfter, spec.Interval()) {
+	if err == nil && now.Sub(st.Last) >= spec.EffectiveInterval() && now.Sub(s.tried) >= min(retryAfter, spec.EffectiveInterval()) {
 		s.tried = now
 		if err = s.write(state, files, now); err == nil {
 			st.Last = now
@@ -102,7 +102,7 @@ func (s *Schedule) look(now, started time.Time) {
 		st.Fault = err.Error()
 	}
 	st.Copies = len(files)
-	st.Late = now.Sub(cmp.Or(st.Last, started)) > spec.Late()
+	st.Late = now.Sub(cmp.Or(st.Last, started)) > spec.EffectiveAlertAfter()
 	s.set(st)
 }
 
@@ -164,7 +164,7 @@ func (s *Schedule) prune(spec *witness.BackupSpec, now time.Time) ([]stored, err
 	}
 	kept := files[:0:0]
 	for i, f := range files {
-		if i > 0 && (i >= spec.Copies() || spec.MaxAge > 0 && now.Sub(f.at) > time.Duration(spec.MaxAge)) {
+		if i > 0 && (i >= spec.EffectiveKeep() || spec.MaxAge > 0 && now.Sub(f.at) > time.Duration(spec.MaxAge)) {
 			err = errors.Join(err, os.Remove(f.path))
 			continue
 		}

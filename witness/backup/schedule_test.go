@@ -22,7 +22,7 @@ func TestSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		apply := func(cmd entry.Command) { _, _ = l.Apply(cmd) }
-		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Every: entry.Duration(time.Hour), Keep: 3}
+		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Interval: entry.Duration(time.Hour), Keep: 3}
 		made := 0
 		var broken atomic.Bool
 		s := &Schedule{Dir: dir, Name: "c", State: l.State, Log: slog.New(slog.DiscardHandler), Make: func() ([]byte, error) {

@@ -59,7 +59,7 @@ func (s *Registry) wantsApproval(r *Request) bool {
 		return false
 	}
 	grave := r.Kind == RequestConfirmOff || len(r.Override) > 0
-	policy, _ := s.Config.ApprovalOf(s.Cluster(ref.Cluster).Spec)
+	policy, _ := s.Config.ApprovalPolicy(s.Cluster(ref.Cluster).Spec)
 	switch policy {
 	case ApprovalOverrides:
 		return grave
@@ -89,7 +89,7 @@ func (s *Registry) byVote(r *Request) bool {
 func (s *Registry) approvalTime(r *Request) time.Duration {
 	wait := ApprovalTime
 	if ref, ok := s.about(r); ok {
-		_, wait = s.Config.ApprovalOf(s.Cluster(ref.Cluster).Spec)
+		_, wait = s.Config.ApprovalPolicy(s.Cluster(ref.Cluster).Spec)
 	}
 	return wait
 }

@@ -72,7 +72,7 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.Must(memlog.Write("/service/crm/members/pg-n1", `{"role":"master"}`, 1), memlog.Create("/service/crm/leader", "pg-n1", 1))
 	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
-		ver, err := witness.Preview(l.View(), cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Reason: "y", Principal: name, Requester: "n1"})
+		ver, err := witness.PreviewRequest(l.View(), cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Reason: "y", Principal: name, Requester: "n1"})
 		if err != nil || ver.Plan == nil || ver.Plan.Refuse || ver.Plan.Await != waits {
 			t.Errorf("%s: %v, %+v", name, err, ver.Plan)
 		}
@@ -119,5 +119,5 @@ func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 }
 
 func TestApprovalTimeOfATier(t *testing.T) {
-	memlog.OneFault(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTime: -1}}}, "tiers[0].approval_timeout: ")
+	memlog.OneFault(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTimeout: -1}}}, "tiers[0].approval_timeout: ")
 }

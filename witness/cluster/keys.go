@@ -255,7 +255,7 @@ func (tx Tx) payAnswers(evs []kv.Event) *entry.Error {
 
 // PayAnswers charges a cluster for one change of its holder, or of something else, or refuses that.
 func (tx Tx) PayAnswers(name string, holder bool) *entry.Error {
-	if !tx.State.Config.HasNames() {
+	if !tx.State.Config.HasDNSNames() {
 		return nil
 	}
 	if budget, ok := tx.Pay(textutil.Either(holder, entry.HolderMoves, entry.OtherMoves), "cluster "+name); !ok {

@@ -55,7 +55,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 			sc.Must(sc.Principal(name, access.Program, role))
 		}
 		sc.Must(cluster.LeaseRevoke{ID: 1})
-		if ver := witness.Judge(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.Decisive == "candidate.promotable") != c.held {
+		if ver := witness.Evaluate(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.Decisive == "candidate.promotable") != c.held {
 			t.Errorf("%s: [%s] %s", name, ver.Decisive, ver.Sentence)
 		}
 	}

@@ -42,7 +42,7 @@ func (f *failover) execute(kind string, outcome cluster.Outcome) {
 	f.T.Helper()
 	a := f.decide()
 	if a == nil || a.Kind != kind {
-		f.T.Fatalf("want %s, got %+v: %+v", kind, a, witness.Judge(f.View(), "demo"))
+		f.T.Fatalf("want %s, got %+v: %+v", kind, a, witness.Evaluate(f.View(), "demo"))
 	}
 	f.Must(cluster.Finished{Action: a.ID, Executor: "w1", Outcome: outcome, Grade: host.GradeObserved, Reason: "no power"})
 }
@@ -64,7 +64,7 @@ func (f *failover) request(kind string) {
 	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "maintenance"}})
 }
 
-func (f *failover) advice() string { return fmt.Sprint(witness.WayOut(f.View(), "demo").Do) }
+func (f *failover) advice() string { return fmt.Sprint(witness.Remediation(f.View(), "demo").Do) }
 
 // staysOff requires that the leader plans no power-on, that explain names the rule, and that the
 // Raft log refuses the plan of a leader that disagrees.
@@ -73,7 +73,7 @@ func (f *failover) staysOff(rule string) {
 	if a := f.decide(); a != nil {
 		f.T.Fatalf("want no action, got %+v", a)
 	}
-	must.Contain(f.T, fmt.Sprint(witness.Judge(f.View(), "demo").Findings), rule)
+	must.Contain(f.T, fmt.Sprint(witness.Evaluate(f.View(), "demo").Findings), rule)
 	plan := cluster.Plan{Cluster: "demo", Parent: f.Demo().Version, Epoch: f.Demo().Epoch, Rule: cluster.RulePowerOn}
 	plan.Actions = []cluster.PlanItem{{Kind: cluster.ActionFenceOn, Host: "h1"}}
 	f.Refused(cluster.PlanCmd{Plan: plan}, "automatically")

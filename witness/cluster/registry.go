@@ -48,10 +48,10 @@ type Registry struct {
 type Config interface {
 	host.Config
 	Cluster(name string) *ClusterSpec
-	// ApprovalOf returns which orders need a second person, and how long they wait for one.
-	ApprovalOf(spec *ClusterSpec) (policy string, wait time.Duration)
-	// HasNames says whether DNS answers for anything.
-	HasNames() bool
+	// ApprovalPolicy returns which orders need a second person, and how long they wait for one.
+	ApprovalPolicy(spec *ClusterSpec) (policy string, wait time.Duration)
+	// HasDNSNames says whether DNS answers for anything.
+	HasDNSNames() bool
 	// WitnessSite returns the configured site of a witness, or "".
 	WitnessSite(name string) string
 }

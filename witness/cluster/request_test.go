@@ -75,7 +75,7 @@ func TestPrepareCluster(t *testing.T) {
 	sc := scenario.Play(t, "config pg=pg1@h1 bare=x@h2 fencing=none zone=a.test")
 	cfg := sc.Config()
 	cfg.Clusters[1].Zone = ""
-	sc.Must(witness.Configure{Config: cfg, Confirmed: []string{"bare"}})
+	sc.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{"bare"}})
 	good := cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, For: time.Minute, By: "anna", Reason: "new disk"}
 	for _, tt := range []struct {
 		edit func(*cluster.PrepareCluster)

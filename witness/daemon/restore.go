@@ -25,7 +25,7 @@ import (
 )
 
 // rebirth makes the entry with which a state begins a new life, at the index of
-// [witness.State.Beginning].
+// [witness.State.RestoreIndex].
 func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Restore) entry.Entry {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
@@ -52,7 +52,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if err := sameAuthority(cfg, c.State.Authority()); err != nil {
 		return err
 	}
-	index, err := c.State.Beginning(now, b.Wall)
+	index, err := c.State.RestoreIndex(now, b.Wall)
 	if err != nil {
 		return err
 	}
@@ -60,8 +60,8 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 		return fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
 	}
 	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
-	cmd := witness.Restore{From: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Node}
-	if cmd.Public, cmd.Keys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.Keys); err != nil {
+	cmd := witness.Restore{Source: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Node}
+	if cmd.PublicKey, cmd.DataKeys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.Keys); err != nil {
 		return err
 	}
 	s, res, _ := c.State.Apply(rebirth(c.State, index, now, cmd))
@@ -128,9 +128,9 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 // It records by as the operator, and writes the result and the next steps to w.
 func Recover(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
 	s, err := raft.Recover(ctx, cfg.RaftOptions(), lost, func(s *witness.State) (entry.Entry, error) {
-		index, err := s.Beginning(now, 0)
+		index, err := s.RestoreIndex(now, 0)
 		from := "the state of " + cfg.Node + " after the loss of " + strings.Join(lost, " and ")
-		return rebirth(s, index, now, witness.Restore{From: from, By: by, Lost: lost}), err
+		return rebirth(s, index, now, witness.Restore{Source: from, By: by, LostWitnesses: lost}), err
 	})
 	if err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/zone/external"
 )
 
-// leaderRows is what a leader sees to that needs memory or the network. What follows from the state alone is in witness.Duties.
+// leaderRows is what a leader sees to that needs memory or the network. What follows from the state alone is in witness.Jobs.
 func (p *parts) leaderRows() []leader.Row {
 	updater := &external.Updater{Node: p.node, Reveal: p.secrets.Reveal, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
 	return []leader.Row{

@@ -8,7 +8,7 @@ import (
 )
 
 // Health says how protected a cluster, or the witnesses, are now: one word, one
-// sentence why, and what ends it. [View.Health] and [View.Witnesses] are the only
+// sentence why, and what ends it. [View.Health] and [View.WitnessHealth] are the only
 // places that judge it; status, lists, metrics, DNS and exit codes repeat the word.
 type Health struct {
 	Word    Word         `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status, which says how well the cluster is protected now"`

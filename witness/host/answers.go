@@ -51,7 +51,7 @@ func (v *Validator) Answers(at string, p *AnswerPolicy, more ...string) {
 }
 
 // Loss is something that a configuration would take from what runs now. Whoever applies it
-// confirms that by Name, or nothing of it is applied; see Configure.Confirmed.
+// confirms that by Name, or nothing of it is applied; see Configure.ConfirmedLosses.
 type Loss struct {
 	Kind string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
 	Name string `json:"name" doc:"the name of the object; pass this name to confirm the change"`

@@ -87,7 +87,7 @@ func (a *API) ownConditions(_ context.Context, v witness.View, healths map[strin
 		return o
 	}}
 	out, s := table.Fresh(v, healths), v.State
-	new(alert.Tracker).Describe(alert.View{Board: &s.Alerts, Declared: s.Config.Alerting(), Wall: time.UnixMilli(s.Wall)}, out)
+	new(alert.Tracker).Describe(alert.View{Board: &s.Alerts, Declared: s.Config.AlertConfig(), Wall: time.UnixMilli(s.Wall)}, out)
 	return out
 }
 

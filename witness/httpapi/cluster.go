@@ -78,7 +78,7 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 		return api.Explanation{}, noCluster(s, in.Cluster)
 	}
 	v := a.view(s)
-	ver, way, h := witness.Judge(v, in.Cluster), witness.WayOut(v, in.Cluster), v.Health(in.Cluster)
+	ver, way, h := witness.Evaluate(v, in.Cluster), witness.Remediation(v, in.Cluster), v.Health(in.Cluster)
 	if !h.Word.OK() {
 		way = cluster.Way{Do: h.Do}
 	}

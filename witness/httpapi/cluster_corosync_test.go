@@ -19,7 +19,7 @@ import (
 // TestQuorumDevice: a corosync cluster in the views of the API.
 func TestQuorumDevice(t *testing.T) {
 	d := newDemo(t)
-	d.apply(witness.Configure{Confirmed: []string{"demo", "db.example.org"}, Config: witness.Config{
+	d.apply(witness.Configure{ConfirmedLosses: []string{"demo", "db.example.org"}, Config: witness.Config{
 		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
 		Clusters: []cluster.ClusterSpec{{
 			Name: "files",
@@ -77,7 +77,7 @@ func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {
 					member := cluster.MemberSpec{Name: h.Name, Host: h.Name, Node: id}
 					cfg.Clusters[0].Members = append(cfg.Clusters[0].Members, member)
 				}
-				d.apply(witness.Configure{Config: cfg, Confirmed: []string{"demo", "db.example.org"}})
+				d.apply(witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo", "db.example.org"}})
 			}
 			configure(2)
 			for i, op := range []corosync.QnetdOp{

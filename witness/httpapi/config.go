@@ -127,7 +127,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 	}
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)
-	out.Losses = append(out.Losses, s.Losses(cfg)...)
+	out.Losses = append(out.Losses, s.ConfigLosses(cfg)...)
 	find := []func(*witness.Config) []host.Fault{(*witness.Config).Warnings, func(c *witness.Config) []host.Fault { return s.Unopenable(c) }}
 	if a.opts.ZoneWarnings != nil {
 		find = append(find, a.opts.ZoneWarnings)

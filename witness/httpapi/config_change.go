@@ -68,7 +68,7 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 			return adminapi.Applied{}, refused
 		}
 	}
-	out.Losses = list(s.Losses(cfg))
+	out.Losses = list(s.ConfigLosses(cfg))
 	if in.DryRun || len(out.Changes) == 0 && s.ConfigVersion != 0 {
 		return out, nil
 	}
@@ -81,9 +81,9 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	if names := host.Unconfirmed(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return adminapi.Applied{}, unconfirmed(&out, "nothing was applied, because the change disrupts running services. Services that you must confirm by name", names)
 	}
-	cmd := witness.Configure{Config: *cfg, Base: s.ConfigVersion, By: sign(ctx, in.By, "").by}
+	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: sign(ctx, in.By, "").by}
 	if len(out.Losses) > 0 {
-		cmd.Confirmed = in.Confirm
+		cmd.ConfirmedLosses = in.Confirm
 	}
 	made, err := a.commit(ctx, s, cmd)
 	if err != nil {
@@ -127,7 +127,7 @@ const (
 func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure) (uint64, error) {
 	var res witness.Result
 	var err error
-	entries := s.ConfigEntries(c, rand.Text())
+	entries := s.ConfigCommands(c, rand.Text())
 	patient := a.b.Node().Quorum
 	for i, cmd := range entries {
 		if !patient {

@@ -92,7 +92,7 @@ func TestTheWordIsForThePlanThatWasShown(t *testing.T) {
 		for i := range cfg.Clusters {
 			cfg.Clusters[i].Zone = ""
 		}
-		d.apply(witness.Configure{Config: cfg, By: "bob", Confirmed: []string{"demo", "db.example.org"}})
+		d.apply(witness.Configure{Config: cfg, By: "bob", ConfirmedLosses: []string{"demo", "db.example.org"}})
 	}
 
 	has(t, put(422, "confirm=demo"), "has changed since") // bob was faster

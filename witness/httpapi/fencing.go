@@ -87,7 +87,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 	for _, act := range s.PendingActions() {
 		pending[act.Host] = act
 	}
-	risks, now := s.Config.Risks(), a.view(s).Now
+	risks, now := s.Config.FencingRisks(), a.view(s).Now
 	driver := map[string]string{}
 	for _, d := range s.Config.Devices {
 		driver[d.Name] = d.Driver

@@ -67,7 +67,7 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 		return nil, err
 	}
 	v := a.b.View()
-	ver, refused := witness.Preview(v, r)
+	ver, refused := witness.PreviewRequest(v, r)
 	if refused != nil {
 		return nil, refused
 	}

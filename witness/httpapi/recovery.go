@@ -118,7 +118,7 @@ func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adm
 	if err != nil {
 		return adminapi.PlanBody{}, err
 	}
-	declared := s.Config.Recovery().Plan(in.Plan)
+	declared := s.Config.RecoveryConfig().Plan(in.Plan)
 	if in.Generated {
 		p.Steps = recovery.Generate(s.Config, p.Clusters)
 	}

@@ -49,20 +49,20 @@ type drillHistoryInput struct {
 
 func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (api.DrillsBody, error) {
 	out, sees, last := api.DrillsBody{Drills: []api.DrillBody{}}, a.sees(ctx, s), map[string]*drill.Result{}
-	for _, r := range s.Diary.Results("") {
+	for _, r := range s.Drills.Results("") {
 		last[r.Drill] = r
 	}
 	for _, spec := range s.Config.Drills {
-		t := cmp.Or(s.Diary.Date(spec.Name), &drill.Date{})
-		d := api.DrillBody{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.Recovery())), Every: spec.Every, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), Held: t.Held, Last: apiconv.DrillResult(last[spec.Name])}
-		if run := s.Diary.Running; run != nil && run.Drill == spec.Name {
+		t := cmp.Or(s.Drills.Date(spec.Name), &drill.Date{})
+		d := api.DrillBody{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.RecoveryConfig())), Every: spec.Every, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), Held: t.Held, Last: apiconv.DrillResult(last[spec.Name])}
+		if run := s.Drills.Running; run != nil && run.Drill == spec.Name {
 			d.Running = run.Execution
 		}
 		if sees(spec.Cluster, "") {
 			out.Drills = append(out.Drills, d)
 		}
 	}
-	if run := s.Diary.Running; run != nil && s.Config.Drill(run.Drill) == nil { // declared no more, and still to be aborted
+	if run := s.Drills.Running; run != nil && s.Config.Drill(run.Drill) == nil { // declared no more, and still to be aborted
 		if e := s.Execution(run.Execution); e != nil && seesAll(sees, e.Clusters()) && (len(e.Aims) > 0 || sees("", "")) {
 			out.Drills = append(out.Drills, api.DrillBody{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, Last: apiconv.DrillResult(last[run.Drill])})
 		}
@@ -71,7 +71,7 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (a
 }
 
 func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistoryInput) (api.DrillHistoryBody, error) {
-	results := s.Diary.Results(in.Drill)
+	results := s.Drills.Results(in.Drill)
 	out := api.DrillHistoryBody{Drills: []api.DrillSummary{}, Year: cmp.Or(in.Year, time.Now().UTC().Year())}
 	if in.Drill != "" && len(results) == 0 && s.Config.Drill(in.Drill) == nil {
 		return out, errorf(entry.CodeNotFound, "there is no drill %q. List the drills with `witnessctl drill list`", in.Drill)
@@ -85,7 +85,7 @@ func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistory
 			out.Drills = append(out.Drills, api.DrillSummary{Drill: d.Drill, Kind: d.Kind, Trend: apiconv.DrillTrend(d.Trend)})
 		}
 	}
-	out.NotTested = list(report.NotTested(s, report.InYear(s.Diary.Results(""), out.Year)))
+	out.NotTested = list(report.NotTested(s, report.InYear(s.Drills.Results(""), out.Year)))
 	return out, nil
 }
 

@@ -36,7 +36,7 @@ func (in *noteInput) target(s *witness.State) access.Target {
 	var clusters []string
 	if e := s.Execution(in.ID); e != nil {
 		clusters = e.Clusters()
-	} else if r := s.Diary.Result(in.ID); r != nil {
+	} else if r := s.Drills.Result(in.ID); r != nil {
 		clusters = r.Clusters
 	}
 	if len(clusters) != 1 {

@@ -27,7 +27,7 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 		Pending: slices.DeleteFunc(apiconv.Each(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
-	out.Witnesses = v.Witnesses()
+	out.Witnesses = v.WitnessHealth()
 	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, member.Appliances(n.Members))
 	if sees("", "") {
 		out.Former = apiconv.Each(s.FormerAddresses(member.Peers(n.Members)), apiconv.FormerAddress)

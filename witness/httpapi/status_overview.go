@@ -31,7 +31,7 @@ const maxListed = 20
 func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput) (adminapi.Overview, error) {
 	n, sees, all := a.b.Node(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
 	v := a.view(all.state)
-	out := adminapi.Overview{Meta: a.meta(v.State), Witnesses: v.Witnesses(), Words: map[string]int{}, Leader: n.Leader, Members: list(n.Members), Trips: []api.Trip{}}
+	out := adminapi.Overview{Meta: a.meta(v.State), Witnesses: v.WitnessHealth(), Words: map[string]int{}, Leader: n.Leader, Members: list(n.Members), Trips: []api.Trip{}}
 	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, member.Appliances(n.Members))
 	healths, conditions := all.healths, all.conditions
 	if sees("", "") {

@@ -67,7 +67,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 	}
 	out.healths = highestFirst(out.healths, func(h *health.Health) int { return h.Word.Rank() })
 	out.conditions = worstFirst(nil, conditions)
-	for _, r := range v.State.Diary.Results("") {
+	for _, r := range v.State.Drills.Results("") {
 		for _, name := range r.Clusters {
 			if r.Held() && (r.Measured || r.Verdict != drill.Passed || !cmp.Or(out.drills[name], r).Measured) {
 				out.drills[name] = r

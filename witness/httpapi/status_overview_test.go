@@ -95,7 +95,7 @@ func TestOverviewHasTheDrillThatMeasured(t *testing.T) {
 	after := func(who, name, verdict string, f recovery.Figures, clusters ...string) string {
 		id++
 		results := []*drill.Result{{ID: id, Drill: name, Verdict: verdict, Clusters: append(clusters, "demo"), Figures: f}}
-		must.NoError(t, d.mem.State().Diary.Load(&drill.Stored{Results: results}))
+		must.NoError(t, d.mem.State().Drills.Load(&drill.Stored{Results: results}))
 		_, last, _ := strings.Cut(d.expect(http.StatusOK, "GET", "/v1/overview?q=demo&consistent=1", "", "Who", who), `"drill":`)
 		return last
 	}
@@ -154,7 +154,7 @@ func BenchmarkOverview(b *testing.B) {
 	d := &demo{mem: mem, ctx: b.Context()}
 	d.serve(httpapi.Options{Access: &doorman{}, Survey: func(v witness.View) ([]health.Health, []alert.Condition) {
 		healths, all := table.Survey(v)
-		new(alert.Tracker).Describe(alert.View{Board: &v.State.Alerts, Declared: v.State.Config.Alerting()}, all)
+		new(alert.Tracker).Describe(alert.View{Board: &v.State.Alerts, Declared: v.State.Config.AlertConfig()}, all)
 		return healths, all
 	}})
 	for _, c := range [][3]string{

@@ -67,7 +67,7 @@ func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput
 	out := api.CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), Standing: map[string]string{}, Entrants: apiconv.Each(s.Entrants(members, time.Now().UnixMilli()), apiconv.Entrant)}
 	out.HasCA = s.Authority() != nil
 	for _, c := range s.Certificates() {
-		out.Standing[c.Serial] = s.Standing(c, members)
+		out.Standing[c.Serial] = s.CertificateStatus(c, members)
 	}
 	return out, nil
 }

@@ -70,7 +70,7 @@ func (c *Core) Next(v witness.View, last Round) Round {
 	}
 	if last.stage < planning || last.stage == planning && last.Taken && last.plans < maxRounds {
 		next := Round{stage: planning, plans: last.plans + 1}
-		for _, plan := range witness.DecideSome(v, maxPlans, c.isolate) {
+		for _, plan := range witness.DecideBatch(v, maxPlans, c.isolate) {
 			next.Commands = append(next.Commands, cluster.PlanCmd{Plan: *plan})
 		}
 		if len(next.Commands) > 0 {
@@ -157,7 +157,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 // over, because what they were planned for is no more: they would keep others
 // from the host, and be done whenever their executor comes back.
 func (c *Core) abandon(v witness.View) (out []entry.Command) {
-	for _, a := range witness.Abandoned(v) {
+	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
 			c.undone(a, "the power action was abandoned, because it is no longer needed. "+
 				"The witness that was assigned to it did not report a result in time"))

@@ -38,7 +38,7 @@ func TestLoopOfAThousand(t *testing.T) {
 	}
 	v := c.View()
 	if n := len(v.State.PendingActions()); n != 300 {
-		t.Errorf("%d power-offs are planned; %s", n, witness.Judge(v, "c1").Sentence)
+		t.Errorf("%d power-offs are planned; %s", n, witness.Evaluate(v, "c1").Sentence)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestOrderOfALook(t *testing.T) {
 			if _, r.Taken = r.Commands[0].(cluster.PlanCmd); r.Taken {
 				c.Must(t, r.Commands...)
 			}
-			got += witness.Kind(r.Commands[0]) + " "
+			got += witness.CommandName(r.Commands[0]) + " "
 		}
 		if got != "observe plan " {
 			t.Errorf("the rounds are %q", got)

@@ -1,6 +1,6 @@
 // Package leader is the one loop that turns agreed state into deeds: decide, propose, execute, record.
 //
-// On the leader it asks [witness.DecideSome] for the next plans and proposes them; on every witness it
+// On the leader it asks [witness.DecideBatch] for the next plans and proposes them; on every witness it
 // executes the pending actions that are its own and proposes how they ended. It holds no opinion, touches
 // no device (see witness/host/fence) and remembers nothing that matters: what is pending stands in the
 // state, so a new leader needs no hand-over.

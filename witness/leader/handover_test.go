@@ -120,7 +120,7 @@ func TestActionWithoutACauseEnds(t *testing.T) {
 		cfg := *c.State().Config
 		cfg.Hosts = cfg.Hosts[:2]
 		cfg.Clusters = []cluster.ClusterSpec{{Name: "demo", Kind: patroni.Name, Members: cfg.Clusters[0].Members[:2]}}
-		c.Must(t, witness.Configure{Config: cfg, Confirmed: []string{"demo"}})
+		c.Must(t, witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}})
 		h := &fakeExecutor{answer: proven}
 		run(t, c, h)
 		time.Sleep(3 * time.Minute)

@@ -40,7 +40,7 @@ type Row struct {
 type Loop struct {
 	Node     witness.Node
 	Executor Executor
-	Rows     []Row // beside those of witness.Duties, which are always there
+	Rows     []Row // beside those of witness.Jobs, which are always there
 	Log      *slog.Logger
 
 	core Core
@@ -123,16 +123,16 @@ func (l *Loop) propose(ctx context.Context, about string, cmd entry.Command) boo
 			about = plan.Plan.Cluster + " " + plan.Plan.Rule
 		}
 		l.Log.Warn("cannot commit a command to the Raft log; will retry if it is still needed", "about", about,
-			"command", witness.Kind(cmd), "err", err)
+			"command", witness.CommandName(cmd), "err", err)
 	}
 	return err == nil
 }
 
-// duties returns a row for each of [witness.Duties].
+// duties returns a row for each of [witness.Jobs].
 func duties() (rows []Row) {
-	for _, d := range witness.Duties() {
-		rows = append(rows, Row{Name: d.Name, Every: d.Every, News: d.News, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
-			for _, cmd := range d.Due(v) {
+	for _, d := range witness.Jobs() {
+		rows = append(rows, Row{Name: d.Name, Every: d.Interval, News: d.RunOnChange, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+			for _, cmd := range d.DueCommands(v) {
 				propose(cmd)
 			}
 		}})

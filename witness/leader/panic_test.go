@@ -75,7 +75,7 @@ func TestPanicInOneDecisionDoesNotStopTheOthers(t *testing.T) {
 	view.State.Registry.Policy = brokenPolicy{view.State.Registry.Policy}
 
 	recovered := 0
-	plans := witness.DecideSome(view, maxPlans, func(part func()) {
+	plans := witness.DecideBatch(view, maxPlans, func(part func()) {
 		if panics.Catch(part) != nil {
 			recovered++
 		}

@@ -87,7 +87,7 @@ func TestImpairments(t *testing.T) {
 func TestNoMajorityNamesWhoWasPutBack(t *testing.T) {
 	h := witness.View{State: witness.New(), Presence: host.Presence{Lost: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []health.Impairment{
 		{Witness: "w1", Cause: health.ImpairedRolledBack, Why: "waits for w2"},
-	}}}.Witnesses()
+	}}}.WitnessHealth()
 	if !strings.Contains(h.Why, "w1 waits for w2") || !strings.Contains(health.Told(h.Do), "ignore_vm_generation_id") {
 		t.Errorf("%+v", h)
 	}

@@ -64,7 +64,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	health := func(name string, h health.Health, labels ...string) {
 		put(name, float64(h.Word.Rank()), append(labels, string(h.Word), h.Cause)...)
 	}
-	health("witness_cluster_health", v.Witnesses())
+	health("witness_cluster_health", v.WitnessHealth())
 	for _, name := range v.Voters {
 		able, cause := v.Ability(name)
 		put("witness_healthy", flag(able), name, cause)

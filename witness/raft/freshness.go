@@ -113,7 +113,7 @@ func (n *Node) Replayed(ctx context.Context) error {
 // A search in the bytes may find too much, and a log that cannot be read counts as a yes:
 // both errors keep people out for a while, the opposite one would let anybody in.
 func (n *Node) logDeclares() bool {
-	kind := []byte(strconv.Quote(witness.Kind(access.SetPrincipal{}))) // by itself, or within a command that says by whom
+	kind := []byte(strconv.Quote(witness.CommandName(access.SetPrincipal{}))) // by itself, or within a command that says by whom
 	last, err := n.cache.LastIndex()
 	for i := last; err == nil && i > n.State().Index; i-- {
 		var e raft.Log

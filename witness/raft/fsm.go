@@ -192,7 +192,7 @@ func (s snapshot) write(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	head, err := json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.state.Index, Hash: witness.HashOf(body)})
+	head, err := json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.state.Index, Hash: witness.HashSnapshot(body)})
 	if err != nil {
 		return err
 	}

@@ -232,7 +232,7 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 		command := gatedCommand{cluster.LeaseGrant{ID: 7, TTL: 600}}
 		version = entry.Level
 		for _, name := range abc {
-			for _, form := range []entry.Command{command, witness.Attributed{Cmd: command}} {
+			for _, form := range []entry.Command{command, witness.AttributedCommand{Cmd: command}} {
 				_, err := l.leader().Propose(t.Context(), form)
 				must.Contain(t, fmt.Sprint(err), "Upgrade these witnesses")
 			}

@@ -215,7 +215,7 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 	switch cmd.(type) {
 	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.LevelCmd, witness.Restore,
 		entry.Skipped:
-		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "another witness forwarded a command that only the Raft leader can propose: " + witness.Kind(cmd)}
+		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "another witness forwarded a command that only the Raft leader can propose: " + witness.CommandName(cmd)}
 	}
 	if _, ok := cmd.(entry.Touch); ok {
 		cmd = entry.Touch{} // only a new leader says how long nobody led
@@ -238,7 +238,7 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entry.Command) (witness.Result, error) {
 	var none witness.Result
 	// Refused before the log: a witness that cannot decode a committed entry stops.
-	if need, now := witness.Needs(cmd), n.State().Level; need > now {
+	if need, now := witness.RequiredFeatureLevel(cmd), n.State().Level; need > now {
 		return none, n.notYet(need, now)
 	}
 	if witness.IsAttributable(cmd) {
@@ -271,7 +271,7 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entr
 	case err == nil:
 		res, ok := f.Response().(witness.Result)
 		if !ok {
-			return none, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("the command %s returned a result of the unexpected type %T", witness.Kind(cmd), f.Response())}
+			return none, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("the command %s returned a result of the unexpected type %T", witness.CommandName(cmd), f.Response())}
 		}
 		return res, nil
 	// Raft returns these three before it appends. After ErrLeadershipLost the entry is in
@@ -301,7 +301,7 @@ func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd entry
 		return nil, err
 	}
 	if len(raw) > maxCommand {
-		return nil, &entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the command %s is too large for the Raft log (%d bytes, limit %d). Split it into smaller changes", witness.Kind(cmd), len(raw), maxCommand)}
+		return nil, &entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the command %s is too large for the Raft log (%d bytes, limit %d). Split it into smaller changes", witness.CommandName(cmd), len(raw), maxCommand)}
 	}
 	wait := requestTime
 	if d, ok := ctx.Deadline(); ok {

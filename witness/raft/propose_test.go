@@ -74,7 +74,7 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 					continue
 				}
 				logged++
-				ver := witness.JudgeRequest(witness.View{State: s, Presence: host.Presence{Now: s.Now, Alive: []string{"a"}}}, r)
+				ver := witness.EvaluateRequest(witness.View{State: s, Presence: host.Presence{Now: s.Now, Alive: []string{"a"}}}, r)
 				if ver.Plan == nil || !ver.Plan.Refuse || ver.Decisive != "request.late" {
 					t.Fatalf("request %d would be carried out after the outage: %+v", id, ver)
 				}

@@ -168,7 +168,7 @@ func (b *Book) Strangers(plans []PlanSpec) (out []host.Fault) {
 
 // Unopenable returns the gates of declared plans that nobody could open with the principals that there are.
 func (b *Book) Unopenable(cfg Config) (out []host.Fault) {
-	for i, p := range cfg.Recovery().Plans {
+	for i, p := range cfg.RecoveryConfig().Plans {
 		e := &Execution{}
 		for _, name := range p.Clusters {
 			e.Aims = append(e.Aims, Aim{Cluster: name})

@@ -31,14 +31,14 @@ func (b *Book) StandOn(clusters *cluster.Registry, config Config, approvers Appr
 
 // Config is what this room asks of the configuration.
 type Config interface {
-	Recovery() Declared
+	RecoveryConfig() Declared
 	Host(name string) *host.Host
 	Cluster(name string) *cluster.ClusterSpec
 	Traits(spec *cluster.ClusterSpec) cluster.Traits
 	Objectives(spec *cluster.ClusterSpec) Objectives
-	ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait time.Duration)
-	// StaleFor returns how much longer a resolver may keep the usual answer for the cluster's primary than one with the low TTL.
-	StaleFor(spec *cluster.ClusterSpec) time.Duration
+	ApprovalPolicy(spec *cluster.ClusterSpec) (policy string, wait time.Duration)
+	// TTLDifference returns how much longer a resolver may keep the usual answer for the cluster's primary than one with the low TTL.
+	TTLDifference(spec *cluster.ClusterSpec) time.Duration
 }
 
 // Approvers is what it asks of those who know principals.
@@ -90,7 +90,7 @@ func (b *Book) KeyedExecution(principal, key string) *Execution {
 func (b *Book) MayReplace(next Config) *entry.Error {
 	for _, e := range b.OpenExecutions() {
 		for _, s := range e.Outstanding(StepDrain, DrainBegin) {
-			if was, now := b.config.Recovery().Endpoint(s.Endpoint), next.Recovery().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster || now.Settings["address"] != was.Settings["address"]) {
+			if was, now := b.config.RecoveryConfig().Endpoint(s.Endpoint), next.RecoveryConfig().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster || now.Settings["address"] != was.Settings["address"]) {
 				return entry.Refusedf("config.draining", "cannot change or remove endpoint %[2]s while execution %[1]d is draining it. "+
 					"Wait for the execution to finish, or run `witnessctl execution abort %[1]d --reason TEXT`", e.ID, s.Endpoint)
 			}

@@ -71,7 +71,7 @@ func (v View) Compose(w Wish) (*Execution, *entry.Error) {
 // aim finds the plan, and fixes what is wanted of each cluster.
 func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 	b, back := v.Book, v.Book.Execution(w.BackOf)
-	plan := cmp.Or(w.Spec, b.config.Recovery().Plan(w.Plan), &PlanSpec{Name: w.Plan, Clusters: []string{w.Plan}})
+	plan := cmp.Or(w.Spec, b.config.RecoveryConfig().Plan(w.Plan), &PlanSpec{Name: w.Plan, Clusters: []string{w.Plan}})
 	switch {
 	case w.BackOf != 0 && back == nil:
 		return *plan, entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", w.BackOf)
@@ -137,7 +137,7 @@ func (b *Book) entrance(e *Execution) (gates []StepSpec) {
 		return rule == cluster.BehindRule || slices.Contains(cluster.Overridable, rule)
 	})
 	for _, a := range e.Aims { // orders ask for the second person themselves
-		if policy, wait := b.config.ApprovalOf(b.config.Cluster(a.Cluster)); policy != cluster.ApprovalNone && len(own) > 0 {
+		if policy, wait := b.config.ApprovalPolicy(b.config.Cluster(a.Cluster)); policy != cluster.ApprovalNone && len(own) > 0 {
 			return append(gates, StepSpec{ID: overrideGate, Kind: StepApprove, Timeout: entry.Duration(wait), Text: "this execution overrides " + strings.Join(own, ", ")})
 		}
 	}
@@ -154,16 +154,16 @@ func (b *Book) freeze(e *Execution, gates, steps []StepSpec) {
 		}
 		isClientStep := s.Kind == StepCheck || s.Kind == StepVerify
 		needsEndpoint := isClientStep && s.Endpoint == "" && !s.asksAgent()
-		if own := b.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...); needsEndpoint && len(own) > 0 {
+		if own := b.config.RecoveryConfig().EndpointsOf(s.Cluster, clientDrivers...); needsEndpoint && len(own) > 0 {
 			s.Endpoint = own[0].Name
 		}
 		if s.is(StepDNS, DNSLower) {
-			s.For = entry.Duration(b.config.StaleFor(b.config.Cluster(s.Cluster)))
+			s.For = entry.Duration(b.config.TTLDifference(b.config.Cluster(s.Cluster)))
 			s.Timeout += s.For
 		}
 		for _, name := range textutil.Either(s.Kind == StepFence, clustersOn(b.config, e.Clusters(), s.Host), []string{s.Cluster}) {
 			if s.Disrupts() && s.Kind != StepSwitchover { // its order may wait for a second person
-				if policy, wait := b.config.ApprovalOf(b.config.Cluster(name)); policy != cluster.ApprovalNone {
+				if policy, wait := b.config.ApprovalPolicy(b.config.Cluster(name)); policy != cluster.ApprovalNone {
 					s.Timeout += entry.Duration(wait)
 					break
 				}

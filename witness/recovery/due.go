@@ -328,7 +328,7 @@ func (v View) After(name string) (StartCmd, bool) {
 	}
 	run := c.Runs[len(c.Runs)-1]
 	if followed, _ := b.followed.Get(name); followed > run.Epoch || run.NewEpoch != c.Epoch || run.NewEpoch == run.Epoch || run.From == "" || run.From == c.Holder ||
-		v.Now.Sub(c.HolderSince) > fresh || len(b.config.Recovery().EndpointsOf(name, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverBackup)...)) == 0 {
+		v.Now.Sub(c.HolderSince) > fresh || len(b.config.RecoveryConfig().EndpointsOf(name, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverBackup)...)) == 0 {
 		return StartCmd{}, false
 	}
 	e := Execution{

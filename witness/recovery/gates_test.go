@@ -63,7 +63,7 @@ func TestFreeze(t *testing.T) {
 	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
 	r.Must(entry.Touch{})
 	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
-	verdict, _ := witness.Preview(witness.View{State: r.State()}, direct)
+	verdict, _ := witness.PreviewRequest(witness.View{State: r.State()}, direct)
 	must.Equal(t, verdict.Decisive, "freeze.holidays")
 	direct.Override = []string{"freeze.holidays"}
 	r.Refused(cluster.RequestCmd{Request: direct}, "cannot override")

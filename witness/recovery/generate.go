@@ -19,7 +19,7 @@ func (p *PlanSpec) steps(cfg Config) []StepSpec {
 
 // PlanNamed returns a declared plan or that of a cluster, with its steps; nil if there is none.
 func PlanNamed(cfg Config, name string) *PlanSpec {
-	p := cfg.Recovery().Plan(name)
+	p := cfg.RecoveryConfig().Plan(name)
 	if p == nil && cfg.Cluster(name) == nil {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (w *writer) then(steps ...StepSpec) {
 
 // each returns a step for each pooler and balancer of its cluster.
 func (w *writer) each(s StepSpec) (out []StepSpec) {
-	for _, e := range w.config.Recovery().EndpointsOf(s.Cluster, DriverHAProxy, DriverPgBouncer) {
+	for _, e := range w.config.RecoveryConfig().EndpointsOf(s.Cluster, DriverHAProxy, DriverPgBouncer) {
 		s.Endpoint = e.Name
 		out = append(out, s)
 	}
@@ -72,7 +72,7 @@ func Generate(cfg Config, clusters []string) []StepSpec {
 		if !cfg.Traits(cfg.Cluster(name)).SinglePrimary {
 			checks = append(checks, StepSpec{ID: "agent", Kind: StepCheck, Cluster: name, Checks: []string{CheckAgent}, When: planned})
 		}
-		if cfg.StaleFor(cfg.Cluster(name)) > 0 {
+		if cfg.TTLDifference(cfg.Cluster(name)) > 0 {
 			lower = append(lower, StepSpec{ID: "lower-ttl", Kind: StepDNS, Cluster: name, Action: DNSLower, When: planned})
 		}
 	}
@@ -118,7 +118,7 @@ func (w *writer) follow(name string) {
 // its clients see errors if it uses one that is drained: so it is drained first, and let go last.
 func inTurn(cfg Config, drains []StepSpec) (turns [2][]StepSpec) {
 	for _, s := range drains {
-		turn, e := 1, cfg.Recovery().Endpoint(s.Endpoint)
+		turn, e := 1, cfg.RecoveryConfig().Endpoint(s.Endpoint)
 		if pools := e != nil && e.Driver == DriverPgBouncer; pools == (s.Action == DrainBegin) {
 			turn = 0
 		}
@@ -130,7 +130,7 @@ func inTurn(cfg Config, drains []StepSpec) (turns [2][]StepSpec) {
 // afterwards measures, and makes the cluster whole again. It powers no old primary on: what only that one has may be wanted, and
 // its rejoin would throw it away.
 func (w *writer) afterwards(spec *cluster.ClusterSpec, checks ...string) {
-	name, d := spec.Name, w.config.Recovery()
+	name, d := spec.Name, w.config.RecoveryConfig()
 	sql := len(d.EndpointsOf(name, DriverPostgres)) > 0
 	if !sql {
 		checks = []string{CheckLoss}
@@ -138,7 +138,7 @@ func (w *writer) afterwards(spec *cluster.ClusterSpec, checks ...string) {
 	if len(d.EndpointsOf(name, clientDrivers...)) > 0 { // bad news must not keep the backup from being taken
 		w.then(StepSpec{ID: "verify", Kind: StepVerify, Cluster: name, Checks: checks, OnFailure: FailContinue})
 	}
-	if w.config.StaleFor(spec) > 0 {
+	if w.config.TTLDifference(spec) > 0 {
 		w.then(StepSpec{ID: "restore-ttl", Kind: StepDNS, Cluster: name, Action: DNSRestore, When: planned})
 	}
 	long := entry.Duration(time.Hour)

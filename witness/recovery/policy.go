@@ -19,10 +19,10 @@ var checkRules = []string{
 
 // RuleIDs returns the IDs of the configured freezes and rules, as an override names them.
 func (b *Book) RuleIDs() (ids []string) {
-	for _, f := range b.config.Recovery().Freezes {
+	for _, f := range b.config.RecoveryConfig().Freezes {
 		ids = append(ids, "freeze."+f.Name)
 	}
-	for _, r := range b.config.Recovery().Rules {
+	for _, r := range b.config.RecoveryConfig().Rules {
 		ids = append(ids, "rule."+r.Name)
 	}
 	return ids
@@ -34,7 +34,7 @@ func (b *Book) RuleClusters(overrides []string) (names []string) {
 	if len(overrides) == 0 {
 		return nil
 	}
-	for _, r := range b.config.Recovery().Rules {
+	for _, r := range b.config.RecoveryConfig().Rules {
 		if slices.Contains(overrides, "rule."+r.Name) {
 			names = append(names, r.Clusters...)
 		}
@@ -95,7 +95,7 @@ func (v View) stepRefusals(r *cluster.Request) []health.Finding {
 		out = append(out, v.unfitTarget(e, c, s.Target)...)
 	}
 	// Measurements of replication lag are not part of the state. They were checked at the start.
-	unmeasured := slices.DeleteFunc(slices.Clone(v.Book.config.Recovery().Rules), RuleSpec.needsMeasurement)
+	unmeasured := slices.DeleteFunc(slices.Clone(v.Book.config.RecoveryConfig().Rules), RuleSpec.needsMeasurement)
 	return refusals(append(out, w.rules(unmeasured, about, &s.StepSpec, s.Target)...))
 }
 
@@ -106,7 +106,7 @@ func (r RuleSpec) needsMeasurement() bool {
 
 // directSwitchoverRefusals keeps a switchover outside of a plan from bypassing freezes and rules.
 func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
-	config := v.Book.config.Recovery()
+	config := v.Book.config.RecoveryConfig()
 	for c := range v.Book.clusters.Affected(name, "") {
 		if c.Lost() {
 			continue
@@ -141,7 +141,7 @@ func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
 	out := w.freezes(about)
 	if r.Status == cluster.StatusPending {
 		step := &StepSpec{ID: "power-off", Kind: StepFence, Host: r.Host, Action: FenceOff}
-		out = append(out, w.rules(v.Book.config.Recovery().Rules, about, step, "")...)
+		out = append(out, w.rules(v.Book.config.RecoveryConfig().Rules, about, step, "")...)
 	}
 	out = refusals(out)
 	for i, f := range out {

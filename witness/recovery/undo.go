@@ -80,7 +80,7 @@ func (tx Tx) leave(e *Execution) {
 		if followed, _ := b.followed.Get(move.Cluster); !move.Moves() || !move.Begun || followed != move.Epoch+1 {
 			continue
 		}
-		for _, at := range b.config.Recovery().EndpointsOf(move.Cluster, DriverHAProxy, DriverPgBouncer, DriverBackup) {
+		for _, at := range b.config.RecoveryConfig().EndpointsOf(move.Cluster, DriverHAProxy, DriverPgBouncer, DriverBackup) {
 			backup := at.Driver == DriverBackup
 			sees := slices.ContainsFunc(e.Steps[i:], func(s *Step) bool {
 				return s.State != Skipped && (backup && s.Cluster == at.Cluster && s.Command == CommandBackup || s.Endpoint == at.Name && s.Action == DrainEnd)
@@ -240,7 +240,7 @@ func (tx Tx) again(e *Execution, moved bool) (out []message.Message) {
 			rest = append(rest, a)
 		}
 	}
-	switch generated := tx.State.config.Recovery().Plan(e.Plan) == nil || len(tx.State.config.Recovery().Plan(e.Plan).Steps) == 0; {
+	switch generated := tx.State.config.RecoveryConfig().Plan(e.Plan) == nil || len(tx.State.config.RecoveryConfig().Plan(e.Plan).Steps) == 0; {
 	case len(rest) == 0 && generated:
 	case moved && slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.To == Origin && s.Undoes == "" }): // its origin would be where it is now
 	case e.To != "" || len(e.Aims) > 1 && !moved:

@@ -20,7 +20,7 @@ type checker struct {
 // Validate adds every fault of endpoints, plans, freezes, rules and dependencies. Clusters and tiers come before. The settings of
 // endpoints are for their drivers.
 func Validate(v *host.Validator, cfg Config, clusters []cluster.ClusterSpec) {
-	c, d := checker{v, cfg}, cfg.Recovery()
+	c, d := checker{v, cfg}, cfg.RecoveryConfig()
 	for i := range clusters {
 		at, spec := fmt.Sprintf("clusters[%d].depends_on", i), &clusters[i]
 		if c.clusters(at, spec.DependsOn); len(spec.DependsOn) > 0 && dependencies(cfg, spec.Name)[spec.Name] {

@@ -100,7 +100,7 @@ func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
 
 // named checks the things that a step names.
 func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec) {
-	switch e := c.config.Recovery().Endpoint(s.Endpoint); {
+	switch e := c.config.RecoveryConfig().Endpoint(s.Endpoint); {
 	case s.Endpoint == "" || k.drivers == nil:
 	case e == nil:
 		c.Missing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not configured", s.Endpoint)
@@ -146,7 +146,7 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster, and must not set `endpoint`. The step's `agent` check queries Pacemaker through witness-agent")
 	case StepVerify:
 		lacks(len(s.Checks) == 0, "at least one entry in `checks`")
-		client := c.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...)
+		client := c.config.RecoveryConfig().EndpointsOf(s.Cluster, clientDrivers...)
 		lacks(spec != nil && len(client) == 0, "a postgres, mariadb, redis or tcp endpoint for its cluster")
 		lacks(len(client) > 0 && client[0].Driver != DriverPostgres && slices.ContainsFunc(s.Checks, func(c string) bool { return c != CheckLoss }), "a postgres endpoint for any check other than `loss`")
 	case StepNotify:

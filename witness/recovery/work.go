@@ -73,7 +73,7 @@ func (b *Book) Work(e *Execution, s *Step, elapsed entry.Time) Work {
 			}
 		}
 		w.IsPatroni = c.Traits().PatroniAPI
-		for _, pooler := range b.config.Recovery().EndpointsOf(c.Name, DriverPgBouncer) {
+		for _, pooler := range b.config.RecoveryConfig().EndpointsOf(c.Name, DriverPgBouncer) {
 			w.Poolers = append(w.Poolers, pooler.Settings["address"])
 		}
 		if former := e.formerPrimary(c.Name); former != w.Holder.Member {

@@ -118,7 +118,7 @@ func (w *world) pass(s *StepSpec, target string) []health.Finding {
 		return nil
 	}
 	about := w.affected(s, target)
-	return append(w.freezes(about), w.rules(w.Book.config.Recovery().Rules, about, s, target)...)
+	return append(w.freezes(about), w.rules(w.Book.config.RecoveryConfig().Rules, about, s, target)...)
 }
 
 // passUndo checks a move of a rollback. Rules about the order of steps do not apply, because a
@@ -132,7 +132,7 @@ func (w *world) passUndo(s *StepSpec, target string) (out []health.Finding) {
 	if w.e.RollbackBy != nil {
 		out = w.freezes(about)
 	}
-	always := slices.DeleteFunc(slices.Clone(w.Book.config.Recovery().Rules), func(r RuleSpec) bool { return r.Always != IsAtSite })
+	always := slices.DeleteFunc(slices.Clone(w.Book.config.RecoveryConfig().Rules), func(r RuleSpec) bool { return r.Always != IsAtSite })
 	return append(out, w.rules(always, about, s, target)...)
 }
 
@@ -141,7 +141,7 @@ func (w *world) freezes(about []string) (out []health.Finding) {
 		if w.Book.clusters.Cluster(name).PrimaryLost() {
 			continue
 		}
-		for _, f := range w.Book.config.Recovery().Frozen(name, w.Wall) {
+		for _, f := range w.Book.config.RecoveryConfig().Frozen(name, w.Wall) {
 			out = append(out, w.e.judged(f))
 		}
 	}

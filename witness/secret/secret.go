@@ -17,7 +17,7 @@ type Keyring struct {
 // Users says who can open a data key, and what needs one. Other rooms answer.
 type Users interface {
 	NodePublic(node string) string
-	SealedTexts() []string
+	SealedValues() []string
 }
 
 // Tx is an entry that changes data keys.
@@ -170,7 +170,7 @@ func (tx Tx) DropDataKeys() {
 		return
 	}
 	used := map[uint64]bool{tx.State.KeyVersion(): true}
-	for _, text := range tx.State.Users.SealedTexts() {
+	for _, text := range tx.State.Users.SealedValues() {
 		used[entry.SealedVersion(text)] = true
 	}
 	tx.State.dataKeys = slices.DeleteFunc(slices.Clone(tx.State.dataKeys), func(k DataKey) bool { return !used[k.Version] })

@@ -28,7 +28,7 @@ func (w *world) commit(index int, e *logEntry) {
 	if w.opt.Applied != nil {
 		w.opt.Applied(prev, next)
 	}
-	for _, v := range witness.Violations(prev, next) {
+	for _, v := range witness.CheckInvariants(prev, next) {
 		w.violation("%s", v)
 	}
 	if e.committed != nil && res.Err == nil {
@@ -66,7 +66,7 @@ func (w *world) commit(index int, e *logEntry) {
 }
 
 func (w *world) traceEntry(e *logEntry, events []entry.Event) {
-	w.trace("entry %d, term %d: %s", len(w.committed), e.term, witness.Kind(e.cmd))
+	w.trace("entry %d, term %d: %s", len(w.committed), e.term, witness.CommandName(e.cmd))
 	if e.res.Err != nil {
 		w.trace("    %s: %s", e.res.Err.Code, e.res.Err)
 	}
@@ -215,16 +215,16 @@ func (w *world) explainUnsettled() {
 		return
 	}
 	for _, c := range w.quorums {
-		w.violation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s", settleTime, c.name, witness.Judge(l.view(), c.name).Sentence)
+		w.violation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s", settleTime, c.name, witness.Evaluate(l.view(), c.name).Sentence)
 	}
 	for _, s := range w.services {
 		if w.prev.Cluster(s.name).Lost() || s.writer() == nil {
-			why := witness.Judge(l.view(), s.name).Sentence
+			why := witness.Evaluate(l.view(), s.name).Sentence
 			w.violation("outage: %s has no primary %s after everything was repaired: %s", s.name, settleTime, why)
 		}
 	}
 	for _, c := range w.clusters {
-		ver := witness.Judge(l.view(), c.name)
+		ver := witness.Evaluate(l.view(), c.name)
 		st := w.prev.Cluster(c.name)
 		w.violation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s", settleTime, c.name, st.Holder, st.PendingFence, ver.Decisive, ver.Sentence)
 	}

@@ -276,7 +276,7 @@ func (w *world) changeMembers() {
 		}
 	}
 	w.trace("anna sets the members of %s to %v", spec.Name, spec.Members)
-	l.propose(witness.Configure{Config: cfg, By: "anna", Confirmed: []string{spec.Name}}, nil)
+	l.propose(witness.Configure{Config: cfg, By: "anna", ConfirmedLosses: []string{spec.Name}}, nil)
 }
 
 // checkFailsafe checks that a primary which is released without its own word has really stopped.

@@ -54,7 +54,7 @@ func (h *Harm) Next(s *witness.State) entry.Command {
 	return put("members/"+member.Name, fmt.Sprintf(`{"state":"running","tags":{"n":%d}}`, n(1000)), 0)
 }
 
-// Check says what one of its entries has taken from others, or "". Its room for keys is seen by witness.Violations.
+// Check says what one of its entries has taken from others, or "". Its room for keys is seen by witness.CheckInvariants.
 func (h *Harm) Check(prev, next *witness.State, cmd entry.Command) string {
 	for name, c := range next.Clusters() {
 		if name != h.Cluster && c != prev.Cluster(name) {

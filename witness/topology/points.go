@@ -49,7 +49,7 @@ type Survey struct {
 
 // NewSurvey looks at a valid configuration.
 func NewSurvey(cfg *witness.Config) *Survey {
-	v := &Survey{cfg.Indexed(), map[string][]string{}, map[string][]string{}, map[string][]string{}, map[string][]thing{}, cfg.Risks(), map[string]func() scene{}}
+	v := &Survey{cfg.Indexed(), map[string][]string{}, map[string][]string{}, map[string][]string{}, map[string][]thing{}, cfg.FencingRisks(), map[string]func() scene{}}
 	for _, site := range append([]host.Site{{}}, cfg.Sites...) {
 		v.whole[site.Name] = sync.OnceValue(func() scene { return v.scene(Wish{Site: site.Name}) })
 	}

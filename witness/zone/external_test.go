@@ -19,7 +19,7 @@ import (
 func external(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Pool, witness.Config) {
 	p, cfg := scenario.NewPool(t, edit), scenario.PoolConfig(edit)
 	cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: map[string]string{"url": "a", "token": "1"}}}
-	cfg.External = []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}}
+	cfg.ExternalRecords = []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}}
 	p.Must(witness.Configure{Config: cfg})
 	return p, cfg
 }
@@ -71,7 +71,7 @@ func TestExternalRecordFollows(t *testing.T) {
 		plan(c.due)
 	}
 	p.Restart()
-	cfg.External = []zone.ExternalSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
+	cfg.ExternalRecords = []zone.ExternalSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
 	cfg.Providers = append(cfg.Providers, zone.Provider{Name: "other"})
 	memlog.Faults(t, cfg, "requires a valid `record`", "is served by the witnesses", `provider "none", which is not configured`, `"other" is defined twice`, "has no driver", "exactly one of `cluster` and `pool`", `cluster "none" is not configured`)
 }
@@ -99,7 +99,7 @@ func TestExternalRecordAfterRestore(t *testing.T) {
 	if due := p.State().DueExternal(); len(due) != 1 || len(due[0].Values) != 0 {
 		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
 	}
-	cfg.External = append(cfg.External, zone.ExternalSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
+	cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
 	memlog.OneFault(t, cfg, `the same record as "corp"`)
 }
 

@@ -143,7 +143,7 @@ func TestZoneKeyAfterARestore(t *testing.T) {
 // for forged as long as its DS record is remembered.
 func TestZoneIsDeclaredAgain(t *testing.T) {
 	const before = "1 active, 3 active, 2 incoming"
-	p, drop := signed(t, "1 active, 3z active, 2 incoming"), witness.Configure{Confirmed: []string{"web", "a.test"}}
+	p, drop := signed(t, "1 active, 3z active, 2 incoming"), witness.Configure{ConfirmedLosses: []string{"web", "a.test"}}
 	p.Must(drop)
 	if due := p.wait(zone.IdleKeyTime - time.Hour); len(due) > 0 {
 		t.Fatalf("due: %+v", due)

@@ -28,7 +28,7 @@ func TestRecordsThatEnd(t *testing.T) {
 		s := witness.New()
 		s.Config = &witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: before}}}
 		got := ""
-		for _, l := range s.Losses(&witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: c.after}}}) {
+		for _, l := range s.ConfigLosses(&witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: c.after}}}) {
 			got += l.Name + ": " + l.Text
 		}
 		if want := "example.org: these records will be removed: " + c.gone; got != want && (c.gone != "" || got != "") {

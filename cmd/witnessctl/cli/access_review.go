@@ -164,7 +164,7 @@ func right(name, kind, opens, used string, notes ...string) review {
 // certificateNote words a certificate for a review.
 func certificateNote(c *api.Certificate, standing string) string {
 	note := fmt.Sprintf("certificate %.8s valid until %s", c.Serial, when(c.Until)[:10])
-	if standing != witness.StandingCame && standing != "" {
+	if standing != witness.CertificateConnected && standing != "" {
 		note += " (owner status: " + standing + ")"
 	}
 	return note

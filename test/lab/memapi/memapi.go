@@ -190,8 +190,8 @@ func (b *Backend) Configure(t testing.TB, edit func(*witness.Config)) {
 	must.NoError(t, json.Unmarshal(must.Get(json.Marshal(b.State().Config))(t), &cfg))
 	edit(&cfg)
 	cmd := witness.Configure{Config: cfg, By: "anna"}
-	for _, loss := range b.State().Losses(&cfg) {
-		cmd.Confirmed = append(cmd.Confirmed, loss.Name)
+	for _, loss := range b.State().ConfigLosses(&cfg) {
+		cmd.ConfirmedLosses = append(cmd.ConfirmedLosses, loss.Name)
 	}
 	b.Must(t, cmd)
 }

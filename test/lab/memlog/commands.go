@@ -34,7 +34,7 @@ func TwoSites(t testing.TB) *Log {
 		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
 		Hosts:   []host.Host{at("n1", "north", "10.0.0.1"), at("n2", "north", "10.0.0.2"), at("n3", "north", "10.0.0.5"), at("s1", "south", "10.0.0.3"), at("lone", "south", "10.0.0.4")},
 		Tiers: []witness.Tier{
-			{Name: "gold", Approval: cluster.ApprovalTwoPerson, Switchover: []string{"operator"}, Fence: []string{"admin"}},
+			{Name: "gold", Approval: cluster.ApprovalTwoPerson, SwitchoverRoles: []string{"operator"}, FenceRoles: []string{"admin"}},
 			{Name: "tin"},
 		},
 		Clusters: []cluster.ClusterSpec{on("crm", "tin", "n1", "n2", "n3"), on("pay", "gold", "s1")},
@@ -67,7 +67,7 @@ func (l *Log) Principal(name, kind string, roles ...string) access.SetPrincipal 
 
 // Restore returns the command with which this witness goes on alone from a backup of the present state.
 func (l *Log) Restore(node string) witness.Restore {
-	return witness.Restore{ClusterID: l.State().ClusterID + 1, Level: entry.Level, From: "a backup", Node: node, Public: "key"}
+	return witness.Restore{ClusterID: l.State().ClusterID + 1, Level: entry.Level, Source: "a backup", Node: node, PublicKey: "key"}
 }
 
 // Write puts a key.

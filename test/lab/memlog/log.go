@@ -73,7 +73,7 @@ func (l *Log) DoAt(index uint64, cmd entry.Command) (res witness.Result) {
 	l.T.Helper()
 	before := l.State()
 	l.change(func() { res, l.Last = l.commit(index, cmd) })
-	for _, v := range witness.Violations(before, l.State()) {
+	for _, v := range witness.CheckInvariants(before, l.State()) {
 		l.T.Errorf("entry %d: invariant broken: %s", index, v)
 	}
 	if l.Restarts {
@@ -86,7 +86,7 @@ func (l *Log) DoAt(index uint64, cmd entry.Command) (res witness.Result) {
 func (l *Log) Must(cmds ...entry.Command) {
 	l.T.Helper()
 	for _, cmd := range cmds {
-		if need, has := witness.Needs(cmd), l.State().Level; has > 0 && need > has {
+		if need, has := witness.RequiredFeatureLevel(cmd), l.State().Level; has > 0 && need > has {
 			l.T.Fatalf("%s needs level %d", cmd.CommandName(), need)
 		}
 		if err := l.Do(cmd).Err; err != nil {

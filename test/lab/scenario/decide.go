@@ -85,7 +85,7 @@ func inApprove(sc *Scenario, in input) {
 // inPreview is a dry run: it shows the rules and changes nothing.
 func inPreview(sc *Scenario, in input) {
 	before := sc.State().Hash()
-	ver, err := witness.Preview(sc.View(), sc.request(in))
+	ver, err := witness.PreviewRequest(sc.View(), sc.request(in))
 	if err != nil {
 		sc.say("error %s: %s", err.Code, err.Error())
 		return
@@ -152,7 +152,7 @@ func inHeadline(sc *Scenario, _ input) {
 	for name := range sc.State().Clusters() {
 		all = append(all, v.Health(name))
 	}
-	sc.sayHealth(health.Headline(v.Witnesses(), all))
+	sc.sayHealth(health.Headline(v.WitnessHealth(), all))
 }
 
 func (sc *Scenario) sayHealth(h health.Health) {

@@ -73,7 +73,7 @@ var inputs = map[string]func(*Scenario, input){
 	"ready":    inReady,
 	"decide":   inDecide,
 	"propose":  func(sc *Scenario, _ input) { sc.propose(sc.saved) },
-	"explain":  func(sc *Scenario, in input) { sc.sayVerdict(witness.Judge(sc.View(), in.at(0))) },
+	"explain":  func(sc *Scenario, in input) { sc.sayVerdict(witness.Evaluate(sc.View(), in.at(0))) },
 	"health":   inHealth,
 	"headline": inHeadline,
 	"lost":     func(sc *Scenario, in input) { sc.presence.Lost = sc.duration(in.at(0)) },
@@ -162,7 +162,7 @@ func inRestore(sc *Scenario, in input) {
 		sc.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	}
 	before, cmd := sc.State(), sc.Restore("n1")
-	cmd.By, cmd.Lost = "anna", in.list("lost")
+	cmd.By, cmd.LostWitnesses = "anna", in.list("lost")
 	if res := sc.sayResult(sc.DoAt((before.Index/1_000_000+1)*1_000_000, cmd)); res.Err != nil {
 		sc.T.Fatal(res.Err)
 	}

@@ -39,7 +39,7 @@ func (r *rig) bearer(token string) entry.Actor { return r.actor(from("10.0.0.1",
 
 // as applies a command in the name of an actor.
 func (r *rig) as(a entry.Actor, cmd entry.Command) {
-	r.node.Must(r.t, witness.Attributed{Who: entry.Attribution{Principal: a.Principal, Accounts: a.Accounts}, Cmd: cmd})
+	r.node.Must(r.t, witness.AttributedCommand{Attribution: entry.Attribution{Principal: a.Principal, Accounts: a.Accounts}, Cmd: cmd})
 }
 
 // issue creates a person and a token in the name of an actor.

@@ -85,7 +85,7 @@ func TestSessionEnds(t *testing.T) {
 		"too old":       func(*pair, *http.Request) { time.Sleep(access.SessionLife) },
 		"new data key":  func(p *pair, _ *http.Request) { must.Get(p.keys.Rotate(p.t.Context(), "root"))(p.t) },
 		"restored": func(p *pair, _ *http.Request) {
-			p.node.Must(p.t, witness.Restore{ClusterID: 2, Level: entry.Level, Lost: []string{}})
+			p.node.Must(p.t, witness.Restore{ClusterID: 2, Level: entry.Level, LostWitnesses: []string{}})
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -133,7 +133,7 @@ func newTrio(t *testing.T, check alert.Check) *trio {
 	cfg := *tr.State().Config
 	check.Cluster = "demo"
 	cfg.Checks = []alert.Check{check}
-	tr.Must(t, witness.Configure{Config: cfg, Base: tr.State().ConfigVersion})
+	tr.Must(t, witness.Configure{Config: cfg, BaseVersion: tr.State().ConfigVersion})
 	for _, name := range []string{"w1", "w2", "w3"} {
 		tr.start(t, name)
 	}

@@ -86,7 +86,7 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 		out = append(out, o)
 	}
 	if h.Word.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
-		if way := witness.WayOut(v, c.Name); len(way.Missing) > 0 {
+		if way := witness.Remediation(v, c.Name); len(way.Missing) > 0 {
 			o := alert.New(alert.Degraded, c.Name, "%s", strings.Join(way.Missing, ", "))
 			if h.Word.OK() { // else the health has these steps
 				o.Do = way.Do

@@ -12,7 +12,7 @@ import (
 func Pager(v witness.View) []alert.Condition {
 	s := v.State
 	out := s.Alerts.Monthly(time.Now())
-	if run := s.Diary.Running; run != nil {
+	if run := s.Drills.Running; run != nil {
 		if e := s.Execution(run.Execution); e != nil && e.Alarms() {
 			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "TEST: drill %s raised this alert, and nothing is wrong. Acknowledge it as you would a real alert", run.Drill)
 			for _, aim := range e.Aims {

@@ -27,7 +27,7 @@ var kindOfImpairment = map[string]string{
 
 // ofWitnesses has what a person should know of the witnesses together.
 func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
-	s, h := v.State, v.Witnesses()
+	s, h := v.State, v.WitnessHealth()
 	kind, causes := "", []string(nil)
 	for _, m := range o.Members {
 		var c alert.Condition
@@ -80,7 +80,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 
 // practised names the drill for which a witness is away, if no other is; else "".
 func practised(v witness.View) string {
-	run := v.State.Diary.Running
+	run := v.State.Drills.Running
 	if run == nil || run.Kind != drill.WitnessLoss {
 		return ""
 	}

@@ -109,7 +109,7 @@ func (w *world) observe() Observed {
 
 // look is one of the watcher of a leader.
 func (w *world) look(v witness.View) []alert.Revise {
-	view := alert.View{Board: &v.State.Alerts, Declared: v.State.Config.Alerting(), Now: v.Now, Wall: time.Now()}
+	view := alert.View{Board: &v.State.Alerts, Declared: v.State.Config.AlertConfig(), Now: v.Now, Wall: time.Now()}
 	w.tracker.Look(view, w.table.Conditions(v))
 	return w.tracker.Due(view)
 }

@@ -74,7 +74,7 @@ func (w *Watcher) conditions(v witness.View) (conditions []alert.Condition) {
 
 func (w *Watcher) view(s *witness.State) alert.View {
 	now := time.Now()
-	return alert.View{Board: &s.Alerts, Declared: s.Config.Alerting(), Now: w.Node.ElapsedAt(now), Wall: now}
+	return alert.View{Board: &s.Alerts, Declared: s.Config.AlertConfig(), Now: w.Node.ElapsedAt(now), Wall: now}
 }
 
 func (w *Watcher) look() []alert.Revise {

@@ -400,7 +400,7 @@ func (g *game) settle() {
 	}
 	for _, c := range g.clients {
 		if c.counts != vote.ACK {
-			g.T.Fatalf("all nodes are together and connected, and node %d counts %s: %s", c.id, c.counts, witness.Judge(witness.View{State: g.State(), Presence: host.Presence{Now: g.Now()}}, "lab").Sentence)
+			g.T.Fatalf("all nodes are together and connected, and node %d counts %s: %s", c.id, c.counts, witness.Evaluate(witness.View{State: g.State(), Presence: host.Presence{Now: g.Now()}}, "lab").Sentence)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func demo(t testing.TB, edit func(*cluster.ClusterSpec), cmds ...entry.Command) 
 	l.Patroni(t, "")
 	if cfg := l.Config(); edit != nil {
 		edit(&cfg.Clusters[0])
-		l.Must(witness.Configure{Config: cfg, Confirmed: []string{"demo"}})
+		l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}})
 	}
 	l.Must(memlog.Put("status", `{"optime":5000}`, 0), replica(2, 3000, ""), replica(3, 5000, `"nofailover":true`), says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
 	l.Advance(time.Minute)

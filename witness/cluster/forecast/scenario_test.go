@@ -22,7 +22,7 @@ func place(l *memlog.Log, hosts, witnesses string) *memlog.Log {
 		cfg.Hosts[i].Site = strings.Trim(hosts[i:i+1], "-")
 		cfg.Witnesses = append(cfg.Witnesses, member.WitnessSpec{Name: name, Site: strings.Trim(witnesses[i:i+1], "-")})
 	}
-	l.Must(witness.Configure{Config: cfg, Confirmed: []string{cfg.Clusters[0].Name}})
+	l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}})
 	return l
 }
 
@@ -31,7 +31,7 @@ func addPDU(l *memlog.Log, site string) *memlog.Log {
 	cfg := l.Config()
 	cfg.Devices = append(slices.Clone(cfg.Devices), host.Device{Name: "pdu", Driver: "pdu", Site: site})
 	cfg.Hosts[0].Fence = append(slices.Clone(cfg.Hosts[0].Fence), host.FenceStep{Level: 2, Device: "pdu"})
-	l.Must(witness.Configure{Config: cfg, Confirmed: []string{cfg.Clusters[0].Name}},
+	l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}},
 		says("w1", host.Observation{Kind: host.SignalFence, Device: "pdu"}),
 		says("w2", host.Observation{Kind: host.SignalFence, Device: "pdu"}),
 		says("w1", host.Observation{Kind: host.SignalPower, Device: "pdu", Follows: true}))

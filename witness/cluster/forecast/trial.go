@@ -76,7 +76,7 @@ func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 	}
 	t.model.fail(t)
 	for range maxTurns {
-		ver := witness.Judge(t.View, c.Name)
+		ver := witness.Evaluate(t.View, c.Name)
 		if t.rule == "" {
 			t.verdict = ver
 		}
@@ -149,7 +149,7 @@ func (t *trial) spent() time.Duration { return t.Now.Sub(t.before.Now) }
 
 // decide says whether a plan for another cluster was taken.
 func (t *trial) decide(c *cluster.Cluster) bool {
-	plan := witness.Judge(t.View, c.Name).Plan
+	plan := witness.Evaluate(t.View, c.Name).Plan
 	return plan != nil && t.apply(cluster.PlanCmd{Plan: *plan})
 }
 

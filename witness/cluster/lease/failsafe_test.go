@@ -89,7 +89,7 @@ func TestFailoverWithoutAPromiseIsNotDelayed(t *testing.T) {
 func TestAStandbyThatThePrimaryDoesNotKnowCannotEndThePromises(t *testing.T) {
 	w := failsafeCluster(t, "ab")
 	w.expirePrimary()
-	w.Must(witness.Configure{Config: config(spec("job", "ac", selfFencing)), Confirmed: []string{"job"}})
+	w.Must(witness.Configure{Config: config(spec("job", "ac", selfFencing)), ConfirmedLosses: []string{"job"}})
 	w.asks("job/c", withFailsafe(ready, lease.FailsafeReport{}), "has lost its lease")
 	w.stopsPromising("job/c", 0)
 	w.primaryAfter(time.Hour, "a", "replicas were all replaced")

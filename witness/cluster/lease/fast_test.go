@@ -33,7 +33,7 @@ func (w *world) testDevice(name string) {
 func (w *world) explains(name, why string) {
 	w.T.Helper()
 	w.decide("")
-	verdict := witness.Judge(w.View(), name)
+	verdict := witness.Evaluate(w.View(), name)
 	if len(w.State().PendingActions()) > 0 || !strings.Contains(verdict.Sentence, why) {
 		w.T.Fatalf("want no power-off because %q, got %+v", why, verdict)
 	}

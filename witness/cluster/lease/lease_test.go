@@ -281,7 +281,7 @@ func TestAStandbyThatFlaps(t *testing.T) {
 func TestKeysAreNotForEtcd(t *testing.T) {
 	w := single(t)
 	w.RefusedAs(entry.CodeGuarded, "leader-key.read-only", memlog.Write("/service/job/members/b", "", 0))
-	w.Refused(witness.Configure{Config: config(), Confirmed: []string{"job"}}, "Stop the agents")
+	w.Refused(witness.Configure{Config: config(), ConfirmedLosses: []string{"job"}}, "Stop the agents")
 }
 
 func TestFaultsOfADeclaration(t *testing.T) {

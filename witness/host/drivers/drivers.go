@@ -80,7 +80,7 @@ func Checks(device func(host.Device) error) manifest.Checks {
 			for i, c := range cfg.Checks {
 				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)
 			}
-			out = append(out, alert.Unknown(cfg.Alerting())...)
+			out = append(out, alert.Unknown(cfg.AlertConfig())...)
 			return append(out, unknownZones(cfg)...)
 		},
 	}

@@ -89,7 +89,7 @@ func TestCheckerReportsEdges(t *testing.T) {
 		expect(10*time.Second, "up", 3)
 		l.CutOff(false)
 		expect(2*time.Second, "down", 4)
-		l.Must(t, witness.Configure{Config: witness.Config{}, Confirmed: []string{"web"}})
+		l.Must(t, witness.Configure{Config: witness.Config{}, ConfirmedLosses: []string{"web"}})
 		time.Sleep(10 * time.Second)
 		if l.count() != 4 || len(c.watches) != 0 {
 			t.Errorf("a pool that is declared no more: %d entries, %d checks", l.count(), len(c.watches))

@@ -40,7 +40,7 @@ func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) 
 			return Begin{}, entry.Refusedf(rulePlan, "the dry run found that the plan would be refused: %s", err.Msg)
 		}
 	}
-	plan := &recovery.PlanSpec{Name: spec.Name, Clusters: spec.Clusters(cfg.Recovery()), Steps: spec.steps(cfg, subject)}
+	plan := &recovery.PlanSpec{Name: spec.Name, Clusters: spec.Clusters(cfg.RecoveryConfig()), Steps: spec.steps(cfg, subject)}
 	e, err := v.View.Compose(recovery.Wish{Spec: plan, Mode: recovery.ModeDrill, To: spec.To, Drill: spec.Name, Who: who})
 	if err != nil {
 		return Begin{}, err
@@ -146,7 +146,7 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 	switch s.Kind {
 	case DryRun:
 		var checks []recovery.StepSpec
-		for _, step := range recovery.Generate(cfg, s.Clusters(cfg.Recovery())) {
+		for _, step := range recovery.Generate(cfg, s.Clusters(cfg.RecoveryConfig())) {
 			if step.Needs, step.OnFailure = []string{recovery.Start}, recovery.FailContinue; step.Kind == recovery.StepCheck {
 				checks = append(checks, step)
 			}
@@ -179,7 +179,7 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 // thereAndBack returns the plan, the generated way back unless the plan has its own, and the wait until all is protected.
 func (s *Spec) thereAndBack(cfg Config) []recovery.StepSpec {
 	plan := recovery.PlanNamed(cfg, cmp.Or(s.Plan, s.Cluster))
-	generated := s.Plan == "" || len(cfg.Recovery().Plan(s.Plan).Steps) == 0
+	generated := s.Plan == "" || len(cfg.RecoveryConfig().Plan(s.Plan).Steps) == 0
 	steps := slices.Clone(plan.Steps)
 	all := func() (ids []string) {
 		for _, step := range steps {

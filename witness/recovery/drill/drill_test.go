@@ -36,7 +36,7 @@ func started(t *testing.T, name string) *world {
 }
 
 func (w *world) at(step string) func() bool {
-	return func() bool { return w.s.Execution(w.s.Diary.Running.Execution).Step(step).State == recovery.Running }
+	return func() bool { return w.s.Execution(w.s.Drills.Running.Execution).Step(step).State == recovery.Running }
 }
 
 func TestEachKindPasses(t *testing.T) {
@@ -48,35 +48,35 @@ func TestEachKindPasses(t *testing.T) {
 	}
 	must.Equal(t, said, "  s w1 w2 scratch    ")
 	must.Equal(t, w.s.Cluster("db").Epoch, 6, "there and back, twice")
-	must.Equal(t, w.s.Diary.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
-	notes := w.s.Diary.Notes(w.s.Diary.Results("page")[0].ID)
+	must.Equal(t, w.s.Drills.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
+	notes := w.s.Drills.Notes(w.s.Drills.Results("page")[0].ID)
 	must.Contain(t, fmt.Sprint(notes), "receiver pager accepted the test alert", "receiver broken had NOT accepted")
 	if stored := string(must.Get(json.Marshal(notes))(t)); strings.Contains(stored, "the test alert") {
 		t.Errorf("the state contains the wording of a note: %s", stored)
 	}
-	must.Equal(t, w.s.Diary.Results("check")[0].Again, 1)
+	must.Equal(t, w.s.Drills.Results("check")[0].Again, 1)
 }
 
 // However a fence test ends, the spare is on again.
 func TestSpareComesBack(t *testing.T) {
 	w := started(t, "spare")
 	w.play(w.at("stay-off"))
-	w.must(recovery.Abort{Execution: w.s.Diary.Running.Execution, By: "bob", Reason: "no"})
+	w.must(recovery.Abort{Execution: w.s.Drills.Running.Execution, By: "bob", Reason: "no"})
 	w.ends(drill.Aborted, "bob")
 
 	w = started(t, "spare")
 	w.play(w.at("stay-off"))
 	w.leaderless(time.Hour)
 	r := w.ends(drill.Failed, "execution timer")
-	must.Equal(t, w.s.Diary.Troubles()[0].ID, r.ID)
+	must.Equal(t, w.s.Drills.Troubles()[0].ID, r.ID)
 	w.must(drill.AddNote{Note: drill.Note{Of: r.ID, Kind: drill.NoteAccepted, Text: message.Text("known"), Who: anna}})
-	must.Equal(t, len(w.s.Diary.Troubles()), 0)
+	must.Equal(t, len(w.s.Drills.Troubles()), 0)
 }
 
 // A pause leaves no spare off, no witness away, and no cluster at the other side.
 func TestPause(t *testing.T) {
 	pause := func(w *world) recovery.PauseCmd {
-		return recovery.PauseCmd{Execution: w.s.Diary.Running.Execution, Who: anna}
+		return recovery.PauseCmd{Execution: w.s.Drills.Running.Execution, Who: anna}
 	}
 	w := started(t, "spare")
 	w.play(w.at("off"))
@@ -160,7 +160,7 @@ func TestNoWindowIsAnAlert(t *testing.T) {
 		for range 10 {
 			w.turn(24 * time.Hour)
 		}
-		must.Equal(t, drill.TrendOf(w.s.Diary.Results("d")).Verdicts[drill.Missed], 2, times)
+		must.Equal(t, drill.TrendOf(w.s.Drills.Results("d")).Verdicts[drill.Missed], 2, times)
 	}
 }
 
@@ -201,10 +201,10 @@ func TestNoWayBackTooLate(t *testing.T) {
 		"has had a failover": func(w *world) { w.stop("s") },
 	} {
 		w := started(t, "move")
-		id := w.s.Diary.Running.Execution
+		id := w.s.Drills.Running.Execution
 		w.play(func() bool { return w.s.Execution(id).Step("switchover-db").State == recovery.Done })
 		mishap(w)
-		w.play(func() bool { return w.s.Diary.Running == nil })
+		w.play(func() bool { return w.s.Drills.Running == nil })
 		must.Equal(t, w.s.Execution(id).State, recovery.Aborted, why)
 		must.Contain(t, w.s.Execution(id).Why.String(), why)
 	}

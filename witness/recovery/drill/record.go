@@ -25,7 +25,7 @@ func clip(text string) string { return textutil.Truncate(text, textutil.MaxNote)
 // unheld returns the result of a date that was not kept.
 func (tx Tx) unheld(spec *Spec, t *Date, verdict string, why message.Message) *Result {
 	return &Result{
-		ID: tx.Entry.Index, Drill: spec.Name, Kind: spec.Kind, Clusters: spec.Clusters(tx.State.config.Recovery()),
+		ID: tx.Entry.Index, Drill: spec.Name, Kind: spec.Kind, Clusters: spec.Clusters(tx.State.config.RecoveryConfig()),
 		Verdict: verdict, Why: why, Planned: cmp.Or(t.From, t.Due), Wall: tx.State.clusters.Wall,
 	}
 }

@@ -124,7 +124,7 @@ type times struct {
 }
 
 func (v View) times(spec *Spec) times {
-	c, d := times{takes: spec.reserved()}, v.Diary.config.Recovery()
+	c, d := times{takes: spec.reserved()}, v.Diary.config.RecoveryConfig()
 	for _, text := range spec.Windows {
 		w, _ := calendar.Parse(text) // the configuration is valid; else it is not Known
 		c.windows = append(c.windows, w)

@@ -99,7 +99,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 			v.Missing(kind, name, at+"."+kind, "%s %q is not configured", kind, name)
 		}
 	}
-	d, spec := cfg.Recovery(), cfg.Cluster(s.Cluster)
+	d, spec := cfg.RecoveryConfig(), cfg.Cluster(s.Cluster)
 	declared("cluster", s.Cluster, spec != nil)
 	declared("plan", s.Plan, d.Plan(s.Plan) != nil)
 	declared("host", s.Host, cfg.Host(s.Host) != nil)

@@ -74,7 +74,7 @@ func (w *world) wall() time.Time { return w.now.Add(w.skew) }
 
 func (w *world) do(cmd entry.Command) *entry.Error {
 	next, res, events := w.s.Apply(entry.Entry{Index: w.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: w.led, Wall: w.wall().UnixMilli()}, Cmd: cmd})
-	must.Equal(w.t, strings.Join(witness.Violations(w.s, next), "; "), "")
+	must.Equal(w.t, strings.Join(witness.CheckInvariants(w.s, next), "; "), "")
 	if w.s = next; w.see != nil && res.Err == nil {
 		w.see(cmd, events)
 	}
@@ -92,7 +92,7 @@ func (w *world) must(cmds ...entry.Command) {
 
 func (w *world) view() (witness.View, drill.View) {
 	alive := slices.DeleteFunc(slices.Clone(voters), func(name string) bool {
-		return name == w.down || w.s.Diary.Running != nil && name == w.s.Diary.Running.Subject && w.now.Before(w.away)
+		return name == w.down || w.s.Drills.Running != nil && name == w.s.Drills.Running.Subject && w.now.Before(w.away)
 	})
 	v := witness.View{State: w.s, Presence: host.Presence{Now: w.led, Voters: voters, Alive: alive}}
 	return v, v.Drills(v.Recovery(w.wall()))
@@ -141,7 +141,7 @@ func (w *world) work(e *recovery.Execution) {
 		switch end := (recovery.EndStep{Execution: e.ID, Step: s.ID, Agent: s.Agent, Outcome: recovery.Outcome{OK: true, Text: "so it is"}}); {
 		case s.State != recovery.Running:
 		case s.ID == drill.StepLeave:
-			w.away = w.now.Add(w.s.Diary.Running.For + 5*time.Second)
+			w.away = w.now.Add(w.s.Drills.Running.For + 5*time.Second)
 		case s.ID == recovery.AlarmGate && !w.deaf && w.led.Add(w.s.Leaderless).Sub(s.Began) >= 5*time.Minute:
 			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "test")
 			_ = w.do(alert.Revise{Why: alert.Raised, To: []string{"pager", "broken"}, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Critical, Worst: []alert.Condition{c}}})
@@ -223,9 +223,9 @@ func (w *world) play(until func() bool) {
 // ends plays the drill that runs to its end, and wants a verdict with some words. All is put back then.
 func (w *world) ends(verdict string, why ...string) *drill.Result {
 	w.t.Helper()
-	id := cmp.Or(w.s.Diary.Running, &drill.Run{}).Execution
-	w.play(func() bool { return w.s.Diary.Running == nil })
-	r := w.s.Diary.Result(id)
+	id := cmp.Or(w.s.Drills.Running, &drill.Run{}).Execution
+	w.play(func() bool { return w.s.Drills.Running == nil })
+	r := w.s.Drills.Result(id)
 	must.Equal(w.t, r.Verdict, verdict, r.Why)
 	must.Contain(w.t, r.Why.String(), why...)
 	must.Equal(w.t, w.s.Host("n").Fenced || w.s.Host("s").Fenced, false, "a host is off")

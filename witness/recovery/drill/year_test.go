@@ -111,7 +111,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 			j.warned[spec.Name] = j.now
 		case "planned", "blocked":
 		case drill.Skipped:
-			j.skipped[spec.Name] = time.UnixMilli(j.s.Diary.Result(ev.Index).Planned).Add(-j.skew)
+			j.skipped[spec.Name] = time.UnixMilli(j.s.Drills.Result(ev.Index).Planned).Add(-j.skew)
 			fallthrough
 		default:
 			must.Equal(j.t, ev.Level == entry.LevelAlert, what != drill.Passed && what != drill.Skipped, ev.Text())
@@ -135,7 +135,7 @@ func TestAYear(t *testing.T) {
 		w.see = j.see
 		for mend := w.now; w.now.Year() == 2027; {
 			step, odds := time.Duration(1+r.IntN(1200))*time.Second, 6000
-			if w.s.Diary.Running != nil || w.s.Busy() {
+			if w.s.Drills.Running != nil || w.s.Busy() {
 				step, odds = 5*time.Second, 1500
 			}
 			if w.now.After(mend) {
@@ -146,14 +146,14 @@ func TestAYear(t *testing.T) {
 			}
 			w.turn(step)
 			for _, m := range []string{"n", "s"} { // a person tidies up after a failover
-				if w.s.Host(m).Fenced && w.s.Diary.Running == nil && !w.s.Busy() {
+				if w.s.Host(m).Fenced && w.s.Drills.Running == nil && !w.s.Busy() {
 					w.must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: m, By: "anna", Reason: "mended"}})
 				}
 			}
 			for name, by := range j.word {
-				if w.now.After(by) && w.s.Diary.Running == nil {
-					if w.turn(time.Second); w.now.After(j.word[name]) && w.s.Diary.Running == nil {
-						t.Fatalf("%s: no word of %s, which was wanted by %s: %+v", w.now, name, by, w.s.Diary.Date(name))
+				if w.now.After(by) && w.s.Drills.Running == nil {
+					if w.turn(time.Second); w.now.After(j.word[name]) && w.s.Drills.Running == nil {
+						t.Fatalf("%s: no word of %s, which was wanted by %s: %+v", w.now, name, by, w.s.Drills.Date(name))
 					}
 				}
 			}
@@ -205,7 +205,7 @@ func (j *judge) mishap(r *rand.Rand, throw int) (lasts bool) {
 	case 13:
 		_ = j.do(drill.Skip{Drill: j.s.Config.Drills[r.IntN(6)].Name, By: "anna", Reason: "busy"})
 	case 14:
-		if run := j.s.Diary.Running; run != nil {
+		if run := j.s.Drills.Running; run != nil {
 			_ = j.do(recovery.Abort{Execution: run.Execution, Rollback: r.IntN(2) == 0, By: "anna", Reason: "no"})
 		}
 	case 15:

@@ -116,21 +116,21 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		return nil, entry.Errorf(entry.CodeConflict, "cannot generate the report, because event %d is not in this witness's audit log. Try again", w.Head)
 	}
 	if w.Year != 0 {
-		r.Results = InYear(s.Diary.Results(""), w.Year)
+		r.Results = InYear(s.Drills.Results(""), w.Year)
 		r.Drills, r.NotTested = Summaries(s, r.Results), NotTested(s, r.Results)
 		for _, result := range r.Results {
-			r.Notes = append(r.Notes, slices.DeleteFunc(s.Diary.Notes(result.ID), func(n drill.Note) bool { return n.Fixed })...)
+			r.Notes = append(r.Notes, slices.DeleteFunc(s.Drills.Notes(result.ID), func(n drill.Note) bool { return n.Fixed })...)
 		}
 		return r, nil
 	}
 	e := s.Book.Execution(w.Execution)
-	switch run := s.Diary.Running; {
+	switch run := s.Drills.Running; {
 	case e == nil:
 		return nil, entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored. For older drill results, use `witnessctl report --year YEAR`", w.Execution)
 	case e.Open() || run != nil && run.Execution == e.ID || e.LastEvent > w.Head:
 		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. Run `witnessctl execution show %[1]d` to see its progress", e.ID)
 	}
-	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Diary.Notes(e.ID), map[string][]string{}
+	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Drills.Notes(e.ID), map[string][]string{}
 	r.Aim = textutil.OrName(drill.KindOf(r.Result.Kind).Aim, "every step succeeds, and every cluster meets its RTO and RPO")
 	for _, name := range e.Clusters() {
 		if spec := s.Config.Cluster(name); spec != nil {
@@ -140,7 +140,7 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		}
 	}
 	if e.Drill != "" {
-		r.Earlier = slices.DeleteFunc(s.Diary.Results(e.Drill), func(o *drill.Result) bool { return o.ID >= e.ID })
+		r.Earlier = slices.DeleteFunc(s.Drills.Results(e.Drill), func(o *drill.Result) bool { return o.ID >= e.ID })
 	}
 	for id, o := range s.Book.Executions() {
 		if e.Drill == "" && id < e.ID && o.Plan == e.Plan && o.Mode == e.Mode && !o.Open() {
@@ -154,7 +154,7 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 }
 
 func resultOf(s *witness.State, e *recovery.Execution) *drill.Result {
-	if r := s.Diary.Result(e.ID); r != nil {
+	if r := s.Drills.Result(e.ID); r != nil {
 		return r
 	}
 	r := &drill.Result{ID: e.ID, Drill: e.Drill, Kind: e.Mode, Clusters: e.Clusters(), Wall: e.Wall}

@@ -115,7 +115,7 @@ func (r *Runner) endpoint(name string) *endpoint {
 
 // database returns the driver of a cluster's PostgreSQL endpoint, or nil.
 func (r *Runner) database(cluster string) *postgres.Driver {
-	for _, spec := range r.Node.State().Config.Recovery().EndpointsOf(cluster, recovery.DriverPostgres) {
+	for _, spec := range r.Node.State().Config.RecoveryConfig().EndpointsOf(cluster, recovery.DriverPostgres) {
 		if e := r.endpoint(spec.Name); e != nil && e.err == nil {
 			db, _ := e.driver.(*postgres.Driver)
 			return db

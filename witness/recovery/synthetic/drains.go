@@ -20,7 +20,7 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 	isDirect := c.Address == ""
 	from, until := o.Last.Ended, o.First.Ended
 	var bypassed, included []string
-	config := c.Node.State().Config.Recovery()
+	config := c.Node.State().Config.RecoveryConfig()
 	for _, e := range config.EndpointsOf(c.Cluster, recovery.DriverHAProxy, recovery.DriverPgBouncer) {
 		begin, end := m.drainOf(e.Name)
 		wasPaused := begin != nil && begin.Outcome.TookEffect > 0

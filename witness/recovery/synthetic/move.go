@@ -183,5 +183,5 @@ func (c *Client) unlowered(m Move) time.Duration {
 	}) {
 		return 0
 	}
-	return cfg.StaleFor(spec)
+	return cfg.TTLDifference(spec)
 }

@@ -57,8 +57,8 @@ func (z *signedZone) propose(c entry.Command) { z.Must(z.t, c) }
 
 // look does what is due by now.
 func (z *signedZone) look() {
-	for _, d := range witness.Duties() {
-		z.Must(z.t, d.Due(z.View())...)
+	for _, d := range witness.Jobs() {
+		z.Must(z.t, d.DueCommands(z.View())...)
 	}
 	z.keys.Reseal(z.t.Context(), z.View(), z.propose)
 }

@@ -98,7 +98,7 @@ func (k *keyModel) restore() {
 		return
 	}
 	k.s, k.now = k.backup, k.when
-	k.apply(witness.Restore{ClusterID: k.s.ClusterID + 1, Level: entry.Level, From: "a backup", Node: "w9", Public: "key"})
+	k.apply(witness.Restore{ClusterID: k.s.ClusterID + 1, Level: entry.Level, Source: "a backup", Node: "w9", PublicKey: "key"})
 	k.asked = append(k.asked, fmt.Sprintf("restored to %s in hour %d", k.now, len(k.history)))
 	for i := range k.history { // what lost zone signing keys have signed, nobody can validate again
 		k.history[i].recordBy = k.history[i].keysBy

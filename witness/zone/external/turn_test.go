@@ -24,9 +24,9 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 		Providers: []zone.Provider{{Name: "p", Driver: "powerdns"}, {Name: "q", Driver: "powerdns"}},
 	}
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
-		cfg.External = append(cfg.External, zone.ExternalSpec{Name: name, Zone: "corp.test", Record: name, Provider: "p", Pool: "web"})
+		cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{Name: name, Zone: "corp.test", Record: name, Provider: "p", Pool: "web"})
 	}
-	cfg.External[4].Provider = "q"
+	cfg.ExternalRecords[4].Provider = "q"
 	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	l.Must(t, witness.Configure{Config: cfg})
 	for _, plan := range l.State().DueExternal() {

@@ -42,8 +42,8 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		Pools: []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
 			{Name: "a", Addresses: []string{"192.0.2.1", "2001:db8::1"}, Level: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Level: 2},
 		}}},
-		Providers: []zone.Provider{{Name: "other", Driver: driver, Settings: settings}},
-		External:  []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
+		Providers:       []zone.Provider{{Name: "other", Driver: driver, Settings: settings}},
+		ExternalRecords: []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
 	}})
 	inClear := func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil }
 	f := &Updater{Node: l, Log: slog.New(slog.DiscardHandler), Reveal: inClear, Dial: new(net.Dialer).DialContext}

@@ -52,7 +52,7 @@ func TestNamesFollowTheState(t *testing.T) {
 	view := witness.View{State: st.State(), Presence: host.Presence{Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}
 	plan := witness.Decide(view)
 	if plan == nil || len(plan.Actions) != 1 {
-		t.Fatalf("no power-off is decided: %+v", witness.Judge(view, "demo"))
+		t.Fatalf("no power-off is decided: %+v", witness.Evaluate(view, "demo"))
 	}
 	st.Must(t, cluster.PlanCmd{Plan: *plan})
 	action := st.State().PendingActions()[0].ID

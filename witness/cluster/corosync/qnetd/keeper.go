@@ -55,7 +55,7 @@ func (k *keeper) propose(ctx context.Context, cmd entry.Command) {
 		pctx, cancel := context.WithTimeout(ctx, proposeMax)
 		defer cancel()
 		if _, err := k.node.ProposeLocal(pctx, cmd); err != nil {
-			k.log.Debug("cannot commit a qnetd command to the Raft log", "what", witness.Kind(cmd), "err", err)
+			k.log.Debug("cannot commit a qnetd command to the Raft log", "what", witness.CommandName(cmd), "err", err)
 		}
 	})
 }

@@ -76,7 +76,7 @@ func (l *Leaver) Run(ctx context.Context) error {
 			case step == drill.StepServe:
 				done = run.Execution
 				l.giveUp(run, "the witness was restarted")
-			case l.Node.View().Witnesses().Word.OK(): // it too finds that it can be spared
+			case l.Node.View().WitnessHealth().Word.OK(): // it too finds that it can be spared
 				done = run.Execution
 				l.leave(ctx, run)
 			}
@@ -94,7 +94,7 @@ func (l *Leaver) Run(ctx context.Context) error {
 // turn returns the drill that wants this witness away, and its step; or nil.
 func (l *Leaver) turn() (*drill.Run, string) {
 	s := l.Node.State()
-	run := s.Diary.Running
+	run := s.Drills.Running
 	if run == nil || run.Kind != drill.WitnessLoss || run.Subject != l.Node.Name() || s.Execution(run.Execution) == nil || l.Aborts.Aborted(run.Execution) {
 		return nil, ""
 	}
