@@ -135,7 +135,7 @@ func (tx *applier) observe(o host.Observe) {
 			tx.hosts().ObservePath(o.Witness, item)
 		case item.Kind == host.SignalPower:
 			tx.hosts().ObservePower(o.Witness, item)
-			tx.clusters().DoubtPowerOff(item.Host)
+			tx.clusters().RefuteIfDeviceWrong(item.Host)
 		default:
 			tx.clusters().ObserveMember(o.Witness, item)
 		}
@@ -178,15 +178,15 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 		return "DNS key " + textutil.Short(c.Key)
 	case cluster.RequestCmd:
 		return tx.State.Program(c.Request.Principal)
-	case cluster.PlanCmd:
-		if len(c.Plan.Actions) > 0 {
+	case cluster.DecisionCmd:
+		if len(c.Decision.Actions) > 0 {
 			return ""
 		}
 	case host.Observe:
 		if ev.Kind != "signal" {
 			return ""
 		}
-	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WritesSeen, zone.ExternalPlan, zone.ExternalDone,
+	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WriteObservation, zone.ExternalPlan, zone.ExternalDone,
 		lease.Said, lease.Positions, cluster.MemberProbe, corosync.SBDReport:
 	default:
 		return ""

@@ -75,7 +75,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 		subject = s.requestSubject(&c.Request)
 	case cluster.Approve:
 		subject = s.requestSubject(s.Request(c.Request))
-	case cluster.Cancel:
+	case cluster.CancelRequest:
 		r := s.Request(c.Request)
 		if r != nil && r.Effect() == api.EffectPending && r.Requester == "" {
 			return "", false
@@ -117,12 +117,12 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 // of these requests for each address instead, and their events have a budget.
 func (s *State) isVoteRequest(r *cluster.Request) bool {
 	powersOff := r.Kind == cluster.RequestFenceOff || r.Kind == cluster.RequestReboot
-	if !powersOff || r.Requester == "" || !s.SpeaksForMember(r.Principal) {
+	if !powersOff || r.Requester == "" || !s.CanActForMember(r.Principal) {
 		return false
 	}
 	open := 0
 	for _, other := range s.Requests() {
-		if other.Open() && other.Host == r.Host && other.Principal == r.Principal {
+		if other.IsOpen() && other.Host == r.Host && other.Principal == r.Principal {
 			open++
 		}
 	}

@@ -24,7 +24,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 	for _, cmd := range []entry.Command{
 		switchover("crm"), switchover("unknown"),
 		cluster.Approve{},
-		cluster.Cancel{},
+		cluster.CancelRequest{},
 		cluster.PrepareCluster{Cluster: "crm"},
 		recovery.StartCmd{},
 		recovery.Answer{},
@@ -72,5 +72,5 @@ func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
 	}
 	must.Equal(t, send(off("n2", "n1")).Rule, witness.RuleQuota)
 	must.Equal(t, send(off("n1", "n2")), nil)
-	must.Equal(t, send(cluster.Cancel{Request: first, By: "x", Reason: "x", Principal: "nodes"}), nil)
+	must.Equal(t, send(cluster.CancelRequest{Request: first, By: "x", Reason: "x", Principal: "nodes"}), nil)
 }

@@ -24,7 +24,7 @@ func corpus() []entry.Command {
 		entry.Touch{Leaderless: 5},
 		member.Attendance{Silent: "w2", Since: 5, Alive: 2, Voters: 3},
 		member.Attendance{Without: &entry.Gap{From: 5, To: 9}},
-		cluster.WritesSeen{Witness: "w1", Cluster: "demo", Epoch: 3, Member: "pg1", Began: true, After: 5, Before: 9},
+		cluster.WriteObservation{Witness: "w1", Cluster: "demo", Epoch: 3, Member: "pg1", Started: true, After: 5, Before: 9},
 		entry.Bootstrap{},
 		putOf(0), putOf(256),
 		cluster.LeaseGrant{ID: 1, TTL: 2},
@@ -35,8 +35,8 @@ func corpus() []entry.Command {
 		Configure{},
 		host.Observe{},
 		cluster.RequestCmd{},
-		cluster.PlanCmd{},
-		cluster.Finished{Action: `a"b}<&>\u2028,"c":`, Reason: "ü\x00\xff", Evidence: json.RawMessage(`{ "k" : "<}" , "c" : [ 1 ] }`)},
+		cluster.DecisionCmd{},
+		cluster.ActionResult{Action: `a"b}<&>\u2028,"c":`, Reason: "ü\x00\xff", Evidence: json.RawMessage(`{ "k" : "<}" , "c" : [ 1 ] }`)},
 	}
 }
 

@@ -49,8 +49,8 @@ func withClusters(t testing.TB, n int) *State {
 
 func TestTheLogCarriesWhatChanges(t *testing.T) {
 	s, cfg := withClusters(t, 2000), manyClusters(2000)
-	cfg.Clusters[700].Fast = cluster.FastObserve
-	if s = logged(t, s, 500, s.ConfigCommands(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.Fast != cluster.FastObserve {
+	cfg.Clusters[700].FastFailover = cluster.FastFailoverObserve
+	if s = logged(t, s, 500, s.ConfigCommands(Configure{Config: cfg}, "next")[0]); s.Cluster("c700").Spec.FastFailover != cluster.FastFailoverObserve {
 		t.Error("it is not changed")
 	}
 }

@@ -29,7 +29,7 @@ func (c *Config) PrimaryTTLs(spec *cluster.ClusterSpec) (usual, low uint32) {
 	if i < 0 || spec.Zone == "" {
 		return 0, 0
 	}
-	return spec.PrimaryAnswers.TTLs(c.Zones[i].TTL)
+	return spec.PrimaryDNSPolicy.TTLs(c.Zones[i].TTL)
 }
 
 // TTLDifference returns the difference between the usual and the low TTL of a primary's name.
@@ -45,7 +45,7 @@ func (c *Config) Drill(name string) *drill.Spec {
 
 // leased says whether the witnesses know who holds a declared cluster.
 func (c *Config) leased(name string) bool {
-	_, is := AllKinds.Of(c.Cluster(name)).(cluster.Keyed)
+	_, is := AllKinds.Of(c.Cluster(name)).(cluster.KeyedKind)
 	return is
 }
 

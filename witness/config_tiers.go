@@ -42,7 +42,7 @@ func (c *Config) Tier(name string) *Tier {
 // ApprovalPolicy returns which orders for a cluster need a second person, and how
 // long they wait for one: as the cluster says, else as its tier does.
 func (c *Config) ApprovalPolicy(spec *cluster.ClusterSpec) (policy string, wait time.Duration) {
-	policy, wait = spec.Approval, time.Duration(spec.ApprovalTime)
+	policy, wait = spec.Approval, time.Duration(spec.ApprovalTimeout)
 	if t := c.Tier(spec.Tier); t != nil {
 		if policy == "" {
 			policy = t.Approval
@@ -55,7 +55,7 @@ func (c *Config) ApprovalPolicy(spec *cluster.ClusterSpec) (policy string, wait 
 		policy = cluster.ApprovalNone
 	}
 	if wait <= 0 {
-		wait = cluster.ApprovalTime
+		wait = cluster.DefaultApprovalTimeout
 	}
 	return policy, min(wait, entry.Forever)
 }

@@ -41,7 +41,7 @@ func (v View) Recovery(wall time.Time) recovery.View {
 // only at clusters and requests that can need one. A plan that Check would
 // refuse as things are, for example because another action on the host is
 // pending, is left for later, so that it does not hold up other clusters.
-func Decide(v View) *cluster.Plan {
+func Decide(v View) *cluster.Decision {
 	if plans := DecideBatch(v, 1, func(judge func()) { judge() }); len(plans) > 0 {
 		return plans[0]
 	}
@@ -49,9 +49,9 @@ func Decide(v View) *cluster.Plan {
 }
 
 // DecideBatch is Decide for up to most plans that may be proposed side by side.
-// See [cluster.View.DecideSome] for isolate.
-func DecideBatch(v View, most int, isolate func(func())) []*cluster.Plan {
-	return v.Clusters().DecideSome(most, isolate)
+// See [cluster.View.DecideBatch] for isolate.
+func DecideBatch(v View, most int, isolate func(func())) []*cluster.Decision {
+	return v.Clusters().DecideBatch(most, isolate)
 }
 
 // Job is something that a subject wants the leader to propose beside the plans of [Decide], and that follows from a view
@@ -79,24 +79,26 @@ func asCommands[C entry.Command](of []C) (out []entry.Command) {
 }
 
 // AbandonedActions returns the actions that are overdue, and that nobody else may take over.
-func AbandonedActions(v View) []*cluster.Action { return v.Clusters().Abandoned() }
+func AbandonedActions(v View) []*cluster.Action { return v.Clusters().AbandonedActions() }
 
 // DecidePools returns the verdicts on pools that the state lacks.
 func DecidePools(v View) []pool.PoolVerdict { return v.pools().DecidePools() }
 
 // Evaluate evaluates all rules for one cluster, for decisions and for non-decisions alike.
-func Evaluate(v View, name string) cluster.Verdict { return v.Clusters().Judge(name) }
+func Evaluate(v View, name string) cluster.Verdict { return v.Clusters().Evaluate(name) }
 
 // EvaluateRequest is the same for a pending request.
-func EvaluateRequest(v View, r *cluster.Request) cluster.Verdict { return v.Clusters().JudgeRequest(r) }
+func EvaluateRequest(v View, r *cluster.Request) cluster.Verdict {
+	return v.Clusters().EvaluateRequest(r)
+}
 
 // PreviewRequest is the same for one that nobody has made; the error is for one that would not be taken at all.
 func PreviewRequest(v View, r cluster.Request) (cluster.Verdict, *entry.Error) {
-	return v.Clusters().Preview(r)
+	return v.Clusters().PreviewRequest(r)
 }
 
 // Remediation says what a person has to do for a cluster.
-func Remediation(v View, name string) cluster.Way { return v.Clusters().WayOut(name) }
+func Remediation(v View, name string) cluster.Remediation { return v.Clusters().Remediation(name) }
 
 // Health says how protected a cluster is now.
 func (v View) Health(name string) health.Health { return v.Clusters().Health(name) }

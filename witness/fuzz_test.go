@@ -58,7 +58,7 @@ func applied(t *testing.T, s *witness.State, e entry.Entry) *witness.State {
 func judgeAll(s *witness.State) {
 	v := witness.View{State: s, Presence: host.Presence{Now: s.Now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1", "w2"}}}
 	if p := witness.Decide(v); p != nil {
-		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cluster.PlanCmd{Plan: *p}})
+		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cluster.DecisionCmd{Decision: *p}})
 	}
 	plans := v.Recovery(time.UnixMilli(s.Wall))
 	for name := range s.Clusters() {

@@ -87,7 +87,7 @@ func (g *nonsense) command() entry.Command {
 	case 15, 16:
 		id := g.lease()
 		lease, _ := g.s.KV.Lease(id)
-		rest := cluster.RemainingTTL{ID: id, Epoch: uint64(g.rng.IntN(9)), Rest: int64(g.rng.IntN(70000)) - 9000}
+		rest := cluster.RemainingTTL{ID: id, Epoch: uint64(g.rng.IntN(9)), RemainingMS: int64(g.rng.IntN(70000)) - 9000}
 		if lease != nil && g.rng.IntN(4) > 0 {
 			rest.Epoch = lease.Epoch
 		}
@@ -109,15 +109,15 @@ func (g *nonsense) command() entry.Command {
 		return cluster.RequestCmd{Request: cluster.Request{
 			Kind: pick(g, "fence-off", "fence-on", "confirm-off", "switchover", "reboot"), Requester: pick(g, "", "", "", g.host(), "pg1"),
 			Timeout: time.Duration(g.rng.IntN(3)) * 20 * time.Second, Host: g.host(), Cluster: g.cluster(), To: g.member(),
-			By: "x", Reason: "y", Key: pick(g, "", "", "k1", "k2"), Override: pick(g, nil, []string{"fence.primary", "fence.blast-radius", "fence.rate"}),
+			By: "x", Reason: "y", IdempotencyKey: pick(g, "", "", "k1", "k2"), Override: pick(g, nil, []string{"fence.primary", "fence.blast-radius", "fence.rate"}),
 		}}
 	case 10, 11:
 		if p := witness.Decide(witness.View{State: g.s, Presence: host.Presence{Now: g.now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}); p != nil {
-			return cluster.PlanCmd{Plan: *p}
+			return cluster.DecisionCmd{Decision: *p}
 		}
-		return cluster.PlanCmd{Plan: g.plan()}
+		return cluster.DecisionCmd{Decision: g.plan()}
 	case 12:
-		return cluster.PlanCmd{Plan: g.plan()}
+		return cluster.DecisionCmd{Decision: g.plan()}
 	case 13, 14:
 		return g.finished()
 	}
@@ -133,11 +133,11 @@ func (g *nonsense) config() witness.Config {
 	}
 	spec := cluster.ClusterSpec{
 		Name: "pg", Kind: patroni.Name, Fencing: pick(g, "", "", "none"),
-		OnUnproven: pick(g, "block", "lease-expiry"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), ReleaseAfter: entry.Duration(20 * time.Second),
+		OnUnconfirmedFencing: pick(g, "block", "lease-expiry"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), SelfFencingMargin: entry.Duration(20 * time.Second),
 		Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: pick(g, "h2", "h3")}},
 	}
-	if witness.AllKinds.Of(&spec).Guarded(&spec) {
-		spec.Fast = pick(g, "on", "observe", "off")
+	if witness.AllKinds.Of(&spec).ProtectsLeaderKey(&spec) {
+		spec.FastFailover = pick(g, "on", "observe", "off")
 	}
 	cfg.Clusters = append(cfg.Clusters, spec)
 	if g.rng.IntN(4) > 0 {
@@ -152,10 +152,10 @@ func (g *nonsense) config() witness.Config {
 	return cfg
 }
 
-func (g *nonsense) plan() cluster.Plan {
-	p := cluster.Plan{Cluster: g.cluster(), Rule: "x", Why: "y", Refuse: g.rng.IntN(9) == 0, Await: g.rng.IntN(9) == 0}
+func (g *nonsense) plan() cluster.Decision {
+	p := cluster.Decision{Cluster: g.cluster(), Rule: "x", Reason: "y", Refuse: g.rng.IntN(9) == 0, AwaitApproval: g.rng.IntN(9) == 0}
 	if c := g.s.Cluster(p.Cluster); c != nil {
-		p.Parent, p.Epoch = c.Version, c.Epoch
+		p.ClusterVersion, p.Epoch = c.Version, c.Epoch
 	}
 	for id, r := range g.s.Requests() {
 		if r.Status == cluster.StatusPending && g.rng.IntN(2) == 0 {
@@ -164,9 +164,9 @@ func (g *nonsense) plan() cluster.Plan {
 	}
 	pending := g.s.PendingActions()
 	for range g.rng.IntN(3) {
-		item := cluster.PlanItem{
+		item := cluster.PlannedAction{
 			Kind: pick(g, "fence-off", "fence-on", "release", "switchover", "fence-off"), Host: g.host(), Member: g.member(), To: g.member(),
-			Condemn: g.rng.IntN(3) == 0,
+			RevokeLease: g.rng.IntN(3) == 0,
 		}
 		if len(pending) > 0 && g.rng.IntN(2) == 0 {
 			item.Replaces, item.Host = pending[0].ID, pending[0].Host
@@ -174,15 +174,15 @@ func (g *nonsense) plan() cluster.Plan {
 		p.Actions = append(p.Actions, item)
 	}
 	if len(pending) > 0 && g.rng.IntN(8) == 0 {
-		p.Join = pending[0].ID
+		p.JoinAction = pending[0].ID
 	}
 	return p
 }
 
-func (g *nonsense) finished() cluster.Finished {
-	f := cluster.Finished{
-		Action: "nosuch", Executor: "w1", Outcome: pick(g, cluster.Confirmed, cluster.Confirmed, cluster.Refused, cluster.Unknown),
-		Grade: pick(g, host.GradeObserved, host.GradeObserved, host.GradeUnknown, host.GradeFeeds, host.GradeSelf, host.GradePerson), Evidence: json.RawMessage(`{"power": "Off"}`),
+func (g *nonsense) finished() cluster.ActionResult {
+	f := cluster.ActionResult{
+		Action: "nosuch", Executor: "w1", Outcome: pick(g, cluster.OutcomeConfirmed, cluster.OutcomeConfirmed, cluster.OutcomeRefused, cluster.OutcomeUnknown),
+		EvidenceKind: pick(g, host.GradeObserved, host.GradeObserved, host.GradeUnknown, host.GradeFeeds, host.GradeSelf, host.GradePerson), Evidence: json.RawMessage(`{"power": "Off"}`),
 	}
 	if pending := g.s.PendingActions(); len(pending) > 0 {
 		f.Action = pick(g, pending...).ID
@@ -193,7 +193,7 @@ func (g *nonsense) finished() cluster.Finished {
 // request returns the number of a request that waits for approval, if any does.
 func (g *nonsense) request() uint64 {
 	for id, r := range g.s.Requests() {
-		if r.Status == cluster.StatusApproval {
+		if r.Status == cluster.StatusAwaitingApproval {
 			return id
 		}
 	}
@@ -229,7 +229,7 @@ func (g *nonsense) corosync() cluster.ClusterSpec {
 		Name:         "cs",
 		Kind:         corosync.Name,
 		Fencing:      pick(g, "", "off", "proactive", "proactive"),
-		Members:      []cluster.MemberSpec{{Name: "n1", Host: "h6", Node: 1}, {Name: "n2", Host: "h7", Node: pick(g, uint32(2), 2, 3)}},
+		Members:      []cluster.MemberSpec{{Name: "n1", Host: "h6", NodeID: 1}, {Name: "n2", Host: "h7", NodeID: pick(g, uint32(2), 2, 3)}},
 		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: pick(g, "", "yes", "no", "no"), StrictLMS: pick(g, "", "", "yes")},
 	}
 }

@@ -56,7 +56,7 @@ func New() *State {
 func (s *State) wire() {
 	hosts := &s.Inventory
 	hosts.Log, hosts.Config = &s.Log, s.Config
-	s.Registry.Inventory, s.Registry.Config, s.Kinds, s.People = hosts, s.Config, AllKinds, &s.Directory
+	s.Registry.Inventory, s.Registry.Config, s.Kinds, s.AccessChecker = hosts, s.Config, AllKinds, &s.Directory
 	s.Policy = &s.Book
 	s.Table.Inventory, s.Table.Config = hosts, s.Config
 	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
@@ -72,7 +72,7 @@ func (s *State) declare(cfg *Config) {
 	s.Config = cfg.Indexed()
 	s.wire()
 	s.Inventory.Declare(s.Config.Hosts)
-	s.Registry.Declare(s.Config.Clusters)
+	s.Registry.IndexClusters(s.Config.Clusters)
 }
 
 // Digest is a rolling fingerprint of everything applied so far: equal on two
@@ -96,7 +96,7 @@ func (s *State) SamePools(o *State) bool { return s.Table.Same(&o.Table) }
 // CheckInvariants checks the safety rules that can be seen in one state and in the step from prev to it. It returns one line for each
 // fault; the simulator calls it after every entry.
 func CheckInvariants(prev, next *State) []string {
-	return cluster.Violations(&prev.Registry, &next.Registry)
+	return cluster.CheckInvariants(&prev.Registry, &next.Registry)
 }
 
 // SealedValues returns all that is sealed with a data key, and may return more.
@@ -127,7 +127,7 @@ func (s *State) CertificateStatus(c *member.Certificate, members []string) strin
 		if cluster == nil {
 			return "not configured"
 		}
-		came = cluster.Epoch > 0 || cluster.Kind().Status(cluster).InTouch > 0
+		came = cluster.Epoch > 0 || cluster.Kind().Status(cluster).ConnectedMembers > 0
 	default:
 		p := s.Principal(c.Name)
 		if p == nil {

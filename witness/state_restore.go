@@ -38,7 +38,7 @@ func (tx *applier) restore(c Restore) {
 		return
 	}
 	entry.MustKnow(c.Level)
-	if tx.State.Highest() >= tx.Entry.Index {
+	if tx.State.HighestRevisionOrEpoch() >= tx.Entry.Index {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"a restore requires a Raft index above every epoch and revision of the restored state")
 		return
@@ -75,7 +75,7 @@ func (s *State) RestoreIndex(now time.Time, made int64) (uint64, error) {
 			"Set the clock, or pass the time with --clock", show(now), show(last))
 	}
 	index := uint64(max(0, now.Sub(firstDay)/(time.Second/zone.PerSecond)))
-	top := max(s.Index, s.Highest())
+	top := max(s.Index, s.HighestRevisionOrEpoch())
 	if index > top {
 		return index, nil
 	}

@@ -94,7 +94,7 @@ func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Run, 
 			return err
 		}
 		for _, run = range slices.Backward(doc.Runs) {
-			if run.Kind == cluster.RunFailover && run.Phase("promoted") != nil {
+			if run.Kind == cluster.TransitionFailover && run.Phase("promoted") != nil {
 				return nil
 			}
 		}

@@ -83,7 +83,7 @@ func config(hosts []*machine, nodes []Node) witness.Config {
 		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{Name: fmt.Sprintf("ns%d.%s", i+1, demoZone), Address: ip})
 	}
 	c := cluster.ClusterSpec{
-		Name: "demo", Kind: patroni.Name, Tier: "gold", Zone: demoZone, Fencing: cluster.FencingRequired, Fast: cluster.FastOn,
+		Name: "demo", Kind: patroni.Name, Tier: "gold", Zone: demoZone, Fencing: cluster.FencingRequired, FastFailover: cluster.FastFailoverOn,
 	}
 	for i, h := range hosts {
 		device := "bmc-" + h.name

@@ -69,7 +69,7 @@ func (c *caller) order() {
 		c.answer.Code = "no answer"
 		c.t.Logf("%s: %.200q, exit code %d", c.host, out, lab.ExitCode(err))
 	}
-	c.effect, c.knownBy, c.text, c.deadline = c.answer.Effect, "the answer", out, cmp.Or(c.answer.Deadline, time.Now().Add(cmp.Or(c.timeout, cluster.DefaultLimit)))
+	c.effect, c.knownBy, c.text, c.deadline = c.answer.Effect, "the answer", out, cmp.Or(c.answer.Deadline, time.Now().Add(cmp.Or(c.timeout, cluster.DefaultStartTimeout)))
 	if c.effect != "none" && c.effect != "done" {
 		c.knownBy, c.failed = "a look-up", c.lookUp()
 	}

@@ -150,7 +150,7 @@ func clusterDefaults(keys map[string]*key) map[string]any {
 		"plans[].steps[].timeout":      durationsBy(keys["plans[].steps[].kind"].Values, stepTimeout),
 		"pools[].dns_policy.max_stale": shortDuration(dnsfailover.DefaultPoolMaxStale),
 		"tiers[].approval":             cluster.ApprovalNone,
-		"tiers[].approval_timeout":     shortDuration(cluster.ApprovalTime),
+		"tiers[].approval_timeout":     shortDuration(cluster.DefaultApprovalTimeout),
 		"zones[].negative_ttl":         dnsfailover.DefaultNegativeTTL,
 		"zones[].ttl":                  host.DefaultTTL,
 	}

@@ -60,12 +60,12 @@ var failures = []failure{
 		s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.IsBlocked() })
 		s.witnesses.Ctl(t, "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
 	}},
-	{name: "PostgreSQL killed", sample: true, kind: cluster.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
+	{name: "PostgreSQL killed", sample: true, kind: cluster.TransitionInterruption, bring: func(t *testing.T, s *stack, old *Member) {
 		// Right after a turn of Patroni, which starts it again at the next: a shorter outage can be missed (docs/dev/fencing.md).
 		old.waitTurn(t)
 		must.NoError(t, syscall.Kill(postmaster(t, old), syscall.SIGKILL))
 	}},
-	{name: "PostgreSQL restarted by patronictl", kind: cluster.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
+	{name: "PostgreSQL restarted by patronictl", kind: cluster.TransitionInterruption, bring: func(t *testing.T, s *stack, old *Member) {
 		s.cluster.Patronictl(t, "restart", scope, old.Name, "--force")
 	}},
 	{name: "Patroni killed, PostgreSQL runs on", bring: func(t *testing.T, _ *stack, old *Member) {
@@ -73,13 +73,13 @@ var failures = []failure{
 			must.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 		}
 	}},
-	{name: "Patroni stopped in order", kind: cluster.RunHandover, bring: func(t *testing.T, _ *stack, old *Member) {
+	{name: "Patroni stopped in order", kind: cluster.TransitionHandover, bring: func(t *testing.T, _ *stack, old *Member) {
 		for _, pid := range patroniOf(t, old) {
 			must.NoError(t, syscall.Kill(pid, syscall.SIGTERM))
 		}
 	}},
-	{name: "switchover", sample: true, kind: cluster.RunSwitchover, bring: moveAway},
-	{name: "switchover by patronictl", kind: cluster.RunHandover, bring: moveByPatronictl},
+	{name: "switchover", sample: true, kind: cluster.TransitionSwitchover, bring: moveAway},
+	{name: "switchover by patronictl", kind: cluster.TransitionHandover, bring: moveByPatronictl},
 	{name: "power loss right after a switchover", bring: powerOff},
 	{name: "power loss, and the leader of the witnesses dies", sample: true, bring: func(t *testing.T, s *stack, old *Member) {
 		leader := s.witnesses.WaitLeader(t)
@@ -229,7 +229,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	if (shown - measured).Abs() > closeEnough+slack {
 		t.Errorf("the history says %s, a client saw %s; this machine was late by up to %s", shown, measured, slack)
 	}
-	if f.kind = cmp.Or(f.kind, cluster.RunFailover); run.Kind != f.kind {
+	if f.kind = cmp.Or(f.kind, cluster.TransitionFailover); run.Kind != f.kind {
 		t.Errorf("the history calls it a %s, want a %s", run.Kind, f.kind)
 	}
 	s.makeWhole(t, old)

@@ -191,7 +191,7 @@ func (r *accessRig) twoTokens(t *testing.T) {
 	bob := r.principal("bob", access.Person, "", api.Grant{Role: "approver"})
 	for _, asker := range []string{anna, bot} {
 		var out adminapi.RequestBody
-		if code, raw := r.with(asker).call("POST", "/v1/fences", `{"op":"off","host":"pay2","reason":"x","wait":"60s"}`, &out); code != 202 || out.Request.Status != cluster.StatusApproval {
+		if code, raw := r.with(asker).call("POST", "/v1/fences", `{"op":"off","host":"pay2","reason":"x","wait":"60s"}`, &out); code != 202 || out.Request.Status != cluster.StatusAwaitingApproval {
 			t.Fatalf("%d %s", code, raw)
 		}
 		approve := fmt.Sprintf("/v1/requests/%d/approve", out.Request.ID)

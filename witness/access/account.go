@@ -113,10 +113,10 @@ func (s *Directory) WithLinked(accounts entry.Accounts, principal string) entry.
 	return accounts
 }
 
-// MayBeOnePerson reports whether two actors may be one person. If the names of the actors do not make
+// MayBeSameUser reports whether two actors may be one person. If the names of the actors do not make
 // that obvious, why explains it. A wrong match only requires another approver, whereas a missed
 // match lets one person power off a primary alone, so doubt counts as a match.
-func (s *Directory) MayBeOnePerson(a, b entry.Actor) (same bool, why message.Message) {
+func (s *Directory) MayBeSameUser(a, b entry.Actor) (same bool, why message.Message) {
 	if a.Principal == BreakGlassName || b.Principal == BreakGlassName {
 		return true, message.New("approval.break-glass")
 	}
@@ -144,13 +144,13 @@ func (s *Directory) identities(a entry.Actor) (names, accounts []string) {
 	all := a.Accounts
 	for _, name := range principals {
 		if name != "" {
-			names = append(names, s.Person(name))
+			names = append(names, s.UserOf(name))
 			all = s.WithLinked(all, name)
 		}
 	}
 	for _, element := range all.List() {
 		if name, claimed := strings.CutPrefix(element, claimedPrefix); claimed {
-			names = append(names, s.Person(name))
+			names = append(names, s.UserOf(name))
 		} else {
 			accounts = append(accounts, element)
 		}

@@ -68,7 +68,7 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 // firstPrincipal keeps the clusters that run open: they were told of no
 // principal, and to refuse their programs now would take every database down.
 func (tx Tx) firstPrincipal() {
-	open := tx.State.Scopes.Running()
+	open := tx.State.Scopes.ActiveClusterNames()
 	tx.State.openClusters = open
 	if len(open) > 0 {
 		tx.Event(entry.Event{

@@ -29,7 +29,7 @@ func (s *Directory) Authorize(who Who, p Permission, t Target) Permit {
 func (s *Directory) authorizeAffected(who Who, p Permission, t Target, needsAll bool) Permit {
 	var allowed, refused Permit
 	var refusedFor string
-	for name := range s.Scopes.AffectedNames(t.Cluster, t.Host) {
+	for name := range s.Scopes.AffectedClusterNames(t.Cluster, t.Host) {
 		part := t
 		part.Cluster = name
 		permit := s.authorizeOne(who, p, part)
@@ -161,7 +161,7 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 	if t.Part || g.unbounded() {
 		return true
 	}
-	tier, only, declared := s.Scopes.PlaceOf(cluster)
+	tier, only, declared := s.Scopes.TierAndSite(cluster)
 	if t.Host == "" {
 		site = only
 	}
@@ -179,7 +179,7 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 
 // coversHost reports whether a grant covers a host for at least one of the clusters on it.
 func (s *Directory) coversHost(g Grant, p Permission, host string) bool {
-	for name := range s.Scopes.AffectedNames("", host) {
+	for name := range s.Scopes.AffectedClusterNames("", host) {
 		if s.covers(g, p, Target{Cluster: name, Host: host}) {
 			return true
 		}

@@ -28,16 +28,16 @@ type Directory struct {
 // Scopes says what lies within the scope of a role. The rooms of the clusters and of the witnesses answer.
 type Scopes interface {
 	TierAllows(cluster, role string, p Permission) bool
-	PlaceOf(cluster string) (tier, site string, declared bool)
+	TierAndSite(cluster string) (tier, site string, declared bool)
 	PrefixOf(cluster string) (prefix string, declared bool)
-	// AffectedNames returns the clusters that an action on a host, or else on a cluster, affects.
-	AffectedNames(cluster, host string) iter.Seq[string]
-	Bound(key string) (cluster, rest string)
+	// AffectedClusterNames returns the clusters that an action on a host, or else on a cluster, affects.
+	AffectedClusterNames(cluster, host string) iter.Seq[string]
+	ClusterOfKey(key string) (cluster, rest string)
 	RequesterHost(name, target string) (string, bool)
 	// Removed returns the entry with which a witness was removed, or 0.
 	Removed(witness string) uint64
-	// Running is sorted, but for up to maxUnsorted at its end.
-	Running() []string
+	// ActiveClusterNames is sorted, but for up to maxUnsorted at its end.
+	ActiveClusterNames() []string
 }
 
 const maxUnsorted = 100
@@ -282,7 +282,7 @@ func (s *Directory) MemberLimits(who Who) map[string][]string {
 // RefusedKey says what somebody lacks who may not use a key of the etcd API.
 func (s *Directory) RefusedKey(name, key string) Permit {
 	const rule = "access.keys"
-	if cluster, _ := s.Scopes.Bound(key + "/"); cluster != "" {
+	if cluster, _ := s.Scopes.ClusterOfKey(key + "/"); cluster != "" {
 		return deny(rule, "the client has no role for the keys of cluster %s. Grant the role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {

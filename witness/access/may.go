@@ -20,9 +20,9 @@ func (s *Directory) May(who Who, clusters []string) map[Permission][]string {
 	}
 	first, like := map[[3]string]int{}, make([]int, len(clusters))
 	for i, name := range clusters {
-		tier, site, _ := s.Scopes.PlaceOf(name)
+		tier, site, _ := s.Scopes.TierAndSite(name)
 		kind := [3]string{tier, site, named[name]}
-		if len(slices.Collect(s.Scopes.AffectedNames(name, ""))) > 1 { // Its group decides too.
+		if len(slices.Collect(s.Scopes.AffectedClusterNames(name, ""))) > 1 { // Its group decides too.
 			kind[2] = name
 		}
 		if _, seen := first[kind]; !seen {

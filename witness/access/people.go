@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// StillThere refuses an order of somebody whose access was taken away between
+// CheckPrincipalExists refuses an order of somebody whose access was taken away between
 // the witness that checked it and the log.
-func (s *Directory) StillThere(principal string) *entry.Error {
+func (s *Directory) CheckPrincipalExists(principal string) *entry.Error {
 	p := s.Principal(principal)
 	switch {
 	case principal == "", principal == AnonymousName, strings.HasPrefix(principal, LoginPrefix):
@@ -25,9 +25,9 @@ func (s *Directory) StillThere(principal string) *entry.Error {
 	return nil
 }
 
-// SpeaksForMember says whether a principal is believed who names a member as requester: a program, or somebody whose identity
+// CanActForMember says whether a principal is believed who names a member as requester: a program, or somebody whose identity
 // nobody could check.
-func (s *Directory) SpeaksForMember(principal string) bool {
+func (s *Directory) CanActForMember(principal string) bool {
 	p := s.Principal(principal)
 	return principal == "" || principal == AnonymousName || p != nil && p.Kind == Program
 }
@@ -42,10 +42,10 @@ func (s *Directory) Program(name string) string {
 	return ""
 }
 
-// Person returns the person behind a principal, for whom two of them are one.
+// UserOf returns the person behind a principal, for whom two of them are one.
 // What an identity provider calls anna@example.org is taken for the same as a
 // principal anna: a wrong match asks for one more person, a missed one for none.
-func (s *Directory) Person(name string) string {
+func (s *Directory) UserOf(name string) string {
 	if p := s.Principal(name); p != nil && p.Owner != "" {
 		name = p.Owner
 	}
@@ -81,8 +81,8 @@ func (s *Directory) RolesFor(who Who, p Permission, clusters []string) (roles []
 	return roles
 }
 
-// ShutOut says whether a principal has lost the keys of a cluster, and no other was given them in its place.
-func (s *Directory) ShutOut(owner, cluster string) bool {
+// LostKeyAccess says whether a principal has lost the keys of a cluster, and no other was given them in its place.
+func (s *Directory) LostKeyAccess(owner, cluster string) bool {
 	if s.Principal(owner) == nil || slices.Contains(s.openClusters, cluster) {
 		return false
 	}
@@ -94,8 +94,8 @@ func (s *Directory) ShutOut(owner, cluster string) bool {
 	return true
 }
 
-// NeedsRole says whether somebody has the role of one name of a cluster and not that of the other.
-func (s *Directory) NeedsRole(has, lacks string) bool {
+// RenameLosesAccess says whether somebody has the role of one name of a cluster and not that of the other.
+func (s *Directory) RenameLosesAccess(has, lacks string) bool {
 	for _, p := range s.principals.All() {
 		if opens(p.Roles, has) && !opens(p.Roles, lacks) {
 			return true

@@ -19,24 +19,24 @@ func Request(in *cluster.Request) *api.Request {
 		To:        in.To,
 		By:        in.By,
 		Principal: in.Principal,
-		For:       in.For,
+		For:       in.OnBehalfOf,
 		Requester: in.Requester,
 		Reason:    in.Reason,
 		Ticket:    in.Ticket,
-		Key:       in.Key,
+		Key:       in.IdempotencyKey,
 		Override:  in.Override,
 		Status:    in.Status,
 		Rule:      in.Rule,
-		Msg:       in.Msg.String(),
+		Msg:       in.Message.String(),
 		Action:    in.Action,
-		Off:       in.Off,
+		Off:       in.PowerOffAction,
 		Approvals: Each(in.Approvals, Approval),
 		Execution: in.Execution,
-		Begun:     in.Begun,
+		Begun:     in.Started,
 		Timeout:   api.Duration(in.Timeout),
 		Time:      Time(in.Wall),
 		Ended:     Time(in.EndedWall),
-		Expires:   Clock{in.Wall, in.At}.Time(in.Expires),
+		Expires:   Clock{in.Wall, in.At}.Time(in.ApprovalExpiresAt),
 	}
 }
 
@@ -64,17 +64,17 @@ func Action(in *cluster.Action) *api.Action {
 		Cluster:   in.Cluster,
 		Epoch:     in.Epoch,
 		Executor:  in.Executor,
-		By:        in.By,
+		By:        in.ExecutedBy,
 		Request:   in.Request,
 		Rule:      in.Rule,
-		Why:       in.Why,
+		Why:       in.DecisionReason,
 		Outcome:   string(in.Outcome),
-		Grade:     api.Grade(in.Grade),
+		Grade:     api.Grade(in.EvidenceKind),
 		Reason:    in.Reason.String(),
 		Evidence:  in.Evidence,
 		Planned:   Time(in.Wall),
 		Ended:     Time(in.EndedWall),
-		Revocable: in.Revocable,
+		Revocable: in.Cancelable,
 		DeferIf:   in.DeferIf,
 	}
 }
@@ -86,15 +86,15 @@ func Preview(in *cluster.Verdict) *api.Preview {
 	}
 	return &api.Preview{
 		Subject:  in.Subject,
-		Sentence: in.Sentence,
-		Decisive: in.Decisive,
+		Sentence: in.Summary,
+		Decisive: in.DecisiveRule,
 		Findings: Each(in.Findings, Finding),
-		Plan:     Decision(in.Plan),
+		Plan:     Decision(in.Decision),
 	}
 }
 
 // Decision converts a stored value to [api.Decision].
-func Decision(in *cluster.Plan) *api.Decision {
+func Decision(in *cluster.Decision) *api.Decision {
 	if in == nil {
 		return nil
 	}
@@ -102,25 +102,25 @@ func Decision(in *cluster.Plan) *api.Decision {
 		Cluster: in.Cluster,
 		Epoch:   in.Epoch,
 		Rule:    in.Rule,
-		Why:     in.Why,
-		Rules:   Each(in.Rules, Finding),
+		Why:     in.Reason,
+		Rules:   Each(in.Findings, Finding),
 		Actions: Each(in.Actions, PlannedAction),
 		Request: in.Request,
 		Refuse:  in.Refuse,
-		Await:   in.Await,
-		Join:    in.Join,
+		Await:   in.AwaitApproval,
+		Join:    in.JoinAction,
 	}
 }
 
 // PlannedAction converts a stored value to [api.PlannedAction].
-func PlannedAction(in cluster.PlanItem) api.PlannedAction {
+func PlannedAction(in cluster.PlannedAction) api.PlannedAction {
 	return api.PlannedAction{
 		Kind:     in.Kind,
 		Host:     in.Host,
 		Member:   in.Member,
 		To:       in.To,
 		Executor: in.Executor,
-		Grade:    api.Grade(in.Grade),
+		Grade:    api.Grade(in.Evidence),
 	}
 }
 

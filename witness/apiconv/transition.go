@@ -18,8 +18,8 @@ func PendingFence(in *cluster.PendingFence) *api.PendingFence {
 		Host:     in.Host,
 		Action:   in.Action,
 		Attempts: in.Attempts,
-		Held:     in.Held,
-		LastWhy:  in.LastWhy.String(),
+		Held:     in.BlockedBy,
+		LastWhy:  in.LastError.String(),
 	}
 }
 
@@ -31,7 +31,7 @@ func Release(in *cluster.Release) *api.Release {
 	return &api.Release{
 		Epoch:  in.Epoch,
 		Member: in.Member,
-		Grade:  api.Grade(in.Grade),
+		Grade:  api.Grade(in.Evidence),
 		Index:  in.Index,
 		By:     in.By,
 		Reason: in.Reason.String(),
@@ -52,7 +52,7 @@ func Maintenance(in *lease.Maintenance) *api.Maintenance {
 }
 
 // Run converts a stored value to [api.Run].
-func Run(in *cluster.Run) *api.Run {
+func Run(in *cluster.Transition) *api.Run {
 	if in == nil {
 		return nil
 	}
@@ -73,7 +73,7 @@ func Run(in *cluster.Run) *api.Run {
 		Blackout: in.Blackout,
 		Outage:   api.Duration(outage),
 		Within:   api.Duration(within),
-		Took:     api.Duration(in.Length()),
+		Took:     api.Duration(in.Duration()),
 	}
 }
 
@@ -83,11 +83,11 @@ func Phase(in cluster.Phase, start entry.Time) api.Phase {
 		Name:   in.Name,
 		Time:   Time(in.Wall),
 		Offset: api.Duration(in.At.Sub(start)),
-		Within: api.Duration(in.Within),
+		Within: api.Duration(in.Uncertainty),
 		Index:  in.Index,
 		Text:   in.Text.String(),
 		Rule:   in.Rule,
-		Rules:  Each(in.Rules, Finding),
+		Rules:  Each(in.Findings, Finding),
 	}
 }
 

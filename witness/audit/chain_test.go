@@ -209,7 +209,7 @@ func BenchmarkEvent(b *testing.B) {
 // The reason of a refusal is in an event, and so in the state: it must not depend on
 // anything but the entry. A configuration with several faults names any of them.
 func TestRefusalsAreTheSameEverywhere(t *testing.T) {
-	bad := cluster.ClusterSpec{Name: "pg", Kind: patroni.Name, FenceLimit: -1, FenceWindow: -1, ApprovalTime: -1}
+	bad := cluster.ClusterSpec{Name: "pg", Kind: patroni.Name, FenceLimit: -1, FenceWindow: -1, ApprovalTimeout: -1}
 	seen := map[string]bool{}
 	for range 50 {
 		l := memlog.Start(t)

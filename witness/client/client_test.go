@@ -33,12 +33,12 @@ type witnesses struct {
 func newWitnesses(t *testing.T, outcome cluster.Outcome) *witnesses {
 	w := &witnesses{Backend: memapi.Trio(8080)}
 	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-	w.Patroni(t, cluster.FastOff)
+	w.Patroni(t, cluster.FastFailoverOff)
 	w.handler = httpapi.New(httpapi.Options{Backend: w.Backend})
 	t.Cleanup(w.Beside(func() {
-		w.Settle(t, func(a *cluster.Action) cluster.Finished {
+		w.Settle(t, func(a *cluster.Action) cluster.ActionResult {
 			w.powerOffs.Add(1)
-			return cluster.Finished{Action: a.ID, Executor: "w1", Outcome: outcome, Grade: host.GradeObserved}
+			return cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.GradeObserved}
 		})
 	}))
 	return w
@@ -65,7 +65,7 @@ func powerOff(name string) api.FenceRequest {
 }
 
 func TestFenceRunsOnceAfterALostResponse(t *testing.T) {
-	w := newWitnesses(t, cluster.Confirmed)
+	w := newWitnesses(t, cluster.OutcomeConfirmed)
 	var first api.RequestBody
 	losesResponses := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		lost := httptest.NewRecorder()
@@ -80,7 +80,7 @@ func TestFenceRunsOnceAfterALostResponse(t *testing.T) {
 }
 
 func TestFenceFailsUnlessConfirmed(t *testing.T) {
-	c := connect(t, newWitnesses(t, cluster.Unknown).handler)
+	c := connect(t, newWitnesses(t, cluster.OutcomeUnknown).handler)
 	for name, want := range map[string]api.Code{"h1": api.CodeRefused, "h3": api.CodeUnproven, "h9": api.CodeNotFound} {
 		_, err := c.Fence(bounded(t), powerOff(name))
 		if refusal, ok := errors.AsType[*api.Error](err); !ok || refusal.Code != want {
@@ -91,7 +91,7 @@ func TestFenceFailsUnlessConfirmed(t *testing.T) {
 
 // The witnesses fail in turn, and there are more events than fit in one response.
 func TestEventsArriveOnceAndInOrder(t *testing.T) {
-	w := newWitnesses(t, cluster.Confirmed)
+	w := newWitnesses(t, cluster.OutcomeConfirmed)
 	note := audit.AuditNote{Kind: audit.NoteResumed, Text: "test"}
 	var calls atomic.Int32
 	unreliable := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
@@ -123,7 +123,7 @@ func TestEventsArriveOnceAndInOrder(t *testing.T) {
 }
 
 func TestFenceRejectsRequestsThatWouldNotPowerOff(t *testing.T) {
-	c := connect(t, newWitnesses(t, cluster.Confirmed).handler)
+	c := connect(t, newWitnesses(t, cluster.OutcomeConfirmed).handler)
 	dryRun, keyed := powerOff("h3"), powerOff("h3")
 	dryRun.DryRun = true
 	keyed.Key = "used before"

@@ -42,9 +42,9 @@ func (s *Registry) CheckNotOtherHost(c *Cluster, member, address string) *entry.
 		"caller", other, "member", member, "cluster", c.Name, "host", own, "address", address))
 }
 
-// CheckNotMoved refuses a call from an unknown address if the member has used another address
+// CheckAddressUnchanged refuses a call from an unknown address if the member has used another address
 // before. The caller may be a copy of the member's machine, which no fence device would stop.
-func (s *Registry) CheckNotMoved(c *Cluster, member, before, address string) *entry.Error {
+func (s *Registry) CheckAddressUnchanged(c *Cluster, member, before, address string) *entry.Error {
 	own := hostOf(c.Spec, member)
 	canCompare := before != "" && address != ""
 	if !canCompare || before == address || s.SourceOf(own, address).IsConfigured() {
@@ -54,10 +54,10 @@ func (s *Registry) CheckNotMoved(c *Cluster, member, before, address string) *en
 		"address", address, "member", member, "cluster", c.Name, "previous", before, "host", own))
 }
 
-// RuleHolderAddress checks that no primary that is configured on a host calls from another host.
+// CheckPrimaryAddress checks that no primary that is configured on a host calls from another host.
 // Powering the configured host off would not stop such a primary. This can only be the case if the
 // primary was running before its cluster or its hosts were configured as they are now.
-func (s *Registry) RuleHolderAddress(name string) (bool, health.Finding) {
+func (s *Registry) CheckPrimaryAddress(name string) (bool, health.Finding) {
 	if cause := s.primaryElsewhere(name); cause != message.None {
 		return false, health.Finding{Rule: api.RuleAddress, Verdict: health.No, Text: cause.String()}
 	}
@@ -66,13 +66,13 @@ func (s *Registry) RuleHolderAddress(name string) (bool, health.Finding) {
 
 // primaryElsewhere describes a primary that is configured on the host but calls from another one.
 func (s *Registry) primaryElsewhere(name string) message.Message {
-	for c, member := range s.On(name) {
-		if c.Holder != member || !c.Guarded() {
+	for c, member := range s.MembersOnHost(name) {
+		if c.Primary != member || !c.ProtectsLeaderKey() {
 			continue
 		}
-		if other := s.OtherHostAt(c, name, c.HolderAddress); other != "" {
+		if other := s.OtherHostAt(c, name, c.PrimaryAddress); other != "" {
 			return message.New("fencing.other-host",
-				"host", name, "member", member, "cluster", c.Name, "address", c.HolderAddress,
+				"host", name, "member", member, "cluster", c.Name, "address", c.PrimaryAddress,
 				"actual_host", other)
 		}
 	}
@@ -85,7 +85,7 @@ func (s *Registry) runningActualHost(c *Cluster) string {
 	if c.PendingFence == nil {
 		return ""
 	}
-	actual := s.OtherHostAt(c, c.HolderHost, c.HolderAddress)
+	actual := s.OtherHostAt(c, c.PrimaryHost, c.PrimaryAddress)
 	if actual == "" {
 		return ""
 	}
@@ -98,25 +98,25 @@ func (s *Registry) runningActualHost(c *Cluster) string {
 // checkActualHostOff refuses to confirm the configured host of a primary that runs on another host.
 func (s *Registry) checkActualHostOff(c *Cluster, name string) *entry.Error {
 	actual := s.runningActualHost(c)
-	if actual == "" || c.HolderHost != name {
+	if actual == "" || c.PrimaryHost != name {
 		return nil
 	}
 	return entry.Refuse(api.RuleAddress, message.New("confirm.other-host",
-		"host", name, "cluster", c.Name, "address", c.HolderAddress, "actual_host", actual))
+		"host", name, "cluster", c.Name, "address", c.PrimaryAddress, "actual_host", actual))
 }
 
 // adviseActualHost adds the steps that release a primary on the wrong host, and reports whether it did.
-func (w *Guide) adviseActualHost() bool {
+func (w *RemediationBuilder) adviseActualHost() bool {
 	c := w.Cluster
 	actual := w.State.runningActualHost(c)
 	if actual == "" {
 		return false
 	}
-	w.Miss(&MemberSpec{Name: c.Holder, Host: c.HolderHost}, "ran on "+actual+" instead of its configured host")
-	w.Add("power off the host on which the primary actually runs:", "",
+	w.AddIneligible(&MemberSpec{Name: c.Primary, Host: c.PrimaryHost}, "ran on "+actual+" instead of its configured host")
+	w.AddStep("power off the host on which the primary actually runs:", "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
-	w.Add(fmt.Sprintf("then verify that no primary runs on %s, and confirm this:", c.HolderHost), "",
-		"witnessctl fence confirm-off "+c.HolderHost+" --reason 'verified that it runs no primary'")
+	w.AddStep(fmt.Sprintf("then verify that no primary runs on %s, and confirm this:", c.PrimaryHost), "",
+		"witnessctl fence confirm-off "+c.PrimaryHost+" --reason 'verified that it runs no primary'")
 	return true
 }
 
@@ -127,7 +127,7 @@ func (s *Registry) CheckKnownAddress(c *Cluster, member, address string) *entry.
 	if !s.SourceOf(hostOf(c.Spec, member), before).IsConfigured() {
 		return nil
 	}
-	return s.CheckNotMoved(c, member, before, address)
+	return s.CheckAddressUnchanged(c, member, before, address)
 }
 
 // RememberAddress records in a copied cluster that a member has called from a configured address,

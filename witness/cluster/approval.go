@@ -17,8 +17,8 @@ const (
 	ApprovalTwoPerson = "two-person" // for every power-off and every confirmation
 )
 
-// ApprovalTime is how long an order waits for a second person.
-const ApprovalTime = 15 * time.Minute // by default; older approvals would be of another situation
+// DefaultApprovalTimeout is how long an order waits for a second person.
+const DefaultApprovalTimeout = 15 * time.Minute // by default; older approvals would be of another situation
 
 // Approve is the word of a second person on a request that waits for it.
 type Approve struct {
@@ -27,8 +27,8 @@ type Approve struct {
 	Reason  string `json:"reason"`
 	Deny    bool   `json:"deny,omitempty"` // anybody who may approve may deny, the author too
 
-	Principal string `json:"principal,omitempty"` // whose identity was checked
-	For       string `json:"for,omitempty"`       // of a break-glass session: the person, as they said
+	Principal  string `json:"principal,omitempty"` // whose identity was checked
+	OnBehalfOf string `json:"for,omitempty"`       // of a break-glass session: the person, as they said
 
 	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
 
@@ -82,12 +82,12 @@ func (s *Registry) about(r *Request) (host.Placement, bool) {
 // name the holder as requester; of a person whose identity was checked it takes
 // nothing away.
 func (s *Registry) byVote(r *Request) bool {
-	return r.Requester != "" && s.People.SpeaksForMember(r.Principal)
+	return r.Requester != "" && s.AccessChecker.CanActForMember(r.Principal)
 }
 
 // approvalTime is how long a request waits for a second person.
 func (s *Registry) approvalTime(r *Request) time.Duration {
-	wait := ApprovalTime
+	wait := DefaultApprovalTimeout
 	if ref, ok := s.about(r); ok {
 		_, wait = s.Config.ApprovalPolicy(s.Cluster(ref.Cluster).Spec)
 	}
@@ -101,7 +101,7 @@ func (tx Tx) awaitApproval(id uint64) {
 	if r.Deadline != 0 { // nobody is asked to agree to what could not be begun any more
 		wait = min(wait, max(r.Deadline.Sub(tx.State.Elapsed()), 0).Round(time.Second))
 	}
-	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now.Add(wait) })
+	tx.editRequest(id, func(r *Request) { r.Status, r.ApprovalExpiresAt = StatusAwaitingApproval, tx.State.Now.Add(wait) })
 	tx.Event(entry.Event{
 		Kind: "approval-required", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
 		Rule: "approval.two-person",
@@ -118,16 +118,16 @@ func (tx Tx) approve(c Approve) {
 		tx.Err = err
 		return
 	}
-	if tx.Err = tx.State.People.StillThere(c.Principal); tx.Err != nil {
+	if tx.Err = tx.State.AccessChecker.CheckPrincipalExists(c.Principal); tx.Err != nil {
 		return
 	}
 	r := tx.State.Request(c.Request)
 	switch {
 	case r == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored", c.Request)
-	case r.Status != StatusApproval:
+	case r.Status != StatusAwaitingApproval:
 		tx.Err = entry.Errorf(entry.CodeConflict, "request %d is not waiting for approval. Its status is %s", r.ID, r.Status)
-	case tx.State.Now >= r.Expires:
+	case tx.State.Now >= r.ApprovalExpiresAt:
 		tx.Err = entry.Refusedf("approval.expired", "request %d expired before it was approved. Submit the request again", r.ID)
 		tx.endRequest(r.ID, StatusRefused, "approval.expired", message.New("request.approval-expired"))
 	case c.Deny:
@@ -135,9 +135,9 @@ func (tx Tx) approve(c Approve) {
 	case tx.State.recheck(r) != nil:
 		tx.Err = tx.State.recheck(r)
 		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Cause())
-	case tx.State.SamePerson(r, &c):
+	case tx.State.IsSelfApproval(r, &c):
 		tx.Err = entry.Refuse("approval.two-person", message.New("approval.own-request",
-			"author", r.By, "request", r.ID, "explanation", tx.State.WhySamePerson(r, &c)))
+			"author", r.By, "request", r.ID, "explanation", tx.State.SelfApprovalReason(r, &c)))
 	default:
 		tx.agree(r.ID, c)
 	}
@@ -149,7 +149,7 @@ func (tx Tx) agree(id uint64, c Approve) {
 	tx.editRequest(id, func(r *Request) {
 		r.Status, r.Leaderless = StatusPending, tx.State.Leaderless // and its rules are looked at again
 		if r.Timeout == 0 {
-			r.Deadline = min(r.Deadline, tx.State.Elapsed().Add(DefaultLimit))
+			r.Deadline = min(r.Deadline, tx.State.Elapsed().Add(DefaultStartTimeout))
 		}
 		r.Approvals = append(append([]Approval(nil), r.Approvals...), Approval{
 			By: c.By, Reason: c.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index,

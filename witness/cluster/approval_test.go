@@ -43,16 +43,16 @@ func TestSecondPersonIsAnother(t *testing.T) {
 			l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
 			l.Must(access.UseBreakGlass{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, Expires: 1, By: "x"}})
 			l.Must(cluster.RequestCmd{Request: cluster.Request{
-				Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, For: tc.asksFor,
+				Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, OnBehalfOf: tc.asksFor,
 				Credential: entry.Credential{Roles: []string{"admin"}}, // for users of the identity provider
 			}})
 			id := l.State().Index
 			plan := witness.Decide(l.View())
-			if plan == nil || !plan.Await {
+			if plan == nil || !plan.AwaitApproval {
 				t.Fatalf("the tier wants a second person, the plan is %+v", plan)
 			}
-			l.Must(cluster.PlanCmd{Plan: *plan})
-			err := l.Do(cluster.Approve{Request: id, By: "somebody", Principal: tc.agrees, For: tc.agreesFor, Reason: "looks right"}).Err
+			l.Must(cluster.DecisionCmd{Decision: *plan})
+			err := l.Do(cluster.Approve{Request: id, By: "somebody", Principal: tc.agrees, OnBehalfOf: tc.agreesFor, Reason: "looks right"}).Err
 			if (err == nil) != tc.ok || err != nil && err.Rule != "approval.two-person" {
 				t.Errorf("agreed: %v, want %v", err, tc.ok)
 			}
@@ -73,8 +73,8 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 	l.Must(memlog.Write("/service/crm/members/pg-n1", `{"role":"master"}`, 1), memlog.Create("/service/crm/leader", "pg-n1", 1))
 	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
 		ver, err := witness.PreviewRequest(l.View(), cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Reason: "y", Principal: name, Requester: "n1"})
-		if err != nil || ver.Plan == nil || ver.Plan.Refuse || ver.Plan.Await != waits {
-			t.Errorf("%s: %v, %+v", name, err, ver.Plan)
+		if err != nil || ver.Decision == nil || ver.Decision.Refuse || ver.Decision.AwaitApproval != waits {
+			t.Errorf("%s: %v, %+v", name, err, ver.Decision)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 func TestApprovalOfCorosyncClusters(t *testing.T) {
 	cfg := witness.Config{
 		Hosts:    []host.Host{{Name: "n1", Addresses: []string{"10.0.0.1"}}},
-		Clusters: []cluster.ClusterSpec{{Name: "ha", Kind: corosync.Name, Approval: "two-persons", Members: []cluster.MemberSpec{{Name: "n1", Host: "n1", Node: 1}}}},
+		Clusters: []cluster.ClusterSpec{{Name: "ha", Kind: corosync.Name, Approval: "two-persons", Members: []cluster.MemberSpec{{Name: "n1", Host: "n1", NodeID: 1}}}},
 	}
 	memlog.OneFault(t, cfg, "clusters[0].approval: ")
 	now := memlog.Empty(t)
@@ -107,12 +107,12 @@ func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 		l.Must(l.Principal("eve", access.Person, "admin"))
 		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "s1", By: "eve", Reason: "y", Principal: "eve"}})
 		id := l.State().Index
-		if r := l.State().Request(id); r.Status != cluster.StatusApproval {
+		if r := l.State().Request(id); r.Status != cluster.StatusAwaitingApproval {
 			t.Fatalf("%+v", r)
 		}
 		out(l)
 		err := l.Do(cluster.Approve{Request: id, By: "root", Principal: "root", Reason: "looks right"}).Err
-		if err == nil || l.State().Request(id).Open() || l.State().Host("s1").Fenced {
+		if err == nil || l.State().Request(id).IsOpen() || l.State().Host("s1").Fenced {
 			t.Errorf("%s: %v, %+v", name, err, l.State().Request(id))
 		}
 	}

@@ -17,7 +17,7 @@ func (s *Registry) RequesterHost(name, target string) (string, bool) {
 	if h, ok := s.HostAddr[name]; ok {
 		return h, true
 	}
-	for c := range s.On(target) {
+	for c := range s.MembersOnHost(target) {
 		if m := c.Spec.Member(name); m != nil {
 			return m.Host, true
 		}
@@ -49,14 +49,14 @@ func judgeVote(s *Registry, r *Request) (bool, string) {
 		about = host
 	}
 	text := fmt.Sprintf("%[1]s is allowed to make this request. Neither %[1]s nor %[2]s belongs to a cluster", host, r.Host)
-	for c := range s.On(about) {
+	for c := range s.MembersOnHost(about) {
 		if c.Spec.MemberOn(host) == nil {
 			return false, fmt.Sprintf("%[1]s is not allowed to request a power action on %[3]s. "+
 				"%[1]s is not a member of cluster %[2]s",
 				host, c.Name, r.Host)
 		}
 		var ok bool
-		if ok, text = c.kind.Votes(s, c, host); !ok {
+		if ok, text = c.kind.HasVote(s, c, host); !ok {
 			return false, fmt.Sprintf("%s is not allowed to request a power action. "+
 				"It is not on the active side of cluster %s: %s",
 				host, c.Name, text)
@@ -65,12 +65,12 @@ func judgeVote(s *Registry, r *Request) (bool, string) {
 	return true, text
 }
 
-// Obsolete says why a power action that is pending must not be begun any more, or "".
+// ObsoleteReason says why a power action that is pending must not be begun any more, or "".
 // Nobody may wait for it any more; or the
 // vote may have moved while its executor was away. Its cause is gone if nobody
 // asked for it and the node has the vote again, or if everybody who asked for it
 // has lost the vote.
-func (s *Registry) Obsolete(a *Action) string {
+func (s *Registry) ObsoleteReason(a *Action) string {
 	if why := s.late(a); why != "" {
 		return why
 	}
@@ -82,7 +82,7 @@ func (s *Registry) Obsolete(a *Action) string {
 			if c.Traits().SinglePrimary && s.firstOn(a.Host, func(o *Cluster, _ string) bool { return o.awaitsPowerOff(a.Host) }) == nil {
 				return "the primary on " + a.Host + " has stopped accepting writes"
 			}
-			return c.kind.Obsolete(c, a.Host)
+			return c.kind.ObsoleteReason(c, a.Host)
 		}
 		return ""
 	}
@@ -103,26 +103,26 @@ func (s *Registry) Obsolete(a *Action) string {
 // late says why a power action must not be begun any more because nobody waits for it, or
 // "". What a failover needs, or the second half of a reboot, goes on whenever it can; for one that is revocable [Begin] decides.
 func (s *Registry) late(a *Action) string {
-	if c := s.Cluster(a.Cluster); a.Request == 0 || a.Revocable || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.PendingFence != nil && c.PendingFence.Action == a.ID {
+	if c := s.Cluster(a.Cluster); a.Request == 0 || a.Cancelable || s.ofReboot(a) && a.Kind == ActionFenceOn || c != nil && c.PendingFence != nil && c.PendingFence.Action == a.ID {
 		return ""
 	}
 	// A device that was told has probably obeyed. While the order has time it gets its proof, or its author could not know.
 	r := s.Request(a.Request)
-	proving := r != nil && r.Begun && s.Elapsed() <= r.Deadline && !s.BlackoutSince(a.Leaderless)
+	proving := r != nil && r.Started && s.Elapsed() <= r.Deadline && !s.BlackoutSince(a.Leaderless)
 	if absence, yes := s.Forsaken(a.Leaderless); yes && !proving {
 		return absence.String() + " after the request was made, so the request has expired. Repeat it if it is still needed"
 	}
-	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now.Sub(a.Planned)+gap > a.Limit {
+	if gap := s.Leaderless - a.Leaderless; a.Timeout > 0 && gap > 0 && s.Now.Sub(a.PlannedAt)+gap > a.Timeout {
 		return fmt.Sprintf("the request did not start within its timeout of %s. Repeat it if it is still needed",
-			textutil.Span(a.Limit))
+			textutil.Span(a.Timeout))
 	}
 	return ""
 }
 
-// Holds says whether a member holds a cluster in this state, and on which host
+// ActivePrimaryHost says whether a member holds a cluster in this state, and on which host
 // it runs. Nobody holds whose lease is dead, whose host is fenced, or is being
 // powered off: its epoch may end at any moment. The error says why not.
-func (s *Registry) Holds(cluster, member string) (host string, err error) {
+func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err error) {
 	c := s.Cluster(cluster)
 	if c == nil {
 		return "", entry.Errorf(entry.CodeNotFound,
@@ -132,17 +132,17 @@ func (s *Registry) Holds(cluster, member string) (host string, err error) {
 	if spec == nil {
 		return "", entry.Errorf(entry.CodeNotFound, "%q is not a configured member of %s", member, cluster)
 	}
-	if ok, why := c.kind.Votes(s, c, spec.Host); !ok {
+	if ok, why := c.kind.HasVote(s, c, spec.Host); !ok {
 		return "", entry.Refusedf("token.primary", "%s is not the primary of %s: %s", member, cluster, why)
 	}
-	if lease, ok := s.KV.Lease(c.HolderLease); c.Traits().SinglePrimary && (!ok || lease.Dead || c.Holder != member) {
+	if lease, ok := s.KV.Lease(c.PrimaryLease); c.Traits().SinglePrimary && (!ok || lease.Dead || c.Primary != member) {
 		return "", entry.Refusedf("token.lease", "%s is not the primary of %s, because it has no valid lease", member, cluster)
 	}
 	if s.Host(spec.Host).Fenced {
 		return "", entry.Refusedf("token.fenced", "%s, the host of %s, was fenced and has not been seen running since",
 			spec.Host, member)
 	}
-	if s.PoweringOff(spec.Host) != nil {
+	if s.PendingPowerOff(spec.Host) != nil {
 		return "", entry.Refusedf("token.fencing", "%s, the host of %s, is being powered off", spec.Host, member)
 	}
 	return spec.Host, nil

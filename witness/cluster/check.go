@@ -5,21 +5,21 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Check refuses a plan that is stale or unsafe in state s. It runs inside
+// CheckDecision refuses a plan that is stale or unsafe in state s. It runs inside
 // Apply, on every witness, and stays small: the rules of Decide may change
 // between versions, these may not.
-func (s *Registry) Check(p *Plan) *entry.Error {
+func (s *Registry) CheckDecision(p *Decision) *entry.Error {
 	var c *Cluster
 	if p.Cluster != "" {
 		if c = s.Cluster(p.Cluster); c == nil {
 			return entry.Errorf(entry.CodeConflict, "the Raft leader's decision was discarded, because cluster %s is not configured", p.Cluster)
 		}
 		// Compare and swap: whatever a rule has read of the cluster raises its version when it changes.
-		if p.Parent != c.Version || p.Epoch != c.Epoch {
+		if p.ClusterVersion != c.Version || p.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict,
 				"the Raft leader's decision for %s is outdated and was discarded. "+
 					"It was made for version %d and epoch %d, but the cluster is at version %d and epoch %d",
-				c.Name, p.Parent, p.Epoch, c.Version, c.Epoch)
+				c.Name, p.ClusterVersion, p.Epoch, c.Version, c.Epoch)
 		}
 	}
 	if p.Request != 0 {
@@ -40,8 +40,8 @@ func (s *Registry) Check(p *Plan) *entry.Error {
 
 // checkForm refuses plans that say nothing, or two things at once. The items of
 // a plan are checked on one state, so no item may change what another rests on.
-func checkForm(s *Registry, c *Cluster, p *Plan) *entry.Error {
-	answer := p.Refuse || p.Join != "" || p.Await
+func checkForm(s *Registry, c *Cluster, p *Decision) *entry.Error {
+	answer := p.Refuse || p.JoinAction != "" || p.AwaitApproval
 	switch {
 	case answer && (p.Request == 0 || len(p.Actions) > 0):
 		return entry.Errorf(entry.CodeInvalid,
@@ -50,9 +50,9 @@ func checkForm(s *Registry, c *Cluster, p *Plan) *entry.Error {
 	case !answer && len(p.Actions) == 0 && (p.Request != 0 || c == nil):
 		return entry.Errorf(entry.CodeInvalid, "the Raft leader's decision is invalid. It has no action and answers no request")
 	}
-	if p.Join != "" {
-		if a := s.Action(p.Join); a == nil || a.Outcome != Pending {
-			return entry.Errorf(entry.CodeConflict, "cannot merge the request into power action %s, which has already ended", p.Join)
+	if p.JoinAction != "" {
+		if a := s.Action(p.JoinAction); a == nil || a.Outcome != OutcomePending {
+			return entry.Errorf(entry.CodeConflict, "cannot merge the request into power action %s, which has already ended", p.JoinAction)
 		}
 	}
 	for i := range p.Actions {
@@ -69,7 +69,7 @@ func checkForm(s *Registry, c *Cluster, p *Plan) *entry.Error {
 
 // checkRequest refuses an answer to a request that has one, and a plan that skips the second person or the vote. Both were
 // judged by the leader, but on a state that may be some entries older.
-func checkRequest(s *Registry, p *Plan) *entry.Error {
+func checkRequest(s *Registry, p *Decision) *entry.Error {
 	if _, ok := s.openRequests.Get(p.Request); !ok {
 		return entry.Errorf(entry.CodeConflict, "request %d has already ended", p.Request)
 	}
@@ -84,11 +84,11 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 		return entry.Errorf(entry.CodeConflict, "cannot start request %d: %s", r.ID, why)
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", p.Request)
-	case p.Await && !s.wantsApproval(r):
+	case p.AwaitApproval && !s.wantsApproval(r):
 		return entry.Unsafe("request %d does not need approval", p.Request)
 	case len(p.Actions) > 0 && !replaces && s.wantsApproval(r):
 		return entry.Unsafe("request %d needs approval from a second user", p.Request)
-	case (len(p.Actions) > 0 && !replaces || p.Join != "") && r.Requester != "" && r.Off == "":
+	case (len(p.Actions) > 0 && !replaces || p.JoinAction != "") && r.Requester != "" && r.PowerOffAction == "":
 		if ok, f := ruleVote(s, r); !ok {
 			return entry.Unsafe("%s", f.Text)
 		}
@@ -97,7 +97,7 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 }
 
 // checkItem refuses one action whose cause the state does not show. A switchover always needs a request.
-func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
+func checkItem(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error {
 	switch item.Kind {
 	case ActionFenceOff:
 		return checkFence(s, c, p, item)
@@ -109,7 +109,7 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 		} else if !asked(s, p, item) {
 			return entry.Unsafe("the power-on was not started, because it does not match the request")
 		}
-		if item.Condemn {
+		if item.RevokeLease {
 			return entry.Unsafe("the Raft leader's decision is invalid, because a power-on cannot revoke a lease")
 		}
 		// An on that overtakes the off would make the proof one about a machine that is running again.
@@ -122,10 +122,10 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	case ActionRevoke:
 		return checkRevoke(s, c)
 	case ActionSwitchover:
-		if c != nil && p.Request != 0 && asked(s, p, item) && s.Request(p.Request).acceptsLoss(c) && c.Lost() {
+		if c != nil && p.Request != 0 && asked(s, p, item) && s.Request(p.Request).acceptsLoss(c) && c.LacksLivePrimary() {
 			return nil
 		}
-		if c == nil || p.Request == 0 || !asked(s, p, item) || c.PendingFence != nil || c.Holder != item.Member || c.Current() != nil {
+		if c == nil || p.Request == 0 || !asked(s, p, item) || c.PendingFence != nil || c.Primary != item.Member || c.CurrentTransition() != nil {
 			return entry.Unsafe("the switchover was not started. It requires a request, a running primary, " +
 				"and no other failover or switchover in progress")
 		}
@@ -143,9 +143,9 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 
 // asked says whether the request of a plan, which is open, asks for the item.
 // A reboot asks for two things, one after the other: off until that is proven, then on.
-func asked(s *Registry, p *Plan, item *PlanItem) bool {
+func asked(s *Registry, p *Decision, item *PlannedAction) bool {
 	r := s.Request(p.Request)
-	reboots := r.Kind == RequestReboot && (item.Kind == ActionFenceOff && r.Off == "" || item.Kind == ActionFenceOn && r.Off != "")
+	reboots := r.Kind == RequestReboot && (item.Kind == ActionFenceOff && r.PowerOffAction == "" || item.Kind == ActionFenceOn && r.PowerOffAction != "")
 	if r.Kind != item.Kind && !reboots {
 		return false
 	}
@@ -157,7 +157,7 @@ func asked(s *Registry, p *Plan, item *PlanItem) bool {
 
 // checkAction refuses a second action on a host while one is pending.
 // Devices do not order what they are told: an on and an off at the same time could end either way.
-func checkAction(s *Registry, item *PlanItem) *entry.Error {
+func checkAction(s *Registry, item *PlannedAction) *entry.Error {
 	if s.HostSpec(item.Host) == nil {
 		return entry.Errorf(entry.CodeConflict, "host %s is not configured", item.Host)
 	}
@@ -170,12 +170,12 @@ func checkAction(s *Registry, item *PlanItem) *entry.Error {
 }
 
 // checkFence refuses a power-off without a cause that the state itself shows.
-func checkFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
+func checkFence(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error {
 	if err := checkAction(s, item); err != nil {
 		return err
 	}
 	if p.Request != 0 {
-		if item.Condemn || !asked(s, p, item) {
+		if item.RevokeLease || !asked(s, p, item) {
 			return entry.Unsafe("the power-off was not started, because it does not match request %d", p.Request)
 		}
 		return checkAsked(s, p, item) // asked for by name, and judged by the rules that it may override
@@ -191,12 +191,12 @@ func checkFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 
 // checkAsked looks once more at the caps on a power-off that somebody asked
 // for: between the decision and its entry another one may have been planned.
-func checkAsked(s *Registry, p *Plan, item *PlanItem) *entry.Error {
+func checkAsked(s *Registry, p *Decision, item *PlannedAction) *entry.Error {
 	if item.Replaces != "" {
 		return nil
 	}
-	for c := range s.Affected("", item.Host) {
-		if ok, f := RuleBlast(s, c, item.Host); !ok && !s.Request(p.Request).Overrides(f.Rule) {
+	for c := range s.AffectedClusters("", item.Host) {
+		if ok, f := CheckBlastRadius(s, c, item.Host); !ok && !s.Request(p.Request).Overrides(f.Rule) {
 			return entry.Unsafe("%s", f.Text)
 		}
 	}

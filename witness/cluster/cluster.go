@@ -12,7 +12,7 @@ import (
 // Cluster is what the witnesses know of one managed cluster. It is immutable.
 //
 // It is in one of three states. Vacant: Holder is "". Held: Holder is set, and PendingFence is nil. Fence pending: both are set, the
-// holder has lost its lease and may still write. Whoever asks who serves has to look at both: see [Registry.Leads].
+// holder has lost its lease and may still write. Whoever asks who serves has to look at both: see [Registry.CurrentPrimary].
 type Cluster struct {
 	Spec    *ClusterSpec `json:"-"` // from the configuration; never nil
 	kind    Kind         // by its Spec; never nil
@@ -20,20 +20,20 @@ type Cluster struct {
 	Version uint64       `json:"version"` // index of the last change that a decision depends on
 	Epoch   uint64       `json:"epoch"`   // rises by one with every grant; the fencing token
 
-	Holder      string     `json:"holder,omitempty"`       // member that holds the leader key; "" = vacant
-	HolderHost  string     `json:"holder_host,omitempty"`  // the host it runs on
-	HolderLease int64      `json:"holder_lease,omitempty"` // lease of the leader key
-	HolderSince entry.Time `json:"holder_since,omitempty"` // of the grant; a host that was unreachable before it is no news
+	Primary      string     `json:"holder,omitempty"`       // member that holds the leader key; "" = vacant
+	PrimaryHost  string     `json:"holder_host,omitempty"`  // the host it runs on
+	PrimaryLease int64      `json:"holder_lease,omitempty"` // lease of the leader key
+	PrimarySince entry.Time `json:"holder_since,omitempty"` // of the grant; a host that was unreachable before it is no news
 
-	// HolderAddress is the source address of the holder's calls, or "" if it is not known.
-	HolderAddress string `json:"holder_address,omitempty"`
+	// PrimaryAddress is the source address of the holder's calls, or "" if it is not known.
+	PrimaryAddress string `json:"holder_address,omitempty"`
 	// MemberAddresses has, by member, the latest configured address from which a Patroni or a
 	// corosync node has called. It outlives the member's keys and sessions.
 	MemberAddresses map[string]string `json:"member_addresses,omitempty"`
 
-	Last         string        `json:"last,omitempty"`          // the holder before, while vacant
+	LastPrimary  string        `json:"last,omitempty"`          // the holder before, while vacant
 	PendingFence *PendingFence `json:"pending_fence,omitempty"` // the holder's lease is dead, its key is kept
-	Release      *Release      `json:"release,omitempty"`       // how the last epoch ended
+	LastRelease  *Release      `json:"release,omitempty"`       // how the last epoch ended
 
 	// The kind maintains these from what the members report.
 	Members  []Member `json:"members,omitempty"` // They are sorted by name.
@@ -43,37 +43,37 @@ type Cluster struct {
 	PreviousPosition int64      `json:"previous_position,omitempty"`
 	PositionAt       entry.Time `json:"position_at,omitempty"`
 
-	Overdue     *host.Signal    `json:"overdue,omitempty"`       // the holder's renewal is late
-	DryRunEntry uint64          `json:"dry_run_entry,omitempty"` // entry that recorded "observe: would have fenced", or that nobody took over
-	Runs        []*Run          `json:"runs,omitempty"`          // newest last
-	Own         any             `json:"kind_state,omitempty"`    // The state that only the cluster's kind reads.
-	Settle      entry.Time      `json:"settle,omitempty"`        // after a restore, until somebody holds it: see maySettle
-	Unheld      bool            `json:"unheld,omitempty"`        // nobody has led it here since it was declared: see mayArrive
-	Prepared    *entry.Override `json:"prepared,omitempty"`      // somebody says that a change is coming
-	Quiet       []WritesSeen    `json:"quiet,omitempty"`         // witnesses for which the holder takes no writes; of this epoch and the one before
+	OverdueRenewal  *host.Signal       `json:"overdue,omitempty"`       // the holder's renewal is late
+	DryRunEntry     uint64             `json:"dry_run_entry,omitempty"` // entry that recorded "observe: would have fenced", or that nobody took over
+	Transitions     []*Transition      `json:"runs,omitempty"`          // newest last
+	KindState       any                `json:"kind_state,omitempty"`    // The state that only the cluster's kind reads.
+	SettleUntil     entry.Time         `json:"settle,omitempty"`        // after a restore, until somebody holds it: see maySettle
+	NeverHadPrimary bool               `json:"unheld,omitempty"`        // nobody has led it here since it was declared: see mayArrive
+	PreparedChange  *entry.Override    `json:"prepared,omitempty"`      // somebody says that a change is coming
+	WritesStopped   []WriteObservation `json:"quiet,omitempty"`         // witnesses for which the holder takes no writes; of this epoch and the one before
 
-	// Unfenced lists the former primaries that were released without a confirmed power-off.
-	Unfenced []FormerPrimary `json:"unfenced,omitempty"`
+	// FormerPrimaries lists the former primaries that were released without a confirmed power-off.
+	FormerPrimaries []FormerPrimary `json:"unfenced,omitempty"`
 	// FencedPrimaries lists the members that may have been primary when their host was reported off,
 	// and that have not been seen as standbys since.
 	FencedPrimaries []FencedPrimary `json:"fenced_primaries,omitempty"`
-	// Expected lists the kinds of evidence that the cluster has been set up for. See Evidence.Lost.
-	Expected []host.Grade `json:"expected,omitempty"`
+	// ExpectedEvidence lists the kinds of evidence that the cluster has been set up for. See Evidence.Lost.
+	ExpectedEvidence []host.Grade `json:"expected,omitempty"`
 }
 
 // Member is what a member reports about itself.
 type Member struct {
-	Name     string `json:"name"`
-	Host     string `json:"host,omitempty"` // "" if it is not declared: nobody could power it off, so it is never granted
-	Role     string `json:"role"`           // as the member says it, which may be stale: the leader key decides who leads
-	State    string `json:"state"`          // of its database; "unreadable" if the key is no JSON
-	APIURL   string `json:"api_url,omitempty"`
-	ConnURL  string `json:"conn_url,omitempty"`
-	Position int64  `json:"position,omitempty"` // in the unit of Cluster.Position
-	Timeline int64  `json:"timeline,omitempty"`
-	Version  string `json:"version,omitempty"`
-	NoFail   bool   `json:"nofailover,omitempty"`
-	Lease    int64  `json:"lease,omitempty"` // of its member key; a new one shows a new life of its process
+	Name       string `json:"name"`
+	Host       string `json:"host,omitempty"` // "" if it is not declared: nobody could power it off, so it is never granted
+	Role       string `json:"role"`           // as the member says it, which may be stale: the leader key decides who leads
+	State      string `json:"state"`          // of its database; "unreadable" if the key is no JSON
+	APIURL     string `json:"api_url,omitempty"`
+	ConnURL    string `json:"conn_url,omitempty"`
+	Position   int64  `json:"position,omitempty"` // in the unit of Cluster.Position
+	Timeline   int64  `json:"timeline,omitempty"`
+	Version    string `json:"version,omitempty"`
+	NoFailover bool   `json:"nofailover,omitempty"`
+	Lease      int64  `json:"lease,omitempty"` // of its member key; a new one shows a new life of its process
 }
 
 // Healthy says whether a member can serve reads or take over.
@@ -99,9 +99,9 @@ type Settings struct {
 	Pause         bool  `json:"pause,omitempty"`          // Maintenance mode disables failover and self-fencing.
 }
 
-// RenewalLimit is how long a holder may go without renewing before that is a
+// RenewalTimeout is how long a holder may go without renewing before that is a
 // sign: Patroni renews once a loop_wait, plus what its loop itself takes.
-func RenewalLimit(p Settings) time.Duration {
+func RenewalTimeout(p Settings) time.Duration {
 	loop := min(p.RenewInterval, 3600)
 	if loop <= 0 {
 		loop = 10
@@ -109,25 +109,25 @@ func RenewalLimit(p Settings) time.Duration {
 	return time.Duration(loop)*time.Second*12/10 + 1500*time.Millisecond
 }
 
-// SettleRule is the rule by which a holder may come back first.
-const SettleRule = "failover.settle"
+// RuleSettle is the rule by which a holder may come back first.
+const RuleSettle = "failover.settle"
 
 // SettleTime is what a holder gets to come back first, when a hold ends that
 // was not its fault: one turn of Patroni's loop.
-func SettleTime(p Settings) time.Duration { return RenewalLimit(p) }
+func SettleTime(p Settings) time.Duration { return RenewalTimeout(p) }
 
 // PendingFence is the time between the death of a holder's lease and its release: the
 // leader key stays, renewals are refused, nobody else can be granted.
 type PendingFence struct {
-	Since    entry.Time      `json:"since"` // when the lease died here, which may be before its holder knows
-	Index    uint64          `json:"index"`
-	Cause    string          `json:"cause"`              // how the lease died: lease-expired, lease-revoked, fast, operator
-	Host     string          `json:"host"`               // what must be proven off
-	Action   string          `json:"action,omitempty"`   // the pending fence
-	Attempts int             `json:"attempts"`           // fences that ended without proof
-	RetryAt  entry.Time      `json:"retry_at,omitempty"` // not before
-	Held     string          `json:"held,omitempty"`     // rule that holds it, as last recorded
-	LastWhy  message.Message `json:"last_why,omitzero"`  // why the last fence proved nothing
+	Since     entry.Time      `json:"since"` // when the lease died here, which may be before its holder knows
+	Index     uint64          `json:"index"`
+	Cause     string          `json:"cause"`              // how the lease died: lease-expired, lease-revoked, fast, operator
+	Host      string          `json:"host"`               // what must be proven off
+	Action    string          `json:"action,omitempty"`   // the pending fence
+	Attempts  int             `json:"attempts"`           // fences that ended without proof
+	RetryAt   entry.Time      `json:"retry_at,omitempty"` // not before
+	BlockedBy string          `json:"held,omitempty"`     // rule that holds it, as last recorded
+	LastError message.Message `json:"last_why,omitzero"`  // why the last fence proved nothing
 
 	// ExpiredAt is when the deadline of a lease that was revoked early passed, or 0 before that.
 	ExpiredAt entry.Time `json:"expired_at,omitempty"`
@@ -140,13 +140,13 @@ const causeExpired = "lease-expired"
 
 // Release says how an epoch ended.
 type Release struct {
-	Epoch  uint64          `json:"epoch"`
-	Member string          `json:"member"`
-	Grade  host.Grade      `json:"grade"` // why it was safe to end
-	Index  uint64          `json:"index"`
-	At     entry.Time      `json:"at"`
-	By     string          `json:"by,omitempty"`
-	Reason message.Message `json:"reason,omitzero"`
+	Epoch    uint64          `json:"epoch"`
+	Member   string          `json:"member"`
+	Evidence host.Grade      `json:"grade"` // why it was safe to end
+	Index    uint64          `json:"index"`
+	At       entry.Time      `json:"at"`
+	By       string          `json:"by,omitempty"`
+	Reason   message.Message `json:"reason,omitzero"`
 	// Failed reports that the holder released its lease after the failure that Reason describes.
 	Failed bool `json:"failed,omitempty"`
 }
@@ -156,7 +156,7 @@ func (r *Release) Describe() message.Message {
 	if r.Failed {
 		return message.New("release.failed", "reason", r.Reason)
 	}
-	return message.New("release.evidence", "grade", r.Grade, "by", r.By)
+	return message.New("release.evidence", "grade", r.Evidence, "by", r.By)
 }
 
 // MemberNamed returns the member called name, or nil.
@@ -169,33 +169,35 @@ func (c *Cluster) MemberNamed(name string) *Member {
 	return nil
 }
 
-// Lost says whether nobody holds a cluster with a live lease.
-func (c *Cluster) Lost() bool { return c.Holder == "" || c.PendingFence != nil }
+// LacksLivePrimary says whether nobody holds a cluster with a live lease.
+func (c *Cluster) LacksLivePrimary() bool { return c.Primary == "" || c.PendingFence != nil }
 
 // Lag returns how many bytes of WAL a member is behind the leader's last known
 // position; never negative.
 func (c *Cluster) Lag(m *Member) int64 { return max(0, c.Position-m.Position) }
 
-// Written returns the position that a member must have reached to lack nothing that is
+// RequiredPosition returns the position that a member must have reached to lack nothing that is
 // known of. Patroni writes its position once a loop on each member, at different moments:
 // while the holder writes on, its last position may be newer than that of any other.
-func (c *Cluster) Written(now entry.Time) int64 {
-	if c.PositionAt > 0 && c.Holder != "" && c.PendingFence == nil && now.Sub(c.PositionAt) < RenewalLimit(c.Settings) {
+func (c *Cluster) RequiredPosition(now entry.Time) int64 {
+	if c.PositionAt > 0 && c.Primary != "" && c.PendingFence == nil && now.Sub(c.PositionAt) < RenewalTimeout(c.Settings) {
 		return c.PreviousPosition
 	}
 	return c.Position
 }
 
-// Behind returns how far a member is behind at least: the lag that people are shown.
-func (c *Cluster) Behind(m *Member, now entry.Time) int64 { return max(0, c.Written(now)-m.Position) }
+// MinLag returns how far a member is behind at least: the lag that people are shown.
+func (c *Cluster) MinLag(m *Member, now entry.Time) int64 {
+	return max(0, c.RequiredPosition(now)-m.Position)
+}
 
-// PrimaryLost reports whether a cluster that has a single primary is without a working one.
-func (c *Cluster) PrimaryLost() bool { return c.Traits().SinglePrimary && c.Lost() }
+// IsPrimaryDown reports whether a cluster that has a single primary is without a working one.
+func (c *Cluster) IsPrimaryDown() bool { return c.Traits().SinglePrimary && c.LacksLivePrimary() }
 
-// Current returns the run that is not over, or nil.
-func (c *Cluster) Current() *Run {
-	if n := len(c.Runs); n > 0 && (c.Runs[n-1].State == RunRunning || c.Runs[n-1].State == RunHeld) {
-		return c.Runs[n-1]
+// CurrentTransition returns the run that is not over, or nil.
+func (c *Cluster) CurrentTransition() *Transition {
+	if n := len(c.Transitions); n > 0 && (c.Transitions[n-1].State == TransitionRunning || c.Transitions[n-1].State == TransitionBlocked) {
+		return c.Transitions[n-1]
 	}
 	return nil
 }
@@ -203,6 +205,6 @@ func (c *Cluster) Current() *Run {
 // UnmarshalJSON leaves Own as a *json.RawMessage: only its kind can read it, see [Registry.Load].
 func (c *Cluster) UnmarshalJSON(raw []byte) error {
 	type plain Cluster
-	c.Own = new(json.RawMessage)
+	c.KindState = new(json.RawMessage)
 	return json.Unmarshal(raw, (*plain)(c))
 }

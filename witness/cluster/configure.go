@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Declare makes the look-up tables for the clusters of a configuration.
+// IndexClusters makes the look-up tables for the clusters of a configuration.
 // They are plain maps, made anew each time: configurations are rare, and each key that is written is looked up.
-func (s *Registry) Declare(specs []ClusterSpec) {
+func (s *Registry) IndexClusters(specs []ClusterSpec) {
 	s.Placed, s.bind = make(map[string]host.Placement, 2*len(specs)), make(map[string]string, len(specs))
 	s.above, s.qnetd = map[string]bool{}, map[string]string{}
 	s.shared, s.groups = map[string][]host.Placement{}, map[string][]string{}
@@ -34,10 +34,10 @@ func (s *Registry) Declare(specs []ClusterSpec) {
 	}
 }
 
-// MayReplace refuses to take away what a holder or a running failover stands
+// CheckReconfigure refuses to take away what a holder or a running failover stands
 // on.
 // It runs before anything is changed, so that a configuration is taken whole or not at all.
-func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
+func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 	for name, c := range tx.State.clusters.All() {
 		spec := cfg.Cluster(name)
 		if err := tx.State.mayRedeclare(c, spec); err != nil {
@@ -47,8 +47,8 @@ func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 			return err
 		}
 		switch {
-		case spec == nil && c.kind.MayDrop(c) != nil:
-			return c.kind.MayDrop(c)
+		case spec == nil && c.kind.CheckRemoval(c) != nil:
+			return c.kind.CheckRemoval(c)
 		case spec == nil && c.PendingFence == nil:
 			continue
 		case spec != nil && spec.Kind != c.Spec.Kind:
@@ -66,15 +66,15 @@ func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 				"cannot change the `namespace` or `scope` of cluster %s. Its etcd keys would move from %s to %s. "+
 					"Configure a new cluster with another name instead",
 				name, c.Spec.Prefix(), spec.Prefix())
-		case c.PendingFence != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Holder) != c.HolderHost):
+		case c.PendingFence != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Primary) != c.PrimaryHost):
 			return entry.Refusedf("config.failover-in-progress",
 				"cannot apply this change while cluster %s is failing over. "+
 					"Keep its fencing and its primary %s in the configuration until the failover has finished",
-				name, c.Holder)
-		case c.Holder != "" && (tx.State.guarded(spec) || c.Traits().AgentSessions) && (hostOf(spec, c.Holder) == "" || c.HolderHost != "" && hostOf(spec, c.Holder) != c.HolderHost):
+				name, c.Primary)
+		case c.Primary != "" && (tx.State.guarded(spec) || c.Traits().AgentSessions) && (hostOf(spec, c.Primary) == "" || c.PrimaryHost != "" && hostOf(spec, c.Primary) != c.PrimaryHost):
 			return entry.Refusedf("config.primary",
 				"cannot remove %s or move it to another host, because it is the primary of %s. Switch over first",
-				c.Holder, name)
+				c.Primary, name)
 		}
 	}
 	return cmp.Or(tx.mayGuard(specs), tx.mayAdopt(specs))
@@ -163,7 +163,7 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 			}
 		}
 		c.redeclareEvidence()
-		c.kind.Redeclare(tx, &c)
+		c.kind.Reconfigure(tx, &c)
 		tx.Put(&c, true)
 	}
 }
@@ -172,43 +172,43 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 // over as they are; the epochs go on where an earlier life of the name ended.
 func (tx Tx) adopt(spec *ClusterSpec) {
 	c := &Cluster{Name: spec.Name, Spec: spec, kind: tx.State.Kinds.Of(spec)}
-	if old := tx.State.Retired(spec.Name); old != nil {
+	if old := tx.State.RemovedCluster(spec.Name); old != nil {
 		// Somebody may still hold a token of the earlier life, and must not find it valid again.
-		c.Epoch, c.Runs = old.Epoch, old.Runs
-		c.Release = &Release{Epoch: old.Epoch, Grade: host.GradeUnguarded, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.unmanaged")}
+		c.Epoch, c.Transitions = old.Epoch, old.Transitions
+		c.LastRelease = &Release{Epoch: old.Epoch, Evidence: host.GradeUnguarded, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.unmanaged")}
 		tx.State.retired = tx.State.retired.Delete(spec.Name)
 	}
 	c.kind.Adopt(tx, c)
 }
 
-// Retired is what is kept of a cluster that is declared no more, so that its history still
+// RemovedCluster is what is kept of a cluster that is declared no more, so that its history still
 // answers, and its epochs go on if it is declared again. It is immutable.
-type Retired struct {
+type RemovedCluster struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch"`
 
-	Runs  []*Run          `json:"runs,omitempty"`  // newest last
-	Index uint64          `json:"index,omitempty"` // of the entry that took it away
-	Wall  int64           `json:"wall,omitempty"`  // Unix milliseconds of that
-	By    message.Message `json:"by,omitzero"`     // who did it
+	Transitions []*Transition   `json:"runs,omitempty"`  // newest last
+	Index       uint64          `json:"index,omitempty"` // of the entry that took it away
+	Wall        int64           `json:"wall,omitempty"`  // Unix milliseconds of that
+	By          message.Message `json:"by,omitzero"`     // who did it
 }
 
 // maxRetired bounds the clusters of the past whose runs are kept. Their epochs are kept for ever.
 const maxRetired = 1000
 
-// Retired returns what is kept of a cluster that is declared no more, or nil.
-func (s *Registry) Retired(name string) *Retired { r, _ := s.retired.Get(name); return r }
+// RemovedCluster returns what is kept of a cluster that is declared no more, or nil.
+func (s *Registry) RemovedCluster(name string) *RemovedCluster { r, _ := s.retired.Get(name); return r }
 
 // endCluster takes a cluster out of the state. A change that was under way has failed.
 // Its keys stay, and behave as in etcd from here on.
 func (tx Tx) endCluster(old *Cluster) {
-	r := &Retired{Name: old.Name, Epoch: old.Epoch}
+	r := &RemovedCluster{Name: old.Name, Epoch: old.Epoch}
 	c := *old
-	if c.Current() != nil {
-		tx.Phase(&c, "removed", message.New("phase.removed"))
-		tx.editRun(&c, func(run *Run) { run.State = RunFailed })
+	if c.CurrentTransition() != nil {
+		tx.AddPhase(&c, "removed", message.New("phase.removed"))
+		tx.editRun(&c, func(run *Transition) { run.State = TransitionFailed })
 	}
-	r.Runs, r.Index, r.Wall, r.By = c.Runs, tx.Entry.Index, tx.State.Wall, message.New("log.requester", "by", tx.By(), "reason", tx.Because(""))
+	r.Transitions, r.Index, r.Wall, r.By = c.Transitions, tx.Entry.Index, tx.State.Wall, message.New("log.requester", "by", tx.By(), "reason", tx.Because(""))
 	tx.Event(entry.Event{
 		Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch,
 		Message: message.New("cluster.removed", "cluster", c.Name, "by", r.By, "state", old.briefly()),
@@ -220,16 +220,16 @@ func (tx Tx) endCluster(old *Cluster) {
 
 // forgetRuns lets the runs of those clusters go that ended first, if there are too many.
 func (tx Tx) forgetRuns() {
-	var with []*Retired
+	var with []*RemovedCluster
 	for _, r := range tx.State.retired.All() {
-		if len(r.Runs) > 0 {
+		if len(r.Transitions) > 0 {
 			with = append(with, r)
 		}
 	}
-	slices.SortStableFunc(with, func(a, b *Retired) int { return cmp.Compare(a.Index, b.Index) })
+	slices.SortStableFunc(with, func(a, b *RemovedCluster) int { return cmp.Compare(a.Index, b.Index) })
 	for _, r := range with[:max(0, len(with)-maxRetired)] {
 		next := *r
-		next.Runs = nil
+		next.Transitions = nil
 		tx.State.retired = tx.State.retired.Set(next.Name, &next)
 	}
 }

@@ -34,11 +34,11 @@ func (s *Registry) at(now entry.Time) *Registry {
 // Verdict is the leader's judgement of one cluster or request: the plan that
 // follows, if any, and every rule that led to it or kept it away.
 type Verdict struct {
-	Subject  string           `json:"subject"`        // the name of the cluster, or "request 12"
-	Sentence string           `json:"sentence"`       // the outcome in one sentence
-	Decisive string           `json:"decisive"`       // the rule that settled it
-	Findings []health.Finding `json:"findings"`       // in the order in which they were evaluated
-	Plan     *Plan            `json:"plan,omitempty"` // nil if there is nothing to do
+	Subject      string           `json:"subject"`        // the name of the cluster, or "request 12"
+	Summary      string           `json:"sentence"`       // the outcome in one sentence
+	DecisiveRule string           `json:"decisive"`       // the rule that settled it
+	Findings     []health.Finding `json:"findings"`       // in the order in which they were evaluated
+	Decision     *Decision        `json:"plan,omitempty"` // nil if there is nothing to do
 }
 
 // How long decisions wait. All are cluster time.
@@ -47,7 +47,7 @@ const (
 	abandonTime   = 10 * time.Second // after that an action ends that no executor may take over
 	minBackoff    = 2 * time.Second
 	maxBackoff    = 30 * time.Second
-	LateWrite     = time.Minute // no write of a program that has been powered off arrives later
+	MaxWriteDelay = time.Minute // no write of a program that has been powered off arrives later
 )
 
 // FenceBackoff is the pause after the nth fence that proved nothing.
@@ -60,14 +60,14 @@ func FenceBackoff(n int) time.Duration {
 	return min(d, maxBackoff)
 }
 
-// DecideSome is Decide for up to most plans that may be proposed side by side: each is of another cluster, and no rule
+// DecideBatch is Decide for up to most plans that may be proposed side by side: each is of another cluster, and no rule
 // looks from one cluster to the next. The answer to a request comes alone.
 // Each cluster and each request is judged inside a call of isolate, which may recover from a panic.
-func (v View) DecideSome(most int, isolate func(func())) (plans []*Plan) {
+func (v View) DecideBatch(most int, isolate func(func())) (plans []*Decision) {
 	soon := v.State.at(v.Now)
-	possible := func(judge func() *Plan) (plan *Plan) {
+	possible := func(judge func() *Decision) (plan *Decision) {
 		isolate(func() {
-			if p := judge(); p != nil && soon.Check(p) == nil {
+			if p := judge(); p != nil && soon.CheckDecision(p) == nil {
 				plan = p
 			}
 		})
@@ -75,12 +75,12 @@ func (v View) DecideSome(most int, isolate func(func())) (plans []*Plan) {
 	}
 	// Orders first: somebody waits for them, and a plan for the same cluster would make theirs stale.
 	for id := range v.State.openRequests.All() {
-		if plan := possible(func() *Plan { return v.answer(v.State.Request(id)) }); plan != nil {
-			return []*Plan{plan}
+		if plan := possible(func() *Decision { return v.answer(v.State.Request(id)) }); plan != nil {
+			return []*Decision{plan}
 		}
 	}
 	for name := range v.State.dirty.All() {
-		if plan := possible(func() *Plan { return v.nextPlan(name) }); plan != nil {
+		if plan := possible(func() *Decision { return v.nextPlan(name) }); plan != nil {
 			if plans = append(plans, plan); len(plans) == most {
 				break
 			}
@@ -91,105 +91,105 @@ func (v View) DecideSome(most int, isolate func(func())) (plans []*Plan) {
 		if len(plans) > 0 {
 			break
 		}
-		if plan := possible(func() *Plan { return reassign(v, v.State.Action(id)) }); plan != nil {
-			return []*Plan{plan}
+		if plan := possible(func() *Decision { return reassign(v, v.State.Action(id)) }); plan != nil {
+			return []*Decision{plan}
 		}
 	}
 	for name := range v.State.AwaitingPowerOn() {
 		if len(plans) > 0 {
 			break
 		}
-		if plan := possible(func() *Plan { return v.planPowerOn(name) }); plan != nil {
-			return []*Plan{plan}
+		if plan := possible(func() *Decision { return v.planPowerOn(name) }); plan != nil {
+			return []*Decision{plan}
 		}
 	}
 	return plans
 }
 
 // answer returns the plan for an open request, or nil if it needs none now.
-func (v View) answer(r *Request) *Plan {
+func (v View) answer(r *Request) *Decision {
 	if !v.needsAnswer(r) {
 		return nil
 	}
-	return v.JudgeRequest(r).Plan
+	return v.EvaluateRequest(r).Decision
 }
 
 // nextPlan returns the plan for a cluster, or nil if it needs none now.
-func (v View) nextPlan(name string) *Plan {
+func (v View) nextPlan(name string) *Decision {
 	c := v.State.Cluster(name)
-	if c == nil || len(c.Unfenced) == 0 && c.kind.Resting(v, c) {
+	if c == nil || len(c.FormerPrimaries) == 0 && c.kind.IsIdle(v, c) {
 		return nil
 	}
-	return v.Judge(name).Plan
+	return v.Evaluate(name).Decision
 }
 
 // needsAnswer reports whether the leader has to plan or to refuse an open request now.
 func (v View) needsAnswer(r *Request) bool {
-	if r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
+	if r.Status == StatusPending || r.Status == StatusAwaitingApproval && v.Now >= r.ApprovalExpiresAt {
 		return true
 	}
 	late, _ := v.State.tooLate(r, v.Now)
 	return late != "" || v.frozenWhileWaiting(r)
 }
 
-// Busy says whether Decide can come to a plan by the passing of time alone.
+// HasPendingWork says whether Decide can come to a plan by the passing of time alone.
 // If not, the leader looks less often.
-func (s *Registry) Busy() bool {
+func (s *Registry) HasPendingWork() bool {
 	if s.AnyAwaitsPowerOn() {
 		return true
 	}
 	return s.dirty.Len() > 0 || s.pendingActions.Len() > 0 || s.openRequests.Len() > 0
 }
 
-// Judge evaluates all rules for one cluster. It is what `explain` shows, for
+// Evaluate evaluates all rules for one cluster. It is what `explain` shows, for
 // decisions and for non-decisions alike.
-func (v View) Judge(cluster string) Verdict {
+func (v View) Evaluate(cluster string) Verdict {
 	c := v.State.Cluster(cluster)
 	if c == nil {
-		return Verdict{Subject: cluster, Sentence: "the cluster does not exist", Decisive: "cluster.exists"}
+		return Verdict{Subject: cluster, Summary: "the cluster does not exist", DecisiveRule: "cluster.exists"}
 	}
-	j := &Judge{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
-	c.kind.Judge(j)
+	j := &Evaluator{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
+	c.kind.Evaluate(j)
 	j.explainRunning()
 	j.judgeFormerPrimaries()
 	j.explainPowerOns()
 	return j.Verdict
 }
 
-// Judge collects the findings for one cluster.
-type Judge struct {
+// Evaluator collects the findings for one cluster.
+type Evaluator struct {
 	View    View
 	Cluster *Cluster
 	Verdict Verdict
 }
 
-// Find notes that a rule was evaluated. inputs are name=value pairs, text is one sentence.
-func (j *Judge) Find(rule, verdict, inputs, text string) {
+// AddFinding notes that a rule was evaluated. inputs are name=value pairs, text is one sentence.
+func (j *Evaluator) AddFinding(rule, verdict, inputs, text string) {
 	j.Verdict.Findings = append(j.Verdict.Findings, health.Finding{Rule: rule, Verdict: verdict, Inputs: inputs, Text: text})
 }
 
-// Settle says which rule decides, and the outcome in one sentence. The last call counts.
-func (j *Judge) Settle(rule, format string, args ...any) {
-	j.Verdict.Decisive, j.Verdict.Sentence = rule, fmt.Sprintf(format, args...)
+// Conclude says which rule decides, and the outcome in one sentence. The last call counts.
+func (j *Evaluator) Conclude(rule, format string, args ...any) {
+	j.Verdict.DecisiveRule, j.Verdict.Summary = rule, fmt.Sprintf(format, args...)
 }
 
-// Gate adds a finding and, when it says no, settles the verdict by it.
-func (j *Judge) Gate(ok bool, f health.Finding) bool {
+// Require adds a finding and, when it says no, settles the verdict by it.
+func (j *Evaluator) Require(ok bool, f health.Finding) bool {
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
 	if !ok {
-		j.Settle(f.Rule, "%s", f.Text)
+		j.Conclude(f.Rule, "%s", f.Text)
 	}
 	return ok
 }
 
-// Veto is a gate that is mentioned only when it says no.
-func (j *Judge) Veto(ok bool, f health.Finding) bool { return ok || j.Gate(ok, f) }
+// RequireQuietly is a gate that is mentioned only when it says no.
+func (j *Evaluator) RequireQuietly(ok bool, f health.Finding) bool { return ok || j.Require(ok, f) }
 
 // Propose makes the plan, with all findings so far; without items it only records why nothing is done.
-func (j *Judge) Propose(rule, why string, items ...PlanItem) {
-	j.Verdict.Plan = &Plan{
-		Cluster: j.Cluster.Name, Parent: j.Cluster.Version, Epoch: j.Cluster.Epoch, Rule: rule, Why: why,
-		Rules: j.Verdict.Findings, Actions: items,
+func (j *Evaluator) Propose(rule, why string, items ...PlannedAction) {
+	j.Verdict.Decision = &Decision{
+		Cluster: j.Cluster.Name, ClusterVersion: j.Cluster.Version, Epoch: j.Cluster.Epoch, Rule: rule, Reason: why,
+		Findings: j.Verdict.Findings, Actions: items,
 	}
 }
 
@@ -213,8 +213,8 @@ func ExecutorFor(v View, name string, n int) string {
 func (s *Registry) triedBy(host string, n int) map[string]int {
 	var by []string
 	for _, a := range s.actions.All() {
-		if a.Host == host && a.Kind == ActionFenceOff && a.Outcome != Pending {
-			by = append(by, a.By)
+		if a.Host == host && a.Kind == ActionFenceOff && a.Outcome != OutcomePending {
+			by = append(by, a.ExecutedBy)
 		}
 	}
 	out := map[string]int{}
@@ -226,24 +226,24 @@ func (s *Registry) triedBy(host string, n int) map[string]int {
 
 // reassign gives an action to somebody else when its executor is silent.
 // The old executor stops only when it learns of that, and may still act. Off is idempotent.
-func reassign(v View, a *Action) *Plan {
-	late := v.Now.Sub(a.Planned) > actionTimeout
+func reassign(v View, a *Action) *Decision {
+	late := v.Now.Sub(a.PlannedAt) > actionTimeout
 	// A new action would know nothing of the time without a majority, and be done though nobody waits for it.
 	if !late && !v.executorGone(a) || v.State.late(a) != "" {
 		return nil
 	}
-	p := &Plan{
+	p := &Decision{
 		Cluster: a.Cluster, Epoch: a.Epoch, Request: a.Request, Rule: "fence.executor",
 	}
 	next := host.BestExecutor(v.Hosts(), a.Host, a.Executor)
 	if a.Kind == ActionFenceOn {
 		next = host.OnExecutor(v.Hosts(), a.Host, a.Executor)
 	}
-	p.Why = fmt.Sprintf("%s did not report a result in time. The %s of %s is reassigned to %s",
+	p.Reason = fmt.Sprintf("%s did not report a result in time. The %s of %s is reassigned to %s",
 		orLeader(a.Executor), message.ActionName(a.Kind), a.Host, orTheLeader(next))
-	p.Actions = []PlanItem{{Kind: a.Kind, Host: a.Host, Executor: next, Replaces: a.ID, DeferIf: a.DeferIf}}
+	p.Actions = []PlannedAction{{Kind: a.Kind, Host: a.Host, Executor: next, Replaces: a.ID, DeferIf: a.DeferIf}}
 	if c := v.State.Cluster(a.Cluster); c != nil {
-		p.Parent, p.Epoch = c.Version, c.Epoch
+		p.ClusterVersion, p.Epoch = c.Version, c.Epoch
 	} else {
 		p.Cluster = "" // declared no more
 	}
@@ -256,12 +256,12 @@ func (v View) executorGone(a *Action) bool {
 	return a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Able(), a.Executor)
 }
 
-// Abandoned returns the actions that are overdue and were given to nobody else, because Check does not let them be
+// AbandonedActions returns the actions that are overdue and were given to nobody else, because Check does not let them be
 // planned anew or nobody waits for them. An executor that comes back with the majority has time to bring its proof.
-func (v View) Abandoned() []*Action {
+func (v View) AbandonedActions() []*Action {
 	var out []*Action
 	for _, a := range v.State.PendingActions() {
-		if age := v.Now.Sub(a.Planned); age > actionTimeout+abandonTime || age > abandonTime && v.executorGone(a) && v.State.late(a) != "" {
+		if age := v.Now.Sub(a.PlannedAt); age > actionTimeout+abandonTime || age > abandonTime && v.executorGone(a) && v.State.late(a) != "" {
 			out = append(out, a)
 		}
 	}

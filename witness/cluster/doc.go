@@ -4,7 +4,7 @@
 // A failover is three entries:
 //
 //  1. The lease of the holder ends. Its leader key stays, and a pending fence begins (holder.go).
-//  2. The leader's plan says who is powered off, and why (decide.go, then Judge of the kind). [Registry.Check] judges it once more
+//  2. The leader's plan says who is powered off, and why (decide.go, then Judge of the kind). [Registry.CheckDecision] judges it once more
 //     inside Apply, on every witness (check.go), since a leader may be stale, or of another version.
 //  3. The outcome comes back (plan.go). Only a proof (proof.go) ends the epoch, in that very entry (holder.go).
 //

@@ -11,23 +11,23 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Evidence describes one way, other than a confirmed power-off, to know that the current primary
+// EvidenceStatus describes one way, other than a confirmed power-off, to know that the current primary
 // can no longer commit once it has lost its lease. docs/concepts/site-failures.md explains each kind.
-type Evidence struct {
-	// Grade is host.GradeSync, host.GradeSelf or host.GradeAssumed.
-	Grade host.Grade
-	// Holds reports whether this evidence would allow a failover if the primary were lost now.
-	Holds bool
+type EvidenceStatus struct {
+	// Kind is host.GradeSync, host.GradeSelf or host.GradeAssumed.
+	Kind host.Grade
+	// Available reports whether this evidence would allow a failover if the primary were lost now.
+	Available bool
 	// Lost reports that the cluster was set up for this evidence earlier and no longer is. A
 	// temporary gap, such as a synchronous standby that is restarting, does not count as lost.
 	Lost bool
-	// Unreached names the standbys that the witnesses would have to query during the failover, and
+	// UnreachedStandbys names the standbys that the witnesses would have to query during the failover, and
 	// that have not answered a witness yet. The failover may then never complete.
-	Unreached []string
-	// Why is one sentence that explains Holds.
-	Why string
-	// Fix lists the steps that would make the evidence hold.
-	Fix []api.Remedy
+	UnreachedStandbys []string
+	// Reason is one sentence that explains Holds.
+	Reason string
+	// NextSteps lists the steps that would make the evidence hold.
+	NextSteps []api.Remedy
 	// ReadyAt is the cluster time from which the primary may be released. It has a meaning only
 	// while the evidence holds and the cluster has a PendingFence.
 	ReadyAt entry.Time
@@ -37,7 +37,7 @@ type Evidence struct {
 type EvidenceSource interface {
 	// Evidence returns one item for each kind of evidence, the strongest first, without regard to
 	// the cluster's unlock policy. It runs inside Apply and must be deterministic.
-	Evidence(s *Registry, c *Cluster) []Evidence
+	Evidence(s *Registry, c *Cluster) []EvidenceStatus
 }
 
 // EvidenceTracker is implemented by the kinds that keep state about their evidence.
@@ -51,36 +51,36 @@ func EvidenceRule(g host.Grade) string { return "evidence." + string(g) }
 
 // Evidence returns the kinds of evidence of a cluster, the strongest first. It returns nil if the
 // cluster has no primary or does not use fencing.
-func (s *Registry) Evidence(c *Cluster) []Evidence {
+func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 	source, ok := c.kind.(EvidenceSource)
 	if !ok {
 		return nil
 	}
-	if c.Traits().SinglePrimary && (c.Holder == "" || !c.Guarded()) {
+	if c.Traits().SinglePrimary && (c.Primary == "" || !c.ProtectsLeaderKey()) {
 		return nil
 	}
 	all := source.Evidence(s, c)
 	var watchdogAt entry.Time
 	for i := range all {
 		e := &all[i]
-		if e.Grade != host.GradeAssumed && !c.Spec.Unlocks(e.Grade) {
+		if e.Kind != host.GradeAssumed && !c.Spec.AcceptsEvidence(e.Kind) {
 			safeguard := "synchronous replication"
-			if e.Grade == host.GradeSelf {
+			if e.Kind == host.GradeSelf {
 				safeguard = "a hardware watchdog"
 			}
 			fix := fmt.Sprintf("to rely on %s, make sure that it is set up, "+
-				"and add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Grade, c.Name)
-			*e = Evidence{
-				Grade: e.Grade,
-				Why:   fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped. See `accepted_evidence`", c.Name, e.Grade),
-				Fix:   []api.Remedy{{Text: fix}},
+				"and add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Kind, c.Name)
+			*e = EvidenceStatus{
+				Kind:      e.Kind,
+				Reason:    fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped. See `accepted_evidence`", c.Name, e.Kind),
+				NextSteps: []api.Remedy{{Text: fix}},
 			}
 		}
-		if e.Grade == host.GradeSelf && e.Holds {
+		if e.Kind == host.GradeSelf && e.Available {
 			watchdogAt = e.ReadyAt
 		}
 		// An assumption must not cut short the wait for a watchdog that is known to be armed.
-		if e.Grade == host.GradeAssumed {
+		if e.Kind == host.GradeAssumed {
 			e.ReadyAt = max(e.ReadyAt, watchdogAt)
 		}
 	}
@@ -88,38 +88,38 @@ func (s *Registry) Evidence(c *Cluster) []Evidence {
 }
 
 // EvidenceOf returns the evidence of one grade, and whether it holds.
-func (s *Registry) EvidenceOf(c *Cluster, g host.Grade) (Evidence, bool) {
+func (s *Registry) EvidenceOf(c *Cluster, g host.Grade) (EvidenceStatus, bool) {
 	for _, e := range s.Evidence(c) {
-		if e.Grade == g {
-			return e, e.Holds
+		if e.Kind == g {
+			return e, e.Available
 		}
 	}
-	return Evidence{Grade: g}, false
+	return EvidenceStatus{Kind: g}, false
 }
 
 // HasEvidence reports whether the primary can be replaced without a confirmed power-off.
 func (s *Registry) HasEvidence(c *Cluster) bool {
-	return slices.ContainsFunc(s.Evidence(c), func(e Evidence) bool { return e.Holds })
+	return slices.ContainsFunc(s.Evidence(c), func(e EvidenceStatus) bool { return e.Available })
 }
 
 // ExpectEvidence records, in a copied cluster, that it is set up for a kind of evidence.
 func (c *Cluster) ExpectEvidence(g host.Grade) {
-	if !c.Expects(g) && c.Spec.Unlocks(g) {
-		c.Expected = append(slices.Clone(c.Expected), g)
+	if !c.ExpectsEvidence(g) && c.Spec.AcceptsEvidence(g) {
+		c.ExpectedEvidence = append(slices.Clone(c.ExpectedEvidence), g)
 	}
 }
 
-// Expects reports whether the cluster has been set up for a kind of evidence at any time since its
+// ExpectsEvidence reports whether the cluster has been set up for a kind of evidence at any time since its
 // unlock policy last excluded that kind.
-func (c *Cluster) Expects(g host.Grade) bool { return slices.Contains(c.Expected, g) }
+func (c *Cluster) ExpectsEvidence(g host.Grade) bool { return slices.Contains(c.ExpectedEvidence, g) }
 
-// FastFailover reports whether a primary may lose its lease before the lease expires. That is the
+// UsesFastFailover reports whether a primary may lose its lease before the lease expires. That is the
 // default for clusters that use fencing.
-func (s *Registry) FastFailover(spec *ClusterSpec) bool {
-	if spec.Fast != "" {
-		return spec.Fast == FastOn
+func (s *Registry) UsesFastFailover(spec *ClusterSpec) bool {
+	if spec.FastFailover != "" {
+		return spec.FastFailover == FastFailoverOn
 	}
-	_, leased := s.Kinds.Of(spec).(Keyed)
+	_, leased := s.Kinds.Of(spec).(KeyedKind)
 	return leased && s.guarded(spec)
 }
 
@@ -127,7 +127,7 @@ func (s *Registry) FastFailover(spec *ClusterSpec) bool {
 // primary whose lease is dead. The cluster must have a PendingFence.
 func LeaseEnd(s *Registry, c *Cluster) entry.Time {
 	pending := c.PendingFence
-	lease, ok := s.KV.Lease(c.HolderLease)
+	lease, ok := s.KV.Lease(c.PrimaryLease)
 	if !ok || pending.Cause == causeExpired {
 		return pending.Since
 	}
@@ -155,7 +155,7 @@ func (s *Registry) AwaitsExpiry(id int64) bool {
 
 // recordExpiry notes that the deadline of a lease that was revoked early has passed.
 func (tx Tx) recordExpiry(old *Cluster) {
-	c := tx.CopyOf(old.Name)
+	c := tx.CopyCluster(old.Name)
 	pending := *c.PendingFence
 	pending.ExpiredAt = max(tx.State.Now, 1)
 	c.PendingFence = &pending
@@ -167,23 +167,23 @@ const powerOffHeadStart = 5 * time.Second
 
 // ExplainEvidence adds one finding for each kind of evidence, for a primary whose lease is dead.
 // It returns the evidence that allows a release now, or nil.
-func (j *Judge) ExplainEvidence() (ready *Evidence) {
+func (j *Evaluator) ExplainEvidence() (ready *EvidenceStatus) {
 	pending := j.Cluster.PendingFence
 	for _, e := range j.View.State.Evidence(j.Cluster) {
 		left := e.ReadyAt.Sub(j.View.Now)
-		firstAttemptRuns := pending.Attempts == 0 && j.View.State.PoweringOff(pending.Host) != nil
-		if e.Grade == host.GradeAssumed && firstAttemptRuns {
+		firstAttemptRuns := pending.Attempts == 0 && j.View.State.PendingPowerOff(pending.Host) != nil
+		if e.Kind == host.GradeAssumed && firstAttemptRuns {
 			left += powerOffHeadStart
 		}
 		switch {
-		case !e.Holds:
-			j.Find(EvidenceRule(e.Grade), health.No, "", e.Why)
+		case !e.Available:
+			j.AddFinding(EvidenceRule(e.Kind), health.No, "", e.Reason)
 		case e.ReadyAt >= entry.Never:
-			j.Find(EvidenceRule(e.Grade), health.Wait, "", e.Why)
+			j.AddFinding(EvidenceRule(e.Kind), health.Wait, "", e.Reason)
 		case left > 0:
-			j.Find(EvidenceRule(e.Grade), health.Wait, "left="+left.Round(100*time.Millisecond).String(), e.Why)
+			j.AddFinding(EvidenceRule(e.Kind), health.Wait, "left="+left.Round(100*time.Millisecond).String(), e.Reason)
 		default:
-			j.Find(EvidenceRule(e.Grade), health.Yes, "", e.Why)
+			j.AddFinding(EvidenceRule(e.Kind), health.Yes, "", e.Reason)
 			if ready == nil {
 				ready = &e
 			}
@@ -193,26 +193,26 @@ func (j *Judge) ExplainEvidence() (ready *Evidence) {
 }
 
 // ProposeRelease proposes to release the primary on the given evidence.
-func (j *Judge) ProposeRelease(e *Evidence) {
-	c, rule := j.Cluster, EvidenceRule(e.Grade)
-	j.Settle(rule, "%s is failing over without waiting for %s to be fenced: %s", c.Name, c.HolderHost, e.Why)
-	j.Propose(rule, j.Verdict.Sentence, PlanItem{Kind: ActionRelease, Host: c.HolderHost, Member: c.Holder, Grade: e.Grade})
+func (j *Evaluator) ProposeRelease(e *EvidenceStatus) {
+	c, rule := j.Cluster, EvidenceRule(e.Kind)
+	j.Conclude(rule, "%s is failing over without waiting for %s to be fenced: %s", c.Name, c.PrimaryHost, e.Reason)
+	j.Propose(rule, j.Verdict.Summary, PlannedAction{Kind: ActionRelease, Host: c.PrimaryHost, Member: c.Primary, Evidence: e.Kind})
 }
 
 // checkRelease refuses a release whose evidence the state does not show. This is the only way to
 // end an epoch without a power-off or the word of the primary or an operator (safety rule 2).
-func checkRelease(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
+func checkRelease(s *Registry, c *Cluster, item *PlannedAction) *entry.Error {
 	if c == nil || c.PendingFence == nil {
 		return entry.Unsafe("a failover without fencing cannot start, because the primary has not lost its lease")
 	}
-	e, holds := s.EvidenceOf(c, item.Grade)
+	e, holds := s.EvidenceOf(c, item.Evidence)
 	switch {
 	case !holds:
 		return entry.Unsafe("the failover cannot continue without fencing. "+
-			"There is no evidence of type %q that the primary of %s has stopped", item.Grade, c.Name)
+			"There is no evidence of type %q that the primary of %s has stopped", item.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
 		return entry.Unsafe("the failover has to wait another %s. "+
-			"Only then does the primary of %s count as stopped (evidence type %q)", e.ReadyAt.Sub(s.Now), c.Name, item.Grade)
+			"Only then does the primary of %s count as stopped (evidence type %q)", e.ReadyAt.Sub(s.Now), c.Name, item.Evidence)
 	}
 	return nil
 }
@@ -220,14 +220,14 @@ func checkRelease(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
 // checkRevoke refuses to end a live lease early, unless the state shows that the primary is
 // unreachable and that synchronous replication will allow a failover at once.
 func checkRevoke(s *Registry, c *Cluster) *entry.Error {
-	if c == nil || c.Lost() {
+	if c == nil || c.LacksLivePrimary() {
 		return entry.Unsafe("fast failover cannot start, because the primary has no valid lease")
 	}
-	if !s.FastFailover(c.Spec) {
+	if !s.UsesFastFailover(c.Spec) {
 		return entry.Unsafe("fast failover cannot start, because it is disabled for %s", c.Name)
 	}
 	if !suspected(s, c) {
-		return entry.Unsafe("fast failover requires two independent signals that %s is down", c.HolderHost)
+		return entry.Unsafe("fast failover requires two independent signals that %s is down", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.GradeSync); !holds {
 		return entry.Unsafe("fast failover without fencing is not possible, because %s has no synchronous standby", c.Name)
@@ -244,8 +244,8 @@ func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Erro
 	if !ok || next == nil {
 		return nil
 	}
-	for _, g := range next.Unlock {
-		if slices.Contains(c.Spec.Unlock, g) {
+	for _, g := range next.AcceptedEvidence {
+		if slices.Contains(c.Spec.AcceptedEvidence, g) {
 			continue
 		}
 		if err := rules.RulesOut(s, c, g); err != nil {

@@ -90,15 +90,15 @@ func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
 	return false
 }
 
-// Survivors returns the witnesses that can still be relied on after the failure.
-func (f *Failure) Survivors(p host.Presence) []string {
+// SurvivingWitnesses returns the witnesses that can still be relied on after the failure.
+func (f *Failure) SurvivingWitnesses(p host.Presence) []string {
 	return slices.DeleteFunc(p.Able(), func(name string) bool { return slices.Contains(f.Witnesses, name) })
 }
 
-// LosesMajority reports whether a site failure leaves too few witnesses to decide anything. It
+// LosesQuorum reports whether a site failure leaves too few witnesses to decide anything. It
 // assumes that the witnesses without a site survive.
-func (f *Failure) LosesMajority(p host.Presence) bool {
-	return f.Site != "" && len(f.Survivors(p)) <= len(p.Voters)/2
+func (f *Failure) LosesQuorum(p host.Presence) bool {
+	return f.Site != "" && len(f.SurvivingWitnesses(p)) <= len(p.Voters)/2
 }
 
 // MissingSites explains which sites must be configured before a site failure can be called
@@ -108,7 +108,7 @@ func (f *Failure) MissingSites(p host.Presence) (why string, fix []api.Remedy, m
 		fix = []api.Remedy{{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Run: applyConfig}}
 		return "no site is configured for " + strings.Join(f.HostsWithoutSite, ", "), fix, true
 	}
-	elsewhere := slices.DeleteFunc(f.Survivors(p), func(name string) bool {
+	elsewhere := slices.DeleteFunc(f.SurvivingWitnesses(p), func(name string) bool {
 		return slices.Contains(f.WitnessesWithoutSite, name)
 	})
 	if len(f.WitnessesWithoutSite) == 0 || len(elsewhere) > len(p.Voters)/2 {
@@ -120,9 +120,9 @@ func (f *Failure) MissingSites(p host.Presence) (why string, fix []api.Remedy, m
 
 const applyConfig = "witnessctl apply -f quorate.yaml"
 
-// MajorityLoss explains why no failover follows if [Failure.LosesMajority] is true.
-func (f *Failure) MajorityLoss(p host.Presence) string {
-	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a quorum", len(f.Survivors(p)), len(p.Voters))
+// DescribeQuorumLoss explains why no failover follows if [Failure.LosesQuorum] is true.
+func (f *Failure) DescribeQuorumLoss(p host.Presence) string {
+	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a quorum", len(f.SurvivingWitnesses(p)), len(p.Voters))
 }
 
 // usesFenceDevices reports whether the policy lets the witnesses power a host off.
@@ -130,24 +130,24 @@ func (c *ClusterSpec) usesFenceDevices() bool {
 	return !slices.Contains([]string{FencingNone, FencingSelf, FencingOff}, c.Fencing)
 }
 
-// PowerOff describes the fencing level that would power a lost host off.
-type PowerOff struct {
-	Grade       host.Grade
-	Tested      bool // a test has shown that each device of the level switches this host
-	Unreachable int  // earlier levels that are lost, each of which has to time out first
+// SurvivingFenceLevel describes the fencing level that would power a lost host off.
+type SurvivingLevel struct {
+	Evidence          host.Grade
+	Tested            bool // a test has shown that each device of the level switches this host
+	UnreachableLevels int  // earlier levels that are lost, each of which has to time out first
 }
 
-// PowerOff returns the first fencing level of a lost host that still works after the failure, and
+// SurvivingFenceLevel returns the first fencing level of a lost host that still works after the failure, and
 // whose evidence the cluster accepts. A device that no witness has checked yet is taken to work.
-func (v View) PowerOff(c *Cluster, f *Failure, name string) (off PowerOff, possible bool) {
+func (v View) SurvivingFenceLevel(c *Cluster, f *Failure, name string) (off SurvivingLevel, possible bool) {
 	s, spec := v.State, v.State.HostSpec(name)
 	if spec == nil || !c.Spec.usesFenceDevices() {
 		return off, false
 	}
-	survivors := f.Survivors(v.Presence)
+	survivors := f.SurvivingWitnesses(v.Presence)
 	for _, level := range spec.Levels() {
 		lost, passive := false, false
-		off.Grade = host.GradeObserved
+		off.Evidence = host.GradeObserved
 		for _, step := range spec.Fence {
 			if step.Level != level {
 				continue
@@ -156,17 +156,17 @@ func (v View) PowerOff(c *Cluster, f *Failure, name string) (off PowerOff, possi
 			passive = passive || d.Passive()
 			lost = lost || f.losesDevice(spec, d)
 			if d.SwitchesOutlet() {
-				off.Grade = host.GradeFeeds
+				off.Evidence = host.GradeFeeds
 			}
 		}
 		switch {
 		case passive:
 		case lost:
-			off.Unreachable++
-		case c.Spec.Unlocks(off.Grade) && s.LevelWorks(spec, level, survivors):
+			off.UnreachableLevels++
+		case c.Spec.AcceptsEvidence(off.Evidence) && s.LevelWorks(spec, level, survivors):
 			off.Tested = s.ProvenLevel(spec, level)
 			return off, true
 		}
 	}
-	return PowerOff{Unreachable: off.Unreachable}, false
+	return SurvivingLevel{UnreachableLevels: off.UnreachableLevels}, false
 }

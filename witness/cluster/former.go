@@ -17,12 +17,12 @@ type FormerPrimary struct {
 	Host   string `json:"host"`
 	// Epoch is the last epoch in which the member was primary.
 	Epoch uint64 `json:"epoch"`
-	// Grade is the evidence on which the member was released.
-	Grade host.Grade `json:"grade"`
+	// Evidence is the evidence on which the member was released.
+	Evidence host.Grade `json:"grade"`
 	// LeaseEnd is the cluster time until which the member may have believed in its lease.
 	LeaseEnd entry.Time `json:"lease_end"`
-	// Watchdog reports that the member's watchdog was known to be armed.
-	Watchdog bool `json:"watchdog,omitempty"`
+	// WatchdogArmed reports that the member's watchdog was known to be armed.
+	WatchdogArmed bool `json:"watchdog,omitempty"`
 	// Succession restricts the next grant. It is nil after that grant, and for kinds whose
 	// evidence is complete at the release.
 	Succession *Succession `json:"succession,omitempty"`
@@ -61,17 +61,17 @@ type SuccessionKind interface {
 	Succession(s *Registry, c *Cluster) *Succession
 	// SuccessorEvidence returns the evidence that allows a member to succeed the former primary.
 	SuccessorEvidence(s *Registry, c *Cluster, former *FormerPrimary, member string) (host.Grade, *entry.Error)
-	// GuardKey refuses a change to a key that the evidence depends on. A nil value is a deletion.
-	GuardKey(c *Cluster, key string, value []byte) *entry.Error
+	// CheckKeyChange refuses a change to a key that the evidence depends on. A nil value is a deletion.
+	CheckKeyChange(c *Cluster, key string, value []byte) *entry.Error
 	// PrimaryLeaseChanged is called after a client has put the leader key with another lease.
 	PrimaryLeaseChanged(tx Tx, cluster string)
 }
 
 // FormerPrimaryOn returns the former primary on a host, or nil.
 func (c *Cluster) FormerPrimaryOn(host string) *FormerPrimary {
-	for i := range c.Unfenced {
-		if c.Unfenced[i].Host == host {
-			return &c.Unfenced[i]
+	for i := range c.FormerPrimaries {
+		if c.FormerPrimaries[i].Host == host {
+			return &c.FormerPrimaries[i]
 		}
 	}
 	return nil
@@ -83,11 +83,11 @@ func (c *Cluster) awaitsPowerOff(host string) bool {
 	return c.fences(host) || c.FormerPrimaryOn(host) != nil
 }
 
-// AwaitsSuccessor returns the former primary whose Succession restricts the next grant, or nil.
-func (c *Cluster) AwaitsSuccessor() *FormerPrimary {
-	for i := range c.Unfenced {
-		if c.Unfenced[i].Succession != nil {
-			return &c.Unfenced[i]
+// FormerPrimaryAwaitingSuccessor returns the former primary whose Succession restricts the next grant, or nil.
+func (c *Cluster) FormerPrimaryAwaitingSuccessor() *FormerPrimary {
+	for i := range c.FormerPrimaries {
+		if c.FormerPrimaries[i].Succession != nil {
+			return &c.FormerPrimaries[i]
 		}
 	}
 	return nil
@@ -96,41 +96,41 @@ func (c *Cluster) AwaitsSuccessor() *FormerPrimary {
 // EditFormerPrimary changes the former primary on a host, if there is one, in a copied cluster.
 func (c *Cluster) EditFormerPrimary(host string, edit func(*FormerPrimary)) {
 	if c.FormerPrimaryOn(host) != nil {
-		c.Unfenced = slices.Clone(c.Unfenced)
+		c.FormerPrimaries = slices.Clone(c.FormerPrimaries)
 		edit(c.FormerPrimaryOn(host))
 	}
 }
 
 // forgetFormerPrimary removes the former primary on a host from a copied cluster.
 func (c *Cluster) forgetFormerPrimary(host string) {
-	c.Unfenced = slices.DeleteFunc(slices.Clone(c.Unfenced), func(f FormerPrimary) bool { return f.Host == host })
-	if len(c.Unfenced) == 0 {
-		c.Unfenced = nil
+	c.FormerPrimaries = slices.DeleteFunc(slices.Clone(c.FormerPrimaries), func(f FormerPrimary) bool { return f.Host == host })
+	if len(c.FormerPrimaries) == 0 {
+		c.FormerPrimaries = nil
 	}
 }
 
 // releaseOnEvidence ends the epoch of a primary whose host is not confirmed off.
-func (tx Tx) releaseOnEvidence(p *Plan, item *PlanItem) {
-	c := tx.CopyOf(p.Cluster)
+func (tx Tx) releaseOnEvidence(p *Decision, item *PlannedAction) {
+	c := tx.CopyCluster(p.Cluster)
 	_, watchdog := tx.State.EvidenceOf(c, host.GradeSelf)
 	former := FormerPrimary{
-		Member:   c.Holder,
-		Host:     c.HolderHost,
-		Epoch:    c.Epoch,
-		Grade:    item.Grade,
-		LeaseEnd: LeaseEnd(tx.State, c),
-		Watchdog: watchdog,
-		Attempts: c.PendingFence.Attempts,
-		RetryAt:  c.PendingFence.RetryAt,
+		Member:        c.Primary,
+		Host:          c.PrimaryHost,
+		Epoch:         c.Epoch,
+		Evidence:      item.Evidence,
+		LeaseEnd:      LeaseEnd(tx.State, c),
+		WatchdogArmed: watchdog,
+		Attempts:      c.PendingFence.Attempts,
+		RetryAt:       c.PendingFence.RetryAt,
 	}
 	if kind, ok := c.kind.(SuccessionKind); ok {
 		former.Succession = kind.Succession(tx.State, c)
 	}
-	c.Unfenced = append(slices.Clone(c.Unfenced), former)
+	c.FormerPrimaries = append(slices.Clone(c.FormerPrimaries), former)
 	tx.planned(c, PhaseEvidence, p)
-	tx.editRun(c, func(r *Run) { r.State = RunRunning })
+	tx.editRun(c, func(r *Transition) { r.State = TransitionRunning })
 	tx.Put(c, true)
-	tx.release(c.Name, Release{Grade: item.Grade, Reason: message.Text(p.Why)})
+	tx.release(c.Name, Release{Evidence: item.Evidence, Reason: message.Text(p.Reason)})
 }
 
 // PhaseEvidence is the phase of a failover in which evidence other than a power-off was accepted.
@@ -144,7 +144,7 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 	}
 	// The command may already have reached the device. An operator's request for a spare is
 	// withdrawn by a grant instead, until it has begun.
-	if a := s.PoweringOff(member.Host); a != nil {
+	if a := s.PendingPowerOff(member.Host); a != nil {
 		if a.Request == 0 || c.FormerPrimaryOn(member.Host) != nil {
 			return entry.Refuse("promotion.fenced", message.New("promotion.powering-off", "member", member.Name, "host", member.Host))
 		}
@@ -156,7 +156,7 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 		}
 		return nil
 	}
-	if former := c.AwaitsSuccessor(); former != nil {
+	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {
 		_, err := kind.SuccessorEvidence(s, c, former, member.Name)
 		return err
 	}
@@ -166,30 +166,30 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 // endSuccession updates the former primaries of a copied cluster that is being granted to a member.
 func (tx Tx) endSuccession(c *Cluster, member string) {
 	c.forgetFormerPrimary(hostOf(c.Spec, member))
-	former := c.AwaitsSuccessor()
+	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil {
 		return
 	}
 	grade, err := c.kind.(SuccessionKind).SuccessorEvidence(tx.State, c, former, member)
-	if err == nil && grade != c.Release.Grade {
-		release := *c.Release
-		release.Grade = grade
-		c.Release = &release
-		tx.Phase(c, PhaseEvidence, message.New("phase.evidence-changed",
-			"member", member, "grade", grade, "previous", former.Grade))
+	if err == nil && grade != c.LastRelease.Evidence {
+		release := *c.LastRelease
+		release.Evidence = grade
+		c.LastRelease = &release
+		tx.AddPhase(c, PhaseEvidence, message.New("phase.evidence-changed",
+			"member", member, "grade", grade, "previous", former.Evidence))
 	}
 	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = nil })
 }
 
-// FormerPrimaryStopped ends the tracking of a former primary, in a copied cluster, once it is known
+// RecordFormerPrimaryStopped ends the tracking of a former primary, in a copied cluster, once it is known
 // that it cannot accept writes. The reason completes a sentence that starts with the member's name.
-func (tx Tx) FormerPrimaryStopped(c *Cluster, host string, reason message.Message) {
+func (tx Tx) RecordFormerPrimaryStopped(c *Cluster, host string, reason message.Message) {
 	former := c.FormerPrimaryOn(host)
 	if former == nil {
 		return
 	}
 	text := message.New("cluster.former-primary-stopped", "member", former.Member, "how", reason)
-	tx.Phase(c, "former-primary-stopped", text)
+	tx.AddPhase(c, "former-primary-stopped", text)
 	tx.Event(entry.Event{
 		Kind: "former-primary-stopped", Cluster: c.Name, Host: host, Epoch: c.Epoch,
 		Message: text,
@@ -205,11 +205,11 @@ const (
 	ProbeAnswered = "answered" // The REST API of a member answers.
 )
 
-// ProbeRefresh is how often a witness repeats a finding that is still true.
-const ProbeRefresh = 2 * time.Second
+// ProbeRefreshInterval is how often a witness repeats a finding that is still true.
+const ProbeRefreshInterval = 2 * time.Second
 
 // probeLifetime is how long a finding counts without being repeated.
-const probeLifetime = 3 * ProbeRefresh
+const probeLifetime = 3 * ProbeRefreshInterval
 
 // MemberProbe is what a witness has learned by querying a member.
 type MemberProbe struct {
@@ -231,7 +231,7 @@ func (tx Tx) memberProbe(p MemberProbe) {
 	if c == nil || c.Epoch != p.Epoch || c.Spec.Member(p.Member) == nil {
 		return
 	}
-	c = tx.CopyOf(c.Name)
+	c = tx.CopyCluster(c.Name)
 	if p.Finding == ProbeWritable {
 		tx.recordWritable(c, p)
 	} else if kind, ok := c.kind.(ProbeRecorder); ok {
@@ -265,7 +265,7 @@ func (f *FormerPrimary) MayWrite(now entry.Time) bool {
 
 // mayRedeclare refuses a configuration that would drop the restrictions on the next grant.
 func (s *Registry) mayRedeclare(c *Cluster, next *ClusterSpec) *entry.Error {
-	former := c.AwaitsSuccessor()
+	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil {
 		return nil
 	}
@@ -280,14 +280,14 @@ func (s *Registry) mayRedeclare(c *Cluster, next *ClusterSpec) *entry.Error {
 
 // redeclareEvidence drops the state that a new configuration has made meaningless from a copied cluster.
 func (c *Cluster) redeclareEvidence() {
-	for _, former := range c.Unfenced {
-		if !c.Guarded() || hostOf(c.Spec, former.Member) != former.Host {
+	for _, former := range c.FormerPrimaries {
+		if !c.ProtectsLeaderKey() || hostOf(c.Spec, former.Member) != former.Host {
 			c.forgetFormerPrimary(former.Host)
 		}
 	}
 	c.dropFenced(func(f FencedPrimary) bool {
-		isUnguarded := c.Traits().SinglePrimary && !c.Guarded()
+		isUnguarded := c.Traits().SinglePrimary && !c.ProtectsLeaderKey()
 		return isUnguarded || hostOf(c.Spec, f.Member) != f.Host
 	})
-	c.Expected = slices.DeleteFunc(slices.Clone(c.Expected), func(g host.Grade) bool { return !c.Spec.Unlocks(g) })
+	c.ExpectedEvidence = slices.DeleteFunc(slices.Clone(c.ExpectedEvidence), func(g host.Grade) bool { return !c.Spec.AcceptsEvidence(g) })
 }

@@ -37,11 +37,11 @@ func (v View) Health(cluster string) health.Health {
 		h.Why = fmt.Sprintf("site %s is unreachable. Failover status: %s", site, h.Why)
 	}
 	if h.Word == health.Down || h.Word == health.Unprotected {
-		h.Do = append(h.Do, v.WayOut(cluster).Do...)
+		h.Do = append(h.Do, v.Remediation(cluster).NextSteps...)
 	}
 	if h.Word == health.Down {
 		for id := range v.State.openRequests.All() {
-			if r := v.State.Request(id); r.Status == StatusApproval && (r.Cluster == cluster || c.Spec.MemberOn(r.Host) != nil) {
+			if r := v.State.Request(id); r.Status == StatusAwaitingApproval && (r.Cluster == cluster || c.Spec.MemberOn(r.Host) != nil) {
 				h.Do = health.SecondPerson(id)
 				h.Why += fmt.Sprintf(". Request %d by %s (%s of %s) needs approval from a second user",
 					id, r.By, message.ActionName(r.Kind), r.Host+r.Cluster)
@@ -66,13 +66,13 @@ func (v View) lostSite(c *Cluster) string {
 	return f.Site
 }
 
-// NextPowerOff asks the gates of an automatic power-off beforehand, for a holder that is well and has a successor.
-func (v View) NextPowerOff(c *Cluster) health.Health {
-	s, name := v.State, c.HolderHost
+// PowerOffHealth asks the gates of an automatic power-off beforehand, for a holder that is well and has a successor.
+func (v View) PowerOffHealth(c *Cluster) health.Health {
+	s, name := v.State, c.PrimaryHost
 	device, noDevice := s.RuleDevice(name)
-	blast, tooMany := RuleBlast(s, c, name)
-	rate, tooOften := RuleRate(s, v.Now, name, false)
-	rightHost, wrongHost := s.RuleHolderAddress(name)
+	blast, tooMany := CheckBlastRadius(s, c, name)
+	rate, tooOften := CheckFenceRate(s, v.Now, name, false)
+	rightHost, wrongHost := s.CheckPrimaryAddress(name)
 	unavailable := func(cause, do, format string, args ...any) health.Health {
 		reason := fmt.Sprintf(format, args...)
 		return health.Of(c.Name, cause, do, "automatic failover is unavailable. %s", reason)
@@ -82,7 +82,7 @@ func (v View) NextPowerOff(c *Cluster) health.Health {
 		return unavailable(health.CauseWrongHost, "correct the host of each member in the configuration",
 			"The primary is not on its configured host, so %s", wrongHost.Text)
 	case !device:
-		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrName(name, c.Holder),
+		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrName(name, c.Primary),
 			"The primary's host %s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:
 		return health.Of(c.Name, health.CauseUnchecked, "witnessctl fence test "+name,
@@ -102,44 +102,44 @@ func (v View) NextPowerOff(c *Cluster) health.Health {
 			"A safety limit blocks the next power-off: %s", tooOften.Text)
 	}
 	return health.Of(c.Name, health.CauseReady, "",
-		"%s is the primary of %s. If it fails, %s is fenced and a replica is promoted", c.Holder, c.Name, name)
+		"%s is the primary of %s. If it fails, %s is fenced and a replica is promoted", c.Primary, c.Name, name)
 }
 
-// Way is what keeps a cluster from being whole, and the steps that end it.
-type Way struct {
-	Missing []string // members that could not take over, each with the reason
-	Do      []api.Remedy
+// Remediation is what keeps a cluster from being whole, and the steps that end it.
+type Remediation struct {
+	IneligibleMembers []string // members that could not take over, each with the reason
+	NextSteps         []api.Remedy
 }
 
-// WayOut says what a person has to do for a cluster: nothing for one that is whole,
+// Remediation says what a person has to do for a cluster: nothing for one that is whole,
 // and for one whose change goes on by itself. It is a pure function of what Judge sees.
-func (v View) WayOut(cluster string) Way {
+func (v View) Remediation(cluster string) Remediation {
 	c := v.State.Cluster(cluster)
 	if c == nil {
-		return Way{}
+		return Remediation{}
 	}
-	w := &Guide{State: v.State, Cluster: c}
+	w := &RemediationBuilder{State: v.State, Cluster: c}
 	if !w.adviseRunning() && !w.adviseActualHost() {
-		c.kind.WayOut(v, w)
+		c.kind.Remediate(v, w)
 	}
-	return w.Way
+	return w.Remediation
 }
 
-// Guide collects the [Way] of one cluster.
-type Guide struct {
+// RemediationBuilder collects the [Way] of one cluster.
+type RemediationBuilder struct {
 	State   *Registry
 	Cluster *Cluster
-	Way
+	Remediation
 }
 
-// Add appends a step: what to know, on which host, and the command. Each may be "".
-func (w *Guide) Add(text, on, run string) {
-	w.Do = append(w.Do, api.Remedy{Text: text, On: on, Run: run})
+// AddStep appends a step: what to know, on which host, and the command. Each may be "".
+func (w *RemediationBuilder) AddStep(text, on, run string) {
+	w.NextSteps = append(w.NextSteps, api.Remedy{Text: text, On: on, Run: run})
 }
 
-// ConfirmOff adds the manual step for a primary that cannot be fenced, and how to avoid that step.
-func (w *Guide) ConfirmOff(name string) {
-	w.Add(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. Verify that it has no power, or that its database "+
+// AddConfirmOffStep adds the manual step for a primary that cannot be fenced, and how to avoid that step.
+func (w *RemediationBuilder) AddConfirmOffStep(name string) {
+	w.AddStep(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. Verify that it has no power, or that its database "+
 		"is stopped and cannot start, for example by asking the staff or the provider at its site. "+
 		"A wrong confirmation causes split-brain and loses writes. When you are sure, confirm that it is off:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
@@ -147,21 +147,21 @@ func (w *Guide) ConfirmOff(name string) {
 	if w.Cluster.Traits().SyncEvidence {
 		evidence = "synchronous replication or a watchdog"
 	}
-	w.Add(fmt.Sprintf("to avoid this manual step next time, set up %s. After the recovery, "+
+	w.AddStep(fmt.Sprintf("to avoid this manual step next time, set up %s. After the recovery, "+
 		"run `witnessctl cluster show %s` for instructions", evidence, w.Cluster.Name), "", "")
 }
 
-// Miss notes a member that could not take over; why completes a sentence about it.
-func (w *Guide) Miss(spec *MemberSpec, why string) {
-	w.Missing = append(w.Missing, spec.Name+" on "+spec.Host+" "+why)
+// AddIneligible notes a member that could not take over; why completes a sentence about it.
+func (w *RemediationBuilder) AddIneligible(spec *MemberSpec, why string) {
+	w.IneligibleMembers = append(w.IneligibleMembers, spec.Name+" on "+spec.Host+" "+why)
 }
 
-// Off has the way back of a member whose host is off.
-func (w *Guide) Off(spec *MemberSpec) bool {
+// AddStepsIfHostOff has the way back of a member whose host is off.
+func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 	if !w.State.Host(spec.Host).Fenced {
 		return false
 	}
-	w.Miss(spec, "is powered off")
+	w.AddIneligible(spec, "is powered off")
 	for id := range w.State.pendingActions.All() {
 		if w.State.Action(id).Host == spec.Host {
 			return true // somebody is at it
@@ -171,10 +171,10 @@ func (w *Guide) Off(spec *MemberSpec) bool {
 		return true
 	}
 	if ok, _ := w.State.RuleDevice(spec.Host); ok {
-		w.Add(fmt.Sprintf("when you know why %s failed, power it on:", spec.Host), "",
+		w.AddStep(fmt.Sprintf("when you know why %s failed, power it on:", spec.Host), "",
 			"witnessctl fence on "+spec.Host+" --reason 'back in service'")
 	} else {
-		w.Add(fmt.Sprintf("power %s on manually, because it has no fence device", spec.Host), "", "")
+		w.AddStep(fmt.Sprintf("power %s on manually, because it has no fence device", spec.Host), "", "")
 	}
 	return true
 }

@@ -41,17 +41,17 @@ func (tx Tx) endLease(lease *kv.Lease, cause string) {
 		panic(fmt.Sprintf("witness: cannot revoke the valid lease %d: %v", lease.ID, err))
 	}
 	tx.forgetLease(lease.ID)
-	tx.commit(next, evs, Release{Grade: host.GradeUnguarded, Reason: message.Text(cause)})
+	tx.commit(next, evs, Release{Evidence: host.GradeUnguarded, Reason: message.Text(cause)})
 }
 
 // guardedBy returns the guarded cluster whose holder lives by this lease.
 func (s *Registry) guardedBy(lease *kv.Lease) *Cluster {
 	for _, key := range lease.Keys() {
-		name, rest := s.Bound(key)
+		name, rest := s.ClusterOfKey(key)
 		if name == "" || rest != "leader" {
 			continue
 		}
-		if c := s.Cluster(name); c.Guarded() && c.HolderLease == lease.ID {
+		if c := s.Cluster(name); c.ProtectsLeaderKey() && c.PrimaryLease == lease.ID {
 			return c
 		}
 	}
@@ -61,28 +61,28 @@ func (s *Registry) guardedBy(lease *kv.Lease) *Cluster {
 // leads says whether a lease carries the leader key of a guarded cluster.
 func (tx Tx) leads(id int64) bool {
 	lease, ok := tx.State.KV.Lease(id)
-	return ok && tx.State.AlsoLeads(lease, "") != ""
+	return ok && tx.State.OtherClusterOfLease(lease, "") != ""
 }
 
 // startPendingFence kills the holder's lease and keeps its keys.
 // From here on renewals fail, so a holder that lives steps down; the key that stays keeps the others from racing. cause is
 // kept, since it says whether the holder may believe in its lease for a whole TTL more.
 func (tx Tx) startPendingFence(old *Cluster, cause string) {
-	next, err := tx.State.KV.Kill(old.HolderLease)
+	next, err := tx.State.KV.Kill(old.PrimaryLease)
 	if err != nil {
-		panic(fmt.Sprintf("witness: cannot end the primary's lease %d: %v", old.HolderLease, err))
+		panic(fmt.Sprintf("witness: cannot end the primary's lease %d: %v", old.PrimaryLease, err))
 	}
 	tx.State.KV = next
-	tx.State.remaining = tx.State.remaining.Delete(old.HolderLease) // should it live again, then with its full time
+	tx.State.remaining = tx.State.remaining.Delete(old.PrimaryLease) // should it live again, then with its full time
 	c := *old
-	c.PendingFence = &PendingFence{Since: tx.State.Now, Index: tx.Entry.Index, Cause: cause, Host: c.HolderHost}
+	c.PendingFence = &PendingFence{Since: tx.State.Now, Index: tx.Entry.Index, Cause: cause, Host: c.PrimaryHost}
 	text := message.New("cluster.lease-expired",
-		"member", c.Holder, "cause", cause, "host", c.HolderHost)
-	tx.StartRun(&c, Run{Kind: RunFailover, From: c.Holder})
+		"member", c.Primary, "cause", cause, "host", c.PrimaryHost)
+	tx.StartTransition(&c, Transition{Kind: TransitionFailover, From: c.Primary})
 	tx.suspected(&c)
-	tx.Phase(&c, "lease-lost", text)
+	tx.AddPhase(&c, "lease-lost", text)
 	tx.Event(entry.Event{
-		Kind: "lease-lost", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Kind: "lease-lost", Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Message: text,
 	})
 	tx.Put(&c, true)
@@ -93,14 +93,14 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 // The mark stays until the host shows that it is on. So long DNS leaves it out, and no member on it is granted.
 func (tx Tx) provenOff(host string, how Release) {
 	h := *tx.State.Host(host)
-	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Grade
+	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Evidence
 	h.Running = message.None
 	h.RunningIndex = 0
 	tx.SetHost(&h)
 	tx.trackFenced(host)
 	tx.State.DNSIndex = tx.Entry.Index
-	for c, member := range tx.State.On(host) {
-		c.kind.ProvenOff(tx, c, member, how)
+	for c, member := range tx.State.MembersOnHost(host) {
+		c.kind.OnFenceConfirmed(tx, c, member, how)
 	}
 }
 
@@ -111,9 +111,9 @@ func (tx Tx) release(name string, how Release) {
 	c := tx.State.Cluster(name)
 	tx.Refill(name)
 	prefix := c.Spec.Prefix()
-	leases := []int64{c.HolderLease}
+	leases := []int64{c.PrimaryLease}
 	// Not a lease that leads another cluster: its end would release that one without a proof.
-	if m := tx.State.KV.Get(prefix + "members/" + c.Holder); m != nil && m.Lease != 0 && m.Lease != c.HolderLease && !tx.leads(m.Lease) {
+	if m := tx.State.KV.Get(prefix + "members/" + c.Primary); m != nil && m.Lease != 0 && m.Lease != c.PrimaryLease && !tx.leads(m.Lease) {
 		leases = append(leases, m.Lease)
 	}
 	for _, id := range leases {
@@ -126,8 +126,8 @@ func (tx Tx) release(name string, how Release) {
 	}
 	// Keys that hang on no lease, or on one that had to stay.
 	keys := []string{"leader"}
-	if c.MemberNamed(c.Holder) != nil || !c.Traits().ClientsWriteKeys {
-		keys = append(keys, "members/"+c.Holder)
+	if c.MemberNamed(c.Primary) != nil || !c.Traits().ClientsWriteKeys {
+		keys = append(keys, "members/"+c.Primary)
 	}
 	for _, rest := range keys {
 		key := []byte(prefix + rest)
@@ -141,8 +141,8 @@ func (tx Tx) release(name string, how Release) {
 // leaderGone follows a deleted leader key.
 // how says why that was safe; only the caller knows whether a client, an expiry or a proof deleted it.
 func (tx Tx) leaderGone(name string, how Release) {
-	c := tx.CopyOf(name)
-	if c.Holder == "" {
+	c := tx.CopyCluster(name)
+	if c.Primary == "" {
 		return
 	}
 	tx.endEpoch(c, how)
@@ -151,35 +151,35 @@ func (tx Tx) leaderGone(name string, how Release) {
 
 // endEpoch makes a copied cluster vacant, and records why that was safe: assertStep lets no grant follow without it.
 func (tx Tx) endEpoch(c *Cluster, how Release) {
-	how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
-	c.Release = &how
+	how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Primary, tx.Entry.Index, tx.State.Now
+	c.LastRelease = &how
 	text := message.New("cluster.released",
-		"member", c.Holder, "epoch", c.Epoch, "cluster", c.Name, "how", how.Describe())
-	tx.Phase(c, "released", text)
-	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Message: text})
-	c.Last, c.Holder, c.HolderHost, c.HolderLease = c.Holder, "", "", 0
-	c.HolderAddress = ""
-	c.PendingFence, c.Overdue, c.DryRunEntry = nil, nil, 0
+		"member", c.Primary, "epoch", c.Epoch, "cluster", c.Name, "how", how.Describe())
+	tx.AddPhase(c, "released", text)
+	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Message: text})
+	c.LastPrimary, c.Primary, c.PrimaryHost, c.PrimaryLease = c.Primary, "", "", 0
+	c.PrimaryAddress = ""
+	c.PendingFence, c.OverdueRenewal, c.DryRunEntry = nil, nil, 0
 }
 
 // leaderPut follows a written leader key.
 // The guard has judged it before, so whoever stands in it is allowed to.
 func (tx Tx) leaderPut(name, member string, lease int64) {
-	c := tx.CopyOf(name)
-	switch c.Holder {
+	c := tx.CopyCluster(name)
+	switch c.Primary {
 	case "":
 		tx.grant(c, member, lease)
 	case member:
 		if c.PendingFence != nil {
 			tx.reinstate(c)
 		}
-		c.HolderLease = lease // Patroni takes a new lease when it restarts, or its TTL changes
-		c.Overdue = nil
+		c.PrimaryLease = lease // Patroni takes a new lease when it restarts, or its TTL changes
+		c.OverdueRenewal = nil
 		tx.Put(c, true)
 	default: // only without guard: see guardKey
-		tx.endEpoch(c, Release{Grade: host.GradeUnguarded, Reason: message.New("release.key-overwritten")})
+		tx.endEpoch(c, Release{Evidence: host.GradeUnguarded, Reason: message.New("release.key-overwritten")})
 		tx.Put(c, true)
-		tx.grant(tx.CopyOf(name), member, lease)
+		tx.grant(tx.CopyCluster(name), member, lease)
 	}
 }
 
@@ -189,24 +189,24 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	c.ForgetFenced(member)
 	tx.State.releasing = tx.State.releasing.Delete(lease)
 	c.Epoch++ // the fencing token: whoever shows an older one can be refused
-	c.Holder, c.HolderLease, c.HolderSince = member, lease, tx.State.Now
-	c.HolderHost = ""
+	c.Primary, c.PrimaryLease, c.PrimarySince = member, lease, tx.State.Now
+	c.PrimaryHost = ""
 	if spec := c.Spec.Member(member); spec != nil {
-		c.HolderHost = spec.Host
+		c.PrimaryHost = spec.Host
 		tx.clearKeepOff(spec.Host)
 	}
-	c.PendingFence, c.Overdue, c.DryRunEntry, c.Settle, c.Unheld = nil, nil, 0, 0, false
+	c.PendingFence, c.OverdueRenewal, c.DryRunEntry, c.SettleUntil, c.NeverHadPrimary = nil, nil, 0, 0, false
 	text := message.New("cluster.promoted", "member", member, "cluster", c.Name, "epoch", c.Epoch)
 	// Nobody has begun a record, so the holder gave up by itself.
-	if run := c.Current(); run == nil && c.Last != "" && c.Last != member {
-		tx.StartRun(c, Run{Kind: RunHandover, From: c.Last, Reason: string(c.Release.Grade)})
-		c.Runs[len(c.Runs)-1].Epoch = c.Epoch - 1
+	if run := c.CurrentTransition(); run == nil && c.LastPrimary != "" && c.LastPrimary != member {
+		tx.StartTransition(c, Transition{Kind: TransitionHandover, From: c.LastPrimary, Reason: string(c.LastRelease.Evidence)})
+		c.Transitions[len(c.Transitions)-1].Epoch = c.Epoch - 1
 		tx.lastWrite(c, c.Epoch-1)
 	}
-	tx.Phase(c, "promoted", message.New("phase.promoted", "promotion", text))
-	tx.EndRun(c, RunCompleted, member)
-	c.Last = "" // DNS has no use for the holder before any more
-	tx.Event(entry.Event{Kind: "promoted", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Message: text})
+	tx.AddPhase(c, "promoted", message.New("phase.promoted", "promotion", text))
+	tx.EndTransition(c, TransitionCompleted, member)
+	c.LastPrimary = "" // DNS has no use for the holder before any more
+	tx.Event(entry.Event{Kind: "promoted", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Message: text})
 	tx.Put(c, true)
 }
 
@@ -214,26 +214,26 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 // nobody was powering it off: the same holder, the same epoch. The lease that
 // it lost lives again and ends as any other, with the keys that it still has.
 func (tx Tx) reinstate(c *Cluster) {
-	if next, err := tx.State.KV.Revive(c.HolderLease); err == nil {
+	if next, err := tx.State.KV.Revive(c.PrimaryLease); err == nil {
 		tx.State.KV = next
 	}
-	text := message.New("cluster.reinstated", "member", c.Holder, "cluster", c.Name, "epoch", c.Epoch)
+	text := message.New("cluster.reinstated", "member", c.Primary, "cluster", c.Name, "epoch", c.Epoch)
 	c.PendingFence = nil
-	tx.Phase(c, "reinstated", text)
-	tx.EndRun(c, RunCompleted, c.Holder)
+	tx.AddPhase(c, "reinstated", text)
+	tx.EndTransition(c, TransitionCompleted, c.Primary)
 	tx.Event(entry.Event{
-		Kind: "reinstated", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Kind: "reinstated", Level: entry.LevelWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Message: text,
 	})
 }
 
-// SeenOn ends the "fenced" mark of a host whose Patroni writes with a lease
+// RecordHostRunning ends the "fenced" mark of a host whose Patroni writes with a lease
 // that is younger than the proof: somebody has powered it on again. An older
 // lease shows the same when it is still used long after the proof, which was
 // then itself older than the lease.
-func (tx Tx) SeenOn(host string, lease int64) {
+func (tx Tx) RecordHostRunning(host string, lease int64) {
 	old := tx.State.Host(host)
-	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now.Sub(old.FencedAt) <= LateWrite {
+	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now.Sub(old.FencedAt) <= MaxWriteDelay {
 		return
 	}
 	tx.noteRunning(host, message.New("host.member-reports"))
@@ -251,18 +251,18 @@ func (tx Tx) youngerThanProof(host string, lease int64) bool {
 	return ok && born > tx.State.Host(host).ProofIdx
 }
 
-// FencingHolder says whether a lease is that of a guarded holder whose host is
+// IsFencingPrimary says whether a lease is that of a guarded holder whose host is
 // being powered off now.
 // Its renewals are answered in a way of their own then: there is no way back to the key.
-func (s *Registry) FencingHolder(lease int64) bool {
+func (s *Registry) IsFencingPrimary(lease int64) bool {
 	l, ok := s.KV.Lease(lease)
 	if !ok {
 		return false
 	}
 	for _, key := range l.Keys() {
-		if name, rest := s.Bound(key); name != "" && rest == "leader" {
+		if name, rest := s.ClusterOfKey(key); name != "" && rest == "leader" {
 			c := s.Cluster(name)
-			return c.HolderLease == lease && c.PendingFence != nil && c.PendingFence.Action != ""
+			return c.PrimaryLease == lease && c.PendingFence != nil && c.PendingFence.Action != ""
 		}
 	}
 	return false

@@ -11,11 +11,11 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// JudgeRequest evaluates a pending request of a person or a program. Its
+// EvaluateRequest evaluates a pending request of a person or a program. Its
 // verdict always carries a plan: to do it, to join what is under way, or to
 // refuse it by a named rule.
-func (v View) JudgeRequest(r *Request) Verdict {
-	q := &RequestJudge{View: v, State: v.State, Request: r, Verdict: Verdict{Subject: fmt.Sprintf("request %d", r.ID)}}
+func (v View) EvaluateRequest(r *Request) Verdict {
+	q := &RequestEvaluator{View: v, State: v.State, Request: r, Verdict: Verdict{Subject: fmt.Sprintf("request %d", r.ID)}}
 	if q.expired() || v.frozenWhileWaiting(r) && !q.passesPolicy() {
 		return q.Verdict
 	}
@@ -35,31 +35,31 @@ func (v View) JudgeRequest(r *Request) Verdict {
 }
 
 // confirmOff records the word of a person. Its rules are those of Apply.
-func (q *RequestJudge) confirmOff() {
+func (q *RequestEvaluator) confirmOff() {
 	if q.State.HostSpec(q.Request.Host) == nil {
-		q.Plan("host.exists", "the host is no longer configured").Refuse = true
+		q.Decide("host.exists", "the host is no longer configured").Refuse = true
 		return
 	}
-	q.Plan("confirm.operator",
+	q.Decide("confirm.operator",
 		fmt.Sprintf("%s confirmed that %s is off%s", q.Request.By, q.Request.Host, message.Comment(q.Request.Reason)),
-		PlanItem{Kind: q.Request.Kind, Host: q.Request.Host})
+		PlannedAction{Kind: q.Request.Kind, Host: q.Request.Host})
 }
 
 // expired refuses what nobody waits for any more.
-func (q *RequestJudge) expired() bool {
+func (q *RequestEvaluator) expired() bool {
 	rule, why := q.State.tooLate(q.Request, q.View.Now)
-	if q.Request.Status == StatusApproval && q.View.Now >= q.Request.Expires {
+	if q.Request.Status == StatusAwaitingApproval && q.View.Now >= q.Request.ApprovalExpiresAt {
 		rule, why = "approval.expired", message.New("request.approval-expired")
 	}
 	if rule != "" {
-		q.Plan(rule, why.String()).Refuse = true
+		q.Decide(rule, why.String()).Refuse = true
 	}
 	return rule != ""
 }
 
-// RequestJudge collects the findings for one request. Unlike a [Judge] it refuses at the first no, unless the request
+// RequestEvaluator collects the findings for one request. Unlike a [Judge] it refuses at the first no, unless the request
 // overrides that rule by name.
-type RequestJudge struct {
+type RequestEvaluator struct {
 	View    View
 	State   *Registry
 	Request *Request
@@ -68,8 +68,8 @@ type RequestJudge struct {
 	overrode []string // rules that said no
 }
 
-// Gate lets the request pass a rule, refuses it, or notes the override.
-func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
+// Require lets the request pass a rule, refuses it, or notes the override.
+func (q *RequestEvaluator) Require(ok bool, f health.Finding) bool {
 	if !ok && q.Request.Overrides(f.Rule) {
 		f.Verdict = health.Overridden
 		f.Text += ". Overridden by " + q.Request.By + message.Comment(q.Request.Reason)
@@ -80,39 +80,39 @@ func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
 	}
 	q.Verdict.Findings = append(q.Verdict.Findings, f)
 	if !ok {
-		q.Verdict.Sentence = f.Text
-		q.Plan(f.Rule, f.Text).Refuse = true
+		q.Verdict.Summary = f.Text
+		q.Decide(f.Rule, f.Text).Refuse = true
 	}
 	return ok
 }
 
-// Plan settles the request. The caller may turn the plan into a refusal, a wait or a join.
-func (q *RequestJudge) Plan(rule, why string, items ...PlanItem) *Plan {
+// Decide settles the request. The caller may turn the plan into a refusal, a wait or a join.
+func (q *RequestEvaluator) Decide(rule, why string, items ...PlannedAction) *Decision {
 	if len(items) > 0 && len(q.overrode) > 0 {
 		why += ". The request overrides " + strings.Join(q.overrode, ", ")
 	}
-	p := &Plan{Rule: rule, Why: why, Rules: q.Verdict.Findings, Actions: items, Request: q.Request.ID, Cluster: q.Request.Cluster}
+	p := &Decision{Rule: rule, Reason: why, Findings: q.Verdict.Findings, Actions: items, Request: q.Request.ID, Cluster: q.Request.Cluster}
 	if p.Cluster == "" {
 		if ref, ok := q.State.Placed[q.Request.Host]; ok {
 			p.Cluster = ref.Cluster
 		}
 	}
 	if c := q.State.Cluster(p.Cluster); c != nil {
-		p.Parent, p.Epoch = c.Version, c.Epoch
+		p.ClusterVersion, p.Epoch = c.Version, c.Epoch
 	} else {
 		p.Cluster = "" // declared no more; the request is answered all the same
 	}
-	q.Verdict.Decisive, q.Verdict.Sentence, q.Verdict.Plan = rule, why, p
+	q.Verdict.DecisiveRule, q.Verdict.Summary, q.Verdict.Decision = rule, why, p
 	return p
 }
 
 // join makes the request share an action that is already under way. The steps
 // of a reboot are not shared: a power-off that was asked for is to last.
-func (q *RequestJudge) join(kind string) bool {
+func (q *RequestEvaluator) join(kind string) bool {
 	for id := range q.State.pendingActions.All() {
 		if a := q.State.Action(id); a.Host == q.Request.Host && a.Kind == kind && (kind == ActionFenceOn || !q.State.ofReboot(a)) {
-			q.Plan("fence.dedupe", fmt.Sprintf("a %s of %s is already in progress (action %s)",
-				message.ActionName(kind), a.Host, id)).Join = id
+			q.Decide("fence.dedupe", fmt.Sprintf("a %s of %s is already in progress (action %s)",
+				message.ActionName(kind), a.Host, id)).JoinAction = id
 			return true
 		}
 	}
@@ -121,7 +121,7 @@ func (q *RequestJudge) join(kind string) bool {
 
 // fenceOff joins a power-off that is under way before any limit is looked at: a fence agent that asks again is not refused
 // for what it has asked itself.
-func (q *RequestJudge) fenceOff() {
+func (q *RequestEvaluator) fenceOff() {
 	name := q.Request.Host
 	if !q.mayAsk() || q.join(ActionFenceOff) {
 		return
@@ -129,13 +129,13 @@ func (q *RequestJudge) fenceOff() {
 	if !q.leadsToFailover() || !q.mayOff(name) {
 		return
 	}
-	q.Plan("fence.request", fmt.Sprintf("%s requested a power-off of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
-		PlanItem{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
+	q.Decide("fence.request", fmt.Sprintf("%s requested a power-off of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
+		PlannedAction{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 
 // mayAsk refuses the side that does not hold the vote.
 // No override helps here, since it would be given by the side that the rule is about.
-func (q *RequestJudge) mayAsk() bool {
+func (q *RequestEvaluator) mayAsk() bool {
 	if q.Request.Requester == "" {
 		return true
 	}
@@ -145,48 +145,48 @@ func (q *RequestJudge) mayAsk() bool {
 	ok, f := ruleVote(q.State, q.Request)
 	q.Verdict.Findings = append(q.Verdict.Findings, f)
 	if !ok {
-		q.Plan(f.Rule, f.Text).Refuse = true
+		q.Decide(f.Rule, f.Text).Refuse = true
 	}
 	return ok
 }
 
 // mayOff are the rules that every power-off that somebody asks for must pass.
-func (q *RequestJudge) mayOff(host string) bool {
-	if !q.Gate(q.State.RuleDevice(host)) {
+func (q *RequestEvaluator) mayOff(host string) bool {
+	if !q.Require(q.State.RuleDevice(host)) {
 		return false
 	}
 	own := len(q.Verdict.Findings)
-	for c, member := range q.State.On(host) {
+	for c, member := range q.State.MembersOnHost(host) {
 		// Of many shards the plan keeps what was overridden, and the findings of the last.
 		q.Verdict.Findings = append(q.Verdict.Findings[:own], slices.DeleteFunc(q.Verdict.Findings[own:], func(f health.Finding) bool { return f.Verdict != health.Overridden })...)
-		if !c.kind.MayOff(q, c, member) || !q.Gate(ruleSpread(q.State, c, q.View.Now, host)) {
+		if !c.kind.EvaluatePowerOff(q, c, member) || !q.Require(ruleSpread(q.State, c, q.View.Now, host)) {
 			return false
 		}
 	}
-	return q.Gate(RuleRate(q.State, q.View.Now, host, true)) && q.passesPolicy() && q.Approved()
+	return q.Require(CheckFenceRate(q.State, q.View.Now, host, true)) && q.passesPolicy() && q.RequireApproval()
 }
 
-// Approved lets a request that passed every rule wait for a second person, if
+// RequireApproval lets a request that passed every rule wait for a second person, if
 // the policy asks for one.
 // It comes last, so that nobody is woken for an order that a rule refuses anyway.
-func (q *RequestJudge) Approved() bool {
+func (q *RequestEvaluator) RequireApproval() bool {
 	if !q.State.wantsApproval(q.Request) {
 		return true
 	}
 	text := "the approval policy requires approval from a second user"
 	q.Verdict.Findings = append(q.Verdict.Findings, health.Finding{Rule: "approval.two-person", Verdict: health.Wait, Text: text})
-	q.Plan("approval.two-person", text).Await = true
+	q.Decide("approval.two-person", text).AwaitApproval = true
 	return false
 }
 
 // fenceOn has no limits and needs no second person, but waits while somebody needs the proof that the host is off.
-func (q *RequestJudge) fenceOn() {
+func (q *RequestEvaluator) fenceOn() {
 	name := q.Request.Host
-	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Gate(q.State.RuleDevice(name)) || !q.Gate(ruleUnfence(q.State, name)) {
+	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Require(q.State.RuleDevice(name)) || !q.Require(ruleUnfence(q.State, name)) {
 		return
 	}
-	q.Plan("unfence.request", fmt.Sprintf("%s requested a power-on of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
-		PlanItem{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
+	q.Decide("unfence.request", fmt.Sprintf("%s requested a power-on of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
+		PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
 }
 
 // ruleUnfence: does a cluster wait for the proof that this host is off?
@@ -203,45 +203,45 @@ func ruleUnfence(s *Registry, host string) (bool, health.Finding) {
 	return c == nil, health.Finding{Rule: "unfence.failover-in-progress", Verdict: health.YesOrNo(c == nil), Text: text}
 }
 
-func (q *RequestJudge) switchover() {
+func (q *RequestEvaluator) switchover() {
 	c := q.State.Cluster(q.Request.Cluster)
 	if c == nil {
-		q.Plan("cluster.exists", "the cluster is no longer configured").Refuse = true
+		q.Decide("cluster.exists", "the cluster is no longer configured").Refuse = true
 		return
 	}
 	if q.passesPolicy() {
-		c.kind.Switchover(q, c)
+		c.kind.EvaluateSwitchover(q, c)
 	}
 }
 
 // voteMoves says whether the vote of the cluster of whoever asks is on its way: the
 // request waits for it, since either side may get it.
-func (q *RequestJudge) voteMoves() bool {
+func (q *RequestEvaluator) voteMoves() bool {
 	host, known := q.State.RequesterHost(q.Request.Requester, q.Request.Host)
 	ref, isMember := q.State.Placed[host]
 	if !known || !isMember {
 		return false
 	}
 	c := q.State.Cluster(ref.Cluster)
-	if st := c.kind.Status(c); !st.Moving && !st.Deciding {
+	if st := c.kind.Status(c); !st.VoteMoving && !st.MembershipUnstable {
 		return false
 	}
 	q.Verdict.Findings = append(q.Verdict.Findings,
 		health.Finding{Rule: "fence.vote", Verdict: health.Wait, Text: "the quorum device has not decided yet which partition of " + c.Name + " gets its vote"})
-	q.Verdict.Decisive, q.Verdict.Sentence = "fence.vote", fmt.Sprintf("the request by %s to power off %s is waiting. "+
+	q.Verdict.DecisiveRule, q.Verdict.Summary = "fence.vote", fmt.Sprintf("the request by %s to power off %s is waiting. "+
 		"The quorum device must first decide which partition of %s gets its vote",
 		ref.Member, q.Request.Host, c.Name)
 	return true
 }
 
-// Preview says what would become of a request if it were made now, rule by
+// PreviewRequest says what would become of a request if it were made now, rule by
 // rule, and changes nothing. It returns an error for a request that would not
 // be taken at all.
-func (v View) Preview(r Request) (Verdict, *entry.Error) {
+func (v View) PreviewRequest(r Request) (Verdict, *entry.Error) {
 	if err := r.validate(v.State); err != nil {
 		return Verdict{}, err
 	}
 	r.ID, r.Status, r.At, r.Leaderless = 0, StatusPending, v.Now, v.State.Leaderless
-	r.Approvals, r.Off = nil, ""
-	return v.JudgeRequest(&r), nil
+	r.Approvals, r.PowerOffAction = nil, ""
+	return v.EvaluateRequest(&r), nil
 }

@@ -17,12 +17,12 @@ type Txn struct {
 	// Remote marks a request from a client, which may have stopped waiting for it. Such a request
 	// deletes a guarded leader key only after an announcement; release.go explains why.
 	Remote bool `json:"remote,omitempty"`
-	// Announced is the index of the entry that announced this request, or 0 for the first attempt.
-	Announced uint64 `json:"announced,omitempty"`
-	// From is the client's source address, or "" if it is not known.
-	From string `json:"from,omitempty"`
-	// Members lists, by cluster, the members to which the client's credential is limited.
-	Members map[string][]string `json:"members,omitempty"`
+	// AnnouncedIndex is the index of the entry that announced this request, or 0 for the first attempt.
+	AnnouncedIndex uint64 `json:"announced,omitempty"`
+	// SourceAddress is the client's source address, or "" if it is not known.
+	SourceAddress string `json:"from,omitempty"`
+	// AllowedMembers lists, by cluster, the members to which the client's credential is limited.
+	AllowedMembers map[string][]string `json:"members,omitempty"`
 }
 
 func (Txn) CommandName() string { return "txn" }
@@ -55,7 +55,7 @@ func (tx Tx) txn(c Txn) {
 		return
 	}
 	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // all that commit writes to: only afterwards is it known whether it can be paid for
-	tx.commit(next, evs, Release{Grade: host.GradeClean})
+	tx.commit(next, evs, Release{Evidence: host.GradeClean})
 	if tx.State.DNSIndex != log.DNSIndex { // most writes change no answer, and are free
 		if tx.Err = tx.payAnswers(evs); tx.Err != nil {
 			*tx.State.Log, *tx.State.Inventory, *tx.State, tx.Events = log, hosts, before, nil
@@ -63,8 +63,8 @@ func (tx Tx) txn(c Txn) {
 		}
 	}
 	tx.markReleased(released)
-	if c.From != "" {
-		tx.recordAddresses(c.From, evs)
+	if c.SourceAddress != "" {
+		tx.recordAddresses(c.SourceAddress, evs)
 	}
 	tx.Reply = &res
 	tx.trimHistory()
@@ -86,7 +86,7 @@ func isLostRace(refusal *entry.Error, req *kv.TxnRequest) bool {
 func (tx Tx) commit(next *kv.Store, evs []kv.Event, how Release) {
 	tx.State.KV = next
 	for i := range evs {
-		if name, rest := tx.State.Bound(string(evs[i].KV.Key)); name != "" {
+		if name, rest := tx.State.ClusterOfKey(string(evs[i].KV.Key)); name != "" {
 			tx.keyChanged(name, rest, &evs[i], how)
 		} else {
 			tx.undeclaredLeads(&evs[i])
@@ -98,17 +98,17 @@ func (tx Tx) commit(next *kv.Store, evs []kv.Event, how Release) {
 func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 	switch {
 	case rest != "leader":
-		tx.State.Cluster(name).kind.(Keyed).KeyChanged(tx, name, rest, ev)
+		tx.State.Cluster(name).kind.(KeyedKind).KeyChanged(tx, name, rest, ev)
 	case ev.Type != kv.Put:
 		tx.leaderGone(name, how)
 	case len(ev.KV.Value) == 0:
-		tx.leaderGone(name, Release{Grade: host.GradeUnguarded, Reason: message.New("release.key-emptied")})
+		tx.leaderGone(name, Release{Evidence: host.GradeUnguarded, Reason: message.New("release.key-emptied")})
 	default:
 		before := tx.State.Cluster(name)
 		tx.leaderPut(name, textutil.Text(ev.KV.Value), ev.KV.Lease)
 		kind, ok := before.kind.(SuccessionKind)
-		adopting := before.Version == tx.Entry.Index && before.Holder == ""
-		if ok && !adopting && before.HolderLease != ev.KV.Lease {
+		adopting := before.Version == tx.Entry.Index && before.Primary == ""
+		if ok && !adopting && before.PrimaryLease != ev.KV.Lease {
 			kind.PrimaryLeaseChanged(tx, name)
 		}
 	}
@@ -127,7 +127,7 @@ type change struct {
 // somebody could become holder before the present one is known to be gone.
 func (tx Tx) guard(ch *change) *entry.Error {
 	for i := range ch.evs {
-		name, rest := tx.State.Bound(string(ch.evs[i].KV.Key))
+		name, rest := tx.State.ClusterOfKey(string(ch.evs[i].KV.Key))
 		if name == "" {
 			continue
 		}
@@ -140,11 +140,11 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		}
 		err := tx.State.checkSender(c, ch.txn, rest, &ch.evs[i])
 		switch kind, guardsKeys := c.kind.(SuccessionKind); {
-		case err != nil, !c.Guarded():
+		case err != nil, !c.ProtectsLeaderKey():
 		case rest == "leader":
 			err = tx.guardKey(c, ch, &ch.evs[i])
 		case guardsKeys:
-			err = kind.GuardKey(c, rest, ch.evs[i].KV.Value)
+			err = kind.CheckKeyChange(c, rest, ch.evs[i].KV.Value)
 		}
 		if isLostRace(err, ch.req) {
 			return err
@@ -165,12 +165,12 @@ func (tx Tx) guard(ch *change) *entry.Error {
 func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	if ev.Type == kv.Delete {
 		switch {
-		case c.Holder == "":
+		case c.Primary == "":
 			return nil
 		case c.PendingFence != nil: // whoever deletes it cannot know that the holder has stopped
-			return entry.Refuse("leader-key.fencing", message.New("promotion.awaits-fencing", "cluster", c.Name, "member", c.Holder))
+			return entry.Refuse("leader-key.fencing", message.New("promotion.awaits-fencing", "cluster", c.Name, "member", c.Primary))
 		case !ch.done || !compares(ch.req, ev.KV.Key):
-			return entry.Refuse("leader-key.unconditional-delete", message.New("promotion.unconditional-delete", "cluster", c.Name, "member", c.Holder))
+			return entry.Refuse("leader-key.unconditional-delete", message.New("promotion.unconditional-delete", "cluster", c.Name, "member", c.Primary))
 		}
 		return nil
 	}
@@ -180,26 +180,26 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	if !ok || lease.Dead {
 		return entry.Refuse("leader-key.no-lease", message.New("promotion.no-lease", "cluster", c.Name))
 	}
-	if other := tx.State.AlsoLeads(lease, c.Name); other != "" {
+	if other := tx.State.OtherClusterOfLease(lease, c.Name); other != "" {
 		return entry.Refuse("leader-key.shared-lease", message.New("promotion.shared-lease", "cluster", c.Name, "other", other))
 	}
-	if c.Holder == "" {
-		return tx.State.MayGrant(c, value)
+	if c.Primary == "" {
+		return tx.State.CheckPromotion(c, value)
 	}
 	switch {
-	case value != c.Holder:
+	case value != c.Primary:
 		return entry.Refuse("leader-key.taken", message.New("promotion.key-taken",
-			"primary", c.Holder, "cluster", c.Name, "epoch", c.Epoch, "member", value))
+			"primary", c.Primary, "cluster", c.Name, "epoch", c.Epoch, "member", value))
 	// The order may have reached the device: a holder that came back now would be switched off while it writes.
 	case c.PendingFence != nil && c.PendingFence.Action != "":
-		return entry.Refuse("leader-key.fencing", message.New("promotion.primary-powering-off", "member", c.Holder, "cluster", c.Name))
+		return entry.Refuse("leader-key.fencing", message.New("promotion.primary-powering-off", "member", c.Primary, "cluster", c.Name))
 	}
 	return nil
 }
 
-// MayGrant says whether a member may take the vacant leader key.
+// CheckPromotion says whether a member may take the vacant leader key.
 // The rules of the grant are few, on purpose: who is best is for the members to find out.
-func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
+func (s *Registry) CheckPromotion(c *Cluster, member string) *entry.Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {
 		return entry.Refuse("promotion.unknown-member", message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
@@ -216,7 +216,7 @@ func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 	if err := s.maySucceed(c, spec); err != nil {
 		return err
 	}
-	return c.kind.(Keyed).MayGrant(s, c, member)
+	return c.kind.(KeyedKind).CheckPromotion(s, c, member)
 }
 
 // compares says whether a transaction depends on the present content of a key.
@@ -231,11 +231,11 @@ func compares(req *kv.TxnRequest, key []byte) bool {
 	return false
 }
 
-// AlsoLeads names a guarded cluster other than name whose leader key hangs on
+// OtherClusterOfLease names a guarded cluster other than name whose leader key hangs on
 // the lease.
-func (s *Registry) AlsoLeads(lease *kv.Lease, name string) string {
+func (s *Registry) OtherClusterOfLease(lease *kv.Lease, name string) string {
 	for _, key := range lease.Keys() {
-		if other, rest := s.Bound(key); other != "" && other != name && rest == "leader" && s.Cluster(other).Guarded() {
+		if other, rest := s.ClusterOfKey(key); other != "" && other != name && rest == "leader" && s.Cluster(other).ProtectsLeaderKey() {
 			return other
 		}
 	}
@@ -246,15 +246,15 @@ func (s *Registry) AlsoLeads(lease *kv.Lease, name string) string {
 // what was paid for. The code is the one refusal that Patroni never takes for a success, and asks again after.
 func (tx Tx) payAnswers(evs []kv.Event) *entry.Error {
 	for i := range evs {
-		if name, rest := tx.State.Bound(string(evs[i].KV.Key)); name != "" {
-			return tx.PayAnswers(name, rest == "leader") // once for all its keys, or many of them could never be deleted together
+		if name, rest := tx.State.ClusterOfKey(string(evs[i].KV.Key)); name != "" {
+			return tx.ChargeDNSChange(name, rest == "leader") // once for all its keys, or many of them could never be deleted together
 		}
 	}
 	return nil
 }
 
-// PayAnswers charges a cluster for one change of its holder, or of something else, or refuses that.
-func (tx Tx) PayAnswers(name string, holder bool) *entry.Error {
+// ChargeDNSChange charges a cluster for one change of its holder, or of something else, or refuses that.
+func (tx Tx) ChargeDNSChange(name string, holder bool) *entry.Error {
 	if !tx.State.Config.HasDNSNames() {
 		return nil
 	}

@@ -21,7 +21,7 @@ func actingMember(c *Cluster, rest string, ev *kv.Event) string {
 	case rest == "leader" && ev.Type == kv.Put:
 		return textutil.Text(ev.KV.Value)
 	case rest == "leader":
-		return c.Holder
+		return c.Primary
 	case isMemberKey:
 		return textutil.Text([]byte(member))
 	}
@@ -34,7 +34,7 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 	if member == "" {
 		return nil
 	}
-	if allowed, isLimited := txn.Members[c.Name]; isLimited && !slices.Contains(allowed, member) {
+	if allowed, isLimited := txn.AllowedMembers[c.Name]; isLimited && !slices.Contains(allowed, member) {
 		return entry.Refuse(RuleCredential, message.New("identity.other-credential",
 			"member", textutil.Short(member), "cluster", c.Name, "allowed", allowed))
 	}
@@ -42,20 +42,20 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 		return nil // An operator may delete the key of a member from anywhere.
 	}
 	// The running primary is never refused, because it could then not step down. If it calls from
-	// another host, RuleHolderAddress blocks the power-off instead.
-	if !c.Guarded() || isFromHolder(c, member, txn.From, ev) {
+	// another host, CheckPrimaryAddress blocks the power-off instead.
+	if !c.ProtectsLeaderKey() || isFromHolder(c, member, txn.SourceAddress, ev) {
 		return nil
 	}
-	if err := s.CheckNotOtherHost(c, member, txn.From); err != nil {
+	if err := s.CheckNotOtherHost(c, member, txn.SourceAddress); err != nil {
 		return err
 	}
-	if isLocalhost(txn.From) {
+	if isLocalhost(txn.SourceAddress) {
 		return nil
 	}
-	if err := s.CheckKnownAddress(c, member, txn.From); err != nil || member != c.Holder {
+	if err := s.CheckKnownAddress(c, member, txn.SourceAddress); err != nil || member != c.Primary {
 		return err
 	}
-	return s.CheckNotMoved(c, member, c.HolderAddress, txn.From)
+	return s.CheckAddressUnchanged(c, member, c.PrimaryAddress, txn.SourceAddress)
 }
 
 // isLocalhost reports whether a call comes from the machine of the witness. A Patroni there reaches
@@ -64,34 +64,34 @@ func isLocalhost(address string) bool { return address == "127.0.0.1" || address
 
 // isFromHolder reports whether a change comes from the process that holds the leader key.
 func isFromHolder(c *Cluster, member, from string, ev *kv.Event) bool {
-	if member != c.Holder {
+	if member != c.Primary {
 		return false
 	}
-	if c.HolderAddress == "" { // The primary took the key before its cluster was configured.
-		return ev.Type == kv.Put && ev.KV.Lease == c.HolderLease
+	if c.PrimaryAddress == "" { // The primary took the key before its cluster was configured.
+		return ev.Type == kv.Put && ev.KV.Lease == c.PrimaryLease
 	}
-	return from == c.HolderAddress
+	return from == c.PrimaryAddress
 }
 
 // recordAddresses stores the source address of the members that have written keys. For a primary
 // it keeps the first address of an epoch, unless a configured address follows.
 func (tx Tx) recordAddresses(from string, evs []kv.Event) {
 	for i := range evs {
-		name, rest := tx.State.Bound(string(evs[i].KV.Key))
+		name, rest := tx.State.ClusterOfKey(string(evs[i].KV.Key))
 		if name == "" || evs[i].Type != kv.Put {
 			continue
 		}
-		if c := tx.CopyOf(name); tx.State.RememberAddress(c, actingMember(c, rest, &evs[i]), from) {
+		if c := tx.CopyCluster(name); tx.State.RememberAddress(c, actingMember(c, rest, &evs[i]), from) {
 			tx.Put(c, false)
 		}
 		c := tx.State.Cluster(name)
-		usesHolderLease := c.Holder != "" && evs[i].KV.Lease == c.HolderLease
-		if !usesHolderLease || from == c.HolderAddress {
+		usesHolderLease := c.Primary != "" && evs[i].KV.Lease == c.PrimaryLease
+		if !usesHolderLease || from == c.PrimaryAddress {
 			continue
 		}
-		if c.HolderAddress == "" || tx.State.SourceOf(c.HolderHost, from).IsConfigured() {
-			c = tx.CopyOf(name)
-			c.HolderAddress = from
+		if c.PrimaryAddress == "" || tx.State.SourceOf(c.PrimaryHost, from).IsConfigured() {
+			c = tx.CopyCluster(name)
+			c.PrimaryAddress = from
 			tx.Put(c, false)
 		}
 	}
@@ -105,14 +105,14 @@ func (s *Registry) LeaseOwner(id int64) (*Cluster, *MemberSpec) {
 		return nil, nil
 	}
 	for _, key := range lease.Keys() {
-		name, rest := s.Bound(key)
+		name, rest := s.ClusterOfKey(key)
 		c := s.Cluster(name)
 		if c == nil || !c.Traits().ClientsWriteKeys {
 			continue
 		}
 		member, isMemberKey := strings.CutPrefix(rest, "members/")
 		if rest == "leader" {
-			member = c.Holder
+			member = c.Primary
 		} else if !isMemberKey {
 			continue
 		}
@@ -129,8 +129,8 @@ func (s *Registry) LeaseOwner(id int64) (*Cluster, *MemberSpec) {
 // An unknown address is refused only if this witness has seen a configured one. A primary that
 // reaches another witness through NAT must not be demoted when it fails over to that witness.
 func (s *Registry) CheckRenewal(c *Cluster, member *MemberSpec, before, from string) *entry.Error {
-	isRunningPrimary := c.Holder == member.Name && (c.HolderAddress == "" || c.HolderAddress == from)
-	if !c.Guarded() || isRunningPrimary || isLocalhost(from) {
+	isRunningPrimary := c.Primary == member.Name && (c.PrimaryAddress == "" || c.PrimaryAddress == from)
+	if !c.ProtectsLeaderKey() || isRunningPrimary || isLocalhost(from) {
 		return nil
 	}
 	if err := s.CheckNotOtherHost(c, member.Name, from); err != nil {
@@ -139,5 +139,5 @@ func (s *Registry) CheckRenewal(c *Cluster, member *MemberSpec, before, from str
 	if !s.SourceOf(member.Host, before).IsConfigured() {
 		return nil
 	}
-	return s.CheckNotMoved(c, member.Name, before, from)
+	return s.CheckAddressUnchanged(c, member.Name, before, from)
 }

@@ -20,7 +20,7 @@ const (
 )
 
 func sentFrom(address string, txn cluster.Txn) cluster.Txn {
-	txn.From = address
+	txn.SourceAddress = address
 	return txn
 }
 
@@ -62,7 +62,7 @@ func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
 func TestARunningPatroniPrimaryOnAnotherHostIsReportedAndNotRefused(t *testing.T) {
 	l := crmLedFrom(t, "")
 	l.Must(sentFrom("10.0.0.2", memlog.Write(crmMembers+"pg-n1", "{}", 1)))
-	if ok, _ := l.State().RuleHolderAddress("n1"); ok {
+	if ok, _ := l.State().CheckPrimaryAddress("n1"); ok {
 		t.Error("a power-off of n1 would count")
 	}
 	l.Must(sentFrom("10.0.0.2", deleteLeader("pg-n1")))
@@ -71,7 +71,7 @@ func TestARunningPatroniPrimaryOnAnotherHostIsReportedAndNotRefused(t *testing.T
 func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
 	l := crmLedFrom(t, "")
 	asN2 := func(txn cluster.Txn) cluster.Txn {
-		txn.Members = map[string][]string{"crm": {"pg-n2"}}
+		txn.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
 		return txn
 	}
 	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
@@ -95,7 +95,7 @@ func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
 	l := crmLedFrom(t, "10.0.0.1")
 	remove := sentFrom("192.0.2.99", cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(crmMembers + "pg-n1")})})
 	asN2 := remove
-	asN2.Members = map[string][]string{"crm": {"pg-n2"}}
+	asN2.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
 	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2)
 	l.Must(remove)
 }

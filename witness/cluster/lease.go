@@ -70,9 +70,9 @@ func (tx Tx) leaseRevoke(c LeaseRevoke) {
 // RemainingTTL says how long one incarnation of a lease had left when the entry
 // was made. Rest is in milliseconds, rounded up; 0 takes an earlier mark back.
 type RemainingTTL struct {
-	ID    int64  `json:"id"`
-	Epoch uint64 `json:"epoch"` // kv.Lease.Epoch
-	Rest  int64  `json:"rest,omitempty"`
+	ID          int64  `json:"id"`
+	Epoch       uint64 `json:"epoch"` // kv.Lease.Epoch
+	RemainingMS int64  `json:"rest,omitempty"`
 }
 
 // checkpoint marks leases with the time that they have left.
@@ -88,15 +88,15 @@ func (tx Tx) checkpoint(c LeaseCheckpoint) {
 			continue
 		}
 		switch {
-		case r.Rest == 0:
+		case r.RemainingMS == 0:
 			tx.State.remaining = tx.State.remaining.Delete(r.ID)
-		case r.Rest < 0 || r.Rest/1000 >= lease.TTL || c.Term != tx.Entry.Term:
+		case r.RemainingMS < 0 || r.RemainingMS/1000 >= lease.TTL || c.Term != tx.Entry.Term:
 			continue
 		default:
 			tx.State.remaining = tx.State.remaining.Set(r.ID, r)
 		}
 		tx.Extra = binary.LittleEndian.AppendUint64(tx.Extra, uint64(r.ID))
-		tx.Extra = binary.LittleEndian.AppendUint64(tx.Extra, uint64(r.Rest))
+		tx.Extra = binary.LittleEndian.AppendUint64(tx.Extra, uint64(r.RemainingMS))
 	}
 }
 
@@ -117,5 +117,5 @@ func (s *Registry) RemainingTTL(id int64) (rest time.Duration, ok bool) {
 	if !alive || lease.Dead || !marked || r.Epoch != lease.Epoch {
 		return 0, false
 	}
-	return time.Duration(r.Rest) * time.Millisecond, true
+	return time.Duration(r.RemainingMS) * time.Millisecond, true
 }

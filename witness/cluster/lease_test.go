@@ -19,7 +19,7 @@ func leases(t *testing.T) *memlog.Log {
 // mark records how many milliseconds a lease has left.
 func mark(l *memlog.Log, id, rest int64) {
 	lease, _ := l.State().KV.Lease(id)
-	l.Must(cluster.LeaseCheckpoint{Term: 3, Remaining: []cluster.RemainingTTL{{ID: id, Epoch: lease.Epoch, Rest: rest}}})
+	l.Must(cluster.LeaseCheckpoint{Term: 3, Remaining: []cluster.RemainingTTL{{ID: id, Epoch: lease.Epoch, RemainingMS: rest}}})
 }
 
 func TestLeaseCheckpoint(t *testing.T) {
@@ -40,11 +40,11 @@ func TestLeaseCheckpoint(t *testing.T) {
 
 	lease, _ := l.State().KV.Lease(1)
 	for name, c := range map[string]cluster.LeaseCheckpoint{
-		"another term":        {Term: 2, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, Rest: 1}}},
-		"another incarnation": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch + 1, Rest: 1}}},
-		"a negative rest":     {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, Rest: -1}}},
-		"a rest beyond a TTL": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, Rest: 20000}}},
-		"no such lease":       {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 9, Epoch: 1, Rest: 1}}},
+		"another term":        {Term: 2, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: 1}}},
+		"another incarnation": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch + 1, RemainingMS: 1}}},
+		"a negative rest":     {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: -1}}},
+		"a rest beyond a TTL": {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 1, Epoch: lease.Epoch, RemainingMS: 20000}}},
+		"no such lease":       {Term: 3, Remaining: []cluster.RemainingTTL{{ID: 9, Epoch: 1, RemainingMS: 1}}},
 	} {
 		l.Do(c)
 		if got, _ := l.State().RemainingTTL(1); got != 7500*time.Millisecond {

@@ -19,10 +19,10 @@ const (
 	keepOffs       = 64
 )
 
-// RuleRate: has the host been powered off too often lately? It ends death
+// CheckFenceRate: has the host been powered off too often lately? It ends death
 // matches: a machine that boots, asks, and is shot again.
 // The limit for orders is lower than that for the witnesses themselves: a program that asks in a loop must not use up a failover.
-func RuleRate(s *Registry, now entry.Time, host string, asked bool) (bool, health.Finding) {
+func CheckFenceRate(s *Registry, now entry.Time, host string, asked bool) (bool, health.Finding) {
 	limit, window := automaticLimit, rateWindow
 	if asked {
 		limit = askedLimit
@@ -77,12 +77,12 @@ func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, hea
 
 // countOff notes that a power-off of a host begins. The next attempt of a guard
 // that had no proof, and an action that changes hands, begin nothing new.
-func (tx Tx) countOff(item *PlanItem) {
+func (tx Tx) countOff(item *PlannedAction) {
 	if item.Kind != ActionFenceOff || item.Replaces != "" {
 		return
 	}
 	if tx.State.firstOn(item.Host, func(c *Cluster, member string) bool {
-		return c.fences(item.Host) && c.PendingFence.Attempts > 0 || c.kind.Standing(tx.State, c, member).Attempts > 0
+		return c.fences(item.Host) && c.PendingFence.Attempts > 0 || c.kind.MemberStatus(tx.State, c, member).FenceAttempts > 0
 	}) != nil {
 		return
 	}
@@ -96,8 +96,8 @@ func (tx Tx) countOff(item *PlanItem) {
 // lets nobody in for a minute would use up all orders of the next ten.
 func (tx Tx) uncountOff(act *Action) {
 	h := *tx.State.Host(act.Host)
-	i := slices.Index(h.Offs, act.Planned)
-	if act.Outcome != Refused || i < 0 {
+	i := slices.Index(h.Offs, act.PlannedAt)
+	if act.Outcome != OutcomeRefused || i < 0 {
 		return
 	}
 	h.Offs = slices.Delete(slices.Clone(h.Offs), i, i+1)
@@ -116,10 +116,10 @@ func offPending(s *Registry, c *Cluster, host string) int {
 	return n
 }
 
-// RuleBlast reports whether a host can be fenced without leaving more than half of its cluster powered
+// CheckBlastRadius reports whether a host can be fenced without leaving more than half of its cluster powered
 // off. Pending power-offs count, and one host may always be fenced. If more hosts appear to be down, the
 // witnesses are more likely at fault than all of those hosts.
-func RuleBlast(s *Registry, c *Cluster, host string) (bool, health.Finding) {
+func CheckBlastRadius(s *Registry, c *Cluster, host string) (bool, health.Finding) {
 	fenced := offPending(s, c, host)
 	for _, m := range c.Spec.Members {
 		if m.Host != host && s.Host(m.Host).Fenced {
@@ -131,13 +131,13 @@ func RuleBlast(s *Registry, c *Cluster, host string) (bool, health.Finding) {
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", fenced, n),
-		Text:   BlastText(ok, c, host, fenced),
+		Text:   FormatBlastRadius(ok, c, host, fenced),
 	}
 }
 
-// BlastText explains the verdict of a blast-radius rule. off counts the other hosts of the cluster that
+// FormatBlastRadius explains the verdict of a blast-radius rule. off counts the other hosts of the cluster that
 // are off or being powered off.
-func BlastText(ok bool, c *Cluster, host string, off int) string {
+func FormatBlastRadius(ok bool, c *Cluster, host string, off int) string {
 	total := len(c.Spec.Members)
 	if ok {
 		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s powered on", host, total-off-1, total, c.Name)

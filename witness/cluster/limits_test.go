@@ -55,8 +55,8 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 			sc.Must(sc.Principal(name, access.Program, role))
 		}
 		sc.Must(cluster.LeaseRevoke{ID: 1})
-		if ver := witness.Evaluate(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.Decisive == "candidate.promotable") != c.held {
-			t.Errorf("%s: [%s] %s", name, ver.Decisive, ver.Sentence)
+		if ver := witness.Evaluate(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.DecisiveRule == "candidate.promotable") != c.held {
+			t.Errorf("%s: [%s] %s", name, ver.DecisiveRule, ver.Summary)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 	for name, flood := range map[string]func(s *witness.State, i int) entry.Command{
 		"refused keys": func(*witness.State, int) entry.Command { return memlog.Write("/service/pg/leader", "pg2", 2) },
 		"a holder that flaps": func(s *witness.State, i int) entry.Command {
-			return []entry.Command{cluster.LeaseRevoke{ID: s.Cluster("pg").HolderLease}, cluster.LeaseGrant{ID: int64(i + 11), TTL: 30}, memlog.Write("/service/pg/leader", "pg1", int64(i+10))}[i%3]
+			return []entry.Command{cluster.LeaseRevoke{ID: s.Cluster("pg").PrimaryLease}, cluster.LeaseGrant{ID: int64(i + 11), TTL: 30}, memlog.Write("/service/pg/leader", "pg1", int64(i+10))}[i%3]
 		},
 		"signals": func(_ *witness.State, i int) entry.Command {
 			return host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalSession, Host: "h1", Down: i%2 == 0}}}
@@ -79,7 +79,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 		},
 		"orders": func(s *witness.State, i int) entry.Command {
 			if i%2 == 1 {
-				return cluster.PlanCmd{Plan: cluster.Plan{Request: s.Index, Refuse: true}}
+				return cluster.DecisionCmd{Decision: cluster.Decision{Request: s.Index, Refuse: true}}
 			}
 			return cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "x", Reason: "x", Principal: "patroni"}}
 		},
@@ -91,7 +91,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 			sc.Do(flood(sc.State(), i))
 		}
 		sc.Restart()
-		sc.Run(fmt.Sprintf("expire %d\nrequest confirm-off h1\ndecide\ncreate /service/pg/leader pg2 lease=2", sc.State().Cluster("pg").HolderLease))
+		sc.Run(fmt.Sprintf("expire %d\nrequest confirm-off h1\ndecide\ncreate /service/pg/leader pg2 lease=2", sc.State().Cluster("pg").PrimaryLease))
 		all := ""
 		for _, ev := range sc.State().Events(0) {
 			all += ev.Text() + "\n"
@@ -112,10 +112,10 @@ func TestRoomOfACluster(t *testing.T) {
 	for i, size := 0, 200<<10; full == nil && i < 2000; i, size = i+1, 0 {
 		full = put(fmt.Sprint(i), size)
 	}
-	if key, used := sc.State().RoomUsed(sc.State().Cluster("pg")); full == nil || !errors.Is(full, kv.ErrNoSpace) || key != "" || used < 0.99 || used > 1 {
+	if key, used := sc.State().QuotaUsage(sc.State().Cluster("pg")); full == nil || !errors.Is(full, kv.ErrNoSpace) || key != "" || used < 0.99 || used > 1 {
 		t.Fatalf("%v with %q at %f", full, key, used)
 	}
-	if put("members/pg2", 1000) != nil || put("members/nobody", 1000) == nil || put("history", cluster.ClusterRoom) == nil {
+	if put("members/pg2", 1000) != nil || put("members/nobody", 1000) == nil || put("history", cluster.ClusterQuota) == nil {
 		t.Error("a declared member has room of its own, nobody else has, and none is without a bound")
 	}
 	sc.Do(cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "patroni"})
@@ -127,7 +127,7 @@ func TestRoomOfACluster(t *testing.T) {
 			t.Fatalf("overwriting: %v, with %d bytes", err, sc.State().KV.Size())
 		}
 	}
-	if sc.Do(cluster.Compact{Rev: sc.State().Overgrown()}); sc.State().Overgrown() != 0 || sc.State().KV.HistorySize() < cluster.ClusterHistory/2 || sc.State().KV.HistorySize() > cluster.ClusterHistory*2/3 {
+	if sc.Do(cluster.Compact{Rev: sc.State().HistoryCompactionRevision()}); sc.State().HistoryCompactionRevision() != 0 || sc.State().KV.HistorySize() < cluster.MaxClusterHistory/2 || sc.State().KV.HistorySize() > cluster.MaxClusterHistory*2/3 {
 		t.Errorf("a history of %d bytes is left", sc.State().KV.HistorySize())
 	}
 	var restored kv.Store // what Apply counts has to be the same after a snapshot

@@ -32,13 +32,13 @@ type clusterLosses struct {
 // briefly says who holds a cluster and how many members are in touch.
 func (c *Cluster) briefly() message.Message {
 	return message.New("cluster.summary",
-		"primary", c.Holder, "epoch", c.Epoch, "connected", c.kind.Status(c).InTouch,
+		"primary", c.Primary, "epoch", c.Epoch, "connected", c.kind.Status(c).ConnectedMembers,
 		"members", len(c.Spec.Members))
 }
 
 func (c *Cluster) lastHolder() string {
-	if c.Holder != "" {
-		return c.Holder
+	if c.Primary != "" {
+		return c.Primary
 	}
 	return "the last primary"
 }
@@ -54,7 +54,7 @@ func levels(h *host.Host) int {
 // removed says what the members meet when their cluster is declared no more.
 func (l clusterLosses) removed(c *Cluster) {
 	l.Add(host.LossVote, "%s", c.kind.RemovalEffect(l.s, c))
-	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) {
+	if l.s.Kinds.Of(c.Spec).UsesFenceDevices(c.Spec) {
 		l.Add(host.LossProtection, "the witnesses will no longer fence the cluster's hosts")
 	}
 	l.names(c.Spec)
@@ -63,11 +63,11 @@ func (l clusterLosses) removed(c *Cluster) {
 // renamed finds databases that run here undeclared, and whose programs have the role of their
 // scope: under another name that opens their keys no more.
 func (l clusterLosses) renamed(specs []ClusterSpec) {
-	for _, u := range l.s.Undeclared() {
+	for _, u := range l.s.UnconfiguredClusters() {
 		own := &ClusterSpec{Name: u.Scope}
 		for i := range specs {
 			c := &specs[i]
-			if c.Name == u.Scope || c.Scope != u.Scope || l.s.Kinds.Prefix(c) != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.People.NeedsRole(u.Scope, c.Name) {
+			if c.Name == u.Scope || c.Scope != u.Scope || l.s.Kinds.Prefix(c) != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.AccessChecker.RenameLosesAccess(u.Scope, c.Name) {
 				continue
 			}
 			l.Kind, l.Name, l.Now = "cluster", c.Name, u.Leader+" is primary, and the cluster is not configured yet"
@@ -91,7 +91,7 @@ func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
 		old := &c.Spec.Members[i]
 		m := spec.Member(old.Name)
 		if m == nil {
-			if c.kind.Standing(l.s, c, old.Name).InTouch {
+			if c.kind.MemberStatus(l.s, c, old.Name).Connected {
 				l.Add(host.LossVote,
 					"%s is connected but will no longer be a member. It will not be allowed to run as the primary of %s",
 					old.Name, spec.Name)
@@ -99,11 +99,11 @@ func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
 			continue
 		}
 		before, after := levels(l.s.HostSpec(old.Host)), levels(l.next.Host(m.Host))
-		if l.s.Kinds.Of(spec).Fences(spec) && after < before {
+		if l.s.Kinds.Of(spec).UsesFenceDevices(spec) && after < before {
 			l.Add(host.LossProtection, "host %s has %s now, but will have only %d after this change", m.Host, textutil.Count(before, "fencing level"), after)
 		}
 	}
-	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) && !l.s.Kinds.Of(spec).Fences(spec) {
+	if l.s.Kinds.Of(c.Spec).UsesFenceDevices(c.Spec) && !l.s.Kinds.Of(spec).UsesFenceDevices(spec) {
 		l.Add(host.LossProtection, "the witnesses will no longer fence the cluster's hosts")
 	}
 	if c.Spec.Zone != "" && (spec.Zone == "" || textutil.FQDN(spec.Zone) != textutil.FQDN(c.Spec.Zone)) {

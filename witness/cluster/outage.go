@@ -16,9 +16,9 @@ const (
 	PhaseWritable  = "writable"   // the new primary takes writes from here on
 )
 
-// RunInterruption is the kind of a run in which the holder took no writes for a while
+// TransitionInterruption is the kind of a run in which the holder took no writes for a while
 // and remained the holder: PostgreSQL was started again, by Patroni or by a person.
-const RunInterruption = "interruption"
+const TransitionInterruption = "interruption"
 
 const (
 	shortOutage = time.Second            // a shorter interruption is not worth a run
@@ -27,15 +27,15 @@ const (
 	staleOutage = 2 * time.Minute        // what a single witness said so long before a run is about its own network
 )
 
-// WritesSeen is what a witness found out by asking Patroni again and again whether
+// WriteObservation is what a witness found out by asking Patroni again and again whether
 // the holder of an epoch takes writes: the moment at which that changed lies between
 // two answers. Times are as State.Elapsed counts. Reports use it; no decision does.
-type WritesSeen struct {
+type WriteObservation struct {
 	Witness string     `json:"from"`
 	Cluster string     `json:"cluster"`
 	Epoch   uint64     `json:"epoch"`
 	Member  string     `json:"member"`
-	Began   bool       `json:"began,omitempty"` // it began to take writes; otherwise it ended
+	Started bool       `json:"began,omitempty"` // it began to take writes; otherwise it ended
 	After   entry.Time `json:"after"`           // the last answer before the change
 	Before  entry.Time `json:"before"`          // the first one after it, or the first that did not come
 
@@ -44,10 +44,10 @@ type WritesSeen struct {
 	Isolated bool `json:"isolated,omitempty"`
 }
 
-func (WritesSeen) CommandName() string { return "writes-seen" }
+func (WriteObservation) CommandName() string { return "writes-seen" }
 
 // Phase returns the named phase of the run, the last one if there are several, or nil.
-func (r *Run) Phase(name string) *Phase {
+func (r *Transition) Phase(name string) *Phase {
 	for i := len(r.Phases) - 1; i >= 0; i-- {
 		if r.Phases[i].Name == name {
 			return &r.Phases[i]
@@ -59,22 +59,22 @@ func (r *Run) Phase(name string) *Phase {
 // Outage returns how long clients could not write: from the last moment at which a
 // witness saw the old primary take writes to the first at which one saw the new one
 // do so. It may have been shorter by within. ok is false while one end is not known.
-func (r *Run) Outage() (length, within time.Duration, ok bool) {
+func (r *Transition) Outage() (length, within time.Duration, ok bool) {
 	last, first := r.Phase(PhaseLastWrite), r.Phase(PhaseWritable)
 	if last == nil || first == nil {
 		return 0, 0, false
 	}
-	return max(first.At.Sub(last.At), 0), last.Within + first.Within, true
+	return max(first.At.Sub(last.At), 0), last.Uncertainty + first.Uncertainty, true
 }
 
-// TakesWrites is false while at least two witnesses have heard that the holder takes
+// AcceptsWrites is false while at least two witnesses have heard that the holder takes
 // no writes, or cannot ask it.
-func (c *Cluster) TakesWrites() bool { return c.Holder != "" && len(c.quiet(c.Epoch)) < 2 }
+func (c *Cluster) AcceptsWrites() bool { return c.Primary != "" && len(c.quiet(c.Epoch)) < 2 }
 
 // quiet returns who says that the holder of an epoch takes no writes any more.
-func (c *Cluster) quiet(epoch uint64) []WritesSeen {
-	var out []WritesSeen
-	for _, w := range c.Quiet {
+func (c *Cluster) quiet(epoch uint64) []WriteObservation {
+	var out []WriteObservation
+	for _, w := range c.WritesStopped {
 		if w.Epoch == epoch {
 			out = append(out, w)
 		}
@@ -83,22 +83,22 @@ func (c *Cluster) quiet(epoch uint64) []WritesSeen {
 }
 
 // writesSeen keeps what a witness saw and adds it to the run that it is about.
-func (tx Tx) writesSeen(w WritesSeen) {
+func (tx Tx) writesSeen(w WriteObservation) {
 	c := tx.State.Cluster(w.Cluster)
 	if c == nil || w.After < 0 || w.Before < w.After || w.Before > tx.State.Elapsed().Add(time.Second) || w.Epoch > c.Epoch {
 		return
 	}
-	c = tx.CopyOf(w.Cluster)
+	c = tx.CopyCluster(w.Cluster)
 	before := c.quiet(w.Epoch)
-	c.Quiet = slices.DeleteFunc(slices.Clone(c.Quiet), func(old WritesSeen) bool {
+	c.WritesStopped = slices.DeleteFunc(slices.Clone(c.WritesStopped), func(old WriteObservation) bool {
 		return old.Epoch+1 < c.Epoch || old.Epoch == w.Epoch && old.Witness == w.Witness
 	})
-	if !w.Began {
-		c.Quiet = append(c.Quiet, w)
+	if !w.Started {
+		c.WritesStopped = append(c.WritesStopped, w)
 		tx.lastWrite(c, w.Epoch)
-		if len(before) == 1 && !c.TakesWrites() && c.Holder == w.Member {
+		if len(before) == 1 && !c.AcceptsWrites() && c.Primary == w.Member {
 			tx.Event(entry.Event{
-				Kind: "no-writes", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+				Kind: "no-writes", Level: entry.LevelWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 				Message: message.New("cluster.no-writes",
 					"member", w.Member, "first_witness", before[0].Witness, "witness", w.Witness),
 			})
@@ -106,7 +106,7 @@ func (tx Tx) writesSeen(w WritesSeen) {
 		tx.Put(c, false)
 		return
 	}
-	if len(before) > 1 && c.Current() == nil && c.Holder == w.Member && c.Epoch == w.Epoch {
+	if len(before) > 1 && c.CurrentTransition() == nil && c.Primary == w.Member && c.Epoch == w.Epoch {
 		tx.interruption(c, before, w.Before)
 	}
 	tx.writable(c, w)
@@ -115,7 +115,7 @@ func (tx Tx) writesSeen(w WritesSeen) {
 
 // interruption makes a run of an outage after which the holder is the same.
 // So a crash that Patroni mends by a restart is in the history too, though the witnesses decided nothing.
-func (tx Tx) interruption(c *Cluster, quiet []WritesSeen, end entry.Time) {
+func (tx Tx) interruption(c *Cluster, quiet []WriteObservation, end entry.Time) {
 	after, _ := lastOf(quiet)
 	if end.Sub(after) < shortOutage {
 		return
@@ -123,43 +123,43 @@ func (tx Tx) interruption(c *Cluster, quiet []WritesSeen, end entry.Time) {
 	if tx.goesOn(c, after) {
 		return
 	}
-	tx.StartRun(c, Run{Kind: RunInterruption, From: c.Holder})
-	tx.EndRun(c, RunCompleted, c.Holder)
-	c.Quiet = quiet
+	tx.StartTransition(c, Transition{Kind: TransitionInterruption, From: c.Primary})
+	tx.EndTransition(c, TransitionCompleted, c.Primary)
+	c.WritesStopped = quiet
 	tx.lastWrite(c, c.Epoch)
-	c.Quiet = nil
+	c.WritesStopped = nil
 }
 
 // goesOn says whether an outage that began after a moment belongs to the last run: the
 // holder took writes between for an instant only, or came back in the middle of it.
 func (tx Tx) goesOn(c *Cluster, after entry.Time) bool {
-	i := len(c.Runs) - 1
-	if i < 0 || c.Runs[i].State != RunCompleted || c.Runs[i].To != c.Holder || c.Runs[i].NewEpoch != c.Epoch || len(c.Runs[i].Phases) == 0 {
+	i := len(c.Transitions) - 1
+	if i < 0 || c.Transitions[i].State != TransitionCompleted || c.Transitions[i].To != c.Primary || c.Transitions[i].NewEpoch != c.Epoch || len(c.Transitions[i].Phases) == 0 {
 		return false
 	}
-	run := *c.Runs[i]
+	run := *c.Transitions[i]
 	if p := run.Phase(PhaseWritable); p == nil {
 		return after <= run.Phases[len(run.Phases)-1].At
 	} else if after.Sub(p.At) > flutter {
 		return false
 	}
 	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(p Phase) bool { return p.Name == PhaseWritable })
-	c.Runs = slices.Clone(c.Runs)
-	c.Runs[i] = &run
+	c.Transitions = slices.Clone(c.Transitions)
+	c.Transitions[i] = &run
 	return true
 }
 
 // lastWrite marks the end of writes in the last run that began with this epoch.
 func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 	quiet := c.quiet(epoch)
-	i := len(c.Runs) - 1
-	for i >= 0 && c.Runs[i].Epoch != epoch {
+	i := len(c.Transitions) - 1
+	for i >= 0 && c.Transitions[i].Epoch != epoch {
 		i--
 	}
 	if i < 0 || len(quiet) == 0 {
 		return
 	}
-	r := c.Runs[i]
+	r := c.Transitions[i]
 	after, before := lastOf(r.credibleEnds(quiet))
 	if released := r.Phase("released"); released != nil {
 		// A former primary may keep running after a failover without a power-off. Its standbys leave
@@ -180,7 +180,7 @@ func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 	}
 	if p := r.Phase("released"); p != nil {
 		end = p.At
-	} else if r == c.Current() {
+	} else if r == c.CurrentTransition() {
 		end = 0
 	}
 	if end > 0 && after > end.Add(clockError) {
@@ -193,8 +193,8 @@ func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 }
 
 // credibleEnds drops the reports about the end of writes that two other witnesses contradict.
-func (r *Run) credibleEnds(reports []WritesSeen) []WritesSeen {
-	inQuorum := slices.DeleteFunc(slices.Clone(reports), func(w WritesSeen) bool { return w.Isolated })
+func (r *Transition) credibleEnds(reports []WriteObservation) []WriteObservation {
+	inQuorum := slices.DeleteFunc(slices.Clone(reports), func(w WriteObservation) bool { return w.Isolated })
 	if len(inQuorum) > 1 {
 		reports = inQuorum
 	}
@@ -204,7 +204,7 @@ func (r *Run) credibleEnds(reports []WritesSeen) []WritesSeen {
 	}
 	// A primary that was unreachable when its lease ended does not get its clients back by
 	// becoming reachable again, because DNS no longer points to it.
-	early := slices.DeleteFunc(slices.Clone(reports), func(w WritesSeen) bool { return w.After > dead.At })
+	early := slices.DeleteFunc(slices.Clone(reports), func(w WriteObservation) bool { return w.After > dead.At })
 	if len(early) > 1 {
 		return early
 	}
@@ -212,34 +212,34 @@ func (r *Run) credibleEnds(reports []WritesSeen) []WritesSeen {
 }
 
 // writable marks the moment from which the new primary takes writes.
-func (tx Tx) writable(c *Cluster, w WritesSeen) {
-	i := len(c.Runs) - 1
-	if i < 0 || c.Runs[i].State != RunCompleted || c.Runs[i].To != w.Member || c.Runs[i].NewEpoch != w.Epoch {
+func (tx Tx) writable(c *Cluster, w WriteObservation) {
+	i := len(c.Transitions) - 1
+	if i < 0 || c.Transitions[i].State != TransitionCompleted || c.Transitions[i].To != w.Member || c.Transitions[i].NewEpoch != w.Epoch {
 		return
 	}
-	after, before, known := w.After, w.Before, c.Runs[i].Phase(PhaseWritable)
+	after, before, known := w.After, w.Before, c.Transitions[i].Phase(PhaseWritable)
 	if known != nil {
-		after, before = firstOf(known.At.Add(-known.Within), known.At, after, before)
+		after, before = firstOf(known.At.Add(-known.Uncertainty), known.At, after, before)
 	}
 	tx.mark(c, i, Phase{Name: PhaseWritable, Text: message.New("phase.writable", "member", w.Member)}, after, before)
 	if known == nil {
-		length, _, measured := c.Runs[i].Outage()
+		length, _, measured := c.Transitions[i].Outage()
 		text := message.New("cluster.writable",
 			"member", w.Member, "cluster", c.Name, "measured", measured, "outage_seconds", length)
-		tx.Event(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.HolderHost, Epoch: w.Epoch, Message: text})
+		tx.Event(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.PrimaryHost, Epoch: w.Epoch, Message: text})
 	}
 }
 
 // mark puts a phase that lies between two times into a run, in the order of time. An
 // outage is shown as long as it may have been.
 func (tx Tx) mark(c *Cluster, i int, p Phase, after, before entry.Time) {
-	p.Within, p.At = before.Sub(after), before
+	p.Uncertainty, p.At = before.Sub(after), before
 	if p.Name == PhaseLastWrite {
 		p.At = after
 	}
 	p.Index = cmp.Or(p.Index, tx.Entry.Index)
 	p.Wall = tx.State.Wall - tx.State.Elapsed().Sub(p.At).Milliseconds()
-	run := *c.Runs[i]
+	run := *c.Transitions[i]
 	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(q Phase) bool { return q.Name == p.Name })
 	at := len(run.Phases)
 	for at > 0 && (run.Phases[at-1].At > p.At || run.Phases[at-1].At == p.At && p.Name == PhaseLastWrite) {
@@ -247,13 +247,13 @@ func (tx Tx) mark(c *Cluster, i int, p Phase, after, before entry.Time) {
 	}
 	run.Phases = slices.Insert(run.Phases, at, p)
 	run.Blackout = run.Blackout || tx.State.Blackout.Spans(run.Phases[0].At, run.Phases[len(run.Phases)-1].At)
-	c.Runs = slices.Clone(c.Runs)
-	c.Runs[i] = &run
+	c.Transitions = slices.Clone(c.Transitions)
+	c.Transitions[i] = &run
 }
 
 // lastOf joins what several witnesses saw of the end of writes: the last answer that
 // somebody got counts, and the first refusal after it.
-func lastOf(seen []WritesSeen) (after, before entry.Time) {
+func lastOf(seen []WriteObservation) (after, before entry.Time) {
 	for _, w := range seen {
 		after, before = max(after, w.After), max(before, w.Before)
 	}
@@ -276,8 +276,8 @@ func firstOf(a1, b1, a2, b2 entry.Time) (after, before entry.Time) {
 	return after, before
 }
 
-// Length returns the time from the first phase to the last.
-func (r *Run) Length() time.Duration {
+// Duration returns the time from the first phase to the last.
+func (r *Transition) Duration() time.Duration {
 	if len(r.Phases) == 0 {
 		return 0
 	}

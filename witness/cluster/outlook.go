@@ -26,9 +26,9 @@ type Assessment struct {
 	Outcome health.Outcome
 	// Cause is the health cause that keeps the cluster from being protected, or "" if this failure
 	// is no obstacle to that.
-	Cause string
-	Why   string
-	Fix   []api.Remedy
+	Cause     string
+	Reason    string
+	NextSteps []api.Remedy
 }
 
 // partialCauses orders the causes of a partial health status by which is reported first.
@@ -46,59 +46,59 @@ func (a *Assessment) rank() int {
 	return slices.Index(partialCauses, a.Cause)
 }
 
-// NextFailure returns the health of a running cluster that uses fencing and has a successor.
+// NextFailureHealth returns the health of a running cluster that uses fencing and has a successor.
 // The cluster is protected only if every scenario is automatic on verified evidence.
-func (v View) NextFailure(c *Cluster) health.Health {
+func (v View) NextFailureHealth(c *Cluster) health.Health {
 	evidence := v.State.Evidence(c)
-	if c.Traits().SinglePrimary && !slices.ContainsFunc(evidence, func(e Evidence) bool { return e.Holds }) {
+	if c.Traits().SinglePrimary && !slices.ContainsFunc(evidence, func(e EvidenceStatus) bool { return e.Available }) {
 		if !c.Spec.usesFenceDevices() {
 			h := health.Of(c.Name, health.CauseNoDevice, "",
 				"automatic failover is unavailable. The cluster uses no fence devices, "+
 					"and the witnesses have no other way to confirm that %s has stopped after a failure",
-				c.HolderHost)
-			h.Do = EvidenceFixes(evidence)
+				c.PrimaryHost)
+			h.Do = EvidenceNextSteps(evidence)
 			return h
 		}
-		if h := v.NextPowerOff(c); h.Word != health.Protected {
+		if h := v.PowerOffHealth(c); h.Word != health.Protected {
 			return h
 		}
 	}
 	outlook, assessments := v.assessAll(c, evidence)
 	if first := &assessments[0]; first.Outcome == health.OutcomeManual {
-		h := health.Of(c.Name, health.CauseNoPath, "", "%s", first.Why)
-		h.Do = first.Fix
+		h := health.Of(c.Name, health.CauseNoPath, "", "%s", first.Reason)
+		h.Do = first.NextSteps
 		return h
 	}
 	for _, e := range evidence {
 		if e.Lost {
 			why := fmt.Sprintf("a failover can no longer rely on %s evidence to prevent split-brain. "+
-				"Reason: %s", e.Grade, e.Why)
-			assessments = append(assessments, Assessment{Cause: health.CauseEvidenceLost, Why: why, Fix: e.Fix})
+				"Reason: %s", e.Kind, e.Reason)
+			assessments = append(assessments, Assessment{Cause: health.CauseEvidenceLost, Reason: why, NextSteps: e.NextSteps})
 		}
 	}
 	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.rank() - b.rank() })
 	// The first scenario that needs an operator is reported, which would hide the site failure.
-	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Why == assessments[1].Why
+	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Reason == assessments[1].Reason
 	if isHostAndBMC && outlook.Site == health.OutcomeManual {
-		worst.Why += ". A site failure would also need a manual failover"
+		worst.Reason += ". A site failure would also need a manual failover"
 	}
 	conjunction := "and"
 	h := health.Of(c.Name, health.CauseReady, "", "failover is automatic if a host, its BMC or its site fails")
 	if worst.Cause != "" {
 		conjunction = "but"
-		h = health.Of(c.Name, worst.Cause, "", "%s", worst.Why)
-		h.Do = worst.Fix
+		h = health.Of(c.Name, worst.Cause, "", "%s", worst.Reason)
+		h.Do = worst.NextSteps
 	}
 	if c.Traits().SinglePrimary {
-		h.Why = fmt.Sprintf("%s is primary, %s %s", c.Holder, conjunction, h.Why)
+		h.Why = fmt.Sprintf("%s is primary, %s %s", c.Primary, conjunction, h.Why)
 	} else {
-		h.Why += ". The quorum device votes for " + c.Holder
+		h.Why += ". The quorum device votes for " + c.Primary
 	}
 	h.Outlook = outlook
 	return h
 }
 
-// defaultOutlook returns the outlook for a health status that [View.NextFailure] did not produce.
+// defaultOutlook returns the outlook for a health status that [View.NextFailureHealth] did not produce.
 func (v View) defaultOutlook(c *Cluster, h *health.Health) (outlook health.Outlook) {
 	all := health.OutcomeManual
 	switch {
@@ -114,12 +114,12 @@ func (v View) defaultOutlook(c *Cluster, h *health.Health) (outlook health.Outlo
 }
 
 // assessAll returns the worst assessment of each scenario over the hosts that serve the cluster.
-func (v View) assessAll(c *Cluster, evidence []Evidence) (health.Outlook, []Assessment) {
+func (v View) assessAll(c *Cluster, evidence []EvidenceStatus) (health.Outlook, []Assessment) {
 	out := make([]Assessment, len(Scenarios))
 	for _, name := range v.State.servingHosts(c) {
 		for i, scenario := range Scenarios {
 			f := v.Failure(c, scenario, name)
-			a := v.Assess(c, &f, evidence)
+			a := v.AssessFailure(c, &f, evidence)
 			if out[i].Outcome == "" || a.Outcome.WorseThan(out[i].Outcome) || out[i].Cause == "" && a.Cause != "" {
 				out[i] = a
 			}
@@ -131,38 +131,38 @@ func (v View) assessAll(c *Cluster, evidence []Evidence) (health.Outlook, []Asse
 // servingHosts returns the host of the primary, or the hosts of all connected nodes with the vote.
 func (s *Registry) servingHosts(c *Cluster) []string {
 	if c.Traits().SinglePrimary {
-		return []string{c.HolderHost}
+		return []string{c.PrimaryHost}
 	}
 	var hosts []string
 	for i := range c.Spec.Members {
-		if at := c.kind.Standing(s, c, c.Spec.Members[i].Name); at.Holds && at.InTouch {
+		if at := c.kind.MemberStatus(s, c, c.Spec.Members[i].Name); at.IsPrimary && at.Connected {
 			hosts = append(hosts, c.Spec.Members[i].Host)
 		}
 	}
 	return hosts
 }
 
-// Assess says how a running cluster that has a successor would come through one failure.
+// AssessFailure says how a running cluster that has a successor would come through one failure.
 // evidence is the result of [Registry.Evidence].
-func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
+func (v View) AssessFailure(c *Cluster, f *Failure, evidence []EvidenceStatus) Assessment {
 	if f.Scenario == ScenarioSite && f.Site == "" {
 		return v.assessSites(f)
 	}
-	if f.LosesMajority(v.Presence) {
+	if f.LosesQuorum(v.Presence) {
 		return Assessment{
-			Outcome: health.OutcomeManual,
-			Cause:   health.CauseWitnessMajority,
-			Why:     fmt.Sprintf("%s would need a manual failover. Reason: %s", f, f.MajorityLoss(v.Presence)),
-			Fix:     []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + ". A small third site is enough"}},
+			Outcome:   health.OutcomeManual,
+			Cause:     health.CauseWitnessMajority,
+			Reason:    fmt.Sprintf("%s would need a manual failover. Reason: %s", f, f.DescribeQuorumLoss(v.Presence)),
+			NextSteps: []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + ". A small third site is enough"}},
 		}
 	}
 	if model, ok := c.kind.(FailureModel); ok && (len(f.Hosts) > 1 || !c.Traits().SinglePrimary) {
 		if err := model.CheckSuccessor(v, c, f); err != nil {
 			return Assessment{
-				Outcome: health.OutcomeManual,
-				Cause:   health.CauseManualFailover,
-				Why:     fmt.Sprintf("%s would need a manual failover. Reason: %v", f, err),
-				Fix:     f.placementFix(c),
+				Outcome:   health.OutcomeManual,
+				Cause:     health.CauseManualFailover,
+				Reason:    fmt.Sprintf("%s would need a manual failover. Reason: %v", f, err),
+				NextSteps: f.placementFix(c),
 			}
 		}
 	}
@@ -190,22 +190,22 @@ func (v View) assessSites(f *Failure) Assessment {
 		return Assessment{}
 	}
 	return Assessment{
-		Outcome: health.OutcomeUnknown,
-		Cause:   health.CauseUnknownSite,
-		Why:     "the effect of a site failure is unknown. Reason: " + why,
-		Fix:     fix,
+		Outcome:   health.OutcomeUnknown,
+		Cause:     health.CauseUnknownSite,
+		Reason:    "the effect of a site failure is unknown. Reason: " + why,
+		NextSteps: fix,
 	}
 }
 
 // assessEvidence says what would show that the lost primary, or the lost nodes, cannot commit.
-func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assessment {
+func (v View) assessEvidence(c *Cluster, f *Failure, evidence []EvidenceStatus) Assessment {
 	verified := false
-	assumed := c.Traits().SinglePrimary && !c.Guarded()
+	assumed := c.Traits().SinglePrimary && !c.ProtectsLeaderKey()
 	var unreached []string
 	for _, e := range evidence {
-		unreached = append(unreached, e.Unreached...)
-		verified = verified || e.Holds && e.Grade != host.GradeAssumed && len(e.Unreached) == 0
-		assumed = assumed || e.Holds && e.Grade == host.GradeAssumed
+		unreached = append(unreached, e.UnreachedStandbys...)
+		verified = verified || e.Available && e.Kind != host.GradeAssumed && len(e.UnreachedStandbys) == 0
+		assumed = assumed || e.Available && e.Kind == host.GradeAssumed
 	}
 	off, canPowerOff := v.fenceLostHosts(c, f)
 	hasDevice := v.State.hasSwitchingDevice(c, f.Host)
@@ -214,35 +214,35 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 	case verified:
 	case assumed:
 		// A tested device that answers at once is faster than the assumption.
-		if !canPowerOff || !off.Tested || off.Unreachable > 0 {
+		if !canPowerOff || !off.Tested || off.UnreachableLevels > 0 {
 			a.Outcome = health.OutcomeAssumed
 		}
 		a.Cause = health.CauseAssumed
-		a.Why = "a failover risks split-brain if fencing fails. " +
+		a.Reason = "a failover risks split-brain if fencing fails. " +
 			"A replica would then be promoted without confirmation that the primary has stopped"
-		a.Fix = EvidenceFixes(evidence)
+		a.NextSteps = EvidenceNextSteps(evidence)
 		return a
 	case !canPowerOff && len(unreached) > 0:
 		a.Outcome = health.OutcomeUnknown
 		a.Cause = health.CauseUnreachedStandby
-		a.Why = "a failover may not complete. With quorum commit, the witnesses need Patroni's REST API to fail over. " +
+		a.Reason = "a failover may not complete. With quorum commit, the witnesses need Patroni's REST API to fail over. " +
 			"No witness has reached that API on " + strings.Join(unreached, ", ")
-		a.Fix = []api.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
+		a.NextSteps = []api.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
 		return a
 	case !canPowerOff && !hasDevice && !c.Traits().SinglePrimary:
 		a.Outcome = health.OutcomeUnknown
 		a.Cause = health.CauseUnknownFencing
-		a.Why = fmt.Sprintf("it is unknown whether %s can be fenced. "+
+		a.Reason = fmt.Sprintf("it is unknown whether %s can be fenced. "+
 			"The witnesses do not fence it, and cannot see Pacemaker's own fence devices", f.Host)
-		a.Fix = append(EvidenceFixes(evidence), api.Remedy{Text: "configure a fence device for " + f.Host})
+		a.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{Text: "configure a fence device for " + f.Host})
 		return a
 	case !canPowerOff:
 		a.Outcome = health.OutcomeManual
 		a.Cause = health.CauseManualFailover
-		a.Why = fmt.Sprintf("%s would need a manual failover. "+
+		a.Reason = fmt.Sprintf("%s would need a manual failover. "+
 			"The witnesses would be unable to fence %s, and would have no other evidence that it has stopped",
 			f, f.Host)
-		a.Fix = f.fencingFix(c, evidence)
+		a.NextSteps = f.fencingFix(c, evidence)
 		return a
 	case !off.Tested:
 		a.Outcome = health.OutcomeUntested
@@ -250,25 +250,25 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 	switch {
 	case canPowerOff && !off.Tested:
 		a.Cause = health.CauseUntested
-		a.Why = fmt.Sprintf("a fence device of %s is untested. It may be connected to the wrong machine", f.Host)
-		_, a.Fix = v.State.untestedDevices(c)
+		a.Reason = fmt.Sprintf("a fence device of %s is untested. It may be connected to the wrong machine", f.Host)
+		_, a.NextSteps = v.State.untestedDevices(c)
 	case !canPowerOff && hasDevice && f.Scenario == ScenarioHost:
 		a.Cause = health.CauseFenceUnavailable
-		a.Why = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic without fencing", f.Host)
-		a.Fix = []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
+		a.Reason = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic without fencing", f.Host)
+		a.NextSteps = []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
 	}
 	return a
 }
 
 // fenceLostHosts returns the weakest of the power-offs that a failover needs: that of the primary,
 // or those of all lost nodes of a corosync cluster.
-func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest PowerOff, possible bool) {
+func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest SurvivingLevel, possible bool) {
 	if c.Traits().SinglePrimary {
-		off, possible := v.PowerOff(c, f, f.Host)
+		off, possible := v.SurvivingFenceLevel(c, f, f.Host)
 		return off, possible && v.withinFenceLimits(c, f.Host)
 	}
 	for i, name := range f.Hosts {
-		off, possible := v.PowerOff(c, f, name)
+		off, possible := v.SurvivingFenceLevel(c, f, name)
 		if !possible {
 			return off, false
 		}
@@ -280,8 +280,8 @@ func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest PowerOff, possible
 }
 
 func (v View) withinFenceLimits(c *Cluster, name string) bool {
-	fewOff, _ := RuleBlast(v.State, c, name)
-	fewLately, _ := RuleRate(v.State, v.Now, name, false)
+	fewOff, _ := CheckBlastRadius(v.State, c, name)
+	fewLately, _ := CheckFenceRate(v.State, v.Now, name, false)
 	return fewOff && fewLately
 }
 
@@ -295,8 +295,8 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 }
 
 // fencingFix lists what would make a failover automatic when the fence devices are lost.
-func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []api.Remedy {
-	fix := EvidenceFixes(evidence)
+func (f *Failure) fencingFix(c *Cluster, evidence []EvidenceStatus) []api.Remedy {
+	fix := EvidenceNextSteps(evidence)
 	if len(evidence) == 0 && !c.Traits().SinglePrimary {
 		fix = []api.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/guides/pacemaker.md"}}
 	}
@@ -310,27 +310,27 @@ func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []api.Remedy {
 	return fix
 }
 
-// EvidenceFixes returns the steps that would make a verified kind of evidence hold. It never
+// EvidenceNextSteps returns the steps that would make a verified kind of evidence hold. It never
 // advises an assumption.
-func EvidenceFixes(evidence []Evidence) (fix []api.Remedy) {
+func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 	for _, e := range evidence {
 		switch {
-		case e.Holds || e.Grade == host.GradeAssumed:
-		case len(e.Fix) == 0:
-			fix = append(fix, api.Remedy{Text: fmt.Sprintf("a failover cannot rely on %s evidence at the moment: %s", e.Grade, e.Why)})
+		case e.Available || e.Kind == host.GradeAssumed:
+		case len(e.NextSteps) == 0:
+			fix = append(fix, api.Remedy{Text: fmt.Sprintf("a failover cannot rely on %s evidence at the moment: %s", e.Kind, e.Reason)})
 		default:
-			fix = append(fix, e.Fix...)
+			fix = append(fix, e.NextSteps...)
 		}
 	}
 	return fix
 }
 
-// SyncPlacement warns if all synchronous standbys are at the site of the primary. A site failure
+// SyncPlacementWarning warns if all synchronous standbys are at the site of the primary. A site failure
 // then takes every copy of the latest commits. It returns "" if there is nothing to warn about.
-func (s *Registry) SyncPlacement(c *Cluster) string {
-	site := s.SiteOf(c.HolderHost)
+func (s *Registry) SyncPlacementWarning(c *Cluster) string {
+	site := s.SiteOf(c.PrimaryHost)
 	model, ok := c.kind.(FailureModel)
-	atSite := func(member string) bool { return member != c.Holder && s.SiteOf(hostOf(c.Spec, member)) == site }
+	atSite := func(member string) bool { return member != c.Primary && s.SiteOf(hostOf(c.Spec, member)) == site }
 	if !ok || site == "" {
 		return ""
 	}
@@ -344,5 +344,5 @@ func (s *Registry) SyncPlacement(c *Cluster) string {
 	}
 	return fmt.Sprintf("a failure of site %s can lose acknowledged commits. "+
 		"Primary %s and all its synchronous standbys (%s) are at that site",
-		site, c.Holder, strings.Join(standbys, ", "))
+		site, c.Primary, strings.Join(standbys, ", "))
 }

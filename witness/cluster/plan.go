@@ -14,22 +14,22 @@ import (
 )
 
 // plan takes a decision into the state, unless Check refuses it.
-func (tx Tx) plan(c PlanCmd) {
-	p := c.Plan
-	p.ID = tx.Entry.Index                      // the index is the only id on which all witnesses agree
-	if err := tx.State.Check(&p); err != nil { // a refusal changes nothing: the leader decides again, on the newer state
+func (tx Tx) plan(c DecisionCmd) {
+	p := c.Decision
+	p.ID = tx.Entry.Index                              // the index is the only id on which all witnesses agree
+	if err := tx.State.CheckDecision(&p); err != nil { // a refusal changes nothing: the leader decides again, on the newer state
 		tx.Err = err
 		return
 	}
 	tx.ID = p.ID
 	switch {
 	case p.Refuse:
-		tx.withdraw(tx.State.Request(p.Request), p.Rule, message.Text(p.Why))
-	case p.Await:
+		tx.withdraw(tx.State.Request(p.Request), p.Rule, message.Text(p.Reason))
+	case p.AwaitApproval:
 		tx.awaitApproval(p.Request)
-	case p.Join != "":
-		tx.editRequest(p.Request, func(r *Request) { r.Status, r.Action = StatusRunning, p.Join })
-		if !tx.State.Action(p.Join).Revocable {
+	case p.JoinAction != "":
+		tx.editRequest(p.Request, func(r *Request) { r.Status, r.Action = StatusRunning, p.JoinAction })
+		if !tx.State.Action(p.JoinAction).Cancelable {
 			tx.markBegun(p.Request)
 		}
 	case len(p.Actions) == 0:
@@ -42,35 +42,35 @@ func (tx Tx) plan(c PlanCmd) {
 
 // note records a decision to do nothing: a hold, or what observe mode saw.
 // That is written once for each reason, and the state remembers that it was.
-func (tx Tx) note(p *Plan) {
-	c := tx.CopyOf(p.Cluster)
+func (tx Tx) note(p *Decision) {
+	c := tx.CopyCluster(p.Cluster)
 	kind := "blocked"
 	if c.PendingFence != nil {
 		g := *c.PendingFence
-		g.Held = p.Rule
-		if p.Rule == SettleRule {
+		g.BlockedBy = p.Rule
+		if p.Rule == RuleSettle {
 			g.RetryAt = tx.State.Now.Add(SettleTime(c.Settings))
 		}
 		c.PendingFence = &g
 		tx.planned(c, "blocked", p)
-		tx.editRun(c, func(r *Run) { r.State = RunHeld })
+		tx.editRun(c, func(r *Transition) { r.State = TransitionBlocked })
 	} else {
 		kind = "would-fence"
-		if c.Holder == "" {
+		if c.Primary == "" {
 			kind = "no-successor"
 		}
 		c.DryRunEntry = tx.Entry.Index
 	}
 	tx.Event(entry.Event{
-		Kind: kind, Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Kind: kind, Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Rule:    p.Rule,
-		Message: message.New("cluster.decision", "reason", p.Why),
+		Message: message.New("cluster.decision", "reason", p.Reason),
 	})
 	tx.Put(c, true)
 }
 
 // planItem begins one action. Only power needs an executor; the others are done by this very entry.
-func (tx Tx) planItem(p *Plan, i int) {
+func (tx Tx) planItem(p *Decision, i int) {
 	item := &p.Actions[i]
 	switch item.Kind {
 	case ActionFenceOff, ActionFenceOn:
@@ -79,7 +79,7 @@ func (tx Tx) planItem(p *Plan, i int) {
 		tx.releaseOnEvidence(p, item)
 	case ActionRevoke:
 		tx.startPendingFence(tx.State.Cluster(p.Cluster), "fast")
-		c := tx.CopyOf(p.Cluster)
+		c := tx.CopyCluster(p.Cluster)
 		tx.planned(c, "decided", p)
 		tx.Put(c, true)
 	case ActionSwitchover:
@@ -96,18 +96,18 @@ func (tx Tx) planItem(p *Plan, i int) {
 
 // planFence makes a pending action. The executor learns of it as every witness does, by applying this entry, so nothing is
 // switched that the log does not have.
-func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
+func (tx Tx) planFence(p *Decision, item *PlannedAction, id string) {
 	r := tx.State.Request(p.Request)
-	revocable := r != nil && r.Deadline != 0 && !r.Begun
-	if old := tx.State.Action(item.Replaces); old != nil && old.Outcome == Pending {
-		revocable = old.Revocable
+	revocable := r != nil && r.Deadline != 0 && !r.Started
+	if old := tx.State.Action(item.Replaces); old != nil && old.Outcome == OutcomePending {
+		revocable = old.Cancelable
 		tx.followAction(old.ID, id) // before it is closed, or the requests would end with it
-		tx.closeAction(old, Finished{Action: old.ID, Outcome: Unknown, Grade: host.GradeUnknown}, message.Text(p.Why))
+		tx.closeAction(old, ActionResult{Action: old.ID, Outcome: OutcomeUnknown, EvidenceKind: host.GradeUnknown}, message.Text(p.Reason))
 	}
 	act := &Action{
 		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
-		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Wall: tx.State.Wall, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
-		Limit: tx.State.timeLeft(r), Revocable: revocable, DeferIf: item.DeferIf,
+		Request: p.Request, Outcome: OutcomePending, PlannedAt: tx.State.Now, Wall: tx.State.Wall, Rule: p.Rule, DecisionReason: p.Reason, Leaderless: tx.State.Leaderless,
+		Timeout: tx.State.timeLeft(r), Cancelable: revocable, DeferIf: item.DeferIf,
 	}
 	tx.countOff(item)
 	tx.State.actions = tx.State.actions.Set(id, act)
@@ -119,43 +119,43 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 	if p.Cluster != "" {
 		c := tx.State.Cluster(p.Cluster)
 		// Fast fencing: the lease dies in the same entry, or the holder could renew between the decision and the power-off.
-		if item.Condemn && c.PendingFence == nil {
+		if item.RevokeLease && c.PendingFence == nil {
 			tx.startPendingFence(c, "fast")
 		}
-		c = tx.CopyOf(p.Cluster) // as startPendingFence left it
+		c = tx.CopyCluster(p.Cluster) // as startPendingFence left it
 		// Also when a person asked: from here on the holder cannot take its key back.
 		if c.PendingFence != nil && c.PendingFence.Host == item.Host && item.Kind == ActionFenceOff {
 			g := *c.PendingFence
-			g.Action, g.Held = id, ""
+			g.Action, g.BlockedBy = id, ""
 			c.PendingFence = &g
 		}
 		tx.planned(c, "decided", p)
-		tx.editRun(c, func(r *Run) { r.State = RunRunning })
+		tx.editRun(c, func(r *Transition) { r.State = TransitionRunning })
 		tx.Put(c, true)
 	}
 	tx.Event(entry.Event{
 		Kind: "planned-" + item.Kind, Level: entry.LevelWarn, Cluster: p.Cluster, Host: item.Host,
 		Epoch: p.Epoch, Rule: p.Rule, Request: p.Request, Action: id,
-		Message: message.New("cluster.decision", "reason", p.Why),
+		Message: message.New("cluster.decision", "reason", p.Reason),
 	})
 }
 
 // planSwitchover asks Patroni for a switchover by the key that it obeys.
 // The witnesses move nothing themselves: the holder gives the key up when its database has stopped.
-func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
-	c := tx.CopyOf(p.Cluster)
+func (tx Tx) planSwitchover(p *Decision, item *PlannedAction) {
+	c := tx.CopyCluster(p.Cluster)
 	req := tx.State.Request(p.Request)
-	if run := c.Current(); run != nil { // only for a holder that is lost, whose successor may never come
+	if run := c.CurrentTransition(); run != nil { // only for a holder that is lost, whose successor may never come
 		tx.endRequest(run.Request, StatusFailed, "", message.New("request.superseded", "request", p.Request))
 	}
-	tx.StartRun(c, Run{Kind: RunSwitchover, From: c.Holder})
-	tx.editRun(c, func(r *Run) { // a new one, or the failover whose loss somebody accepts
+	tx.StartTransition(c, Transition{Kind: TransitionSwitchover, From: c.Primary})
+	tx.editRun(c, func(r *Transition) { // a new one, or the failover whose loss somebody accepts
 		r.To, r.By, r.Reason, r.Ticket, r.Request = item.To, req.By, req.Reason, req.Ticket, p.Request
 	})
 	tx.planned(c, "decided", p)
 	tx.Event(entry.Event{
-		Kind: "planned-switchover", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule,
-		Message: message.New("cluster.decision", "reason", p.Why),
+		Kind: "planned-switchover", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Rule: p.Rule,
+		Message: message.New("cluster.decision", "reason", p.Reason),
 	})
 	tx.Put(c, true)
 	tx.editRequest(p.Request, func(r *Request) { r.Status = StatusRunning })
@@ -164,7 +164,7 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	if err != nil {
 		panic(fmt.Sprintf("witness: cannot encode the failover key: %v", err))
 	}
-	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Grade: host.GradeClean})
+	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Evidence: host.GradeClean})
 	if kind, ok := c.kind.(ExternalSwitchovers); ok {
 		kind.WakePrimary(tx, c)
 	}
@@ -175,26 +175,26 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 func (tx Tx) ReplaceValue(key, value []byte) {
 	next, _, events, err := tx.State.KV.Txn(kv.PutTxn(kv.PutRequest{Key: key, Value: value, IgnoreLease: true}))
 	if err == nil && tx.State.fits(next, events) {
-		tx.commit(next, events, Release{Grade: host.GradeClean})
+		tx.commit(next, events, Release{Evidence: host.GradeClean})
 	}
 }
 
 // finished takes the result of an action into the state. A confirmed power-off
 // unlocks, in this same entry, everything that waited for it.
-func (tx Tx) finished(f Finished) {
-	if f.Outcome != Confirmed { // its time ran out before a device answered: that is the news, and no fault of the device
+func (tx Tx) finished(f ActionResult) {
+	if f.Outcome != OutcomeConfirmed { // its time ran out before a device answered: that is the news, and no fault of the device
 		tx.withdrawLate(f.Action)
 	}
 	act := tx.State.Action(f.Action)
-	if act == nil || act.Outcome != Pending { // so an outcome may be proposed until it is surely there
+	if act == nil || act.Outcome != OutcomePending { // so an outcome may be proposed until it is surely there
 		tx.Err = entry.Errorf(entry.CodeConflict, "the power action %s is no longer pending", f.Action)
 		return
 	}
 	reason := message.Text(f.Reason)
 	// Safety rule 2 rests on this switch. The executor is not believed: it may be of another version, and what it saw may be
 	// older than the state. Whatever is in doubt becomes Unknown, which unlocks nothing and is tried again.
-	if f.Outcome == Confirmed && act.Kind == ActionFenceOff {
-		doubt := tx.State.notProof(act.Host, f.Grade)
+	if f.Outcome == OutcomeConfirmed && act.Kind == ActionFenceOff {
+		doubt := tx.State.notProof(act.Host, f.EvidenceKind)
 		switch {
 		case doubt != message.None: // The policy does not accept this grade.
 		case tx.seenSince(act):
@@ -204,18 +204,18 @@ func (tx Tx) finished(f Finished) {
 		default:
 			doubt = cmp.Or(tx.State.WhyMisled(act.Host, f.Paths), tx.State.early(act.Host, &f))
 			if doubt != message.None {
-				f.Grade = host.GradeUnknown
+				f.EvidenceKind = host.GradeUnknown
 			}
 		}
 		if doubt != message.None {
-			f.Outcome = Unknown
+			f.Outcome = OutcomeUnknown
 			reason = message.New("fencing.unconfirmed", "doubt", doubt, "result", reason)
 		}
 	}
 	if act.Kind == ActionFenceOff {
 		// Only now: what this attempt says of a device must not count for the attempt itself.
 		tx.TriedPaths(act.Host, f.Executor, f.Paths)
-		tx.DoubtPowerOff(act.Host)
+		tx.RefuteIfDeviceWrong(act.Host)
 	}
 	tx.closeAction(act, f, reason)
 }
@@ -227,7 +227,7 @@ func (tx Tx) finished(f Finished) {
 // that is refused.
 func (tx Tx) seenSince(act *Action) bool {
 	return tx.State.firstOn(act.Host, func(c *Cluster, member string) bool {
-		return (c.PendingFence == nil || c.PendingFence.Action != act.ID) && c.kind.Standing(tx.State, c, member).Since > act.Index
+		return (c.PendingFence == nil || c.PendingFence.Action != act.ID) && c.kind.MemberStatus(tx.State, c, member).SinceIndex > act.Index
 	}) != nil
 }
 
@@ -239,16 +239,16 @@ func (tx Tx) followAction(from, to string) {
 }
 
 // recordOutcome ends an action.
-func (tx Tx) recordOutcome(old *Action, f Finished, reason message.Message) *Action {
+func (tx Tx) recordOutcome(old *Action, f ActionResult, reason message.Message) *Action {
 	act := *old
-	act.Revocable = false
-	act.Outcome, act.Grade, act.Reason, act.Evidence = f.Outcome, f.Grade, reason, f.Evidence
+	act.Cancelable = false
+	act.Outcome, act.EvidenceKind, act.Reason, act.Evidence = f.Outcome, f.EvidenceKind, reason, f.Evidence
 	act.EndedWall = tx.State.Wall
-	act.Ended, act.By = tx.State.Now, f.Executor
+	act.EndedAt, act.ExecutedBy = tx.State.Now, f.Executor
 	tx.State.actions = tx.State.actions.Set(act.ID, &act)
 	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)
 	level := entry.LevelInfo
-	if withdrawn := old.Revocable && act.Outcome == Refused && act.By == ""; act.Outcome != Confirmed && !withdrawn {
+	if withdrawn := old.Cancelable && act.Outcome == OutcomeRefused && act.ExecutedBy == ""; act.Outcome != OutcomeConfirmed && !withdrawn {
 		level = entry.LevelAlert
 	}
 	if f.Deferred || act.DeferIf == DeferIfDeviceAnswers { // Both are expected after a site failure.
@@ -264,27 +264,27 @@ func (tx Tx) recordOutcome(old *Action, f Finished, reason message.Message) *Act
 }
 
 // closeAction records the outcome, answers every request that waited for it, and lets it take effect.
-func (tx Tx) closeAction(old *Action, f Finished, reason message.Message) {
+func (tx Tx) closeAction(old *Action, f ActionResult, reason message.Message) {
 	act := tx.recordOutcome(old, f, reason)
 	for _, r := range tx.State.waitingFor(act.ID) {
-		if act.Outcome == Confirmed { // also if no command was needed: the second half of a reboot is not taken back
+		if act.Outcome == OutcomeConfirmed { // also if no command was needed: the second half of a reboot is not taken back
 			tx.markBegun(r.ID)
 		}
 		tx.actionOver(r, act)
 	}
 	switch {
-	case act.Kind == ActionFenceOff && act.Outcome == Confirmed:
-		tx.TookTime(act.Host, act.Ended.Sub(act.Planned))
-		tx.provenOff(act.Host, Release{Grade: act.Grade, Reason: act.Reason, By: act.By})
+	case act.Kind == ActionFenceOff && act.Outcome == OutcomeConfirmed:
+		tx.TookTime(act.Host, act.EndedAt.Sub(act.PlannedAt))
+		tx.provenOff(act.Host, Release{Evidence: act.EvidenceKind, Reason: act.Reason, By: act.ExecutedBy})
 		tx.schedulePowerOn(act)
 	case act.Kind == ActionFenceOff:
 		tx.uncountOff(act)
 		tx.unproven(act)
 		tx.followUnconfirmed(act, f.Deferred)
-		for c, member := range tx.State.On(act.Host) {
-			c.kind.Unproven(tx, c, member)
+		for c, member := range tx.State.MembersOnHost(act.Host) {
+			c.kind.OnFenceUnconfirmed(tx, c, member)
 		}
-	case act.Outcome == Confirmed:
+	case act.Outcome == OutcomeConfirmed:
 		tx.PoweredOn(act.Host)
 		tx.voidConfirmations(act.Host, message.New("host.powered-on"))
 	}
@@ -300,13 +300,13 @@ func (tx Tx) unproven(act *Action) {
 	if c == nil || c.PendingFence == nil || c.PendingFence.Action != act.ID {
 		return
 	}
-	c = tx.CopyOf(act.Cluster)
+	c = tx.CopyCluster(act.Cluster)
 	g := *c.PendingFence
-	g.Action, g.LastWhy = "", act.Reason
+	g.Action, g.LastError = "", act.Reason
 	g.Attempts++
 	g.RetryAt = tx.State.Now.Add(FenceBackoff(g.Attempts))
 	c.PendingFence = &g
-	tx.Phase(c, "fencing-unconfirmed", message.New("phase.fencing-unconfirmed",
+	tx.AddPhase(c, "fencing-unconfirmed", message.New("phase.fencing-unconfirmed",
 		"attempt", g.Attempts, "host", act.Host, "reason", act.Reason))
 	tx.Put(c, true)
 }
@@ -318,7 +318,7 @@ func (tx Tx) pruneActions() {
 		return
 	}
 	var oldest *Action // not the first: ids are ordered as text, and get longer with a restore
-	over := slices.DeleteFunc(textutil.Values(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == Pending })
+	over := slices.DeleteFunc(textutil.Values(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == OutcomePending })
 	most := textutil.Crowding(over, func(act *Action) string { return act.Host })
 	for _, act := range over {
 		if act.Host == most && (oldest == nil || act.Index < oldest.Index) {

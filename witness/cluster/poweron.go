@@ -50,8 +50,8 @@ const (
 	maxPowerOnAttempts = 10
 )
 
-// Booter is a [Kind] that knows how its members behave after a boot.
-type Booter interface {
+// BootChecker is a [Kind] that knows how its members behave after a boot.
+type BootChecker interface {
 	// CheckStartsReadOnly returns nil if the member accepts no writes after a boot until the
 	// witnesses make it primary. Otherwise the error says why it might. It runs inside Apply.
 	CheckStartsReadOnly(c *Cluster, member string) error
@@ -62,8 +62,8 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 	if _, placed := s.Placed[name]; !placed {
 		return errors.New(name + " belongs to no cluster, so the witnesses do not know which services start on it")
 	}
-	for c, member := range s.On(name) {
-		booter, ok := c.kind.(Booter)
+	for c, member := range s.MembersOnHost(name) {
+		booter, ok := c.kind.(BootChecker)
 		if !ok {
 			return fmt.Errorf("the witnesses do not know whether a member of %s starts read-only", c.Name)
 		}
@@ -77,7 +77,7 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 // validatePowerOn checks the setting power_on.
 func validatePowerOn(v *host.Validator, path string, c *ClusterSpec, kind Kind) {
 	v.OneOf(path+".power_on", c.PowerOn, "", PowerOnAuto, PowerOnManual)
-	if _, keyed := kind.(Keyed); !keyed && c.PowerOn == PowerOnAuto {
+	if _, keyed := kind.(KeyedKind); !keyed && c.PowerOn == PowerOnAuto {
 		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically. The witnesses cannot see "+
 			"whether Pacemaker's resources run. Remove `power_on`, and use stonith-action=reboot in Pacemaker", c.Name)
 	}
@@ -94,7 +94,7 @@ type powerOnBlocker struct {
 
 // checkPowerOnPolicy returns a blocker unless every cluster on the host allows the power-on.
 func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
-	for c := range s.On(name) {
+	for c := range s.MembersOnHost(name) {
 		if c.Spec.PowerOn == PowerOnManual {
 			return &powerOnBlocker{rule: rulePowerOnPolicy, why: c.Name + " has `power_on: manual`"}
 		}
@@ -126,7 +126,7 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	if !h.AwaitsPowerOn() {
 		return &powerOnBlocker{rule: rulePowerOnPolicy, why: "no automatic power-on was scheduled at the time the host was fenced"}
 	}
-	for c := range s.On(name) {
+	for c := range s.MembersOnHost(name) {
 		if !hasPromotedPrimary(c, name) {
 			why := "no new primary of " + c.Name + " has completed its promotion yet"
 			return &powerOnBlocker{rule: rulePowerOnSuccessor, why: why, temporary: true}
@@ -138,10 +138,10 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 // hasPromotedPrimary reports whether a member on another host has the lease and has completed its
 // promotion. It does not require a commit: a strictly synchronous primary needs the fenced host.
 func hasPromotedPrimary(c *Cluster, fenced string) bool {
-	if c.Lost() || c.HolderHost == fenced || c.Current() != nil {
+	if c.LacksLivePrimary() || c.PrimaryHost == fenced || c.CurrentTransition() != nil {
 		return false
 	}
-	m := c.MemberNamed(c.Holder)
+	m := c.MemberNamed(c.Primary)
 	return m != nil && m.Healthy() && m.ReportsPrimary()
 }
 
@@ -189,7 +189,7 @@ func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
 }
 
 // explainPowerOns adds a finding for each fenced host of the cluster.
-func (j *Judge) explainPowerOns() {
+func (j *Evaluator) explainPowerOns() {
 	s := j.View.State
 	for _, m := range j.Cluster.Spec.Members {
 		if s.Host(m.Host).Fenced {
@@ -200,26 +200,26 @@ func (j *Judge) explainPowerOns() {
 }
 
 // planPowerOn returns the plan that powers the host on, or nil if that is not due.
-func (v View) planPowerOn(name string) *Plan {
+func (v View) planPowerOn(name string) *Decision {
 	s := v.State
 	if v.Now < s.Host(name).PowerOn.NotBefore || s.checkPowerOnDue(name, v.Now) != nil {
 		return nil
 	}
 	c := s.Cluster(s.Placed[name].Cluster)
 	finding := s.explainPowerOn(name, v.Now)
-	return &Plan{
-		Cluster: c.Name,
-		Parent:  c.Version,
-		Epoch:   c.Epoch,
-		Rule:    RulePowerOn,
-		Why:     finding.Text,
-		Rules:   []health.Finding{finding},
-		Actions: []PlanItem{{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(v.Hosts(), name, "")}},
+	return &Decision{
+		Cluster:        c.Name,
+		ClusterVersion: c.Version,
+		Epoch:          c.Epoch,
+		Rule:           RulePowerOn,
+		Reason:         finding.Text,
+		Findings:       []health.Finding{finding},
+		Actions:        []PlannedAction{{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(v.Hosts(), name, "")}},
 	}
 }
 
 // checkAutoPowerOn is the part of Check for a power-on that has no request.
-func checkAutoPowerOn(s *Registry, item *PlanItem) *entry.Error {
+func checkAutoPowerOn(s *Registry, item *PlannedAction) *entry.Error {
 	if !s.Host(item.Host).Fenced {
 		return entry.Unsafe("the host is not powered on automatically, because it is not fenced")
 	}
@@ -241,15 +241,15 @@ func (s *Registry) whyPowerOnObsolete(a *Action) string {
 }
 
 // advisePowerOn adds the advice for a fenced host. It returns false if an operator has to act.
-func (w *Guide) advisePowerOn(name string) bool {
+func (w *RemediationBuilder) advisePowerOn(name string) bool {
 	blocker := w.State.checkPowerOnDue(name, w.State.Now)
 	switch {
 	case blocker == nil, blocker.rule == rulePowerOnBackoff && w.State.Host(name).PowerOn.Attempts == 0:
-		w.Add(name+" will be powered on automatically", "", "")
-	case blocker.rule == rulePowerOnSuccessor && w.Cluster.Lost():
+		w.AddStep(name+" will be powered on automatically", "", "")
+	case blocker.rule == rulePowerOnSuccessor && w.Cluster.LacksLivePrimary():
 		return false // Without a successor, the fenced host may be the only member that can be primary.
 	case blocker.temporary, blocker.rule == rulePowerOnReadOnly, blocker.rule == rulePowerOnAttempts:
-		w.Add(blocker.finding(name).Text, "", "")
+		w.AddStep(blocker.finding(name).Text, "", "")
 		return blocker.temporary
 	default:
 		return false
@@ -294,7 +294,7 @@ func (tx Tx) recordPowerOn(act *Action) {
 		return
 	}
 	tx.editPowerOn(act.Host, func(state *host.AutoPowerOn) {
-		if act.Outcome == Confirmed {
+		if act.Outcome == OutcomeConfirmed {
 			*state = host.AutoPowerOn{Last: max(tx.State.Now, 1), KeepOff: state.KeepOff}
 			return
 		}
@@ -327,7 +327,9 @@ func (tx Tx) recordPowerRequest(r *Request) {
 // protectsPrimaryFrom reports whether the request is aimed at a healthy primary and lacks the
 // override for that. Such a request is refused, and must not affect a failover months later.
 func (s *Registry) protectsPrimaryFrom(r *Request) bool {
-	healthyPrimary := func(c *Cluster, member string) bool { return c.Holder == member && !c.Lost() && c.Overdue == nil }
+	healthyPrimary := func(c *Cluster, member string) bool {
+		return c.Primary == member && !c.LacksLivePrimary() && c.OverdueRenewal == nil
+	}
 	if r.Overrides("fence.primary") || len(s.SilentTo(s.Now, r.Host, 0)) > 0 {
 		return false
 	}

@@ -22,7 +22,7 @@ type failover struct {
 func startFailover(t *testing.T) *failover {
 	f := &failover{Log: memlog.Start(t), lease: 3}
 	f.Restarts = true
-	f.Patroni(t, cluster.FastOff)
+	f.Patroni(t, cluster.FastFailoverOff)
 	f.Expire(t, 1)
 	return f
 }
@@ -30,7 +30,7 @@ func startFailover(t *testing.T) *failover {
 // decide applies the next plan, and returns the action that it starts, or nil.
 func (f *failover) decide() *cluster.Action {
 	for plan := witness.Decide(f.View()); plan != nil; plan = witness.Decide(f.View()) {
-		f.Must(cluster.PlanCmd{Plan: *plan})
+		f.Must(cluster.DecisionCmd{Decision: *plan})
 	}
 	if pending := f.State().PendingActions(); len(pending) > 0 {
 		return pending[0]
@@ -44,7 +44,7 @@ func (f *failover) execute(kind string, outcome cluster.Outcome) {
 	if a == nil || a.Kind != kind {
 		f.T.Fatalf("want %s, got %+v: %+v", kind, a, witness.Evaluate(f.View(), "demo"))
 	}
-	f.Must(cluster.Finished{Action: a.ID, Executor: "w1", Outcome: outcome, Grade: host.GradeObserved, Reason: "no power"})
+	f.Must(cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.GradeObserved, Reason: "no power"})
 }
 
 func (f *failover) report(member, role string) {
@@ -64,7 +64,9 @@ func (f *failover) request(kind string) {
 	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "maintenance"}})
 }
 
-func (f *failover) advice() string { return fmt.Sprint(witness.Remediation(f.View(), "demo").Do) }
+func (f *failover) advice() string {
+	return fmt.Sprint(witness.Remediation(f.View(), "demo").NextSteps)
+}
 
 // staysOff requires that the leader plans no power-on, that explain names the rule, and that the
 // Raft log refuses the plan of a leader that disagrees.
@@ -74,14 +76,14 @@ func (f *failover) staysOff(rule string) {
 		f.T.Fatalf("want no action, got %+v", a)
 	}
 	must.Contain(f.T, fmt.Sprint(witness.Evaluate(f.View(), "demo").Findings), rule)
-	plan := cluster.Plan{Cluster: "demo", Parent: f.Demo().Version, Epoch: f.Demo().Epoch, Rule: cluster.RulePowerOn}
-	plan.Actions = []cluster.PlanItem{{Kind: cluster.ActionFenceOn, Host: "h1"}}
-	f.Refused(cluster.PlanCmd{Plan: plan}, "automatically")
+	plan := cluster.Decision{Cluster: "demo", ClusterVersion: f.Demo().Version, Epoch: f.Demo().Epoch, Rule: cluster.RulePowerOn}
+	plan.Actions = []cluster.PlannedAction{{Kind: cluster.ActionFenceOn, Host: "h1"}}
+	f.Refused(cluster.DecisionCmd{Decision: plan}, "automatically")
 }
 
 func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
 	f := startFailover(t)
-	f.execute(cluster.ActionFenceOff, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.wait(10 * time.Second)
 	f.staysOff("power-on.successor")
 	f.Must(memlog.Put("leader", "pg2", 2))
@@ -89,7 +91,7 @@ func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
 	f.report("pg2", "primary")
 	must.Contain(t, f.advice(), "h1 will be powered on automatically")
 	must.Equal(t, strings.Contains(f.advice(), "fence on"), false, f.advice())
-	f.execute(cluster.ActionFenceOn, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 	must.Equal(t, f.State().Host("h1").Fenced, false)
 	must.Equal(t, f.State().AnyAwaitsPowerOn(), false)
 }
@@ -98,44 +100,44 @@ func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
 func TestPowerOnFollowsALatePowerOff(t *testing.T) {
 	f := startFailover(t)
 	cfg := f.Config()
-	cfg.Clusters[0].OnUnproven = "lease-expiry"
+	cfg.Clusters[0].OnUnconfirmedFencing = "lease-expiry"
 	f.Must(witness.Configure{Config: cfg})
 	f.wait(time.Minute)
 	f.decide()
 	f.promote("pg2")
 	must.Equal(t, f.State().Host("h1").Fenced, false)
-	f.execute(cluster.ActionFenceOff, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.wait(10 * time.Second)
-	f.execute(cluster.ActionFenceOn, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 }
 
 func TestPowerOnIsRateLimited(t *testing.T) {
 	f := startFailover(t)
 	for _, successor := range []string{"pg2", "pg1"} {
-		f.execute(cluster.ActionFenceOff, cluster.Confirmed)
+		f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 		f.promote(successor)
 		f.wait(10 * time.Second)
-		f.execute(cluster.ActionFenceOn, cluster.Confirmed)
+		f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 		f.report("pg1", "replica")
-		f.Expire(t, f.Demo().HolderLease)
+		f.Expire(t, f.Demo().PrimaryLease)
 	}
-	f.execute(cluster.ActionFenceOff, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.promote("pg3")
 	f.wait(9 * time.Minute)
 	f.staysOff("power-on.rate")
 	f.wait(time.Minute)
-	f.execute(cluster.ActionFenceOn, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 }
 
 func TestPowerOnIsRetriedAndThenLeftToTheOperator(t *testing.T) {
 	f := startFailover(t)
-	f.execute(cluster.ActionFenceOff, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.promote("pg2")
 	for range 10 {
 		f.staysOff("power-on.backoff")
 		must.Equal(t, strings.Contains(f.advice(), "fence on"), false, f.advice())
 		f.wait(5 * time.Minute)
-		f.execute(cluster.ActionFenceOn, cluster.Unknown)
+		f.execute(cluster.ActionFenceOn, cluster.OutcomeUnknown)
 	}
 	f.wait(time.Hour)
 	f.staysOff("power-on.attempts")
@@ -143,7 +145,7 @@ func TestPowerOnIsRetriedAndThenLeftToTheOperator(t *testing.T) {
 }
 
 func TestHostStaysOff(t *testing.T) {
-	fence := func(f *failover) { f.execute(cluster.ActionFenceOff, cluster.Confirmed) }
+	fence := func(f *failover) { f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed) }
 	for name, c := range map[string]struct {
 		rule string
 		play func(*failover)
@@ -169,14 +171,14 @@ func TestHostStaysOff(t *testing.T) {
 		}},
 		"a request fails before the automatic power-off": {"power-on.operator", func(f *failover) {
 			f.request(cluster.RequestFenceOff)
-			f.execute(cluster.ActionFenceOff, cluster.Refused)
+			f.execute(cluster.ActionFenceOff, cluster.OutcomeRefused)
 			f.wait(time.Minute)
 			fence(f)
 		}},
 		"a request fails after the automatic power-off": {"power-on.operator", func(f *failover) {
 			fence(f)
 			f.request(cluster.RequestFenceOff)
-			f.execute(cluster.ActionFenceOff, cluster.Refused)
+			f.execute(cluster.ActionFenceOff, cluster.OutcomeRefused)
 		}},
 		"Patroni is paused": {"power-on.read-only", func(f *failover) {
 			fence(f)
@@ -196,11 +198,11 @@ func TestHostStaysOff(t *testing.T) {
 
 func TestPlannedPowerOnYieldsToAnOperator(t *testing.T) {
 	f := startFailover(t)
-	f.execute(cluster.ActionFenceOff, cluster.Confirmed)
+	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.promote("pg2")
 	f.wait(time.Minute)
 	on := f.decide()
-	must.Equal(t, f.State().Obsolete(on), "")
+	must.Equal(t, f.State().ObsoleteReason(on), "")
 	f.request(cluster.RequestFenceOff)
-	must.Contain(t, f.State().Obsolete(on), "an operator requested")
+	must.Contain(t, f.State().ObsoleteReason(on), "an operator requested")
 }

@@ -12,12 +12,12 @@ import (
 // PrepareCluster is the word of a person that a cluster will change hands: the names of its
 // roles have the TTL for bad days until then, so that resolvers follow the change at once.
 type PrepareCluster struct {
-	Cluster string        `json:"cluster"`
-	State   string        `json:"state"`         // OverridePrepare or OverrideClear
-	For     time.Duration `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
-	By      string        `json:"by,omitempty"`
-	Reason  string        `json:"reason,omitempty"`
-	Over    bool          `json:"over,omitempty"` // the leader says that its time has come
+	Cluster  string        `json:"cluster"`
+	State    string        `json:"state"`         // OverridePrepare or OverrideClear
+	Duration time.Duration `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
+	By       string        `json:"by,omitempty"`
+	Reason   string        `json:"reason,omitempty"`
+	Expired  bool          `json:"over,omitempty"` // the leader says that its time has come
 }
 
 func (PrepareCluster) CommandName() string { return "prepare-cluster" }
@@ -31,9 +31,9 @@ var _ entry.Attributable = PrepareCluster{}
 // time is looked at again.
 func (tx Tx) prepareCluster(c PrepareCluster) {
 	old := tx.State.Cluster(c.Cluster)
-	if c.Over {
-		if old != nil && old.Prepared != nil && old.Prepared.Over(tx.State.Now) {
-			tx.setPrepared(old, nil, entry.LevelInfo, message.New("dns.preparation-expired", "by", old.Prepared.By))
+	if c.Expired {
+		if old != nil && old.PreparedChange != nil && old.PreparedChange.Over(tx.State.Now) {
+			tx.setPrepared(old, nil, entry.LevelInfo, message.New("dns.preparation-expired", "by", old.PreparedChange.By))
 		}
 		return
 	}
@@ -42,7 +42,7 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", c.Cluster)
 	case c.State != entry.OverridePrepare && c.State != entry.OverrideClear:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the state must be prepare or clear, not %q", c.State)
-	case c.For < 0:
+	case c.Duration < 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the duration must not be negative")
 	case strings.TrimSpace(c.Reason) == "" || strings.TrimSpace(c.By) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the request needs an author and a reason for the audit log")
@@ -58,19 +58,19 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 		return
 	}
 	f := entry.Override{State: c.State, By: by, Reason: why, Wall: tx.State.Wall}
-	if c.For > 0 {
-		f.Expires = tx.State.Now.Add(min(c.For, entry.Forever))
+	if c.Duration > 0 {
+		f.Expires = tx.State.Now.Add(min(c.Duration, entry.Forever))
 	}
 	tx.setPrepared(old, &f, entry.LevelWarn, message.New("dns.prepared",
-		"for_seconds", min(c.For, entry.Forever), "by", by, "reason", why))
+		"for_seconds", min(c.Duration, entry.Forever), "by", by, "reason", why))
 }
 
 func (tx Tx) setPrepared(old *Cluster, f *entry.Override, level string, text message.Message) {
 	c := *old
-	c.Prepared = f
+	c.PreparedChange = f
 	tx.Put(&c, false)
-	if (old.Prepared == nil) != (f == nil) {
-		tx.AnswersMove(c.Name)
+	if (old.PreparedChange == nil) != (f == nil) {
+		tx.MarkDNSChanged(c.Name)
 	}
 	tx.ID = tx.Entry.Index
 	tx.Event(entry.Event{
@@ -79,7 +79,7 @@ func (tx Tx) setPrepared(old *Cluster, f *entry.Override, level string, text mes
 	})
 }
 
-// PreparedOver returns the end of the cluster's preparation, and whether there is one whose time is over.
-func (c *Cluster) PreparedOver(now entry.Time) (PrepareCluster, bool) {
-	return PrepareCluster{Cluster: c.Name, State: entry.OverrideClear, Over: true}, c.Prepared != nil && c.Prepared.Over(now)
+// ExpiredPreparation returns the end of the cluster's preparation, and whether there is one whose time is over.
+func (c *Cluster) ExpiredPreparation(now entry.Time) (PrepareCluster, bool) {
+	return PrepareCluster{Cluster: c.Name, State: entry.OverrideClear, Expired: true}, c.PreparedChange != nil && c.PreparedChange.Over(now)
 }

@@ -17,33 +17,33 @@ import (
 // because it is chosen with on_unconfirmed_fencing or guard.
 var unlockable = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson}
 
-// Unlocking returns the grades of evidence that may end the epoch of a primary. The default is
+// EffectiveEvidence returns the grades of evidence that may end the epoch of a primary. The default is
 // every grade that rests on an observation.
-func (c *ClusterSpec) Unlocking() []host.Grade {
-	if len(c.Unlock) > 0 {
-		return c.Unlock
+func (c *ClusterSpec) EffectiveEvidence() []host.Grade {
+	if len(c.AcceptedEvidence) > 0 {
+		return c.AcceptedEvidence
 	}
 	return unlockable
 }
 
-// Assumes reports whether the operator has chosen to fail over on an assumption.
-func (c *ClusterSpec) Assumes() bool {
-	return c.OnUnproven == UnprovenLeaseExpiry || c.Guard == "software"
+// AllowsAssumption reports whether the operator has chosen to fail over on an assumption.
+func (c *ClusterSpec) AllowsAssumption() bool {
+	return c.OnUnconfirmedFencing == UnconfirmedLeaseExpiry || c.SelfFencing == "software"
 }
 
-// Unlocks reports whether evidence of this grade may end the epoch of a primary.
-func (c *ClusterSpec) Unlocks(g host.Grade) bool {
+// AcceptsEvidence reports whether evidence of this grade may end the epoch of a primary.
+func (c *ClusterSpec) AcceptsEvidence(g host.Grade) bool {
 	if g == host.GradeAssumed {
-		return c.Assumes()
+		return c.AllowsAssumption()
 	}
-	return slices.Contains(c.Unlocking(), g)
+	return slices.Contains(c.EffectiveEvidence(), g)
 }
 
 // ruleUnlock: does the policy of the cluster take evidence of this grade?
 func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
-	ok := spec.Unlocks(g)
+	ok := spec.AcceptsEvidence(g)
 	names := make([]string, 0, len(unlockable))
-	for _, u := range spec.Unlocking() {
+	for _, u := range spec.EffectiveEvidence() {
 		names = append(names, string(u))
 	}
 	text := fmt.Sprintf("%s is accepted as evidence that a failed member of %s has stopped", g, spec.Name)
@@ -73,8 +73,8 @@ func (s *Registry) notProof(name string, g host.Grade) message.Message {
 	if cause := s.primaryElsewhere(name); cause != message.None {
 		return cause
 	}
-	for c, member := range s.On(name) { // each that is held there, with a live lease or a dead one
-		if !c.Spec.Unlocks(g) && c.Holder == member && c.Guarded() {
+	for c, member := range s.MembersOnHost(name) { // each that is held there, with a live lease or a dead one
+		if !c.Spec.AcceptsEvidence(g) && c.Primary == member && c.ProtectsLeaderKey() {
 			return gradeNotAccepted(c.Spec, g)
 		}
 	}
@@ -85,14 +85,14 @@ func (s *Registry) notProof(name string, g host.Grade) message.Message {
 // serve, on the word of a device that was never seen to follow it.
 const provenRule = "fence.confirmed"
 
-// Leading returns for how long the member on a host may still take itself for the holder
+// RemainingPrimaryTime returns for how long the member on a host may still take itself for the holder
 // of its cluster, though no witness hears it. Patroni steps down when the time of its
 // lease is over; while the lease is alive nobody knows the end, and it is for ever. So it is
 // for a node of a corosync cluster that may still count the vote of the quorum device.
-func (s *Registry) Leading(host string, now entry.Time) time.Duration {
+func (s *Registry) RemainingPrimaryTime(host string, now entry.Time) time.Duration {
 	var longest time.Duration
-	for c, member := range s.On(host) {
-		longest = max(longest, c.kind.Leading(s, c, member, now))
+	for c, member := range s.MembersOnHost(host) {
+		longest = max(longest, c.kind.RemainingPrimaryTime(s, c, member, now))
 	}
 	return longest
 }
@@ -100,9 +100,9 @@ func (s *Registry) Leading(host string, now entry.Time) time.Duration {
 // early returns why a power-off proves nothing yet, or "": the device may have switched
 // another machine off, and the host may be cut off from all witnesses and still lead.
 // A proven device counts at once. Any other counts once the holder must have stepped down by itself.
-func (s *Registry) early(host string, f *Finished) message.Message {
+func (s *Registry) early(host string, f *ActionResult) message.Message {
 	spec := s.HostSpec(host)
-	if s.Leading(host, s.Now) == 0 || spec != nil && slices.ContainsFunc(s.Provers(spec, f.Paths), func(level int) bool { return s.ProvenLevel(spec, level) || spec.Followed(f.Paths, level) }) {
+	if s.RemainingPrimaryTime(host, s.Now) == 0 || spec != nil && slices.ContainsFunc(s.Provers(spec, f.Paths), func(level int) bool { return s.ProvenLevel(spec, level) || spec.Followed(f.Paths, level) }) {
 		return message.None
 	}
 	return message.New("fencing.device-untested", "host", host, "risk", s.leads(host))
@@ -116,8 +116,8 @@ func (s *Registry) leads(host string) message.Message {
 	return message.New("fencing.may-be-primary")
 }
 
-// RuleProven: are the devices that would power the host off surely its own?
-func (s *Registry) RuleProven(host string) (bool, health.Finding) {
+// CheckDevicesTested: are the devices that would power the host off surely its own?
+func (s *Registry) CheckDevicesTested(host string) (bool, health.Finding) {
 	ok := s.Proven(host)
 	text := "the fence device of " + host + " has been tested"
 	if !ok {
@@ -137,15 +137,15 @@ func proveBy(c *Cluster, host string) string {
 	return "witnessctl fence reboot " + host + " --reason 'test the fence device'"
 }
 
-// Unproven returns the hosts of a cluster whose fence devices are not proven although its
+// UntestedHosts returns the hosts of a cluster whose fence devices are not proven although its
 // failover waits for that, what this costs, and the next step that ends it.
 // A replica is named first, as its power can be cut without a switchover.
-func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []api.Remedy) {
+func (s *Registry) UntestedHosts(cluster string) (hosts []string, cost string, do []api.Remedy) {
 	c := s.Cluster(cluster)
 	if c == nil {
 		return nil, "", nil
 	}
-	if cost = c.kind.ProofCost(c); cost == "" {
+	if cost = c.kind.UntestedDeviceEffect(c); cost == "" {
 		return nil, "", nil
 	}
 	if hosts, do = s.untestedDevices(c); len(hosts) == 0 {
@@ -157,7 +157,7 @@ func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []a
 // untestedDevices returns the hosts of a cluster whose fence devices are untested, and the steps
 // that test them.
 func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy) {
-	holds := func(m *MemberSpec) bool { return c.kind.Standing(s, c, m.Name).Holds }
+	holds := func(m *MemberSpec) bool { return c.kind.MemberStatus(s, c, m.Name).IsPrimary }
 	var next *MemberSpec // a replica first
 	for i := range c.Spec.Members {
 		m := &c.Spec.Members[i]
@@ -191,5 +191,5 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy)
 
 func gradeNotAccepted(spec *ClusterSpec, g host.Grade) message.Message {
 	return message.New("fencing.grade-not-accepted",
-		"grade", g, "cluster", spec.Name, "accepted", spec.Unlocking())
+		"grade", g, "cluster", spec.Name, "accepted", spec.EffectiveEvidence())
 }

@@ -14,20 +14,20 @@ import (
 // Registry is what the witnesses know of all clusters, with the keys that these keep here and the orders about them.
 type Registry struct {
 	*host.Inventory
-	Config Config
-	Kinds  Kinds
-	People People
-	Policy Policy
+	Config        Config
+	Kinds         Kinds
+	AccessChecker AccessChecker
+	Policy        Policy
 
 	KV *kv.Store // the key space served over the etcd API
 
 	clusters  kv.Map[string, *Cluster]
-	retired   kv.Map[string, *Retired]    // clusters that are declared no more
-	actions   kv.Map[string, *Action]     // pending and the latest finished ones
-	requests  kv.Map[uint64, *Request]    // pending and the latest finished ones
-	grantedAt kv.Map[int64, uint64]       // lease → index of its grant
-	remaining kv.Map[int64, RemainingTTL] // leases that nobody renewed for a while
-	releasing kv.Map[int64, uint64]       // lease → index of the latest entry of its release
+	retired   kv.Map[string, *RemovedCluster] // clusters that are declared no more
+	actions   kv.Map[string, *Action]         // pending and the latest finished ones
+	requests  kv.Map[uint64, *Request]        // pending and the latest finished ones
+	grantedAt kv.Map[int64, uint64]           // lease → index of its grant
+	remaining kv.Map[int64, RemainingTTL]     // leases that nobody renewed for a while
+	releasing kv.Map[int64, uint64]           // lease → index of the latest entry of its release
 
 	// What follows is in no snapshot. It lets costs follow what changes, and not what exists.
 	dirty          kv.Map[string, struct{}] // clusters that Decide has to look at
@@ -56,17 +56,17 @@ type Config interface {
 	WitnessSite(name string) string
 }
 
-// People is what the rules for orders have to know of those who give them. The room of access answers.
-type People interface {
+// AccessChecker is what the rules for orders have to know of those who give them. The room of access answers.
+type AccessChecker interface {
 	HasPrincipals() bool
-	StillThere(principal string) *entry.Error
+	CheckPrincipalExists(principal string) *entry.Error
 	// Recheck returns a refusal unless the principal still has the required permissions.
 	Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error
-	SpeaksForMember(principal string) bool
-	MayBeOnePerson(a, b entry.Actor) (same bool, why message.Message)
-	Person(name string) string
-	ShutOut(owner, cluster string) bool
-	NeedsRole(has, lacks string) bool
+	CanActForMember(principal string) bool
+	MayBeSameUser(a, b entry.Actor) (same bool, why message.Message)
+	UserOf(name string) string
+	LostKeyAccess(owner, cluster string) bool
+	RenameLosesAccess(has, lacks string) bool
 }
 
 // Policy applies the configured freezes and rules to requests. Package recovery implements it.
@@ -145,9 +145,9 @@ func (s *Registry) Request(id uint64) *Request { r, _ := s.requests.Get(id); ret
 // Requests returns the pending and the recently finished requests by id.
 func (s *Registry) Requests() iter.Seq2[uint64, *Request] { return s.requests.All() }
 
-// Bound returns the cluster that a key belongs to, and the rest of the key.
+// ClusterOfKey returns the cluster that a key belongs to, and the rest of the key.
 // Both are "" for a key of no declared cluster. Prefixes never lie below each other, so the first that fits is the only one.
-func (s *Registry) Bound(key string) (cluster, rest string) {
+func (s *Registry) ClusterOfKey(key string) (cluster, rest string) {
 	for i := 1; i < len(key); i++ {
 		if key[i] != '/' {
 			continue
@@ -187,8 +187,8 @@ func (tx Tx) Put(c *Cluster, decision bool) {
 		tracker.TrackEvidence(tx, c)
 	}
 	assertStep(old, c)
-	if old == nil || !sameAnswers(old, c) || (c.Spec.PrimaryAnswers.IsSet() || c.Spec.ReplicaAnswers.IsSet()) && old.Degraded() != c.Degraded() {
-		tx.AnswersMove(c.Name)
+	if old == nil || !sameAnswers(old, c) || (c.Spec.PrimaryDNSPolicy.IsSet() || c.Spec.ReplicaDNSPolicy.IsSet()) && old.IsDegraded() != c.IsDegraded() {
+		tx.MarkDNSChanged(c.Name)
 	}
 	tx.State.clusters = tx.State.clusters.Set(c.Name, c)
 	tx.attend(c)
@@ -196,8 +196,8 @@ func (tx Tx) Put(c *Cluster, decision bool) {
 
 // attend keeps the list of clusters that Decide has to look at.
 func (tx Tx) attend(c *Cluster) {
-	failingOver := c.PendingFence != nil || c.Overdue != nil || len(c.Unfenced) > 0
-	need := failingOver || c.kind.Dirty(tx.State, c)
+	failingOver := c.PendingFence != nil || c.OverdueRenewal != nil || len(c.FormerPrimaries) > 0
+	need := failingOver || c.kind.NeedsEvaluation(tx.State, c)
 	_, has := tx.State.dirty.Get(c.Name)
 	switch {
 	case need && !has:
@@ -207,9 +207,9 @@ func (tx Tx) attend(c *Cluster) {
 	}
 }
 
-// CopyOf returns a copy of a cluster that may be changed and put back.
+// CopyCluster returns a copy of a cluster that may be changed and put back.
 // It is shallow: a slice or a pointer in it has to be replaced, never written through.
-func (tx Tx) CopyOf(name string) *Cluster {
+func (tx Tx) CopyCluster(name string) *Cluster {
 	c := *tx.State.Cluster(name)
 	return &c
 }

@@ -14,18 +14,18 @@ import (
 // Apply cannot see how long an entry took to commit, so a release has three entries:
 //
 //  1. The delete is announced. The key stays, and the lease cannot be renewed any more.
-//  2. If the announcement was committed within ReleaseLimit and the client still waits, the witness
+//  2. If the announcement was committed within ReleaseTimeout and the client still waits, the witness
 //     that received the request proposes the delete again. This entry deletes the key.
-//  3. If that was also committed within ReleaseLimit, ReleaseDone makes the lease renewable again.
+//  3. If that was also committed within ReleaseTimeout, ReleaseDone makes the lease renewable again.
 //
 // Invariant: a primary cannot renew its lease between its request and the deletion of its key, so
 // it cannot promote again on the strength of that lease, however late any of these entries is.
 // A late release is therefore an expired lease. The primary either reclaims its key with a new
 // lease, or it is fenced when the old lease runs out.
 
-// ReleaseLimit is the time from the arrival of a release within which it counts as prompt. Patroni
+// ReleaseTimeout is the time from the arrival of a release within which it counts as prompt. Patroni
 // sleeps for 2 s after its request has ended, and only then starts PostgreSQL again.
-const ReleaseLimit = 1500 * time.Millisecond
+const ReleaseTimeout = 1500 * time.Millisecond
 
 // RuleReleaseAnnounced is the rule of the error that the first entry of a release returns.
 const RuleReleaseAnnounced = "release.announced"
@@ -52,12 +52,12 @@ func (s *Registry) releasedLeases(events []kv.Event) (leases []int64) {
 		if events[i].Type != kv.Delete {
 			continue
 		}
-		name, rest := s.Bound(string(events[i].KV.Key))
+		name, rest := s.ClusterOfKey(string(events[i].KV.Key))
 		if rest != "leader" {
 			continue
 		}
-		if c := s.Cluster(name); c.Guarded() && c.Holder != "" {
-			leases = append(leases, c.HolderLease)
+		if c := s.Cluster(name); c.ProtectsLeaderKey() && c.Primary != "" {
+			leases = append(leases, c.PrimaryLease)
 		}
 	}
 	return leases
@@ -70,10 +70,10 @@ func (tx Tx) checkAnnounced(c Txn, leases []int64) *entry.Error {
 	var err *entry.Error
 	for _, lease := range leases {
 		since, marked := tx.State.releasing.Get(lease)
-		if marked && since <= c.Announced {
+		if marked && since <= c.AnnouncedIndex {
 			continue
 		}
-		if c.Announced != 0 {
+		if c.AnnouncedIndex != 0 {
 			return &entry.Error{
 				Code: entry.CodeGuarded,
 				Rule: "release.late",

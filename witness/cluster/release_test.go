@@ -17,7 +17,7 @@ func announceRelease(t *testing.T) (*memlog.Log, cluster.Txn) {
 	l.Patroni(t, "")
 	release := cluster.Txn{Req: memlog.Release("pg1"), Remote: true}
 	l.RefusedAs(entry.CodeNoQuorum, cluster.RuleReleaseAnnounced, release)
-	release.Announced = l.State().Index
+	release.AnnouncedIndex = l.State().Index
 	return l, release
 }
 

@@ -14,33 +14,33 @@ import (
 
 // Request is what a person or a program asked for.
 type Request struct {
-	ID        uint64          `json:"id,omitempty"` // index of its entry
-	Kind      string          `json:"kind"`
-	Host      string          `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
-	Cluster   string          `json:"cluster,omitempty"`
-	To        string          `json:"to,omitempty"` // of a switchover; "" = the best member
-	By        string          `json:"by"`           // for people; Principal and For decide
-	Reason    string          `json:"reason"`
-	Ticket    string          `json:"ticket,omitempty"`   // of the change or incident elsewhere
-	Key       string          `json:"key,omitempty"`      // idempotency key
-	Override  []string        `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
-	Status    string          `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
-	Rule      string          `json:"rule,omitempty"`     // that refused it
-	Msg       message.Message `json:"msg,omitzero"`
-	Action    string          `json:"action,omitempty"` // that it waits for; several requests may share one
-	At        entry.Time      `json:"at,omitempty"`
-	Wall      int64           `json:"wall,omitempty"`
-	Ended     entry.Time      `json:"ended,omitempty"`
-	EndedWall int64           `json:"ended_wall,omitempty"` // Unix milliseconds at Ended
+	ID             uint64          `json:"id,omitempty"` // index of its entry
+	Kind           string          `json:"kind"`
+	Host           string          `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
+	Cluster        string          `json:"cluster,omitempty"`
+	To             string          `json:"to,omitempty"` // of a switchover; "" = the best member
+	By             string          `json:"by"`           // for people; Principal and For decide
+	Reason         string          `json:"reason"`
+	Ticket         string          `json:"ticket,omitempty"`   // of the change or incident elsewhere
+	IdempotencyKey string          `json:"key,omitempty"`      // idempotency key
+	Override       []string        `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
+	Status         string          `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
+	Rule           string          `json:"rule,omitempty"`     // that refused it
+	Message        message.Message `json:"msg,omitzero"`
+	Action         string          `json:"action,omitempty"` // that it waits for; several requests may share one
+	At             entry.Time      `json:"at,omitempty"`
+	Wall           int64           `json:"wall,omitempty"`
+	EndedAt        entry.Time      `json:"ended,omitempty"`
+	EndedWall      int64           `json:"ended_wall,omitempty"` // Unix milliseconds at Ended
 
-	Requester string        `json:"requester,omitempty"` // host or member on whose behalf a program asks
-	Timeout   time.Duration `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
-	Expires   entry.Time    `json:"expires,omitempty"`   // of the wait for a second person
-	Approvals []Approval    `json:"approvals,omitempty"` // one is enough
-	Off       string        `json:"off,omitempty"`       // of a reboot: the action that proved the host off
+	Requester         string        `json:"requester,omitempty"` // host or member on whose behalf a program asks
+	Timeout           time.Duration `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
+	ApprovalExpiresAt entry.Time    `json:"expires,omitempty"`   // of the wait for a second person
+	Approvals         []Approval    `json:"approvals,omitempty"` // one is enough
+	PowerOffAction    string        `json:"off,omitempty"`       // of a reboot: the action that proved the host off
 
-	Principal string `json:"principal,omitempty"` // whose identity was checked
-	For       string `json:"for,omitempty"`       // the person for whom a program says that it asks
+	Principal  string `json:"principal,omitempty"` // whose identity was checked
+	OnBehalfOf string `json:"for,omitempty"`       // the person for whom a program says that it asks
 
 	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
 
@@ -51,10 +51,10 @@ type Request struct {
 
 	Leaderless time.Duration `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
 
-	Deadline entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing
-	Begun    bool       `json:"begun,omitempty"`    // see Begin
-	Spare    bool       `json:"spare,omitempty"`    // it is only for a host that holds nothing: see NoSpare
-	OwnKey   bool       `json:"own_key,omitempty"`  // Key is one of Principal, and not of the cluster
+	Deadline        entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing
+	Started         bool       `json:"begun,omitempty"`    // see Begin
+	SpareOnly       bool       `json:"spare,omitempty"`    // it is only for a host that holds nothing: see NotSpareReason
+	KeyPerPrincipal bool       `json:"own_key,omitempty"`  // Key is one of Principal, and not of the cluster
 
 	Execution uint64 `json:"execution,omitempty"` // of the plan whose step it is; its gates were judged there
 
@@ -70,19 +70,19 @@ const (
 	RequestSwitchover = "switchover"
 	RequestReboot     = "reboot"
 
-	StatusPending  = "pending"
-	StatusApproval = "approval" // it waits for a second person
-	StatusRunning  = "running"
-	StatusDone     = "done"
-	StatusRefused  = "refused"
-	StatusFailed   = "failed"
+	StatusPending          = "pending"
+	StatusAwaitingApproval = "approval" // it waits for a second person
+	StatusRunning          = "running"
+	StatusDone             = "done"
+	StatusRefused          = "refused"
+	StatusFailed           = "failed"
 )
 
 // RequestCmd asks for something on behalf of a person or a program.
 type RequestCmd struct {
 	Request Request `json:"request"`
-	// Arrived is State.Elapsed when it came to a witness, by the clock of that one: from then on its time runs. 0 gives it no deadline.
-	Arrived entry.Time `json:"arrived,omitempty"`
+	// ArrivedAt is State.Elapsed when it came to a witness, by the clock of that one: from then on its time runs. 0 gives it no deadline.
+	ArrivedAt entry.Time `json:"arrived,omitempty"`
 }
 
 func (RequestCmd) CommandName() string { return "request" }
@@ -99,15 +99,15 @@ func (tx Tx) request(c RequestCmd) {
 		tx.Err = err
 		return
 	}
-	if tx.Err = tx.State.People.Recheck(r.Principal, r.Credential, tx.State.RequestNeeds(&r)...); tx.Err != nil {
+	if tx.Err = tx.State.AccessChecker.Recheck(r.Principal, r.Credential, tx.State.RequiredPermissions(&r)...); tx.Err != nil {
 		return
 	}
-	if old := tx.State.Keyed(&r); old != nil {
+	if old := tx.State.FindByIdempotencyKey(&r); old != nil {
 		tx.ID = old.ID // the same wish again
 		if !r.repeats(old) {
 			tx.Err = entry.Errorf(entry.CodeConflict,
 				"the idempotency key %q belongs to request %d (%s of %s%s). Use a new key for a different request",
-				r.Key, old.ID, message.ActionName(old.Kind), old.Host, old.Cluster)
+				r.IdempotencyKey, old.ID, message.ActionName(old.Kind), old.Host, old.Cluster)
 		}
 		return
 	}
@@ -115,21 +115,21 @@ func (tx Tx) request(c RequestCmd) {
 	if tx.Err = tx.State.checkRoomToWait(&r); tx.Err != nil {
 		return
 	}
-	if r.OwnKey {
+	if r.KeyPerPrincipal {
 		if tx.Err = tx.roomForKey(r.Principal); tx.Err != nil {
 			return
 		}
 	}
 	// Whatever the author wrote into the fields that are ours, such as approvals, is dropped.
-	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, message.None, "", ""
-	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
+	r.ID, r.Status, r.Message, r.Rule, r.Action = tx.Entry.Index, StatusPending, message.None, "", ""
+	r.At, r.Wall, r.EndedAt, r.ApprovalExpiresAt, r.Approvals, r.PowerOffAction, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
 	r.EndedWall = 0
-	r.Ticket, r.Deadline, r.Begun = "", 0, false
+	r.Ticket, r.Deadline, r.Started = "", 0, false
 	r.Preconditions = tx.State.preconditions(&r)
 	var underWay time.Duration
-	if c.Arrived > 0 {
-		underWay = max(tx.State.Elapsed().Sub(c.Arrived), 0)
-		r.Deadline = tx.State.Elapsed().Add(-underWay).Add(tx.State.Limit(&r))
+	if c.ArrivedAt > 0 {
+		underWay = max(tx.State.Elapsed().Sub(c.ArrivedAt), 0)
+		r.Deadline = tx.State.Elapsed().Add(-underWay).Add(tx.State.StartTimeout(&r))
 	}
 	if tx.Who != nil {
 		r.Ticket = tx.Who.Ticket
@@ -166,7 +166,7 @@ func (r *Request) validate(s *Registry) *entry.Error {
 	if strings.TrimSpace(r.Reason) == "" {
 		faults = append(faults, "a reason is required (--reason)")
 	}
-	for name, v := range map[string]string{"by": r.By, "reason": r.Reason, "key": r.Key} {
+	for name, v := range map[string]string{"by": r.By, "reason": r.Reason, "key": r.IdempotencyKey} {
 		if len(v) > 500 {
 			faults = append(faults, "the field "+name+" is longer than 500 characters")
 		}
@@ -216,7 +216,7 @@ func (tx Tx) refuseContradicted(r *Request) bool {
 		tx.endRequest(r.ID, StatusRefused, RuleHostRunning, message.New("confirm.found-running", "host", r.Host, "sign", h.Running))
 		return true
 	}
-	for c, member := range tx.State.On(r.Host) {
+	for c, member := range tx.State.MembersOnHost(r.Host) {
 		if err := cmp.Or(checkConfirmation(c, member, r.Host), tx.State.checkActualHostOff(c, r.Host)); err != nil {
 			tx.endRequest(r.ID, StatusRefused, err.Rule, err.Cause())
 			return true
@@ -226,14 +226,14 @@ func (tx Tx) refuseContradicted(r *Request) bool {
 }
 
 func checkConfirmation(c *Cluster, member, name string) *entry.Error {
-	if msg := c.kind.Link(c, member).Alive; msg != message.None {
+	if msg := c.kind.Connection(c, member).SignOfLife; msg != message.None {
 		return entry.Refuse("confirm.live-session", msg)
 	}
-	if c.Holder != member {
+	if c.Primary != member {
 		return nil
 	}
-	if c.Guarded() && c.PendingFence == nil {
-		return entry.Refuse("confirm.live-lease", message.New("confirm.live-lease", "host", name, "member", c.Holder, "cluster", c.Name))
+	if c.ProtectsLeaderKey() && c.PendingFence == nil {
+		return entry.Refuse("confirm.live-lease", message.New("confirm.live-lease", "host", name, "member", c.Primary, "cluster", c.Name))
 	}
 	if accepted, f := ruleUnlock(c.Spec, host.GradePerson); c.PendingFence != nil && !accepted {
 		return entry.Refuse(f.Rule, message.New("confirm.not-accepted", "cause", gradeNotAccepted(c.Spec, host.GradePerson)))
@@ -245,17 +245,17 @@ func checkConfirmation(c *Cluster, member, name string) *entry.Error {
 func (tx Tx) confirmOff(r *Request) {
 	if tx.refuseContradicted(r) {
 		refused := tx.State.Request(r.ID)
-		tx.Err = entry.Refuse(refused.Rule, refused.Msg)
+		tx.Err = entry.Refuse(refused.Rule, refused.Message)
 		return
 	}
-	for c := range tx.State.On(r.Host) {
+	for c := range tx.State.MembersOnHost(r.Host) {
 		if g := c.PendingFence; g != nil && g.Host == r.Host && g.Action != "" {
-			tx.closeAction(tx.State.Action(g.Action), Finished{
-				Action: g.Action, Outcome: Unknown, Grade: host.GradeUnknown,
+			tx.closeAction(tx.State.Action(g.Action), ActionResult{
+				Action: g.Action, Outcome: OutcomeUnknown, EvidenceKind: host.GradeUnknown,
 			}, message.New("confirm.superseded-fencing", "by", r.By))
 		}
 	}
-	how := Release{Grade: host.GradePerson, By: r.By, Reason: message.Text(r.Reason)}
+	how := Release{Evidence: host.GradePerson, By: r.By, Reason: message.Text(r.Reason)}
 	tx.Event(entry.Event{
 		Kind: "confirmed-off", Level: entry.LevelAlert, Host: r.Host,
 		Message: message.New("confirm.confirmed", "by", r.By, "host", r.Host, "reason", r.Reason),
@@ -264,9 +264,9 @@ func (tx Tx) confirmOff(r *Request) {
 	tx.endRequest(r.ID, StatusDone, "", message.New("confirm.recorded", "host", r.Host, "by", r.By))
 }
 
-// Open says whether a request is not over.
-func (r *Request) Open() bool {
-	return r.Status == StatusPending || r.Status == StatusApproval || r.Status == StatusRunning
+// IsOpen says whether a request is not over.
+func (r *Request) IsOpen() bool {
+	return r.Status == StatusPending || r.Status == StatusAwaitingApproval || r.Status == StatusRunning
 }
 
 // editRequest changes a copy; a request that is forgotten already is no fault.
@@ -287,7 +287,7 @@ func (tx Tx) endRequest(id uint64, status, rule string, msg message.Message) {
 		return
 	}
 	tx.editRequest(id, func(r *Request) {
-		r.Status, r.Rule, r.Msg, r.Ended = status, rule, msg, tx.State.Now
+		r.Status, r.Rule, r.Message, r.EndedAt = status, rule, msg, tx.State.Now
 		r.EndedWall = tx.State.Wall
 		r.Preconditions = nil
 	})

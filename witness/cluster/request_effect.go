@@ -17,22 +17,22 @@ import (
 // command to a device. The log puts it before or after a [Cancel], and before or after the deadline, so all witnesses and
 // whoever gave the order agree on which came first.
 
-// DefaultLimit is how long an order without a timeout may take to be begun, beside the wait for a second person.
-const DefaultLimit = 30 * time.Second
+// DefaultStartTimeout is how long an order without a timeout may take to be begun, beside the wait for a second person.
+const DefaultStartTimeout = 30 * time.Second
 
-// RuleCancelled ends a request that was taken back.
-const RuleCancelled = "request.cancelled"
+// RuleCanceled ends a request that was taken back.
+const RuleCanceled = "request.cancelled"
 
 // Effect says what the request has done so far.
 func (r *Request) Effect() api.Effect {
 	// Without a deadline no entry says when a device is told: any plan may have.
-	begun := r.Begun || r.Deadline == 0 && (r.Status == StatusRunning || r.Status == StatusFailed || r.Off != "")
+	begun := r.Started || r.Deadline == 0 && (r.Status == StatusRunning || r.Status == StatusFailed || r.PowerOffAction != "")
 	switch {
 	case r.Status == StatusDone:
 		return api.EffectDone
-	case r.Open() && begun:
+	case r.IsOpen() && begun:
 		return api.EffectBegun
-	case r.Open():
+	case r.IsOpen():
 		return api.EffectPending
 	case begun:
 		return api.EffectUnknown
@@ -40,12 +40,12 @@ func (r *Request) Effect() api.Effect {
 	return api.EffectNone
 }
 
-// Limit returns for how long after its arrival at a witness a request may be begun.
-func (s *Registry) Limit(r *Request) time.Duration {
+// StartTimeout returns for how long after its arrival at a witness a request may be begun.
+func (s *Registry) StartTimeout(r *Request) time.Duration {
 	if r.Timeout == 0 && s.wantsApproval(r) {
-		return s.approvalTime(r) + DefaultLimit
+		return s.approvalTime(r) + DefaultStartTimeout
 	}
-	return cmp.Or(r.Timeout, DefaultLimit)
+	return cmp.Or(r.Timeout, DefaultStartTimeout)
 }
 
 // tooLate returns the rule by which a request must not start any more at a cluster time, or "". The
@@ -59,15 +59,15 @@ func (s *Registry) tooLate(r *Request, now entry.Time) (rule string, why message
 	stale := s.recheck(r)
 	switch absence, forsaken := s.Forsaken(r.Leaderless); {
 	case r.Effect() != api.EffectPending: // This includes the power-on of a reboot, which must follow.
-	case r.Spare && s.NoSpare(r.Host) != message.None:
-		return RuleSpare, s.NoSpare(r.Host)
+	case r.SpareOnly && s.NotSpareReason(r.Host) != message.None:
+		return RuleSpare, s.NotSpareReason(r.Host)
 	case stale != nil:
 		return stale.Rule, stale.Cause()
-	case r.Status == StatusApproval: // It has its own time limit.
+	case r.Status == StatusAwaitingApproval: // It has its own time limit.
 	case forsaken:
 		return "request.late", message.New("request.late", "cause", absence)
 	case deadline != 0 && now.Add(s.Leaderless) > deadline:
-		return "request.timeout", message.New("request.timeout", "timeout_seconds", cmp.Or(r.Timeout, DefaultLimit))
+		return "request.timeout", message.New("request.timeout", "timeout_seconds", cmp.Or(r.Timeout, DefaultStartTimeout))
 	}
 	return "", message.None
 }
@@ -92,20 +92,20 @@ func (s *Registry) waitingFor(action string) (out []*Request) {
 
 // markBegun takes the way back from a request.
 func (tx Tx) markBegun(id uint64) {
-	tx.editRequest(id, func(r *Request) { r.Begun = r.Deadline != 0 })
+	tx.editRequest(id, func(r *Request) { r.Started = r.Deadline != 0 })
 }
 
-// Begin says that the executor of a revocable action gives the first command to a device now. It gives none unless this
+// StartAction says that the executor of a revocable action gives the first command to a device now. It gives none unless this
 // entry is taken.
-type Begin struct {
+type StartAction struct {
 	Action string `json:"action"`
 }
 
-func (Begin) CommandName() string { return "begin" }
+func (StartAction) CommandName() string { return "begin" }
 
 // withdrawLate ends the requests of a revocable action whose time is over.
 func (tx Tx) withdrawLate(action string) {
-	if act := tx.State.Action(action); act != nil && act.Revocable {
+	if act := tx.State.Action(action); act != nil && act.Cancelable {
 		for _, r := range tx.State.waitingFor(act.ID) {
 			if rule, why := tx.State.tooLate(r, tx.State.Now); rule != "" {
 				tx.withdraw(r, rule, why)
@@ -114,39 +114,39 @@ func (tx Tx) withdrawLate(action string) {
 	}
 }
 
-func (tx Tx) begin(c Begin) {
+func (tx Tx) begin(c StartAction) {
 	tx.withdrawLate(c.Action)
 	act := tx.State.Action(c.Action)
-	if act == nil || act.Outcome != Pending {
+	if act == nil || act.Outcome != OutcomePending {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the power action %s is no longer pending", c.Action)
 		return
 	}
 	begun := *act
-	begun.Revocable = false
+	begun.Cancelable = false
 	tx.State.actions = tx.State.actions.Set(act.ID, &begun)
 	for _, r := range tx.State.waitingFor(act.ID) {
 		tx.markBegun(r.ID)
 	}
 }
 
-// Cancel takes a request back. One that has ended without effect stays as it is; one that is begun answers a conflict.
-type Cancel struct {
+// CancelRequest takes a request back. One that has ended without effect stays as it is; one that is begun answers a conflict.
+type CancelRequest struct {
 	Request   uint64 `json:"request"`
 	By        string `json:"by"`
 	Reason    string `json:"reason"`
 	Principal string `json:"principal,omitempty"` // whose identity was checked
 }
 
-func (Cancel) CommandName() string { return "cancel" }
+func (CancelRequest) CommandName() string { return "cancel" }
 
-func (c Cancel) Requester() (by string, what message.Message) {
+func (c CancelRequest) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.cancel", "request", c.Request)
 }
 
-func (tx Tx) cancel(c Cancel) {
+func (tx Tx) cancel(c CancelRequest) {
 	r := tx.State.Request(c.Request)
 	tx.ID = c.Request
-	switch gone := tx.State.People.StillThere(c.Principal); {
+	switch gone := tx.State.AccessChecker.CheckPrincipalExists(c.Principal); {
 	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || max(len(c.By), len(c.Reason)) > textutil.MaxNote:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"canceling requires a name (--by) and a reason (--reason) of at most %d characters each", textutil.MaxNote)
@@ -155,7 +155,7 @@ func (tx Tx) cancel(c Cancel) {
 	case r == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored", c.Request)
 	case r.Effect() == api.EffectPending:
-		tx.withdraw(r, RuleCancelled, message.New("request.cancelled", "by", c.By, "reason", c.Reason))
+		tx.withdraw(r, RuleCanceled, message.New("request.cancelled", "by", c.By, "reason", c.Reason))
 	case r.Effect() != api.EffectNone:
 		tx.Err = entry.Errorf(entry.CodeConflict,
 			"cannot cancel request %d, because it has already started. Submit a new request to undo its effect", r.ID)
@@ -177,7 +177,7 @@ func (s *Registry) canInherit(heir, owner *Request) bool {
 func (tx Tx) withdraw(r *Request, rule string, why message.Message) {
 	tx.endRequest(r.ID, StatusRefused, rule, why)
 	old := tx.State.Action(r.Action)
-	if old == nil || !old.Revocable {
+	if old == nil || !old.Cancelable {
 		return
 	}
 	act := *old
@@ -187,19 +187,19 @@ func (tx Tx) withdraw(r *Request, rule string, why message.Message) {
 	joined := tx.State.waitingFor(act.ID)
 	if i := slices.IndexFunc(joined, func(o *Request) bool { return tx.State.canInherit(o, r) }); i >= 0 {
 		act.Request = joined[i].ID
-		act.Limit = tx.State.timeLeft(joined[i])
+		act.Timeout = tx.State.timeLeft(joined[i])
 		tx.State.actions = tx.State.actions.Set(act.ID, &act)
 		return
 	}
 	for _, o := range joined { // Joining skips the rules and the approval, so these are judged again.
 		tx.editRequest(o.ID, func(o *Request) { o.Status, o.Action = StatusPending, "" })
 	}
-	ended := tx.recordOutcome(&act, Finished{Outcome: Refused, Grade: host.GradeUnknown},
+	ended := tx.recordOutcome(&act, ActionResult{Outcome: OutcomeRefused, EvidenceKind: host.GradeUnknown},
 		message.New("fencing.withdrawn", "reason", why))
 	tx.uncountOff(ended)
 	// A failover that waited for it decides anew. Nothing was tried, so this counts as no attempt.
 	if c := tx.State.Cluster(act.Cluster); c != nil && c.PendingFence != nil && c.PendingFence.Action == act.ID {
-		c = tx.CopyOf(c.Name)
+		c = tx.CopyCluster(c.Name)
 		g := *c.PendingFence
 		g.Action = ""
 		c.PendingFence = &g

@@ -19,26 +19,26 @@ type FailoverTarget struct {
 // leadsToFailover applies [RuleFailoverTarget]. The client has checked the same conditions, but the
 // cluster can change before the request arrives, or while it waits for an approval. The power-off
 // would then stop the wrong server, or a primary that no replica can replace.
-func (q *RequestJudge) leadsToFailover() bool {
+func (q *RequestEvaluator) leadsToFailover() bool {
 	target := q.Request.Failover
 	if target == nil {
 		return true
 	}
 	if err := q.View.checkFailoverTarget(*target, q.Request.Host); err != nil {
 		text := fmt.Sprintf("%s was not fenced. Cause: %v", q.Request.Host, err)
-		return q.Gate(false, health.Finding{Rule: RuleFailoverTarget, Verdict: health.No, Text: text})
+		return q.Require(false, health.Finding{Rule: RuleFailoverTarget, Verdict: health.No, Text: text})
 	}
 	// A primary that calls from another host would survive the power-off of its configured host.
-	return q.Gate(q.State.RuleHolderAddress(q.Request.Host))
+	return q.Require(q.State.CheckPrimaryAddress(q.Request.Host))
 }
 
 func (v View) checkFailoverTarget(target FailoverTarget, hostName string) error {
 	c := v.State.Cluster(target.Cluster)
-	isSamePrimary := c != nil && c.Epoch == target.Epoch && c.HolderHost == hostName
+	isSamePrimary := c != nil && c.Epoch == target.Epoch && c.PrimaryHost == hostName
 	if !isSamePrimary {
 		return fmt.Errorf("the primary of %s has changed since the failover was requested", target.Cluster)
 	}
-	for other := range v.State.On(hostName) {
+	for other := range v.State.MembersOnHost(hostName) {
 		if other.Name != c.Name && v.State.PreconditionOf(other, hostName).Role == RolePrimary {
 			return fmt.Errorf("%s also runs the primary of another cluster", hostName)
 		}

@@ -21,10 +21,10 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 	}
 	r.Principal = r.By
 	l.At(l.Now().Add(1))
-	l.Must(cluster.RequestCmd{Request: r, Arrived: l.Now()})
+	l.Must(cluster.RequestCmd{Request: r, ArrivedAt: l.Now()})
 	id := l.State().Index
-	l.Must(cluster.PlanCmd{Plan: *witness.Decide(l.View())})
-	must.Equal(l.T, l.State().Request(id).Status, cluster.StatusRunning, l.State().Request(id).Msg)
+	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
+	must.Equal(l.T, l.State().Request(id).Status, cluster.StatusRunning, l.State().Request(id).Message)
 	return id
 }
 
@@ -40,7 +40,7 @@ func TestRequesterMustStillHoldTheVoteAtTheStart(t *testing.T) {
 	id := planPowerOff(l, cluster.Request{Host: "n2", Requester: "n1"})
 	l.Must(deleteLeader("pg-n1"), memlog.Create(crmLeader, "pg-n2", 2))
 
-	l.RefusedAs(entry.CodeConflict, "", cluster.Begin{Action: l.State().Request(id).Action})
+	l.RefusedAs(entry.CodeConflict, "", cluster.StartAction{Action: l.State().Request(id).Action})
 	must.Equal(t, l.State().Request(id).Rule, "fence.vote")
 }
 
@@ -57,13 +57,13 @@ func TestJoinedRequestDoesNotInheritAnOverride(t *testing.T) {
 			l := crmWithStandby(t)
 			first := planPowerOff(l, cluster.Request{Host: "n1", Override: overrides})
 			second := planPowerOff(l, cluster.Request{Host: "n1", Override: tc.override})
-			l.Must(cluster.Cancel{Request: first, By: "anna", Reason: "test"})
+			l.Must(cluster.CancelRequest{Request: first, By: "anna", Reason: "test"})
 			if plan := witness.Decide(l.View()); plan != nil {
-				l.Must(cluster.PlanCmd{Plan: *plan})
+				l.Must(cluster.DecisionCmd{Decision: *plan})
 			}
 
 			must.Equal(t, l.State().Request(second).Status, tc.status)
-			must.Equal(t, l.State().PoweringOff("n1") != nil, tc.status == cluster.StatusRunning)
+			must.Equal(t, l.State().PendingPowerOff("n1") != nil, tc.status == cluster.StatusRunning)
 		})
 	}
 }

@@ -11,24 +11,24 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// A request with a key of its principal's own is kept for KeyTime, whatever others send. Each principal has room for KeyRoom.
+// A request with a key of its principal's own is kept for IdempotencyKeyTTL, whatever others send. Each principal has room for MaxIdempotencyKeys.
 const (
-	KeyTime = 24 * time.Hour
-	KeyRoom = 2000
+	IdempotencyKeyTTL  = 24 * time.Hour
+	MaxIdempotencyKeys = 2000
 )
 
-// Keyed returns the request that has the idempotency key of r, or nil. A key that is not a principal's own belongs to a
+// FindByIdempotencyKey returns the request that has the idempotency key of r, or nil. A key that is not a principal's own belongs to a
 // cluster, so that the fence agents of all its nodes give one order; these keys can be foreseen, and a neighbour who
 // could use them first would have the orders of that cluster refused.
-func (s *Registry) Keyed(r *Request) *Request {
-	if r.Key == "" {
+func (s *Registry) FindByIdempotencyKey(r *Request) *Request {
+	if r.IdempotencyKey == "" {
 		return nil
 	}
 	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.Placed[r.Host].Cluster) }
 	for _, old := range s.requests.All() {
 		switch {
-		case old.Key != r.Key || old.OwnKey != r.OwnKey:
-		case r.OwnKey && old.Principal == r.Principal, !r.OwnKey && cluster(old) == cluster(r):
+		case old.IdempotencyKey != r.IdempotencyKey || old.KeyPerPrincipal != r.KeyPerPrincipal:
+		case r.KeyPerPrincipal && old.Principal == r.Principal, !r.KeyPerPrincipal && cluster(old) == cluster(r):
 			return old
 		}
 	}
@@ -38,19 +38,19 @@ func (s *Registry) Keyed(r *Request) *Request {
 // repeats says whether r asks for the same as old. The time may differ: a client may send what is left of its own.
 func (r *Request) repeats(old *Request) bool {
 	same := old.Kind == r.Kind && old.Host == r.Host && old.Cluster == r.Cluster && old.To == r.To
-	return same && (!r.OwnKey || old.Requester == r.Requester && old.Reason == r.Reason && slices.Equal(old.Override, r.Override))
+	return same && (!r.KeyPerPrincipal || old.Requester == r.Requester && old.Reason == r.Reason && slices.Equal(old.Override, r.Override))
 }
 
 // kept says whether a request has to stay for its key.
 func (s *Registry) kept(r *Request) bool {
-	return r.OwnKey && s.Elapsed().Sub(r.At)-r.Leaderless < KeyTime
+	return r.KeyPerPrincipal && s.Elapsed().Sub(r.At)-r.Leaderless < IdempotencyKeyTTL
 }
 
 // roomForKey makes room for one more key of a principal, or says that there is none. Only an order that did nothing is
 // forgotten early: to repeat it cannot do anything twice, and a program that was refused in a loop is not shut out for a day.
 func (tx Tx) roomForKey(principal string) *entry.Error {
 	own := slices.DeleteFunc(textutil.Values(tx.State.requests.All()), func(r *Request) bool { return r.Principal != principal || !tx.State.kept(r) })
-	if len(own) < KeyRoom {
+	if len(own) < MaxIdempotencyKeys {
 		return nil
 	}
 	i := slices.IndexFunc(own, func(r *Request) bool { return r.Effect() == api.EffectNone })
@@ -98,8 +98,8 @@ func (tx Tx) pruneRequests() {
 	var over []*Request
 	for id, r := range tx.State.requests.All() {
 		switch {
-		case tx.State.kept(r), r.Open():
-		case r.OwnKey:
+		case tx.State.kept(r), r.IsOpen():
+		case r.KeyPerPrincipal:
 			tx.State.requests = tx.State.requests.Delete(id)
 		default:
 			over = append(over, r)

@@ -17,15 +17,15 @@ func TestOwnKeys(t *testing.T) {
 	l := memlog.TwoSites(t)
 	l.Must(l.Principal("anna", access.Person, "admin"), l.Principal("bert", access.Person, "admin"))
 	order := func(who, key, reason string) witness.Result {
-		return l.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "n1", By: who, Principal: who, Reason: reason, Key: key, OwnKey: key != ""}})
+		return l.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "n1", By: who, Principal: who, Reason: reason, IdempotencyKey: key, KeyPerPrincipal: key != ""}})
 	}
 	first := order("anna", "k", "x").ID
 	if order("bert", "k", "x").ID == first || order("anna", "k", "y").Err == nil {
 		t.Error("a key is that of one principal, for one order")
 	}
 	cancelled := order("bert", "cancelled", "x").ID
-	l.Must(cluster.Cancel{Request: cancelled, By: "bert", Reason: "x"})
-	for i := range cluster.KeyRoom - 1 { // the last one takes the place of the one that did nothing
+	l.Must(cluster.CancelRequest{Request: cancelled, By: "bert", Reason: "x"})
+	for i := range cluster.MaxIdempotencyKeys - 1 { // the last one takes the place of the one that did nothing
 		if res := order("bert", fmt.Sprint(i), "x"); res.Err != nil {
 			t.Fatal(i, res.Err)
 		}
@@ -38,7 +38,7 @@ func TestOwnKeys(t *testing.T) {
 		order("anna", "", "x")
 		settle(l)
 	}
-	l.Advance(cluster.KeyTime - time.Minute)
+	l.Advance(cluster.IdempotencyKeyTTL - time.Minute)
 	if order("anna", "other", "x").Err != nil || order("anna", "k", "x").ID != first {
 		t.Error("what others send, or orders without a key, have taken a key or its room")
 	}
@@ -61,7 +61,7 @@ func TestDeadlineAndApproval(t *testing.T) {
 		sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2 approval=two-person\nwait 1s\nrequest fence-off h2 "+then+"\ndecide")
 		for _, r := range sc.State().Requests() {
 			if r.Status != want {
-				t.Errorf("%q: %s: %s", then, r.Status, r.Msg)
+				t.Errorf("%q: %s: %s", then, r.Status, r.Message)
 			}
 		}
 	}

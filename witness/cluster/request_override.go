@@ -9,27 +9,27 @@ import (
 )
 
 const (
-	// BehindRule keeps a lease from a member that may lack data. A switchover that overrides this
+	// RuleBehind keeps a lease from a member that may lack data. A switchover that overrides this
 	// rule accepts the loss.
-	BehindRule = "lease.behind"
-	// NeighboursRule refuses to power off a shared host while it runs the healthy primary of another
+	RuleBehind = "lease.behind"
+	// RuleSharedHost refuses to power off a shared host while it runs the healthy primary of another
 	// lease that has no successor.
-	NeighboursRule = "lease.shared-host"
+	RuleSharedHost = "lease.shared-host"
 )
 
-// Overridable lists the built-in rules that a power-off or a reboot may override by name. The other
+// OverridableRules lists the built-in rules that a power-off or a reboot may override by name. The other
 // built-in rules protect the safety rules and cannot be overridden.
-var Overridable = []string{"fence.blast-radius", "fence.primary", "fence.rate", NeighboursRule, "reboot.kept-off"}
+var OverridableRules = []string{"fence.blast-radius", "fence.primary", "fence.rate", RuleSharedHost, "reboot.kept-off"}
 
 // Overrides reports whether the request overrides a rule.
 func (r *Request) Overrides(rule string) bool { return slices.Contains(r.Override, rule) }
 
-// CanAcceptLoss reports whether [BehindRule] applies to the cluster. Patroni and Pacemaker choose
+// CanAcceptLoss reports whether [RuleBehind] applies to the cluster. Patroni and Pacemaker choose
 // their own successors.
 func (c *Cluster) CanAcceptLoss() bool { return c.Traits().AcceptsLoss }
 
 func (r *Request) acceptsLoss(c *Cluster) bool {
-	return r.Kind == RequestSwitchover && c.CanAcceptLoss() && r.Overrides(BehindRule)
+	return r.Kind == RequestSwitchover && c.CanAcceptLoss() && r.Overrides(RuleBehind)
 }
 
 func (r *Request) powersOff() bool { return r.Kind == RequestFenceOff || r.Kind == RequestReboot }
@@ -37,11 +37,11 @@ func (r *Request) powersOff() bool { return r.Kind == RequestFenceOff || r.Kind 
 // overridable returns the rules that a request may override.
 func (s *Registry) overridable(r *Request) []string {
 	if r.powersOff() {
-		return slices.Concat(Overridable, s.Policy.RuleIDs())
+		return slices.Concat(OverridableRules, s.Policy.RuleIDs())
 	}
 	c := s.Cluster(r.Cluster)
 	if r.Kind == RequestSwitchover && c != nil && c.CanAcceptLoss() {
-		return []string{BehindRule}
+		return []string{RuleBehind}
 	}
 	return nil
 }

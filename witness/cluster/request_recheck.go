@@ -40,9 +40,9 @@ type Precondition struct {
 // host is empty, the role describes the cluster's primary.
 func (s *Registry) PreconditionOf(c *Cluster, host string) Precondition {
 	p := Precondition{Cluster: c.Name, Epoch: c.Epoch, Role: RoleStandby}
-	isPrimary := host == "" || c.kind.Standing(s, c, c.Spec.MemberOn(host).Name).Holds
+	isPrimary := host == "" || c.kind.MemberStatus(s, c, c.Spec.MemberOn(host).Name).IsPrimary
 	switch {
-	case isPrimary && c.PrimaryLost(), c.FormerPrimaryOn(host) != nil:
+	case isPrimary && c.IsPrimaryDown(), c.FormerPrimaryOn(host) != nil:
 		p.Role = RoleFailedPrimary
 	case isPrimary:
 		p.Role = RolePrimary
@@ -51,7 +51,7 @@ func (s *Registry) PreconditionOf(c *Cluster, host string) Precondition {
 }
 
 func (s *Registry) preconditions(r *Request) (all []Precondition) {
-	for c := range s.Affected(r.Cluster, r.Host) {
+	for c := range s.AffectedClusters(r.Cluster, r.Host) {
 		all = append(all, s.PreconditionOf(c, r.Host))
 	}
 	return all
@@ -69,7 +69,7 @@ func (s *Registry) recheck(r *Request) *entry.Error {
 	if change := s.changeSince(r); change != message.None {
 		return staleError(change)
 	}
-	// Before a request is planned, it waits for the vote instead. See RequestJudge.mayAsk.
+	// Before a request is planned, it waits for the vote instead. See RequestEvaluator.mayAsk.
 	if r.Status == StatusRunning && r.Requester != "" {
 		if holdsVote, f := ruleVote(s, r); !holdsVote {
 			return entry.Refuse(f.Rule, message.New("request.vote-lost", "requester", r.Requester, "host", r.Host))
@@ -84,12 +84,12 @@ func staleError(change message.Message) *entry.Error {
 
 // recheckPermissions checks the author of a request and everyone who approved it.
 func (s *Registry) recheckPermissions(r *Request) *entry.Error {
-	if err := s.People.Recheck(r.Principal, r.Credential, s.RequestNeeds(r)...); err != nil {
+	if err := s.AccessChecker.Recheck(r.Principal, r.Credential, s.RequiredPermissions(r)...); err != nil {
 		return err
 	}
 	need := entry.Need{Permission: entry.PermissionApprove, Cluster: r.Cluster, Host: r.Host}
 	for _, a := range r.Approvals {
-		if err := s.People.Recheck(a.Principal, a.Credential, need); err != nil {
+		if err := s.AccessChecker.Recheck(a.Principal, a.Credential, need); err != nil {
 			return err
 		}
 	}
@@ -108,7 +108,7 @@ func (s *Registry) changeSince(r *Request) message.Message {
 	for _, p := range r.Preconditions {
 		before[p.Cluster] = p
 	}
-	for c := range s.Affected(r.Cluster, r.Host) {
+	for c := range s.AffectedClusters(r.Cluster, r.Host) {
 		was, known := before[c.Name]
 		if !known {
 			return message.New("change.cluster-added", "cluster", c.Name)
@@ -164,7 +164,7 @@ func powerOffChange(r *Request, c *Cluster, was, now Precondition) message.Messa
 	if former := c.FormerPrimaryOn(r.Host); former != nil && former.Epoch <= was.Epoch {
 		return message.None // The failover went ahead, but this host may still accept writes.
 	}
-	awaitedApproval := r.Status == StatusApproval || len(r.Approvals) > 0
+	awaitedApproval := r.Status == StatusAwaitingApproval || len(r.Approvals) > 0
 	// The steps of a plan change epochs themselves, and a corosync epoch changes whenever a node
 	// leaves. There, the epoch matters only for the primary, or if a second person was involved.
 	epochMatters := awaitedApproval || c.Traits().SinglePrimary && (r.Execution == 0 || now.Role != RoleStandby)
@@ -182,8 +182,8 @@ func powerOffChange(r *Request, c *Cluster, was, now Precondition) message.Messa
 // confirmationChange voids a confirmation once its host has shown that it is running.
 func (s *Registry) confirmationChange(r *Request, c *Cluster, was, now Precondition) message.Message {
 	member := c.Spec.MemberOn(r.Host).Name
-	reconnected := c.kind.Standing(s, c, member).Since > r.ID
-	heldLeaseAgain := now.Role == RolePrimary && was.Role != RolePrimary || c.Holder == member && c.failedAfter(r)
+	reconnected := c.kind.MemberStatus(s, c, member).SinceIndex > r.ID
+	heldLeaseAgain := now.Role == RolePrimary && was.Role != RolePrimary || c.Primary == member && c.failedAfter(r)
 	switch {
 	case reconnected, heldLeaseAgain, s.renewedSince(c, member, r.At):
 		return message.New("change.member-connected", "host", r.Host, "member", member)
@@ -220,9 +220,9 @@ func (tx Tx) voidConfirmations(host string, sign message.Message) {
 }
 
 // passesPolicy applies the configured freezes and rules to every cluster that the request affects.
-func (q *RequestJudge) passesPolicy() bool {
+func (q *RequestEvaluator) passesPolicy() bool {
 	for _, f := range q.View.policyRefusals(q.Request) {
-		if !q.Gate(false, f) {
+		if !q.Require(false, f) {
 			return false
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func TestKeyOfAnOrderIsItsClusters(t *testing.T) {
 	sc := scenario.Play(t, "config a=a1@h1,a2@h2 b=b1@h3,b2@h4")
 	order := func(name string) witness.Result {
-		return sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: "fence-on", Host: name, By: "test", Reason: "test", Key: "k"}})
+		return sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: "fence-on", Host: name, By: "test", Reason: "test", IdempotencyKey: "k"}})
 	}
 	first, neighbour := order("h1"), order("h3")
 	if neighbour.Err != nil || order("h3").ID != neighbour.ID || order("h1").ID != first.ID || order("h2").Err == nil {
@@ -30,13 +30,13 @@ func settle(l *memlog.Log) {
 	for {
 		plan := witness.Decide(l.View())
 		if plan != nil {
-			l.Must(cluster.PlanCmd{Plan: *plan})
+			l.Must(cluster.DecisionCmd{Decision: *plan})
 		}
 		pending := l.State().PendingActions()
 		for _, a := range pending {
-			f := cluster.Finished{Action: a.ID, Executor: "w1", Outcome: cluster.Confirmed, Reason: "read back"}
+			f := cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, Reason: "read back"}
 			if a.Kind == cluster.ActionFenceOff {
-				f.Grade = host.GradeObserved
+				f.EvidenceKind = host.GradeObserved
 			}
 			l.Must(f)
 		}
@@ -76,7 +76,7 @@ func TestPrepareCluster(t *testing.T) {
 	cfg := sc.Config()
 	cfg.Clusters[1].Zone = ""
 	sc.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{"bare"}})
-	good := cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, For: time.Minute, By: "anna", Reason: "new disk"}
+	good := cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, Duration: time.Minute, By: "anna", Reason: "new disk"}
 	for _, tt := range []struct {
 		edit func(*cluster.PrepareCluster)
 		want string
@@ -84,7 +84,7 @@ func TestPrepareCluster(t *testing.T) {
 		{func(c *cluster.PrepareCluster) { c.Cluster = "no" }, `cluster "no" does not exist`},
 		{func(c *cluster.PrepareCluster) { c.Cluster = "bare" }, "has no DNS zone"},
 		{func(c *cluster.PrepareCluster) { c.State = entry.OverrideUp }, "must be prepare or clear"},
-		{func(c *cluster.PrepareCluster) { c.For = -1 }, "must not be negative"},
+		{func(c *cluster.PrepareCluster) { c.Duration = -1 }, "must not be negative"},
 		{func(c *cluster.PrepareCluster) { c.Reason = " " }, "needs an author and a reason"},
 		{func(c *cluster.PrepareCluster) { c.By = "" }, "needs an author and a reason"},
 	} {
@@ -94,20 +94,20 @@ func TestPrepareCluster(t *testing.T) {
 	}
 	version := sc.State().Cluster("pg").Version
 	sc.Must(good)
-	if c := sc.State().Cluster("pg"); c.Prepared == nil || c.Prepared.By != "anna" || c.Version != version {
+	if c := sc.State().Cluster("pg"); c.PreparedChange == nil || c.PreparedChange.By != "anna" || c.Version != version {
 		t.Fatalf("%+v: it is recorded, and no decision is made anew for it", c)
 	}
 
 	// What the leader says too early, or twice, changes nothing and is no event.
-	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Over: true}, sc.State().LastEvent()
+	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Expired: true}, sc.State().LastEvent()
 	sc.Must(over)
-	if sc.State().Cluster("pg").Prepared == nil || sc.State().LastEvent() != last {
+	if sc.State().Cluster("pg").PreparedChange == nil || sc.State().LastEvent() != last {
 		t.Fatal("it ended before its time")
 	}
 	sc.Advance(time.Minute)
 	sc.Must(over)
 	sc.Must(over)
-	if sc.State().Cluster("pg").Prepared != nil || sc.State().LastEvent() != last+1 {
+	if sc.State().Cluster("pg").PreparedChange != nil || sc.State().LastEvent() != last+1 {
 		t.Fatal("it has not ended once")
 	}
 }

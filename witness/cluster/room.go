@@ -10,10 +10,10 @@ import (
 // The keys of a declared cluster have room of their own, outside the quota that all other keys share: whatever a neighbour
 // stores, a successor gets its leader key. Within a cluster the same holds for each key that Patroni needs.
 const (
-	// ClusterRoom bounds each of Patroni's own keys of a cluster, and all its other keys together, in bytes as [kv.Cost] counts them.
-	ClusterRoom = 256 << 10
-	// SharedRoom is the quota of all other keys.
-	SharedRoom = 64 << 20
+	// ClusterQuota bounds each of Patroni's own keys of a cluster, and all its other keys together, in bytes as [kv.Cost] counts them.
+	ClusterQuota = 256 << 10
+	// SharedQuota is the quota of all other keys.
+	SharedQuota = 64 << 20
 	// maxHistory bounds the history of all keys. No quota stops a cluster that overwrites its keys, so its older half goes instead.
 	maxHistory = 40 << 20
 )
@@ -27,18 +27,18 @@ func (c *ClusterSpec) needsKey(rest string) bool {
 	return ok && c.Member(member) != nil || slices.Contains(patroniKeys, rest)
 }
 
-// OwnRoom says whether a key lies in the room of a declared cluster.
-func (s *Registry) OwnRoom(key []byte) bool {
-	name, _ := s.Bound(string(key))
+// IsInClusterQuota says whether a key lies in the room of a declared cluster.
+func (s *Registry) IsInClusterQuota(key []byte) bool {
+	name, _ := s.ClusterOfKey(string(key))
 	return name != ""
 }
 
-// SpareLeases is how many leases an owner who might be any member gets although the shared quota is used up: a Patroni that
+// ReservedLeases is how many leases an owner who might be any member gets although the shared quota is used up: a Patroni that
 // starts again takes a new one while the old ones run out.
-func (s *Registry) SpareLeases() int { return 4 * len(s.Placed) }
+func (s *Registry) ReservedLeases() int { return 4 * len(s.Placed) }
 
-// RoomUsed returns what is fullest of a cluster, from 0 to 1: one of Patroni's keys, or "" for all others together.
-func (s *Registry) RoomUsed(c *Cluster) (key string, used float64) {
+// QuotaUsage returns what is fullest of a cluster, from 0 to 1: one of Patroni's keys, or "" for all others together.
+func (s *Registry) QuotaUsage(c *Cluster) (key string, used float64) {
 	most, others := int64(0), int64(0)
 	if c.Traits().SinglePrimary {
 		key, most, others = roomUsed(s.KV, c.Spec)
@@ -46,7 +46,7 @@ func (s *Registry) RoomUsed(c *Cluster) (key string, used float64) {
 	if others >= most {
 		key, most = "", others
 	}
-	return key, float64(most) / ClusterRoom
+	return key, float64(most) / ClusterQuota
 }
 
 // roomUsed returns the largest key that a cluster is decided by, its size, and that of all other keys together.
@@ -66,16 +66,16 @@ func roomUsed(store *kv.Store, c *ClusterSpec) (largest string, most, others int
 func (s *Registry) fits(next *kv.Store, evs []kv.Event) bool {
 	summed := ""
 	for _, ev := range evs {
-		if ev.Type == kv.Delete || ev.Prev != nil && kv.Cost(ev.KV) <= kv.Cost(ev.Prev) || !s.OwnRoom(ev.KV.Key) {
+		if ev.Type == kv.Delete || ev.Prev != nil && kv.Cost(ev.KV) <= kv.Cost(ev.Prev) || !s.IsInClusterQuota(ev.KV.Key) {
 			continue
 		}
-		name, rest := s.Bound(string(ev.KV.Key))
+		name, rest := s.ClusterOfKey(string(ev.KV.Key))
 		used := kv.Cost(ev.KV)
 		if spec := s.Cluster(name).Spec; !spec.needsKey(rest) && name != summed {
 			_, _, used = roomUsed(next, spec)
 			summed = name
 		}
-		if used > ClusterRoom {
+		if used > ClusterQuota {
 			return false
 		}
 	}
@@ -89,17 +89,17 @@ func (tx Tx) trimHistory() {
 	}
 }
 
-// ClusterHistory bounds the history of one cluster's keys, in bytes: what Patroni writes in some hours.
-const ClusterHistory = 4 << 20
+// MaxClusterHistory bounds the history of one cluster's keys, in bytes: what Patroni writes in some hours.
+const MaxClusterHistory = 4 << 20
 
-// Overgrown returns up to which revision history has to go, so that a cluster with more than [ClusterHistory] keeps half of
+// HistoryCompactionRevision returns up to which revision history has to go, so that a cluster with more than [MaxClusterHistory] keeps half of
 // that; 0 if none has. It walks through the whole history.
-func (s *Registry) Overgrown() (rev int64) {
+func (s *Registry) HistoryCompactionRevision() (rev int64) {
 	has, over := map[string]int64{}, map[string]bool{}
 	walk := func(each func(at int64, cluster string, size int64)) {
 		_ = s.KV.Events(s.KV.CompactRevision(), "\x00", "\x00", func(at int64, evs []kv.Event) bool { // not compacted
 			for _, ev := range evs {
-				if name, _ := s.Bound(string(ev.KV.Key)); name != "" {
+				if name, _ := s.ClusterOfKey(string(ev.KV.Key)); name != "" {
 					each(at, name, kv.Cost(ev.KV))
 				}
 			}
@@ -107,13 +107,13 @@ func (s *Registry) Overgrown() (rev int64) {
 		})
 	}
 	walk(func(_ int64, name string, size int64) {
-		if has[name] += size; has[name] > ClusterHistory {
+		if has[name] += size; has[name] > MaxClusterHistory {
 			over[name] = true
 		}
 	})
 	if len(over) > 0 {
 		walk(func(at int64, name string, size int64) {
-			if has[name] -= size; over[name] && has[name] >= ClusterHistory/2 {
+			if has[name] -= size; over[name] && has[name] >= MaxClusterHistory/2 {
 				rev = at + 1
 			}
 		})

@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Run is the story of one failover or switchover.
+// Transition is the story of one failover or switchover.
 // It is for people and reports. The only rule that reads it keeps a switchover from beginning during another change.
-type Run struct {
+type Transition struct {
 	ID       uint64  `json:"id"` // index of its first entry
 	Kind     string  `json:"kind"`
 	From     string  `json:"from,omitempty"`      // the holder before
@@ -31,43 +31,43 @@ type Run struct {
 
 // The kinds and states of a run.
 const (
-	RunFailover   = "failover"
-	RunSwitchover = "switchover"
-	RunHandover   = "handover" // the holder gave up and somebody else took over
+	TransitionFailover   = "failover"
+	TransitionSwitchover = "switchover"
+	TransitionHandover   = "handover" // the holder gave up and somebody else took over
 
-	RunRunning   = "running"
-	RunCompleted = "completed"
-	RunHeld      = "blocked"
-	RunFailed    = "failed"
+	TransitionRunning   = "running"
+	TransitionCompleted = "completed"
+	TransitionBlocked   = "blocked"
+	TransitionFailed    = "failed"
 )
 
 // Phase is one step of a run.
 type Phase struct {
-	Name   string          `json:"name"`
-	At     entry.Time      `json:"at"`               // as State.Elapsed counts
-	Within time.Duration   `json:"within,omitempty"` // last-write may have been so much later, writable so much earlier
-	Wall   int64           `json:"wall"`             // Unix milliseconds, for people
-	Index  uint64          `json:"index"`            // of the entry that recorded it
-	Text   message.Message `json:"text"`
+	Name        string          `json:"name"`
+	At          entry.Time      `json:"at"`               // as State.Elapsed counts
+	Uncertainty time.Duration   `json:"within,omitempty"` // last-write may have been so much later, writable so much earlier
+	Wall        int64           `json:"wall"`             // Unix milliseconds, for people
+	Index       uint64          `json:"index"`            // of the entry that recorded it
+	Text        message.Message `json:"text"`
 
 	// Of a phase that a plan has caused.
-	Rule  string           `json:"rule,omitempty"`  // that led to it
-	Rules []health.Finding `json:"rules,omitempty"` // all that were evaluated; see Tx.planned for how long they are kept
+	Rule     string           `json:"rule,omitempty"`  // that led to it
+	Findings []health.Finding `json:"rules,omitempty"` // all that were evaluated; see Tx.planned for how long they are kept
 }
 
-// StartRun begins the story of a failover or switchover on a copied cluster.
+// StartTransition begins the story of a failover or switchover on a copied cluster.
 // While one is under way no second begins: it is all one outage for clients.
-func (tx Tx) StartRun(c *Cluster, run Run) {
-	if cur := c.Current(); cur != nil {
-		if run.Kind == RunFailover && cur.Kind == RunSwitchover {
-			tx.EndRun(c, RunFailed, "") // the holder died in the middle of it
+func (tx Tx) StartTransition(c *Cluster, run Transition) {
+	if cur := c.CurrentTransition(); cur != nil {
+		if run.Kind == TransitionFailover && cur.Kind == TransitionSwitchover {
+			tx.EndTransition(c, TransitionFailed, "") // the holder died in the middle of it
 		} else {
 			return
 		}
 	}
-	run.ID, run.Epoch, run.State = tx.Entry.Index, c.Epoch, RunRunning
+	run.ID, run.Epoch, run.State = tx.Entry.Index, c.Epoch, TransitionRunning
 	run.From = tx.Quoted(run.From)
-	runs := append([]*Run(nil), c.Runs...)
+	runs := append([]*Transition(nil), c.Transitions...)
 	if len(runs) >= keepRuns {
 		runs = runs[len(runs)-keepRuns+1:]
 	}
@@ -76,13 +76,13 @@ func (tx Tx) StartRun(c *Cluster, run Run) {
 		old.forgetRules(func(*Phase) bool { return true })
 		runs[i] = &old
 	}
-	c.Runs = append(runs, &run)
+	c.Transitions = append(runs, &run)
 	tx.lastWrite(c, run.Epoch)
 }
 
-// Phase adds a step to the current run, if there is one.
-func (tx Tx) Phase(c *Cluster, name string, text message.Message) {
-	tx.editRun(c, func(r *Run) {
+// AddPhase adds a step to the current run, if there is one.
+func (tx Tx) AddPhase(c *Cluster, name string, text message.Message) {
+	tx.editRun(c, func(r *Transition) {
 		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxQuoted)})
 		if len(r.Phases) > 100 { // a run that is held for days: keep its beginning and its end
 			r.Phases = append(append([]Phase(nil), r.Phases[:20]...), r.Phases[len(r.Phases)-60:]...)
@@ -93,25 +93,25 @@ func (tx Tx) Phase(c *Cluster, name string, text message.Message) {
 
 // planned adds the step that a plan causes, with its rules: after the moment nobody could evaluate them again. They are larger
 // than all the rest of a run, so of each name only the last phase has them, and only in the latest runs.
-func (tx Tx) planned(c *Cluster, name string, p *Plan) {
-	tx.Phase(c, name, message.Text(p.Why))
-	tx.editRun(c, func(r *Run) {
+func (tx Tx) planned(c *Cluster, name string, p *Decision) {
+	tx.AddPhase(c, name, message.Text(p.Reason))
+	tx.editRun(c, func(r *Transition) {
 		r.forgetRules(func(old *Phase) bool { return old.Name == name })
 		last := &r.Phases[len(r.Phases)-1]
 		last.Rule = p.Rule
-		for _, f := range p.Rules {
+		for _, f := range p.Findings {
 			f.Inputs, f.Text = tx.Quoted(f.Inputs), tx.Quoted(f.Text)
-			last.Rules = append(last.Rules, f)
+			last.Findings = append(last.Findings, f)
 		}
 	})
 }
 
 // forgetRules gives a copied run phases of its own, some of them without their rules.
-func (r *Run) forgetRules(of func(*Phase) bool) {
+func (r *Transition) forgetRules(of func(*Phase) bool) {
 	r.Phases = slices.Clone(r.Phases)
 	for i := range r.Phases {
 		if of(&r.Phases[i]) {
-			r.Phases[i].Rules = nil
+			r.Phases[i].Findings = nil
 		}
 	}
 }
@@ -122,23 +122,23 @@ func (r *Run) forgetRules(of func(*Phase) bool) {
 // spoke to one witness for a moment leaves a lost session behind, and a broken link
 // between one witness and a host an unreachable host, perhaps for days.
 func (tx Tx) suspected(c *Cluster) {
-	run := c.Current()
+	run := c.CurrentTransition()
 	if run == nil || slices.ContainsFunc(run.Phases, func(p Phase) bool { return p.Name != PhaseLastWrite }) {
 		return
 	}
 	var first *host.Signal
-	for _, sig := range []*host.Signal{tx.agreed(c, host.SignalSession), tx.agreed(c, host.SignalReach), c.Overdue} {
-		if sig != nil && sig.Since >= c.HolderSince && (first == nil || sig.Seen < first.Seen) {
+	for _, sig := range []*host.Signal{tx.agreed(c, host.SignalSession), tx.agreed(c, host.SignalReach), c.OverdueRenewal} {
+		if sig != nil && sig.Since >= c.PrimarySince && (first == nil || sig.Seen < first.Seen) {
 			first = sig
 		}
 	}
 	if first == nil {
 		return
 	}
-	tx.mark(c, len(c.Runs)-1, Phase{
+	tx.mark(c, len(c.Transitions)-1, Phase{
 		Name: "suspected", Index: first.Index,
 		Text: message.New("phase.suspected",
-			"host", c.HolderHost, "witness", first.Witness, "signal", first.Kind, "detail", first.Detail),
+			"host", c.PrimaryHost, "witness", first.Witness, "signal", first.Kind, "detail", first.Detail),
 	}, first.Seen, first.Seen)
 }
 
@@ -148,7 +148,7 @@ func (tx Tx) suspected(c *Cluster) {
 func (tx Tx) agreed(c *Cluster, kind string) *host.Signal {
 	var down []*host.Signal
 	up := 0
-	signals := tx.State.Host(c.HolderHost).Signals
+	signals := tx.State.Host(c.PrimaryHost).Signals
 	for i := range signals {
 		switch sig := &signals[i]; {
 		case sig.Kind != kind:
@@ -168,12 +168,12 @@ func (tx Tx) agreed(c *Cluster, kind string) *host.Signal {
 	return nil
 }
 
-// EndRun closes the current run and the request that started it.
-func (tx Tx) EndRun(c *Cluster, state, to string) {
-	tx.editRun(c, func(r *Run) {
+// EndTransition closes the current run and the request that started it.
+func (tx Tx) EndTransition(c *Cluster, state, to string) {
+	tx.editRun(c, func(r *Transition) {
 		other := to != "" && r.To != "" && to != r.To
-		if other && r.Kind == RunSwitchover {
-			state = RunFailed
+		if other && r.Kind == TransitionSwitchover {
+			state = TransitionFailed
 		}
 		r.State, r.NewEpoch = state, c.Epoch
 		if to != "" {
@@ -182,7 +182,7 @@ func (tx Tx) EndRun(c *Cluster, state, to string) {
 		if r.Request == 0 {
 			return
 		}
-		if state == RunCompleted && !other {
+		if state == TransitionCompleted && !other {
 			tx.endRequest(r.Request, StatusDone, "", message.New("cluster.promoted", "member", to, "cluster", c.Name, "epoch", c.Epoch))
 		} else {
 			tx.endRequest(r.Request, StatusFailed, "", message.New("request.switchover-failed", "cluster", c.Name))
@@ -195,8 +195,8 @@ const PhasePromotionFailed = "promotion-failed"
 
 // FailedPromotion returns that phase of a switchover that began after the entry index, or nil.
 func (c *Cluster) FailedPromotion(after uint64) *Phase {
-	for _, run := range c.Runs {
-		isWanted := run.ID > after && run.Kind == RunSwitchover
+	for _, run := range c.Transitions {
+		isWanted := run.ID > after && run.Kind == TransitionSwitchover
 		if phase := run.Phase(PhasePromotionFailed); isWanted && phase != nil {
 			return phase
 		}
@@ -207,28 +207,28 @@ func (c *Cluster) FailedPromotion(after uint64) *Phase {
 // FailPromotion marks the run that began the current epoch of a copied cluster as failed. The run
 // was closed when the lease was granted, but its holder has never accepted writes.
 func (tx Tx) FailPromotion(c *Cluster, text message.Message) {
-	i := slices.IndexFunc(c.Runs, func(r *Run) bool { return r.State == RunCompleted && r.NewEpoch == c.Epoch })
+	i := slices.IndexFunc(c.Transitions, func(r *Transition) bool { return r.State == TransitionCompleted && r.NewEpoch == c.Epoch })
 	if i < 0 {
 		return
 	}
-	run := *c.Runs[i]
-	run.State = RunFailed
+	run := *c.Transitions[i]
+	run.State = TransitionFailed
 	run.Phases = append(slices.Clone(run.Phases), Phase{
 		Name: PhasePromotionFailed, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxQuoted),
 	})
-	c.Runs = slices.Clone(c.Runs)
-	c.Runs[i] = &run
+	c.Transitions = slices.Clone(c.Transitions)
+	c.Transitions[i] = &run
 }
 
 // editRun changes a copy of the current run, if there is one. c is a copy.
-func (tx Tx) editRun(c *Cluster, edit func(*Run)) {
-	cur := c.Current()
+func (tx Tx) editRun(c *Cluster, edit func(*Transition)) {
+	cur := c.CurrentTransition()
 	if cur == nil {
 		return
 	}
 	run := *cur
 	edit(&run)
-	runs := append([]*Run(nil), c.Runs...)
+	runs := append([]*Transition(nil), c.Transitions...)
 	runs[len(runs)-1] = &run
-	c.Runs = runs
+	c.Transitions = runs
 }

@@ -35,19 +35,19 @@ func (c *Cluster) mayBePrimary(member, hostName string) bool {
 	if !c.Traits().SinglePrimary {
 		return true // Any node of a corosync cluster may run resources.
 	}
-	primaryUnknown := c.Epoch == 0 || c.Unheld || c.Settle != 0
-	wasPrimary := c.Holder == member || c.FormerPrimaryOn(hostName) != nil
-	return c.Guarded() && (primaryUnknown || wasPrimary)
+	primaryUnknown := c.Epoch == 0 || c.NeverHadPrimary || c.SettleUntil != 0
+	wasPrimary := c.Primary == member || c.FormerPrimaryOn(hostName) != nil
+	return c.ProtectsLeaderKey() && (primaryUnknown || wasPrimary)
 }
 
 // trackFenced records the clusters that rely on a host being off. It precedes their release.
 func (tx Tx) trackFenced(hostName string) {
-	for old, member := range tx.State.On(hostName) {
+	for old, member := range tx.State.MembersOnHost(hostName) {
 		fenced := FencedPrimary{Member: member, Host: hostName}
 		if !old.mayBePrimary(member, hostName) || slices.Contains(old.FencedPrimaries, fenced) {
 			continue
 		}
-		c := tx.CopyOf(old.Name)
+		c := tx.CopyCluster(old.Name)
 		c.FencedPrimaries = append(slices.Clone(c.FencedPrimaries), fenced)
 		tx.Put(c, false)
 	}
@@ -81,9 +81,9 @@ func (s *Registry) ReliesOnPowerOff(hostName string) bool {
 	}) != nil
 }
 
-// DoubtPowerOff calls [Tx.RefutePowerOff] if the current entry has shown that one of the host's fence
+// RefuteIfDeviceWrong calls [Tx.RefutePowerOff] if the current entry has shown that one of the host's fence
 // devices reports Off while the host is running.
-func (tx Tx) DoubtPowerOff(hostName string) {
+func (tx Tx) RefuteIfDeviceWrong(hostName string) {
 	if tx.State.Host(hostName).Grade == host.GradePerson {
 		return // A wrong device does not contradict an operator's confirmation.
 	}
@@ -106,7 +106,7 @@ func (tx Tx) RefutePowerOff(hostName string, sign message.Message) {
 // isPoweringOn reports whether Quorate may already have told a device to power the host on.
 func (s *Registry) isPoweringOn(hostName string) bool {
 	return slices.ContainsFunc(s.PendingActions(), func(a *Action) bool {
-		return a.Host == hostName && a.Kind == ActionFenceOn && !a.Revocable
+		return a.Host == hostName && a.Kind == ActionFenceOn && !a.Cancelable
 	})
 }
 
@@ -166,7 +166,7 @@ func (tx Tx) reportRunning(hostName string, sign message.Message) {
 
 // reportBlock records an event if the running host blocks a promotion.
 func (tx Tx) reportBlock(hostName string) {
-	for c := range tx.State.On(hostName) {
+	for c := range tx.State.MembersOnHost(hostName) {
 		if err := tx.State.CheckFencedHosts(c, ""); err != nil {
 			tx.Event(entry.Event{
 				Kind: "fenced-host-alive", Level: entry.LevelWarn, Cluster: c.Name, Host: hostName, Epoch: c.Epoch,
@@ -200,47 +200,47 @@ func (s *Registry) CheckFencedHosts(c *Cluster, member string) *entry.Error {
 }
 
 // explainRunning adds the finding of CheckFencedHosts to a verdict.
-func (j *Judge) explainRunning() {
-	err := j.View.State.CheckFencedHosts(j.Cluster, j.Cluster.Holder)
+func (j *Evaluator) explainRunning() {
+	err := j.View.State.CheckFencedHosts(j.Cluster, j.Cluster.Primary)
 	if err == nil {
 		return
 	}
 	// The plan shares the findings, so they are clipped before the append.
 	j.Verdict.Findings = slices.Clip(j.Verdict.Findings)
-	j.Find(err.Rule, health.No, "", err.Msg)
-	if j.Cluster.Holder == "" {
-		j.Settle(err.Rule, "%s", err.Msg)
+	j.AddFinding(err.Rule, health.No, "", err.Msg)
+	if j.Cluster.Primary == "" {
+		j.Conclude(err.Rule, "%s", err.Msg)
 	}
 }
 
 // blockedHealth returns the health of a cluster whose promotions CheckFencedHosts blocks.
 func (v View) blockedHealth(c *Cluster) (h health.Health, blocked bool) {
-	err := v.State.CheckFencedHosts(c, c.Holder)
+	err := v.State.CheckFencedHosts(c, c.Primary)
 	if err == nil {
 		return h, false
 	}
 	cause := health.CauseNoCandidate
-	if c.Lost() {
+	if c.LacksLivePrimary() {
 		cause = health.CauseHeld
 	}
 	return health.Of(c.Name, cause, "", "%s", err.Msg), true
 }
 
 // adviseRunning adds the steps that end the block, and reports whether there is one.
-func (w *Guide) adviseRunning() bool {
-	f := w.State.runningFenced(w.Cluster, w.Cluster.Holder)
+func (w *RemediationBuilder) adviseRunning() bool {
+	f := w.State.runningFenced(w.Cluster, w.Cluster.Primary)
 	if f == nil {
 		return false
 	}
-	w.Miss(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
-	w.Add(fmt.Sprintf("stop the service on %s, then let %s rejoin as a replica. The failover continues after that member has rejoined",
+	w.AddIneligible(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
+	w.AddStep(fmt.Sprintf("stop the service on %s, then let %s rejoin as a replica. The failover continues after that member has rejoined",
 		f.Host, f.Member), "", "")
 	if len(w.State.Fencers(f.Host)) > 0 {
-		w.Add("or power the host off with a fence device that works:", "",
+		w.AddStep("or power the host off with a fence device that works:", "",
 			"witnessctl fence off "+f.Host+" --reason 'it is running after it was fenced'")
 	}
-	w.Add("or verify that the service is stopped and cannot start, and only then confirm this:", "",
+	w.AddStep("or verify that the service is stopped and cannot start, and only then confirm this:", "",
 		"witnessctl fence confirm-off "+f.Host+" --reason 'verified that it is off'")
-	w.Do = append(w.Do, host.RightDevice(f.Host, w.State.Misled(f.Host)...)...)
+	w.NextSteps = append(w.NextSteps, host.RightDevice(f.Host, w.State.Misled(f.Host)...)...)
 	return true
 }

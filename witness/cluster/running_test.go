@@ -19,7 +19,7 @@ type fencedDemo struct{ *memlog.Log }
 func losePrimary(t *testing.T) fencedDemo {
 	d := fencedDemo{memlog.Start(t)}
 	d.Restarts = true
-	d.Patroni(t, cluster.FastOff)
+	d.Patroni(t, cluster.FastFailoverOff)
 	cfg := d.Config()
 	cfg.Devices = append(cfg.Devices, host.Device{Name: "pdu", Driver: "fake"})
 	cfg.Hosts[0].Fence = []host.FenceStep{{Level: 1, Device: "bmc"}, {Level: 2, Device: "pdu"}}
@@ -36,10 +36,10 @@ func (d fencedDemo) observe(item host.Observation) {
 // execute takes the next decision, and lets a device confirm it if it needs one.
 func (d fencedDemo) execute(device string) {
 	d.T.Helper()
-	d.Must(cluster.PlanCmd{Plan: *witness.Decide(d.View())})
+	d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 	for _, a := range d.State().PendingActions() {
-		d.Must(cluster.Finished{
-			Action: a.ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved,
+		d.Must(cluster.ActionResult{
+			Action: a.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved,
 			Paths: []host.Observation{{Host: a.Host, Kind: host.SignalFence, Device: device}},
 		})
 	}
@@ -145,10 +145,10 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 				t.Errorf("the confirmation is %s", r.Status)
 			}
 		} else {
-			d.Must(cluster.PlanCmd{Plan: *witness.Decide(d.View())})
+			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 			d.answerProbe("h1")
-			late := d.State().PoweringOff("h1")
-			d.Must(cluster.Finished{Action: late.ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+			late := d.State().PendingPowerOff("h1")
+			d.Must(cluster.ActionResult{Action: late.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
 		}
 		d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 	}
@@ -195,9 +195,9 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 			d.Must(cluster.RequestCmd{Request: cluster.Request{
 				Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "a test",
 			}})
-			d.Must(cluster.PlanCmd{Plan: *witness.Decide(d.View())})
-			d.Must(cluster.Finished{
-				Action: d.State().PoweringOff("h1").ID, Executor: "w1", Outcome: cluster.Unknown, Grade: host.GradeUnknown,
+			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
+			d.Must(cluster.ActionResult{
+				Action: d.State().PendingPowerOff("h1").ID, Executor: "w1", Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown,
 				Paths: []host.Observation{{Host: "h1", Kind: host.SignalPower, Device: "bmc", Down: true, Detail: "it answers"}},
 			})
 		},

@@ -8,8 +8,8 @@ import (
 
 // What the room of access asks, to know whether something lies within the scope of a role.
 
-// PlaceOf returns the tier of a cluster, and the site that all its hosts are at, or "".
-func (s *Registry) PlaceOf(name string) (tier, site string, declared bool) {
+// TierAndSite returns the tier of a cluster, and the site that all its hosts are at, or "".
+func (s *Registry) TierAndSite(name string) (tier, site string, declared bool) {
 	c := s.Config.Cluster(name)
 	if c == nil {
 		return "", "", false
@@ -27,13 +27,13 @@ func (s *Registry) PrefixOf(name string) (prefix string, declared bool) {
 	return textutil.Either(s.declaredBelow(own), "", own), false
 }
 
-// Running returns the declared clusters by name, and after them the undeclared ones whose keys PrefixOf finds.
-func (s *Registry) Running() []string {
+// ActiveClusterNames returns the declared clusters by name, and after them the undeclared ones whose keys PrefixOf finds.
+func (s *Registry) ActiveClusterNames() []string {
 	var open []string
 	for name := range s.clusters.All() {
 		open = append(open, name)
 	}
-	for _, u := range s.Undeclared() {
+	for _, u := range s.UnconfiguredClusters() {
 		if spec := (&ClusterSpec{Name: u.Scope}); u.keeps(spec.Prefix()) && !slices.Contains(open, u.Scope) {
 			open = append(open, u.Scope)
 		}

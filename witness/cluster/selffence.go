@@ -11,10 +11,10 @@ type SelfFencer interface {
 	// CheckSelfFenced returns an error unless the state shows that the member has fenced itself.
 	CheckSelfFenced(s *Registry, c *Cluster, member string) *entry.Error
 	// RecordSelfFenced records that conclusion. c is not a copy.
-	RecordSelfFenced(tx Tx, c *Cluster, member string, p *Plan)
+	RecordSelfFenced(tx Tx, c *Cluster, member string, p *Decision)
 }
 
-func checkSelfFenced(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
+func checkSelfFenced(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error {
 	if c == nil || p.Request != 0 || len(p.Actions) != 1 {
 		return entry.Unsafe("the Raft leader's decision is invalid. Recording a watchdog reset must be its only action")
 	}

@@ -10,8 +10,8 @@ import (
 
 // What follows writes the keys for members that do not speak etcd. Their kind has judged it: the guard is not asked.
 
-// BeginSession makes a lease of ttl seconds, and the key of a member with it. It sets Err if the id is taken.
-func (tx Tx) BeginSession(c *Cluster, member string, id, ttl int64) {
+// StartSession makes a lease of ttl seconds, and the key of a member with it. It sets Err if the id is taken.
+func (tx Tx) StartSession(c *Cluster, member string, id, ttl int64) {
 	if tx.leaseGrant(LeaseGrant{ID: id, TTL: ttl, Owner: "lease " + c.Name}); tx.Err == nil {
 		tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "members/" + member), Lease: id}), Release{})
 		tx.trimHistory()
@@ -25,15 +25,15 @@ func (tx Tx) EndSession(id int64) {
 	}
 }
 
-// Grant begins the next epoch of a vacant cluster.
-func (tx Tx) Grant(c *Cluster, member string, id int64) {
+// Promote begins the next epoch of a vacant cluster.
+func (tx Tx) Promote(c *Cluster, member string, id int64) {
 	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "leader"), Value: []byte(member), Lease: id}), Release{})
 }
 
-// GiveUp ends an epoch on the word of its holder, which is as good after the death of its lease as before.
+// StepDown ends an epoch on the word of its holder, which is as good after the death of its lease as before.
 // failed says that the holder stepped down because of a failure, which why then describes.
-func (tx Tx) GiveUp(c *Cluster, why string, failed bool) {
-	how := Release{Grade: host.GradeClean, By: c.Holder, Reason: message.Text(why), Failed: failed}
+func (tx Tx) StepDown(c *Cluster, why string, failed bool) {
+	how := Release{Evidence: host.GradeClean, By: c.Primary, Reason: message.Text(why), Failed: failed}
 	if c.PendingFence != nil {
 		tx.release(c.Name, how)
 	} else {
@@ -41,26 +41,26 @@ func (tx Tx) GiveUp(c *Cluster, why string, failed bool) {
 	}
 }
 
-// MayReinstate reports whether the lease of a primary has expired and no power-off has been tried.
-func (s *Registry) MayReinstate(c *Cluster) bool {
+// CanReinstate reports whether the lease of a primary has expired and no power-off has been tried.
+func (s *Registry) CanReinstate(c *Cluster) bool {
 	pending := c.PendingFence
 	if pending == nil || pending.Cause != causeExpired {
 		return false
 	}
-	return pending.Attempts == 0 && s.PoweringOff(pending.Host) == nil
+	return pending.Attempts == 0 && s.PendingPowerOff(pending.Host) == nil
 }
 
 // Reinstate gives the expired lease of a copied cluster a full TTL, in the same epoch.
 func (tx Tx) Reinstate(c *Cluster) {
 	tx.reinstate(c)
-	c.Overdue = nil
+	c.OverdueRenewal = nil
 	tx.Put(c, true)
 }
 
-// Writable notes in the last run of a copied cluster that its holder says that it takes writes.
-func (tx Tx) Writable(c *Cluster) {
+// RecordWritable notes in the last run of a copied cluster that its holder says that it takes writes.
+func (tx Tx) RecordWritable(c *Cluster) {
 	now := tx.State.Elapsed()
-	tx.writable(c, WritesSeen{Epoch: c.Epoch, Member: c.Holder, After: now, Before: now})
+	tx.writable(c, WriteObservation{Epoch: c.Epoch, Member: c.Primary, After: now, Before: now})
 }
 
 // PutKey writes a key below the prefix of a cluster in the witnesses' own name.

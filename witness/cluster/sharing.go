@@ -24,13 +24,13 @@ func (s *Registry) place(c *ClusterSpec) {
 			s.Placed[m.Host] = ref
 		}
 	}
-	if c.Group != "" {
-		s.groups[c.Group] = append(s.groups[c.Group], c.Name)
+	if c.ColocationGroup != "" {
+		s.groups[c.ColocationGroup] = append(s.groups[c.ColocationGroup], c.Name)
 	}
 }
 
-// On returns each cluster that has a member on a host, as it is when its turn comes, and that member.
-func (s *Registry) On(name string) iter.Seq2[*Cluster, string] {
+// MembersOnHost returns each cluster that has a member on a host, as it is when its turn comes, and that member.
+func (s *Registry) MembersOnHost(name string) iter.Seq2[*Cluster, string] {
 	return func(yield func(*Cluster, string) bool) {
 		if first, ok := s.Placed[name]; !ok || !yield(s.Cluster(first.Cluster), first.Member) {
 			return
@@ -45,7 +45,7 @@ func (s *Registry) On(name string) iter.Seq2[*Cluster, string] {
 
 // firstOn returns the first cluster on a host of which something is so, or nil.
 func (s *Registry) firstOn(host string, is func(c *Cluster, member string) bool) *Cluster {
-	for c, member := range s.On(host) {
+	for c, member := range s.MembersOnHost(host) {
 		if is(c, member) {
 			return c
 		}
@@ -56,10 +56,10 @@ func (s *Registry) firstOn(host string, is func(c *Cluster, member string) bool)
 // ClusterCount returns the number of declared clusters.
 func (s *Registry) ClusterCount() int { return s.clusters.Len() }
 
-// Group returns the clusters that belong together with one, itself among them.
-func (s *Registry) Group(c *Cluster) []*Cluster {
+// ColocationGroup returns the clusters that belong together with one, itself among them.
+func (s *Registry) ColocationGroup(c *Cluster) []*Cluster {
 	all := []*Cluster{c}
-	for _, name := range s.groups[c.Spec.Group] {
+	for _, name := range s.groups[c.Spec.ColocationGroup] {
 		if other := s.Cluster(name); name != c.Name && other != nil {
 			all = append(all, other)
 		}
@@ -67,8 +67,8 @@ func (s *Registry) Group(c *Cluster) []*Cluster {
 	return all
 }
 
-// PoweringOff returns the pending power-off of a host, or nil.
-func (s *Registry) PoweringOff(host string) *Action {
+// PendingPowerOff returns the pending power-off of a host, or nil.
+func (s *Registry) PendingPowerOff(host string) *Action {
 	for id := range s.pendingActions.All() {
 		if a := s.Action(id); a.Host == host && a.Kind == ActionFenceOff {
 			return a
@@ -93,7 +93,7 @@ func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 			case o == c || !shares(o) || !shares(c):
 				v.Add(at, "host %q already belongs to cluster %q. Fencing it for one cluster would also stop the other",
 					m.Host, o.Name)
-			case o.Tier != c.Tier || o.Approval != c.Approval || o.ApprovalTime != c.ApprovalTime || o.FenceLimit != c.FenceLimit || o.FenceWindow != c.FenceWindow || !slices.Equal(o.Unlock, c.Unlock):
+			case o.Tier != c.Tier || o.Approval != c.Approval || o.ApprovalTimeout != c.ApprovalTimeout || o.FenceLimit != c.FenceLimit || o.FenceWindow != c.FenceWindow || !slices.Equal(o.AcceptedEvidence, c.AcceptedEvidence):
 				v.Add(at, "clusters %q and %q share host %q, so they need the same fencing policy. "+
 					"Give them the same `tier`, `approval`, `approval_timeout`, `fence_limit`, `fence_window` and `accepted_evidence`", o.Name, c.Name, m.Host)
 			case len(before) == maxShared:

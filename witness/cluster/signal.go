@@ -10,18 +10,18 @@ import (
 // Only the leader says so, as only it hears renewals. That is one kind of signal, and never enough by itself.
 func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 	c := tx.State.Cluster(item.Cluster)
-	if c == nil || c.Holder == "" || item.Down == (c.Overdue != nil) {
+	if c == nil || c.Primary == "" || item.Down == (c.OverdueRenewal != nil) {
 		return
 	}
-	c = tx.CopyOf(item.Cluster)
-	c.Overdue = nil
+	c = tx.CopyCluster(item.Cluster)
+	c.OverdueRenewal = nil
 	if item.Down {
-		c.Overdue = &host.Signal{Kind: host.SignalRenewal, Witness: from, Down: true, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, Seen: tx.Seen(item)}
+		c.OverdueRenewal = &host.Signal{Kind: host.SignalRenewal, Witness: from, Down: true, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, Seen: tx.Seen(item)}
 	} else {
 		c.DryRunEntry = 0
 	}
 	tx.Event(entry.Event{
-		Kind: "signal", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Kind: "signal", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Message: host.SignalText(from, item),
 	})
 	tx.Put(c, true)
@@ -41,9 +41,9 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 	if !ok {
 		return
 	}
-	c := tx.CopyOf(ref.Cluster)
+	c := tx.CopyCluster(ref.Cluster)
 	if edge && item.Kind != host.SignalDeaf { // that is said of all hosts at once
-		if !item.Down && c.Holder == ref.Member {
+		if !item.Down && c.Primary == ref.Member {
 			c.DryRunEntry = 0
 		}
 		tx.Event(entry.Event{
@@ -57,10 +57,10 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 	}
 	// The other leases on a shared host can fail over fast too.
 	for _, other := range tx.State.shared[item.Host] {
-		if tx.State.Cluster(other.Cluster).Holder != other.Member {
+		if tx.State.Cluster(other.Cluster).Primary != other.Member {
 			continue
 		}
-		c := tx.CopyOf(other.Cluster)
+		c := tx.CopyCluster(other.Cluster)
 		if !item.Down {
 			c.DryRunEntry = 0
 		}
@@ -73,15 +73,15 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 // missing. How many witnesses make a majority is for Decide to know.
 func suspected(s *Registry, c *Cluster) bool {
 	reach, session := 0, false
-	signals := s.Host(c.HolderHost).Signals
+	signals := s.Host(c.PrimaryHost).Signals
 	for i := range signals {
 		sig := &signals[i]
 		switch {
-		case sig.Kind == host.SignalReach && sig.Counts(s.Term, s.Now, c.HolderSince):
+		case sig.Kind == host.SignalReach && sig.Counts(s.Term, s.Now, c.PrimarySince):
 			reach++
 		case sig.Kind == host.SignalSession && sig.Counts(s.Term, s.Now, 0):
 			session = true
 		}
 	}
-	return reach >= 2 && (session || c.Overdue != nil)
+	return reach >= 2 && (session || c.OverdueRenewal != nil)
 }

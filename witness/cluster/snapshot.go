@@ -22,7 +22,7 @@ type LeaseGrantedAt struct {
 }
 
 // Save returns what a snapshot keeps beside the key space.
-func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []LeaseGrantedAt, []RemainingTTL) {
+func (s *Registry) Save() ([]*Cluster, []*RemovedCluster, []*Action, []*Request, []LeaseGrantedAt, []RemainingTTL) {
 	var births []LeaseGrantedAt
 	for id, index := range s.grantedAt.All() {
 		releasing, _ := s.releasing.Get(id)
@@ -32,7 +32,7 @@ func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []Leas
 }
 
 // Load takes back what Save returned. The hosts must be there.
-func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Action, requests []*Request, births []LeaseGrantedAt, rests []RemainingTTL) error {
+func (s *Registry) Load(clusters []*Cluster, retired []*RemovedCluster, actions []*Action, requests []*Request, births []LeaseGrantedAt, rests []RemainingTTL) error {
 	for _, c := range clusters {
 		if c == nil || s.Config.Cluster(c.Name) == nil {
 			return fmt.Errorf("the snapshot contains a cluster that is not configured")
@@ -40,10 +40,10 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 		c.Spec = s.Config.Cluster(c.Name)
 		c.kind = s.Kinds.Of(c.Spec)
 		var own json.RawMessage
-		if raw, ok := c.Own.(*json.RawMessage); ok {
+		if raw, ok := c.KindState.(*json.RawMessage); ok {
 			own = *raw
 		}
-		if c.Own = nil; !c.kind.Load(c, own) {
+		if c.KindState = nil; !c.kind.Load(c, own) {
 			return fmt.Errorf("the stored state of cluster %s does not match its kind", c.Name)
 		}
 		s.clusters = s.clusters.Set(c.Name, c)
@@ -51,12 +51,12 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 	}
 	// The lists of what is open are not stored: they follow from the rest.
 	for _, a := range actions {
-		if a != nil && a.Outcome == Pending {
+		if a != nil && a.Outcome == OutcomePending {
 			s.pendingActions = s.pendingActions.Set(a.ID, struct{}{})
 		}
 	}
 	for _, r := range requests {
-		if r != nil && r.Open() {
+		if r != nil && r.IsOpen() {
 			s.openRequests = s.openRequests.Set(r.ID, struct{}{})
 		}
 	}
@@ -72,7 +72,7 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 	return cmp.Or(
 		entry.Fill(&s.actions, "action", actions, func(a *Action) string { return a.ID }),
 		entry.Fill(&s.requests, "request", requests, func(r *Request) uint64 { return r.ID }),
-		entry.Fill(&s.retired, "removed cluster", retired, func(r *Retired) string { return r.Name }),
+		entry.Fill(&s.retired, "removed cluster", retired, func(r *RemovedCluster) string { return r.Name }),
 	)
 }
 
@@ -103,7 +103,7 @@ func (tx Tx) forgetOrders() {
 	for _, act := range tx.State.PendingActions() {
 		next := *act
 		next.EndedWall = tx.State.Wall
-		next.Outcome, next.Grade, next.Reason, next.Ended, next.Revocable = Unknown, host.GradeUnknown, why, tx.State.Now, false
+		next.Outcome, next.EvidenceKind, next.Reason, next.EndedAt, next.Cancelable = OutcomeUnknown, host.GradeUnknown, why, tx.State.Now, false
 		tx.State.actions = tx.State.actions.Set(next.ID, &next)
 		tx.State.pendingActions = tx.State.pendingActions.Delete(next.ID)
 	}
@@ -117,29 +117,29 @@ func (tx Tx) forgetOrders() {
 // was in sync, who took part in failsafe mode. Whoever leads writes them anew; old
 // ones would keep the best replica from taking over, or move the primary.
 func (s *Registry) stale(key string) bool {
-	name, rest := s.Bound(key)
+	name, rest := s.ClusterOfKey(key)
 	return name != "" && (rest == "failover" || rest == "sync" || rest == "failsafe" || rest == "leader" || strings.HasPrefix(rest, "members/"))
 }
 
 // vacate makes a cluster that nobody holds, under an epoch that nobody has seen.
 func (tx Tx) vacate(c *Cluster, from string) {
-	if run := c.Current(); run != nil {
-		tx.Phase(c, "restored", message.New("release.restored", "source", from))
-		tx.editRun(c, func(r *Run) { r.State = RunFailed })
+	if run := c.CurrentTransition(); run != nil {
+		tx.AddPhase(c, "restored", message.New("release.restored", "source", from))
+		tx.editRun(c, func(r *Transition) { r.State = TransitionFailed })
 	}
 	c.Epoch, c.Version = tx.Entry.Index, tx.Entry.Index
-	c.Release = &Release{Epoch: c.Epoch, Member: c.Holder, Grade: host.GradeRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.restored", "source", from)}
-	if c.Holder != "" {
-		c.Last = c.Holder
+	c.LastRelease = &Release{Epoch: c.Epoch, Member: c.Primary, Evidence: host.GradeRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.restored", "source", from)}
+	if c.Primary != "" {
+		c.LastPrimary = c.Primary
 	}
-	c.Holder, c.HolderHost, c.HolderLease, c.HolderSince = "", "", 0, 0
-	c.PendingFence, c.Overdue, c.DryRunEntry, c.Members = nil, nil, 0, nil
-	c.Unfenced = nil
+	c.Primary, c.PrimaryHost, c.PrimaryLease, c.PrimarySince = "", "", 0, 0
+	c.PendingFence, c.OverdueRenewal, c.DryRunEntry, c.Members = nil, nil, 0, nil
+	c.FormerPrimaries = nil
 	c.kind.Restore(tx, c)
 }
 
-// Highest returns the highest revision or epoch.
-func (s *Registry) Highest() uint64 {
+// HighestRevisionOrEpoch returns the highest revision or epoch.
+func (s *Registry) HighestRevisionOrEpoch() uint64 {
 	top := uint64(s.KV.Revision())
 	for _, c := range s.clusters.All() {
 		top = max(top, c.Epoch)

@@ -13,10 +13,10 @@ import (
 // RuleSpare ends an order for a spare that is none any more.
 const RuleSpare = "fence.spare"
 
-// NoSpare says what a host holds, or may hold; "" if surely nothing.
-func (s *Registry) NoSpare(host string) message.Message {
-	for c, member := range s.On(host) {
-		if !c.Traits().SinglePrimary || c.Holder == member || c.Holder == "" {
+// NotSpareReason says what a host holds, or may hold; "" if surely nothing.
+func (s *Registry) NotSpareReason(host string) message.Message {
+	for c, member := range s.MembersOnHost(host) {
+		if !c.Traits().SinglePrimary || c.Primary == member || c.Primary == "" {
 			return message.New("request.no-spare", "host", host, "cluster", c.Name)
 		}
 	}
@@ -26,8 +26,8 @@ func (s *Registry) NoSpare(host string) message.Message {
 // checkNotPoweringOff refuses to promote a member whose host is being powered off on request. The
 // request was checked while the member was a standby, and can no longer be withdrawn.
 func (s *Registry) checkNotPoweringOff(member, host string) *entry.Error {
-	a := s.PoweringOff(host)
-	if a != nil && slices.ContainsFunc(s.waitingFor(a.ID), func(r *Request) bool { return r.Begun }) {
+	a := s.PendingPowerOff(host)
+	if a != nil && slices.ContainsFunc(s.waitingFor(a.ID), func(r *Request) bool { return r.Started }) {
 		return entry.Refuse("promotion.fenced", message.New("promotion.powering-off", "member", member, "host", host))
 	}
 	return nil

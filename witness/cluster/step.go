@@ -9,30 +9,30 @@ import (
 
 // What the steps of a recovery plan do here, within their own entry.
 
-// Order places a request in somebody's name, and returns its id. It is judged like any other. One entry has room for one.
-func (tx Tx) Order(r Request, who entry.Attribution) (id uint64, err *entry.Error) {
+// SubmitRequest places a request in somebody's name, and returns its id. It is judged like any other. One entry has room for one.
+func (tx Tx) SubmitRequest(r Request, who entry.Attribution) (id uint64, err *entry.Error) {
 	before := tx.Who
 	tx.Who, tx.ID = &who, 0
-	tx.request(RequestCmd{Request: r, Arrived: max(tx.State.Elapsed(), 1)})
+	tx.request(RequestCmd{Request: r, ArrivedAt: max(tx.State.Elapsed(), 1)})
 	id, err = tx.ID, tx.Err
 	tx.Who, tx.Err = before, nil
 	return id, err
 }
 
-// Withdraw takes a request back, unless it is begun or over.
-func (tx Tx) Withdraw(id uint64, why message.Message) {
+// CancelRequest takes a request back, unless it is begun or over.
+func (tx Tx) CancelRequest(id uint64, why message.Message) {
 	if r := tx.State.Request(id); r != nil && r.Effect() == api.EffectPending {
-		tx.withdraw(r, RuleCancelled, why)
+		tx.withdraw(r, RuleCanceled, why)
 	}
 }
 
-// PrepareFor lowers the TTL of a cluster's names, or raises it again. What somebody else has prepared stays.
-func (tx Tx) PrepareFor(c *Cluster, by, reason string, low bool) {
+// SetLowTTL lowers the TTL of a cluster's names, or raises it again. What somebody else has prepared stays.
+func (tx Tx) SetLowTTL(c *Cluster, by, reason string, low bool) {
 	switch {
-	case low && c.Prepared == nil:
+	case low && c.PreparedChange == nil:
 		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: textutil.Short(reason), Wall: tx.State.Wall}
 		tx.setPrepared(c, &f, entry.LevelInfo, message.New("dns.prepared-by-plan", "by", by, "reason", f.Reason))
-	case !low && c.Prepared != nil && c.Prepared.By == by:
+	case !low && c.PreparedChange != nil && c.PreparedChange.By == by:
 		tx.setPrepared(c, nil, entry.LevelInfo, message.New("dns.preparation-cleared-by-plan", "by", by))
 	}
 }

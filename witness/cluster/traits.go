@@ -51,11 +51,11 @@ type ExternalSwitchovers interface {
 }
 
 // SwitchoverRequested reports whether the members have a request for a switchover, now or later.
-func (c *Cluster) SwitchoverRequested() bool { return c.Switching(math.MaxInt64) }
+func (c *Cluster) SwitchoverRequested() bool { return c.IsSwitchoverDue(math.MaxInt64) }
 
-// Switching reports whether the members have a request for a switchover that is due at the given
+// IsSwitchoverDue reports whether the members have a request for a switchover that is due at the given
 // time, in Unix milliseconds. No failover depends on the result.
-func (c *Cluster) Switching(wall int64) bool {
+func (c *Cluster) IsSwitchoverDue(wall int64) bool {
 	kind, ok := c.kind.(ExternalSwitchovers)
 	if !ok {
 		return false
@@ -87,8 +87,8 @@ func (c *Cluster) Identity(member string, now entry.Time) Identity {
 	if kind, ok := c.kind.(IdentityTracker); ok {
 		return kind.Identity(c, member, now)
 	}
-	if member == c.Holder {
-		return Identity{Address: c.HolderAddress}
+	if member == c.Primary {
+		return Identity{Address: c.PrimaryAddress}
 	}
 	return Identity{}
 }

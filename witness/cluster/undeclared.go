@@ -13,22 +13,22 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Undeclared is a Patroni cluster that keeps its keys here and stands in no
+// UnconfiguredCluster is a Patroni cluster that keeps its keys here and stands in no
 // configuration. The witnesses are a plain etcd for it: no DNS names, nobody is
 // powered off, and nothing but Patroni keeps two primaries apart.
-type Undeclared struct {
+type UnconfiguredCluster struct {
 	Namespace, Scope string // Patroni's
 	Leader           string // the member that holds the leader key
-	API              string // URL of its REST API, if it says one
+	APIURL           string // URL of its REST API, if it says one
 }
 
 // maxUndeclared bounds how many are looked for: the keys may be anybody's.
 const maxUndeclared = 100
 
-// Undeclared returns the undeclared clusters that have a leader, in the order of
+// UnconfiguredClusters returns the undeclared clusters that have a leader, in the order of
 // their keys, up to a hundred.
-func (s *Registry) Undeclared() []Undeclared {
-	var out []Undeclared
+func (s *Registry) UnconfiguredClusters() []UnconfiguredCluster {
+	var out []UnconfiguredCluster
 	for from, hops := "/", 0; hops < 10*maxUndeclared && len(out) < maxUndeclared; hops++ {
 		res, err := s.KV.Range(kv.RangeRequest{Key: []byte(from), RangeEnd: []byte("0"), Limit: 1, KeysOnly: true}) // "0" follows "/"
 		if err != nil || len(res.KVs) == 0 {
@@ -44,7 +44,7 @@ func (s *Registry) Undeclared() []Undeclared {
 		leader := s.KV.Get(prefix + "leader")
 		if leader != nil && len(leader.Value) > 0 && s.unbound(prefix) {
 			u := undeclared(parts, leader)
-			u.API = patroniAPI(s.KV.Get(prefix + "members/" + string(leader.Value)))
+			u.APIURL = patroniAPI(s.KV.Get(prefix + "members/" + string(leader.Value)))
 			out = append(out, u)
 		}
 		from = kv.PrefixEnd(prefix)
@@ -74,33 +74,35 @@ func patroniAPI(member *kv.KeyValue) string {
 	return u.Scheme + "://" + u.Host
 }
 
-// Do is what ends it.
-func (u Undeclared) Do() []api.Remedy {
+// NextSteps is what ends it.
+func (u UnconfiguredCluster) NextSteps() []api.Remedy {
 	return []api.Remedy{{
 		Text: "add the cluster to the configuration, using the REST API of any of its members:",
-		Run:  "witnessctl cluster adopt " + textutil.OrName(u.API, "http://HOST:8008"),
+		Run:  "witnessctl cluster adopt " + textutil.OrName(u.APIURL, "http://HOST:8008"),
 	}}
 }
 
 // undeclared reads a leader key and the parts of its name. Nobody has checked how
 // long they are.
-func undeclared(parts []string, leader *kv.KeyValue) Undeclared {
-	return Undeclared{Namespace: textutil.Short(parts[1]), Scope: textutil.Short(parts[2]), Leader: textutil.Short(string(leader.Value))}
+func undeclared(parts []string, leader *kv.KeyValue) UnconfiguredCluster {
+	return UnconfiguredCluster{Namespace: textutil.Short(parts[1]), Scope: textutil.Short(parts[2]), Leader: textutil.Short(string(leader.Value))}
 }
 
 // unbound says whether no declared cluster has keys below prefix.
 func (s *Registry) unbound(prefix string) bool {
-	name, _ := s.Bound(prefix + "leader")
+	name, _ := s.ClusterOfKey(prefix + "leader")
 	return name == ""
 }
 
 // keeps says whether the keys of the cluster are those below prefix.
-func (u Undeclared) keeps(prefix string) bool { return prefix == "/"+u.Namespace+"/"+u.Scope+"/" }
+func (u UnconfiguredCluster) keeps(prefix string) bool {
+	return prefix == "/"+u.Namespace+"/"+u.Scope+"/"
+}
 
 // String says what is wrong, and what to do about it.
-func (u Undeclared) String() string { return u.message().String() }
+func (u UnconfiguredCluster) String() string { return u.message().String() }
 
-func (u Undeclared) message() message.Message {
+func (u UnconfiguredCluster) message() message.Message {
 	return message.New("cluster.not-configured",
 		"member", u.Leader, "scope", u.Scope, "namespace", u.Namespace)
 }

@@ -27,8 +27,8 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		c := &list[i]
 		p := fmt.Sprintf("clusters[%d]", i)
 		v.Name(seen, p+".name", c.Name, "cluster")
-		v.Answers(p+".primary_dns_policy", &c.PrimaryAnswers, "last-good")
-		replicas := c.ReplicaAnswers
+		v.Answers(p+".primary_dns_policy", &c.PrimaryDNSPolicy, "last-good")
+		replicas := c.ReplicaDNSPolicy
 		if replicas.WhenEmpty == "last-good" {
 			v.Add(p+".replica_dns_policy.when_empty",
 				"`last-good` is not supported for replicas. The witnesses do not record which replicas were healthy. "+
@@ -47,10 +47,10 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 	validateSharing(v, list, kinds)
 }
 
-// ValidateOrders checks the policies of fence orders.
-func ValidateOrders(v *host.Validator, p string, c *ClusterSpec) {
+// ValidateRequestPolicy checks the policies of fence orders.
+func ValidateRequestPolicy(v *host.Validator, p string, c *ClusterSpec) {
 	v.OneOf(p+".approval", c.Approval, "", ApprovalNone, ApprovalOverrides, ApprovalTwoPerson)
-	for name, n := range map[string]int64{"fence_limit": int64(c.FenceLimit), "fence_window": int64(c.FenceWindow), "approval_timeout": int64(c.ApprovalTime)} {
+	for name, n := range map[string]int64{"fence_limit": int64(c.FenceLimit), "fence_window": int64(c.FenceWindow), "approval_timeout": int64(c.ApprovalTimeout)} {
 		if n < 0 {
 			v.Add(p+"."+name, "%s of cluster %q must not be negative", name, c.Name)
 		}
@@ -134,8 +134,8 @@ func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) 
 	}
 }
 
-// Meaningless reports settings that mean nothing for the kind of a cluster.
-func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]string) {
+// RejectInapplicable reports settings that mean nothing for the kind of a cluster.
+func RejectInapplicable(v *host.Validator, p string, c *ClusterSpec, set map[string]string) {
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] != "" {
 			v.Add(p+"."+key, "%s does not apply to a cluster of kind %s", key, c.Kind)
@@ -143,10 +143,10 @@ func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]str
 	}
 }
 
-// ValidateUnlock checks which evidence a cluster accepts.
-func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec, traits Traits) {
+// ValidateAcceptedEvidence checks which evidence a cluster accepts.
+func ValidateAcceptedEvidence(v *host.Validator, p string, c *ClusterSpec, traits Traits) {
 	seen := map[host.Grade]bool{}
-	for i, g := range c.Unlock {
+	for i, g := range c.AcceptedEvidence {
 		at := fmt.Sprintf("%s.accepted_evidence[%d]", p, i)
 		switch {
 		case !slices.Contains(unlockable, g):
@@ -158,14 +158,14 @@ func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec, traits Traits) 
 		}
 		seen[g] = true
 	}
-	if len(c.Unlock) == 0 {
+	if len(c.AcceptedEvidence) == 0 {
 		return
 	}
 	if c.Fencing == FencingNone {
 		v.Add(p+".accepted_evidence", "`accepted_evidence` has no effect, because cluster %q has `fencing: none`. Remove `accepted_evidence`", c.Name)
 	}
 	byPowerOff := seen[host.GradeObserved] || seen[host.GradeFeeds]
-	withoutPowerOff := seen[host.GradeSelf] || seen[host.GradeSync] || c.Assumes()
+	withoutPowerOff := seen[host.GradeSelf] || seen[host.GradeSync] || c.AllowsAssumption()
 	switch {
 	case withoutPowerOff:
 	case c.Fencing == FencingSelf:
@@ -183,21 +183,21 @@ func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec, traits Traits) 
 
 // ValidateTimedEvidence checks on_unconfirmed_fencing and self_fencing_margin of a Patroni or lease cluster.
 func ValidateTimedEvidence(v *host.Validator, p string, c *ClusterSpec) {
-	if c.OnUnproven == "release-after" {
+	if c.OnUnconfirmedFencing == "release-after" {
 		v.Add(p+".on_unconfirmed_fencing",
 			"`release-after` is not supported, because a delay does not show that the primary has stopped. "+
 				"Remove `on_unconfirmed_fencing` to rely on a watchdog or synchronous replication, "+
-				"or set it to `%s` to accept the risk of split-brain", UnprovenLeaseExpiry)
+				"or set it to `%s` to accept the risk of split-brain", UnconfirmedLeaseExpiry)
 		return
 	}
-	v.OneOf(p+".on_unconfirmed_fencing", c.OnUnproven, "", UnprovenHold, UnprovenLeaseExpiry)
-	delay := time.Duration(c.ReleaseAfter)
+	v.OneOf(p+".on_unconfirmed_fencing", c.OnUnconfirmedFencing, "", UnconfirmedBlock, UnconfirmedLeaseExpiry)
+	delay := time.Duration(c.SelfFencingMargin)
 	if delay < 0 || delay > time.Hour {
 		v.Add(p+".self_fencing_margin", "self_fencing_margin of cluster %q must be between 0s and 1h", c.Name)
 	}
-	usesTime := c.Assumes() || c.Unlocks(host.GradeSelf)
+	usesTime := c.AllowsAssumption() || c.AcceptsEvidence(host.GradeSelf)
 	switch {
-	case c.Fencing == FencingNone && (c.Assumes() || delay != 0):
+	case c.Fencing == FencingNone && (c.AllowsAssumption() || delay != 0):
 		v.Add(p+".fencing", "cluster %q has `fencing: none`, so it fails over as soon as its lease expires. "+
 			"Remove `on_unconfirmed_fencing`, `self_fencing` and `self_fencing_margin`, which have no effect", c.Name)
 	case delay != 0 && !usesTime:
@@ -205,7 +205,7 @@ func ValidateTimedEvidence(v *host.Validator, p string, c *ClusterSpec) {
 			"`self_fencing_margin` has no effect, because cluster %q never waits for self-fencing. "+
 				"Remove the setting, or add %s to `accepted_evidence`",
 			c.Name, host.GradeSelf)
-	case c.OnUnproven == UnprovenLeaseExpiry:
+	case c.OnUnconfirmedFencing == UnconfirmedLeaseExpiry:
 		if on, timeout := longestWatchdog(v.Config, c); delay < timeout {
 			v.Add(p+".self_fencing_margin",
 				"cluster %q could promote a replica before the old primary is reset. It would wait %s after the lease expires, "+
@@ -245,7 +245,7 @@ func RejectOtherKinds(v *host.Validator, path string, c *ClusterSpec, own any) {
 		}
 		for field, value := range reflect.ValueOf(part).Fields() {
 			if key, _, _ := strings.Cut(field.Tag.Get("yaml"), ","); !value.IsZero() {
-				Meaningless(v, path, c, map[string]string{key: "set"})
+				RejectInapplicable(v, path, c, map[string]string{key: "set"})
 			}
 		}
 	}

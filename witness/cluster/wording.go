@@ -9,35 +9,35 @@ import (
 // The sentences in this file describe a failover. The kinds share them, so that
 // an operator reads the same words for the same situation.
 
-// FencingText says that the host of the failed primary is being fenced.
-func FencingText(c *Cluster) string {
+// FormatFencing says that the host of the failed primary is being fenced.
+func FormatFencing(c *Cluster) string {
 	ended := textutil.Either(c.PendingFence.Cause == causeExpired, "expired", "was revoked")
-	return fmt.Sprintf("%s is being fenced, because the lease of primary %s %s", c.PendingFence.Host, c.Holder, ended)
+	return fmt.Sprintf("%s is being fenced, because the lease of primary %s %s", c.PendingFence.Host, c.Primary, ended)
 }
 
-// UnconfirmedText says that a failover is blocked after the given number of attempts to fence the primary.
-func UnconfirmedText(c *Cluster, attempts int) string {
+// FormatUnconfirmed says that a failover is blocked after the given number of attempts to fence the primary.
+func FormatUnconfirmed(c *Cluster, attempts int) string {
 	return fmt.Sprintf("%s is down and failover is blocked. Fencing of %s, the host of primary %s, is unconfirmed after %s",
-		c.Name, c.PendingFence.Host, c.Holder, textutil.Count(attempts, "attempt"))
+		c.Name, c.PendingFence.Host, c.Primary, textutil.Count(attempts, "attempt"))
 }
 
-// RetryingText is [UnconfirmedText] while the next attempt is in progress.
+// RetryingText is [FormatUnconfirmed] while the next attempt is in progress.
 func RetryingText(c *Cluster, attempts int) string {
-	return UnconfirmedText(c, attempts) + ". The witnesses are trying again"
+	return FormatUnconfirmed(c, attempts) + ". The witnesses are trying again"
 }
 
-// Ineligible names a member together with the reason why it cannot be promoted.
-func Ineligible(member, reason string) string { return member + " (" + reason + ")" }
+// FormatIneligible names a member together with the reason why it cannot be promoted.
+func FormatIneligible(member, reason string) string { return member + " (" + reason + ")" }
 
-// IneligibleText returns a sentence that lists results of [Ineligible].
-func IneligibleText(members []string) string {
+// FormatIneligibleList returns a sentence that lists results of [Ineligible].
+func FormatIneligibleList(members []string) string {
 	if len(members) == 0 {
 		return "The cluster has no other member"
 	}
 	return "Not eligible: " + textutil.Some(members, 5)
 }
 
-// BlockedText says that a failover is blocked for the given reason.
-func BlockedText(c *Cluster, reason string) string {
-	return fmt.Sprintf("primary %s has lost its lease, and the failover of %s is blocked: %s", c.Holder, c.Name, reason)
+// FormatBlocked says that a failover is blocked for the given reason.
+func FormatBlocked(c *Cluster, reason string) string {
+	return fmt.Sprintf("primary %s has lost its lease, and the failover of %s is blocked: %s", c.Primary, c.Name, reason)
 }

@@ -26,9 +26,9 @@ func startQuorumDevice(t *testing.T) *trio {
 				Name: "lab",
 				Kind: corosync.Name,
 				Members: []cluster.MemberSpec{
-					{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
+					{Name: "n1", Host: "h1", NodeID: 1}, {Name: "n2", Host: "h2", NodeID: 2},
 				},
-				CorosyncSpec: cluster.CorosyncSpec{Qnetd: "labcluster"},
+				CorosyncSpec: cluster.CorosyncSpec{CorosyncClusterName: "labcluster"},
 			}},
 		}})
 		return err
@@ -167,16 +167,16 @@ func TestQnetdSplit(t *testing.T) {
 		t.Errorf("the winner has the vote, but %v", err)
 	}
 	s := b.nodes[0].node.State().Cluster("lab")
-	if s.Holder != "n1" || s.Epoch != 2 {
-		t.Errorf("holder %q with epoch %d, want n1 with 2", s.Holder, s.Epoch)
+	if s.Primary != "n1" || s.Epoch != 2 {
+		t.Errorf("holder %q with epoch %d, want n1 with 2", s.Primary, s.Epoch)
 	}
 
 	// A session moves to another witness: the vote stays where it is.
 	again := b.connect(1, 2, wire.RingID{NodeID: 1, Seq: 13}, 1)
 	b.eventually("the node has its vote again", again.wants(wire.ACK))
 	b.eventually("its old connection ends", one.over)
-	if c := b.nodes[2].node.State().Cluster("lab"); c.Holder != "n1" || c.Epoch != 2 {
-		t.Errorf("after the move: holder %q with epoch %d, want n1 with 2", c.Holder, c.Epoch)
+	if c := b.nodes[2].node.State().Cluster("lab"); c.Primary != "n1" || c.Epoch != 2 {
+		t.Errorf("after the move: holder %q with epoch %d, want n1 with 2", c.Primary, c.Epoch)
 	}
 
 	// The winner falls silent: the vote moves, not before it has surely given up.

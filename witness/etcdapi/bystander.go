@@ -21,7 +21,7 @@ type bystanders interface {
 // StoreFor is Store, and says whether whoever watches a prefix is a [patroni.Bystander] in it.
 func (e *Replica) StoreFor(prefix string, from netip.Addr) (*kv.Store, bool) {
 	s := e.State()
-	name, rest := s.Bound(prefix)
+	name, rest := s.ClusterOfKey(prefix)
 	return s.KV, name != "" && rest == "" && patroni.Bystander(&s.Registry, s.Cluster(name), from)
 }
 

@@ -78,7 +78,7 @@ func (l *leaderWatch) mayHaveHeldRequests(now time.Time) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.isOverdue(now) || now.Sub(l.disturbed) < cluster.ReleaseLimit
+	return l.isOverdue(now) || now.Sub(l.disturbed) < cluster.ReleaseTimeout
 }
 
 func (l *leaderWatch) set(lost bool) {

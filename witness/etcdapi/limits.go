@@ -10,7 +10,7 @@ import (
 )
 
 // DefaultQuota is the size in bytes above which the key space takes no more puts.
-const DefaultQuota = cluster.SharedRoom
+const DefaultQuota = cluster.SharedQuota
 
 // Limits bound what clients can make a node hold in memory. A zero field takes its
 // default.

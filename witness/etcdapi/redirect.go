@@ -46,7 +46,7 @@ type RedirectReason struct {
 // together with its primary.
 func (e *Replica) CheckRedirect(prefix string, client netip.Addr) *Misplaced {
 	s := e.State()
-	name, rest := s.Bound(prefix)
+	name, rest := s.ClusterOfKey(prefix)
 	if name == "" || rest != "" || e.View == nil {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (e *Replica) CheckRedirect(prefix string, client netip.Addr) *Misplaced {
 	allUsable := len(view.Able()) == len(view.Voters)
 	return &Misplaced{
 		Reason:  RedirectReason{Epoch: c.Epoch, Lease: member.Lease},
-		CanMove: allUsable && view.Now.Sub(c.HolderSince) >= settleTime,
+		CanMove: allUsable && view.Now.Sub(c.PrimarySince) >= settleTime,
 	}
 }
 

@@ -64,7 +64,7 @@ func (l *leases) admitRenewal(ctx context.Context, id int64) *entry.Error {
 		return err
 	}
 	if l.renewed != nil && s.OtherHostAt(c, member.Host, from) == "" {
-		l.renewed(member.Host, cluster.RenewalLimit(c.Settings))
+		l.renewed(member.Host, cluster.RenewalTimeout(c.Settings))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func TestOnlyTheMemberRenewsItsLease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := memlog.TwoSites(t)
 			takeKey := memlog.Create("/service/crm/leader", "pg-n1", 1)
-			takeKey.From = own
+			takeKey.SourceAddress = own
 			register := memlog.Write("/service/crm/members/pg-n1", `{"role":"primary","state":"running"}`, 1)
 			l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, register, takeKey)
 			s := &l.State().Registry

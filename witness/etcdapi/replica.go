@@ -57,20 +57,20 @@ type waitedKey struct{}
 func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
 	arrived := time.Now()
 	ageKnown := ctx.Value(waitedKey{}) == nil
-	cmd := cluster.Txn{Req: t, Remote: true, From: host.CanonicalAddress(connOf(ctx))}
+	cmd := cluster.Txn{Req: t, Remote: true, SourceAddress: host.CanonicalAddress(connOf(ctx))}
 	if acc := accountOf(ctx); acc != nil {
-		cmd.Members = acc.members
+		cmd.AllowedMembers = acc.members
 	}
 	res, err := e.propose(ctx, cmd)
 
 	// The release of a leader key takes further entries, and each requires that the client has not
-	// given up. See cluster.ReleaseLimit.
+	// given up. See cluster.ReleaseTimeout.
 	isPrompt := func() bool {
-		return ageKnown && ctx.Err() == nil && time.Since(arrived) <= cluster.ReleaseLimit
+		return ageKnown && ctx.Err() == nil && time.Since(arrived) <= cluster.ReleaseTimeout
 	}
 	isAnnounced := res.Err != nil && res.Err.Rule == cluster.RuleReleaseAnnounced
 	if isAnnounced && isPrompt() {
-		cmd.Announced = res.Index
+		cmd.AnnouncedIndex = res.Index
 		if res, err = e.propose(ctx, cmd); err == nil && isPrompt() {
 			// Without this entry the client only has to take a new lease, so its error is dropped.
 			_, _ = e.Propose(ctx, cluster.ReleaseDone{Index: res.Index})
@@ -121,7 +121,7 @@ func (e *Replica) KeepAlive(ctx context.Context, id int64) (int64, error) {
 }
 
 // Fencing says whether the holder that lived by a lease is being powered off.
-func (e *Replica) Fencing(id int64) bool { return e.State().FencingHolder(id) }
+func (e *Replica) Fencing(id int64) bool { return e.State().IsFencingPrimary(id) }
 
 func (e *Replica) TimeToLive(ctx context.Context, id int64) (int64, error) {
 	left, _, err := e.Node.TimeToLive(ctx, id)

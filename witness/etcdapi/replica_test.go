@@ -55,7 +55,7 @@ func TestReleaseOfLeaderKey(t *testing.T) {
 				log := &slowLog{log: memlog.New(), before: func(entry int) {
 					switch entry {
 					case c.slowEntry:
-						time.Sleep(2 * cluster.ReleaseLimit)
+						time.Sleep(2 * cluster.ReleaseTimeout)
 					case c.closedAtEntry:
 						closeConnection()
 					}
@@ -65,7 +65,7 @@ func TestReleaseOfLeaderKey(t *testing.T) {
 				if c.deleted != (err == nil) || err != nil && !errors.Is(err, ErrNoLeader) {
 					t.Errorf("unexpected result: %v", err)
 				}
-				if deleted := log.log.Demo().Holder == ""; deleted != c.deleted {
+				if deleted := log.log.Demo().Primary == ""; deleted != c.deleted {
 					t.Errorf("the key is deleted: %t, want %t", deleted, c.deleted)
 				}
 				if renewable := !log.State().IsReleasing(1); renewable != c.renewable {
@@ -94,7 +94,7 @@ func TestRequestsAfterAnElectionOrAPauseMayBeOld(t *testing.T) {
 		time.Sleep(2 * leaderPoll)
 		must.Equal(t, watch.mayHaveHeldRequests(time.Now()), true, "just after an election")
 
-		time.Sleep(2 * cluster.ReleaseLimit)
+		time.Sleep(2 * cluster.ReleaseTimeout)
 		must.Equal(t, watch.mayHaveHeldRequests(time.Now()), false, "with a stable leader")
 
 		resumed := time.Now().Add(2 * pauseGap)

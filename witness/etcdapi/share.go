@@ -118,14 +118,14 @@ func (a *api) leaseRoom(acc *account) bool {
 	if acc != nil && acc.shares > 0 {
 		return has < shareLeases*acc.shares
 	}
-	return !a.full() || a.state != nil && has < a.state().SpareLeases()
+	return !a.full() || a.state != nil && has < a.state().ReservedLeases()
 }
 
 // usesQuota says whether a transaction can add to the keys that belong to no declared cluster.
 func (a *api) usesQuota(t *kv.TxnRequest) bool {
 	for _, list := range [2][]kv.Op{t.Success, t.Failure} {
 		for _, op := range list {
-			if op.Put != nil && (a.state == nil || !a.state().OwnRoom(op.Put.Key)) || op.Txn != nil && a.usesQuota(op.Txn) {
+			if op.Put != nil && (a.state == nil || !a.state().IsInClusterQuota(op.Put.Key)) || op.Txn != nil && a.usesQuota(op.Txn) {
 				return true
 			}
 		}
@@ -158,7 +158,7 @@ func (a *api) sharedBytes(store *kv.Store, acc *account) (size int64) {
 	for _, s := range acc.write {
 		found, _ := store.Range(kv.RangeRequest{Key: []byte(s.lo), RangeEnd: []byte(s.hi)}) // an invalid range has no keys
 		for _, key := range found.KVs {
-			if a.state == nil || !a.state().OwnRoom(key.Key) {
+			if a.state == nil || !a.state().IsInClusterQuota(key.Key) {
 				size += kv.Cost(key)
 			}
 		}

@@ -184,7 +184,7 @@ func sign(ctx context.Context, by, reason string) signature {
 
 // request returns a request as this caller makes it.
 func (sig signature) request(r cluster.Request) cluster.Request {
-	r.By, r.Principal, r.For, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
+	r.By, r.Principal, r.OnBehalfOf, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
 	r.Accounts = sig.accounts
 	return r
 }

@@ -37,7 +37,7 @@ func checkNotOtherHost(ctx context.Context, s *witness.State, name string) error
 // same cluster. Other hosts, such as that of an automation server, may act on a member's behalf.
 func checkNotOtherMember(ctx context.Context, s *witness.State, name string) error {
 	address := host.CanonicalAddress(callerOf(ctx).address)
-	for c := range s.On(name) {
+	for c := range s.MembersOnHost(name) {
 		if other := s.OtherHostAt(c, name, address); c.Spec.MemberOn(other) != nil {
 			return refuseOtherHost(name, other, address)
 		}

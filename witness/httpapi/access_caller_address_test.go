@@ -89,7 +89,7 @@ func TestTheCallOfACopyRenewsNothing(t *testing.T) {
 		p.wants(api.RuleEnded, "of-a", from, "/v1/leases/job/release", `{"leave":true,`+readyCall+"}")
 		p.wants(api.RuleEnded, "of-a", from, "/v1/leases/renew", batchOfA)
 	}
-	if holder := p.mem.State().Cluster("job").Holder; holder != "a" || p.renewals+len(p.alive) > 0 {
+	if holder := p.mem.State().Cluster("job").Primary; holder != "a" || p.renewals+len(p.alive) > 0 {
 		t.Errorf("holder %q, %d renewals, signs of life of %v", holder, p.renewals, p.alive)
 	}
 }

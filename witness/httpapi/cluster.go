@@ -26,7 +26,7 @@ func (in *clusterInput) target(*witness.State) access.Target {
 }
 
 func noCluster(s *witness.State, name string) error {
-	if s.Retired(name) != nil {
+	if s.RemovedCluster(name) != nil {
 		return errorf(entry.CodeNotFound, "cluster %q is no longer configured. To see its history, run `witnessctl cluster history %s`", name, name)
 	}
 	return errorf(entry.CodeNotFound, "there is no cluster %q. List the clusters with `witnessctl cluster list`", name)
@@ -80,12 +80,12 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 	v := a.view(s)
 	ver, way, h := witness.Evaluate(v, in.Cluster), witness.Remediation(v, in.Cluster), v.Health(in.Cluster)
 	if !h.Word.OK() {
-		way = cluster.Way{Do: h.Do}
+		way = cluster.Remediation{NextSteps: h.Do}
 	}
-	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.Missing, Do: way.Do}
+	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Summary, Decisive: ver.DecisiveRule, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.IneligibleMembers, Do: way.NextSteps}
 	out.Sentence += describeLastFailover(s.Cluster(in.Cluster))
-	if ver.Plan != nil {
-		out.Plan = apiconv.Decision(ver.Plan)
+	if ver.Decision != nil {
+		out.Plan = apiconv.Decision(ver.Decision)
 		out.Plan.Rules = nil // they are the findings
 	}
 	if out.ReadOnly {
@@ -96,24 +96,24 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 
 // describeLastFailover returns sentences to append if the working primary took over without a switchover.
 func describeLastFailover(c *cluster.Cluster) string {
-	if c.Lost() || len(c.Runs) == 0 {
+	if c.LacksLivePrimary() || len(c.Transitions) == 0 {
 		return ""
 	}
-	run := c.Runs[len(c.Runs)-1]
-	if run.Kind == cluster.RunSwitchover || run.NewEpoch != c.Epoch {
+	run := c.Transitions[len(c.Transitions)-1]
+	if run.Kind == cluster.TransitionSwitchover || run.NewEpoch != c.Epoch {
 		return ""
 	}
-	return ". " + c.Holder + " became the primary in the last " + run.Kind +
+	return ". " + c.Primary + " became the primary in the last " + run.Kind +
 		". For details, run `witnessctl cluster history " + c.Name + " --id last`"
 }
 
 func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (api.History, error) {
 	out := api.History{Cluster: in.Cluster}
-	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
+	switch c, old := s.Cluster(in.Cluster), s.RemovedCluster(in.Cluster); {
 	case c != nil:
-		out.Runs = apiconv.Each(c.Runs, apiconv.Run)
+		out.Runs = apiconv.Each(c.Transitions, apiconv.Run)
 	case old != nil:
-		out.Runs, out.Removed = apiconv.Each(old.Runs, apiconv.Run), &api.Removed{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
+		out.Runs, out.Removed = apiconv.Each(old.Transitions, apiconv.Run), &api.Removed{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
 	default:
 		return out, noCluster(s, in.Cluster)
 	}
@@ -154,7 +154,7 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochBody
 	if err != nil {
 		return out, err
 	}
-	host, err := s.Holds(in.Cluster, in.Member)
+	host, err := s.ActivePrimaryHost(in.Cluster, in.Member)
 	if err != nil {
 		return out, err
 	}

@@ -51,7 +51,7 @@ func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) api.Qnetd
 	q := corosync.Of(c)
 	out := api.QnetdCluster{
 		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, Run: q.Run,
-		Epoch: c.Epoch, Holder: c.Holder, NotVoting: q.NotVoting, Text: witness.Evaluate(v, c.Name).Sentence, Nodes: []api.QnetdNode{},
+		Epoch: c.Epoch, Holder: c.Primary, NotVoting: q.NotVoting, Text: witness.Evaluate(v, c.Name).Summary, Nodes: []api.QnetdNode{},
 	}
 	if out.Phase == corosync.PhaseIdle {
 		out.Phase = "idle"

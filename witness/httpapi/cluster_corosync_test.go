@@ -25,9 +25,9 @@ func TestQuorumDevice(t *testing.T) {
 			Name: "files",
 			Kind: corosync.Name,
 			Members: []cluster.MemberSpec{
-				{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
+				{Name: "n1", Host: "h1", NodeID: 1}, {Name: "n2", Host: "h2", NodeID: 2},
 			},
-			CorosyncSpec: cluster.CorosyncSpec{Qnetd: "labcluster"},
+			CorosyncSpec: cluster.CorosyncSpec{CorosyncClusterName: "labcluster"},
 		}},
 	}})
 	for i, op := range []corosync.QnetdOp{
@@ -74,7 +74,7 @@ func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {
 				for id := uint32(1); id <= nodes; id++ {
 					h := host.Host{Name: fmt.Sprint("h", id), Addresses: []string{fmt.Sprint("10.0.0.", id)}}
 					cfg.Hosts = append(cfg.Hosts, h)
-					member := cluster.MemberSpec{Name: h.Name, Host: h.Name, Node: id}
+					member := cluster.MemberSpec{Name: h.Name, Host: h.Name, NodeID: id}
 					cfg.Clusters[0].Members = append(cfg.Clusters[0].Members, member)
 				}
 				d.apply(witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo", "db.example.org"}})

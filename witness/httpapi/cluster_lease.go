@@ -158,7 +158,7 @@ func (a *API) noteRenewal(m *lease.Said) {
 		return
 	}
 	if m.IsSignOfLife(&s.Registry, c) {
-		a.opts.Renewed(c.Spec.Member(m.Member).Host, cluster.RenewalLimit(c.Settings))
+		a.opts.Renewed(c.Spec.Member(m.Member).Host, cluster.RenewalTimeout(c.Settings))
 	}
 }
 

@@ -58,7 +58,7 @@ func TestEachCallOfABatchIsJudged(t *testing.T) {
 	d.serve(httpapi.Options{Access: door, Backend: d.mem})
 	call := func(name string) string { return `{"lease":"` + name + `","acquire":true,` + readyCall + "}" }
 	_, body := d.call("POST", "/v1/leases/renew", `{"calls":[`+call("theirs")+","+call("mine")+"]}", "Who", "agent")
-	if s := d.mem.State(); !strings.Contains(string(body), `"answers":[{"error":{"code":"forbidden"`) || s.Cluster("theirs").Holder != "" || s.Cluster("mine").Holder != "a" {
+	if s := d.mem.State(); !strings.Contains(string(body), `"answers":[{"error":{"code":"forbidden"`) || s.Cluster("theirs").Primary != "" || s.Cluster("mine").Primary != "a" {
 		t.Errorf("%s", body)
 	}
 }

@@ -54,25 +54,25 @@ func parseTimeout(text string) (time.Duration, error) {
 // when the request is done and 202 while it goes on. One that is over without
 // success is an error: refused by a rule, or unproven.
 func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster.Request) (*requestOutput, error) {
-	if in.IdempotencyKey != "" && req.Key != "" {
+	if in.IdempotencyKey != "" && req.IdempotencyKey != "" {
 		return nil, errorf(entry.CodeInvalid, "the request has two idempotency keys. Use either the header %s or the field `key`, not both", api.HeaderKey)
 	}
 	c, s := callerOf(ctx), a.b.State()
-	if err := a.permitNeeds(ctx, s, s.RequestNeeds(&req)); err != nil {
+	if err := a.permitNeeds(ctx, s, s.RequiredPermissions(&req)); err != nil {
 		return nil, err
 	}
 	if err := a.checkOverrides(ctx, &req); err != nil {
 		return nil, err
 	}
 	req.Credential = c.credential
-	req.Key = cmp.Or(in.IdempotencyKey, req.Key)
+	req.IdempotencyKey = cmp.Or(in.IdempotencyKey, req.IdempotencyKey)
 	if bare, err := strconv.Unquote(in.IdempotencyKey); err == nil && bare != "" { // the draft has it in quotes, most clients do not
-		req.Key = bare
+		req.IdempotencyKey = bare
 	}
-	c.keyless, req.OwnKey = req.Key == "", in.IdempotencyKey != ""
+	c.keyless, req.KeyPerPrincipal = req.IdempotencyKey == "", in.IdempotencyKey != ""
 	cmd := cluster.RequestCmd{Request: req}
-	cmd.Arrived = max(a.b.ElapsedAt(c.arrived), 1)
-	cmd.Request.Key = cmp.Or(req.Key, rand.Text()) // by which it is found if its answer is lost
+	cmd.ArrivedAt = max(a.b.ElapsedAt(c.arrived), 1)
+	cmd.Request.IdempotencyKey = cmp.Or(req.IdempotencyKey, rand.Text()) // by which it is found if its answer is lost
 	proposed := false
 	got, err := a.waitFor(ctx, wait, func() (uint64, error) {
 		res, err := a.propose(ctx, cmd)
@@ -93,9 +93,9 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	case out.Code == entry.CodeConflict || out.Rule == api.RuleKeys: // the log has looked for the key
 		out.Effect = api.EffectNone
 	case out.passing() && (proposed || !c.keyless):
-		out.Effect, out.Key = api.EffectUnknown, cmd.Request.Key
-		if cmd.Arrived != 0 {
-			out.Deadline = c.arrived.Add(s.Limit(&req)).UTC().Round(time.Millisecond)
+		out.Effect, out.Key = api.EffectUnknown, cmd.Request.IdempotencyKey
+		if cmd.ArrivedAt != 0 {
+			out.Deadline = c.arrived.Add(s.StartTimeout(&req)).UTC().Round(time.Millisecond)
 		}
 		if c.keyless && out.Key != "" { // libraries repeat a 503 by themselves
 			out.Code = entry.CodeInDoubt
@@ -171,7 +171,7 @@ func (in *cancelInput) target(s *witness.State) access.Target {
 
 func (in *cancelInput) needs(s *witness.State) access.Permission {
 	r := cmp.Or(s.Request(in.ID), &cluster.Request{})
-	return access.Permission(s.RequestNeeds(r)[0].Permission)
+	return access.Permission(s.RequiredPermissions(r)[0].Permission)
 }
 
 // cancel answers 200 if the request has had no effect and will have none, whyever.
@@ -192,11 +192,11 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestBody
 	if !c.who.Open && c.who.Kind != access.Person && r.Principal != sig.principal {
 		return adminapi.RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-request", Text: c.who.Name + " is a service account, so it can cancel only its own requests"})
 	}
-	_, err = a.propose(ctx, cluster.Cancel{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
+	_, err = a.propose(ctx, cluster.CancelRequest{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
 	if entry.ErrorCode(err) == entry.CodeConflict {
 		late := a.fail(err, "")
 		late.Request, late.Effect = in.ID, api.EffectBegun
-		if r := a.b.State().Request(in.ID); r != nil && !r.Open() {
+		if r := a.b.State().Request(in.ID); r != nil && !r.IsOpen() {
 			late.Effect = r.Effect()
 		}
 		return adminapi.RequestBody{}, late
@@ -219,7 +219,7 @@ type requestsInput struct {
 func (a *API) listRequests(ctx context.Context, s *witness.State, in *requestsInput) (out api.RequestsBody, _ error) {
 	all, sees, me, readOnly := []api.RequestView{}, a.sees(ctx, s), callerOf(ctx).named.Principal, !a.b.Node().Quorum
 	for _, r := range s.Requests() {
-		keyed := in.Key == "" || r.Key == in.Key && (!r.OwnKey || r.Principal == me)
+		keyed := in.Key == "" || r.IdempotencyKey == in.Key && (!r.KeyPerPrincipal || r.Principal == me)
 		if keyed && among(in.Kind, r.Kind) && among(in.State, r.Status) && in.Place.has(s, r.Cluster, r.Host) && in.Period.has(time.UnixMilli(r.Wall)) && sees(r.Cluster, r.Host) {
 			all = append(all, api.RequestView{Request: toAgreeTo(*r), Effect: fate(s, r, readOnly).Effect})
 		}

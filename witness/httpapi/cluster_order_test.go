@@ -31,7 +31,7 @@ func TestRepeatedOrder(t *testing.T) {
 	}
 	send("fencer", reboot, 202, "")
 	send("fencer", reboot, 202, "true")
-	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
 	send("fencer", reboot, 200, "true")
 	if got := want[adminapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != api.GradeObserved {
 		t.Errorf("a reboot without its proof: %+v", got)
@@ -39,7 +39,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs","key":"k"}`, 400, "")
 	send("admin", reboot, 202, "") // another one's key
-	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")
+	d.settle(cluster.OutcomeUnknown, host.GradeUnknown, "no answer")
 	send("admin", reboot, 424, "true")
 	if raw := d.expect(401, "POST", "/v1/fences", reboot, api.HeaderKey, "k"); strings.Contains(raw, "effect") {
 		t.Errorf("a repetition that is not let in speaks for the order: %s", raw)
@@ -91,7 +91,7 @@ func TestCancel(t *testing.T) {
 	d, _ := guarded(t)
 	order := func(who, path, body string) string {
 		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
-		if got.Effect != api.EffectPending || got.Deadline.Sub(got.Request.Time) != cluster.DefaultLimit {
+		if got.Effect != api.EffectPending || got.Deadline.Sub(got.Request.Time) != cluster.DefaultStartTimeout {
 			t.Errorf("%+v", got)
 		}
 		return fmt.Sprint("/v1/requests/", got.Request.ID, "/cancel")
@@ -104,7 +104,7 @@ func TestCancel(t *testing.T) {
 	path := order("fencer", "/v1/fences", onBehalf)
 	cancel("operator", path, 403)
 	cancel("bot", path, 403, "access.own-request")
-	cancel("fencer", path, 200, `"effect":"none"`, cluster.RuleCancelled)
+	cancel("fencer", path, 200, `"effect":"none"`, cluster.RuleCanceled)
 	cancel("admin", path, 200, "fencer canceled the request")
 	cancel("bot", order("bot", "/v1/fences", onBehalf), 200)
 	next := d.mem.State().Index + 1
@@ -114,6 +114,6 @@ func TestCancel(t *testing.T) {
 
 	path = order("admin", "/v1/clusters/demo/switchover", `{"reason":"x"}`)
 	cancel("fencer", path, 403)
-	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
 	cancel("operator", path, 409, `"effect":"started"`)
 }

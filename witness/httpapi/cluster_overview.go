@@ -38,7 +38,7 @@ func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *cluster
 }
 
 func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *api.HolderLease {
-	lease, ok := s.KV.Lease(c.HolderLease)
+	lease, ok := s.KV.Lease(c.PrimaryLease)
 	if !ok {
 		return nil
 	}

@@ -66,7 +66,7 @@ func TestASharedHostIsShownToEachLease(t *testing.T) {
 		lease.Said{Lease: "sb", Member: "b", Session: 71, Acquire: true, Report: lease.MemberReport{Ready: true}})
 	d.mem.Expire(t, 70)
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"a","reason":"trouble of sa"}`, "Who", "admin")
-	run := fmt.Sprint("/v1/clusters/sb/runs/", d.mem.State().Cluster("sb").Current().ID)
+	run := fmt.Sprint("/v1/clusters/sb/runs/", d.mem.State().Cluster("sb").CurrentTransition().ID)
 	for path, text := range map[string]string{"/v1/events": "trouble of sa", run: "trouble of sa", "/v1/clusters/sb/overview": `"device":"bmc-a"`} {
 		has(t, d.expect(http.StatusOK, "GET", path, "", "Who", "other"), text)
 	}

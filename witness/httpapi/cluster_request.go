@@ -50,7 +50,7 @@ func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutp
 		return nil, err
 	}
 	return a.order(ctx, in.Repeatable, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
-		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, Key: o.Key, Override: o.Override, Timeout: timeout,
+		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, IdempotencyKey: o.Key, Override: o.Override, Timeout: timeout,
 	}))
 }
 
@@ -105,13 +105,13 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminap
 	var r *cluster.Request
 	_ = a.until(ctx, func(now *witness.State) bool { // when the time is over, it is shown as it is
 		s, r = now, now.Request(id)
-		return r == nil || wait == 0 || !r.Open() || r.Status == cluster.StatusApproval // for a person: that may take long
+		return r == nil || wait == 0 || !r.IsOpen() || r.Status == cluster.StatusAwaitingApproval // for a person: that may take long
 	})
 	if r == nil {
 		return adminapi.RequestBody{}, noRequest(id)
 	}
 	m := a.meta(s)
-	return adminapi.RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), Off: apiconv.Action(s.Action(r.Off)), Explain: a.explain(r)}, nil
+	return adminapi.RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), Off: apiconv.Action(s.Action(r.PowerOffAction)), Explain: a.explain(r)}, nil
 }
 
 func noRequest(id uint64) error {
@@ -121,7 +121,7 @@ func noRequest(id uint64) error {
 // toAgreeTo is a request as any client may show it to the person who shall agree to it. The
 // state and the events have it as it came.
 func toAgreeTo(r cluster.Request) *api.Request {
-	r.By, r.For, r.Reason = escape.Line(r.By), escape.Line(r.For), escape.Line(r.Reason)
+	r.By, r.OnBehalfOf, r.Reason = escape.Line(r.By), escape.Line(r.OnBehalfOf), escape.Line(r.Reason)
 	return apiconv.Request(&r)
 }
 
@@ -149,7 +149,7 @@ func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (adminapi
 		sig := sign(ctx, in.Body.By, in.Body.Reason)
 		_, err := a.propose(ctx, cluster.Approve{
 			Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny,
-			Principal: sig.principal, For: sig.person, Accounts: sig.accounts, Credential: callerOf(ctx).credential,
+			Principal: sig.principal, OnBehalfOf: sig.person, Accounts: sig.accounts, Credential: callerOf(ctx).credential,
 		})
 		return in.ID, err
 	})

@@ -103,7 +103,7 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 // cluster what Patroni's REST API answers, as far as the witnesses do not know better.
 func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Health) func(m *api.MemberView) bool {
 	near := func(m *api.MemberView) bool { // by the primary's newest position: a bound errs on the safe side
-		return in.Lag == 0 || m.Lag != nil && (m.Name == c.Holder || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
+		return in.Lag == 0 || m.Lag != nil && (m.Name == c.Primary || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
 	}
 	if !c.Traits().SinglePrimary {
 		lost := h.Word == health.Failover || h.Word == health.Down
@@ -111,7 +111,7 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 			return m.Role == in.Role && !m.Fenced && (in.Role == api.RolePrimary && !lost || in.Role == api.RoleReplica && m.Ready && near(m))
 		}
 	}
-	leads, answers := s.Leads(c), s.Answers(c, in.Role)
+	leads, answers := s.CurrentPrimary(c), s.HealthCheckFilter(c, in.Role)
 	return func(m *api.MemberView) bool {
 		if m.Name == leads {
 			return h.Word != health.Failover && answers(m.Name)

@@ -26,12 +26,12 @@ func (in *runInput) target(*witness.State) access.Target {
 }
 
 func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (adminapi.RunBody, error) {
-	var runs []*cluster.Run
-	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
+	var runs []*cluster.Transition
+	switch c, old := s.Cluster(in.Cluster), s.RemovedCluster(in.Cluster); {
 	case c != nil:
-		runs = c.Runs
+		runs = c.Transitions
 	case old != nil:
-		runs = old.Runs
+		runs = old.Transitions
 	default:
 		return adminapi.RunBody{}, noCluster(s, in.Cluster)
 	}
@@ -54,7 +54,7 @@ type runsInput struct {
 func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (api.RunList, error) {
 	rows, sees := []api.RunRow{}, a.sees(ctx, s)
 	for name, c := range s.Clusters() {
-		for _, run := range slices.Backward(c.Runs) {
+		for _, run := range slices.Backward(c.Transitions) {
 			at, _ := slices.BinarySearchFunc(rows, run.ID, func(row api.RunRow, id uint64) int { return cmp.Or(cmp.Compare(id, row.ID), -1) })
 			if at == in.Limit || !sees(name, "") {
 				break
@@ -62,7 +62,7 @@ func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (ap
 			outage, _, _ := run.Outage()
 			row := api.RunRow{
 				Cluster: name, ID: run.ID, Kind: run.Kind, From: run.From, To: run.To, Outcome: run.State,
-				Seconds: run.Length().Seconds(), Outage: outage.Seconds(),
+				Seconds: run.Duration().Seconds(), Outage: outage.Seconds(),
 			}
 			if len(run.Phases) > 0 {
 				row.Time = apiconv.Time(run.Phases[0].Wall)

@@ -24,14 +24,14 @@ func (d *demo) run(id uint64) adminapi.RunBody {
 func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	d := newDemo(t)
 	d.loseHolder()
-	id := d.mem.Demo().Current().ID
-	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")
+	id := d.mem.Demo().CurrentTransition().ID
+	d.settle(cluster.OutcomeUnknown, host.GradeUnknown, "no answer")
 	held := d.run(id).Run
 	must.Equal(t, held.Phase("blocked").Rule, "fence.unconfirmed")
 	must.Equal(t, held.Events[len(held.Events)-1].Kind, "blocked")
 
 	d.mem.Advance(cluster.FenceBackoff(1))
-	d.settle(cluster.Confirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
 	d.mem.Grant(t, "pg2", 2)
 	d.apply(cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, By: "ann", Reason: "later"})
 	run := d.run(id).Run
@@ -50,11 +50,11 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	// Ten more: the list has the newest, and the first one has its rules no more.
 	for i := range 10 {
 		giveUp := kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/leader")})
-		giveUp.Compare = []kv.Compare{{Key: []byte("/service/demo/leader"), Target: kv.CompareValue, Value: []byte(d.mem.Demo().Holder)}}
+		giveUp.Compare = []kv.Compare{{Key: []byte("/service/demo/leader"), Target: kv.CompareValue, Value: []byte(d.mem.Demo().Primary)}}
 		d.apply(cluster.Txn{Req: giveUp})
 		d.mem.Grant(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
 		must.Equal(t, len(d.run(id).Run.Rules) > 0, i < 9, i)
 	}
-	runs, all := want[api.RunList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Runs, d.mem.Demo().Runs
+	runs, all := want[api.RunList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Runs, d.mem.Demo().Transitions
 	must.Equal(t, fmt.Sprint(len(runs), runs[0].ID, runs[2].ID), fmt.Sprint(3, all[10].ID, all[8].ID))
 }

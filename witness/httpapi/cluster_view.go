@@ -18,13 +18,13 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 	s, h := v.State, v.Health(c.Name)
 	out := adminapi.ClusterView{
 		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Why, Epoch: c.Epoch,
-		Holder: c.Holder, HolderHost: c.HolderHost, Last: c.Last, Zone: c.Spec.Zone, Members: members(s, c),
-		PendingFence: apiconv.PendingFence(c.PendingFence), Release: apiconv.Release(c.Release), Run: apiconv.Run(c.Current()), Policy: *c.Spec,
+		Holder: c.Primary, HolderHost: c.PrimaryHost, Last: c.LastPrimary, Zone: c.Spec.Zone, Members: members(s, c),
+		PendingFence: apiconv.PendingFence(c.PendingFence), Release: apiconv.Release(c.LastRelease), Run: apiconv.Run(c.CurrentTransition()), Policy: *c.Spec,
 	}
-	if c.Holder != "" {
-		out.HeldFor = seconds(s.Now.Sub(c.HolderSince))
+	if c.Primary != "" {
+		out.HeldFor = seconds(s.Now.Sub(c.PrimarySince))
 	}
-	if record, ok := c.Own.(*lease.Record); ok {
+	if record, ok := c.KindState.(*lease.Record); ok {
 		out.Mode = record.Data.Mode
 		out.Maintenance = apiconv.Maintenance(record.Maintenance)
 		out.Failsafe = new(lease.FailsafeOf(c))
@@ -63,13 +63,13 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 			Name: m.Name, Host: m.Host, Role: api.RoleReplica, State: m.State, Timeline: m.Timeline, Version: m.Version,
 			Fenced: m.Host != "" && s.Host(m.Host).Fenced, Unfit: unfit(s, c, m),
 		}
-		if m.Name == c.Holder {
+		if m.Name == c.Primary {
 			mv.Role = api.RolePrimary
 			mv.Promoted = m.ReportsPrimary()
 		}
 		if c.Position > 0 && m.Position > 0 {
-			lag := c.Behind(m, s.Now)
-			if m.Name == c.Holder {
+			lag := c.MinLag(m, s.Now)
+			if m.Name == c.Primary {
 				lag = 0
 			}
 			mv.Lag = &lag
@@ -83,8 +83,8 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 
 // unfit says why a member could not serve or take over, or "".
 func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
-	if m.Name != c.Holder {
-		return s.Unfit(c, m)
+	if m.Name != c.Primary {
+		return s.IneligibleReason(c, m)
 	}
 	if c.PendingFence != nil {
 		return "its lease has expired or was revoked"
@@ -95,7 +95,7 @@ func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 	case s.Host(m.Host).Fenced:
 		return "its host is fenced"
 	case !m.Healthy() && c.Traits().AgentSessions:
-		return cmp.Or(s.Unfit(c, m), "its state is "+m.State)
+		return cmp.Or(s.IneligibleReason(c, m), "its state is "+m.State)
 	case !m.Healthy():
 		return "its state is " + m.State
 	}
@@ -106,11 +106,11 @@ func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 func votingMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 	out := make([]api.MemberView, 0, len(c.Spec.Members))
 	for _, spec := range c.Spec.Members {
-		link := c.Kind().Link(c, spec.Name)
-		mv := api.MemberView{Name: spec.Name, Host: spec.Host, Role: api.RoleReplica, Fenced: s.Host(spec.Host).Fenced, State: link.State, Unfit: link.Unfit}
-		if s.Serves(c, spec.Name) {
+		link := c.Kind().Connection(c, spec.Name)
+		mv := api.MemberView{Name: spec.Name, Host: spec.Host, Role: api.RoleReplica, Fenced: s.Host(spec.Host).Fenced, State: link.State, Unfit: link.IneligibleReason}
+		if s.IsServing(c, spec.Name) {
 			mv.Role = api.RolePrimary
-		} else if link.Alive == message.None {
+		} else if link.SignOfLife == message.None {
 			mv.Role = api.RoleAbsent
 		}
 		if mv.Fenced {

@@ -247,7 +247,7 @@ func TestConfig(t *testing.T) {
 		t.Error("the dry run changed something")
 	}
 	done := want[adminapi.Applied](d, 200, "PUT", fmt.Sprintf("/v1/config?by=anna&base=%d", old.Version), next)
-	if !done.Applied || done.Version <= old.Version || d.mem.State().Config.Cluster("demo").Fast != "observe" {
+	if !done.Applied || done.Version <= old.Version || d.mem.State().Config.Cluster("demo").FastFailover != "observe" {
 		t.Errorf("applied: %+v", done)
 	}
 	if got := d.mem.State().Config.Device("bmc1").Settings["password"]; got != "hunter2" {

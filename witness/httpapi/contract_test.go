@@ -61,7 +61,7 @@ func checkSubset(t *testing.T, client, server reflect.Type) {
 func TestClientConstantsMatchTheState(t *testing.T) {
 	for client, stored := range map[any]any{
 		api.StatusPending:     cluster.StatusPending,
-		api.StatusApproval:    cluster.StatusApproval,
+		api.StatusApproval:    cluster.StatusAwaitingApproval,
 		api.StatusRunning:     cluster.StatusRunning,
 		api.StatusDone:        cluster.StatusDone,
 		api.StatusRefused:     cluster.StatusRefused,
@@ -70,8 +70,8 @@ func TestClientConstantsMatchTheState(t *testing.T) {
 		api.GradeFeeds:        host.GradeFeeds,
 		api.GradeSync:         host.GradeSync,
 		api.GradeUnknown:      host.GradeUnknown,
-		api.OutcomeConfirmed:  cluster.Confirmed,
-		api.OutcomeUnknown:    cluster.Unknown,
+		api.OutcomeConfirmed:  cluster.OutcomeConfirmed,
+		api.OutcomeUnknown:    cluster.OutcomeUnknown,
 		api.GradeSelf:         host.GradeSelf,
 		api.GradePerson:       host.GradePerson,
 		api.StepHook:          recovery.StepHook,

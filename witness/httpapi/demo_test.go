@@ -74,9 +74,9 @@ func (d *demo) apply(cmds ...entry.Command) {
 
 // settle lets the leader work; every fence ends as told.
 func (d *demo) settle(outcome cluster.Outcome, grade host.Grade, reason string) {
-	d.mem.Settle(d.t, func(act *cluster.Action) cluster.Finished {
+	d.mem.Settle(d.t, func(act *cluster.Action) cluster.ActionResult {
 		d.mem.Advance(1500 * time.Millisecond)
-		return cluster.Finished{Action: act.ID, Executor: "w1", Outcome: outcome, Grade: grade, Reason: reason}
+		return cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: outcome, EvidenceKind: grade, Reason: reason}
 	})
 }
 

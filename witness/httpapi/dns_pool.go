@@ -89,7 +89,7 @@ func (in *prepareInput) target(*witness.State) access.Target {
 }
 
 func preparation(v witness.View, c *cluster.Cluster) *api.Preparation {
-	p := c.Prepared
+	p := c.PreparedChange
 	if p == nil {
 		return nil
 	}
@@ -118,6 +118,6 @@ func (a *API) prepareCluster(ctx context.Context, in *prepareInput) (api.PoolOrd
 	if err != nil {
 		return api.PoolOrdered{}, err
 	}
-	res, err := a.propose(ctx, cluster.PrepareCluster{Cluster: in.Cluster, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason})
+	res, err := a.propose(ctx, cluster.PrepareCluster{Cluster: in.Cluster, State: o.State, Duration: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason})
 	return api.PoolOrdered{ID: res.ID}, err
 }

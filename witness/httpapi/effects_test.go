@@ -35,7 +35,7 @@ type effect struct {
 
 func inOneGroup(cfg *witness.Config) {
 	for i := range cfg.Clusters {
-		cfg.Clusters[i].Group = "shop"
+		cfg.Clusters[i].ColocationGroup = "shop"
 	}
 }
 

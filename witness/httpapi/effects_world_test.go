@@ -119,26 +119,26 @@ func (w *sharedWorld) memberCall(name, member string) lease.Said {
 func (w *sharedWorld) promote(member string) {
 	w.t.Helper()
 	for _, name := range sharedLeases {
-		if c := w.mem.State().Cluster(name); c.Holder != "" {
-			w.apply(lease.Said{Lease: name, Member: c.Holder, Session: c.HolderLease, Release: true, Epoch: c.Epoch})
+		if c := w.mem.State().Cluster(name); c.Primary != "" {
+			w.apply(lease.Said{Lease: name, Member: c.Primary, Session: c.PrimaryLease, Release: true, Epoch: c.Epoch})
 		}
 	}
 	for range 10 { // Other members have their turn first, and a group needs both sessions.
 		for _, name := range sharedLeases {
 			call := w.memberCall(name, member)
-			call.Report.Primary = w.mem.State().Cluster(name).Holder == member
+			call.Report.Primary = w.mem.State().Cluster(name).Primary == member
 			w.apply(call)
 		}
 		w.mem.Advance(time.Second)
 	}
 	for _, name := range sharedLeases {
-		must.Equal(w.t, w.mem.State().Cluster(name).Holder, member, "as the primary of "+name)
+		must.Equal(w.t, w.mem.State().Cluster(name).Primary, member, "as the primary of "+name)
 	}
 }
 
 // changePrimary promotes db3. If db3 is about to be powered off, it cannot be promoted, so db2 is.
 func (w *sharedWorld) changePrimary() {
-	if w.mem.State().PoweringOff("db3") == nil {
+	if w.mem.State().PendingPowerOff("db3") == nil {
 		w.promote("db3")
 	} else {
 		w.promote("db2")
@@ -148,7 +148,7 @@ func (w *sharedWorld) changePrimary() {
 // losePrimaries lets the leases of both primaries expire.
 func (w *sharedWorld) losePrimaries() {
 	for _, name := range sharedLeases {
-		w.apply(cluster.LeaseExpire{IDs: []int64{w.mem.State().Cluster(name).HolderLease}, Term: w.mem.State().Term})
+		w.apply(cluster.LeaseExpire{IDs: []int64{w.mem.State().Cluster(name).PrimaryLease}, Term: w.mem.State().Term})
 	}
 }
 
@@ -166,7 +166,7 @@ func (w *sharedWorld) decide() bool {
 		_, _ = w.mem.Apply(cmd) // One command may end the execution of the next.
 	}
 	if plan := witness.Decide(w.mem.View()); plan != nil && plan.Request != 0 {
-		w.apply(cluster.PlanCmd{Plan: *plan})
+		w.apply(cluster.DecisionCmd{Decision: *plan})
 	}
 	return w.mem.State().Index != before
 }
@@ -183,7 +183,7 @@ func (w *sharedWorld) finish() bool {
 	for range 12 {
 		w.decideAll()
 		for _, a := range w.mem.State().PendingActions() {
-			_, err := w.mem.Apply(cluster.Begin{Action: a.ID})
+			_, err := w.mem.Apply(cluster.StartAction{Action: a.ID})
 			w.switched = w.switched || err == nil
 		}
 		if w.tookEffect() {
@@ -197,7 +197,7 @@ func (w *sharedWorld) finish() bool {
 func (w *sharedWorld) tookEffect() bool {
 	s := w.mem.State()
 	switching := slices.ContainsFunc(sharedLeases, func(name string) bool {
-		return slices.ContainsFunc(s.Cluster(name).Runs, func(r *cluster.Run) bool { return r.Request != 0 })
+		return slices.ContainsFunc(s.Cluster(name).Transitions, func(r *cluster.Transition) bool { return r.Request != 0 })
 	})
 	return w.switched || switching || s.Host("db1").Fenced
 }

@@ -81,15 +81,15 @@ func (a *API) followFence(ctx context.Context, in *followInput) (*huma.StreamRes
 		index = request.ID
 		st.keep = func(s *witness.State, ev *entry.Event) bool {
 			r := s.Request(request.ID) // it may share an action with another one
-			return ev.Request == request.ID || r != nil && ev.Action != "" && (ev.Action == r.Action || ev.Action == r.Off)
+			return ev.Request == request.ID || r != nil && ev.Action != "" && (ev.Action == r.Action || ev.Action == r.PowerOffAction)
 		}
-		st.over = func(s *witness.State) bool { r := s.Request(request.ID); return r == nil || !r.Open() }
+		st.over = func(s *witness.State) bool { r := s.Request(request.ID); return r == nil || !r.IsOpen() }
 	case action != nil:
 		index = action.Index
 		st.keep = func(_ *witness.State, ev *entry.Event) bool { return ev.Action == action.ID }
 		st.over = func(s *witness.State) bool {
 			act := s.Action(action.ID)
-			return act == nil || act.Outcome != cluster.Pending
+			return act == nil || act.Outcome != cluster.OutcomePending
 		}
 	default:
 		return nil, noFence(in.ID)

@@ -73,7 +73,7 @@ func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (act
 
 func (a *API) confirmOff(ctx context.Context, in *confirmInput) (*requestOutput, error) {
 	return a.order(ctx, in.Repeatable, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(cluster.Request{
-		Kind: cluster.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, Key: in.Body.Key,
+		Kind: cluster.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, IdempotencyKey: in.Body.Key,
 	}))
 }
 

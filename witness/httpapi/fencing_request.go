@@ -87,7 +87,7 @@ type fenceHistoryInput struct {
 func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (out api.FenceHistoryBody, _ error) {
 	all := []api.FenceRecord{}
 	for _, act := range actions(s, a.sees(ctx, s)) {
-		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.Planned.Add(act.Leaderless))) {
+		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.PlannedAt.Add(act.Leaderless))) {
 			all = append(all, api.FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
 		}
 	}
@@ -102,16 +102,16 @@ func noFence(id string) error {
 
 // describe says in one line how a dry run would end.
 func describe(v *witness.View, ver *cluster.Verdict) string {
-	p := ver.Plan
+	p := ver.Decision
 	switch {
 	case p == nil:
-		return ver.Sentence
+		return ver.Summary
 	case p.Refuse:
-		return fmt.Sprintf("the request would be rejected by rule %s: %s", p.Rule, p.Why)
-	case p.Await:
+		return fmt.Sprintf("the request would be rejected by rule %s: %s", p.Rule, p.Reason)
+	case p.AwaitApproval:
 		return "the request would wait for approval from a second user"
-	case p.Join != "":
-		return "the request would share the result of power action " + p.Join + ", which is already in progress"
+	case p.JoinAction != "":
+		return "the request would share the result of power action " + p.JoinAction + ", which is already in progress"
 	}
 	if len(p.Actions) > 0 {
 		item := p.Actions[0]
@@ -121,12 +121,12 @@ func describe(v *witness.View, ver *cluster.Verdict) string {
 		}
 		return fmt.Sprintf("%s of %s would be executed by %s", item.Kind, item.Host, by)
 	}
-	return ver.Sentence
+	return ver.Summary
 }
 
 // toStoredRequest returns the order as the state machine takes it.
 func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
-	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
+	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, IdempotencyKey: o.Key, Override: o.Override}
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot
 	}

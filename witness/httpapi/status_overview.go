@@ -82,7 +82,7 @@ func only[T any](all []T, wanted func(T) bool) []T {
 func service(s *witness.State, h health.Health, last *drill.Result, sees func(cluster, host string) bool) adminapi.Service {
 	c := s.Cluster(h.Cluster)
 	aim := s.Config.Objectives(c.Spec)
-	out := adminapi.Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Holder, Word: h.Word, Why: h.Why, RTO: seconds(aim.RTO)}
+	out := adminapi.Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Primary, Word: h.Word, Why: h.Why, RTO: seconds(aim.RTO)}
 	if aim.RPO != nil {
 		out.RPO = new(seconds(*aim.RPO))
 	}

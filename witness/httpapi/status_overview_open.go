@@ -48,17 +48,17 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 		}
 	}
 	for id, r := range s.Requests() {
-		if r.Status != cluster.StatusApproval || !sees(r.Cluster, r.Host) {
+		if r.Status != cluster.StatusAwaitingApproval || !sees(r.Cluster, r.Host) {
 			continue
 		}
 		text := fmt.Sprintf("%s of %s is waiting for approval from a second user%s", r.Kind, r.Host+r.Cluster, requestReason(r.Reason))
-		g := api.Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires.Sub(v.Now), 0))}
-		for name := range s.AffectedNames(r.Cluster, r.Host) {
+		g := api.Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.ApprovalExpiresAt.Sub(v.Now), 0))}
+		for name := range s.AffectedClusterNames(r.Cluster, r.Host) {
 			if sees(name, "") {
 				g.Clusters = append(g.Clusters, name)
 			}
 		}
-		g.MayAgree = who.Open || s.Authorize(who, access.MayApprove, ofOrder(s, fmt.Sprint(id))).OK && !s.SamePerson(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
+		g.MayAgree = who.Open || s.Authorize(who, access.MayApprove, ofOrder(s, fmt.Sprint(id))).OK && !s.IsSelfApproval(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
 		out = append(out, g)
 	}
 	return out
@@ -92,7 +92,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 			continue
 		}
 		if total++; total <= maxListed {
-			run := c.Current()
+			run := c.CurrentTransition()
 			text := fmt.Sprintf("%s of %s is %s", run.Kind, c.Name, run.State)
 			if n := len(run.Phases); n > 0 {
 				phase := run.Phases[n-1].Text.String()

@@ -58,7 +58,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 	}
 	cutOff := health.Of("", health.CauseCutOff, "", "")
 	for name, c := range v.State.Clusters() {
-		if c.Current() != nil {
+		if c.CurrentTransition() != nil {
 			out.changing = append(out.changing, c)
 		}
 		if cutOff.Cluster = name; v.Lost > 0 { // the sentence is made for those that are shown

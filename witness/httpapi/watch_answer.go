@@ -130,7 +130,7 @@ func (a *API) render(r *http.Request, serve http.HandlerFunc) *answer {
 	defer a.kept.mu.Unlock()
 	v := a.view(a.b.State())
 	keep := keepTime
-	if v.State.Busy() {
+	if v.State.HasPendingWork() {
 		keep = keepBusy
 	}
 	if old, ok := a.kept.lists[r.URL.RawQuery]; ok && time.Since(old.at) < keep && sameClusters(old.of, v) {

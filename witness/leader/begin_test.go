@@ -28,7 +28,7 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 		"a short loss of the majority": {away(10 * time.Second), 1, api.EffectDone},
 		"a long one":                   {away(30 * time.Second), 0, api.EffectNone},
 		"taken back": {func(t *testing.T, c *memlog.Node, id uint64) {
-			c.Must(t, cluster.Cancel{Request: id, By: "anna", Reason: "x"})
+			c.Must(t, cluster.CancelRequest{Request: id, By: "anna", Reason: "x"})
 		}, 0, api.EffectNone},
 	} {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
@@ -36,7 +36,7 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 			run(t, c, h)
 			time.Sleep(time.Second)
 			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
-			cmd.Arrived = c.ElapsedAt(time.Now())
+			cmd.ArrivedAt = c.ElapsedAt(time.Now())
 			res, _ := c.Apply(cmd)
 			time.Sleep(5 * time.Second)
 			tc.meanwhile(t, c, res.ID)
@@ -55,7 +55,7 @@ func TestBegunOrderGetsItsProof(t *testing.T) {
 		run(t, c, h)
 		time.Sleep(time.Second)
 		cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
-		cmd.Arrived, cmd.Request.Timeout = c.ElapsedAt(time.Now()), 8*time.Second
+		cmd.ArrivedAt, cmd.Request.Timeout = c.ElapsedAt(time.Now()), 8*time.Second
 		res, _ := c.Apply(cmd)
 		time.Sleep(21 * time.Second)
 		close(h.hold)
@@ -91,16 +91,16 @@ func TestLateOrderIsNotHandedOver(t *testing.T) {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 			time.Sleep(time.Second)
 			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
-			cmd.Arrived = c.ElapsedAt(time.Now())
+			cmd.ArrivedAt = c.ElapsedAt(time.Now())
 			res, _ := c.Apply(cmd)
 			assign(t, c, "w2")
-			c.Must(t, cluster.Begin{Action: c.State().Request(res.ID).Action})
+			c.Must(t, cluster.StartAction{Action: c.State().Request(res.ID).Action})
 			c.Must(t, entry.Touch{Leaderless: away})
 			c.SetAlive()
 			h := &fakeExecutor{answer: proven}
 			run(t, c, h)
 			time.Sleep(20 * time.Second)
-			if r := c.State().Request(res.ID); h.count() != commands || r.Open() {
+			if r := c.State().Request(res.ID); h.count() != commands || r.IsOpen() {
 				t.Errorf("after %s without a majority: %d commands, %+v", away, h.count(), r)
 			}
 		})

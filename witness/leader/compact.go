@@ -29,8 +29,8 @@ func Compaction(node witness.Node, quota int64) Row {
 		if walked = min(walked, store.HistorySize()); !node.IsLeader() {
 			return
 		}
-		if store.HistorySize() > walked+cluster.ClusterHistory/4 {
-			walked, target = store.HistorySize(), max(target, v.State.Overgrown())
+		if store.HistorySize() > walked+cluster.MaxClusterHistory/4 {
+			walked, target = store.HistorySize(), max(target, v.State.HistoryCompactionRevision())
 		}
 		if target > store.CompactRevision() {
 			propose(cluster.Compact{Rev: target})

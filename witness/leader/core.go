@@ -71,7 +71,7 @@ func (c *Core) Next(v witness.View, last Round) Round {
 	if last.stage < planning || last.stage == planning && last.Taken && last.plans < maxRounds {
 		next := Round{stage: planning, plans: last.plans + 1}
 		for _, plan := range witness.DecideBatch(v, maxPlans, c.isolate) {
-			next.Commands = append(next.Commands, cluster.PlanCmd{Plan: *plan})
+			next.Commands = append(next.Commands, cluster.DecisionCmd{Decision: *plan})
 		}
 		if len(next.Commands) > 0 {
 			return next
@@ -112,31 +112,31 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		if cl == nil {
 			continue
 		}
-		if cl.Prepared != nil {
+		if cl.PreparedChange != nil {
 			c.agenda.By(name, now.Add(tick))
 		}
-		if end, over := cl.PreparedOver(v.Now); over {
+		if end, over := cl.ExpiredPreparation(v.Now); over {
 			commands = append(commands, end)
 		}
-		if cl.Holder == "" || cl.PendingFence != nil || !cl.Traits().SinglePrimary {
+		if cl.Primary == "" || cl.PendingFence != nil || !cl.Traits().SinglePrimary {
 			continue
 		}
 		if patroni.AwaitsWatchdog(cl) {
 			c.agenda.By(name, now.Add(watchdogTick))
-			ago, renewed := c.LastRenewal(cl.HolderLease)
+			ago, renewed := c.LastRenewal(cl.PrimaryLease)
 			if renewed && patroni.ConfirmsWatchdog(cl, v.Now.Add(-ago)) && len(armed) < maxSignals {
 				armed = append(armed, patroni.WatchdogRef{Cluster: name, Index: patroni.Of(cl).Watchdog.Index})
 			}
 		}
-		since, ok := c.SinceRenewal(cl.HolderLease)
-		limit := cluster.RenewalLimit(cl.Settings)
+		since, ok := c.SinceRenewal(cl.PrimaryLease)
+		limit := cluster.RenewalTimeout(cl.Settings)
 		late := since > limit
-		if ok && !late && cl.Overdue == nil {
+		if ok && !late && cl.OverdueRenewal == nil {
 			c.agenda.By(name, now.Add(limit-since))
 			continue
 		}
 		c.agenda.By(name, now.Add(tick))
-		if ok && late != (cl.Overdue != nil) && len(items) < maxSignals {
+		if ok && late != (cl.OverdueRenewal != nil) && len(items) < maxSignals {
 			detail := "last renewed " + since.Round(time.Millisecond).String() + " ago"
 			if late {
 				detail += ", expected every " + limit.String()
@@ -165,8 +165,8 @@ func (c *Core) abandon(v witness.View) (out []entry.Command) {
 	return out
 }
 
-func (c *Core) undone(a *cluster.Action, why string) cluster.Finished {
-	return cluster.Finished{Action: a.ID, Executor: c.Name, Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: why}
+func (c *Core) undone(a *cluster.Action, why string) cluster.ActionResult {
+	return cluster.ActionResult{Action: a.ID, Executor: c.Name, Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: why}
 }
 
 // Start returns the pending actions that are this witness's own and not in its hands yet. They are
@@ -195,11 +195,11 @@ func (c *Core) Running() int { return len(c.running) }
 
 // Admit is the last word before a device is touched, from a state that is taken after the witness has
 // proven its right to act. For an action that is pending but obsolete, it returns the outcome to record instead.
-func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead *cluster.Finished) {
+func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead *cluster.ActionResult) {
 	if !Pending(s, a.ID) {
 		return false, nil
 	}
-	if why := s.Obsolete(s.Action(a.ID)); why != "" {
+	if why := s.ObsoleteReason(s.Action(a.ID)); why != "" {
 		f := c.undone(a, "not executed: "+why)
 		return false, &f
 	}
@@ -209,5 +209,5 @@ func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead
 // Pending says whether an action still takes an outcome.
 func Pending(s *witness.State, id string) bool {
 	a := s.Action(id)
-	return a != nil && a.Outcome == cluster.Pending
+	return a != nil && a.Outcome == cluster.OutcomePending
 }

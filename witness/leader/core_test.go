@@ -38,7 +38,7 @@ func TestLoopOfAThousand(t *testing.T) {
 	}
 	v := c.View()
 	if n := len(v.State.PendingActions()); n != 300 {
-		t.Errorf("%d power-offs are planned; %s", n, witness.Evaluate(v, "c1").Sentence)
+		t.Errorf("%d power-offs are planned; %s", n, witness.Evaluate(v, "c1").Summary)
 	}
 }
 
@@ -49,12 +49,12 @@ func TestOrderOfALook(t *testing.T) {
 		c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "x"}})
 		plan := witness.Decide(c.View())
 		plan.Actions[0].Executor = "w2" // which is down
-		c.Must(t, cluster.PlanCmd{Plan: *plan})
+		c.Must(t, cluster.DecisionCmd{Decision: *plan})
 		c.Advance(time.Hour)
 		c.SetRenewal(1, time.Minute)
 		core, got := &leader.Core{Name: "w1", SinceRenewal: c.SinceRenewal}, ""
 		for r := core.Next(c.View(), leader.Round{}); len(r.Commands) > 0; r = core.Next(c.View(), r) {
-			if _, r.Taken = r.Commands[0].(cluster.PlanCmd); r.Taken {
+			if _, r.Taken = r.Commands[0].(cluster.DecisionCmd); r.Taken {
 				c.Must(t, r.Commands...)
 			}
 			got += witness.CommandName(r.Commands[0]) + " "

@@ -30,15 +30,15 @@ func run(t *testing.T, n witness.Node, e Executor) (stop func()) {
 type fakeExecutor struct {
 	mu      sync.Mutex
 	done    []string
-	answer  cluster.Finished
+	answer  cluster.ActionResult
 	contact time.Duration // until the device first answers
 	hold    chan struct{} // if not nil, an action lasts until it is closed
 }
 
-func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *cluster.Action, begin func() error) cluster.Finished {
+func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult {
 	time.Sleep(h.contact)
 	if begin != nil && begin() != nil {
-		return cluster.Finished{Outcome: cluster.Refused, Reason: "no device took a command"}
+		return cluster.ActionResult{Outcome: cluster.OutcomeRefused, Reason: "no device took a command"}
 	}
 	h.mu.Lock()
 	h.done = append(h.done, a.Kind+" "+a.Host)
@@ -47,7 +47,7 @@ func (h *fakeExecutor) Execute(ctx context.Context, _ *witness.State, a *cluster
 		select {
 		case <-h.hold:
 		case <-ctx.Done():
-			return cluster.Finished{Outcome: cluster.Unknown, Reason: "interrupted"}
+			return cluster.ActionResult{Outcome: cluster.OutcomeUnknown, Reason: "interrupted"}
 		}
 	}
 	return h.answer
@@ -59,7 +59,7 @@ func (h *fakeExecutor) count() int {
 	return len(h.done)
 }
 
-var proven = cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeObserved, Reason: "read Off twice"}
+var proven = cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved, Reason: "read Off twice"}
 
 func order(kind string) entry.Command {
 	return cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h3", By: "anna", Reason: "x"}}
@@ -70,5 +70,5 @@ func assign(t *testing.T, c *memlog.Node, executor string) {
 	t.Helper()
 	plan := witness.Decide(c.View())
 	plan.Actions[0].Executor = executor
-	c.Must(t, cluster.PlanCmd{Plan: *plan})
+	c.Must(t, cluster.DecisionCmd{Decision: *plan})
 }

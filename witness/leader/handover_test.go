@@ -89,7 +89,7 @@ func TestPowerOnOutlivesItsLeadership(t *testing.T) {
 // limits records how long each action was given.
 type limits struct{ given chan time.Duration }
 
-func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *cluster.Action, _ func() error) cluster.Finished {
+func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *cluster.Action, _ func() error) cluster.ActionResult {
 	end, _ := ctx.Deadline()
 	l.given <- time.Until(end)
 	return proven
@@ -128,7 +128,7 @@ func TestActionWithoutACauseEnds(t *testing.T) {
 			t.Errorf("%d actions are pending, %d were done", len(left), h.count())
 		}
 		for _, r := range c.State().Requests() {
-			if r.Open() {
+			if r.IsOpen() {
 				t.Errorf("the request is %s", r.Status)
 			}
 		}

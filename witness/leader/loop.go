@@ -19,7 +19,7 @@ import (
 // within the deadline of ctx; what it could not prove is witness.Unknown. Unless begin
 // is nil, it gives no command to a device before that has returned nil; it may call it more than once, and at the same time.
 type Executor interface {
-	Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.Finished
+	Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult
 }
 
 // Row is something that a leader sees to beside failovers. Each row has a goroutine of its own, so
@@ -74,7 +74,7 @@ func (l *Loop) Run(ctx context.Context) error {
 			wait := 10 * time.Second
 			if l.Node.IsLeader() {
 				wait = idleTick
-				if l.Node.State().Busy() {
+				if l.Node.State().HasPendingWork() {
 					wait = tick
 				}
 				l.decide(ctx)
@@ -119,8 +119,8 @@ func (l *Loop) propose(ctx context.Context, about string, cmd entry.Command) boo
 	defer cancel()
 	_, err := l.Node.ProposeLocal(pctx, cmd)
 	if err != nil && ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
-		if plan, ok := cmd.(cluster.PlanCmd); ok {
-			about = plan.Plan.Cluster + " " + plan.Plan.Rule
+		if plan, ok := cmd.(cluster.DecisionCmd); ok {
+			about = plan.Decision.Cluster + " " + plan.Decision.Rule
 		}
 		l.Log.Warn("cannot commit a command to the Raft log; will retry if it is still needed", "about", about,
 			"command", witness.CommandName(cmd), "err", err)
@@ -178,8 +178,8 @@ func (l *Loop) start(ctx context.Context) {
 func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	limit := actionMax
 	// An order with a deadline is ended by that, or gets its proof: to stop in between would leave its author in doubt, and a rebooted host off.
-	if r := l.Node.State().Request(a.Request); a.Limit > 0 && (r == nil || r.Deadline == 0) {
-		limit = min(limit, a.Limit)
+	if r := l.Node.State().Request(a.Request); a.Timeout > 0 && (r == nil || r.Deadline == 0) {
+		limit = min(limit, a.Timeout)
 	}
 	actx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -200,7 +200,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	s := l.Node.State()
 	if execute, instead := l.core.Admit(s, a); !execute {
 		if instead != nil {
-			if r := s.Request(a.Request); r != nil && r.Begun { // whoever told the device may be back too, and knows more
+			if r := s.Request(a.Request); r != nil && r.Started { // whoever told the device may be back too, and knows more
 				retry.Sleep(ctx, proposeMax)
 			}
 			l.report(ctx, *instead)
@@ -210,7 +210,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	l.Log.Info("starting a power action", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
 	l.wg.Go(func() { l.stopWhenOver(actx, a.ID, cancel) })
 	var begin func() error
-	revocable := s.Action(a.ID).Revocable
+	revocable := s.Action(a.ID).Cancelable
 	if revocable || a.Request == 0 {
 		begin = sync.OnceValue(func() error {
 			if revocable {
@@ -225,10 +225,10 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 			return err
 		})
 	}
-	var f cluster.Finished
+	var f cluster.ActionResult
 	if failure := panics.Catch(func() { f = l.Executor.Execute(actx, s, a, begin) }); failure != nil {
 		// The device may or may not have received the command.
-		f = cluster.Finished{Outcome: cluster.Unknown, Reason: failure.Error()}
+		f = cluster.ActionResult{Outcome: cluster.OutcomeUnknown, Reason: failure.Error()}
 	}
 	if err != nil { // no outcome: it was taken back, or is begun anew when there is a majority
 		l.Log.Info("the power action stopped before any command was sent to a device", "action", a.ID, "kind", a.Kind,
@@ -258,7 +258,7 @@ func (l *Loop) begin(ctx context.Context, a *cluster.Action) error {
 	asked := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, proposeMax)
 	defer cancel()
-	_, err := l.Node.Propose(ctx, cluster.Begin{Action: a.ID})
+	_, err := l.Node.Propose(ctx, cluster.StartAction{Action: a.ID})
 	if err == nil && time.Since(asked) > proposeMax { // this process was stopped: the answer says nothing about now
 		return context.DeadlineExceeded
 	}
@@ -271,7 +271,7 @@ func (l *Loop) begin(ctx context.Context, a *cluster.Action) error {
 // cluster time can tell, of an entry that is made now: this witness may have
 // been restarted, or cut off.
 func (l *Loop) left(ctx context.Context, a *cluster.Action) (time.Duration, error) {
-	left := func() time.Duration { return actionMax - l.Node.State().Now.Sub(a.Planned) }
+	left := func() time.Duration { return actionMax - l.Node.State().Now.Sub(a.PlannedAt) }
 	if left() <= 0 {
 		return 0, nil
 	}
@@ -294,7 +294,7 @@ func (l *Loop) entitled(ctx context.Context, a *cluster.Action) error {
 
 // report commits an outcome. It asks again while the action is pending: the
 // entry is idempotent, since only a pending action takes an outcome.
-func (l *Loop) report(ctx context.Context, f cluster.Finished) {
+func (l *Loop) report(ctx context.Context, f cluster.ActionResult) {
 	for ctx.Err() == nil {
 		pctx, cancel := context.WithTimeout(ctx, proposeMax)
 		_, err := l.Node.Propose(pctx, f)

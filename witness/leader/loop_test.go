@@ -26,13 +26,13 @@ func TestLeaderFencesBeforeRelease(t *testing.T) {
 		run(t, c, h)
 		c.Expire(t, 1)
 		time.Sleep(time.Second)
-		if h.count() != 1 || c.Demo().Holder != "pg1" {
-			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held", h.count(), c.Demo().Holder)
+		if h.count() != 1 || c.Demo().Primary != "pg1" {
+			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held", h.count(), c.Demo().Primary)
 		}
 		close(h.hold)
 		time.Sleep(time.Second)
-		if got := c.Demo(); got.Holder != "" || got.Release.Grade != host.GradeObserved {
-			t.Errorf("after the proof: holder %q, release %+v", got.Holder, got.Release)
+		if got := c.Demo(); got.Primary != "" || got.LastRelease.Evidence != host.GradeObserved {
+			t.Errorf("after the proof: holder %q, release %+v", got.Primary, got.LastRelease)
 		}
 	})
 }
@@ -66,8 +66,8 @@ func TestNextLeaderCarriesOn(t *testing.T) {
 		}
 		c.Lead("w2")
 		time.Sleep(time.Second)
-		if second.count() != 1 || c.Demo().Holder != "" {
-			t.Errorf("the next leader did %d, holder %q", second.count(), c.Demo().Holder)
+		if second.count() != 1 || c.Demo().Primary != "" {
+			t.Errorf("the next leader did %d, holder %q", second.count(), c.Demo().Primary)
 		}
 		stop1()
 	})
@@ -89,8 +89,8 @@ func TestAssignedWitnessExecutes(t *testing.T) {
 		n.CutOff(false)
 		run(t, n, follower)
 		time.Sleep(15 * time.Second)
-		if follower.count() != 1 || c.Demo().Holder != "" {
-			t.Errorf("the assigned witness did %d, holder %q", follower.count(), c.Demo().Holder)
+		if follower.count() != 1 || c.Demo().Primary != "" {
+			t.Errorf("the assigned witness did %d, holder %q", follower.count(), c.Demo().Primary)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 		h := &fakeExecutor{answer: proven}
 		failures := 5
 		c.Filter(func(cmd entry.Command) error {
-			if _, ok := cmd.(cluster.Finished); ok && failures > 0 {
+			if _, ok := cmd.(cluster.ActionResult); ok && failures > 0 {
 				failures--
 				return entry.ErrNoQuorum
 			}
@@ -109,21 +109,21 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 		run(t, c, h)
 		c.Expire(t, 1)
 		time.Sleep(5 * time.Second)
-		if h.count() != 1 || c.Demo().Holder != "" {
-			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports", h.count(), c.Demo().Holder)
+		if h.count() != 1 || c.Demo().Primary != "" {
+			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports", h.count(), c.Demo().Primary)
 		}
 	})
 }
 
 func TestUnprovenIsTriedAgainLater(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: cluster.Finished{Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: "the BMC is silent"}}
+		h := &fakeExecutor{answer: cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: "the BMC is silent"}}
 		run(t, c, h)
 		c.Expire(t, 1)
 		time.Sleep(time.Minute - time.Second) // the next attempt is due at the full minute, and would end the hold just now
 		tries := h.count()
-		if tries < 3 || tries > 8 || c.Demo().Holder != "pg1" || c.Demo().PendingFence.Held == "" {
-			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.Demo().Holder, c.Demo().PendingFence)
+		if tries < 3 || tries > 8 || c.Demo().Primary != "pg1" || c.Demo().PendingFence.BlockedBy == "" {
+			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.Demo().Primary, c.Demo().PendingFence)
 		}
 	})
 }
@@ -131,22 +131,22 @@ func TestUnprovenIsTriedAgainLater(t *testing.T) {
 func TestLateRenewalIsASign(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		c.Patroni(t, cluster.FastOn)
+		c.Patroni(t, cluster.FastFailoverOn)
 		run(t, c, &fakeExecutor{})
 		set := func(d time.Duration) {
 			c.SetRenewal(1, d)
 			time.Sleep(time.Second)
 		}
-		set(cluster.RenewalLimit(cluster.Settings{}) - time.Millisecond)
-		if c.Demo().Overdue != nil {
+		set(cluster.RenewalTimeout(cluster.Settings{}) - time.Millisecond)
+		if c.Demo().OverdueRenewal != nil {
 			t.Error("a renewal in time is called late")
 		}
-		set(cluster.RenewalLimit(cluster.Settings{}) + time.Millisecond)
-		if c.Demo().Overdue == nil {
+		set(cluster.RenewalTimeout(cluster.Settings{}) + time.Millisecond)
+		if c.Demo().OverdueRenewal == nil {
 			t.Error("a late renewal is no sign")
 		}
 		set(0)
-		if c.Demo().Overdue != nil {
+		if c.Demo().OverdueRenewal != nil {
 			t.Error("the sign stays after the renewal")
 		}
 	})
@@ -169,7 +169,7 @@ func TestRows(t *testing.T) {
 		time.Sleep(time.Second)
 		c.Expire(t, 1)
 		time.Sleep(time.Second)
-		if c.Demo().Holder != "" {
+		if c.Demo().Primary != "" {
 			t.Error("the failover waits for a row")
 		}
 		time.Sleep(5 * time.Minute) // The leader records once that no member has taken over.

@@ -27,7 +27,7 @@ func (c votes) corosync(t *testing.T, fencing string) {
 		},
 		Clusters: []cluster.ClusterSpec{{
 			Name: "lab", Kind: corosync.Name, Fencing: fencing,
-			Members: []cluster.MemberSpec{{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2}},
+			Members: []cluster.MemberSpec{{Name: "n1", Host: "h1", NodeID: 1}, {Name: "n2", Host: "h2", NodeID: 2}},
 		}},
 	}})
 	for id := range uint32(2) {
@@ -101,7 +101,7 @@ func TestNoPowerOffAfterTheVoteHasMoved(t *testing.T) {
 						t.Fatalf("the plan is %+v", plan)
 					}
 					plan.Actions[0].Executor = "w3" // which is down
-					c.Must(t, cluster.PlanCmd{Plan: *plan})
+					c.Must(t, cluster.DecisionCmd{Decision: *plan})
 					moves(t, c)
 					c.SetAlive("w1", "w2")
 					h := &fakeExecutor{answer: proven}

@@ -27,8 +27,8 @@ func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
 		memlog.Go(t, loop.Run)
 		n.Expire(t, 1)
 		time.Sleep(10 * time.Second)
-		if calls.Load() < 2 || n.Demo().Holder != "" {
-			t.Errorf("the job ran %d times, and the primary is %q", calls.Load(), n.Demo().Holder)
+		if calls.Load() < 2 || n.Demo().Primary != "" {
+			t.Errorf("the job ran %d times, and the primary is %q", calls.Load(), n.Demo().Primary)
 		}
 	})
 }
@@ -36,7 +36,7 @@ func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
 // panickingExecutor panics until it is repaired.
 type panickingExecutor struct{ repaired atomic.Bool }
 
-func (e *panickingExecutor) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.Finished {
+func (e *panickingExecutor) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.ActionResult {
 	if !e.repaired.Load() {
 		panic("bug")
 	}
@@ -49,12 +49,12 @@ func TestPanicDuringFencingConfirmsNothing(t *testing.T) {
 		run(t, n, executor)
 		n.Expire(t, 1)
 		time.Sleep(10 * time.Second)
-		if n.Demo().Holder != "pg1" {
+		if n.Demo().Primary != "pg1" {
 			t.Fatal("the primary was released although fencing had crashed")
 		}
 		executor.repaired.Store(true)
 		time.Sleep(2 * time.Minute)
-		if n.Demo().Holder != "" {
+		if n.Demo().Primary != "" {
 			t.Error("fencing was not retried")
 		}
 	})

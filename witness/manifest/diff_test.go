@@ -27,7 +27,7 @@ func TestDiff(t *testing.T) {
 	to.Hosts[0].Site = ""
 	to.Hosts[1].Fence = append(to.Hosts[1].Fence, host.FenceStep{Level: 2, Device: "pdu"})
 	c := to.Cluster("demo")
-	c.Fast, c.ReleaseAfter = "", entry.Duration(2*time.Minute)
+	c.FastFailover, c.SelfFencingMargin = "", entry.Duration(2*time.Minute)
 	c.Members[0], c.Members[1] = c.Members[1], c.Members[0] // order means nothing
 	c.Members[0].Port = 0
 	c.Members = append(c.Members, cluster.MemberSpec{Name: "pg3", Host: "db3"})

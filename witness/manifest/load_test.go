@@ -29,7 +29,7 @@ func demo(t *testing.T) *witness.Config {
 func TestLoad(t *testing.T) {
 	cfg := demo(t)
 	c := cfg.Cluster("demo")
-	if c == nil || c.Fast != "on" || time.Duration(c.ReleaseAfter) != 90*time.Second || c.Members[1].Port != 5433 {
+	if c == nil || c.FastFailover != "on" || time.Duration(c.SelfFencingMargin) != 90*time.Second || c.Members[1].Port != 5433 {
 		t.Errorf("cluster demo is %+v", c)
 	}
 	want := map[string]string{"address": "https://10.0.9.2", "user": "quorate", "password": "hunter2", "insecure": "true", "port": "0443"}
@@ -145,7 +145,7 @@ clusters:
   strict_lms: yes
   members: [{name: n1, host: h1, node_id: 1}]
 `), nil)
-	if len(faults) > 0 || cfg.Clusters[0].WaitForAll != "no" || cfg.Clusters[0].StrictLMS != "yes" || cfg.Clusters[0].Members[0].Node != 1 {
+	if len(faults) > 0 || cfg.Clusters[0].WaitForAll != "no" || cfg.Clusters[0].StrictLMS != "yes" || cfg.Clusters[0].Members[0].NodeID != 1 {
 		t.Errorf("%+v, %v", cfg, faults)
 	}
 }

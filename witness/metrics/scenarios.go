@@ -37,11 +37,11 @@ func putOutlook(put sink, v witness.View, c *cluster.Cluster, h *health.Health) 
 		}
 	}
 	for _, e := range v.State.Evidence(c) {
-		if e.Grade != host.GradeAssumed {
-			put("cluster_evidence_lost", flag(e.Lost), c.Name, string(e.Grade))
+		if e.Kind != host.GradeAssumed {
+			put("cluster_evidence_lost", flag(e.Lost), c.Name, string(e.Kind))
 		}
 	}
-	if v.State.SyncPlacement(c) != "" {
+	if v.State.SyncPlacementWarning(c) != "" {
 		put("cluster_sync_at_one_site", 1, c.Name)
 	}
 }

@@ -71,7 +71,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	}
 	for name, c := range corosync.Clusters(&s.Registry) {
 		put("qnetd_voting", flag(corosync.Voting(c) == ""), name)
-		put("qnetd_vote_moving", flag(c.Moving()), name)
+		put("qnetd_vote_moving", flag(c.IsVoteMoving()), name)
 	}
 	var forecasts []clusterForecast
 	for name, c := range s.Clusters() {
@@ -81,15 +81,15 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		if h.Outlook.Host.IsAutomatic() {
 			forecasts = append(forecasts, clusterForecast{cluster: c, health: h})
 		}
-		_, used := s.RoomUsed(c)
+		_, used := s.QuotaUsage(c)
 		put("cluster_quota_used_ratio", used, name)
 		put("cluster_epoch", float64(c.Epoch), name)
 		put("cluster_fencing_pending", flag(c.PendingFence != nil), name)
-		put("cluster_no_primary", flag(c.Holder == ""), name)
-		if c.Holder != "" {
-			put("cluster_primary", 1, name, c.Holder)
+		put("cluster_no_primary", flag(c.Primary == ""), name)
+		if c.Primary != "" {
+			put("cluster_primary", 1, name, c.Primary)
 		}
-		for _, run := range slices.Backward(c.Runs) {
+		for _, run := range slices.Backward(c.Transitions) {
 			if outage, _, observed := run.Outage(); observed {
 				put("cluster_last_outage_seconds", outage.Seconds(), name)
 				break
@@ -126,7 +126,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	putDrills(put, s)
 	waiting := 0
 	for _, r := range s.Requests() {
-		if r.Status == cluster.StatusApproval {
+		if r.Status == cluster.StatusAwaitingApproval {
 			waiting++
 		}
 	}

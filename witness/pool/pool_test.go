@@ -120,7 +120,7 @@ func TestPoolHostThatIsOnAgain(t *testing.T) {
 	p.Step("all a up")
 	p.Advance(time.Minute)
 	p.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "repair"}})
-	p.Must(cluster.PlanCmd{Plan: *witness.Decide(witness.View{State: p.State()})})
+	p.Must(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: p.State()})})
 	p.Settle()
 	expect := func(want string) {
 		t.Helper()

@@ -70,15 +70,15 @@ func TestForsakenOrderIsNotCarriedOut(t *testing.T) {
 			l.heal()
 			s := l.leader().State()
 			for id, r := range s.Requests() {
-				if !r.Open() {
+				if !r.IsOpen() {
 					continue
 				}
 				logged++
 				ver := witness.EvaluateRequest(witness.View{State: s, Presence: host.Presence{Now: s.Now, Alive: []string{"a"}}}, r)
-				if ver.Plan == nil || !ver.Plan.Refuse || ver.Decisive != "request.late" {
+				if ver.Decision == nil || !ver.Decision.Refuse || ver.DecisiveRule != "request.late" {
 					t.Fatalf("request %d would be carried out after the outage: %+v", id, ver)
 				}
-				must.Get(l.leader().ProposeLocal(t.Context(), cluster.PlanCmd{Plan: *ver.Plan}))(t)
+				must.Get(l.leader().ProposeLocal(t.Context(), cluster.DecisionCmd{Decision: *ver.Decision}))(t)
 			}
 		}
 		if logged == 0 {

@@ -39,10 +39,10 @@ func (tx Tx) Start(c StartCmd) uint64 {
 		tx.ID = old.ID
 		return old.ID
 	}
-	if tx.Err = cmp.Or(e.validate(), b.clusters.People.StillThere(e.Who.Principal), b.mayStart(&c)); tx.Err != nil {
+	if tx.Err = cmp.Or(e.validate(), b.clusters.AccessChecker.CheckPrincipalExists(e.Who.Principal), b.mayStart(&c)); tx.Err != nil {
 		return 0
 	}
-	if tx.Err = b.clusters.People.Recheck(e.Who.Principal, e.Credential, b.Needs(&e)...); tx.Err != nil {
+	if tx.Err = b.clusters.AccessChecker.Recheck(e.Who.Principal, e.Credential, b.Needs(&e)...); tx.Err != nil {
 		return 0
 	}
 	if e.Mode == ModeAfter {
@@ -145,7 +145,7 @@ func (tx Tx) begin(c BeginStep) {
 	}
 	s.State, s.Began, s.Epoch, s.Target, s.Agent, s.Gates = Running, tx.now(), c.Epoch, textutil.Short(c.Target), textutil.Short(c.Agent), clipped(c.Findings)
 	if s.Begun = true; cl != nil {
-		s.From = cmp.Or(tx.State.holder(e, cl), textutil.Either(cl.Traits().SinglePrimary, cmp.Or(cl.Holder, cl.Last), ""))
+		s.From = cmp.Or(tx.State.holder(e, cl), textutil.Either(cl.Traits().SinglePrimary, cmp.Or(cl.Primary, cl.LastPrimary), ""))
 	}
 	if s.Kind == StepApprove {
 		tx.ask(e, s, textutil.Either(s.NextAfter > 0, 1, len(s.Approvers)))
@@ -169,18 +169,18 @@ func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err 
 	}
 	switch {
 	case s.Kind == StepDNS:
-		tx.PrepareFor(c, fmt.Sprint("execution ", e.ID), e.Who.Reason, s.Action == DNSLower)
+		tx.SetLowTTL(c, fmt.Sprint("execution ", e.ID), e.Who.Reason, s.Action == DNSLower)
 	case s.Kind == StepFence:
-		s.Request, err = tx.Order(e.fence(&s.StepSpec, s.Host), e.Who)
+		s.Request, err = tx.SubmitRequest(e.fence(&s.StepSpec, s.Host), e.Who)
 	case s.Kind == StepFailover && victim != "":
 		if m, aim := c.Spec.MemberOn(victim), e.Aim(c.Name); m != nil && aim.From == "" { // no agent will be able to tell
 			s.From, aim.From = m.Name, m.Name
 		}
-		s.Request, err = tx.Order(e.fence(&s.StepSpec, victim), e.Who)
+		s.Request, err = tx.SubmitRequest(e.fence(&s.StepSpec, victim), e.Who)
 	case s.Kind == StepSwitchover && c.Traits().SinglePrimary && tx.State.holder(e, c) != s.Target:
-		s.Request, err = tx.Order(e.switchover(c, s.Target), e.Who)
+		s.Request, err = tx.SubmitRequest(e.switchover(c, s.Target), e.Who)
 	}
-	if s.Moves() && (s.Request != 0 || c.PrimaryLost()) {
+	if s.Moves() && (s.Request != 0 || c.IsPrimaryDown()) {
 		tx.State.followed = tx.State.followed.Set(c.Name, c.Epoch+1)
 	}
 	return err
@@ -214,7 +214,7 @@ func (tx Tx) close(e *Execution, s *Step, o Outcome) {
 	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.LevelInfo, level), o.Rule, message.New("step.ended",
 		"state", s.State, "took_seconds", s.Ended.Sub(s.Began), "result", o.Summary()))
 	if !o.OK {
-		tx.Withdraw(s.Request, message.New("step.over", "step", s.ID, "execution", e.ID))
+		tx.CancelRequest(s.Request, message.New("step.over", "step", s.ID, "execution", e.ID))
 	}
 	tx.State.expectOutcome(e, s)
 	if o.OK {

@@ -76,14 +76,14 @@ func (tx Tx) answer(c Answer) {
 // Objection says why a running step of an execution would not take an answer at a time, or is nil.
 func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry.Error {
 	a, people := c.Approval, b.clusters
-	approver := &cluster.Approve{By: a.Who.By, Principal: a.Who.Principal, For: a.For, Accounts: a.Who.Accounts}
+	approver := &cluster.Approve{By: a.Who.By, Principal: a.Who.Principal, OnBehalfOf: a.For, Accounts: a.Who.Accounts}
 	author := func(who entry.Attribution, person string) *cluster.Request {
-		return &cluster.Request{By: who.By, Principal: who.Principal, For: person, Accounts: who.Accounts}
+		return &cluster.Request{By: who.By, Principal: who.Principal, OnBehalfOf: person, Accounts: who.Accounts}
 	}
 	same := func(who entry.Attribution, person string) bool {
-		return people.SamePerson(author(who, person), approver)
+		return people.IsSelfApproval(author(who, person), approver)
 	}
-	switch gone := cmp.Or(people.People.StillThere(a.Who.Principal), people.People.StillThere(e.Who.Principal)); {
+	switch gone := cmp.Or(people.AccessChecker.CheckPrincipalExists(a.Who.Principal), people.AccessChecker.CheckPrincipalExists(e.Who.Principal)); {
 	case s.Kind != StepApprove:
 		return entry.Errorf(entry.CodeInvalid, "step %s of execution %d is not an approval step", s.ID, e.ID)
 	case s.ID == AlarmGate:
@@ -96,7 +96,7 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 	case now > s.Began.Add(s.Limit()):
 		return entry.Refusedf("approval.expired", "approval step %s of execution %d has expired and can no longer be approved", s.ID, e.ID)
 	case same(e.Who, e.For):
-		why := people.WhySamePerson(author(e.Who, e.For), approver)
+		why := people.SelfApprovalReason(author(e.Who, e.For), approver)
 		return entry.Refuse("approval.two-person", message.New("approval.own-execution",
 			"author", e.Who.String(), "execution", e.ID, "explanation", why))
 	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.For) }):
@@ -133,10 +133,10 @@ func (e *Execution) Alarms() bool {
 // known, so it can be overridden.
 func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 	people, open := b.approvers.MayApprove(b.AffectedBy(e))
-	person, could := b.clusters.People.Person, map[string]bool{}
+	person, could := b.clusters.AccessChecker.UserOf, map[string]bool{}
 	for name, roles := range people {
 		author := entry.Actor{Principal: e.Who.Principal, For: e.For, Accounts: e.Who.Accounts}
-		same, _ := b.clusters.People.MayBeOnePerson(author, entry.Actor{Principal: name})
+		same, _ := b.clusters.AccessChecker.MayBeSameUser(author, entry.Actor{Principal: name})
 		if asks(s.Approvers, name, roles) && !same {
 			could[person(name)] = true
 		}

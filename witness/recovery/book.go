@@ -157,6 +157,6 @@ func (b *Book) Locate(spec *cluster.ClusterSpec, member string) Place {
 	}
 	h := b.config.Host(m.Host)
 	return Place{
-		Member: m.Name, Host: m.Host, Site: h.Site, Address: h.Addresses[0], Addresses: h.Addresses, Port: m.Port, Node: m.Node,
+		Member: m.Name, Host: m.Host, Site: h.Site, Address: h.Addresses[0], Addresses: h.Addresses, Port: m.Port, Node: m.NodeID,
 	}
 }

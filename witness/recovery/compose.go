@@ -92,7 +92,7 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 		}
 		aim := Aim{Cluster: name, Objectives: b.config.Objectives(c.Spec), Goal: e.To, Epoch: c.Epoch}
 		if c.Traits().SinglePrimary {
-			aim.From = cmp.Or(c.Holder, c.Last)
+			aim.From = cmp.Or(c.Primary, c.LastPrimary)
 		}
 		if back != nil {
 			aim.Goal = back.Aim(name).From
@@ -134,7 +134,7 @@ func (b *Book) entrance(e *Execution) (gates []StepSpec) {
 		}
 	}
 	own := slices.DeleteFunc(slices.Clone(e.Override), func(rule string) bool {
-		return rule == cluster.BehindRule || slices.Contains(cluster.Overridable, rule)
+		return rule == cluster.RuleBehind || slices.Contains(cluster.OverridableRules, rule)
 	})
 	for _, a := range e.Aims { // orders ask for the second person themselves
 		if policy, wait := b.config.ApprovalPolicy(b.config.Cluster(a.Cluster)); policy != cluster.ApprovalNone && len(own) > 0 {

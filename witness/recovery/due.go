@@ -207,7 +207,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "the test alert has not been acknowledged. Run `witnessctl alert list` to see which receivers were notified")
 	case s.Kind == StepApprove:
 		return say(false, "%d of %d required approvals received. To approve, run `witnessctl execution approve %d --reason TEXT`", len(s.Approvals), max(s.Count, 1), e.ID)
-	case s.is(StepDNS, DNSLower) && c.Prepared == nil:
+	case s.is(StepDNS, DNSLower) && c.PreparedChange == nil:
 		return Outcome{Text: "the DNS TTL of " + c.Name + " was reset to its normal value too early. " +
 			"This step was still waiting for cached DNS responses to expire. Run the plan again"}, true
 	case v.ChecksSecondaries(s):
@@ -217,27 +217,27 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		passed := v.Elapsed.Sub(s.Began) >= time.Duration(s.For)
 		return say(passed, "%s %s%s", textutil.Either(passed, "waited", "waiting"), time.Duration(s.For),
 			textutil.Either(s.Kind == StepDNS, " for cached DNS responses to expire after lowering the TTL", ""))
-	case r != nil && r.Status == cluster.StatusApproval:
+	case r != nil && r.Status == cluster.StatusAwaitingApproval:
 		return say(false, "request %d needs approval from a second user. To approve, run `witnessctl fence approve %[1]d --reason TEXT`", r.ID)
-	case r != nil && r.Open():
+	case r != nil && r.IsOpen():
 		return say(false, "waiting for request %d (status: %s). Run `witnessctl events` to follow its progress", r.ID, r.Status)
 	case s.Kind == StepFailover && c.Traits().SinglePrimary && r != nil && r.Status == cluster.StatusFailed && c.Epoch == s.Epoch:
 		// If the host is off after all, its lease ends, and the witnesses go on by themselves.
-		return say(false, "the power-off of the old primary is unconfirmed. Run `witnessctl cluster explain %[2]s`. Cause: %[1]s", r.Msg, c.Name)
+		return say(false, "the power-off of the old primary is unconfirmed. Run `witnessctl cluster explain %[2]s`. Cause: %[1]s", r.Message, c.Name)
 	case r != nil && r.Status != cluster.StatusDone && (r.Status == cluster.StatusRefused || s.Kind != StepFailover || !c.Traits().SinglePrimary):
-		return Outcome{Rule: r.Rule, Text: r.Msg.String()}, true
+		return Outcome{Rule: r.Rule, Text: r.Message.String()}, true
 	case s.Kind == StepFence && r == nil:
 		return Outcome{Text: fmt.Sprintf("the result of request %d is no longer stored. Run `witnessctl fence status` to see the state of %s", s.Request, s.Host)}, true
 	case s.Kind == StepFence, s.Kind == StepFailover && !c.Traits().SinglePrimary && r != nil:
-		return say(true, "%s", r.Msg)
-	case s.Kind == StepFailover && (c.Lost() || c.Epoch == s.Epoch && s.Request != 0) && c.Traits().SinglePrimary:
+		return say(true, "%s", r.Message)
+	case s.Kind == StepFailover && (c.LacksLivePrimary() || c.Epoch == s.Epoch && s.Request != 0) && c.Traits().SinglePrimary:
 		return say(false, "no replica has been promoted yet. Run `witnessctl cluster explain %s` to see why", c.Name)
 	case s.Kind == StepSwitchover && v.Book.holder(e, c) != s.Target:
 		return Outcome{Text: fmt.Sprintf("%s did not become the primary of %s. Run `witnessctl cluster history %[2]s` to see what happened", s.Target, c.Name)}, true
 	case s.Moves() && !e.waitsForWritesAfter(s) && v.checkWritable(e, c) != nil:
 		return say(false, "%v", v.checkWritable(e, c))
 	case s.Moves():
-		return say(true, "%s is the primary of %s (epoch %d)", c.Holder, c.Name, c.Epoch)
+		return say(true, "%s is the primary of %s (epoch %d)", c.Primary, c.Name, c.Epoch)
 	case s.Kind == StepCheck:
 		return v.checked(e, s, c), true
 	case s.Until == UntilWritable && c.FailedPromotion(e.ID) != nil: // The former primary may be writable again.
@@ -246,13 +246,13 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		ok, text := v.until(e, s, c)
 		return say(ok, "%s", text)
 	case s.Kind == StepDNS:
-		return say(true, "the DNS records of %s have their %s TTL", c.Name, textutil.Either(c.Prepared == nil, "normal", "lowered"))
+		return say(true, "the DNS records of %s have their %s TTL", c.Name, textutil.Either(c.PreparedChange == nil, "normal", "lowered"))
 	}
 	return say(true, "%s", s.Text)
 }
 
 func (v View) checked(e *Execution, s *Step, c *cluster.Cluster) Outcome {
-	if !c.Traits().WALPositions || s.Target == c.Holder {
+	if !c.Traits().WALPositions || s.Target == c.Primary {
 		return Outcome{OK: true, Text: c.Name + " is ready for the change of primary"}
 	}
 	expected := v.Standby(c, s.Target)
@@ -310,10 +310,10 @@ func (v View) checkWritable(e *Execution, c *cluster.Cluster) error {
 
 // writable takes whichever says it first: a witness that has asked the holder, or the holder's own report.
 func (v View) writable(c *cluster.Cluster) bool {
-	if n := len(c.Runs); n > 0 && c.Runs[n-1].NewEpoch == c.Epoch && c.Runs[n-1].Phase(cluster.PhaseWritable) != nil {
-		return c.TakesWrites()
+	if n := len(c.Transitions); n > 0 && c.Transitions[n-1].NewEpoch == c.Epoch && c.Transitions[n-1].Phase(cluster.PhaseWritable) != nil {
+		return c.AcceptsWrites()
 	}
-	m := c.MemberNamed(c.Holder)
+	m := c.MemberNamed(c.Primary)
 	return m != nil && m.Healthy() && slices.Contains([]string{"primary", "master", "standby_leader"}, m.Role)
 }
 
@@ -323,18 +323,18 @@ const fresh = 10 * time.Minute
 // After returns the execution that follows the last move of a cluster, if none has made it and there is something to do.
 func (v View) After(name string) (StartCmd, bool) {
 	b, c := v.Book, v.Book.clusters.Cluster(name)
-	if c == nil || !c.Traits().SinglePrimary || c.Lost() || len(c.Runs) == 0 {
+	if c == nil || !c.Traits().SinglePrimary || c.LacksLivePrimary() || len(c.Transitions) == 0 {
 		return StartCmd{}, false
 	}
-	run := c.Runs[len(c.Runs)-1]
-	if followed, _ := b.followed.Get(name); followed > run.Epoch || run.NewEpoch != c.Epoch || run.NewEpoch == run.Epoch || run.From == "" || run.From == c.Holder ||
-		v.Now.Sub(c.HolderSince) > fresh || len(b.config.RecoveryConfig().EndpointsOf(name, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverBackup)...)) == 0 {
+	run := c.Transitions[len(c.Transitions)-1]
+	if followed, _ := b.followed.Get(name); followed > run.Epoch || run.NewEpoch != c.Epoch || run.NewEpoch == run.Epoch || run.From == "" || run.From == c.Primary ||
+		v.Now.Sub(c.PrimarySince) > fresh || len(b.config.RecoveryConfig().EndpointsOf(name, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverBackup)...)) == 0 {
 		return StartCmd{}, false
 	}
 	e := Execution{
 		Plan: name, Mode: ModeAfter, Config: b.clusters.ConfigVersion,
-		Who:  entry.Attribution{By: "the witnesses", Reason: textutil.Short(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Holder))},
-		Aims: []Aim{{Cluster: name, Objectives: b.config.Objectives(c.Spec), From: run.From, To: c.Holder, Epoch: run.Epoch}},
+		Who:  entry.Attribution{By: "the witnesses", Reason: textutil.Short(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Primary))},
+		Aims: []Aim{{Cluster: name, Objectives: b.config.Objectives(c.Spec), From: run.From, To: c.Primary, Epoch: run.Epoch}},
 	}
 	b.freeze(&e, nil, aftermath(b.config, c.Spec))
 	return StartCmd{Execution: e}, true

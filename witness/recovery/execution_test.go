@@ -50,7 +50,7 @@ func TestEndsAtEveryMoment(t *testing.T) {
 			open = r.State().Execution(id).Open() && !r.State().Execution(id).Aftercare()
 			cut(r, id)
 			e := r.run(id, time.Hour)
-			holders := r.State().Cluster("app").Holder + r.State().Cluster("db").Holder
+			holders := r.State().Cluster("app").Primary + r.State().Cluster("db").Primary
 			if r.ends(id, e.State, holders); e.Open() || holders == "sn" || open && name == "rollback" && holders != "nn" || r.State().Cluster("db").Epoch > 3 {
 				t.Errorf("%s after %d turns: %s at %s: %s", name, turns, e.State, holders, e.Why)
 			}

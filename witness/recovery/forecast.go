@@ -38,7 +38,7 @@ func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
 		if c == nil {
 			continue
 		}
-		if c.Traits().WALPositions && a.To != "" && a.To != c.Holder {
+		if c.Traits().WALPositions && a.To != "" && a.To != c.Primary {
 			f.Expected = new(v.Standby(c, a.To))
 		}
 		// A measured RTO includes the poolers and load balancers. The cluster's history does not.
@@ -77,15 +77,15 @@ func (e *Execution) coversFailover(c *cluster.Cluster) bool {
 	if e.Mode != ModeAfter {
 		return e.Mode == ModeFailover
 	}
-	return slices.ContainsFunc(c.Runs, func(run *cluster.Run) bool {
-		return run.Epoch == e.Aim(c.Name).Epoch && run.Kind == cluster.RunFailover
+	return slices.ContainsFunc(c.Transitions, func(run *cluster.Transition) bool {
+		return run.Epoch == e.Aim(c.Name).Epoch && run.Kind == cluster.TransitionFailover
 	})
 }
 
 // recordedOutages returns how long the primary accepted no writes in failovers, or in switchovers.
 func recordedOutages(c *cluster.Cluster, ofFailovers bool) (outages []time.Duration) {
-	for _, run := range slices.Backward(c.Runs) {
-		isWanted := run.Kind != cluster.RunInterruption && (run.Kind == cluster.RunFailover) == ofFailovers
+	for _, run := range slices.Backward(c.Transitions) {
+		isWanted := run.Kind != cluster.TransitionInterruption && (run.Kind == cluster.TransitionFailover) == ofFailovers
 		if length, _, ok := run.Outage(); ok && isWanted {
 			outages = append(outages, length)
 		}

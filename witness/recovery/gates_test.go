@@ -64,7 +64,7 @@ func TestFreeze(t *testing.T) {
 	r.Must(entry.Touch{})
 	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
 	verdict, _ := witness.PreviewRequest(witness.View{State: r.State()}, direct)
-	must.Equal(t, verdict.Decisive, "freeze.holidays")
+	must.Equal(t, verdict.DecisiveRule, "freeze.holidays")
 	direct.Override = []string{"freeze.holidays"}
 	r.Refused(cluster.RequestCmd{Request: direct}, "cannot override")
 	id := r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})

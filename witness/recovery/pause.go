@@ -93,14 +93,14 @@ func (tx Tx) hold(e *Execution, who entry.Attribution) {
 }
 
 func (tx Tx) resume(e *Execution, who entry.Attribution) {
-	people := tx.State.clusters.People
+	people := tx.State.clusters.AccessChecker
 	switch why := tx.State.lapsed(e, tx.now()); {
 	case e.Paused == nil:
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not paused", e.ID)
 	case why != "":
 		tx.Err = entry.Refusedf("pause.expired", "cannot resume execution %d. It is about to be aborted, because %s", e.ID, why)
 	default:
-		if tx.Err = cmp.Or(people.StillThere(who.Principal), people.StillThere(e.Who.Principal)); tx.Err == nil {
+		if tx.Err = cmp.Or(people.CheckPrincipalExists(who.Principal), people.CheckPrincipalExists(e.Who.Principal)); tx.Err == nil {
 			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", message.New("execution.resumed",
 				"by", who.String(), "paused_seconds", tx.now().Sub(e.Paused.Began), "reason", who.Reason))
 			e.unpause(tx.now(), who.String())
@@ -124,10 +124,10 @@ func (b *Book) lapsed(e *Execution, now entry.Time) string {
 	}
 	for _, a := range e.Aims { // else it might take a cluster from whoever has just saved it
 		c := b.clusters.Cluster(a.Cluster)
-		if c == nil || !c.Traits().SinglePrimary || len(c.Runs) == 0 {
+		if c == nil || !c.Traits().SinglePrimary || len(c.Transitions) == 0 {
 			continue
 		}
-		run := c.Runs[len(c.Runs)-1]
+		run := c.Transitions[len(c.Transitions)-1]
 		own := func(s *Step) bool {
 			return s.Moves() && s.Cluster == c.Name && s.Begun && s.State != Failed && s.Epoch == run.Epoch
 		}

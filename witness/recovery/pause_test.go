@@ -35,13 +35,13 @@ func TestPauseAtEveryMoment(t *testing.T) {
 				continue
 			}
 			e, db := r.run(id, 2*time.Minute), r.State().Cluster("db")
-			rests[r.State().Cluster("app").Holder+db.Holder] = true
+			rests[r.State().Cluster("app").Primary+db.Primary] = true
 			led := e.Step(map[string]string{recovery.ModePlanned: "resume-pool", recovery.ModeFailover: "follow-pool"}[mode]).State == recovery.Done
-			if e.Paused == nil || len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 || led != (db.Holder == "s") || led != (e.Step("verify-db").State == recovery.Done) {
-				t.Fatalf("%s, after %d turns: db is at %s, and the steps done are %v", mode, turns, db.Holder, r.told)
+			if e.Paused == nil || len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 || led != (db.Primary == "s") || led != (e.Step("verify-db").State == recovery.Done) {
+				t.Fatalf("%s, after %d turns: db is at %s, and the steps done are %v", mode, turns, db.Primary, r.told)
 			}
 			r.Must(resume(id))
-			if e = r.run(id, 5*time.Minute); e.Why != message.None || r.State().Cluster("app").Holder != "s" {
+			if e = r.run(id, 5*time.Minute); e.Why != message.None || r.State().Cluster("app").Primary != "s" {
 				t.Fatalf("%s, after %d turns: %s: %s", mode, turns, e.State, e.Why)
 			}
 		}
@@ -104,5 +104,5 @@ func TestPauseHoldsNoFailover(t *testing.T) {
 	after := r.State().OpenExecutions()[0].ID
 	r.RefusedAs(entry.CodeRefused, "pause.needed", pause(after))
 	r.run(after, time.Minute)
-	must.Contain(t, fmt.Sprint(r.State().Cluster("db").Holder, r.told), "s[follow-pool end")
+	must.Contain(t, fmt.Sprint(r.State().Cluster("db").Primary, r.told), "s[follow-pool end")
 }

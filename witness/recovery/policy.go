@@ -44,9 +44,9 @@ func (b *Book) RuleClusters(overrides []string) (names []string) {
 
 // overrideErrors returns a validation error for each override that means nothing to an execution.
 func (b *Book) overrideErrors(e *Execution) []string {
-	known := slices.Concat(b.RuleIDs(), cluster.Overridable, checkRules)
+	known := slices.Concat(b.RuleIDs(), cluster.OverridableRules, checkRules)
 	if slices.ContainsFunc(e.Aims, func(a Aim) bool { return b.canAcceptLoss(a.Cluster) }) {
-		known = append(known, cluster.BehindRule)
+		known = append(known, cluster.RuleBehind)
 	}
 	return cluster.UnknownOverrides(e.Override, known, "this plan")
 }
@@ -107,8 +107,8 @@ func (r RuleSpec) needsMeasurement() bool {
 // directSwitchoverRefusals keeps a switchover outside of a plan from bypassing freezes and rules.
 func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 	config := v.Book.config.RecoveryConfig()
-	for c := range v.Book.clusters.Affected(name, "") {
-		if c.Lost() {
+	for c := range v.Book.clusters.AffectedClusters(name, "") {
+		if c.LacksLivePrimary() {
 			continue
 		}
 		for _, f := range config.Frozen(c.Name, v.Wall) {
@@ -130,10 +130,10 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 // member on the host is already down are skipped, so that an operator can always repair an outage.
 func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
 	var about []string
-	for c, member := range v.Book.clusters.On(r.Host) {
-		status := c.Kind().Standing(v.Book.clusters, c, member)
-		inService := status.InTouch || status.Holds && c.Traits().SinglePrimary
-		if inService && !c.PrimaryLost() {
+	for c, member := range v.Book.clusters.MembersOnHost(r.Host) {
+		status := c.Kind().MemberStatus(v.Book.clusters, c, member)
+		inService := status.Connected || status.IsPrimary && c.Traits().SinglePrimary
+		if inService && !c.IsPrimaryDown() {
 			about = append(about, c.Name)
 		}
 	}

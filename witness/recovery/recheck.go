@@ -80,7 +80,7 @@ func (b *Book) mayStillInterfere(s *Step) bool {
 
 // recheckPermissions checks the author of an execution and everyone who approved one of its steps.
 func (b *Book) recheckPermissions(e *Execution) *entry.Error {
-	people := b.clusters.People
+	people := b.clusters.AccessChecker
 	if err := people.Recheck(e.Who.Principal, e.Credential, b.Needs(e)...); err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (b *Book) Needs(e *Execution) (needs []entry.Need) {
 	}
 	for _, a := range e.Aims {
 		needs = append(needs, entry.Need{Permission: entry.PermissionSwitchover, Cluster: a.Cluster})
-		if slices.Contains(e.Override, cluster.BehindRule) {
+		if slices.Contains(e.Override, cluster.RuleBehind) {
 			needs = append(needs, entry.Need{Permission: entry.PermissionConfirmOff, Cluster: a.Cluster})
 		}
 	}
@@ -140,7 +140,7 @@ func (b *Book) poweredHosts(e *Execution) (hosts []string) {
 				hosts = append(hosts, m.Host)
 			}
 		}
-		for name := range b.clusters.AffectedNames(c.Name, "") {
+		for name := range b.clusters.AffectedClusterNames(c.Name, "") {
 			movedBefore[name] = true
 		}
 	}
@@ -153,10 +153,10 @@ func (b *Book) poweredHosts(e *Execution) (hosts []string) {
 func (b *Book) AffectedBy(e *Execution) []string {
 	names := e.Clusters()
 	for _, a := range e.Aims {
-		names = slices.AppendSeq(names, b.clusters.AffectedNames(a.Cluster, ""))
+		names = slices.AppendSeq(names, b.clusters.AffectedClusterNames(a.Cluster, ""))
 	}
 	for _, host := range b.poweredHosts(e) {
-		names = slices.AppendSeq(names, b.clusters.AffectedNames("", host))
+		names = slices.AppendSeq(names, b.clusters.AffectedClusterNames("", host))
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -181,7 +181,7 @@ func (b *Book) unexpectedPrimary(e *Execution) message.Message {
 			continue
 		}
 		replaced := c.Epoch > want.Epoch
-		recovered := want.Role == cluster.RoleFailedPrimary && !c.Lost()
+		recovered := want.Role == cluster.RoleFailedPrimary && !c.LacksLivePrimary()
 		switch {
 		case e.wouldAcceptUnseenLoss(c, want):
 			return message.New("change.primary-failed", "cluster", c.Name)
@@ -190,7 +190,7 @@ func (b *Book) unexpectedPrimary(e *Execution) message.Message {
 			return message.New("change.new-primary",
 				"cluster", c.Name, "old_epoch", want.Epoch, "epoch", c.Epoch)
 		default:
-			return message.New("change.member-recovered", "member", c.Holder, "cluster", c.Name)
+			return message.New("change.member-recovered", "member", c.Primary, "cluster", c.Name)
 		}
 	}
 	return message.None
@@ -199,8 +199,8 @@ func (b *Book) unexpectedPrimary(e *Execution) message.Message {
 // wouldAcceptUnseenLoss reports whether a pending step would accept the data loss of a failure that
 // happened after the execution started.
 func (e *Execution) wouldAcceptUnseenLoss(c *cluster.Cluster, want cluster.Precondition) bool {
-	failedSince := want.Role == cluster.RolePrimary && c.Epoch == want.Epoch && c.Lost()
-	if !failedSince || !slices.Contains(e.Override, cluster.BehindRule) {
+	failedSince := want.Role == cluster.RolePrimary && c.Epoch == want.Epoch && c.LacksLivePrimary()
+	if !failedSince || !slices.Contains(e.Override, cluster.RuleBehind) {
 		return false
 	}
 	for _, s := range e.Steps {
@@ -225,7 +225,7 @@ func (b *Book) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Pre
 		case s.State != Pending || !s.Disrupts():
 		case own && nextMove == nil:
 			nextMove, disruptsLater = s, true
-		case b.willPowerOff(e, s, c.HolderHost) && !e.movesBefore(c.Name, s):
+		case b.willPowerOff(e, s, c.PrimaryHost) && !e.movesBefore(c.Name, s):
 			return false
 		default:
 			disruptsLater = true
@@ -235,7 +235,7 @@ func (b *Book) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Pre
 	case e.Aim(c.Name) == nil: // It only shares a host, and its new primary is not in danger.
 		return true
 	case nextMove != nil:
-		return slices.Contains(b.wanted(e, c, nextMove.To), c.Holder)
+		return slices.Contains(b.wanted(e, c, nextMove.To), c.Primary)
 	case runsHook && !disruptsLater: // The hook may have changed the primary on purpose.
 		return true
 	}
@@ -253,7 +253,7 @@ func (e *Execution) movesBefore(name string, later *Step) bool {
 func (b *Book) willPowerOff(e *Execution, s *Step, host string) bool {
 	c := b.clusters.Cluster(s.Cluster)
 	if s.Kind == StepFailover && c != nil {
-		return c.HolderHost == host && !slices.Contains(b.wanted(e, c, s.To), c.Holder)
+		return c.PrimaryHost == host && !slices.Contains(b.wanted(e, c, s.To), c.Primary)
 	}
 	return s.is(StepFence, FenceOff) && s.Host == host
 }
@@ -272,12 +272,12 @@ func (b *Book) expectEffect(e *Execution, s *Step) {
 	if !s.Disrupts() {
 		return
 	}
-	moved := slices.Collect(b.clusters.AffectedNames(s.Cluster, ""))
-	for c := range b.clusters.Affected(s.Cluster, s.Off) {
-		losesHost := s.Off != "" && c.HolderHost == s.Off
+	moved := slices.Collect(b.clusters.AffectedClusterNames(s.Cluster, ""))
+	for c := range b.clusters.AffectedClusters(s.Cluster, s.Off) {
+		losesHost := s.Off != "" && c.PrimaryHost == s.Off
 		moves := slices.Contains(moved, c.Name)
 		switch {
-		case losesHost, moves && (s.Request != 0 || c.Lost()):
+		case losesHost, moves && (s.Request != 0 || c.LacksLivePrimary()):
 			e.expect(c.Name, c.Epoch+1)
 		case moves:
 			e.expect(c.Name, c.Epoch)
@@ -288,7 +288,7 @@ func (b *Book) expectEffect(e *Execution, s *Step) {
 // expectOutcome corrects the expected epochs when a step that began has ended.
 func (b *Book) expectOutcome(e *Execution, s *Step) {
 	if r := b.clusters.Request(s.Request); r != nil && r.Effect() == api.EffectNone {
-		for c := range b.clusters.Affected(s.Cluster, s.Off) {
+		for c := range b.clusters.AffectedClusters(s.Cluster, s.Off) {
 			e.Expected = slices.Clone(e.Expected)
 			for i, want := range e.Expected {
 				if want.Cluster == c.Name && want.Epoch > c.Epoch {
@@ -306,7 +306,7 @@ func (b *Book) expectOutcome(e *Execution, s *Step) {
 	switch {
 	case s.Moves() && c.Epoch > s.Epoch:
 		e.expect(c.Name, c.Epoch)
-	case s.Kind == StepHook && !disruptsLater && c.Lost():
+	case s.Kind == StepHook && !disruptsLater && c.LacksLivePrimary():
 		e.expect(c.Name, c.Epoch+1)
 	case s.Kind == StepHook && !disruptsLater:
 		e.expect(c.Name, c.Epoch)

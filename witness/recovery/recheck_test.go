@@ -24,7 +24,7 @@ plans:
 func (r *rig) stepDown(successor, standby string) {
 	key := []byte("/service/db/leader")
 	r.Must(cluster.Txn{Req: kv.TxnRequest{
-		Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(r.State().Cluster("db").Holder)}},
+		Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(r.State().Cluster("db").Primary)}},
 		Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
 	}})
 	r.lead("db", successor, standby)
@@ -51,11 +51,11 @@ func TestADirectPowerOffObeysRules(t *testing.T) {
 	r.deaf = true
 	r.run(r.start(recovery.Wish{Plan: "move-app"}), time.Second)
 	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-n", By: "anna", Reason: "r", Override: []string{"fence.primary"}}
-	r.Must(cluster.RequestCmd{Request: request, Arrived: r.State().Elapsed()})
+	r.Must(cluster.RequestCmd{Request: request, ArrivedAt: r.State().Elapsed()})
 	id := r.State().Index
 	r.turn()
 	must.Equal(t, r.State().Request(id).Rule, "rule.one-stays")
-	must.Contain(t, r.State().Request(id).Msg.String(), "app is moving its primary to south", "--override rule.one-stays")
+	must.Contain(t, r.State().Request(id).Message.String(), "app is moving its primary to south", "--override rule.one-stays")
 }
 
 const waitsThenFailsOver = `plans:

@@ -118,10 +118,10 @@ func (r *rig) turn() bool {
 		r.Do(cmd) // as a leader does that has not heard of the first
 	}
 	if p := witness.Decide(witness.View{State: r.State(), Presence: r.view().Presence}); p != nil {
-		r.Must(cluster.PlanCmd{Plan: *p})
+		r.Must(cluster.DecisionCmd{Decision: *p})
 	}
 	for _, a := range r.State().PendingActions() {
-		r.Must(cluster.Begin{Action: a.ID}, cluster.Finished{Action: a.ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+		r.Must(cluster.StartAction{Action: a.ID}, cluster.ActionResult{Action: a.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
 		name, at, _ := strings.Cut(a.Host, "-")
 		r.Do(cluster.LeaseExpire{IDs: []int64{lease(name, at)}, Term: r.Term()})
 	}
@@ -146,11 +146,11 @@ func (r *rig) patroni(name string, c *cluster.Cluster) {
 	var wish struct{ Leader, Member string }
 	switch at := "/service/" + name + "/"; {
 	case r.deaf:
-	case c.Holder == "":
-		r.lead(name, map[string]string{"n": "s", "s": "n"}[c.Last])
+	case c.Primary == "":
+		r.lead(name, map[string]string{"n": "s", "s": "n"}[c.LastPrimary])
 	case json.Unmarshal([]byte(patroni.Of(c).FailoverKey), &wish) == nil:
 		key := []byte(at + "leader")
-		r.Must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Holder)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
+		r.Must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Primary)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
 		r.lead(name, wish.Member, wish.Leader)
 		r.Must(memlog.Write(at+"failover", "{}", 0))
 	}
@@ -173,8 +173,8 @@ func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
 func (r *rig) ends(id uint64, state, holders string) *recovery.Execution {
 	r.T.Helper()
 	e := r.run(id, 2*time.Hour)
-	must.Equal(r.T, fmt.Sprint(e.State, " ", r.State().Cluster("app").Holder, r.State().Cluster("db").Holder), state+" "+holders, e.Why)
-	if len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 && r.fails == "" || r.State().Cluster("db").Prepared != nil {
+	must.Equal(r.T, fmt.Sprint(e.State, " ", r.State().Cluster("app").Primary, r.State().Cluster("db").Primary), state+" "+holders, e.Why)
+	if len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 && r.fails == "" || r.State().Cluster("db").PreparedChange != nil {
 		r.T.Error("a drain or a low TTL is left")
 	}
 	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.WayOut == message.None {

@@ -40,7 +40,7 @@ func (v View) clusters() cluster.View {
 // in this execution.
 func (b *Book) holder(e *Execution, c *cluster.Cluster) string {
 	if c.Traits().SinglePrimary {
-		return textutil.Either(c.Lost(), "", c.Holder)
+		return textutil.Either(c.LacksLivePrimary(), "", c.Primary)
 	}
 	for _, s := range slices.Backward(e.Steps) {
 		if s.Moves() && s.Cluster == c.Name && s.State == Done {
@@ -81,11 +81,11 @@ func (v View) Standby(c *cluster.Cluster, member string) Standby {
 	case spec == nil || v.Book.clusters.Host(spec.Host).Fenced:
 		out.Unfit = "its host is powered off"
 	case !c.Traits().SinglePrimary:
-		out.Unfit = c.Kind().Link(c, member).Unfit
+		out.Unfit = c.Kind().Connection(c, member).IneligibleReason
 	case m == nil:
 		out.Unfit = "it is not reporting its status"
 	default:
-		out.Unfit = cmp.Or(out.Unfit, v.Book.clusters.Unfit(c, m))
+		out.Unfit = cmp.Or(out.Unfit, v.Book.clusters.IneligibleReason(c, m))
 		if !out.Timed {
 			out.LagBytes = uint64(c.Lag(m))
 		}
@@ -100,7 +100,7 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 		return textutil.Either(len(members) == 0, "", holder)
 	}
 	if c.Traits().SinglePrimary && cmp.Or(to, e.Aim(c.Name).Goal) == "" { // the cluster's own preferences, such as Patroni's failover_priority
-		if p := v.preview(e, c, "").Plan; p != nil && len(p.Actions) > 0 && v.Standby(c, p.Actions[0].To).Unfit == "" {
+		if p := v.preview(e, c, "").Decision; p != nil && len(p.Actions) > 0 && v.Standby(c, p.Actions[0].To).Unfit == "" {
 			return p.Actions[0].To
 		}
 	}
@@ -114,7 +114,7 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 // order returns the order that an execution gives, but for its kind and what it is about.
 func (e *Execution) order() cluster.Request {
 	r := cluster.Request{
-		By: textutil.Short(e.Who.String()), Reason: e.Who.Reason, For: e.For, Execution: max(e.ID, 1),
+		By: textutil.Short(e.Who.String()), Reason: e.Who.Reason, OnBehalfOf: e.For, Execution: max(e.ID, 1),
 		Principal: e.Who.Principal, Credential: e.Credential, Accounts: e.Who.Accounts,
 	}
 	if op := e.RollbackBy; op != nil {
@@ -132,7 +132,7 @@ func (e *Execution) switchover(c *cluster.Cluster, to string) cluster.Request {
 	r := e.order()
 	r.Kind, r.Cluster, r.To = cluster.RequestSwitchover, c.Name, to
 	if e.State != Undoing && c.CanAcceptLoss() { // The loss was not accepted for a rollback.
-		r.Override = e.overrides(cluster.BehindRule)
+		r.Override = e.overrides(cluster.RuleBehind)
 	}
 	return r
 }
@@ -142,13 +142,13 @@ func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
 	r := e.order()
 	r.Kind, r.Host = textutil.Either(s.Action == FenceOn, cluster.RequestFenceOn, cluster.RequestFenceOff), host
 	if s.Action != FenceOn {
-		r.Override = e.overrides(cluster.Overridable...)
+		r.Override = e.overrides(cluster.OverridableRules...)
 	}
 	// A drill must power its host on again even if its author has lost the permission since.
 	if e.Drill != "" && s.Action == FenceOn && e.State == Undoing {
 		r.Principal, r.Credential = "", entry.Credential{}
 	}
-	r.Spare = e.Drill != "" && s.is(StepFence, FenceOff)
+	r.SpareOnly = e.Drill != "" && s.is(StepFence, FenceOff)
 	if s.Kind == StepFailover && !r.Overrides("fence.primary") {
 		r.Override = append(r.Override, "fence.primary")
 	}
@@ -156,18 +156,18 @@ func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
 }
 
 func (v View) preview(e *Execution, c *cluster.Cluster, to string) cluster.Verdict {
-	verdict, _ := v.clusters().Preview(e.switchover(c, to))
+	verdict, _ := v.clusters().PreviewRequest(e.switchover(c, to))
 	return verdict
 }
 
 // refusal returns why an order would be refused now.
 func (v View) refusal(r cluster.Request) []health.Finding {
-	verdict, err := v.clusters().Preview(r)
-	switch p := verdict.Plan; {
+	verdict, err := v.clusters().PreviewRequest(r)
+	switch p := verdict.Decision; {
 	case err != nil:
 		return []health.Finding{no("plan.order", "%s", err.Msg)}
 	case p != nil && p.Refuse:
-		return []health.Finding{no(p.Rule, "%s", p.Why)}
+		return []health.Finding{no(p.Rule, "%s", p.Reason)}
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target str
 	}
 	var out []health.Finding
 	if s.Kind == StepSwitchover && c.Traits().SinglePrimary {
-		if out = v.refusal(e.switchover(c, target)); len(out) > 0 || c.CanAcceptLoss() && slices.Contains(e.Override, cluster.BehindRule) {
+		if out = v.refusal(e.switchover(c, target)); len(out) > 0 || c.CanAcceptLoss() && slices.Contains(e.Override, cluster.RuleBehind) {
 			return out
 		}
 	}

@@ -22,7 +22,7 @@ func (tx Tx) halt(e *Execution, ending string, why message.Message) {
 	tx.event(e, nil, "execution-halted", entry.LevelWarn, "", e.Why)
 	for _, s := range e.Steps {
 		if s.State == Running {
-			tx.Withdraw(s.Request, message.New("execution.halted", "execution", e.ID))
+			tx.CancelRequest(s.Request, message.New("execution.halted", "execution", e.ID))
 		}
 		if s.State == Pending || s.State == Running && !s.Moves() && s.Kind != StepFence {
 			s = e.edit(s.ID)
@@ -193,12 +193,12 @@ func (tx Tx) wayOut(e *Execution, left []message.Message) message.Message {
 		c := tx.State.clusters.Cluster(a.Cluster)
 		switch {
 		case c == nil || e.Why == message.None:
-		case c.PrimaryLost():
+		case c.IsPrimaryDown():
 			out = append(out, message.New("remedy.no-primary", "cluster", c.Name))
 		case tx.State.moved(e, c.Name):
 			moved = append(moved, message.New("remedy.moved", "cluster", c.Name, "member", tx.State.holder(e, c)))
 		}
-		if c != nil && e.Why != message.None && (c.Current() != nil && c.Current().Kind == cluster.RunSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
+		if c != nil && e.Why != message.None && (c.CurrentTransition() != nil && c.CurrentTransition().Kind == cluster.TransitionSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
 			return s.Moves() && s.Cluster == c.Name && s.Agent != "" && s.State == Failed
 		})) {
 			out = append(out, message.New("remedy.switchover-pending", "cluster", c.Name))

@@ -84,7 +84,7 @@ func (w *world) recordMove(primaries map[string]string, name, target string) {
 	}
 	primaries[name] = target
 	host := w.Book.Locate(c.Spec, target).Host
-	for other := range w.Book.clusters.Affected(name, "") {
+	for other := range w.Book.clusters.AffectedClusters(name, "") {
 		if m := other.Spec.MemberOn(host); m != nil {
 			primaries[other.Name] = m.Name
 		}
@@ -109,7 +109,7 @@ func (w *world) poweredOffBy(s *StepSpec, target string) string {
 
 // affected returns the names of the clusters that a step disrupts, including those outside the plan.
 func (w *world) affected(s *StepSpec, target string) []string {
-	return slices.Collect(w.Book.clusters.AffectedNames(s.Cluster, w.poweredOffBy(s, target)))
+	return slices.Collect(w.Book.clusters.AffectedClusterNames(s.Cluster, w.poweredOffBy(s, target)))
 }
 
 // pass checks the freezes and rules for a disruptive step, and then records the step as done.
@@ -138,7 +138,7 @@ func (w *world) passUndo(s *StepSpec, target string) (out []health.Finding) {
 
 func (w *world) freezes(about []string) (out []health.Finding) {
 	for _, name := range about {
-		if w.Book.clusters.Cluster(name).PrimaryLost() {
+		if w.Book.clusters.Cluster(name).IsPrimaryDown() {
 			continue
 		}
 		for _, f := range w.Book.config.RecoveryConfig().Frozen(name, w.Wall) {
@@ -172,14 +172,14 @@ func (w *world) strandedNeighbours(s *StepSpec, target string) (out []health.Fin
 	if host == "" {
 		return nil
 	}
-	onHost := slices.Collect(w.Book.clusters.Affected("", host))
+	onHost := slices.Collect(w.Book.clusters.AffectedClusters("", host))
 	if len(onHost) < 2 {
 		return nil
 	}
 	for _, c := range onHost {
 		primaryIsHere := w.Book.Locate(c.Spec, w.holder(c)).Host == host
 		if c.Name != s.Cluster && primaryIsHere && !w.hasSuccessor(c, host) {
-			out = append(out, w.e.judged(no(cluster.NeighboursRule,
+			out = append(out, w.e.judged(no(cluster.RuleSharedHost,
 				"%s also runs the healthy primary of %s, and no other member of %[2]s could be promoted. "+
 					"Powering this host off would take %[2]s down", host, c.Name)))
 		}
@@ -216,9 +216,9 @@ func (w *world) isAtSite(c *cluster.Cluster, site string) (ok bool, status strin
 // movingTo returns the target of a move that this execution did not start, or "". A switchover can
 // outlive the step that requested it.
 func (w *world) movingTo(c *cluster.Cluster) string {
-	run := c.Current()
+	run := c.CurrentTransition()
 	_, movedHere := w.primary[c.Name]
-	if run != nil && run.Kind == cluster.RunSwitchover && !movedHere && w.isOtherRequest(run.Request) {
+	if run != nil && run.Kind == cluster.TransitionSwitchover && !movedHere && w.isOtherRequest(run.Request) {
 		return run.To
 	}
 	return w.moving[c.Name]

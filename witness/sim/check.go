@@ -45,9 +45,9 @@ func (w *world) commit(index int, e *logEntry) {
 	switch cmd := e.cmd.(type) {
 	case cluster.LeaseExpire:
 		w.checkExpiry(prev, e, cmd)
-	case cluster.PlanCmd:
+	case cluster.DecisionCmd:
 		if res.Err == nil {
-			w.checkPlan(prev, &cmd.Plan)
+			w.checkPlan(prev, &cmd.Decision)
 		}
 	case cluster.LeaseGrant:
 		if lease, ok := next.KV.Lease(cmd.ID); ok && res.Err == nil {
@@ -119,33 +119,33 @@ func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 		w.countEvidence(old, next)
 		return
 	}
-	if old.Release != next.Release && next.Release != nil {
-		w.checkReleased(c, next.Release)
+	if old.LastRelease != next.LastRelease && next.LastRelease != nil {
+		w.checkReleased(c, next.LastRelease)
 	}
 	if next.Epoch > old.Epoch {
 		w.report.Grants++
 		for _, m := range c.members {
-			if m.writing && m.name != next.Holder {
-				w.violation("%s is granted to %s with epoch %d while %s writes", c.name, next.Holder, next.Epoch, m.name)
+			if m.writing && m.name != next.Primary {
+				w.violation("%s is granted to %s with epoch %d while %s writes", c.name, next.Primary, next.Epoch, m.name)
 			}
 		}
 	}
-	if next.PendingFence != nil && next.PendingFence.Held != "" && (old.PendingFence == nil || old.PendingFence.Held != next.PendingFence.Held) {
+	if next.PendingFence != nil && next.PendingFence.BlockedBy != "" && (old.PendingFence == nil || old.PendingFence.BlockedBy != next.PendingFence.BlockedBy) {
 		w.report.Held++
 	}
 }
 
 // checkReleased: whoever is released does not write any more.
 func (w *world) checkReleased(c *database, r *cluster.Release) {
-	if r.Grade == host.GradeObserved || r.Grade == host.GradeFeeds {
+	if r.Evidence == host.GradeObserved || r.Evidence == host.GradeFeeds {
 		w.report.Fences++
 	}
-	if r.Grade == host.GradeFeeds {
+	if r.Evidence == host.GradeFeeds {
 		w.report.ByFeeds++
 	}
 	for _, m := range c.members {
 		if m.name == r.Member && m.writing {
-			w.violation("%s is released from %s as %s while it writes", m.name, c.name, r.Grade)
+			w.violation("%s is released from %s as %s while it writes", m.name, c.name, r.Evidence)
 		}
 	}
 }
@@ -191,14 +191,14 @@ func (w *world) settled() bool {
 	}
 	for _, c := range w.clusters {
 		st := w.prev.Cluster(c.name)
-		if st.Holder == "" || st.PendingFence != nil {
+		if st.Primary == "" || st.PendingFence != nil {
 			return false
 		}
 		for _, m := range c.members {
-			if m.name == st.Holder && !m.writing {
+			if m.name == st.Primary && !m.writing {
 				return false
 			}
-			if c.sites != nil && m.name != st.Holder && m.writing {
+			if c.sites != nil && m.name != st.Primary && m.writing {
 				return false
 			}
 		}
@@ -215,17 +215,17 @@ func (w *world) explainUnsettled() {
 		return
 	}
 	for _, c := range w.quorums {
-		w.violation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s", settleTime, c.name, witness.Evaluate(l.view(), c.name).Sentence)
+		w.violation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s", settleTime, c.name, witness.Evaluate(l.view(), c.name).Summary)
 	}
 	for _, s := range w.services {
-		if w.prev.Cluster(s.name).Lost() || s.writer() == nil {
-			why := witness.Evaluate(l.view(), s.name).Sentence
+		if w.prev.Cluster(s.name).LacksLivePrimary() || s.writer() == nil {
+			why := witness.Evaluate(l.view(), s.name).Summary
 			w.violation("outage: %s has no primary %s after everything was repaired: %s", s.name, settleTime, why)
 		}
 	}
 	for _, c := range w.clusters {
 		ver := witness.Evaluate(l.view(), c.name)
 		st := w.prev.Cluster(c.name)
-		w.violation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s", settleTime, c.name, st.Holder, st.PendingFence, ver.Decisive, ver.Sentence)
+		w.violation("%s after everything was healed %s has holder %q, guard %+v; the leader says [%s] %s", settleTime, c.name, st.Primary, st.PendingFence, ver.DecisiveRule, ver.Summary)
 	}
 }

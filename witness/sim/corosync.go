@@ -53,7 +53,7 @@ func (w *world) declareCorosync() witness.Config {
 		c.nodes = append(c.nodes, d)
 		name := fmt.Sprintf("h%d", i+1)
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.1.0.%d", i+1)}})
-		spec.Members = append(spec.Members, cluster.MemberSpec{Name: fmt.Sprintf("n%d", i+1), Host: name, Node: d.id})
+		spec.Members = append(spec.Members, cluster.MemberSpec{Name: fmt.Sprintf("n%d", i+1), Host: name, NodeID: d.id})
 	}
 	cfg.Clusters = []cluster.ClusterSpec{spec}
 	w.quorums = append(w.quorums, c)

@@ -67,7 +67,7 @@ func RunCut(seed uint64, opt Options) Cut {
 	case out.Off && out.Followers == 0:
 		w.violation("%s was powered off, and nobody may follow %s", m.host.name, m.name)
 	case c.writer() == nil:
-		w.violation("%s has no writer %s after the cut: %s", c.name, out.Without, witness.Evaluate(w.leader().view(), c.name).Sentence)
+		w.violation("%s has no writer %s after the cut: %s", c.name, out.Without, witness.Evaluate(w.leader().view(), c.name).Summary)
 	}
 	out.Faults = w.report.Violations
 	return out

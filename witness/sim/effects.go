@@ -61,14 +61,14 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 		return
 	}
 	switch cmd := e.cmd.(type) {
-	case cluster.Begin:
-		if a := prev.Action(cmd.Action); a.Revocable && a.Kind == cluster.ActionFenceOff {
+	case cluster.StartAction:
+		if a := prev.Action(cmd.Action); a.Cancelable && a.Kind == cluster.ActionFenceOff {
 			w.checkRequestedPowerOff(next, a)
 		}
-	case cluster.PlanCmd:
-		for _, item := range cmd.Plan.Actions {
+	case cluster.DecisionCmd:
+		for _, item := range cmd.Decision.Actions {
 			if item.Kind == cluster.ActionSwitchover {
-				w.checkSwitchover(prev.Request(cmd.Plan.Request), w.hostNamed(item.To))
+				w.checkSwitchover(prev.Request(cmd.Decision.Request), w.hostNamed(item.To))
 			}
 		}
 	case recovery.BeginStep:
@@ -78,8 +78,8 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 		if step.Begun && step.Moves() && w.hostNamed(step.Target).site == homeSite {
 			w.serviceNamed(step.Cluster).plannedExit = nil
 		}
-	case cluster.Finished:
-		if a := next.Action(cmd.Action); a.Kind == cluster.ActionFenceOff && a.Outcome == cluster.Confirmed {
+	case cluster.ActionResult:
+		if a := next.Action(cmd.Action); a.Kind == cluster.ActionFenceOff && a.Outcome == cluster.OutcomeConfirmed {
 			w.report.Fences++
 		}
 	case host.Observe:
@@ -107,7 +107,7 @@ func (w *world) checkSwitchover(r *cluster.Request, to *machine) {
 func (w *world) checkRequestedPowerOff(state *witness.State, action *cluster.Action) {
 	var objections []error
 	for _, r := range state.Requests() {
-		if r.Action != action.ID || !r.Open() {
+		if r.Action != action.ID || !r.IsOpen() {
 			continue
 		}
 		objection := w.objectToPowerOff(state, w.hostNamed(action.Host), r)
@@ -131,7 +131,7 @@ func (w *world) objectToPowerOff(state *witness.State, h *machine, r *cluster.Re
 	for _, a := range h.agents {
 		s := a.service
 		c := state.Cluster(s.name)
-		if !a.acceptsWrites() || c.Lost() {
+		if !a.acceptsWrites() || c.LacksLivePrimary() {
 			continue
 		}
 		switch {
@@ -150,7 +150,7 @@ func (w *world) objectToPowerOff(state *witness.State, h *machine, r *cluster.Re
 func (w *world) servicesSettled() bool {
 	for _, s := range w.services {
 		c, writer := w.prev.Cluster(s.name), s.writer()
-		if c.Lost() || writer == nil || writer.name != c.HolderHost {
+		if c.LacksLivePrimary() || writer == nil || writer.name != c.PrimaryHost {
 			return false
 		}
 	}

@@ -103,12 +103,12 @@ func (w *world) declareFailsafe() witness.Config {
 	case spec.Fencing == "" && w.chance(2):
 		s.wrongDevices = true
 	case w.chance(2):
-		spec.Guard = string(api.GuardSoftware)
+		spec.SelfFencing = string(api.GuardSoftware)
 	default:
-		spec.OnUnproven = cluster.UnprovenLeaseExpiry
+		spec.OnUnconfirmedFencing = cluster.UnconfirmedLeaseExpiry
 	}
 	if spec.Fencing == "" {
-		spec.Fast = pick(w, cluster.FastOn, cluster.FastOff)
+		spec.FastFailover = pick(w, cluster.FastFailoverOn, cluster.FastFailoverOff)
 	}
 	var cfg witness.Config
 	for i := range 3 {
@@ -264,7 +264,7 @@ func (w *world) changeMembers() {
 	cfg := *l.st.Config
 	cfg.Clusters = slices.Clone(cfg.Clusters)
 	spec := &cfg.Clusters[0]
-	primary := l.st.Cluster(spec.Name).Holder
+	primary := l.st.Cluster(spec.Name).Primary
 	left := pick(w, w.hosts...).name
 	if left == primary || primary == "" {
 		return
@@ -283,16 +283,16 @@ func (w *world) changeMembers() {
 func (w *world) checkFailsafe(prev, next *witness.State) {
 	s := w.services[0]
 	old, c := prev.Cluster(s.name), next.Cluster(s.name)
-	if old == nil || old.Holder == "" {
+	if old == nil || old.Primary == "" {
 		return
 	}
-	if old.PendingFence != nil && !c.Lost() {
+	if old.PendingFence != nil && !c.LacksLivePrimary() {
 		w.report.Reinstated++
 	}
-	if c.Holder != "" {
+	if c.Primary != "" {
 		return
 	}
-	switch c.Release.Grade {
+	switch c.LastRelease.Evidence {
 	case host.GradeObserved:
 		w.report.Fences++
 	case host.GradeSelf:
@@ -302,7 +302,7 @@ func (w *world) checkFailsafe(prev, next *witness.State) {
 	default:
 		return
 	}
-	if w.hostNamed(old.HolderHost).acceptsWrites() {
-		w.violation("%s is released from %s as %s while it accepts writes", old.Holder, s.name, c.Release.Grade)
+	if w.hostNamed(old.PrimaryHost).acceptsWrites() {
+		w.violation("%s is released from %s as %s while it accepts writes", old.Primary, s.name, c.LastRelease.Evidence)
 	}
 }

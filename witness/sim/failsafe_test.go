@@ -60,7 +60,7 @@ func TestPrimaryOutlastsTheWitnesses(t *testing.T) {
 			serves("while the witnesses returned", 30*time.Second)
 		}
 		// Without fencing, an expired lease is deleted at once and cannot be reinstated.
-		if w.prev.Cluster("shop").Guarded() {
+		if w.prev.Cluster("shop").ProtectsLeaderKey() {
 			for _, cut := range []bool{true, false} {
 				for _, h := range w.hosts {
 					w.setCutOff(h, cut)
@@ -110,12 +110,12 @@ func TestSiteFailureWaitsForNoPromise(t *testing.T) {
 		if tookOver := w.services[0].writer() != nil; tookOver == (predicted.Outcome == forecast.Manual) {
 			t.Errorf("seed %d: the forecast was %+v, and a standby took over: %t", seed, predicted, tookOver)
 		}
-		if c := w.prev.Cluster("shop"); c.Guarded() && c.Epoch > before.Epoch {
+		if c := w.prev.Cluster("shop"); c.ProtectsLeaderKey() && c.Epoch > before.Epoch {
 			released++
 			// The guard's time, self_fencing_margin, and the second in which the simulated leader decides.
 			limit := time.Duration(lease.Of(before).Within)*time.Second + 2*time.Second
-			if before.Spec.Fencing == cluster.FencingSelf && c.Release.At.Sub(leaseEnd) > limit {
-				t.Errorf("seed %d: the primary was released %s after its lease ended", seed, c.Release.At.Sub(leaseEnd))
+			if before.Spec.Fencing == cluster.FencingSelf && c.LastRelease.At.Sub(leaseEnd) > limit {
+				t.Errorf("seed %d: the primary was released %s after its lease ended", seed, c.LastRelease.At.Sub(leaseEnd))
 			}
 		}
 	}

@@ -238,7 +238,7 @@ func (w *world) ask(r cluster.Request) {
 		r.By, r.Reason = "anna", "simulated"
 		w.trace("anna asks for %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
 		cmd := cluster.RequestCmd{Request: r}
-		cmd.Arrived = l.view().Now.Add(l.st.Leaderless)
+		cmd.ArrivedAt = l.view().Now.Add(l.st.Leaderless)
 		if w.chance(3) {
 			w.after(w.between(0, 100*time.Millisecond), nil, w.cancel)
 		}
@@ -293,7 +293,7 @@ func (w *world) confirm() {
 
 // vouched lets a host be powered on again when what a person said of it is recorded, or refused.
 func (w *world) vouched(h *machine, request uint64) {
-	if r := w.prev.Request(request); r != nil && r.Open() {
+	if r := w.prev.Request(request); r != nil && r.IsOpen() {
 		w.after(500*time.Millisecond, nil, func() { w.vouched(h, request) })
 		return
 	}

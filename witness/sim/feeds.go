@@ -70,7 +70,7 @@ func (h *machine) order(n *node, i int, on bool) (readable bool) {
 
 // powerFeeds is the second level: both outlets at the same time. Only both of
 // them, read off, are a proof.
-func (h *machine) powerFeeds(n *node, report func(cluster.Finished)) {
+func (h *machine) powerFeeds(n *node, report func(cluster.ActionResult)) {
 	w := h.w
 	readable := make([]bool, len(h.feeds))
 	for i := range h.feeds {
@@ -83,16 +83,16 @@ func (h *machine) powerFeeds(n *node, report func(cluster.Finished)) {
 			all, any = all && off, any || off
 		}
 		if all || any && w.opt.Break.BelieveOneFeed {
-			report(cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeFeeds, Reason: "both outlets read back"})
+			report(cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeFeeds, Reason: "both outlets read back"})
 			return
 		}
-		report(cluster.Finished{Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: "an outlet is not proven off"})
+		report(cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: "an outlet is not proven off"})
 	})
 }
 
 // fence is an action on a host: a power-off goes to the next level when one
 // proves nothing, a power-on begins with the outlets.
-func (h *machine) fence(n *node, on bool, report func(cluster.Finished)) {
+func (h *machine) fence(n *node, on bool, report func(cluster.ActionResult)) {
 	if len(h.feeds) == 0 {
 		h.power(n, on, report)
 		return
@@ -108,8 +108,8 @@ func (h *machine) fence(n *node, on bool, report func(cluster.Finished)) {
 		h.powerFeeds(n, report)
 		return
 	}
-	h.power(n, false, func(f cluster.Finished) {
-		if f.Outcome == cluster.Confirmed {
+	h.power(n, false, func(f cluster.ActionResult) {
+		if f.Outcome == cluster.OutcomeConfirmed {
 			report(f)
 			return
 		}
@@ -189,7 +189,7 @@ func (w *world) approve() {
 		return
 	}
 	for id, r := range l.st.Requests() {
-		if r.Status == cluster.StatusApproval {
+		if r.Status == cluster.StatusAwaitingApproval {
 			l.propose(cluster.Approve{Request: id, By: pick(w, "bert", "bert", "bert", "anna"), Reason: "simulated", Deny: w.chance(4)}, nil)
 		}
 	}
@@ -199,8 +199,8 @@ func (w *world) approve() {
 func (w *world) cancel() {
 	if l := w.leader(); l != nil {
 		for id, r := range l.st.Requests() {
-			if r.Open() {
-				l.propose(cluster.Cancel{Request: id, By: "anna", Reason: "simulated"}, nil)
+			if r.IsOpen() {
+				l.propose(cluster.CancelRequest{Request: id, By: "anna", Reason: "simulated"}, nil)
 			}
 		}
 	}
@@ -216,7 +216,7 @@ func (w *world) checkEffects(s *witness.State) {
 }
 
 // checkPlan compares a plan that was taken with who may ask for what.
-func (w *world) checkPlan(prev *witness.State, p *cluster.Plan) {
+func (w *world) checkPlan(prev *witness.State, p *cluster.Decision) {
 	r := prev.Request(p.Request)
 	if r == nil || len(p.Actions) == 0 || p.Actions[0].Replaces != "" {
 		return
@@ -227,7 +227,7 @@ func (w *world) checkPlan(prev *witness.State, p *cluster.Plan) {
 		return
 	}
 	c := prev.Cluster(name)
-	if r.Requester != "" && (c.HolderHost != r.Requester && c.Holder != r.Requester || c.PendingFence != nil) {
+	if r.Requester != "" && (c.PrimaryHost != r.Requester && c.Primary != r.Requester || c.PendingFence != nil) {
 		w.violation("%s has %s powered off on behalf of %s, which does not hold %s", r.By, r.Host, r.Requester, c.Name)
 	}
 	if c.Spec.Approval == cluster.ApprovalTwoPerson && r.Requester == "" && (r.Kind == cluster.RequestFenceOff || r.Kind == cluster.RequestReboot) {
@@ -236,7 +236,7 @@ func (w *world) checkPlan(prev *witness.State, p *cluster.Plan) {
 		}
 	}
 	if act := p.Actions[0]; r.Kind == cluster.RequestReboot && act.Kind == cluster.ActionFenceOn {
-		if off := prev.Action(r.Off); off == nil || off.Outcome != cluster.Confirmed || off.Host != act.Host {
+		if off := prev.Action(r.PowerOffAction); off == nil || off.Outcome != cluster.OutcomeConfirmed || off.Host != act.Host {
 			w.violation("a reboot of %s switches it on before its off is proven", act.Host)
 		}
 		w.report.Reboots++

@@ -95,7 +95,7 @@ func (w *world) failAsForecast() (f forecast.Forecast, kind string, heirs func()
 	}
 	c := w.clusters[0]
 	f = forecast.Of(v, v.State.Cluster(c.name), nil)
-	w.hostNamed(v.State.Cluster(c.name).HolderHost).powerOff("a fault")
+	w.hostNamed(v.State.Cluster(c.name).PrimaryHost).powerOff("a fault")
 	return f, "patroni", func() []string {
 		if i := slices.IndexFunc(c.members, func(m *member) bool { return m.writing }); i >= 0 {
 			return []string{c.members[i].name}

@@ -47,7 +47,7 @@ func (n *node) look() {
 			n.execute(a)
 		}
 	}
-	busy := n.st.Busy()
+	busy := n.st.HasPendingWork()
 	if n.w.opt.Leases && len(n.st.OpenExecutions()) > 0 {
 		n.drivePlans()
 		busy = true
@@ -100,19 +100,19 @@ func (n *node) execute(a *cluster.Action) {
 			n.core.Ended(a.ID)
 			return
 		}
-		if a = n.st.Action(a.ID); a.Revocable && !n.w.opt.Break.TellFirst { // it looks again when that may be committed
-			n.forward(cluster.Begin{Action: a.ID})
+		if a = n.st.Action(a.ID); a.Cancelable && !n.w.opt.Break.TellFirst { // it looks again when that may be committed
+			n.forward(cluster.StartAction{Action: a.ID})
 			n.w.after(50*time.Millisecond, &n.actor, func() { n.execute(a) })
 			return
 		}
 		if n.defers(a, h) {
-			n.finish(cluster.Finished{Action: a.ID, Executor: n.name, Outcome: cluster.Refused, Grade: host.GradeUnknown, Deferred: true})
+			n.finish(cluster.ActionResult{Action: a.ID, Executor: n.name, Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown, Deferred: true})
 			return
 		}
 		n.w.told[a.Request] = a.ID
 		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
 		heard := n.heard(h)
-		h.fence(n, a.Kind == cluster.ActionFenceOn, func(f cluster.Finished) {
+		h.fence(n, a.Kind == cluster.ActionFenceOn, func(f cluster.ActionResult) {
 			if n.w.hasWrongDevices() && a.Kind == cluster.ActionFenceOff {
 				f = n.believe(h, f, heard)
 			}
@@ -135,7 +135,7 @@ func (n *node) entitled(a *cluster.Action) bool {
 }
 
 // finish reports an outcome until the action is pending no more.
-func (n *node) finish(f cluster.Finished) {
+func (n *node) finish(f cluster.ActionResult) {
 	if !leader.Pending(n.st, f.Action) {
 		n.core.Ended(f.Action)
 		return

@@ -180,7 +180,7 @@ func (w *world) holdsBack(a *agent) bool { return w.fakedOff != nil && a.host !=
 func (w *world) watchFakedOff() {
 	h := w.fakedOff
 	writesUnguarded := func(a *agent) bool { return a.acceptsWrites() && a.paused }
-	if slices.ContainsFunc(h.agents, writesUnguarded) || w.prev.PoweringOff(h.name) != nil {
+	if slices.ContainsFunc(h.agents, writesUnguarded) || w.prev.PendingPowerOff(h.name) != nil {
 		w.after(time.Second, &w.fakeSteps, w.watchFakedOff)
 		return
 	}

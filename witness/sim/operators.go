@@ -114,13 +114,13 @@ func (w *world) submit(o *operator, r cluster.Request) {
 		return
 	}
 	r.By, r.Principal, r.Reason = o.name, o.name, "simulated"
-	if !o.isAuthorized(l.st, l.st.RequestNeeds(&r)) {
+	if !o.isAuthorized(l.st, l.st.RequiredPermissions(&r)) {
 		w.report.Forbidden++
 		return
 	}
 	w.trace("%s requests %s of %s%s %v", o.name, r.Kind, r.Host, r.Cluster, r.Override)
 	in := w.intend(l, o, r.Override)
-	cmd := cluster.RequestCmd{Request: r, Arrived: l.clock().Add(l.st.Leaderless)}
+	cmd := cluster.RequestCmd{Request: r, ArrivedAt: l.clock().Add(l.st.Leaderless)}
 	l.proposeThen(cmd, func(res witness.Result) { w.intents[res.ID] = in })
 }
 
@@ -150,7 +150,7 @@ func (w *world) confirmOff() {
 	}
 	for _, a := range h.agents {
 		c := l.st.Cluster(a.service.name)
-		if a.acceptsWrites() && (c.Lost() || c.HolderHost != h.name) {
+		if a.acceptsWrites() && (c.LacksLivePrimary() || c.PrimaryHost != h.name) {
 			return
 		}
 	}
@@ -164,7 +164,7 @@ func (w *world) approveWaiting() {
 		return
 	}
 	for id, r := range l.st.Requests() {
-		if r.Status == cluster.StatusApproval {
+		if r.Status == cluster.StatusAwaitingApproval {
 			w.trace("%s approves request %d", approver, id)
 			l.propose(cluster.Approve{Request: id, By: approver, Principal: approver, Reason: "simulated"}, nil)
 		}

@@ -300,7 +300,7 @@ func (m *member) dcsDown() {
 // watchdog resets a host whose Patroni has lost the witnesses, where the
 // policy of the cluster relies on that.
 func (m *member) watchdog() {
-	if m.cluster().unproven != cluster.UnprovenLeaseExpiry {
+	if m.cluster().unproven != cluster.UnconfirmedLeaseExpiry {
 		return
 	}
 	at, life := m.updated, m.life
@@ -372,7 +372,7 @@ func (m *member) attempt(tries int, serve handler, then func(answer, bool)) {
 	}
 	w.send(m.host.place, n.place(), &n.actor, func() {
 		if m.host.crowded {
-			m.host.excused = w.now + cluster.RenewalLimit(cluster.Settings{RenewInterval: int64(loopWait / time.Second)})
+			m.host.excused = w.now + cluster.RenewalTimeout(cluster.Settings{RenewInterval: int64(loopWait / time.Second)})
 			return
 		}
 		// TCP delivers a late request together with the end of its connection. If the client gives

@@ -34,7 +34,7 @@ func isReportedDown(state *host.HostState, kind, witness string) bool {
 // isProbing reports whether the witnesses probe a host, which its first cluster decides.
 func (n *node) isProbing(h *machine) bool {
 	c := n.st.Cluster(n.st.Placed[h.name].Cluster)
-	return c != nil && c.Spec.Fast != cluster.FastOff
+	return c != nil && c.Spec.FastFailover != cluster.FastFailoverOff
 }
 
 func (n *node) probe() {

@@ -60,7 +60,7 @@ func (w *world) disturbRelease(m *member) {
 func (n *node) serveRelease(req kv.TxnRequest, isOpen func() bool, respond func(answer)) {
 	w, arrived := n.w, n.w.now
 	isPrompt := func() bool {
-		prompt := isOpen() && w.now-arrived <= cluster.ReleaseLimit
+		prompt := isOpen() && w.now-arrived <= cluster.ReleaseTimeout
 		if !prompt {
 			w.report.LateReleases++
 		}
@@ -82,7 +82,7 @@ func (n *node) serveRelease(req kv.TxnRequest, isOpen func() bool, respond func(
 		if !isPrompt() {
 			return
 		}
-		propose(cluster.Txn{Req: req, Remote: true, Announced: first.res.Index}, func(second answer) {
+		propose(cluster.Txn{Req: req, Remote: true, AnnouncedIndex: first.res.Index}, func(second answer) {
 			if second.res.Err != nil || !isPrompt() {
 				respond(second)
 				return

@@ -121,11 +121,11 @@ func (w *world) declareService(name string) cluster.ClusterSpec {
 	s.hosts = hosts
 	w.services = append(w.services, s)
 	spec := cluster.ClusterSpec{
-		Name:       name,
-		Kind:       lease.Name,
-		Fast:       pick(w, cluster.FastOn, cluster.FastOff),
-		FenceLimit: 1000,
-		LeaseSpec:  cluster.LeaseSpec{TTL: entry.Duration(pick(w, 6*time.Second, 10*time.Second)), Prefer: homeSite},
+		Name:         name,
+		Kind:         lease.Name,
+		FastFailover: pick(w, cluster.FastFailoverOn, cluster.FastFailoverOff),
+		FenceLimit:   1000,
+		LeaseSpec:    cluster.LeaseSpec{TTL: entry.Duration(pick(w, 6*time.Second, 10*time.Second)), PreferredSite: homeSite},
 	}
 	for _, h := range s.hosts {
 		spec.Members = append(spec.Members, cluster.MemberSpec{Name: h.name, Host: h.name})

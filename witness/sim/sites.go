@@ -46,10 +46,10 @@ func (w *world) declareSites() witness.Config {
 		probed:   !w.chance(3),
 	}
 	setup.assumed = !setup.synchronous() && !setup.watchdog && w.chance(2)
-	c := &database{name: "c1", fast: pick(w, cluster.FastOn, cluster.FastOn, cluster.FastOff), guarded: true, sites: setup}
-	spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, Fast: c.fast, FenceLimit: 1000}
+	c := &database{name: "c1", fast: pick(w, cluster.FastFailoverOn, cluster.FastFailoverOn, cluster.FastFailoverOff), guarded: true, sites: setup}
+	spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, FastFailover: c.fast, FenceLimit: 1000}
 	if setup.assumed {
-		spec.OnUnproven = cluster.UnprovenLeaseExpiry
+		spec.OnUnconfirmedFencing = cluster.UnconfirmedLeaseExpiry
 	}
 	var cfg witness.Config
 	for i := range 2 + w.rng.IntN(2) {
@@ -154,13 +154,13 @@ func (w *world) countEvidence(old, next *cluster.Cluster) {
 		return
 	}
 	w.report.Grants++
-	if next.Release == nil || next.Release.Member == next.Holder {
+	if next.LastRelease == nil || next.LastRelease.Member == next.Primary {
 		return
 	}
-	switch next.Release.Grade {
+	switch next.LastRelease.Evidence {
 	case host.GradeSync:
 		w.report.BySync++
-		if former := old.AwaitsSuccessor(); former != nil && former.Succession.Quorum > 0 {
+		if former := old.FormerPrimaryAwaitingSuccessor(); former != nil && former.Succession.Quorum > 0 {
 			w.report.ByQuorum++
 		}
 	case host.GradeSelf:
@@ -283,10 +283,10 @@ func (w *world) hangPatroni(m *member) {
 
 // probeFailovers reports what probe.Failover would find out from this witness.
 func (n *node) probeFailovers() {
-	n.w.after(cluster.ProbeRefresh, &n.actor, n.probeFailovers)
+	n.w.after(cluster.ProbeRefreshInterval, &n.actor, n.probeFailovers)
 	db := n.w.clusters[0]
 	c := n.st.Cluster(db.name)
-	if c == nil || !c.Lost() && len(c.Unfenced) == 0 {
+	if c == nil || !c.LacksLivePrimary() && len(c.FormerPrimaries) == 0 {
 		return
 	}
 	for _, m := range db.members {
@@ -302,7 +302,7 @@ func (n *node) probeFailovers() {
 			continue
 		case m.heardFailsafe():
 			result.Finding = cluster.ProbeFailsafe
-		case c.AwaitsSuccessor() != nil && detached:
+		case c.FormerPrimaryAwaitingSuccessor() != nil && detached:
 			result.Finding = cluster.ProbeDetached
 		default:
 			continue

@@ -88,12 +88,12 @@ func (n *node) heard(h *machine) bool {
 }
 
 // believe voids a power-off after which the host is heard. heard says whether it was before.
-func (n *node) believe(h *machine, f cluster.Finished, heard bool) cluster.Finished {
+func (n *node) believe(h *machine, f cluster.ActionResult, heard bool) cluster.ActionResult {
 	switch {
-	case f.Outcome != cluster.Confirmed || n.w.opt.Break.IgnoreLife:
+	case f.Outcome != cluster.OutcomeConfirmed || n.w.opt.Break.IgnoreLife:
 		return f
 	case !n.heard(h):
-		if heard && f.Grade == host.GradeObserved {
+		if heard && f.EvidenceKind == host.GradeObserved {
 			f.Paths = []host.Observation{
 				{Host: h.name, Kind: host.SignalFence, Device: "bmc-" + h.name, Tried: true},
 				{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Follows: true},
@@ -101,8 +101,8 @@ func (n *node) believe(h *machine, f cluster.Finished, heard bool) cluster.Finis
 		}
 		return f
 	}
-	return cluster.Finished{
-		Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: "it still answers",
+	return cluster.ActionResult{
+		Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: "it still answers",
 		Paths: []host.Observation{{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Down: true, Detail: "it still answers"}},
 	}
 }

@@ -90,21 +90,21 @@ func (w *world) declare() witness.Config {
 	}
 	for i := range clusters {
 		c := &database{
-			name: fmt.Sprintf("c%d", i+1), fast: pick(w, cluster.FastOff, cluster.FastObserve, cluster.FastOn, cluster.FastOn),
-			unproven: pick(w, cluster.UnprovenHold, cluster.UnprovenHold, cluster.UnprovenLeaseExpiry), guarded: !w.chance(12),
+			name: fmt.Sprintf("c%d", i+1), fast: pick(w, cluster.FastFailoverOff, cluster.FastFailoverObserve, cluster.FastFailoverOn, cluster.FastFailoverOn),
+			unproven: pick(w, cluster.UnconfirmedBlock, cluster.UnconfirmedBlock, cluster.UnconfirmedLeaseExpiry), guarded: !w.chance(12),
 		}
-		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, Fast: c.fast, FenceLimit: 1000}
-		if c.unproven == cluster.UnprovenLeaseExpiry && c.guarded && !w.opt.Break.NoGuard {
-			spec.OnUnproven = c.unproven
-			spec.ReleaseAfter = entry.Duration(releaseAfter)
+		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, FastFailover: c.fast, FenceLimit: 1000}
+		if c.unproven == cluster.UnconfirmedLeaseExpiry && c.guarded && !w.opt.Break.NoGuard {
+			spec.OnUnconfirmedFencing = c.unproven
+			spec.SelfFencingMargin = entry.Duration(releaseAfter)
 		}
 		spec.Approval = pick(w, "", "", cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
-		if c.unproven == cluster.UnprovenHold && c.guarded {
-			spec.Unlock = pick(w, nil, nil, []host.Grade{host.GradeObserved, host.GradeFeeds}, []host.Grade{host.GradeFeeds, host.GradeObserved, host.GradePerson})
+		if c.unproven == cluster.UnconfirmedBlock && c.guarded {
+			spec.AcceptedEvidence = pick(w, nil, nil, []host.Grade{host.GradeObserved, host.GradeFeeds}, []host.Grade{host.GradeFeeds, host.GradeObserved, host.GradePerson})
 		}
 		if !c.guarded || w.opt.Break.NoGuard {
-			spec.Unlock = nil
-			c.fast, spec.Fast, spec.Fencing = cluster.FastOff, cluster.FastOff, cluster.FencingNone
+			spec.AcceptedEvidence = nil
+			c.fast, spec.FastFailover, spec.Fencing = cluster.FastFailoverOff, cluster.FastFailoverOff, cluster.FencingNone
 		}
 		for j := range 2 + w.rng.IntN(2) {
 			h := &machine{w: w, name: fmt.Sprintf("%sh%d", c.name, j+1), place: len(w.nodes) + len(w.hosts), cluster: c, on: true, bmc: bmcWorks}

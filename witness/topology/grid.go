@@ -200,7 +200,7 @@ func (sc *scene) count() map[string]*card {
 			site := sc.siteOf(m.Host)
 			n := sums[site]
 			n.members++
-			n.holders += textutil.Either(m.Name == c.Holder && c.PendingFence == nil, 1, 0)
+			n.holders += textutil.Either(m.Name == c.Primary && c.PendingFence == nil, 1, 0)
 			n.off += textutil.Either(sc.state.Host(m.Host).Fenced, 1, 0)
 			n.alone += textutil.Either(i == 0 && !slices.ContainsFunc(spec.Members, func(o cluster.MemberSpec) bool { return sc.siteOf(o.Host) != site }), 1, 0)
 			sums[site] = n

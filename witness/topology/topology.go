@@ -232,14 +232,14 @@ func (sc *scene) describe(g *grid, points int) string {
 
 // role says what a member is in its cluster, and whether that is to hold it.
 func (sc *scene) role(c *cluster.Cluster, m *cluster.MemberSpec) (word string, holds bool) {
-	switch at := c.Kind().Standing(&sc.state.Registry, c, m.Name); {
+	switch at := c.Kind().MemberStatus(&sc.state.Registry, c, m.Name); {
 	case sc.state.Host(m.Host).Fenced:
 		return "off", false
-	case at.Holds && c.PendingFence != nil:
+	case at.IsPrimary && c.PendingFence != nil:
 		return "lease lost", false
-	case at.Holds:
+	case at.IsPrimary:
 		return textutil.Either(c.Traits().SinglePrimary, "primary", "has the vote"), true
-	case at.InTouch:
+	case at.Connected:
 		return textutil.Either(c.Traits().SinglePrimary, "replica", "no vote"), false
 	}
 	return "unreachable", false

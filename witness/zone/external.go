@@ -215,7 +215,7 @@ func named(texts []string, off []netip.Addr) []string {
 func (s *Zones) addressesFor(spec *ExternalSpec, off []netip.Addr) []string {
 	now, otherwise := s.Sources.PoolAddresses(spec.Pool)
 	if spec.Cluster != "" {
-		now, otherwise = s.Sources.HolderAddresses(spec.Cluster)
+		now, otherwise = s.Sources.PrimaryAddresses(spec.Cluster)
 	}
 	if out := named(now, off); len(out) > 0 {
 		return out

@@ -56,7 +56,7 @@ type Config interface {
 // Sources are what an external record can follow. Their rooms answer.
 type Sources interface {
 	PoolAddresses(name string) (now, otherwise []string)
-	HolderAddresses(name string) (now, otherwise []string)
+	PrimaryAddresses(name string) (now, otherwise []string)
 }
 
 // Tx is an entry that changes zones.

@@ -188,7 +188,7 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 }
 
 func sameHosts(a, b *cluster.ClusterSpec) bool {
-	return slices.EqualFunc(a.Members, b.Members, func(x, y cluster.MemberSpec) bool { return x.Host == y.Host && x.Node == y.Node })
+	return slices.EqualFunc(a.Members, b.Members, func(x, y cluster.MemberSpec) bool { return x.Host == y.Host && x.NodeID == y.NodeID })
 }
 
 func writeAdopted(w io.Writer, found *adopt.Cluster) {

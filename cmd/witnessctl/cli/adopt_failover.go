@@ -109,9 +109,9 @@ func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
 	if adopted.Fencing != "" {
 		spec.Fencing = adopted.Fencing
 	}
-	if spec.Fast == cluster.FastOff || spec.Fast == cluster.FastObserve {
+	if spec.FastFailover == cluster.FastFailoverOff || spec.FastFailover == cluster.FastFailoverObserve {
 		found.Notes = append(found.Notes, fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`, so a failover waits "+
-			"for the primary's lease to expire. For a faster failover, set `fast_failover: on` with `witnessctl apply`", spec.Name, spec.Fast))
+			"for the primary's lease to expire. For a faster failover, set `fast_failover: on` with `witnessctl apply`", spec.Name, spec.FastFailover))
 	}
 	change := &witness.Config{Clusters: []cluster.ClusterSpec{*spec}}
 	_, err = a.patch(ctx, change, current.Version, query("by", a.by, "file", "adopted"))

@@ -57,8 +57,8 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 				t.Fatal(out)
 			}
 			spec := w.mem.State().Config.Cluster("shop")
-			must.Equal(t, spec.Fast, cluster.FastOn, "fast")
-			must.Equal(t, spec.OnUnproven, "", "on_unconfirmed_fencing")
+			must.Equal(t, spec.FastFailover, cluster.FastFailoverOn, "fast")
+			must.Equal(t, spec.OnUnconfirmedFencing, "", "on_unconfirmed_fencing")
 			script := string(must.Read(t, "shop.py"))
 			must.Equal(t, strings.Contains(script, `\"enable_sync\":true`), c.enablesSync, "the script enables synchronous_mode")
 		})

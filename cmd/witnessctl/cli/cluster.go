@@ -207,9 +207,9 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	p := c.Policy
 	fmt.Fprintf(w, "primary     %s, epoch %d\n", holder, c.Epoch)
 	if leased {
-		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), textutil.Either(p.Group == "", "", ", colocation_group "+p.Group))
+		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), textutil.Either(p.ColocationGroup == "", "", ", colocation_group "+p.ColocationGroup))
 	} else {
-		fmt.Fprintf(w, "policy      fencing %s, fast_failover %s, on_unconfirmed_fencing %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "on"), cmp.Or(p.OnUnproven, "block"))
+		fmt.Fprintf(w, "policy      fencing %s, fast_failover %s, on_unconfirmed_fencing %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.FastFailover, "on"), cmp.Or(p.OnUnconfirmedFencing, "block"))
 	}
 	if c.Mode != "" {
 		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == api.ModeSync, "synchronous: a replica receives each write before it is acknowledged", "not synchronous: replicas may lack acknowledged writes, so they cannot be promoted"))
@@ -219,8 +219,8 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	} else if f != nil {
 		fmt.Fprintf(w, "failsafe    unavailable: %s\n", f.Why)
 	}
-	if witness.AllKinds.Of(&p).Guarded(&p) {
-		grades := each(p.Unlocking(), func(g host.Grade) string { return string(g) })
+	if witness.AllKinds.Of(&p).ProtectsLeaderKey(&p) {
+		grades := each(p.EffectiveEvidence(), func(g host.Grade) string { return string(g) })
 		fmt.Fprintf(w, "evidence    %s (a failover accepts any of these as proof that the old primary has stopped)\napproval    %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}
 	if l := body.Lease; l != nil {

@@ -170,7 +170,7 @@ func writeHistory(w io.Writer, h *api.History) {
 		if len(r.Phases) > 0 {
 			began = when(r.Phases[0].Time)
 		}
-		unseen = unseen || r.State == cluster.RunCompleted && report.Outage(r) == "-"
+		unseen = unseen || r.State == cluster.TransitionCompleted && report.Outage(r) == "-"
 		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, report.Outage(r), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
 	}
 	t.write(w)

@@ -203,7 +203,7 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 		return c.Health.Do, failoverRefusal("cannot fail over %s in maintenance mode. No replica would be promoted", c.Name)
 	case c.Health.Word == health.Switchover:
 		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended", c.Name)
-	case !witness.AllKinds.Of(&c.Policy).Fences(&c.Policy):
+	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
 		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's host. "+
 			"The cluster has `fencing: %s`, so the witnesses do not power off its hosts. "+
 			"If the primary fails, a failover can start only after the primary has lost its lease",
@@ -279,7 +279,7 @@ func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview)
 
 // mayHavePoweredOff reports whether a request has failed although the host may be off.
 func mayHavePoweredOff(body *adminapi.RequestBody) bool {
-	isUnknown := body.Action != nil && body.Action.Outcome == string(cluster.Unknown)
+	isUnknown := body.Action != nil && body.Action.Outcome == string(cluster.OutcomeUnknown)
 	return isUnknown && body.Request.Status == cluster.StatusFailed
 }
 

@@ -19,7 +19,7 @@ const forcedFailover = "failover demo --force --yes --reason test"
 // promoteWhenReleased lets pg2 take the leader key as soon as it is free, as Patroni would.
 func (tr *trio) promoteWhenReleased() {
 	tr.t.Cleanup(tr.mem.Beside(func() {
-		if tr.mem.State().Cluster("demo").Holder == "" {
+		if tr.mem.State().Cluster("demo").Primary == "" {
 			tr.event("pg2 takes over")
 			tr.mem.Put(tr.t, "members/pg2", `{"role":"master","state":"running","xlog_location":5000000}`, 2)
 		}
@@ -225,12 +225,12 @@ func TestTheLeaderKeyAloneIsNoSuccess(t *testing.T) {
 	tr := newTrio(t)
 	tr.markDeviceTested()
 	t.Cleanup(tr.mem.Beside(func() {
-		if tr.mem.State().Cluster("demo").Holder == "" {
+		if tr.mem.State().Cluster("demo").Primary == "" {
 			tr.event("pg2 takes over")
 		}
 	}))
 	wantParts(t, tr.command(forcedFailover+" --timeout 2s"), "stopped waiting before demo had a new primary", "[exit 1]")
-	must.Equal(t, tr.mem.State().Cluster("demo").Holder, "pg2")
+	must.Equal(t, tr.mem.State().Cluster("demo").Primary, "pg2")
 }
 
 func TestFailoverWithoutAPromotionIsNoSuccess(t *testing.T) {

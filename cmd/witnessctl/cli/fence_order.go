@@ -169,7 +169,7 @@ func (a *app) order(ctx context.Context, o *ordering, target string, order any) 
 	if body.Preview != nil {
 		return a.print(body, func(out io.Writer) { writePreview(out, &body) })
 	}
-	if !o.wait && body.Request.Status != cluster.StatusApproval {
+	if !o.wait && body.Request.Status != cluster.StatusAwaitingApproval {
 		return a.print(body, func(out io.Writer) {
 			fmt.Fprintf(out, "request %d was accepted. Follow it with `witnessctl events --follow`\n", body.Request.ID)
 		})
@@ -197,7 +197,7 @@ func (a *app) conclude(ctx context.Context, timeout time.Duration, body *adminap
 func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.RequestBody) error {
 	until := time.Now().Add(timeout)
 	id := body.Request.ID
-	for body.Request.Open() && body.Request.Status != cluster.StatusApproval {
+	for body.Request.Open() && body.Request.Status != cluster.StatusAwaitingApproval {
 		left := time.Until(until)
 		if left <= 0 {
 			return nil
@@ -228,7 +228,7 @@ func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
 	switch {
 	case r.Status == cluster.StatusDone:
 		return nil
-	case r.Status == cluster.StatusApproval:
+	case r.Status == cluster.StatusAwaitingApproval:
 		return &exitError{ExitApproval, fmt.Errorf("request %d is waiting for approval, and nothing has been changed yet. "+
 			"A second user must run `witnessctl fence approve %d --by NAME --reason TEXT`", r.ID, r.ID)}
 	case r.Status == cluster.StatusRefused:

@@ -227,14 +227,14 @@ func (tr *trio) work() {
 	if tr.asleep {
 		return
 	}
-	tr.mem.Settle(tr.t, func(act *cluster.Action) cluster.Finished {
+	tr.mem.Settle(tr.t, func(act *cluster.Action) cluster.ActionResult {
 		tr.mem.Advance(1500 * time.Millisecond)
-		f := cluster.Finished{Action: act.ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved, Reason: "the BMC says so, twice"}
+		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved, Reason: "the BMC says so, twice"}
 		if act.Kind == cluster.ActionFenceOn {
-			f.Grade = ""
+			f.EvidenceKind = ""
 		}
 		if tr.silent {
-			f.Outcome, f.Grade, f.Reason = cluster.Unknown, host.GradeUnknown, "the BMC does not answer"
+			f.Outcome, f.EvidenceKind, f.Reason = cluster.OutcomeUnknown, host.GradeUnknown, "the BMC does not answer"
 		}
 		return f
 	})

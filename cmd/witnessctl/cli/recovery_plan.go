@@ -142,7 +142,7 @@ func (a *app) switchover(c *cobra.Command) action {
 	o.toFlag(c)
 	return func(ctx context.Context, args []string) error {
 		// A switchover that ends an outage bypasses the plan, so that it waits for no other step.
-		if o.DryRun || !slices.Equal(o.override, []string{cluster.BehindRule}) {
+		if o.DryRun || !slices.Equal(o.override, []string{cluster.RuleBehind}) {
 			return a.start(ctx, o, path("plans", args[0], "executions"))
 		}
 		return a.order(ctx, o.ordering, path("clusters", args[0], "switchover"), api.SwitchoverOrder{To: o.To, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override})

@@ -340,7 +340,7 @@ func (w *walker) fails(what string) bool {
 		cfg := *w.mem.State().Config
 		cfg.Hosts = append(slices.Clone(cfg.Hosts), host.Host{Name: "n1", Addresses: []string{"10.3.0.1"}}, host.Host{Name: "n2", Addresses: []string{"10.3.0.2"}})
 		cfg.Clusters = append(slices.Clone(cfg.Clusters), cluster.ClusterSpec{Name: "files", Kind: corosync.Name, Fencing: cluster.FencingOff, Members: []cluster.MemberSpec{
-			{Name: "n1", Host: "n1", Node: 1}, {Name: "n2", Host: "n2", Node: 2},
+			{Name: "n1", Host: "n1", NodeID: 1}, {Name: "n2", Host: "n2", NodeID: 2},
 		}})
 		w.apply(witness.Configure{Config: cfg, By: "anna"})
 	case "n1 connects":

@@ -126,14 +126,14 @@ func (b *Backend) Do(t testing.TB, cmds ...entry.Command) {
 }
 
 // Settle decides as a leader does, and lets execute carry out each pending action, until nothing is left to do now.
-func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.Finished) {
+func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.ActionResult) {
 	t.Helper()
 	for !t.Failed() {
 		for _, verdict := range witness.DecidePools(b.View()) {
 			b.Do(t, verdict)
 		}
 		for _, c := range b.State().Clusters() {
-			if end, over := c.PreparedOver(b.View().Now); over {
+			if end, over := c.ExpiredPreparation(b.View().Now); over {
 				b.Do(t, end)
 			}
 		}
@@ -143,7 +143,7 @@ func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.Fin
 		}
 		plan := witness.Decide(b.View())
 		if plan != nil {
-			b.Do(t, cluster.PlanCmd{Plan: *plan})
+			b.Do(t, cluster.DecisionCmd{Decision: *plan})
 		}
 		pending := b.State().PendingActions()
 		for _, act := range pending {

@@ -35,7 +35,7 @@ func InBubble(t *testing.T, test func(*testing.T, *Node)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New("w1", "w2", "w3")
 		n.SetAlive()
-		n.Patroni(t, cluster.FastOff)
+		n.Patroni(t, cluster.FastFailoverOff)
 		test(t, n)
 	})
 }
@@ -45,7 +45,7 @@ func InBubble(t *testing.T, test func(*testing.T, *Node)) {
 func (s *shared) Patroni(t testing.TB, fast string) {
 	t.Helper()
 	cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "fake"}}}
-	spec := cluster.ClusterSpec{Name: "demo", Kind: patroni.Name, Fast: fast}
+	spec := cluster.ClusterSpec{Name: "demo", Kind: patroni.Name, FastFailover: fast}
 	for _, n := range []string{"1", "2", "3"} {
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: "h" + n, Addresses: []string{"10.0.0." + n}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}})
 		spec.Members = append(spec.Members, cluster.MemberSpec{Name: "pg" + n, Host: "h" + n})

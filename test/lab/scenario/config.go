@@ -31,21 +31,21 @@ var settings = strings.Fields(`fast_failover fencing on_unconfirmed_fencing self
 func (sc *Scenario) declare(in input, kind string, member func(i int, text string) (_ cluster.MemberSpec, bmc string)) {
 	var cfg witness.Config
 	spec := cluster.ClusterSpec{
-		Kind:         kind,
-		Fast:         in.get("fast_failover", ""),
-		Fencing:      in.get("fencing", ""),
-		OnUnproven:   in.get("on_unconfirmed_fencing", ""),
-		Zone:         in.get("zone", ""),
-		Approval:     in.get("approval", ""),
-		FenceLimit:   int(in.num(sc, "fence_limit", 0)),
-		ReleaseAfter: entry.Duration(sc.duration(in.get("self_fencing_margin", "0s"))),
-		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", "")},
+		Kind:                 kind,
+		FastFailover:         in.get("fast_failover", ""),
+		Fencing:              in.get("fencing", ""),
+		OnUnconfirmedFencing: in.get("on_unconfirmed_fencing", ""),
+		Zone:                 in.get("zone", ""),
+		Approval:             in.get("approval", ""),
+		FenceLimit:           int(in.num(sc, "fence_limit", 0)),
+		SelfFencingMargin:    entry.Duration(sc.duration(in.get("self_fencing_margin", "0s"))),
+		CorosyncSpec:         cluster.CorosyncSpec{WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", "")},
 	}
 	if spec.Zone != "" {
 		cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.0.1"}}}}
 	}
 	for _, g := range in.list("accepted_evidence") {
-		spec.Unlock = append(spec.Unlock, host.Grade(g))
+		spec.AcceptedEvidence = append(spec.AcceptedEvidence, host.Grade(g))
 	}
 	for _, a := range in.args {
 		name, list, _ := strings.Cut(a, "=")

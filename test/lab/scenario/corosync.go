@@ -17,7 +17,7 @@ import (
 // Node ids are the places of the members, hosts are called h-<member>.
 func inCorosync(sc *Scenario, in input) {
 	sc.declare(in, corosync.Name, func(i int, name string) (cluster.MemberSpec, string) {
-		return cluster.MemberSpec{Name: name, Host: "h-" + name, Node: uint32(i + 1)}, "bmc-" + name
+		return cluster.MemberSpec{Name: name, Host: "h-" + name, NodeID: uint32(i + 1)}, "bmc-" + name
 	})
 }
 
@@ -144,7 +144,7 @@ func inQexpire(sc *Scenario, in input) {
 func inVotes(sc *Scenario, in input) {
 	c := sc.State().Cluster(in.at(0))
 	q := corosync.Of(c)
-	sc.say("%s, epoch %d, %s has the vote, phase %q", c.Name, c.Epoch, cmp.Or(c.Holder, "nobody"), q.Phase)
+	sc.say("%s, epoch %d, %s has the vote, phase %q", c.Name, c.Epoch, cmp.Or(c.Primary, "nobody"), q.Phase)
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		text := corosync.NodeName(c.Spec, n.ID)
@@ -178,7 +178,7 @@ func inQalert(sc *Scenario, in input) {
 func inQconnect(sc *Scenario, in input) {
 	config := ""
 	for _, m := range sc.State().Cluster(in.at(0)).Spec.Members {
-		config += fmt.Sprint(m.Node, ",")
+		config += fmt.Sprint(m.NodeID, ",")
 	}
 	options := slices.DeleteFunc(slices.Clone(in.args), func(a string) bool { return !named(a) })
 	for node := range strings.SplitSeq(in.at(1), ",") {
@@ -203,8 +203,8 @@ func inFenced(sc *Scenario, in input) {
 	s, now := &sc.State().Registry, sc.View().Now
 	c, _ := corosync.NodeOn(s, in.at(0))
 	sc.say("evidence: %s", cmp.Or(corosync.FenceEvidence(s, in.at(0), now), "none"))
-	sc.say("SBD: %s", corosync.NodeSelfFencing(s, c, c.Spec.MemberOn(in.at(0)).Node, now).Why)
+	sc.say("SBD: %s", corosync.NodeSelfFencing(s, c, c.Spec.MemberOn(in.at(0)).NodeID, now).Why)
 	for _, e := range s.Evidence(c) {
-		sc.say("%s for the next failure: holds %t, lost %t", e.Grade, e.Holds, e.Lost)
+		sc.say("%s for the next failure: holds %t, lost %t", e.Kind, e.Available, e.Lost)
 	}
 }

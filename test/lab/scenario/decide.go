@@ -31,7 +31,7 @@ func inObserve(sc *Scenario, in input) {
 func inRequest(sc *Scenario, in input) {
 	cmd := cluster.RequestCmd{Request: sc.request(in)}
 	if age := in.get("age", ""); age != "" {
-		cmd.Arrived = sc.Now().Add(sc.State().Leaderless).Add(-sc.duration(age))
+		cmd.ArrivedAt = sc.Now().Add(sc.State().Leaderless).Add(-sc.duration(age))
 	}
 	sc.apply(cmd)
 }
@@ -48,10 +48,10 @@ func (sc *Scenario) newest(in input) (last *cluster.Request) {
 
 func inCancel(sc *Scenario, in input) {
 	r := sc.newest(in)
-	sc.apply(cluster.Cancel{Request: r.ID, By: r.By, Reason: "a mistake"})
+	sc.apply(cluster.CancelRequest{Request: r.ID, By: r.By, Reason: "a mistake"})
 }
 
-func inBegin(sc *Scenario, in input) { sc.apply(cluster.Begin{Action: sc.newest(in).Action}) }
+func inBegin(sc *Scenario, in input) { sc.apply(cluster.StartAction{Action: sc.newest(in).Action}) }
 
 func inEffect(sc *Scenario, in input) {
 	r := sc.newest(in)
@@ -60,7 +60,7 @@ func inEffect(sc *Scenario, in input) {
 
 func (sc *Scenario) request(in input) cluster.Request {
 	r := cluster.Request{
-		Kind: in.at(0), To: in.get("to", ""), By: in.get("by", "anna"), Reason: in.get("reason", "planned work"), Key: in.get("key", ""),
+		Kind: in.at(0), To: in.get("to", ""), By: in.get("by", "anna"), Reason: in.get("reason", "planned work"), IdempotencyKey: in.get("key", ""),
 		Requester: in.get("requester", ""), Timeout: sc.duration(in.get("timeout", "0s")), Override: in.list("override"),
 	}
 	if r.Kind == cluster.RequestSwitchover {
@@ -75,7 +75,7 @@ func (sc *Scenario) request(in input) cluster.Request {
 func inApprove(sc *Scenario, in input) {
 	id := uint64(0)
 	for n, r := range sc.State().Requests() {
-		if r.Status == cluster.StatusApproval || id == 0 {
+		if r.Status == cluster.StatusAwaitingApproval || id == 0 {
 			id = n
 		}
 	}
@@ -113,7 +113,7 @@ func inDecide(sc *Scenario, in input) {
 		sc.say("decides nothing")
 		return
 	}
-	sc.say("decides [%s] %s", p.Rule, p.Why)
+	sc.say("decides [%s] %s", p.Rule, p.Reason)
 	for _, a := range p.Actions {
 		sc.say("  action %s", strings.TrimSpace(fmt.Sprintf("%s %s%s %s", a.Kind, a.Host, a.To, a.Executor)))
 	}
@@ -124,14 +124,14 @@ func inDecide(sc *Scenario, in input) {
 	sc.propose(p)
 }
 
-func (sc *Scenario) propose(p *cluster.Plan) { sc.apply(cluster.PlanCmd{Plan: *p}) }
+func (sc *Scenario) propose(p *cluster.Decision) { sc.apply(cluster.DecisionCmd{Decision: *p}) }
 
 // inPlan puts a hand-made plan into the log, given as JSON; an epoch or parent
 // that is left out is filled in.
 func inPlan(sc *Scenario, in input) {
-	p := bodyAs[cluster.Plan](sc, in)
-	if c := sc.State().Cluster(p.Cluster); c != nil && p.Parent == 0 {
-		p.Parent, p.Epoch = c.Version, c.Epoch
+	p := bodyAs[cluster.Decision](sc, in)
+	if c := sc.State().Cluster(p.Cluster); c != nil && p.ClusterVersion == 0 {
+		p.ClusterVersion, p.Epoch = c.Version, c.Epoch
 	}
 	sc.propose(p)
 }
@@ -140,7 +140,7 @@ func (sc *Scenario) sayVerdict(ver cluster.Verdict) {
 	for _, f := range ver.Findings {
 		sc.say("  %-4s %s: %s", f.Verdict, f.Rule, f.Text)
 	}
-	sc.say("[%s] %s", ver.Decisive, ver.Sentence)
+	sc.say("[%s] %s", ver.DecisiveRule, ver.Summary)
 }
 
 // inHealth shows how protected a cluster is: `health pg`.
@@ -178,23 +178,23 @@ func inFinished(sc *Scenario, in input) {
 	}
 	var paths []host.Observation
 	if d := in.get("path", ""); d != "" {
-		down := in.at(1) != string(cluster.Confirmed)
+		down := in.at(1) != string(cluster.OutcomeConfirmed)
 		paths = []host.Observation{{Host: in.at(0), Kind: host.SignalFence, Device: d, Down: down, Tried: true, Detail: in.get("reason", "")}}
 	}
-	sc.apply(cluster.Finished{
-		Paths: paths, Action: id, Executor: in.get("by", "w1"), Outcome: cluster.Outcome(in.at(1)), Grade: host.Grade(in.at(2)), Reason: in.get("reason", "the BMC says so"),
+	sc.apply(cluster.ActionResult{
+		Paths: paths, Action: id, Executor: in.get("by", "w1"), Outcome: cluster.Outcome(in.at(1)), EvidenceKind: host.Grade(in.at(2)), Reason: in.get("reason", "the BMC says so"),
 		Deferred: in.get("deferred", "") != "",
 	})
 }
 
 // inRun shows the last run of a cluster.
 func inRun(sc *Scenario, in input) {
-	var runs []*cluster.Run
+	var runs []*cluster.Transition
 	if c := sc.State().Cluster(in.at(0)); c != nil {
-		runs = c.Runs
-	} else if old := sc.State().Retired(in.at(0)); old != nil {
+		runs = c.Transitions
+	} else if old := sc.State().RemovedCluster(in.at(0)); old != nil {
 		sc.say("taken away by %s at epoch %d", old.By, old.Epoch)
-		runs = old.Runs
+		runs = old.Transitions
 	}
 	if len(runs) == 0 {
 		sc.say("no run yet")
@@ -204,8 +204,8 @@ func inRun(sc *Scenario, in input) {
 	sc.say("%s from %q to %q, epoch %d to %d, %s", r.Kind, r.From, r.To, r.Epoch, r.NewEpoch, r.State)
 	for _, p := range r.Phases {
 		within := ""
-		if p.Within != 0 {
-			within = fmt.Sprintf(", within %s", p.Within)
+		if p.Uncertainty != 0 {
+			within = fmt.Sprintf(", within %s", p.Uncertainty)
 		}
 		sc.say("  %6s %s%s", p.At, p.Name, within)
 	}

@@ -28,7 +28,7 @@ var inputs = map[string]func(*Scenario, input){
 	"moot": func(sc *Scenario, in input) {
 		for _, a := range sc.State().PendingActions() {
 			if a.Host == in.at(0) {
-				sc.say("not begun: %s", sc.State().Obsolete(a))
+				sc.say("not begun: %s", sc.State().ObsoleteReason(a))
 			}
 		}
 	},

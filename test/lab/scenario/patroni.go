@@ -121,12 +121,12 @@ func inEvidence(sc *Scenario, in input) {
 	for _, e := range sc.State().Evidence(sc.State().Cluster(in.at(0))) {
 		state := "no"
 		switch {
-		case e.Holds:
+		case e.Available:
 			state = "yes"
 		case e.Lost:
 			state = "lost"
 		}
-		sc.say("%-4s %s: %s", state, e.Grade, e.Why)
+		sc.say("%-4s %s: %s", state, e.Kind, e.Reason)
 	}
 }
 
@@ -139,15 +139,15 @@ func inOptime(sc *Scenario, in input) {
 func inWrites(sc *Scenario, in input) {
 	name, _, _ := sc.State().MemberOn(strings.Replace(in.at(1), "pg", "h", 1))
 	epoch := in.num(sc, "epoch", int64(sc.State().Cluster(name).Epoch))
-	sc.apply(cluster.WritesSeen{
-		Witness: in.at(0), Cluster: name, Epoch: uint64(epoch), Member: in.at(1), Began: in.at(2) == "began",
+	sc.apply(cluster.WriteObservation{
+		Witness: in.at(0), Cluster: name, Epoch: uint64(epoch), Member: in.at(1), Started: in.at(2) == "began",
 		After: entry.Time(sc.duration(in.get("after", "0s"))), Before: entry.Time(sc.duration(in.get("before", "0s"))),
 	})
 }
 
 // inHolds asks whether a member may be told that it holds a cluster: `holds pg pg1`.
 func inHolds(sc *Scenario, in input) {
-	if on, err := sc.State().Holds(in.at(0), in.at(1)); err != nil {
+	if on, err := sc.State().ActivePrimaryHost(in.at(0), in.at(1)); err != nil {
 		sc.say("error %s: %v", entry.ErrorCode(err), err)
 	} else {
 		sc.say("yes, on %s", on)

@@ -25,8 +25,8 @@ import (
 // Scenario is one run of a script. Between its lines a test may use the log directly.
 type Scenario struct {
 	*memlog.Log
-	presence host.Presence // of whoever looks, but for the time
-	saved    *cluster.Plan // what `decide hold` came to
+	presence host.Presence     // of whoever looks, but for the time
+	saved    *cluster.Decision // what `decide hold` came to
 	out      strings.Builder
 	summary  string
 	devices  map[string]qdevice // of corosync clusters
@@ -117,14 +117,14 @@ func (sc *Scenario) sayResult(res witness.Result) witness.Result {
 func (sc *Scenario) sayState() {
 	var b strings.Builder
 	for name, c := range sc.State().Clusters() {
-		fmt.Fprintf(&b, "= %s: holder %s, epoch %d", name, cmp.Or(c.Holder, "nobody"), c.Epoch)
+		fmt.Fprintf(&b, "= %s: holder %s, epoch %d", name, cmp.Or(c.Primary, "nobody"), c.Epoch)
 		if g := c.PendingFence; g != nil {
 			fmt.Fprintf(&b, ", guarded since %s", g.Since)
 			if g.Action != "" {
 				b.WriteString(", fence pending")
 			}
-			if g.Held != "" {
-				b.WriteString(", held by " + g.Held)
+			if g.BlockedBy != "" {
+				b.WriteString(", held by " + g.BlockedBy)
 			}
 		}
 		for _, m := range c.Spec.Members {

@@ -138,7 +138,7 @@ func (p *Provider) who(l login, s *witness.State) (access.Who, bool) {
 	who.Kind = access.Person
 	// The account may belong to a principal that uses a token and has never signed in.
 	for _, hint := range l.Hints {
-		for _, named := range []*access.Principal{s.PrincipalOfLogin(hint), s.Principal(s.Person(hint))} {
+		for _, named := range []*access.Principal{s.PrincipalOfLogin(hint), s.Principal(s.UserOf(hint))} {
 			if named != nil && len(named.Links) == 0 {
 				who.Accounts = who.Accounts.With(access.Claimed(named.Name))
 			}

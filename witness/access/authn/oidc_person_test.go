@@ -124,7 +124,7 @@ func TestOneAccountIsOnePerson(t *testing.T) {
 	check := func(what string, a, b entry.Actor, want bool) {
 		t.Helper()
 		for _, pair := range [][2]entry.Actor{{a, b}, {b, a}} {
-			if same, _ := r.node.State().MayBeOnePerson(pair[0], pair[1]); same != want {
+			if same, _ := r.node.State().MayBeSameUser(pair[0], pair[1]); same != want {
 				t.Errorf("%s: MayBeOnePerson(%+v, %+v) = %v", what, pair[0], pair[1], same)
 			}
 		}

@@ -72,15 +72,15 @@ func TestACrashIsRecordedAsAFailover(t *testing.T) {
 		primary.role = driver.Stopped
 		w.pass(ttl)
 		w.wants(replica, 2)
-		run := w.cluster().Runs[0]
-		if run.Kind != cluster.RunFailover || !strings.Contains(run.Reason, "crashed") {
+		run := w.cluster().Transitions[0]
+		if run.Kind != cluster.TransitionFailover || !strings.Contains(run.Reason, "crashed") {
 			w.Errorf("the history has %+v", run)
 		}
 		w.pass(3 * ttl)
 		w.switchOver()
 		w.pass(ttl)
-		if w.wants(primary, 3); w.cluster().Release.Failed {
-			w.Errorf("a switchover is recorded as %+v", w.cluster().Release)
+		if w.wants(primary, 3); w.cluster().LastRelease.Failed {
+			w.Errorf("a switchover is recorded as %+v", w.cluster().LastRelease)
 		}
 	})
 }
@@ -93,13 +93,13 @@ func TestAPromotionThatDoesNotFinishIsRolledBack(t *testing.T) {
 		replica.stalls = true
 		w.switchOver()
 		timeout := lease.PromoteTimeout(w.cluster().Spec)
-		if w.pass(timeout); w.cluster().Holder != replica.name {
+		if w.pass(timeout); w.cluster().Primary != replica.name {
 			w.Fatalf("the target has lost the lease before the timeout: %v", w.View().Health("db"))
 		}
 		w.pass(ttl)
 		w.wants(primary, 2)
-		if c := w.cluster(); c.Epoch != 3 || c.Runs[0].State != cluster.RunFailed || c.FailedPromotion(0) == nil {
-			w.Errorf("in epoch %d the switchover is recorded as %+v", c.Epoch, c.Runs[0])
+		if c := w.cluster(); c.Epoch != 3 || c.Transitions[0].State != cluster.TransitionFailed || c.FailedPromotion(0) == nil {
+			w.Errorf("in epoch %d the switchover is recorded as %+v", c.Epoch, c.Transitions[0])
 		}
 	})
 }
@@ -110,8 +110,8 @@ func TestASlowPromotionContinuesWithoutAFormerPrimary(t *testing.T) {
 		replica.stalls = true
 		primary.core = nil
 		w.pass(3 * lease.PromoteTimeout(w.cluster().Spec))
-		if c := w.cluster(); c.Holder != replica.name || c.Epoch != 2 {
-			w.Errorf("%q holds epoch %d", c.Holder, c.Epoch)
+		if c := w.cluster(); c.Primary != replica.name || c.Epoch != 2 {
+			w.Errorf("%q holds epoch %d", c.Primary, c.Epoch)
 		}
 	})
 }
@@ -130,8 +130,8 @@ func TestARestartInMaintenanceModeDoesNotMoveThePrimary(t *testing.T) {
 		w.setMaintenance(false) // Before the agent has seen the service again.
 		w.pass(3 * ttl)
 		w.wants(primary, 2)
-		if len(w.cluster().Runs) > 0 {
-			w.Errorf("the history has %+v", w.cluster().Runs[0])
+		if len(w.cluster().Transitions) > 0 {
+			w.Errorf("the history has %+v", w.cluster().Transitions[0])
 		}
 		w.wantsHealth(health.Partial, "is primary")
 	})

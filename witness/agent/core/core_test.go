@@ -36,7 +36,7 @@ func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 			Name:      "db",
 			Kind:      lease.Name,
 			Fencing:   cluster.FencingSelf,
-			LeaseSpec: cluster.LeaseSpec{TTL: entry.Duration(ttl), Guard: string(api.GuardSoftware)},
+			LeaseSpec: cluster.LeaseSpec{TTL: entry.Duration(ttl), SelfFencing: string(api.GuardSoftware)},
 		}
 		for i, name := range []string{"a", "b"} {
 			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.Stopped, rows: api.Position{"0": 0}}
@@ -78,8 +78,8 @@ func (w *world) pass(d time.Duration) {
 }
 
 func (w *world) write(m, peer *machine) {
-	if c := w.cluster(); c.Holder != m.name && c.Epoch > 0 && m.epoch > 0 {
-		w.Fatalf("%s: %s writes, and the holder of epoch %d is %q", w.now, m.name, c.Epoch, c.Holder)
+	if c := w.cluster(); c.Primary != m.name && c.Epoch > 0 && m.epoch > 0 {
+		w.Fatalf("%s: %s writes, and the holder of epoch %d is %q", w.now, m.name, c.Epoch, c.Primary)
 	} else if w.sync && !m.rows.Covers(w.acked) {
 		w.Fatalf("%s: %s writes with %s, and %s was acknowledged", w.now, m.name, m.rows, w.acked)
 	}
@@ -94,8 +94,8 @@ func (w *world) write(m, peer *machine) {
 
 func (w *world) wants(holder *machine, promotions int) {
 	w.Helper()
-	if c := w.cluster(); c.Holder != holder.name || holder.role != driver.Primary || w.machines[0].promotions+w.machines[1].promotions != promotions {
-		w.Fatalf("want %s after %d promotions; the holder is %q: %+v, %+v", holder.name, promotions, c.Holder, *w.machines[0], *w.machines[1])
+	if c := w.cluster(); c.Primary != holder.name || holder.role != driver.Primary || w.machines[0].promotions+w.machines[1].promotions != promotions {
+		w.Fatalf("want %s after %d promotions; the holder is %q: %+v, %+v", holder.name, promotions, c.Primary, *w.machines[0], *w.machines[1])
 	}
 }
 

@@ -151,8 +151,8 @@ func TestACallerSeesTheLossBeforeTheLeaseExpires(t *testing.T) {
 				break
 			}
 		}
-		if holder.core != nil || w.cluster().Lost() {
-			w.Fatalf("the agent has exited: %t; the lease has expired: %t", holder.core == nil, w.cluster().Lost())
+		if holder.core != nil || w.cluster().LacksLivePrimary() {
+			w.Fatalf("the agent has exited: %t; the lease has expired: %t", holder.core == nil, w.cluster().LacksLivePrimary())
 		}
 		if call := agent.Unreleased(w.now); call == nil || call.Epoch != 1 || !call.Leave {
 			w.Errorf("the release that is left to do: %+v", call)
@@ -164,8 +164,8 @@ func TestAMemoryCopyStepsDownAtItsFirstCall(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, _ := w.whole()
 		holder.address = "192.0.2.99"
-		if w.pass(ttl / 2); holder.role != driver.Replica || w.cluster().Holder != holder.name {
-			w.Errorf("the copy is %s, and the holder is %q", holder.role, w.cluster().Holder)
+		if w.pass(ttl / 2); holder.role != driver.Replica || w.cluster().Primary != holder.name {
+			w.Errorf("the copy is %s, and the holder is %q", holder.role, w.cluster().Primary)
 		}
 	})
 }

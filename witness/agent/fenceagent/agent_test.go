@@ -57,13 +57,13 @@ func (w *fixture) work() {
 	if w.asleep.Load() {
 		return
 	}
-	w.mem.Settle(w.t, func(act *cluster.Action) cluster.Finished {
-		f := cluster.Finished{Action: act.ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved, Reason: "the BMC says so, twice"}
+	w.mem.Settle(w.t, func(act *cluster.Action) cluster.ActionResult {
+		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved, Reason: "the BMC says so, twice"}
 		switch {
 		case w.silent.Add(-1) >= 0:
-			f.Outcome, f.Grade, f.Reason = cluster.Unknown, host.GradeUnknown, "the BMC does not answer"
+			f.Outcome, f.EvidenceKind, f.Reason = cluster.OutcomeUnknown, host.GradeUnknown, "the BMC does not answer"
 		case act.Kind == cluster.ActionFenceOn:
-			f.Grade = ""
+			f.EvidenceKind = ""
 		default:
 			w.offs.Add(1)
 		}
@@ -199,7 +199,7 @@ func TestPersonSaysNo(t *testing.T) {
 	w.mem.Do(t, witness.Configure{Config: cfg, By: "anna"})
 	t.Cleanup(w.mem.Beside(func() {
 		for id, r := range w.mem.State().Requests() {
-			if r.Status == cluster.StatusApproval {
+			if r.Status == cluster.StatusAwaitingApproval {
 				w.mem.Do(t, cluster.Approve{Request: id, By: "bert", Reason: "it is healthy", Deny: true})
 			}
 		}

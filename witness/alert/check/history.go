@@ -34,7 +34,7 @@ func (h *history) note(now time.Time, c *cluster.Cluster, written int64) {
 	h.standbys = slices.DeleteFunc(h.standbys, func(s lagSlots) bool { return c.Spec.Member(s.member) == nil })
 	for i := range c.Members {
 		m := &c.Members[i]
-		if m.Name == c.Holder || m.Host == "" || !m.Healthy() || m.Position == 0 {
+		if m.Name == c.Primary || m.Host == "" || !m.Healthy() || m.Position == 0 {
 			continue
 		}
 		j := slices.IndexFunc(h.standbys, func(s lagSlots) bool { return s.member == m.Name })

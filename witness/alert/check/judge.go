@@ -135,7 +135,7 @@ func About(s *witness.State, name string, c alert.Condition) alert.Condition {
 	lag := c.Kind == alert.LagHigh || c.Kind == alert.LagRising
 	if e := s.Executing(name); e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, disturbs) && (lag || !e.Aftercare()) {
 		c.Held = fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
-	} else if run := cl.Current(); run != nil && run.Kind == cluster.RunSwitchover {
+	} else if run := cl.CurrentTransition(); run != nil && run.Kind == cluster.TransitionSwitchover {
 		c.Held = "a switchover is in progress"
 	}
 	return c

@@ -48,7 +48,7 @@ func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lag
 	}
 	// A member that is down is the cluster's own condition, and one that may never take over may be late on purpose.
 	counts := func(m *cluster.Member) bool {
-		return m != nil && m.Name != c.Holder && m.Healthy() && m.Position > 0 && !m.NoFail
+		return m != nil && m.Name != c.Primary && m.Healthy() && m.Position > 0 && !m.NoFailover
 	}
 	t.standbys = slices.DeleteFunc(t.standbys, func(s standby) bool { return !counts(c.MemberNamed(s.name)) })
 	reached := c.Position
@@ -63,15 +63,15 @@ func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lag
 		if !counts(m) {
 			continue
 		}
-		late := cluster.RenewalLimit(c.Settings)
-		s := t.follow(now, m.Name, m.Position, c.Behind(m, now), late)
+		late := cluster.RenewalTimeout(c.Settings)
+		s := t.follow(now, m.Name, m.Position, c.MinLag(m, now), late)
 		// Near a limit each report would cross it anew, so a finding outlasts some of them, unless the standby has caught up.
 		over := s.bytes.now == 0 && s.delay == 0 || now.Sub(s.found) > 3*late
 		if kind, why := s.judge(l); over || kind == alert.LagHigh || kind != "" && s.kind != alert.LagHigh {
 			s.kind, s.why, s.found = kind, why, now
 		}
 		if s.kind != "" {
-			out = append(out, lagging{c.Name, m.Name, m.Host, s.kind, fmt.Sprintf("%s is %s behind %s%s", m.Name, s.behind(), c.Holder, s.why)})
+			out = append(out, lagging{c.Name, m.Name, m.Host, s.kind, fmt.Sprintf("%s is %s behind %s%s", m.Name, s.behind(), c.Primary, s.why)})
 		} else if s.unsure {
 			out = append(out, lagging{cluster: c.Name, member: m.Name})
 		}
@@ -116,7 +116,7 @@ func (c *Checker) lookAtLag(v witness.View) {
 	}
 	now := time.Now()
 	for name, cl := range v.State.Clusters() {
-		if cl.Lost() || cl.Position == 0 {
+		if cl.LacksLivePrimary() || cl.Position == 0 {
 			delete(c.lags, name)
 			continue
 		}
@@ -130,7 +130,7 @@ func (c *Checker) lookAtLag(v witness.View) {
 			h = &history{}
 			c.histories[name] = h
 		}
-		h.note(now, cl, cl.Written(v.Now))
+		h.note(now, cl, cl.RequiredPosition(v.Now))
 		c.lagging = append(c.lagging, t.look(cl, v.Now, c.limits[name].orOwn(v.State.Config, cl))...)
 	}
 }

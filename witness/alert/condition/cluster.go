@@ -44,18 +44,18 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 			out = append(out, ofHost(v, m.Host)...)
 		}
 	}
-	if hosts, cost, do := s.Unproven(c.Name); len(hosts) > 0 {
+	if hosts, cost, do := s.UntestedHosts(c.Name); len(hosts) > 0 {
 		out = append(out, with(alert.New(alert.Unproven, c.Name, "the fence devices of %s are untested: %s", strings.Join(hosts, ", "), cost), do...))
 	}
 	out = append(out, ofIdentity(v, c)...)
 	out = append(out, ofProtection(s, c, &h, out)...)
-	if key, used := s.RoomUsed(c); used >= nearlyFull {
+	if key, used := s.QuotaUsage(c); used >= nearlyFull {
 		what, do := "non-Patroni keys under the cluster's etcd prefix use", api.Remedy{Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. Never delete the whole prefix, " +
 			"which also contains Patroni's keys. To list the keys, run this with Patroni's etcd endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
 		if key != "" {
 			what, do = "the etcd key "+key+" uses", api.Remedy{Text: "reduce the size of the key's value. For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:", Run: "etcdctl get " + key}
 		}
-		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected", what, 100*used, cluster.ClusterRoom>>10), do))
+		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected", what, 100*used, cluster.ClusterQuota>>10), do))
 	}
 	for i := range out {
 		out[i].Cluster, out[i].Tier, out[i].Site = c.Name, c.Spec.Tier, siteOf(s, out[i].Host)
@@ -71,35 +71,35 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 	case h.Cause == health.CauseNeverHeld, h.Cause == health.CauseNoVote && c.Epoch == 0:
 		kind = alert.NeverHeld
 	case h.Cause == health.CauseWrongDevice: // it stays one alert when another member takes over
-		kind, name = alert.WrongDevice, c.HolderHost
-	case h.Cause == health.CauseNoPath && s.NobodyCan(c.HolderHost):
-		kind, name = alert.Unfenceable, c.HolderHost
+		kind, name = alert.WrongDevice, c.PrimaryHost
+	case h.Cause == health.CauseNoPath && s.NobodyCan(c.PrimaryHost):
+		kind, name = alert.Unfenceable, c.PrimaryHost
 	}
 	if !h.Word.OK() {
 		o := ofHealth(kind, name, h)
-		o.Host = c.HolderHost
+		o.Host = c.PrimaryHost
 		if kind == alert.Unfenceable {
-			o.Causes = deviceCauses(v, c.HolderHost)
+			o.Causes = deviceCauses(v, c.PrimaryHost)
 		} else if h.Cause == health.CauseNoPath { // those that could are away
 			o.Causes, o.Held = []string{theWitnesses}, practised(v)
 		}
 		out = append(out, o)
 	}
 	if h.Word.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
-		if way := witness.Remediation(v, c.Name); len(way.Missing) > 0 {
-			o := alert.New(alert.Degraded, c.Name, "%s", strings.Join(way.Missing, ", "))
+		if way := witness.Remediation(v, c.Name); len(way.IneligibleMembers) > 0 {
+			o := alert.New(alert.Degraded, c.Name, "%s", strings.Join(way.IneligibleMembers, ", "))
 			if h.Word.OK() { // else the health has these steps
-				o.Do = way.Do
+				o.Do = way.NextSteps
 			}
 			out = append(out, o)
-		} else if i := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return m.Name != c.Holder && gone(v, m.Host) }); i >= 0 {
+		} else if i := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return m.Name != c.Primary && gone(v, m.Host) }); i >= 0 {
 			m := c.Spec.Members[i]
 			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s is unreachable and has no connection to the witnesses", m.Name), api.Remedy{Text: "check host " + m.Host + " and its network connection"}))
 		}
 	}
 	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Word.Rank() < health.Failover.Rank() {
 		o := alert.New(alert.Failover, c.Name, "%s has replaced %s as primary", run.To, run.From)
-		o.Host, o.Next = c.HolderHost, run.To+" remains the primary"
+		o.Host, o.Next = c.PrimaryHost, run.To+" remains the primary"
 		out = append(out, o)
 	}
 	return out
@@ -112,31 +112,31 @@ func gone(v witness.View, name string) bool {
 }
 
 // endedWithin returns the last run of a cluster, if it was completed so lately.
-func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.Run {
-	if len(c.Runs) == 0 {
+func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.Transition {
+	if len(c.Transitions) == 0 {
 		return nil
 	}
-	run := c.Runs[len(c.Runs)-1]
-	if n := len(run.Phases); run.State != cluster.RunCompleted || n == 0 || elapsed(v).Sub(run.Phases[n-1].At) >= d {
+	run := c.Transitions[len(c.Transitions)-1]
+	if n := len(run.Phases); run.State != cluster.TransitionCompleted || n == 0 || elapsed(v).Sub(run.Phases[n-1].At) >= d {
 		return nil
 	}
 	return run
 }
 
 // inGoodOrder says whether a run has lost nobody. A switchover by patronictl is known only as a handover by a member that stays.
-func inGoodOrder(c *cluster.Cluster, run *cluster.Run) bool {
-	return run.Kind == cluster.RunSwitchover ||
-		run.Kind == cluster.RunHandover && (!c.Traits().SinglePrimary || run.Reason == string(host.GradeClean) && c.MemberNamed(run.From) != nil)
+func inGoodOrder(c *cluster.Cluster, run *cluster.Transition) bool {
+	return run.Kind == cluster.TransitionSwitchover ||
+		run.Kind == cluster.TransitionHandover && (!c.Traits().SinglePrimary || run.Reason == string(host.GradeClean) && c.MemberNamed(run.From) != nil)
 }
 
 // expected says which plan or switchover causes a condition of a cluster, or "". None expects it to be down, or to lose a holder
 // that it has not powered off itself.
 func expected(v witness.View, c *cluster.Cluster, kind string) string {
-	run, e := c.Current(), v.State.Executing(c.Name)
+	run, e := c.CurrentTransition(), v.State.Executing(c.Name)
 	switch {
 	case !slices.Contains([]string{alert.Failover, alert.Switchover, alert.Suspect, alert.Unprotected, alert.Degraded}, kind):
 		return ""
-	case run != nil && run.Kind == cluster.RunSwitchover, run == nil && c.Switching(v.State.Wall):
+	case run != nil && run.Kind == cluster.TransitionSwitchover, run == nil && c.IsSwitchoverDue(v.State.Wall):
 		return "a switchover is in progress"
 	case e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, func(st *recovery.Step) bool { return explains(st, c, kind) }):
 		return fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
@@ -158,16 +158,16 @@ func explains(st *recovery.Step, c *cluster.Cluster, kind string) bool {
 	case kind != alert.Failover:
 		return true
 	case off != nil:
-		return off.Name == c.Holder || len(c.Runs) > 0 && off.Name == c.Runs[len(c.Runs)-1].From
+		return off.Name == c.Primary || len(c.Transitions) > 0 && off.Name == c.Transitions[len(c.Transitions)-1].From
 	}
-	found := st.Epoch == c.Epoch || st.Epoch+1 == c.Epoch && !c.Lost() // it is about the holder whom the step has found
+	found := st.Epoch == c.Epoch || st.Epoch+1 == c.Epoch && !c.LacksLivePrimary() // it is about the holder whom the step has found
 	return found && (st.Kind == recovery.StepFailover || st.Moves() && !st.Over())
 }
 
 // ofUndeclared names the Patroni clusters that keep their keys here, and stand in no configuration.
 func ofUndeclared(s *witness.State) (out []alert.Condition) {
-	for _, u := range s.Undeclared() {
-		c := with(alert.New(alert.Undeclared, u.Namespace+"/"+u.Scope, "%s", u), u.Do()...)
+	for _, u := range s.UnconfiguredClusters() {
+		c := with(alert.New(alert.Undeclared, u.Namespace+"/"+u.Scope, "%s", u), u.NextSteps()...)
 		c.Cluster = u.Scope
 		out = append(out, c)
 	}
@@ -208,7 +208,7 @@ func deviceCauses(v witness.View, name string) []string {
 			causes = append(causes, lostSite(d.Site)...)
 		}
 	}
-	if on, _, placed := s.MemberOn(name); placed && (silent(v, name) || s.Cluster(on).Lost()) {
+	if on, _, placed := s.MemberOn(name); placed && (silent(v, name) || s.Cluster(on).LacksLivePrimary()) {
 		causes = append(causes, alert.Subject(alert.Failover, on))
 	}
 	return causes

@@ -28,7 +28,7 @@ func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 			weaknesses = append(weaknesses, fmt.Sprintf("%s connects from %s, which is not a configured address of host %s", m.Name, address, m.Host))
 		}
 	}
-	if len(weaknesses) > 0 && c.Guarded() {
+	if len(weaknesses) > 0 && c.ProtectsLeaderKey() {
 		out = append(out, alert.New(alert.WeakIdentity, c.Name,
 			"a member of %s could be mistaken for another member: %s", c.Name, textutil.Some(weaknesses, 4)))
 	}

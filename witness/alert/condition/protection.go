@@ -17,17 +17,17 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 		return nil
 	}
 	// Evidence can be lost only if the cluster was set up for some.
-	if len(c.Expected) > 0 {
+	if len(c.ExpectedEvidence) > 0 {
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
-				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Grade), "failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s", e.Grade, e.Why)
-				out = append(out, with(lost, e.Fix...))
+				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Kind), "failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s", e.Kind, e.Reason)
+				out = append(out, with(lost, e.NextSteps...))
 			}
 		}
 	}
-	if text := s.SyncPlacement(c); text != "" {
+	if text := s.SyncPlacementWarning(c); text != "" {
 		placement := alert.New(alert.SyncAtOneSite, c.Name, "%s", text)
-		elsewhere := func(m cluster.MemberSpec) bool { return s.SiteOf(m.Host) != s.SiteOf(c.HolderHost) }
+		elsewhere := func(m cluster.MemberSpec) bool { return s.SiteOf(m.Host) != s.SiteOf(c.PrimaryHost) }
 		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
 			placement.Severity = alert.Info
 		}

@@ -103,7 +103,7 @@ func (r *rota) follow(old witness.View) {
 		}
 	}
 	for name := range s.ChangedHosts(old.State) {
-		for c := range s.On(name) {
+		for c := range s.MembersOnHost(name) {
 			r.judge(r.byName[c.Name])
 		}
 	}
@@ -114,7 +114,7 @@ func (r *rota) follow(old witness.View) {
 			if strings.Contains(key, "/members/") || strings.HasSuffix(key, "/status") || strings.HasSuffix(key, "/optime/leader") {
 				continue
 			}
-			if name, _ := s.Bound(key); name != "" {
+			if name, _ := s.ClusterOfKey(key); name != "" {
 				r.judge(r.byName[name])
 			}
 		}
@@ -123,7 +123,7 @@ func (r *rota) follow(old witness.View) {
 	if able := v.Able(); !slices.Equal(able, old.Able()) || !maps.Equal(v.Sites, old.Sites) {
 		for name, c := range s.Clusters() {
 			j := r.byName[name]
-			if could := s.Fencers(c.HolderHost); len(could) > 0 && !slices.ContainsFunc(could, func(w string) bool { return slices.Contains(able, w) }) {
+			if could := s.Fencers(c.PrimaryHost); len(could) > 0 && !slices.ContainsFunc(could, func(w string) bool { return slices.Contains(able, w) }) {
 				r.judge(j)
 			} else if s.SiteOf(c.Spec.Members[0].Host) != "" && dependsOnWitnesses(&j.health) {
 				r.enqueue(j) // It may be every cluster, and the alert about the witness must not wait.
@@ -165,8 +165,8 @@ func (r *rota) enqueue(j *judged) {
 
 // routine says whether nothing but positions has changed.
 func routine(old, c *cluster.Cluster) bool {
-	return old.Version == c.Version && old.Overdue == c.Overdue && old.PendingFence == c.PendingFence && old.Own == c.Own &&
-		slices.Equal(old.Runs, c.Runs) && slices.EqualFunc(old.Members, c.Members, func(a, b cluster.Member) bool {
+	return old.Version == c.Version && old.OverdueRenewal == c.OverdueRenewal && old.PendingFence == c.PendingFence && old.KindState == c.KindState &&
+		slices.Equal(old.Transitions, c.Transitions) && slices.EqualFunc(old.Members, c.Members, func(a, b cluster.Member) bool {
 		a.Position = b.Position
 		return a == b
 	})
@@ -175,5 +175,5 @@ func routine(old, c *cluster.Cluster) bool {
 // lags says whether a standby may be too far behind to take over.
 func lags(c *cluster.Cluster) bool {
 	most := cmp.Or(c.Settings.MaxLag, eligibility.DefaultMaxLag)
-	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool { return m.Name != c.Holder && c.Lag(&m) > most })
+	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool { return m.Name != c.Primary && c.Lag(&m) > most })
 }

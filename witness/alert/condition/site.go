@@ -64,8 +64,8 @@ func silent(v witness.View, name string) bool {
 	if most, _ := unreached(v, name); most || s.Host(name).Fenced {
 		return true
 	}
-	for c, member := range s.On(name) {
-		if c.Kind().Standing(&s.Registry, c, member).InTouch && (c.PendingFence == nil || c.Holder != member) {
+	for c, member := range s.MembersOnHost(name) {
+		if c.Kind().MemberStatus(&s.Registry, c, member).Connected && (c.PendingFence == nil || c.Primary != member) {
 			return false
 		}
 	}
@@ -87,7 +87,7 @@ func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Conditi
 		names = append(names, hosts.bySite[site.Name]...)
 		planned := len(there) == 0
 		for _, h := range hosts.bySite[site.Name] {
-			for c := range s.On(h) {
+			for c := range s.MembersOnHost(h) {
 				if c.Epoch > 0 { // else nobody has begun there
 					clusters, tiers = append(clusters, c.Name), append(tiers, c.Spec.Tier)
 					planned = planned && expected(v, c, alert.Degraded) != ""

@@ -21,9 +21,9 @@ import (
 // off lets the leader decide, and its power-offs end so.
 func (w *world) off(outcome cluster.Outcome, grade host.Grade) {
 	w.t.Helper()
-	w.Must(w.t, cluster.PlanCmd{Plan: *witness.Decide(w.View())})
+	w.Must(w.t, cluster.DecisionCmd{Decision: *witness.Decide(w.View())})
 	for _, a := range w.State().PendingActions() {
-		w.Must(w.t, cluster.Finished{Action: a.ID, Executor: a.Executor, Outcome: outcome, Grade: grade, Reason: "so it is"})
+		w.Must(w.t, cluster.ActionResult{Action: a.ID, Executor: a.Executor, Outcome: outcome, EvidenceKind: grade, Reason: "so it is"})
 	}
 }
 
@@ -31,14 +31,14 @@ func (w *world) off(outcome cluster.Outcome, grade host.Grade) {
 func (w *world) back(c, m int) {
 	w.t.Helper()
 	w.Must(w.t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: fmt.Sprint("c", c, "-", m), By: "anna", Reason: "mended"}})
-	w.off(cluster.Confirmed, "")
+	w.off(cluster.OutcomeConfirmed, "")
 	w.start(c, m)
 }
 
 func (w *world) failOver(c int) {
 	w.t.Helper()
 	w.Expire(w.t, leaseID(c, 1))
-	w.off(cluster.Confirmed, host.GradeObserved)
+	w.off(cluster.OutcomeConfirmed, host.GradeObserved)
 	w.put(c, "leader", "m2", leaseID(c, 2))
 }
 
@@ -77,10 +77,10 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 		{"the BMC goes with its machine", alert.ClusterDown, func(w *world) {
 			w.Expire(w.t, leaseID(1, 1))
 			password("c1-1", true)(w)
-			w.off(cluster.Unknown, host.GradeUnknown)
+			w.off(cluster.OutcomeUnknown, host.GradeUnknown)
 		}, func(w *world) {
 			w.Must(w.t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "c1-1", By: "anna", Reason: "seen"}})
-			w.off(cluster.Confirmed, "")
+			w.off(cluster.OutcomeConfirmed, "")
 			w.put(1, "leader", "m2", leaseID(1, 2))
 			password("c1-1", false)(w)
 			w.back(1, 1)
@@ -250,13 +250,13 @@ func TestASurveyIsAsFresh(t *testing.T) {
 	for i, change := range []func(){
 		func() {},
 		func() { w.Expire(t, leaseID(0, 1)) },
-		func() { w.off(cluster.Confirmed, host.GradeObserved) },
+		func() { w.off(cluster.OutcomeConfirmed, host.GradeObserved) },
 		func() { w.put(0, "leader", "m2", leaseID(0, 2)) },
 		func() { w.handOver(1) },
 		func() {
 			w.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "c2-1", By: "anna", Reason: "smoke", Override: []string{"fence.primary"}}})
 		},
-		func() { w.Must(t, cluster.PlanCmd{Plan: *witness.Decide(w.View())}) },
+		func() { w.Must(t, cluster.DecisionCmd{Decision: *witness.Decide(w.View())}) },
 		func() { must.Equal(t, w.View().Health("c2").Word, health.Failover); w.lost = time.Second },
 	} {
 		change()

@@ -41,7 +41,7 @@ func newWorld(t testing.TB, clusters int) *world {
 	cfg := witness.Config{Sites: []host.Site{{Name: "s1"}, {Name: "s2"}, {Name: "s3"}}, Receivers: []alert.Receiver{{Name: "ops", Driver: alert.DriverWebhook}}}
 	cfg.Alerts.ResolveAfter = entry.Duration(5 * time.Second)
 	for i := range clusters {
-		spec := cluster.ClusterSpec{Name: fmt.Sprint("c", i), Kind: "patroni", Fast: cluster.FastOn}
+		spec := cluster.ClusterSpec{Name: fmt.Sprint("c", i), Kind: "patroni", FastFailover: cluster.FastFailoverOn}
 		for m := 1; m <= 3; m++ {
 			name := fmt.Sprint(spec.Name, "-", m)
 			cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "fake"})

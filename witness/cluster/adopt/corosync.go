@@ -127,7 +127,7 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 		}
 		out.Nodes = append(out.Nodes, uint32(id))
 		out.Config.Hosts = append(out.Config.Hosts, host)
-		spec.Members = append(spec.Members, cluster.MemberSpec{Name: name, Host: name, Node: uint32(id)})
+		spec.Members = append(spec.Members, cluster.MemberSpec{Name: name, Host: name, NodeID: uint32(id)})
 	}
 	if len(spec.Members) < 2 {
 		fault("a quorum device requires at least two nodes, but nodelist has %d", len(spec.Members))

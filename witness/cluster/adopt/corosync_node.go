@@ -50,7 +50,7 @@ type Device struct {
 func (c *Corosync) orderWitnesses(d Device, position int) []string {
 	own := ""
 	for _, m := range c.Config.Clusters[0].Members {
-		if m.Node == c.Nodes[position] {
+		if m.NodeID == c.Nodes[position] {
 			own = c.Host(m.Host).Site
 		}
 	}

@@ -102,10 +102,10 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 		patroniScope: location.scope,
 	}
 	spec := cluster.ClusterSpec{
-		Name:        joinSegments("-", location.scope, location.citusGroup),
-		Kind:        patroni.Name,
-		Fast:        cluster.FastOn,
-		PatroniSpec: cluster.PatroniSpec{Namespace: namespace, Scope: scope},
+		Name:         joinSegments("-", location.scope, location.citusGroup),
+		Kind:         patroni.Name,
+		FastFailover: cluster.FastFailoverOn,
+		PatroniSpec:  cluster.PatroniSpec{Namespace: namespace, Scope: scope},
 	}
 	hostNames := map[string]string{}
 	for _, n := range nodes {

@@ -29,15 +29,15 @@ var powerOffGrades = []host.Grade{host.GradeObserved, host.GradeFeeds, host.Grad
 
 // Apply sets the policy of a cluster, and takes back the policy of any earlier choice.
 func (f SiteFailover) Apply(spec *cluster.ClusterSpec) {
-	spec.OnUnproven = ""
-	if slices.Equal(spec.Unlock, powerOffGrades) {
-		spec.Unlock = nil
+	spec.OnUnconfirmedFencing = ""
+	if slices.Equal(spec.AcceptedEvidence, powerOffGrades) {
+		spec.AcceptedEvidence = nil
 	}
 	switch f {
 	case FailoverLeaseExpiry:
-		spec.OnUnproven = cluster.UnprovenLeaseExpiry
+		spec.OnUnconfirmedFencing = cluster.UnconfirmedLeaseExpiry
 	case FailoverManual:
-		spec.Unlock = slices.Clone(powerOffGrades)
+		spec.AcceptedEvidence = slices.Clone(powerOffGrades)
 	case FailoverSync, FailoverWatchdog:
 	}
 }
@@ -56,9 +56,9 @@ func (c *Cluster) Choose(choice SiteFailover) {
 // the default policy, under which Patroni's own settings decide.
 func ConfiguredFailover(spec *cluster.ClusterSpec) SiteFailover {
 	switch {
-	case spec.OnUnproven == cluster.UnprovenLeaseExpiry:
+	case spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		return FailoverLeaseExpiry
-	case slices.Equal(spec.Unlock, powerOffGrades):
+	case slices.Equal(spec.AcceptedEvidence, powerOffGrades):
 		return FailoverManual
 	}
 	return ""

@@ -128,19 +128,19 @@ func tell(tx cluster.Tx, n *QuorumNode, v vote.Vote) {
 // It only begins the record for people. The holder changes in moveVote.
 func decided(tx cluster.Tx, c *cluster.Cluster) {
 	q := Of(c)
-	if c.Holder == "" || slices.Equal(q.Selected, q.Partition) {
+	if c.Primary == "" || slices.Equal(q.Selected, q.Partition) {
 		return
 	}
 	to := "no node"
 	if len(q.Selected) > 0 {
 		to = nodeNames(c.Spec, q.Selected)
 	}
-	kind := cluster.RunFailover
+	kind := cluster.TransitionFailover
 	if !slices.ContainsFunc(q.Partition, func(id uint32) bool { return !slices.Contains(q.Selected, id) }) {
-		kind = cluster.RunHandover // nobody loses anything
+		kind = cluster.TransitionHandover // nobody loses anything
 	}
-	tx.StartRun(c, cluster.Run{Kind: kind, From: c.Holder, To: to})
-	tx.Phase(c, "decided", message.New("corosync.vote-moving", "cluster", c.Name, "from", c.Holder, "to", to))
+	tx.StartTransition(c, cluster.Transition{Kind: kind, From: c.Primary, To: to})
+	tx.AddPhase(c, "decided", message.New("corosync.vote-moving", "cluster", c.Name, "from", c.Primary, "to", to))
 }
 
 // advance sends the ACKs of a run once nobody else may count one.
@@ -150,7 +150,7 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 	switch q.Phase {
 	case PhaseIdle:
 		// The holder outlives its sessions for as long as one of its nodes may count an ACK.
-		if c.Holder != "" && !slices.ContainsFunc(q.Nodes, func(n QuorumNode) bool { return n.MayCountACK }) {
+		if c.Primary != "" && !slices.ContainsFunc(q.Nodes, func(n QuorumNode) bool { return n.MayCountACK }) {
 			moveVote(tx, c, nil)
 		}
 		return
@@ -189,24 +189,24 @@ func isTakeoverBlocked(s *cluster.Registry, c *cluster.Cluster) bool {
 func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 	q := Of(c)
 	if slices.Equal(to, q.Partition) { // the vote was in doubt and stays: no new epoch
-		if run := c.Current(); run != nil {
-			tx.Phase(c, "vote-kept", message.New("corosync.vote-kept", "nodes", c.Holder, "cluster", c.Name))
-			tx.EndRun(c, cluster.RunCompleted, c.Holder)
+		if run := c.CurrentTransition(); run != nil {
+			tx.AddPhase(c, "vote-kept", message.New("corosync.vote-kept", "nodes", c.Primary, "cluster", c.Name))
+			tx.EndTransition(c, cluster.TransitionCompleted, c.Primary)
 		}
 		return
 	}
 	from := q.Partition
-	if c.Holder != "" {
-		how := cluster.Release{Grade: host.GradeWithdrawn, Reason: message.New("release.vote-withdrawn")}
-		how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
-		c.Release = &how
-		c.Last = c.Holder
+	if c.Primary != "" {
+		how := cluster.Release{Evidence: host.GradeWithdrawn, Reason: message.New("release.vote-withdrawn")}
+		how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Primary, tx.Entry.Index, tx.State.Now
+		c.LastRelease = &how
+		c.LastPrimary = c.Primary
 	}
-	c.Holder, q.Partition = "", to
+	c.Primary, q.Partition = "", to
 	if len(to) == 0 {
 		text := message.New("corosync.vote-released", "cluster", c.Name)
-		tx.Phase(c, "released", text)
-		tx.EndRun(c, cluster.RunFailed, "")
+		tx.AddPhase(c, "released", text)
+		tx.EndTransition(c, cluster.TransitionFailed, "")
 		tx.Event(entry.Event{
 			Kind: "released", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch,
 			Message: text,
@@ -214,12 +214,12 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 		return
 	}
 	c.Epoch++ // tokens of the partition before are void from here on
-	c.Holder, c.HolderSince, c.Last = nodeNames(c.Spec, to), tx.State.Now, ""
+	c.Primary, c.PrimarySince, c.LastPrimary = nodeNames(c.Spec, to), tx.State.Now, ""
 	losers := markLosers(tx, c, from, to)
 	text := message.New("corosync.vote-granted",
-		"nodes", c.Holder, "cluster", c.Name, "epoch", c.Epoch, "losers", losers)
-	tx.Phase(c, "promoted", text)
-	tx.EndRun(c, cluster.RunCompleted, c.Holder)
+		"nodes", c.Primary, "cluster", c.Name, "epoch", c.Epoch, "losers", losers)
+	tx.AddPhase(c, "promoted", text)
+	tx.EndTransition(c, cluster.TransitionCompleted, c.Primary)
 	tx.Event(entry.Event{Kind: "promoted", Cluster: c.Name, Epoch: c.Epoch, Message: text})
 }
 

@@ -2,7 +2,7 @@ package corosync
 
 import "github.com/quorate/quorate/witness/cluster"
 
-var _ cluster.Booter = Kind{}
+var _ cluster.BootChecker = Kind{}
 
 // CheckStartsReadOnly returns nil: after a boot, a node has no vote from the quorum device, and
 // Pacemaker starts no resource without quorum.

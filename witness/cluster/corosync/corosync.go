@@ -24,14 +24,14 @@ type Kind struct{}
 
 // Of returns the sessions and the vote of a cluster; nil for one of another kind.
 func Of(c *cluster.Cluster) *Quorum {
-	q, _ := c.Own.(*Quorum)
+	q, _ := c.KindState.(*Quorum)
 	return q
 }
 
 // copyOf returns a copy of a cluster whose sessions and vote may be changed, and that is then put.
 func copyOf(tx cluster.Tx, name string) *cluster.Cluster {
-	c := tx.CopyOf(name)
-	c.Own = Of(c).clone()
+	c := tx.CopyCluster(name)
+	c.KindState = Of(c).clone()
 	return c
 }
 
@@ -67,26 +67,28 @@ func (Kind) Commands() []entry.Row[cluster.Tx] {
 	}
 }
 
-// Guarded is never so: there is no key to keep. What protects is that losers are told first.
-func (Kind) Guarded(*cluster.ClusterSpec) bool { return false }
+// ProtectsLeaderKey is never so: there is no key to keep. What protects is that losers are told first.
+func (Kind) ProtectsLeaderKey(*cluster.ClusterSpec) bool { return false }
 
-// Fences is so unless fencing is off.
-func (Kind) Fences(spec *cluster.ClusterSpec) bool { return spec.Fencing != cluster.FencingOff }
+// UsesFenceDevices is so unless fencing is off.
+func (Kind) UsesFenceDevices(spec *cluster.ClusterSpec) bool {
+	return spec.Fencing != cluster.FencingOff
+}
 
 // Adopt begins without sessions: nodes of a cluster that is not declared are turned away.
 func (Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
-	c.Own = &Quorum{}
+	c.KindState = &Quorum{}
 	tx.Put(c, true)
 }
 
-// Redeclare may let time end an ACK that only a proof could before.
-func (Kind) Redeclare(_ cluster.Tx, c *cluster.Cluster) {
-	c.Own = Of(c).clone()
+// Reconfigure may let time end an ACK that only a proof could before.
+func (Kind) Reconfigure(_ cluster.Tx, c *cluster.Cluster) {
+	c.KindState = Of(c).clone()
 	Of(c).declared(c.Spec)
 }
 
-// MayDrop refuses while a node may count an ACK: declared again, the cluster would not know of it.
-func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
+// CheckRemoval refuses while a node may count an ACK: declared again, the cluster would not know of it.
+func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
 	if node := Of(c).counted(); node != "" {
 		return entry.Refusedf("config.voting",
 			"cannot remove cluster %[2]s, because %[1]s may still use the quorum device's vote. "+
@@ -98,17 +100,17 @@ func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
 
 // Restore takes every node for one that may count an ACK.
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
-	c.Own = Of(c).restored(c.Spec, tx.Entry.Index)
+	c.KindState = Of(c).restored(c.Spec, tx.Entry.Index)
 }
 
 // Load reads the Quorum.
 func (Kind) Load(c *cluster.Cluster, own []byte) bool {
-	c.Own = &Quorum{}
-	return json.Unmarshal(own, c.Own) == nil
+	c.KindState = &Quorum{}
+	return json.Unmarshal(own, c.KindState) == nil
 }
 
-// Dirty reports whether a node awaits self-fencing or a proactive power-off.
-func (Kind) Dirty(_ *cluster.Registry, c *cluster.Cluster) bool {
+// NeedsEvaluation reports whether a node awaits self-fencing or a proactive power-off.
+func (Kind) NeedsEvaluation(_ *cluster.Registry, c *cluster.Cluster) bool {
 	q := Of(c)
 	for i := range q.Nodes {
 		if q.awaitsSelfFencing(&q.Nodes[i]) {
@@ -118,66 +120,66 @@ func (Kind) Dirty(_ *cluster.Registry, c *cluster.Cluster) bool {
 	return fencingPolicy(c.Spec) == cluster.FencingProactive && len(nodesToFence(c)) > 0
 }
 
-// Resting is never so: few clusters are dirty at a time.
-func (Kind) Resting(cluster.View, *cluster.Cluster) bool { return false }
+// IsIdle is never so: few clusters are dirty at a time.
+func (Kind) IsIdle(cluster.View, *cluster.Cluster) bool { return false }
 
-// Switchover refuses: that is for Pacemaker.
-func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
-	q.Plan("switchover.kind",
+// EvaluateSwitchover refuses: that is for Pacemaker.
+func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) {
+	q.Decide("switchover.kind",
 		fmt.Sprintf("cannot switch over %s, because Pacemaker manages its resources. Use `crm_resource --move` instead", c.Name)).Refuse = true
 }
 
 // Status: the vote moves from the moment at which the losers are told until the winners are.
 func (Kind) Status(c *cluster.Cluster) cluster.Status {
 	q := Of(c)
-	out := cluster.Status{Moving: q.Phase == PhaseNACK && !slices.Equal(q.Selected, q.Partition), Deciding: q.Phase == PhaseWaiting}
-	out.Degraded = out.Moving || len(q.Partition) < len(c.Spec.Members)
+	out := cluster.Status{VoteMoving: q.Phase == PhaseNACK && !slices.Equal(q.Selected, q.Partition), MembershipUnstable: q.Phase == PhaseWaiting}
+	out.Degraded = out.VoteMoving || len(q.Partition) < len(c.Spec.Members)
 	for i := range q.Nodes {
 		if q.Nodes[i].Session != nil {
-			out.InTouch++
+			out.ConnectedMembers++
 		}
-		out.InUse = out.InUse || out.InTouch > 0 || q.Nodes[i].MayCountACK
+		out.InUse = out.InUse || out.ConnectedMembers > 0 || q.Nodes[i].MayCountACK
 	}
 	return out
 }
 
-// Standing counts the life of a node from the start of its session.
-func (Kind) Standing(_ *cluster.Registry, c *cluster.Cluster, member string) cluster.Standing {
-	id := c.Spec.Member(member).Node
-	out := cluster.Standing{Holds: slices.Contains(Of(c).Partition, id)}
+// MemberStatus counts the life of a node from the start of its session.
+func (Kind) MemberStatus(_ *cluster.Registry, c *cluster.Cluster, member string) cluster.MemberStatus {
+	id := c.Spec.Member(member).NodeID
+	out := cluster.MemberStatus{IsPrimary: slices.Contains(Of(c).Partition, id)}
 	n := Of(c).Node(id)
 	if n == nil {
 		return out
 	}
-	if out.Attempts = n.Attempts; n.Session != nil {
-		out.InTouch, out.Since = true, n.Session.Index
+	if out.FenceAttempts = n.Attempts; n.Session != nil {
+		out.Connected, out.SinceIndex = true, n.Session.Index
 	}
 	return out
 }
 
-// Link names the witness that has the session of a node, and what it was last told.
-func (Kind) Link(c *cluster.Cluster, member string) cluster.Link {
-	n := Of(c).Node(c.Spec.Member(member).Node)
+// Connection names the witness that has the session of a node, and what it was last told.
+func (Kind) Connection(c *cluster.Cluster, member string) cluster.Connection {
+	n := Of(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || n.Session == nil {
-		return cluster.Link{State: "not connected", Unfit: "its corosync-qdevice is not connected"}
+		return cluster.Connection{State: "not connected", IneligibleReason: "its corosync-qdevice is not connected"}
 	}
-	return cluster.Link{
-		State: "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " + n.Session.Vote.String(),
-		Alive: message.New("confirm.qdevice-connected", "member", member, "witness", n.Session.Owner),
+	return cluster.Connection{
+		State:      "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " + n.Session.Vote.String(),
+		SignOfLife: message.New("confirm.qdevice-connected", "member", member, "witness", n.Session.Owner),
 	}
 }
 
-// Leading is for ever while the node may count an ACK: it may keep that without the witnesses.
-func (Kind) Leading(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) time.Duration {
-	if n := Of(c).Node(c.Spec.Member(member).Node); n != nil && n.MayCountACK {
+// RemainingPrimaryTime is for ever while the node may count an ACK: it may keep that without the witnesses.
+func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) time.Duration {
+	if n := Of(c).Node(c.Spec.Member(member).NodeID); n != nil && n.MayCountACK {
 		return entry.Forever
 	}
 	return 0
 }
 
-// ProofCost is a person's word, where no time ends an ACK.
-func (k Kind) ProofCost(c *cluster.Cluster) string {
-	return textutil.Either(k.Fences(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm),
+// UntestedDeviceEffect is a person's word, where no time ends an ACK.
+func (k Kind) UntestedDeviceEffect(c *cluster.Cluster) string {
+	return textutil.Either(k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm),
 		"a failed node keeps the quorum device's vote until an operator confirms that it is off", "")
 }
 
@@ -185,18 +187,18 @@ func (k Kind) ProofCost(c *cluster.Cluster) string {
 func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	names := v.Taken("cluster_name")
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingOff, cluster.FencingOnRequest, cluster.FencingProactive)
-	v.OneOf(p+".dns_when_no_primary", c.NoHolder, "", "nodata", "servfail", "last-good")
+	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
 	v.OneOf(p+".wait_for_all", c.WaitForAll, "", "yes", "no")
 	v.OneOf(p+".strict_lms", c.StrictLMS, "", "yes", "no")
-	foreign := map[string]string{"fast_failover": c.Fast, "on_unconfirmed_fencing": c.OnUnproven}
-	if c.ReleaseAfter != 0 {
+	foreign := map[string]string{"fast_failover": c.FastFailover, "on_unconfirmed_fencing": c.OnUnconfirmedFencing}
+	if c.SelfFencingMargin != 0 {
 		foreign["self_fencing_margin"] = "set"
 	}
-	cluster.Meaningless(v, p, c, foreign)
+	cluster.RejectInapplicable(v, p, c, foreign)
 	cluster.RejectOtherKinds(v, p, c, c.CorosyncSpec)
-	if c.Qnetd != "" && !textutil.GoodName(c.Qnetd) {
+	if c.CorosyncClusterName != "" && !textutil.GoodName(c.CorosyncClusterName) {
 		v.Add(p+".corosync_cluster_name",
-			"the corosync cluster name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", c.Qnetd)
+			"the corosync cluster name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", c.CorosyncClusterName)
 	} else if other, dup := names[c.QnetdName()]; dup {
 		v.Add(p+".corosync_cluster_name",
 			"cluster %q has the same corosync cluster name %q as cluster %q. The witnesses could not tell their nodes apart",
@@ -207,18 +209,18 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	node := map[uint32]string{}
 	for i, m := range c.Members {
 		at := fmt.Sprintf("%s.members[%d]", p, i)
-		switch other, dup := node[m.Node]; {
-		case m.Node == 0:
+		switch other, dup := node[m.NodeID]; {
+		case m.NodeID == 0:
 			v.Add(at+".node_id", "member %q has no node_id. Use its nodeid from corosync.conf", m.Name)
 		case dup:
-			v.Add(at+".node_id", "member %q has the same node_id %d as member %q", m.Name, m.Node, other)
+			v.Add(at+".node_id", "member %q has the same node_id %d as member %q", m.Name, m.NodeID, other)
 		}
-		node[m.Node] = m.Name
+		node[m.NodeID] = m.Name
 		if h := v.Config.Host(m.Host); c.Fencing == cluster.FencingProactive && h != nil && len(h.Fence) == 0 {
 			v.Add(at+".host", "cluster %q has `fencing: proactive`, but host %q has no fence device", c.Name, m.Host)
 		}
 	}
-	cluster.ValidateOrders(v, p, c)
+	cluster.ValidateRequestPolicy(v, p, c)
 }
 
 // fencingPolicy returns the fencing policy of a corosync cluster.
@@ -234,7 +236,7 @@ func fencingPolicy(c *cluster.ClusterSpec) string {
 // A node that is not declared may vote all the same; it only cannot be powered off.
 func NodeName(c *cluster.ClusterSpec, id uint32) string {
 	for i := range c.Members {
-		if c.Members[i].Node == id {
+		if c.Members[i].NodeID == id {
 			return c.Members[i].Name
 		}
 	}
@@ -244,7 +246,7 @@ func NodeName(c *cluster.ClusterSpec, id uint32) string {
 // NodeHost returns the declared host of a node, or "".
 func NodeHost(c *cluster.ClusterSpec, id uint32) string {
 	for i := range c.Members {
-		if c.Members[i].Node == id {
+		if c.Members[i].NodeID == id {
 			return c.Members[i].Host
 		}
 	}

@@ -19,7 +19,7 @@ func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failur
 		case !f.LosesHost(name):
 			left++
 		case ackWithoutExpiry(c.Spec, q.Algorithm):
-			if _, possible := v.PowerOff(c, f, name); !possible {
+			if _, possible := v.SurvivingFenceLevel(c, f, name); !possible {
 				return fmt.Errorf("%s would keep the quorum device's vote until it is confirmed off", name)
 			}
 		}

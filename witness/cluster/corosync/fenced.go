@@ -78,17 +78,17 @@ func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Gr
 	h := s.Host(hostName)
 	c, n := NodeOn(s, hostName)
 	if c != nil {
-		ring, absent := Of(c).ringWithout(c.Spec.MemberOn(hostName).Node)
+		ring, absent := Of(c).ringWithout(c.Spec.MemberOn(hostName).NodeID)
 		switch {
 		case !absent:
-		case h.IsOff() && h.ProofIdx > ring.Index && c.Spec.Unlocks(h.Grade):
+		case h.IsOff() && h.ProofIdx > ring.Index && c.Spec.AcceptsEvidence(h.Grade):
 			return h.Grade
 		case n != nil && n.isSelfFenced() && n.SelfFencedIndex > ring.Index:
 			return host.GradeSelf
 		default:
 			return ""
 		}
-		if !c.Spec.Unlocks(host.GradePerson) {
+		if !c.Spec.AcceptsEvidence(host.GradePerson) {
 			return ""
 		}
 	}
@@ -101,7 +101,7 @@ func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Gr
 // isRingMember reports whether a connected node counts the host among its corosync members.
 func isRingMember(c *cluster.Cluster, hostName string) bool {
 	return c != nil && slices.ContainsFunc(Of(c).Connected(), func(n *QuorumNode) bool {
-		return slices.Contains(n.Session.Members, c.Spec.MemberOn(hostName).Node)
+		return slices.Contains(n.Session.Members, c.Spec.MemberOn(hostName).NodeID)
 	})
 }
 
@@ -112,7 +112,7 @@ func isRecentlyConfirmed(s *cluster.Registry, h *host.HostState, now entry.Time)
 	for _, r := range s.Requests() {
 		confirmed := r.Kind == cluster.RequestConfirmOff && r.Status == cluster.StatusDone && r.Host == h.Name
 		// The cluster clock stands still while there is no Raft leader, so that time is added.
-		if confirmed && now.Sub(r.Ended)+s.Leaderless-r.Leaderless < recentConfirmation {
+		if confirmed && now.Sub(r.EndedAt)+s.Leaderless-r.Leaderless < recentConfirmation {
 			return true
 		}
 	}
@@ -139,10 +139,10 @@ func selfFencedAt(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode) (entry
 	if !q.isQuorate() {
 		return 0, fmt.Errorf("%[2]s might still be quorate, in which case SBD does not reset it. "+
 			"The other partition (%[1]s) is not quorate, although it has the quorum device's vote",
-			c.Holder, name)
+			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
-	return max(ring.At, c.HolderSince, n.SBD.At).Add(n.SBD.Status.Wait()), nil
+	return max(ring.At, c.PrimarySince, n.SBD.At).Add(n.SBD.Status.Wait()), nil
 }
 
 // checkReset returns an error if a node shows that its watchdog has not reset it.
@@ -151,7 +151,7 @@ func checkReset(c *cluster.Cluster, n *QuorumNode) error {
 		return nil
 	}
 	// A reset ends the session, and the node cannot boot faster than its watchdog expires.
-	survived := n.Session.Since < c.HolderSince.Add(milliseconds(n.SBD.Status.WatchdogMS)/2)
+	survived := n.Session.Since < c.PrimarySince.Add(milliseconds(n.SBD.Status.WatchdogMS)/2)
 	if survived || n.Quorate {
 		return fmt.Errorf("SBD has not reset %s, whose corosync-qdevice is still connected", NodeName(c.Spec, n.ID))
 	}
@@ -169,25 +169,25 @@ func selfFencingLeft(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode, now
 }
 
 // judgeSelfFencing proposes to record the first node whose watchdog must have reset it.
-func judgeSelfFencing(j *cluster.Judge) {
+func judgeSelfFencing(j *cluster.Evaluator) {
 	c, q := j.Cluster, Of(j.Cluster)
 	for _, m := range c.Spec.Members {
-		n := q.Node(m.Node)
+		n := q.Node(m.NodeID)
 		if n == nil || !q.awaitsSelfFencing(n) {
 			continue
 		}
 		left, err := selfFencingLeft(j.View.State, c, n, j.View.Now)
 		switch {
 		case err != nil:
-			j.Find(ruleSelfFenced, health.No, "", err.Error())
+			j.AddFinding(ruleSelfFenced, health.No, "", err.Error())
 		case left > 0:
-			j.Find(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
+			j.AddFinding(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
 				m.Name+" has lost quorum, and SBD is armed on that node")
 		default:
 			why := fmt.Sprintf("%s is considered self-fenced. It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",
 				m.Name, textutil.Span(n.SBD.Status.Wait()))
-			j.Find(ruleSelfFenced, health.Yes, "", why)
-			j.Propose(ruleSelfFenced, why, cluster.PlanItem{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})
+			j.AddFinding(ruleSelfFenced, health.Yes, "", why)
+			j.Propose(ruleSelfFenced, why, cluster.PlannedAction{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})
 			return
 		}
 	}
@@ -195,7 +195,7 @@ func judgeSelfFencing(j *cluster.Judge) {
 
 // CheckSelfFenced repeats the decision of the Raft leader on the state of this witness.
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	n := Of(c).Node(c.Spec.Member(member).Node)
+	n := Of(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || !Of(c).awaitsSelfFencing(n) {
 		return entry.Unsafe("%s does not count as self-fenced. It has not dropped out of %s with SBD armed", member, c.Name)
 	}
@@ -210,17 +210,17 @@ func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member stri
 }
 
 // RecordSelfFenced lets fence_witness report success for the node, and ends proactive power-offs.
-func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p *cluster.Plan) {
+func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p *cluster.Decision) {
 	c = copyOf(tx, c.Name)
 	spec := c.Spec.Member(member)
-	n := Of(c).Node(spec.Node)
+	n := Of(c).Node(spec.NodeID)
 	n.SelfFencedIndex = tx.Entry.Index
 	n.SBD = nil
 	n.Quorate = false // what the node last reported is from before its reset
 	tx.Event(entry.Event{
 		Kind: "self-fenced", Level: entry.LevelWarn, Cluster: c.Name, Host: spec.Host, Epoch: c.Epoch,
 		Rule:    p.Rule,
-		Message: message.New("cluster.decision", "reason", p.Why),
+		Message: message.New("cluster.decision", "reason", p.Reason),
 	})
 	tx.Put(c, true)
 }

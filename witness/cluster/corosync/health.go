@@ -28,24 +28,24 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	switch {
 	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members): // the one case in which it surely runs nowhere
 		return health.Of(c.Name, health.CauseNoSuccessor, "", "%s is down. All its nodes are unreachable or fenced", c.Name)
-	case c.Moving():
+	case c.IsVoteMoving():
 		return movingHealth(v, c)
 	case awaitsFencing:
 		return lost
-	case len(q.Connected()) == 0 || c.Holder == "":
+	case len(q.Connected()) == 0 || c.Primary == "":
 		return health.Of(c.Name, health.CauseNoVote, "", "the quorum device is not voting for %s: %s", c.Name, why)
 	case q.Phase == PhaseWaiting:
-		return health.Of(c.Name, health.CauseUnstable, "", "%s", v.Judge(c.Name).Sentence)
+		return health.Of(c.Name, health.CauseUnstable, "", "%s", v.Evaluate(c.Name).Summary)
 	case len(unconfigured) > 0:
 		return unconfiguredHealth(c, unconfigured)
 	case !sparesNode(c):
 		return health.Of(c.Name, health.CauseNoVote, "",
-			"%[2]s would lose quorum if one more node failed. The quorum device votes for %[1]s", c.Holder, c.Name)
+			"%[2]s would lose quorum if one more node failed. The quorum device votes for %[1]s", c.Primary, c.Name)
 	case fit < 2 && len(unfit) > 0:
 		h := health.Of(c.Name, health.CauseNoCandidate, "",
 			"no node of %[2]s could take over, because the qdevice heuristics fail on %[3]s. "+
 				"The quorum device votes for %[1]s",
-			c.Holder, c.Name, nodeNames(c.Spec, unfit))
+			c.Primary, c.Name, nodeNames(c.Spec, unfit))
 		h.Do = []api.Remedy{{
 			Text: "in Pacemaker, take the node out of standby or maintenance mode, and clear any ban. " +
 				"To see the heuristics commands, run:",
@@ -56,7 +56,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		h := health.Of(c.Name, health.CauseKeepsVote, "",
 			"a node failure in %[2]s would need a manual failover. The failed node would keep "+
 				"the quorum device's vote until an operator fences the node. The quorum device now votes for %[1]s",
-			c.Holder, c.Name)
+			c.Primary, c.Name)
 		h.Do = []api.Remedy{{Text: "set `fencing: proactive` and test the fence devices, or use the ffsplit algorithm. " +
 			"If corosync.conf uses the lms algorithm and turns wait_for_all off, " +
 			"it is enough to set `wait_for_all: no` in Quorate"}}
@@ -64,9 +64,9 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.Of(c.Name, health.CauseUnfenced, "",
 			"the witnesses never power a node of %[2]s off (`fencing: off`). The quorum device votes for %[1]s",
-			c.Holder, c.Name)
+			c.Primary, c.Name)
 	}
-	h := v.NextFailure(c)
+	h := v.NextFailureHealth(c)
 	if why != "" {
 		h.Why += ". Also, " + why
 	}
@@ -109,9 +109,9 @@ func movingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		if fit, _ := Of(c).fit(); fit > 0 && n.Attempts == 0 && offUnasked(v, c, NodeHost(c.Spec, n.ID)) {
 			break // it is powered off without anybody
 		}
-		return health.Of(c.Name, health.CauseUnproven, "", "%s", v.Judge(c.Name).Sentence)
+		return health.Of(c.Name, health.CauseUnproven, "", "%s", v.Evaluate(c.Name).Summary)
 	}
-	return health.Of(c.Name, health.CauseMoving, "", "%s", v.Judge(c.Name).Sentence)
+	return health.Of(c.Name, health.CauseMoving, "", "%s", v.Evaluate(c.Name).Summary)
 }
 
 // Voting says why the quorum device of a cluster gives no full vote, or "".
@@ -119,7 +119,7 @@ func Voting(c *cluster.Cluster) string {
 	q := Of(c)
 	var away []string
 	for _, m := range c.Spec.Members {
-		if n := q.Node(m.Node); n == nil || n.Session == nil {
+		if n := q.Node(m.NodeID); n == nil || n.Session == nil {
 			away = append(away, m.Name)
 		}
 	}
@@ -128,7 +128,7 @@ func Voting(c *cluster.Cluster) string {
 		return "no node is connected"
 	case len(away) > 0:
 		return fmt.Sprintf("%s %s not connected", strings.Join(away, ", "), textutil.Is(len(away)))
-	case c.Holder == "":
+	case c.Primary == "":
 		return "no partition has the vote"
 	}
 	return ""
@@ -139,10 +139,10 @@ func Voting(c *cluster.Cluster) string {
 // a node that was fenced and lives, and leaves there what it had started.
 func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) bool {
 	q := Of(c)
-	if n := q.Node(m.Node); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(s.SilentTo(s.Now, m.Host, 0)) > 0 {
+	if n := q.Node(m.NodeID); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(s.SilentTo(s.Now, m.Host, 0)) > 0 {
 		return false
 	}
-	if n := q.Node(m.Node); n.Unreachable || n.isSelfFenced() {
+	if n := q.Node(m.NodeID); n.Unreachable || n.isSelfFenced() {
 		return false
 	}
 	with := 0 // nodes that have the vote, and say who is with them
@@ -150,7 +150,7 @@ func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) boo
 		if !slices.Contains(q.Partition, n.ID) || len(n.Session.Members) == 0 {
 			continue
 		}
-		if slices.Contains(n.Session.Members, m.Node) {
+		if slices.Contains(n.Session.Members, m.NodeID) {
 			return false // corosync runs there, and only its quorum device is away
 		}
 		with++
@@ -171,35 +171,35 @@ func NotVoting(s *cluster.Registry, c *cluster.Cluster) string {
 	return why
 }
 
-// WayOut has the way back of the nodes that are away.
-func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
+// Remediate has the way back of the nodes that are away.
+func (Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
 	twoNode := "" // a node whose device may be shut out
 	for i := range w.Cluster.Spec.Members {
 		spec := &w.Cluster.Spec.Members[i]
-		n := Of(w.Cluster).Node(spec.Node)
+		n := Of(w.Cluster).Node(spec.NodeID)
 		switch {
 		case adviseOnLostNode(v, w, spec):
-		case w.Off(spec) || n != nil && n.Session != nil:
+		case w.AddStepsIfHostOff(spec) || n != nil && n.Session != nil:
 		case n != nil && Of(w.Cluster).stuck(n):
-			w.Miss(spec, "is disconnected but keeps the quorum device's vote")
-			w.Add("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
+			w.AddIneligible(spec, "is disconnected but keeps the quorum device's vote")
+			w.AddStep("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
 			if !w.State.Proven(spec.Host) {
-				w.Add(fmt.Sprintf("the fence device of %s is untested, so verify that the host is off, and then confirm it:", spec.Host), "",
+				w.AddStep(fmt.Sprintf("the fence device of %s is untested, so verify that the host is off, and then confirm it:", spec.Host), "",
 					"witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			}
 		case livesOn(w.State, w.Cluster, spec):
-			w.Miss(spec, "has left the cluster, but its host is still reachable")
-			w.Add(fmt.Sprintf("if %s was only restarted, start Pacemaker there. If it was fenced but kept running, a virtual IP or a database may be "+
+			w.AddIneligible(spec, "has left the cluster, but its host is still reachable")
+			w.AddStep(fmt.Sprintf("if %s was only restarted, start Pacemaker there. If it was fenced but kept running, a virtual IP or a database may be "+
 				"active on two nodes. Stop those resources there, or power the host off:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
-			w.Miss(spec, "is not connected")
-			w.Add("", spec.Host, "systemctl restart corosync-qdevice")
+			w.AddIneligible(spec, "is not connected")
+			w.AddStep("", spec.Host, "systemctl restart corosync-qdevice")
 			twoNode = spec.Host
 		}
 	}
 	if twoNode != "" {
-		w.Add("if corosync-qdevice stops again, check every node for `two_node: 1`, which disables the quorum device. "+
+		w.AddStep("if corosync-qdevice stops again, check every node for `two_node: 1`, which disables the quorum device. "+
 			"Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To check, run:", twoNode, "grep two_node /etc/corosync/corosync.conf")
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
-// Faults returns what is wrong with the vote. One entry may have many steps, each of which was asserted as it was made.
-func (Kind) Faults(_ *cluster.Registry, old, c *cluster.Cluster) []string {
+// Violations returns what is wrong with the vote. One entry may have many steps, each of which was asserted as it was made.
+func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	var out []string
 	if old != nil && c.Epoch < old.Epoch {
 		out = append(out, fmt.Sprintf("the epoch of %s decreases from %d to %d", c.Name, old.Epoch, c.Epoch))
 	}
 	q := Of(c)
-	if (c.Holder != "") != (len(q.Partition) > 0) {
-		out = append(out, fmt.Sprintf("%s records the vote for %q, but its partition is %v", c.Name, c.Holder, q.Partition))
+	if (c.Primary != "") != (len(q.Partition) > 0) {
+		out = append(out, fmt.Sprintf("%s records the vote for %q, but its partition is %v", c.Name, c.Primary, q.Partition))
 	}
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
@@ -38,7 +38,7 @@ func (Kind) Faults(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 }
 
 // StepFault: no ACK may go out while somebody of another partition may still count one.
-func (Kind) StepFault(old, next *cluster.Cluster) string {
+func (Kind) StepViolation(old, next *cluster.Cluster) string {
 	for i := range Of(next).Nodes {
 		n := &Of(next).Nodes[i]
 		if n.Session == nil || n.Session.Vote != vote.ACK {

@@ -52,19 +52,19 @@ func (q *Quorum) fit() (fit int, unfit []uint32) {
 	return fit, unfit
 }
 
-// Judge explains the vote, which Apply has decided, and plans only the fencing of lost nodes.
-func (Kind) Judge(j *cluster.Judge) {
+// Evaluate explains the vote, which Apply has decided, and plans only the fencing of lost nodes.
+func (Kind) Evaluate(j *cluster.Evaluator) {
 	c, q := j.Cluster, Of(j.Cluster)
 	connections(j)
 	res := vote.Run(q.Ballot()) // once more, for its reasons: the state keeps the result only
 	if q.Phase != PhaseIdle {
 		for _, st := range res.Steps {
-			j.Find(st.Rule, health.YesOrNo(st.Yes), "", st.Text)
+			j.AddFinding(st.Rule, health.YesOrNo(st.Yes), "", st.Text)
 		}
 	}
 	switch q.Phase {
 	case PhaseIdle:
-		j.Settle("vote.connected", "no node of %s is connected to the quorum device, so the vote cannot be assigned%s",
+		j.Conclude("vote.connected", "no node of %s is connected to the quorum device, so the vote cannot be assigned%s",
 			c.Name, heldText(c))
 	case PhaseWaiting:
 		why := "the connected nodes do not agree on their membership yet"
@@ -73,32 +73,32 @@ func (Kind) Judge(j *cluster.Judge) {
 				why = st.Text
 			}
 		}
-		j.Settle("vote.stable", "the quorum device has not decided yet which partition of %s gets its vote. Reason: %s%s", c.Name, why, heldText(c))
+		j.Conclude("vote.stable", "the quorum device has not decided yet which partition of %s gets its vote. Reason: %s%s", c.Name, why, heldText(c))
 	case PhaseNACK:
 		withdrawing(j)
 	default:
-		j.Find("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", q.Run),
+		j.AddFinding("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", q.Run),
 			"every node that lost the quorum device's vote has confirmed this, and no other node can still use the vote")
-		text := fmt.Sprintf("the quorum device votes for %[1]s in cluster %[2]s (epoch %[3]d)", c.Holder, c.Name, c.Epoch)
-		if c.Holder == "" {
+		text := fmt.Sprintf("the quorum device votes for %[1]s in cluster %[2]s (epoch %[3]d)", c.Primary, c.Name, c.Epoch)
+		if c.Primary == "" {
 			text = "no partition is eligible for the quorum device's vote in cluster " + c.Name
 		}
 		if lost := lostNames(c); lost != "" {
 			text += ", and " + lost + " lost the vote"
 		}
-		j.Settle("vote.selected", "%s", text)
+		j.Conclude("vote.selected", "%s", text)
 	}
 	judgeSelfFencing(j)
-	if j.Verdict.Plan == nil {
+	if j.Verdict.Decision == nil {
 		judgeLosers(j)
 	}
 }
 
 func heldText(c *cluster.Cluster) string {
-	if c.Holder == "" {
+	if c.Primary == "" {
 		return ""
 	}
-	return fmt.Sprintf(". The quorum device last voted for %s (epoch %d)", c.Holder, c.Epoch)
+	return fmt.Sprintf(". The quorum device last voted for %s (epoch %d)", c.Primary, c.Epoch)
 }
 
 // lostNames names the nodes that have lost the vote, and were not proven off since.
@@ -113,10 +113,10 @@ func lostNames(c *cluster.Cluster) string {
 }
 
 // connections is the first finding of every verdict, since a node that is away explains most.
-func connections(j *cluster.Judge) {
+func connections(j *cluster.Evaluator) {
 	var on, off []string
 	for _, m := range j.Cluster.Spec.Members {
-		if n := Of(j.Cluster).Node(m.Node); n != nil && n.Session != nil {
+		if n := Of(j.Cluster).Node(m.NodeID); n != nil && n.Session != nil {
 			on = append(on, m.Name+" to "+n.Session.Owner)
 		} else {
 			off = append(off, m.Name)
@@ -126,11 +126,11 @@ func connections(j *cluster.Judge) {
 	if len(off) > 0 {
 		text += "; not connected: " + strings.Join(off, ", ")
 	}
-	j.Find("vote.connected", health.YesOrNo(len(off) == 0), fmt.Sprintf("algorithm=%q tie_breaker=%q", Of(j.Cluster).Algorithm, Of(j.Cluster).TieBreaker), text)
+	j.AddFinding("vote.connected", health.YesOrNo(len(off) == 0), fmt.Sprintf("algorithm=%q tie_breaker=%q", Of(j.Cluster).Algorithm, Of(j.Cluster).TieBreaker), text)
 }
 
 // withdrawing says what the winners wait for.
-func withdrawing(j *cluster.Judge) {
+func withdrawing(j *cluster.Evaluator) {
 	c, q := j.Cluster, Of(j.Cluster)
 	to := "no partition"
 	if len(q.Selected) > 0 {
@@ -158,59 +158,59 @@ func withdrawing(j *cluster.Judge) {
 			why = fmt.Sprintf("%s may still be using the vote, for up to %s after it disconnected (%s)", name,
 				n.Gone.Void().Round(100*time.Millisecond), goneText(n.Gone.Cause))
 		}
-		j.Find(rule, health.Wait, fmt.Sprintf("run=%d node=%d", q.Run, n.ID), why)
+		j.AddFinding(rule, health.Wait, fmt.Sprintf("run=%d node=%d", q.Run, n.ID), why)
 	}
-	j.Settle(rule, "the quorum device is waiting to move its vote in cluster %s to %s%s", c.Name, to,
+	j.Conclude(rule, "the quorum device is waiting to move its vote in cluster %s to %s%s", c.Name, to,
 		textutil.Either(why == "", "", ". Node "+why))
 }
 
 // judgeLosers powers off those that lost, where policy says so.
 // One plan at a time: the next loser is judged when this one counts into the blast radius.
-func judgeLosers(j *cluster.Judge) {
+func judgeLosers(j *cluster.Evaluator) {
 	c := j.Cluster
 	policy := fencingPolicy(c.Spec)
 	switch policy {
 	case cluster.FencingOff:
-		j.Find("fence.policy", health.No, "fencing=off", "the witnesses never power a node of "+c.Name+" off")
+		j.AddFinding("fence.policy", health.No, "fencing=off", "the witnesses never power a node of "+c.Name+" off")
 		return
 	case cluster.FencingOnRequest:
-		j.Find("fence.policy", health.No, "fencing=on-request",
+		j.AddFinding("fence.policy", health.No, "fencing=on-request",
 			"a node of "+c.Name+" is fenced only when the partition that has the quorum device's vote requests it")
 		return
 	}
-	j.Find("fence.policy", health.Yes, "fencing=proactive",
+	j.AddFinding("fence.policy", health.Yes, "fencing=proactive",
 		"a node of "+c.Name+" is fenced automatically when it loses the quorum device's vote to another partition")
 	// The loser may be the only one that can run the service, and get its quorum back.
 	if fit, unfit := Of(c).fit(); fit == 0 && len(unfit) > 0 && len(nodesToFence(c)) > 0 {
-		j.Find("candidate.exists", health.No, "",
+		j.AddFinding("candidate.exists", health.No, "",
 			"the qdevice heuristics fail on "+nodeNames(c.Spec, unfit)+". No node could take over, so no node is fenced automatically")
 		return
 	}
 	for _, n := range nodesToFence(c) {
 		judgeLoser(j, n)
-		if j.Verdict.Plan != nil {
+		if j.Verdict.Decision != nil {
 			return
 		}
 	}
 }
 
 // judgeLoser judges the power-off of one node.
-func judgeLoser(j *cluster.Judge, n *QuorumNode) {
+func judgeLoser(j *cluster.Evaluator, n *QuorumNode) {
 	c, s := j.Cluster, j.View.State
 	hostName, name := NodeHost(c.Spec, n.ID), NodeName(c.Spec, n.ID)
 	if hostName == "" {
-		j.Find("fence.device", health.No, "", name+" is not a configured member, so it cannot be fenced")
+		j.AddFinding("fence.device", health.No, "", name+" is not a configured member, so it cannot be fenced")
 		return
 	}
 	for _, a := range s.PendingActions() {
 		if a.Host == hostName {
-			j.Find("fence.pending", health.Wait, "action="+a.ID,
+			j.AddFinding("fence.pending", health.Wait, "action="+a.ID,
 				fmt.Sprintf("a %s of %s is in progress", message.ActionName(a.Kind), hostName))
 			return
 		}
 	}
 	if s.Host(hostName).Fenced {
-		j.Find("fence.pending", health.Yes, "", hostName+" is confirmed off")
+		j.AddFinding("fence.pending", health.Yes, "", hostName+" is confirmed off")
 		return
 	}
 	for _, gate := range []func() (bool, health.Finding){
@@ -224,12 +224,12 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 		}
 	}
 	// One that is connected has lost by the vote, not by a silence, so it does not matter who could have heard it.
-	if n.Session == nil && !j.Veto(host.RuleHeard(j.View.Hosts(), hostName)) {
+	if n.Session == nil && !j.RequireQuietly(host.RuleHeard(j.View.Hosts(), hostName)) {
 		return
 	}
 	// The proof will end its ACK and hand the vote over, so it has to be about this very machine.
 	if n.MayCountACK {
-		ok, f := s.RuleProven(hostName)
+		ok, f := s.CheckDevicesTested(hostName)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
 		if !ok {
 			return
@@ -237,29 +237,29 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 	}
 	// Further attempts are the same power-off.
 	if n.Attempts == 0 {
-		ok, f := cluster.RuleRate(s, j.View.Now, hostName, false)
+		ok, f := cluster.CheckFenceRate(s, j.View.Now, hostName, false)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
 		if !ok {
 			return
 		}
 	}
 	if n.Attempts > 0 && j.View.Now < n.RetryAt {
-		j.Find("fence.backoff", health.Wait,
+		j.AddFinding("fence.backoff", health.Wait,
 			fmt.Sprintf("attempts=%d retry_in=%s", n.Attempts, n.RetryAt.Sub(j.View.Now).Round(100*time.Millisecond)),
 			"the last power-off of "+hostName+" is unconfirmed")
 		return
 	}
 	executor := cluster.ExecutorFor(j.View, hostName, n.Attempts)
 	rule, why := "vote.loser", fmt.Sprintf("%[5]s is being fenced. Node %[1]s of %[2]s lost the quorum device's vote to %[3]s (epoch %[4]d)",
-		name, c.Name, c.Holder, n.Lost, hostName)
+		name, c.Name, c.Primary, n.Lost, hostName)
 	if n.Lost == 0 {
 		rule = "vote.unfenced-node"
 		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can vote for %[3]s in cluster %[2]s. "+
 			"Node %[1]s is disconnected but keeps the vote until its host is off",
 			name, c.Name, nodeNames(c.Spec, Of(c).Selected), hostName)
 	}
-	j.Find(rule, health.Yes, "", why)
-	j.Propose(rule, why, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: hostName, Member: name, Executor: executor})
+	j.AddFinding(rule, health.Yes, "", why)
+	j.Propose(rule, why, cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: hostName, Member: name, Executor: executor})
 }
 
 // ruleQuorumBlast: would this leave more than half of the nodes powered off,
@@ -283,19 +283,19 @@ func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces str
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", off, n),
-		Text:   cluster.BlastText(ok, c, host, off),
+		Text:   cluster.FormatBlastRadius(ok, c, host, off),
 	}
 }
 
 // CheckFence refuses the power-off of a node that did not lose the vote. One that was planned already is judged
 // again by whoever does it: see Obsolete.
-func (k Kind) CheckFence(s *cluster.Registry, c *cluster.Cluster, _ *cluster.Plan, item *cluster.PlanItem) *entry.Error {
-	if item.Condemn {
+func (k Kind) CheckFence(s *cluster.Registry, c *cluster.Cluster, _ *cluster.Decision, item *cluster.PlannedAction) *entry.Error {
+	if item.RevokeLease {
 		return entry.Unsafe("%s is a corosync cluster and has no lease to revoke", c.Name)
 	}
 	old := s.Action(item.Replaces)
-	again := old != nil && old.Outcome == cluster.Pending && old.Kind == item.Kind && old.Host == item.Host
-	if why := k.Obsolete(c, item.Host); why != "" && !again {
+	again := old != nil && old.Outcome == cluster.OutcomePending && old.Kind == item.Kind && old.Host == item.Host
+	if why := k.ObsoleteReason(c, item.Host); why != "" && !again {
 		return entry.Unsafe("%s", why)
 	}
 	if ok, f := ruleQuorumBlast(s, c, item.Host, item.Replaces); !ok {
@@ -304,8 +304,8 @@ func (k Kind) CheckFence(s *cluster.Registry, c *cluster.Cluster, _ *cluster.Pla
 	return nil
 }
 
-// Obsolete says why nobody but a person may have a host powered off, or "".
-func (Kind) Obsolete(c *cluster.Cluster, host string) string {
+// ObsoleteReason says why nobody but a person may have a host powered off, or "".
+func (Kind) ObsoleteReason(c *cluster.Cluster, host string) string {
 	switch {
 	case fencingPolicy(c.Spec) != cluster.FencingProactive:
 		return fmt.Sprintf("there is no request to power off %s, and %s has `fencing: %s`", host, c.Name, fencingPolicy(c.Spec))
@@ -316,11 +316,11 @@ func (Kind) Obsolete(c *cluster.Cluster, host string) string {
 	return ""
 }
 
-// MayOff spares the side that has the vote, or is about to. Who asks on behalf of a node has the vote: that is judged before.
-func (Kind) MayOff(q *cluster.RequestJudge, c *cluster.Cluster, member string) bool {
+// EvaluatePowerOff spares the side that has the vote, or is about to. Who asks on behalf of a node has the vote: that is judged before.
+func (Kind) EvaluatePowerOff(q *cluster.RequestEvaluator, c *cluster.Cluster, member string) bool {
 	host, target := q.Request.Host, c.Spec.Member(member)
 	allowed := fencingPolicy(c.Spec) != cluster.FencingOff
-	if !q.Gate(allowed, health.Finding{
+	if !q.Require(allowed, health.Finding{
 		Rule: "fence.policy", Verdict: health.YesOrNo(allowed), Inputs: "fencing=" + fencingPolicy(c.Spec),
 		Text: textutil.Either(allowed, "the fencing policy of "+c.Name+" allows a power-off",
 			fmt.Sprintf("%s has `fencing: off`, so the witnesses do not power its nodes off", c.Name)),
@@ -330,32 +330,32 @@ func (Kind) MayOff(q *cluster.RequestJudge, c *cluster.Cluster, member string) b
 	if q.Request.Requester == "" {
 		// A node that keeps its ACK without the witnesses stands in the way of those
 		// who shall have the vote: its power-off is what they wait for.
-		n, soon := Of(c).Node(target.Node), Of(c).Phase == PhaseNACK && slices.Contains(Of(c).Selected, target.Node)
-		holds := soon || slices.Contains(Of(c).Partition, target.Node) && !(n != nil && Of(c).stuck(n))
+		n, soon := Of(c).Node(target.NodeID), Of(c).Phase == PhaseNACK && slices.Contains(Of(c).Selected, target.NodeID)
+		holds := soon || slices.Contains(Of(c).Partition, target.NodeID) && !(n != nil && Of(c).stuck(n))
 		text := fmt.Sprintf("%s does not have the quorum device's vote in cluster %s", member, c.Name)
 		switch {
-		case holds && slices.Contains(Of(c).Partition, target.Node):
+		case holds && slices.Contains(Of(c).Partition, target.NodeID):
 			text = fmt.Sprintf("powering off %[1]s could cause an outage. It is in the partition of %[3]s that has the quorum device's vote (%[2]s)",
-				member, c.Holder, c.Name)
+				member, c.Primary, c.Name)
 		case holds:
 			text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. That node is about to receive the quorum device's vote",
 				member, c.Name)
 		}
-		if !q.Gate(!holds, health.Finding{Rule: "fence.primary", Verdict: health.YesOrNo(!holds), Text: text}) {
+		if !q.Require(!holds, health.Finding{Rule: "fence.primary", Verdict: health.YesOrNo(!holds), Text: text}) {
 			return false
 		}
 	}
-	return q.Gate(ruleQuorumBlast(q.State, c, host, ""))
+	return q.Require(ruleQuorumBlast(q.State, c, host, ""))
 }
 
 // Votes: the vote is with the nodes of the partition that has it.
-func (Kind) Votes(s *cluster.Registry, c *cluster.Cluster, host string) (bool, string) {
+func (Kind) HasVote(s *cluster.Registry, c *cluster.Cluster, host string) (bool, string) {
 	member := c.Spec.Member(s.Placed[host].Member)
 	switch {
-	case member != nil && slices.Contains(Of(c).Partition, member.Node):
+	case member != nil && slices.Contains(Of(c).Partition, member.NodeID):
 		return true, fmt.Sprintf("%s is in the partition of %s that has the quorum device's vote (epoch %d)", member.Name, c.Name, c.Epoch)
-	case c.Holder == "":
+	case c.Primary == "":
 		return false, "no partition has the quorum device's vote"
 	}
-	return false, fmt.Sprintf("the quorum device votes for %s (epoch %d)", c.Holder, c.Epoch)
+	return false, fmt.Sprintf("the quorum device votes for %s (epoch %d)", c.Primary, c.Epoch)
 }

@@ -12,7 +12,7 @@ import (
 // fencingProgress says whether somebody waits for a node to be fenced, and whether an attempt has
 // failed. It looks at the requests of Pacemaker since the node dropped out, and at proactive fencing.
 func fencingProgress(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) (awaited, failed bool) {
-	ring, absent := Of(c).ringWithout(m.Node)
+	ring, absent := Of(c).ringWithout(m.NodeID)
 	if !absent {
 		return false, false
 	}
@@ -22,9 +22,9 @@ func fencingProgress(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberS
 			continue
 		}
 		awaited = r.Status != cluster.StatusDone
-		failed = awaited && (failed || !r.Open())
+		failed = awaited && (failed || !r.IsOpen())
 	}
-	n := Of(c).Node(m.Node)
+	n := Of(c).Node(m.NodeID)
 	if fencingPolicy(c.Spec) == cluster.FencingProactive && slices.Contains(nodesToFence(c), n) {
 		return true, failed || n.Attempts > 0
 	}
@@ -38,8 +38,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 		return health.Health{}, false
 	}
 	awaited, failed := fencingProgress(v.State, c, m)
-	noSBD := NodeSelfFencing(v.State, c, m.Node, v.Now).Why
-	if n := Of(c).Node(m.Node); n != nil && Of(c).awaitsSelfFencing(n) {
+	noSBD := NodeSelfFencing(v.State, c, m.NodeID, v.Now).Why
+	if n := Of(c).Node(m.NodeID); n != nil && Of(c).awaitsSelfFencing(n) {
 		left, err := selfFencingLeft(v.State, c, n, v.Now)
 		if err == nil {
 			return health.Of(c.Name, health.CauseSelfFencing, "",
@@ -74,27 +74,27 @@ func lostNodesHealth(v cluster.View, c *cluster.Cluster) (worst health.Health, f
 
 // adviseOnLostNode adds the steps for a node that is blocked, self-fenced or unreachable. It
 // reports false for any other node.
-func adviseOnLostNode(v cluster.View, w *cluster.Guide, m *cluster.MemberSpec) bool {
-	n := Of(w.Cluster).Node(m.Node)
+func adviseOnLostNode(v cluster.View, w *cluster.RemediationBuilder, m *cluster.MemberSpec) bool {
+	n := Of(w.Cluster).Node(m.NodeID)
 	h, unfenced := unfencedHealth(v, w.Cluster, m)
-	_, absent := Of(w.Cluster).ringWithout(m.Node)
+	_, absent := Of(w.Cluster).ringWithout(m.NodeID)
 	switch {
 	case unfenced && h.Word == health.Down:
-		w.Miss(m, "is not fenced")
-		w.Add(fmt.Sprintf("%s may still run its resources behind a network partition. Make sure that it is off, "+
+		w.AddIneligible(m, "is not fenced")
+		w.AddStep(fmt.Sprintf("%s may still run its resources behind a network partition. Make sure that it is off, "+
 			"for example by asking someone at its site, and then confirm it:", m.Host),
 			"", "witnessctl fence confirm-off "+m.Host+" --reason 'verified that it is off'")
 	case unfenced:
-		w.Miss(m, "is being fenced")
+		w.AddIneligible(m, "is being fenced")
 	case n == nil || !absent || w.State.Host(m.Host).Fenced:
 		return false
 	case n.isSelfFenced():
-		w.Miss(m, "was reset by SBD")
-		w.Add("when "+m.Host+" is reachable again, start the cluster there, unless it starts at boot:",
+		w.AddIneligible(m, "was reset by SBD")
+		w.AddStep("when "+m.Host+" is reachable again, start the cluster there, unless it starts at boot:",
 			m.Host, "systemctl start pacemaker")
 	case n.Session == nil && n.Unreachable:
-		w.Miss(m, "is unreachable")
-		w.Add("restore power and network for "+m.Host+", and start the cluster there, unless it starts at boot:",
+		w.AddIneligible(m, "is unreachable")
+		w.AddStep("restore power and network for "+m.Host+", and start the cluster there, unless it starts at boot:",
 			m.Host, "systemctl start pacemaker")
 	default:
 		return false

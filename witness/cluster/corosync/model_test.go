@@ -400,7 +400,7 @@ func (g *game) settle() {
 	}
 	for _, c := range g.clients {
 		if c.counts != vote.ACK {
-			g.T.Fatalf("all nodes are together and connected, and node %d counts %s: %s", c.id, c.counts, witness.Evaluate(witness.View{State: g.State(), Presence: host.Presence{Now: g.Now()}}, "lab").Sentence)
+			g.T.Fatalf("all nodes are together and connected, and node %d counts %s: %s", c.id, c.counts, witness.Evaluate(witness.View{State: g.State(), Presence: host.Presence{Now: g.Now()}}, "lab").Summary)
 		}
 	}
 }
@@ -409,7 +409,7 @@ func (g *game) settle() {
 func TestNodeIDsOfThePast(t *testing.T) {
 	l := scenario.Play(t, "corosync cs=n1,n2 devices=no")
 	cfg := l.Config()
-	cfg.Clusters[0].Members = []cluster.MemberSpec{cfg.Clusters[0].Members[0], {Name: "n2", Host: "h-n2", Node: 900}}
+	cfg.Clusters[0].Members = []cluster.MemberSpec{cfg.Clusters[0].Members[0], {Name: "n2", Host: "h-n2", NodeID: 900}}
 	l.Must(witness.Configure{Config: cfg})
 	say := func(node uint32, op corosync.QnetdOp) corosync.QnetdReply {
 		op.Cluster, op.Node, op.Conn = "cs", node, uint64(node)
@@ -436,6 +436,6 @@ func (g *game) confirmOff(c *modelClient) {
 	g.apply(cluster.RequestCmd{Request: request})
 	presence := host.Presence{Now: g.State().Now, Voters: []string{"w1"}, Alive: []string{"w1"}}
 	if plan := witness.Decide(witness.View{State: g.State(), Presence: presence}); plan != nil {
-		g.apply(cluster.PlanCmd{Plan: *plan})
+		g.apply(cluster.DecisionCmd{Decision: *plan})
 	}
 }

@@ -310,7 +310,7 @@ func (q *Quorum) restored(spec *cluster.ClusterSpec, index uint64) *Quorum {
 	}
 	sticky := ackWithoutExpiry(spec, q.Algorithm) || q.Algorithm == vote.Test
 	for i := range spec.Members {
-		n := next.grow(spec.Members[i].Node)
+		n := next.grow(spec.Members[i].NodeID)
 		n.MayCountACK, n.Gone = true, &QuorumGone{Index: index, Cause: GoneDropped, Heartbeat: slowest, NoExpiry: sticky}
 	}
 	return next

@@ -95,7 +95,7 @@ func NodeOn(s *cluster.Registry, hostName string) (*cluster.Cluster, *QuorumNode
 	if c == nil || Of(c) == nil {
 		return nil, nil
 	}
-	return c, Of(c).Node(c.Spec.Member(member).Node)
+	return c, Of(c).Node(c.Spec.Member(member).NodeID)
 }
 
 // judged returns the reported status, with a problem added if the timeouts do not fit together.
@@ -150,7 +150,7 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 		event.Message = message.New("corosync.sbd-disarmed", "node", name, "problem", problem)
 		tx.Event(event)
 	}
-	if (Kind{}).Evidence(tx.State, c)[0].Holds {
+	if (Kind{}).Evidence(tx.State, c)[0].Available {
 		c.ExpectEvidence(host.GradeSelf)
 	}
 	tx.Put(c, false)
@@ -162,7 +162,7 @@ func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Problem =
 func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
 	n, name := Of(c).Node(id), NodeName(c.Spec, id)
 	switch {
-	case !c.Spec.Unlocks(host.GradeSelf):
+	case !c.Spec.AcceptsEvidence(host.GradeSelf):
 		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped. See `accepted_evidence`", c.Name, host.GradeSelf)
 	case n != nil && n.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
@@ -202,11 +202,11 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 
 // Evidence says whether every node of the partition with the vote is known to fence itself.
 // [NodeSelfFencing] says how long that takes.
-func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence {
+func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
 	q := Of(c)
-	e := cluster.Evidence{Grade: host.GradeSelf, Holds: len(q.Partition) > 0, Why: "SBD is armed on " + c.Holder}
-	if !e.Holds {
-		e.Why = "no partition has the quorum device's vote"
+	e := cluster.EvidenceStatus{Kind: host.GradeSelf, Available: len(q.Partition) > 0, Reason: "SBD is armed on " + c.Primary}
+	if !e.Available {
+		e.Reason = "no partition has the quorum device's vote"
 	}
 	for _, id := range q.Partition {
 		err := checkArmed(s, c, id, s.Now)
@@ -215,14 +215,14 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		}
 		// A node that has just rejoined has no report yet, which is not worth an alert.
 		hasReport := q.Node(id) != nil && q.Node(id).SBD != nil
-		if e.Holds || hasReport {
-			e.Why = err.Error()
+		if e.Available || hasReport {
+			e.Reason = err.Error()
 		}
-		e.Holds = false
-		e.Lost = e.Lost || hasReport && c.Expects(host.GradeSelf)
-		e.Fix = []api.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/guides/pacemaker.md"}}
+		e.Available = false
+		e.Lost = e.Lost || hasReport && c.ExpectsEvidence(host.GradeSelf)
+		e.NextSteps = []api.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/guides/pacemaker.md"}}
 	}
-	return []cluster.Evidence{e}
+	return []cluster.EvidenceStatus{e}
 }
 
 // ReportExpired reports whether an SBD report has expired between the last entry of the Raft log

@@ -113,7 +113,7 @@ func checkNodeAddress(s *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *ent
 	// The address of the current session may have been configured only after it began.
 	if node := Of(c).Node(op.Node); node != nil && node.Session != nil {
 		if before := host.CanonicalAddress(node.Session.Addr); s.SourceOf(name, before).IsConfigured() {
-			return s.CheckNotMoved(c, member, before, from)
+			return s.CheckAddressUnchanged(c, member, before, from)
 		}
 	}
 	return s.CheckKnownAddress(c, member, from)
@@ -305,11 +305,11 @@ func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 	}
 }
 
-// ProvenOff ends the session of the node and its ACK, which others may have waited for.
-func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluster.Release) {
+// OnFenceConfirmed ends the session of the node and its ACK, which others may have waited for.
+func (Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, _ cluster.Release) {
 	c = copyOf(tx, c.Name)
 	spec := c.Spec.Member(member)
-	n := Of(c).Node(spec.Node)
+	n := Of(c).Node(spec.NodeID)
 	if n == nil { // The node has never connected, but its running host may have blocked the vote.
 		if Of(c).Phase == PhaseNACK {
 			advance(tx, c)
@@ -317,7 +317,7 @@ func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluste
 		}
 		return
 	}
-	tx.Phase(c, "fenced", message.New("corosync.node-fenced", "host", spec.Host))
+	tx.AddPhase(c, "fenced", message.New("corosync.node-fenced", "host", spec.Host))
 	if n.Session != nil {
 		endSession(tx, c, n, gonePower)
 	}
@@ -330,10 +330,10 @@ func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluste
 	tx.Put(c, true)
 }
 
-// Unproven sends a loser into its next attempt, later each time.
-func (Kind) Unproven(tx cluster.Tx, c *cluster.Cluster, member string) {
+// OnFenceUnconfirmed sends a loser into its next attempt, later each time.
+func (Kind) OnFenceUnconfirmed(tx cluster.Tx, c *cluster.Cluster, member string) {
 	c = copyOf(tx, c.Name)
-	n := Of(c).Node(c.Spec.Member(member).Node)
+	n := Of(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Kind is a program that may run only once. cluster.Leased has all that follows from the lease.
-type Kind struct{ cluster.Leased }
+// Kind is a program that may run only once. cluster.LeaseBase has all that follows from the lease.
+type Kind struct{ cluster.LeaseBase }
 
 // Name is what `kind:` says.
 func (Kind) Name() string { return "example" }
@@ -25,53 +25,53 @@ func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) 
 }
 
 // Restore notes that the holder of before is not known, and may still run.
-func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Settle = entry.Never }
+func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.SettleUntil = entry.Never }
 
-// MayGrant wants all others off after a restore.
-func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+// CheckPromotion wants all others off after a restore.
+func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	for _, other := range c.Spec.Members {
-		if c.Settle != 0 && other.Name != member && !s.Host(other.Host).Fenced {
+		if c.SettleUntil != 0 && other.Name != member && !s.Host(other.Host).Fenced {
 			return entry.Refuse("promotion.restored", message.New("promotion.may-still-run", "member", other.Name, "host", other.Host))
 		}
 	}
 	return nil
 }
 
-// Resting is so unless a power-off is due.
-func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
+// IsIdle is so unless a power-off is due.
+func (Kind) IsIdle(v cluster.View, c *cluster.Cluster) bool {
 	return c.PendingFence == nil || c.PendingFence.Action != "" || v.Now < c.PendingFence.RetryAt
 }
 
-// Judge powers a holder off whose lease is dead, again and again until that is proven.
-func (k Kind) Judge(j *cluster.Judge) {
+// Evaluate powers a holder off whose lease is dead, again and again until that is proven.
+func (k Kind) Evaluate(j *cluster.Evaluator) {
 	c := j.Cluster
-	j.Settle("lease.alive", "%s", k.Health(j.View, c).Why)
-	if !k.Resting(j.View, c) && j.Gate(cluster.RuleBlast(j.View.State, c, c.HolderHost)) {
-		executor := cluster.ExecutorFor(j.View, c.HolderHost, c.PendingFence.Attempts)
-		j.Propose("failover.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: c.HolderHost, Executor: executor})
+	j.Conclude("lease.alive", "%s", k.Health(j.View, c).Why)
+	if !k.IsIdle(j.View, c) && j.Require(cluster.CheckBlastRadius(j.View.State, c, c.PrimaryHost)) {
+		executor := cluster.ExecutorFor(j.View, c.PrimaryHost, c.PendingFence.Attempts)
+		j.Propose("failover.fence", j.Verdict.Summary, cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: c.PrimaryHost, Executor: executor})
 	}
 }
 
-// Switchover refuses: a holder gives its key up by itself.
-func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
-	q.Plan("switchover.kind", "stop the primary of "+c.Name+", and another member takes over").Refuse = true
+// EvaluateSwitchover refuses: a holder gives its key up by itself.
+func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) {
+	q.Decide("switchover.kind", "stop the primary of "+c.Name+", and another member takes over").Refuse = true
 }
 
 // Health goes by the lease alone.
 func (Kind) Health(_ cluster.View, c *cluster.Cluster) health.Health {
 	switch {
-	case c.Holder == "":
+	case c.Primary == "":
 		return health.Of(c.Name, health.CauseNoSuccessor, "start a member", "%s has no primary", c.Name)
 	case c.PendingFence != nil:
 		return health.Of(c.Name, health.CauseFencing, "",
-			"primary %s has lost its lease, and its host %s is being fenced", c.Holder, c.HolderHost)
+			"primary %s has lost its lease, and its host %s is being fenced", c.Primary, c.PrimaryHost)
 	}
-	return health.Of(c.Name, health.CauseReady, "", "%s is the primary of %s", c.Holder, c.Name)
+	return health.Of(c.Name, health.CauseReady, "", "%s is the primary of %s", c.Primary, c.Name)
 }
 
-// WayOut has members powered on that are off.
-func (Kind) WayOut(_ cluster.View, w *cluster.Guide) {
+// Remediate has members powered on that are off.
+func (Kind) Remediate(_ cluster.View, w *cluster.RemediationBuilder) {
 	for i := range w.Cluster.Spec.Members {
-		w.Off(&w.Cluster.Spec.Members[i])
+		w.AddStepsIfHostOff(&w.Cluster.Spec.Members[i])
 	}
 }

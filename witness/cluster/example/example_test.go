@@ -25,9 +25,9 @@ func init() { witness.AllKinds = append(witness.AllKinds, example.Kind{}) }
 // bmc proves a host off when it is told to.
 type bmc chan struct{}
 
-func (b bmc) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.Finished {
+func (b bmc) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.ActionResult {
 	<-b
-	return cluster.Finished{Outcome: cluster.Confirmed, Grade: host.GradeObserved}
+	return cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved}
 }
 
 type backend struct{ witness.Node }

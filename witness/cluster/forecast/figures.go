@@ -56,7 +56,7 @@ func (f *Forecast) time(t *trial) (duration, basis string) {
 
 // noticed returns after how long the lease died in a trial.
 func (t *trial) noticed() time.Duration {
-	if run := t.cluster().Current(); run != nil && run.Phase("lease-lost") != nil {
+	if run := t.cluster().CurrentTransition(); run != nil && run.Phase("lease-lost") != nil {
 		return run.Phase("lease-lost").At.Add(-t.State.Leaderless).Sub(t.before.Now)
 	}
 	return t.spent()
@@ -65,7 +65,7 @@ func (t *trial) noticed() time.Duration {
 // past returns how long the last failovers took that went the way of a trial. The wait for a lease depends on its TTL and
 // on chance, so that part is the trial's; so is the time to notice where no witness has seen the last write.
 func (t *trial) past() (out []time.Duration) {
-	for _, run := range slices.Backward(t.was.Runs) {
+	for _, run := range slices.Backward(t.was.Transitions) {
 		dead := cmp.Or(run.Phase("lease-lost"), run.Phase("promoted"))
 		end := cmp.Or(run.Phase(cluster.PhaseWritable), run.Phase("promoted"))
 		if !t.was.Traits().SinglePrimary || len(out) == lastRuns || end == nil || run.Blackout || !t.like(run) {
@@ -81,12 +81,12 @@ func (t *trial) past() (out []time.Duration) {
 }
 
 // like says whether a run was decided by the rule of a trial, and waited for nothing that the trial did not.
-func (t *trial) like(run *cluster.Run) bool {
+func (t *trial) like(run *cluster.Transition) bool {
 	if t.rule == "" {
-		return run.Kind == cluster.RunHandover && run.Reason == string(host.GradeUnguarded) && run.Phase(cluster.PhaseWritable) != nil
+		return run.Kind == cluster.TransitionHandover && run.Reason == string(host.GradeUnguarded) && run.Phase(cluster.PhaseWritable) != nil
 	}
 	last := cmp.Or(run.Phase(cluster.PhaseEvidence), run.Phase("decided"))
-	if run.Kind != cluster.RunFailover || run.To == run.From {
+	if run.Kind != cluster.TransitionFailover || run.To == run.From {
 		return false
 	}
 	if last == nil || last.Rule != t.rule {
@@ -101,7 +101,7 @@ func (t *trial) like(run *cluster.Run) bool {
 	}
 	off, _ := t.powerOff(t.host)
 	smooth := run.Phase("blocked") == nil && run.Phase("fencing-unconfirmed") == nil
-	return smooth && off.Unreachable == 0
+	return smooth && off.UnreachableLevels == 0
 }
 
 // endsAtOnce reports whether the failover of the trial waits for neither the lease nor a watchdog.
@@ -146,7 +146,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 			continue
 		}
 		if m := c.MemberNamed(name); m != nil && m.Position > 0 && c.Position > 0 {
-			lags = append(lags, c.Behind(m, s.Now))
+			lags = append(lags, c.MinLag(m, s.Now))
 		}
 	}
 	if len(lags) > 0 {

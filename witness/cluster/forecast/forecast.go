@@ -64,7 +64,7 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 		scenarios = append(scenarios, f.summarize(id, t, standbys))
 	}
 	first.Scenarios = scenarios
-	if warning := v.State.SyncPlacement(c); warning != "" {
+	if warning := v.State.SyncPlacementWarning(c); warning != "" {
 		first.Warnings = []string{warning}
 	}
 	return first
@@ -86,10 +86,10 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 		f.Outcome, f.Sentence = Lost, "The cluster is already down. Status: "+strings.TrimSuffix(now.Why, ".")+"."
 	case now.Word == health.Failover || now.Word == health.Switchover || now.Cause == health.CauseUnstable:
 		f.Outcome, f.Sentence = UnderWay, "A failover or switchover is in progress. Status: "+now.Why+"."
-	case c.PrimaryLost():
+	case c.IsPrimaryDown():
 		f.Outcome, f.Sentence = Down, "No replica would be promoted. Status: "+now.Why+"."
 	case c.Traits().SinglePrimary:
-		t = play(v, c, scenario, c.Holder)
+		t = play(v, c, scenario, c.Primary)
 	case len(voters(c)) == 0:
 		f.Sentence = "After a failure, the cluster would depend on the votes of its own nodes. Status: " + now.Why + "."
 	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
@@ -131,12 +131,12 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 		}
 		duration, basis := f.time(t)
 		would = who + " in " + duration + ". " + f.loss(t, standbys) + t.way() + ". " + basis
-		if len(t.was.Members) > 2 && len(t.State.Group(t.was)) > 1 && t.model.hasData(t) {
+		if len(t.was.Members) > 2 && len(t.State.ColocationGroup(t.was)) > 1 && t.model.hasData(t) {
 			would += ". The clusters in the colocation group fail over together. " +
 				"This requires one host that has the newest data of all of them"
 		}
 		if t.waitsForProof() {
-			_, _, do := t.before.State.Unproven(t.was.Name)
+			_, _, do := t.before.State.UntestedHosts(t.was.Name)
 			f.Do = append(f.Do, do...)
 		}
 	}
@@ -149,25 +149,25 @@ func (f *Forecast) note(rule, inputs, format string, args ...any) {
 
 // hindrance says why a trial ended without a successor.
 func (t *trial) hindrance() string {
-	i := slices.IndexFunc(t.verdict.Findings, func(f health.Finding) bool { return f.Rule == t.verdict.Decisive })
+	i := slices.IndexFunc(t.verdict.Findings, func(f health.Finding) bool { return f.Rule == t.verdict.DecisiveRule })
 	var noSuccessor error
 	if model, ok := t.was.Kind().(cluster.FailureModel); ok && len(t.failure.Hosts) > 1 {
 		noSuccessor = model.CheckSuccessor(t.before.Clusters(), t.was, &t.failure)
 	}
 	switch c := t.cluster(); {
-	case t.failure.LosesMajority(t.before.Presence):
-		return t.failure.MajorityLoss(t.before.Presence)
+	case t.failure.LosesQuorum(t.before.Presence):
+		return t.failure.DescribeQuorumLoss(t.before.Presence)
 	case noSuccessor != nil:
 		return noSuccessor.Error()
 	case c.Settings.Pause:
 		return "the cluster is in maintenance mode"
-	case t.verdict.Decisive == ruleGate:
+	case t.verdict.DecisiveRule == ruleGate:
 		return "the failed node would keep the quorum device's vote until an operator fences it"
-	case c.Holder == "":
+	case c.Primary == "":
 		return "no member could be promoted" + t.unfitMembers()
-	case !c.Lost():
+	case !c.LacksLivePrimary():
 		return "the leader key has no lease, so it would never expire"
-	case i < 0 || t.verdict.Decisive == "fence.unconfirmed":
+	case i < 0 || t.verdict.DecisiveRule == "fence.unconfirmed":
 		return "no witness could fence " + t.host + ", and there would be no other evidence that it has stopped"
 	}
 	return t.verdict.Findings[i].Text
@@ -179,14 +179,14 @@ func (t *trial) unfitMembers() string {
 	c := t.cluster()
 	for i := range c.Members {
 		m := &c.Members[i]
-		if reason := t.State.Unfit(c, m); reason != "" && !t.loses(m.Name) {
-			reasons = append(reasons, cluster.Ineligible(m.Name, reason))
+		if reason := t.State.IneligibleReason(c, m); reason != "" && !t.loses(m.Name) {
+			reasons = append(reasons, cluster.FormatIneligible(m.Name, reason))
 		}
 	}
 	if len(reasons) == 0 {
 		return ""
 	}
-	return ". " + cluster.IneligibleText(reasons)
+	return ". " + cluster.FormatIneligibleList(reasons)
 }
 
 // way says what the successor waits for.
@@ -222,5 +222,5 @@ func (t *trial) way() string {
 
 // waitsForProof says whether fast fencing is declared, and only the lack of a proven device keeps it from acting.
 func (t *trial) waitsForProof() bool {
-	return t.before.State.FastFailover(t.was.Spec) && !t.fast && !t.before.State.Proven(t.host)
+	return t.before.State.UsesFastFailover(t.was.Spec) && !t.fast && !t.before.State.Proven(t.host)
 }

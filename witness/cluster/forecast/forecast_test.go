@@ -51,7 +51,7 @@ func says(by string, o host.Observation) entry.Command {
 	return host.Observe{Witness: by, Items: []host.Observation{o}}
 }
 
-func fast(c *cluster.ClusterSpec) { c.Fast = cluster.FastOn }
+func fast(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverOn }
 
 var (
 	proven = says("w1", host.Observation{Kind: host.SignalPower, Device: "bmc", Follows: true})
@@ -65,9 +65,9 @@ func sentence(l *memlog.Log, standbys ...recovery.Standby) string {
 func TestSentences(t *testing.T) {
 	config := func(text string) entry.Command { return memlog.Put("config", text, 0) }
 	watchdog := func(c *cluster.ClusterSpec) {
-		c.OnUnproven, c.ReleaseAfter = cluster.UnprovenLeaseExpiry, entry.Duration(time.Hour)
+		c.OnUnconfirmedFencing, c.SelfFencingMargin = cluster.UnconfirmedLeaseExpiry, entry.Duration(time.Hour)
 	}
-	slow := func(c *cluster.ClusterSpec) { c.Fast = cluster.FastOff }
+	slow := func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverOff }
 	unfenced := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingNone }
 	gone := func(by, kind string) entry.Command {
 		return says(by, host.Observation{Host: "h2", Kind: kind, Down: true})
@@ -112,9 +112,9 @@ func TestSentences(t *testing.T) {
 func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
 	l := demo(t, fast)
 	l.Expire(t, 1)
-	l.Must(cluster.PlanCmd{Plan: *witness.Decide(l.View())})
+	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	l.Advance(9 * time.Second)
-	l.Must(cluster.Finished{Action: l.State().PendingActions()[0].ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+	l.Must(cluster.ActionResult{Action: l.State().PendingActions()[0].ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
 	l.Advance(6 * time.Second)
 	l.Must(memlog.Put("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.Put("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
 	l.Advance(time.Minute)

@@ -56,13 +56,13 @@ func (defaultModel) isLagKnown(*trial, string) bool     { return true }
 // fail lets the primary's host fail halfway between two renewals.
 func (defaultModel) fail(t *trial) {
 	c := t.was
-	if l, ok := t.State.KV.Lease(c.HolderLease); ok {
+	if l, ok := t.State.KV.Lease(c.PrimaryLease); ok {
 		t.ttl = time.Duration(min(l.TTL, 24*3600)) * time.Second
 	}
 	half := min(time.Duration(cmp.Or(c.Settings.RenewInterval, 10))*time.Second, t.ttl) / 2
 	t.signs = []sign{
 		{t.DetectionTime(t.host), t.fallSilent},
-		{cluster.RenewalLimit(c.Settings) - half, func() { t.observe(t.Self(), host.Observation{Cluster: c.Name, Kind: host.SignalRenewal}) }},
+		{cluster.RenewalTimeout(c.Settings) - half, func() { t.observe(t.Self(), host.Observation{Cluster: c.Name, Kind: host.SignalRenewal}) }},
 		{t.ttl - half, t.expire},
 	}
 	slices.SortStableFunc(t.signs, func(a, b sign) int { return cmp.Compare(a.after, b.after) })
@@ -70,7 +70,7 @@ func (defaultModel) fail(t *trial) {
 
 func (defaultModel) successors(t *trial) (out []string) {
 	c := t.cluster()
-	if c.Holder != "" || c.Settings.Pause {
+	if c.Primary != "" || c.Settings.Pause {
 		return nil
 	}
 	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
@@ -79,10 +79,10 @@ func (defaultModel) successors(t *trial) (out []string) {
 		silent, _, _ := host.RuleReach(hosts, m.Host, 0)
 		cut, _ := host.RuleSession(hosts, m.Host)
 		isDown := t.loses(m.Name) || silent && cut
-		if isDown || t.State.Unfit(c, m) != "" {
+		if isDown || t.State.IneligibleReason(c, m) != "" {
 			continue
 		}
-		if actsAsEtcd := !c.Guarded() && c.Traits().ClientsWriteKeys; actsAsEtcd || t.State.MayGrant(c, m.Name) == nil {
+		if actsAsEtcd := !c.ProtectsLeaderKey() && c.Traits().ClientsWriteKeys; actsAsEtcd || t.State.CheckPromotion(c, m.Name) == nil {
 			out = append(out, m.Name)
 		}
 	}
@@ -94,5 +94,5 @@ func (defaultModel) isSynchronous(t *trial) bool {
 	if model, ok := t.was.Kind().(cluster.FailureModel); !ok || len(model.SynchronousStandbys(&s.Registry, t.was)) == 0 {
 		return false // With synchronous_commit: local, a standby in /sync may lack commits.
 	}
-	return slices.ContainsFunc(t.successors, s.Answers(t.was, "synchronous")) || slices.ContainsFunc(t.successors, s.Answers(t.was, "quorum"))
+	return slices.ContainsFunc(t.successors, s.HealthCheckFilter(t.was, "synchronous")) || slices.ContainsFunc(t.successors, s.HealthCheckFilter(t.was, "quorum"))
 }

@@ -26,7 +26,7 @@ func (leaseModel) applyLag(t *trial) (longest time.Duration) {
 
 // epochEnded lets the standbys of the lease and of its group report their positions.
 func (leaseModel) epochEnded(t *trial) {
-	for _, c := range t.before.State.Group(t.was) {
+	for _, c := range t.before.State.ColocationGroup(t.was) {
 		t.reportAnew(c)
 	}
 }
@@ -35,10 +35,10 @@ func (leaseModel) epochEnded(t *trial) {
 // another moment, so of fit ones that move nobody knows which is ahead: each is taken to have all that anybody had.
 func (t *trial) reportAnew(c *cluster.Cluster) {
 	for _, m := range lease.Of(c).Copies {
-		if m.Session == 0 || m.Member == c.Holder || t.loses(m.Member) {
+		if m.Session == 0 || m.Member == c.Primary || t.loses(m.Member) {
 			continue
 		}
-		if t.before.Now.Sub(m.At) < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
+		if t.before.Now.Sub(m.At) < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.IneligibleReason(c, c.MemberNamed(m.Member)) == "" {
 			m.Report.Position = api.Position{}
 			for _, o := range lease.Of(c).Copies {
 				for history, n := range textutil.Either(o.Line >= m.Line, o.High, nil) {

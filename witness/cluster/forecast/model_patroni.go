@@ -15,7 +15,7 @@ type patroniModel struct{ defaultModel }
 
 func (m patroniModel) fail(t *trial) {
 	// A replica that lacks only what the primary wrote after the replica's last report has caught up by now.
-	if written := t.was.Written(t.State.Now); written != t.was.Position {
+	if written := t.was.RequiredPosition(t.State.Now); written != t.was.Position {
 		status := fmt.Appendf(nil, `{"optime":%d}`, max(written, 1))
 		t.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(t.was.Spec.Prefix() + "status"), Value: status})})
 	}
@@ -41,7 +41,7 @@ func (patroniModel) released(t *trial) {
 	}
 	t.apply(expire)
 	c := t.cluster()
-	if former := c.AwaitsSuccessor(); former == nil || former.Succession.Quorum == 0 {
+	if former := c.FormerPrimaryAwaitingSuccessor(); former == nil || former.Succession.Quorum == 0 {
 		return
 	}
 	loop := time.Duration(min(cmp.Or(c.Settings.RenewInterval, 10), 3600)) * time.Second

@@ -44,7 +44,7 @@ func armed(l *memlog.Log) *memlog.Log {
 	return l
 }
 
-func assume(c *cluster.ClusterSpec) { c.OnUnproven = cluster.UnprovenLeaseExpiry }
+func assume(c *cluster.ClusterSpec) { c.OnUnconfirmedFencing = cluster.UnconfirmedLeaseExpiry }
 
 func TestScenariosWithOtherEvidence(t *testing.T) {
 	spread := func(edit func(*cluster.ClusterSpec), cmds ...entry.Command) *memlog.Log {
@@ -116,8 +116,8 @@ func randomPatroni(t *testing.T, r *rand.Rand) *memlog.Log {
 	l := demo(t, func(c *cluster.ClusterSpec) {
 		c.Fencing = pick(r, "", "", "", cluster.FencingSelf, cluster.FencingNone)
 		if c.Fencing != cluster.FencingNone {
-			c.Fast = pick(r, "", "", cluster.FastOff)
-			c.OnUnproven = pick(r, "", "", cluster.UnprovenLeaseExpiry)
+			c.FastFailover = pick(r, "", "", cluster.FastFailoverOff)
+			c.OnUnconfirmedFencing = pick(r, "", "", cluster.UnconfirmedLeaseExpiry)
 		}
 	}, pick(r, replica(3, 5000, ""), replica(3, 5000, ""), replica(3, 5000, `"nofailover":true`)))
 	switch r.IntN(4) {
@@ -139,7 +139,7 @@ func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
 	l := demo(t, nil)
 	cfg := l.Config()
 	spec := cluster.ClusterSpec{Name: "pair", Kind: lease.Name, Members: cfg.Clusters[0].Members}
-	spec.Guard = pick(r, "", "", string(api.GuardSoftware))
+	spec.SelfFencing = pick(r, "", "", string(api.GuardSoftware))
 	spec.Fencing = pick(r, "", "", cluster.FencingSelf)
 	cfg.Clusters = []cluster.ClusterSpec{spec}
 	l = memlog.Start(t)

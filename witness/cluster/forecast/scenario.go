@@ -61,7 +61,7 @@ func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) S
 	switch {
 	case assessment.Cause == health.CauseUnreachedStandby:
 		s.Outcome = Unknown
-		s.Sentence = "The outcome is unknown: " + assessment.Why + "."
+		s.Sentence = "The outcome is unknown: " + assessment.Reason + "."
 		return s
 	case f.Outcome == Down:
 		t.successors = t.survivors() // An operator would promote one of them.
@@ -96,7 +96,7 @@ func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Grade) {
 func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
 	if !a.Outcome.IsAutomatic() {
 		s.Outcome = string(a.Outcome)
-		s.Sentence += " However, " + a.Why + "."
+		s.Sentence += " However, " + a.Reason + "."
 		return
 	}
 	off, possible := t.powerOff(t.host)
@@ -104,9 +104,9 @@ func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
 		s.setAutomatic(f, t, host.GradeSelf)
 		return
 	}
-	s.setAutomatic(f, t, off.Grade)
+	s.setAutomatic(f, t, off.Evidence)
 	if !t.State.Host(t.host).Fenced {
-		fenced := t.endOf(&cluster.Action{Host: t.host, Planned: t.Now}).after
+		fenced := t.endOf(&cluster.Action{Host: t.host, PlannedAt: t.Now}).after
 		s.Seconds = fenced.Round(100 * time.Millisecond).Seconds()
 	}
 	s.Sentence += fmt.Sprintf(" Pacemaker can start to recover resources after about %.0f s, when %s is fenced.", s.Seconds, t.host)
@@ -114,7 +114,7 @@ func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
 
 // assess returns the assessment of the trial's failure, which has the reasons and the advice.
 func (t *trial) assess() cluster.Assessment {
-	return t.before.Clusters().Assess(t.was, &t.failure, t.before.State.Evidence(t.was))
+	return t.before.Clusters().AssessFailure(t.was, &t.failure, t.before.State.Evidence(t.was))
 }
 
 // improvements returns the steps that would make a scenario automatic, verified, faster or free of
@@ -122,10 +122,10 @@ func (t *trial) assess() cluster.Assessment {
 func (t *trial) improvements(a *cluster.Assessment, faster []api.Remedy) []api.Remedy {
 	sync, holds := t.before.State.EvidenceOf(t.was, host.GradeSync)
 	if holds {
-		sync.Fix = nil
+		sync.NextSteps = nil
 	}
 	steps := []api.Remedy{}
-	for _, step := range slices.Concat(a.Fix, faster, sync.Fix) {
+	for _, step := range slices.Concat(a.NextSteps, faster, sync.NextSteps) {
 		if !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}
@@ -137,7 +137,7 @@ func (t *trial) improvements(a *cluster.Assessment, faster []api.Remedy) []api.R
 func (t *trial) survivors() (names []string) {
 	for i := range t.was.Members {
 		m := &t.was.Members[i]
-		if !t.loses(m.Name) && t.before.State.Unfit(t.was, m) == "" {
+		if !t.loses(m.Name) && t.before.State.IneligibleReason(t.was, m) == "" {
 			names = append(names, m.Name)
 		}
 	}

@@ -67,12 +67,12 @@ func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 		t.host = m.Host
 	}
 	t.failure = v.Clusters().Failure(c, scenario, t.host)
-	if t.failure.LosesMajority(v.Presence) {
+	if t.failure.LosesQuorum(v.Presence) {
 		t.outcome = Down
 		return t
 	}
 	if t.failure.Site != "" {
-		t.Alive = t.failure.Survivors(v.Presence)
+		t.Alive = t.failure.SurvivingWitnesses(v.Presence)
 	}
 	t.model.fail(t)
 	for range maxTurns {
@@ -80,7 +80,7 @@ func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 		if t.rule == "" {
 			t.verdict = ver
 		}
-		released := c.Traits().SinglePrimary && t.cluster().Holder == ""
+		released := c.Traits().SinglePrimary && t.cluster().Primary == ""
 		if released && !t.racing {
 			t.racing = true
 			t.model.released(t)
@@ -90,12 +90,12 @@ func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 			break
 		}
 		switch {
-		case ver.Plan != nil && t.apply(cluster.PlanCmd{Plan: *ver.Plan}):
-			t.fast = t.fast || ver.Plan.Rule == ruleFast
-			if len(ver.Plan.Actions) > 0 && !released {
-				t.rule, t.verdict = ver.Plan.Rule, ver
+		case ver.Decision != nil && t.apply(cluster.DecisionCmd{Decision: *ver.Decision}):
+			t.fast = t.fast || ver.Decision.Rule == ruleFast
+			if len(ver.Decision.Actions) > 0 && !released {
+				t.rule, t.verdict = ver.Decision.Rule, ver
 			}
-		case slices.ContainsFunc(t.State.Group(c)[1:], t.decide): // they move together
+		case slices.ContainsFunc(t.State.ColocationGroup(c)[1:], t.decide): // they move together
 		case !t.advance():
 			t.outcome, t.verdict = Down, ver
 			return t
@@ -113,14 +113,14 @@ func (t *trial) advance() bool {
 		next = sign{t.signs[0].after, t.deliverSign}
 	}
 	for _, name := range t.failure.Hosts {
-		if act := t.State.PoweringOff(name); act != nil {
+		if act := t.State.PendingPowerOff(name); act != nil {
 			if end := t.endOf(act); end.after < next.after {
 				next = end
 			}
 		}
 	}
 	inProgress := t.Health(t.was.Name).Word == health.Failover
-	isBlocked := !inProgress && t.cluster().PrimaryLost()
+	isBlocked := !inProgress && t.cluster().IsPrimaryDown()
 	if isBlocked && len(t.signs) == 0 {
 		return false
 	}
@@ -149,8 +149,8 @@ func (t *trial) spent() time.Duration { return t.Now.Sub(t.before.Now) }
 
 // decide says whether a plan for another cluster was taken.
 func (t *trial) decide(c *cluster.Cluster) bool {
-	plan := witness.Evaluate(t.View, c.Name).Plan
-	return plan != nil && t.apply(cluster.PlanCmd{Plan: *plan})
+	plan := witness.Evaluate(t.View, c.Name).Decision
+	return plan != nil && t.apply(cluster.DecisionCmd{Decision: *plan})
 }
 
 // apply says whether the command was taken.
@@ -181,25 +181,25 @@ func (t *trial) observe(by string, down host.Observation) {
 }
 
 // powerOff returns the fencing level that would power a lost host off.
-func (t *trial) powerOff(name string) (cluster.PowerOff, bool) {
-	return t.before.Clusters().PowerOff(t.was, &t.failure, name)
+func (t *trial) powerOff(name string) (cluster.SurvivingLevel, bool) {
+	return t.before.Clusters().SurvivingFenceLevel(t.was, &t.failure, name)
 }
 
 // endOf returns when and how a pending power-off ends. The host is taken to have lost its power,
 // which is the slower case with an untested BMC.
 func (t *trial) endOf(act *cluster.Action) sign {
 	off, possible := t.powerOff(act.Host)
-	end := cluster.Finished{Action: act.ID, Executor: t.Self(), Outcome: cluster.Confirmed, Grade: off.Grade}
-	after := act.Planned.Sub(t.before.Now) + time.Duration(off.Unreachable)*deviceTimeout
+	end := cluster.ActionResult{Action: act.ID, Executor: t.Self(), Outcome: cluster.OutcomeConfirmed, EvidenceKind: off.Evidence}
+	after := act.PlannedAt.Sub(t.before.Now) + time.Duration(off.UnreachableLevels)*deviceTimeout
 	if possible {
 		after += cmp.Or(t.before.State.Host(act.Host).Baseline(), powerOffTime)
 	} else {
-		end.Outcome = cluster.Unknown
-		end.Grade = host.GradeUnknown
+		end.Outcome = cluster.OutcomeUnknown
+		end.EvidenceKind = host.GradeUnknown
 		end.Reason = "no fence device is reachable"
 		after += time.Second
 	}
-	if possible && off.Grade == host.GradeObserved && !off.Tested {
+	if possible && off.Evidence == host.GradeObserved && !off.Tested {
 		after = max(after, t.DetectionTime(act.Host)+lingerTime)
 	}
 	return sign{after, func() {
@@ -210,8 +210,8 @@ func (t *trial) endOf(act *cluster.Action) sign {
 
 // grade returns the evidence on which the primary was released in the trial, or "".
 func (t *trial) grade() host.Grade {
-	if c := t.cluster(); c.Traits().SinglePrimary && c.Holder == "" && c.Release != nil {
-		return c.Release.Grade
+	if c := t.cluster(); c.Traits().SinglePrimary && c.Primary == "" && c.LastRelease != nil {
+		return c.LastRelease.Evidence
 	}
 	return ""
 }
@@ -236,9 +236,9 @@ func (t *trial) fallSilent() {
 // expire ends the leases of everything that runs on the lost hosts. That includes a lease that was
 // revoked early, because its end starts the time of a watchdog.
 func (t *trial) expire() {
-	ids := []int64{t.was.HolderLease}
+	ids := []int64{t.was.PrimaryLease}
 	for _, name := range t.failure.Hosts {
-		for c, member := range t.State.On(name) {
+		for c, member := range t.State.MembersOnHost(name) {
 			if m := c.MemberNamed(member); m != nil {
 				ids = append(ids, m.Lease)
 			}

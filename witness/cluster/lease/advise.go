@@ -32,13 +32,13 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 		return Now
 	case m.refutesReboot(c), m.needsRebinding(s, c), m.Resumes(s, c, now):
 		return Now
-	case s.Host(on).Fenced && now.Sub(s.Host(on).FencedAt) > cluster.LateWrite: // so it is on, whatever somebody has confirmed
+	case s.Host(on).Fenced && now.Sub(s.Host(on).FencedAt) > cluster.MaxWriteDelay: // so it is on, whatever somebody has confirmed
 		return Now
 	case m.Report.Seq < own.Report.Seq:
 		return Nothing
-	case !same(own.Report, m.Report), moved && (c.Lost() || !m.Report.Position.Covers(own.Report.Position)):
+	case !same(own.Report, m.Report), moved && (c.LacksLivePrimary() || !m.Report.Position.Covers(own.Report.Position)):
 		return Now
-	case m.Acquire && c.Holder == "" && mayGrant(s, c, m.Member, now) == nil:
+	case m.Acquire && c.Primary == "" && mayGrant(s, c, m.Member, now) == nil:
 		return Now
 	case m.marksStaleReplica(c, now):
 		return Now
@@ -61,8 +61,8 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	if r.Copy(m.Member).Session != m.Session || m.holds(c) && c.PendingFence != nil {
 		seconds = 0
 	}
-	out := api.LeaseResponse{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Holder, Do: api.AdviceWait, Mode: r.Data.Mode}
-	if spec := c.Spec.Member(c.Holder); spec != nil {
+	out := api.LeaseResponse{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Primary, Do: api.AdviceWait, Mode: r.Data.Mode}
+	if spec := c.Spec.Member(c.Primary); spec != nil {
 		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
 	}
 	out.Maintenance = c.Settings.Pause
@@ -83,17 +83,17 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 		} else if to, asked := wished(s, c); to != "" {
 			pause = min(pause, max(asked.Add(TTL(c.Spec)/3).Sub(now), hurry))
 		}
-	case c.Holder == "":
+	case c.Primary == "":
 		out.Do, out.Why = api.AdviceAcquire, c.Name+" has no primary"
 		if err := mayGrant(s, c, m.Member, now); err != nil {
 			out.Why += ", and " + m.Member + " cannot acquire the lease: " + err.Msg
 		}
 	case c.PendingFence != nil:
-		out.Why = fmt.Sprintf("primary %s has lost its lease, but is not confirmed to have stopped yet", c.Holder)
-	case s.Leads(c) == "":
-		out.Why = fmt.Sprintf("%s is the primary of %s (epoch %d), but does not accept writes yet", c.Holder, c.Name, c.Epoch)
+		out.Why = fmt.Sprintf("primary %s has lost its lease, but is not confirmed to have stopped yet", c.Primary)
+	case s.CurrentPrimary(c) == "":
+		out.Why = fmt.Sprintf("%s is the primary of %s (epoch %d), but does not accept writes yet", c.Primary, c.Name, c.Epoch)
 	default:
-		out.Do, out.Why = api.AdviceFollow, fmt.Sprintf("%s is the primary of %s (epoch %d)", c.Holder, c.Name, c.Epoch)
+		out.Do, out.Why = api.AdviceFollow, fmt.Sprintf("%s is the primary of %s (epoch %d)", c.Primary, c.Name, c.Epoch)
 	}
 	if !out.Holds {
 		pause = min(pause, standbyPause(s, c))
@@ -115,7 +115,7 @@ const (
 
 // standbyPause returns the longest pause between two calls of a standby while all is well.
 func standbyPause(s *cluster.Registry, c *cluster.Cluster) time.Duration {
-	if !watchesHosts(s, c.Spec) || !s.Proven(c.HolderHost) {
+	if !watchesHosts(s, c.Spec) || !s.Proven(c.PrimaryHost) {
 		return TTL(c.Spec)
 	}
 	return max(minStandbyPause, time.Duration(s.ClusterCount())*pausePerCluster)
@@ -124,10 +124,10 @@ func standbyPause(s *cluster.Registry, c *cluster.Cluster) time.Duration {
 // changing says whether the holder of a lease may be another one soon, and since when nothing has happened about that.
 func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Time, bool) {
 	to, asked := wished(s, c)
-	rest, late := s.RemainingTTL(c.HolderLease)
+	rest, late := s.RemainingTTL(c.PrimaryLease)
 	unreachable := unreachableSignal(s, c)
 	switch {
-	case c.Holder == "":
+	case c.Primary == "":
 		return max(now.Add(-vacantFor(s, c, now)), asked), true
 	case c.PendingFence != nil:
 		return c.PendingFence.Since, true
@@ -139,38 +139,38 @@ func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Ti
 		return asked.Add(TTL(c.Spec) / 3), true
 	}
 	if unreachable != nil {
-		return max(unreachable.Since, c.HolderSince), true
+		return max(unreachable.Since, c.PrimarySince), true
 	}
-	return c.HolderSince, s.Leads(c) == ""
+	return c.PrimarySince, s.CurrentPrimary(c) == ""
 }
 
 // mustMove says why a holder has to release, or "".
 func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	// Not before the target has called once: from then on it calls often, and clients wait no longer than they must.
-	if to, since := wished(s, c); to != "" && to != c.HolderHost && now.Sub(since) >= TTL(c.Spec)/3 {
+	if to, since := wished(s, c); to != "" && to != c.PrimaryHost && now.Sub(since) >= TTL(c.Spec)/3 {
 		return fmt.Sprintf("a switchover of %s to %s was requested", c.Name, to)
 	}
 	if shouldRollBack(s, c, now) {
 		return fmt.Sprintf("the promotion of %s has not finished within %s (`promote_timeout`). The old primary %s can take over again",
-			c.Holder, PromoteTimeout(c.Spec), Of(c).Before.Member)
+			c.Primary, PromoteTimeout(c.Spec), Of(c).Before.Member)
 	}
-	if slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return keepsPrimary(o, now) }) {
+	if slices.ContainsFunc(s.ColocationGroup(c), func(o *cluster.Cluster) bool { return keepsPrimary(o, now) }) {
 		return ""
 	}
-	if own := Of(c).Copy(c.Holder).Report; !own.Ready && (own.Primary || now.Sub(c.HolderSince) > TTL(c.Spec)) {
+	if own := Of(c).Copy(c.Primary).Report; !own.Ready && (own.Primary || now.Sub(c.PrimarySince) > TTL(c.Spec)) {
 		if fit, _ := candidates(s, c); len(fit) > 0 {
-			return fmt.Sprintf("%s is unhealthy, and %s can take over", c.Holder, fit[0])
+			return fmt.Sprintf("%s is unhealthy, and %s can take over", c.Primary, fit[0])
 		}
 	}
-	for _, o := range s.Group(c) {
-		if there := c.Spec.MemberOn(o.HolderHost); !o.Lost() && o.HolderHost != c.HolderHost && o.Name < c.Name && there != nil && unfit(s, c, there.Name) == "" { // they were grouped while they ran
-			return fmt.Sprintf("the primary must move, because %s is in the same colocation group and has its primary on %s", o.Name, o.HolderHost)
-		} else if o.Holder != "" {
+	for _, o := range s.ColocationGroup(c) {
+		if there := c.Spec.MemberOn(o.PrimaryHost); !o.LacksLivePrimary() && o.PrimaryHost != c.PrimaryHost && o.Name < c.Name && there != nil && unfit(s, c, there.Name) == "" { // they were grouped while they ran
+			return fmt.Sprintf("the primary must move, because %s is in the same colocation group and has its primary on %s", o.Name, o.PrimaryHost)
+		} else if o.Primary != "" {
 			continue
 		}
-		takes := func(m cluster.MemberSpec) bool { return m.Host != c.HolderHost && unfitForAll(s, c, m.Host) == "" }
-		if why := unfit(s, o, o.Spec.MemberOn(c.HolderHost).Name); why != "" && slices.ContainsFunc(c.Spec.Members, takes) {
-			return fmt.Sprintf("the primary must move, because %s is in the same colocation group and cannot run on %s: %s", o.Name, c.HolderHost, why)
+		takes := func(m cluster.MemberSpec) bool { return m.Host != c.PrimaryHost && unfitForAll(s, c, m.Host) == "" }
+		if why := unfit(s, o, o.Spec.MemberOn(c.PrimaryHost).Name); why != "" && slices.ContainsFunc(c.Spec.Members, takes) {
+			return fmt.Sprintf("the primary must move, because %s is in the same colocation group and cannot run on %s: %s", o.Name, c.PrimaryHost, why)
 		}
 	}
 	return ""

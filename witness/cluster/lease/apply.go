@@ -82,7 +82,7 @@ func (m *Said) Ended() *entry.Error {
 }
 
 func (m *Said) holds(c *cluster.Cluster) bool {
-	return c.Holder == m.Member && c.HolderLease == m.Session
+	return c.Primary == m.Member && c.PrimaryLease == m.Session
 }
 
 // Refusal says why a call that is no release cannot be taken, or returns nil.
@@ -90,7 +90,7 @@ func (m *Said) Refusal(c *cluster.Cluster) *entry.Error {
 	switch session := Of(c).Copy(m.Member).Session; {
 	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == Of(c).Copy(m.Member).Ended):
 		return m.Ended()
-	case session != m.Session && session != 0, c.Holder == m.Member && !m.holds(c):
+	case session != m.Session && session != 0, c.Primary == m.Member && !m.holds(c):
 		return entry.Refusedf(api.RuleTaken,
 			"%s has another session in cluster %s that is still active or not released yet. "+
 				"Make sure that only one agent runs as this member, and try again",
@@ -133,29 +133,29 @@ func said(tx cluster.Tx, m Said) {
 		return
 	}
 	on := c.Spec.Member(m.Member).Host
-	if own.Session == 0 && tx.State.PoweringOff(on) != nil { // it would void the proof, for which other leases may wait
+	if own.Session == 0 && tx.State.PendingPowerOff(on) != nil { // it would void the proof, for which other leases may wait
 		tx.Err = entry.Refusedf("lease.fencing", "cannot start a session, because %s is being powered off. Try again when the power-off has finished", on)
 		return
 	}
 	// The holder has a budget of its own: a standby that flaps must not cost it its lease.
-	takes := m.Acquire && c.Holder == "" && tx.State.MayGrant(c, m.Member) == nil
+	takes := m.Acquire && c.Primary == "" && tx.State.CheckPromotion(c, m.Member) == nil
 	if takes || own.Session == 0 || own.Report.Ready != m.Report.Ready || own.Report.Primary != m.Report.Primary {
-		if err := tx.PayAnswers(c.Name, takes || m.holds(c)); err != nil {
+		if err := tx.ChargeDNSChange(c.Name, takes || m.holds(c)); err != nil {
 			tx.Err = entry.Refusedf(err.Rule, "%s", err.Msg)
 			return
 		}
 	}
 	if own.Session == 0 {
-		if tx.BeginSession(c, m.Member, m.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
+		if tx.StartSession(c, m.Member, m.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
 			return
 		}
 		bindSession(tx, &m)
 	} else if m.needsRebinding(tx.State, c) {
 		bindSession(tx, &m)
 	}
-	tx.SeenOn(on, m.Session)
+	tx.RecordHostRunning(on, m.Session)
 	report(tx, &m)
-	if c = tx.State.Cluster(m.Lease); m.Acquire && c.Holder == "" && tx.State.MayGrant(c, m.Member) == nil {
+	if c = tx.State.Cluster(m.Lease); m.Acquire && c.Primary == "" && tx.State.CheckPromotion(c, m.Member) == nil {
 		grant(tx, c, &m)
 	}
 }
@@ -163,7 +163,7 @@ func said(tx cluster.Tx, m Said) {
 // positions takes those that have not been overtaken by anything new.
 func positions(tx cluster.Tx, all Positions) {
 	for _, m := range all.Items {
-		if c, err := m.Find(tx.State); err == nil && !c.Lost() && m.Refusal(c) == nil && !m.Acquire {
+		if c, err := m.Find(tx.State); err == nil && !c.LacksLivePrimary() && m.Refusal(c) == nil && !m.Acquire {
 			if known := Of(c).Copy(m.Member).Report; same(known, m.Report) && !(known.Position.Covers(m.Report.Position) && len(known.Position) > 0) {
 				report(tx, &m)
 			}
@@ -180,7 +180,7 @@ func same(a, b MemberReport) bool {
 
 // report keeps what a member says in its session.
 func report(tx cluster.Tx, m *Said) {
-	c := tx.CopyOf(m.Lease)
+	c := tx.CopyCluster(m.Lease)
 	r, now := edit(c), m.Report
 	own := r.note(m.Member)
 	was, holds := own.Report, m.holds(c)
@@ -190,7 +190,7 @@ func report(tx cluster.Tx, m *Said) {
 	own.Report, own.At = now, tx.State.Now
 	// The release ended the member's old session, so this report is from after it.
 	if !now.Primary && now.Ready {
-		tx.FormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, message.New("cluster.former-primary-demoted"))
+		tx.RecordFormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, message.New("cluster.former-primary-demoted"))
 	}
 	if !now.Primary && !now.MayBePrimary {
 		c.ForgetFenced(m.Member)
@@ -204,7 +204,7 @@ func report(tx cluster.Tx, m *Said) {
 	// the copy that it had before it was made anew.
 	goesOn := now.Position.Covers(own.High) && (len(now.Position) == len(own.High) || now.After == c.Epoch)
 	emptied := now.Position.Sum() < own.High.Sum() && (now.Position.Sum() == 0 || holds && !now.Primary)
-	if len(now.Position) > 0 && (!c.Lost() && (holds || follows) && !emptied || own.Line > 0 && goesOn) {
+	if len(now.Position) > 0 && (!c.LacksLivePrimary() && (holds || follows) && !emptied || own.Line > 0 && goesOn) {
 		own.reach(now.Position)
 	}
 	if !holds {
@@ -213,7 +213,7 @@ func report(tx cluster.Tx, m *Said) {
 	switch {
 	case holds:
 		holderSays(tx, c, was)
-	case c.Holder == "" && m.Member == r.Data.Member && own.Line >= r.Data.Epoch && now.Ready && now.After == c.Epoch && now.Position.Covers(own.High):
+	case c.Primary == "" && m.Member == r.Data.Member && own.Line >= r.Data.Epoch && now.Ready && now.After == c.Epoch && now.Position.Covers(own.High):
 		r.Data.Final, r.Data.Orderly = now.Position, r.Data.Orderly || m.Release
 	}
 	if now.Lost != "" && now.Lost != was.Lost {
@@ -230,7 +230,7 @@ func report(tx cluster.Tx, m *Said) {
 // holderSays follows the report of a holder, in a copied cluster with an edited record.
 func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 	r := Of(c)
-	own := r.Copy(c.Holder)
+	own := r.Copy(c.Primary)
 	now, mode := own.Report, r.Data.Mode
 	if len(now.Position) > 0 {
 		r.Data.Epoch, own.Line = c.Epoch, c.Epoch
@@ -242,9 +242,9 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 		tx.Event(entry.Event{
 			Kind:  "lease-" + string(now.Mode),
 			Level: textutil.Either(now.Mode == api.ModeAlone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name,
-			Host: c.HolderHost, Epoch: c.Epoch,
+			Host: c.PrimaryHost, Epoch: c.Epoch,
 			Message: message.New("lease.replication-mode",
-				"member", c.Holder, "synchronous", now.Mode != api.ModeAlone),
+				"member", c.Primary, "synchronous", now.Mode != api.ModeAlone),
 		})
 	}
 	r.Data.Promoted = r.Data.Promoted || now.Primary
@@ -258,11 +258,11 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 	}
 	r.Within = max(r.Within, now.Within)
 	if now.Primary && !was.Primary {
-		tx.Writable(c)
+		tx.RecordWritable(c)
 	}
 	if ignored(c, tx.State.Now) {
-		tx.Phase(c, "abandoned", message.New("lease.switchover-abandoned", "member", c.Holder))
-		tx.EndRun(c, cluster.RunFailed, "")
+		tx.AddPhase(c, "abandoned", message.New("lease.switchover-abandoned", "member", c.Primary))
+		tx.EndTransition(c, cluster.TransitionFailed, "")
 	}
 }
 
@@ -270,7 +270,7 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 // with a position withdraws it, so that a primary that crashes cannot make its replicas look complete.
 func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 	r := Of(c)
-	primary := r.Copy(c.Holder)
+	primary := r.Copy(c.Primary)
 	reason := primary.Report.Unreplicated
 	isWithdrawn := r.Data.Unreplicated != "" && isHealthyPrimary(&primary.Report)
 	if reason == "" && !isWithdrawn {
@@ -278,9 +278,9 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 	}
 	if r.Data.Unreplicated == "" {
 		tx.Event(entry.Event{
-			Kind: "replication-broken", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost,
+			Kind: "replication-broken", Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost,
 			Epoch:   c.Epoch,
-			Message: message.New("lease.replication-broken", "member", c.Holder, "reason", reason),
+			Message: message.New("lease.replication-broken", "member", c.Primary, "reason", reason),
 		})
 	}
 	r.Data.Unreplicated = reason
@@ -298,14 +298,14 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 // ignored says whether a holder goes on long after it was asked to move.
 func ignored(c *cluster.Cluster, now entry.Time) bool {
 	m := move(c)
-	return m != nil && !c.Lost() && now.Sub(m.Since) > 6*TTL(c.Spec)
+	return m != nil && !c.LacksLivePrimary() && now.Sub(m.Since) > 6*TTL(c.Spec)
 }
 
 // grant begins an epoch. From here on the data is the new holder's: it may write before its next report comes.
 func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 	accepted := accepts(c, m.Member)
-	tx.Grant(c, m.Member, m.Session)
-	c = tx.CopyOf(c.Name)
+	tx.Promote(c, m.Member, m.Session)
+	c = tx.CopyCluster(c.Name)
 	r := edit(c)
 	own := r.note(m.Member)
 	if accepted { // what others had is lost, also if this epoch stays unused
@@ -328,7 +328,7 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 	r.Base, r.Guard, r.Within, r.Move = own.Report.Position, own.Report.Guard, own.Report.Within, nil
 	r.HolderOrigin = own.Origin
 	r.Reboot = ""
-	c.HolderAddress = own.Origin.Address
+	c.PrimaryAddress = own.Origin.Address
 	show(c)
 	tx.Put(c, true)
 }
@@ -348,8 +348,8 @@ func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 		if failed {
 			recordFailure(tx, m)
 		}
-		tx.GiveUp(tx.State.Cluster(c.Name), cmp.Or(m.Report.Failure, m.Report.Why), failed)
-		if c = tx.CopyOf(c.Name); unused {
+		tx.StepDown(tx.State.Cluster(c.Name), cmp.Or(m.Report.Failure, m.Report.Why), failed)
+		if c = tx.CopyCluster(c.Name); unused {
 			r := edit(c)
 			r.Data = r.Before
 			tx.Put(c, true)
@@ -363,12 +363,12 @@ func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 
 // KeyChanged follows the sessions, which end with their keys, and the key by which a plan asks for a switchover.
 func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
-	c := tx.CopyOf(name)
-	r, run := edit(c), c.Current()
+	c := tx.CopyCluster(name)
+	r, run := edit(c), c.CurrentTransition()
 	member, isMember := strings.CutPrefix(rest, "members/")
 	switch spec := c.Spec.Member(member); {
 	case rest == "failover" && ev.Type == kv.Put && run != nil && tx.State.Request(run.Request) != nil:
-		r.Move = &Move{Request: run.Request, To: run.To, Since: tx.State.Now, Accept: tx.State.Request(run.Request).Overrides(cluster.BehindRule)}
+		r.Move = &Move{Request: run.Request, To: run.To, Since: tx.State.Now, Accept: tx.State.Request(run.Request).Overrides(cluster.RuleBehind)}
 	case !isMember || spec == nil:
 		return
 	case ev.Type == kv.Put:
@@ -377,7 +377,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		}
 		own := r.note(member)
 		own.Session, own.Report = ev.KV.Lease, MemberReport{Lost: own.Report.Lost}
-		if !c.Lost() {
+		if !c.LacksLivePrimary() {
 			own.Met = c.Epoch
 		}
 	default:

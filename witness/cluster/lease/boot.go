@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-var _ cluster.Booter = Kind{}
+var _ cluster.BootChecker = Kind{}
 
 // CheckStartsReadOnly uses the last report of the member, which outlives its session.
 func (Kind) CheckStartsReadOnly(c *cluster.Cluster, member string) error {

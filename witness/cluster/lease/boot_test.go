@@ -21,15 +21,15 @@ func TestPowerOnOfASharedHost(t *testing.T) {
 			w.asks(name+"/b", ready, "")
 		}
 		w.silent("one/a", "two/a")
-		w.decide(cluster.Confirmed)
+		w.decide(cluster.OutcomeConfirmed)
 		for _, member := range []string{"one/b", "two/b"} {
 			w.asks(member, ready, "holds")
 			w.wait(6 * time.Second)
-			w.decide(cluster.Confirmed)
+			w.decide(cluster.OutcomeConfirmed)
 			must.Equal(t, w.State().Host("a").Fenced, true, "before", member, "accepts writes")
 			w.renews(member, serving, api.AdviceServe)
 		}
-		w.decide(cluster.Confirmed)
+		w.decide(cluster.OutcomeConfirmed)
 		must.Equal(t, w.State().Host("a").Fenced, !secondStartsReadOnly)
 	}
 }

@@ -42,10 +42,10 @@ func TestAFailoverRequestIsCheckedByTheWitnesses(t *testing.T) {
 			}
 			c.change(w, &request)
 			result := w.order(request)
-			must.Equal(t, result.Status == cluster.StatusRefused, c.refusal != "", result.Msg.String())
+			must.Equal(t, result.Status == cluster.StatusRefused, c.refusal != "", result.Message.String())
 			if c.refusal != "" {
 				must.Equal(t, result.Rule, cluster.RuleFailoverTarget)
-				must.Contain(t, result.Msg.String(), c.refusal)
+				must.Contain(t, result.Message.String(), c.refusal)
 			}
 		})
 	}

@@ -78,35 +78,35 @@ func trackFailsafe(tx cluster.Tx, c *cluster.Cluster) {
 	if f.Epoch != c.Epoch {
 		f = Failsafe{}
 	}
-	canOffer := !c.Lost() && len(c.Spec.Members) > 1 && r.nonParticipant(c.Spec) == ""
+	canOffer := !c.LacksLivePrimary() && len(c.Spec.Members) > 1 && r.nonParticipant(c.Spec) == ""
 	if f.Generation != 0 || canOffer {
 		f.Epoch = c.Epoch
 		f.trackStandbys(c, tx.Entry.Index)
-		if c.Lost() {
+		if c.LacksLivePrimary() {
 			f.trackPromises(r)
 		} else {
-			f.trackPrimary(r.Copy(c.Holder).Report.Failsafe, canOffer)
+			f.trackPrimary(r.Copy(c.Primary).Report.Failsafe, canOffer)
 		}
 	}
 	if f.Active && !r.Failsafe.Active {
 		tx.Event(entry.Event{
-			Kind: "failsafe-used", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-			Message: message.New("lease.failsafe-used", "member", c.Holder, "cluster", c.Name),
+			Kind: "failsafe-used", Level: entry.LevelWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
+			Message: message.New("lease.failsafe-used", "member", c.Primary, "cluster", c.Name),
 		})
 	}
 	if !reflect.DeepEqual(f, r.Failsafe) {
 		// The caller may still use its own pointer to the record, and the record may be published.
 		next := *r
 		next.Failsafe = f
-		c.Own = &next
+		c.KindState = &next
 	}
 }
 
 // trackStandbys begins a new generation if the standbys have changed.
 func (f *Failsafe) trackStandbys(c *cluster.Cluster, index uint64) {
-	primary := c.Holder
+	primary := c.Primary
 	if primary == "" {
-		primary = c.Last
+		primary = c.LastPrimary
 	}
 	var standbys []FailsafeStandby
 	var required []string
@@ -168,13 +168,13 @@ func (f *Failsafe) trackPromises(r *Record) {
 func awaitsPromises(c *cluster.Cluster) bool {
 	f := &Of(c).Failsafe
 	switch {
-	case !f.Enabled || !c.Lost():
+	case !f.Enabled || !c.LacksLivePrimary():
 		return false
-	case c.Holder != "":
+	case c.Primary != "":
 		return true
 	}
 	// Every other end of an epoch has already waited for the promises, or does not rest on time.
-	return f.ReleasedAfterReboot || c.Release != nil && c.Release.Grade == host.GradeUnguarded
+	return f.ReleasedAfterReboot || c.LastRelease != nil && c.LastRelease.Evidence == host.GradeUnguarded
 }
 
 // promisesEnd returns the cluster time from which no promise keeps the primary running. It returns
@@ -204,58 +204,58 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 		return nil
 	case len(f.Required) == 0:
 		return fmt.Errorf("%[1]s could keep running in failsafe mode. In that mode, it accepts writes as long as "+
-			"the replicas that it knows allow it. Those replicas were all replaced, and %[1]s may not know the new ones", c.Holder)
-	case c.Lost() && !hasReportingStandby(c):
+			"the replicas that it knows allow it. Those replicas were all replaced, and %[1]s may not know the new ones", c.Primary)
+	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, it accepts writes as long as "+
-			"its replicas allow it. The witnesses cannot check this, because the replicas are disconnected too", c.Holder)
+			"its replicas allow it. The witnesses cannot check this, because the replicas are disconnected too", c.Primary)
 	}
 	return nil
 }
 
 // limitByPromises corrects evidence that rests on elapsed time.
-func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidence) {
-	if !e.Holds {
+func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.EvidenceStatus) {
+	if !e.Available {
 		return
 	}
 	if err := checkPromisesCanEnd(c); err != nil {
-		e.Holds = false
-		e.Why = err.Error()
+		e.Available = false
+		e.Reason = err.Error()
 		return
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Why += fmt.Sprintf(". In failsafe mode, the primary keeps running as long as its replicas allow it. "+
+		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps running as long as its replicas allow it. "+
 			"The failover waits until %s reports that it no longer allows this",
 			strings.Join(Of(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseGuardDeadline(s, c):
-		e.Why += ". The failover waits longer than that, because the primary may have kept running in failsafe mode"
+		e.Reason += ". The failover waits longer than that, because the primary may have kept running in failsafe mode"
 	}
 }
 
 // checkPromisesExpired refuses to promote a successor in a cluster that became vacant without a
 // wait for the promises, which happens with `fencing: none` and after a release from another boot.
 func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) error {
-	if c.Holder != "" || member == c.Last || now >= promisesEnd(c) {
+	if c.Primary != "" || member == c.LastPrimary || now >= promisesEnd(c) {
 		return nil
 	}
-	if spec := c.Spec.Member(c.Last); spec != nil && s.Host(spec.Host).Fenced {
+	if spec := c.Spec.Member(c.LastPrimary); spec != nil && s.Host(spec.Host).Fenced {
 		return nil
 	}
 	// An agent begins a new session only after it has stopped the service.
-	former := Of(c).Copy(c.Last)
+	former := Of(c).Copy(c.LastPrimary)
 	hasSteppedDown := former.Session != 0 && former.Report.Ready && !former.Report.Primary
 	if hasSteppedDown && !Of(c).Failsafe.ReleasedAfterReboot {
 		return nil
 	}
 	return fmt.Errorf("the former primary %s may be running in failsafe mode. "+
 		"In that mode, its replicas allow it to accept writes for a limited time. The failover waits until that time is over",
-		c.Last)
+		c.LastPrimary)
 }
 
-// Leading returns for how long a member may still act as the primary, including failsafe mode.
-func (k Kind) Leading(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) time.Duration {
-	byLease := k.Leased.Leading(s, c, member, now)
-	if c.Holder != member || c.PendingFence == nil {
+// RemainingPrimaryTime returns for how long a member may still act as the primary, including failsafe mode.
+func (k Kind) RemainingPrimaryTime(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) time.Duration {
+	byLease := k.LeaseBase.RemainingPrimaryTime(s, c, member, now)
+	if c.Primary != member || c.PendingFence == nil {
 		return byLease
 	}
 	return max(byLease, promisesEnd(c).Sub(now))
@@ -269,13 +269,13 @@ func (m *Said) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now entry.T
 	if promisesEnd(c) != entry.Never || hasReportingStandby(c) {
 		return false
 	}
-	isBehindNAT := s.SourceOf(c.HolderHost, m.Origin.Address) == host.SourceVia
+	isBehindNAT := s.SourceOf(c.PrimaryHost, m.Origin.Address) == host.SourceVia
 	return !isBehindNAT && now >= leaseGuardDeadline(s, c)
 }
 
 // noteReleaseAfterReboot records that the primary's release comes from another boot.
 func noteReleaseAfterReboot(tx cluster.Tx, m *Said) {
-	c := tx.CopyOf(m.Lease)
+	c := tx.CopyCluster(m.Lease)
 	if r := Of(c); r.Failsafe.Enabled && !m.isSameBoot(r.HolderOrigin) {
 		edit(c).Failsafe.ReleasedAfterReboot = true
 		tx.Put(c, false)
@@ -286,20 +286,20 @@ func noteReleaseAfterReboot(tx cluster.Tx, m *Said) {
 // in failsafe mode. That is safe because no other member has been promoted, and it saves the
 // clients an outage when the network of the witnesses has been repaired.
 func (m *Said) Resumes(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	if m.Release || !m.holds(c) || !s.MayReinstate(c) {
+	if m.Release || !m.holds(c) || !s.CanReinstate(c) {
 		return false
 	}
 	r := Of(c)
 	isLatest := m.Report.Seq >= r.Copy(m.Member).Report.Seq
 	isServing := m.Report.Primary && m.Report.Failsafe.Active && r.Failsafe.Enabled
-	isDisputed := r.Reboot != "" || move(c) != nil || s.IsBelievedOff(c.HolderHost, now)
+	isDisputed := r.Reboot != "" || move(c) != nil || s.IsBelievedOff(c.PrimaryHost, now)
 	return isLatest && isServing && !isDisputed
 }
 
 // resume reinstates the lease. It begins a new generation, so that a late report of a standby that
 // stopped its promises does not count when the lease expires again.
 func resume(tx cluster.Tx, name string) {
-	c := tx.CopyOf(name)
+	c := tx.CopyCluster(name)
 	r := edit(c)
 	r.Failsafe.Generation = tx.Entry.Index
 	r.Failsafe.Offered = false
@@ -321,10 +321,10 @@ type FailsafeStatus struct {
 // FailsafeOf returns the status of failsafe mode, as far as the primary has observed it.
 func FailsafeOf(c *cluster.Cluster) FailsafeStatus {
 	r := Of(c)
-	report := r.Copy(c.Holder).Report.Failsafe
+	report := r.Copy(c.Primary).Report.Failsafe
 	absent := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return r.Copy(m.Name).Session == 0 })
 	switch {
-	case c.Lost():
+	case c.LacksLivePrimary():
 		return FailsafeStatus{Why: "there is no primary with a valid lease"}
 	case len(c.Spec.Members) == 1:
 		return FailsafeStatus{Why: "the cluster has no replica"}
@@ -335,7 +335,7 @@ func FailsafeOf(c *cluster.Cluster) FailsafeStatus {
 	case report.Error != "":
 		return FailsafeStatus{Why: report.Error}
 	case !report.Reached || report.Generation != r.Failsafe.Generation:
-		return FailsafeStatus{Why: c.Holder + " has not contacted all its replicas directly yet, which failsafe mode requires"}
+		return FailsafeStatus{Why: c.Primary + " has not contacted all its replicas directly yet, which failsafe mode requires"}
 	}
-	return FailsafeStatus{Available: true, Why: c.Holder + " can reach every replica, and keeps running if the witnesses fail"}
+	return FailsafeStatus{Available: true, Why: c.Primary + " can reach every replica, and keeps running if the witnesses fail"}
 }

@@ -21,7 +21,7 @@ func (m *Said) failsafeAnswer(s *cluster.Registry, c *cluster.Cluster, hasSessio
 	switch {
 	case awaitsPromises(c):
 		out.Stop = true
-	case c.Lost() || !hasSession || f.Generation == 0:
+	case c.LacksLivePrimary() || !hasSession || f.Generation == 0:
 		return nil
 	case !f.Offered || m.Report.Failsafe.Port == 0:
 	case !m.holds(c):

@@ -73,7 +73,7 @@ func TestUntestedDeviceWaitsForThePromises(t *testing.T) {
 		holder string
 	}{{59 * time.Second, "a"}, {2 * time.Second, ""}} {
 		w.wait(step.wait)
-		w.decide(cluster.Confirmed)
+		w.decide(cluster.OutcomeConfirmed)
 		w.stands("job", step.holder, "")
 	}
 }

@@ -37,7 +37,7 @@ func (Kind) SynchronousStandbys(_ *cluster.Registry, c *cluster.Cluster) (names 
 		return nil
 	}
 	for _, m := range c.Spec.Members {
-		if m.Name != c.Holder && r.Copy(m.Name).Met >= r.Data.Epoch {
+		if m.Name != c.Primary && r.Copy(m.Name).Met >= r.Data.Epoch {
 			names = append(names, m.Name)
 		}
 	}

@@ -15,17 +15,17 @@ import (
 
 // watchesHosts reports whether the reach of a cluster's hosts can lead to a plan.
 func watchesHosts(s *cluster.Registry, spec *cluster.ClusterSpec) bool {
-	enabled := s.FastFailover(spec) || spec.Fast == cluster.FastObserve
-	return enabled && Kind{}.Fences(spec)
+	enabled := s.UsesFastFailover(spec) || spec.FastFailover == cluster.FastFailoverObserve
+	return enabled && Kind{}.UsesFenceDevices(spec)
 }
 
 // unreachableSignal returns the latest report that a witness cannot reach the primary's host, or
 // nil if there is none or fast failover does not apply.
 func unreachableSignal(s *cluster.Registry, c *cluster.Cluster) (latest *host.Signal) {
-	if c.Holder == "" || !watchesHosts(s, c.Spec) {
+	if c.Primary == "" || !watchesHosts(s, c.Spec) {
 		return nil
 	}
-	signals := s.Host(c.HolderHost).Signals
+	signals := s.Host(c.PrimaryHost).Signals
 	for i := range signals {
 		sig := &signals[i]
 		if sig.Kind != host.SignalReach || !sig.Down {
@@ -40,9 +40,9 @@ func unreachableSignal(s *cluster.Registry, c *cluster.Cluster) (latest *host.Si
 
 // judgeFast proposes to power off a primary whose lease is alive if two independent kinds of signal
 // say that its host is gone. It leaves the verdict alone while a majority can reach the host.
-func judgeFast(j *cluster.Judge) {
-	s, c, name := j.View.State, j.Cluster, j.Cluster.HolderHost
-	majority, all, reach := host.RuleReach(j.View.Hosts(), name, c.HolderSince)
+func judgeFast(j *cluster.Evaluator) {
+	s, c, name := j.View.State, j.Cluster, j.Cluster.PrimaryHost
+	majority, all, reach := host.RuleReach(j.View.Hosts(), name, c.PrimarySince)
 	if !majority || !watchesHosts(s, c.Spec) {
 		return
 	}
@@ -54,52 +54,52 @@ func judgeFast(j *cluster.Judge) {
 	if !sessionLost {
 		second = "its lease renewal is overdue"
 	}
-	if !sessionLost && c.Overdue == nil {
-		j.Find("fast.agree", health.No, "",
+	if !sessionLost && c.OverdueRenewal == nil {
+		j.AddFinding("fast.agree", health.No, "",
 			name+" is unreachable, but fast failover needs a second sign of a failure. "+
 				"The primary still renews its lease on time, and its connections may still be working")
 		return
 	}
-	j.Find("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
+	j.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
 	if !passesFastGates(j) {
-		j.Settle(j.Verdict.Decisive, "%s appears to be down, but is not fenced before its lease expires: %s", name,
-			j.Verdict.Sentence)
+		j.Conclude(j.Verdict.DecisiveRule, "%s appears to be down, but is not fenced before its lease expires: %s", name,
+			j.Verdict.Summary)
 		return
 	}
-	if !s.FastFailover(c.Spec) {
-		j.Settle("fast.policy",
+	if !s.UsesFastFailover(c.Spec) {
+		j.Conclude("fast.policy",
 			"%s appears to be down. With `fast_failover: on`, it would be fenced now and %s would fail over", name,
 			c.Name)
 		if c.DryRunEntry == 0 {
-			j.Propose("fast.observe", j.Verdict.Sentence)
+			j.Propose("fast.observe", j.Verdict.Summary)
 		}
 		return
 	}
-	j.Settle("fast.agree",
+	j.Conclude("fast.agree",
 		"%[1]s is being fenced for a fast failover of %[3]s. A majority of the witnesses cannot reach it, and %[2]s",
 		name, second, c.Name)
-	j.Propose("fast.agree", j.Verdict.Sentence,
-		cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: name, Member: c.Holder, Condemn: true})
+	j.Propose("fast.agree", j.Verdict.Summary,
+		cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: name, Member: c.Primary, RevokeLease: true})
 }
 
 // passesFastGates applies the rules for a power-off after an expired lease, and those that only an
 // early one needs. The first rule that fails settles the verdict.
-func passesFastGates(j *cluster.Judge) bool {
-	s, c, name := j.View.State, j.Cluster, j.Cluster.HolderHost
+func passesFastGates(j *cluster.Evaluator) bool {
+	s, c, name := j.View.State, j.Cluster, j.Cluster.PrimaryHost
 	for _, rule := range []func() (bool, health.Finding){
 		func() (bool, health.Finding) { return ruleNotPoweringOff(s, name) },
 		func() (bool, health.Finding) { return s.RuleDevice(name) },
-		func() (bool, health.Finding) { return s.RuleHolderAddress(name) },
-		func() (bool, health.Finding) { return s.RuleProven(name) },
+		func() (bool, health.Finding) { return s.CheckPrimaryAddress(name) },
+		func() (bool, health.Finding) { return s.CheckDevicesTested(name) },
 		func() (bool, health.Finding) { return ruleFastAllowed(s, c) },
 		func() (bool, health.Finding) { return ruleCandidate(s, c) },
 		func() (bool, health.Finding) { return ruleInTouch(j.View, c) },
 		func() (bool, health.Finding) { return ruleNeighbours(s, c) },
 		func() (bool, health.Finding) { return ruleBlast(s, name) },
-		func() (bool, health.Finding) { return cluster.RuleRate(s, j.View.Now, name, false) },
+		func() (bool, health.Finding) { return cluster.CheckFenceRate(s, j.View.Now, name, false) },
 		func() (bool, health.Finding) { return host.RuleHeard(j.View.Hosts(), name) },
 	} {
-		if !j.Veto(rule()) {
+		if !j.RequireQuietly(rule()) {
 			return false
 		}
 	}
@@ -107,23 +107,23 @@ func passesFastGates(j *cluster.Judge) bool {
 }
 
 func ruleNotPoweringOff(s *cluster.Registry, name string) (bool, health.Finding) {
-	return s.PoweringOff(name) == nil,
+	return s.PendingPowerOff(name) == nil,
 		health.Finding{Rule: "fence.pending", Verdict: health.Wait, Text: "a power-off is already in progress"}
 }
 
 // ruleFastAllowed requires that every lease held on the host accepts an early power-off, because the
 // power-off ends all of them. A grace period promises the primary time after its lease has expired.
 func ruleFastAllowed(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
-	for other, member := range s.On(c.HolderHost) {
-		if other.Holder != member {
+	for other, member := range s.MembersOnHost(c.PrimaryHost) {
+		if other.Primary != member {
 			continue
 		}
-		if other.Spec.Grace > 0 {
+		if other.Spec.GracePeriod > 0 {
 			return false, health.Finding{Rule: "lease.grace", Verdict: health.Wait, Text: other.Name + " has a grace period (`grace_period`), which rules out a fast failover"}
 		}
-		allowed := s.FastFailover(other.Spec) && Kind{}.Fences(other.Spec)
+		allowed := s.UsesFastFailover(other.Spec) && Kind{}.UsesFenceDevices(other.Spec)
 		if other != c && !allowed {
-			text := fmt.Sprintf("%s also runs the primary of %s, which does not use fast failover", c.HolderHost, other.Name)
+			text := fmt.Sprintf("%s also runs the primary of %s, which does not use fast failover", c.PrimaryHost, other.Name)
 			return false, health.Finding{Rule: "fast.policy", Verdict: health.No, Text: text}
 		}
 	}

@@ -34,7 +34,7 @@ func (w *world) explains(name, why string) {
 	w.T.Helper()
 	w.decide("")
 	verdict := witness.Evaluate(w.View(), name)
-	if len(w.State().PendingActions()) > 0 || !strings.Contains(verdict.Sentence, why) {
+	if len(w.State().PendingActions()) > 0 || !strings.Contains(verdict.Summary, why) {
 		w.T.Fatalf("want no power-off because %q, got %+v", why, verdict)
 	}
 }
@@ -56,7 +56,7 @@ func TestFastFailover(t *testing.T) {
 				t.Fatal("the primary can renew while it is being powered off")
 			}
 			w.asks("db/b", at(10, 1, 0), "has lost its lease")
-			w.decide(cluster.Confirmed)
+			w.decide(cluster.OutcomeConfirmed)
 			w.asks("db/b", at(10, 0, 1), "holds")
 		})
 	}
@@ -88,9 +88,9 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 			w.reportDown("a", host.SignalSession, "w1")
 		}},
 		"an untested device": {why: "cluster test-fencing", events: func(w *world) { w.fallSilent("a") }},
-		"fast off":           {why: "no failover is needed", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastOff }},
-		"fast observe":       {why: "With `fast_failover: on`", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastObserve }},
-		"a grace period":     {why: "grace period", events: silent, edit: func(c *cluster.ClusterSpec) { c.Grace = entry.Duration(time.Second) }},
+		"fast off":           {why: "no failover is needed", events: silent, edit: func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverOff }},
+		"fast observe":       {why: "With `fast_failover: on`", events: silent, edit: func(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverObserve }},
+		"a grace period":     {why: "grace period", events: silent, edit: func(c *cluster.ClusterSpec) { c.GracePeriod = entry.Duration(time.Second) }},
 		"no candidate":       {why: "no replica of db can take over", events: with(func(w *world) { w.silent("db/b") })},
 		"the host was turned away": {why: "may still be healthy", events: with(func(w *world) {
 			w.reportDown("a", host.SignalTurnedAway, "w2")
@@ -126,7 +126,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		w.fallSilent("a")
 		w.explains("two", "also runs the healthy primary of one")
 		w.renews("one/b", ready, api.AdviceFollow)
-		w.decide(cluster.Confirmed)
+		w.decide(cluster.OutcomeConfirmed)
 		w.asks("one/b", ready, "holds")
 		w.asks("two/b", ready, "holds")
 		if offs := w.State().Host("a").Offs; len(offs) != 1 {
@@ -139,13 +139,13 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		w.asks("one/b", ready, "holds")
 		w.testDevice("a")
 		w.fallSilent("a")
-		w.decide(cluster.Confirmed)
+		w.decide(cluster.OutcomeConfirmed)
 		w.asks("two/b", ready, "holds")
 	})
 	t.Run("one lease opts out", func(t *testing.T) {
 		w := shards(t, func(c *cluster.ClusterSpec) {
 			if c.Name == "two" {
-				c.Fast = cluster.FastOff
+				c.FastFailover = cluster.FastFailoverOff
 			}
 		})
 		w.testDevice("a")
@@ -153,7 +153,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		w.explains("one", "two, which does not use fast failover")
 	})
 	t.Run("the group cannot move", func(t *testing.T) {
-		w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "shop" })
+		w := shards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "shop" })
 		w.testDevice("a")
 		w.renews("two/b", lease.MemberReport{}, api.AdviceFollow)
 		w.fallSilent("a")

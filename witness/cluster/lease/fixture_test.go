@@ -29,12 +29,12 @@ func spec(name, members string, edits ...func(*cluster.ClusterSpec)) cluster.Clu
 		c.Members = append(c.Members, cluster.MemberSpec{Name: m, Host: m})
 	}
 	// Members report a watchdog. Most tests are about the power-off, so it is not accepted here.
-	c.Unlock = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradePerson}
+	c.AcceptedEvidence = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradePerson}
 	for _, edit := range edits {
 		edit(&c)
 	}
 	if c.Fencing != "" {
-		c.Unlock = nil
+		c.AcceptedEvidence = nil
 	}
 	return c
 }
@@ -109,9 +109,9 @@ func (w *world) decide(outcome cluster.Outcome) {
 	w.T.Helper()
 	for range 20 {
 		if plan := witness.Decide(w.View()); plan != nil {
-			w.Must(cluster.PlanCmd{Plan: *plan})
+			w.Must(cluster.DecisionCmd{Decision: *plan})
 		} else if pending := w.State().PendingActions(); len(pending) > 0 && outcome != "" {
-			w.Must(cluster.Finished{Action: pending[0].ID, Executor: "w1", Outcome: outcome, Grade: host.GradeObserved})
+			w.Must(cluster.ActionResult{Action: pending[0].ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.GradeObserved})
 		} else {
 			return
 		}
@@ -123,8 +123,8 @@ func (w *world) decide(outcome cluster.Outcome) {
 func (w *world) stands(name, holder, says string) {
 	w.T.Helper()
 	h := w.View().Health(name)
-	if got := fmt.Sprint(h); w.State().Cluster(name).Holder != holder || !strings.Contains(got, says) {
-		w.T.Fatalf("%s is held by %q, want %q and %q: %s", name, w.State().Cluster(name).Holder, holder, says, got)
+	if got := fmt.Sprint(h); w.State().Cluster(name).Primary != holder || !strings.Contains(got, says) {
+		w.T.Fatalf("%s is held by %q, want %q and %q: %s", name, w.State().Cluster(name).Primary, holder, says, got)
 	}
 }
 
@@ -132,7 +132,7 @@ func (w *world) order(r cluster.Request) *cluster.Request {
 	w.T.Helper()
 	r.By, r.Reason = "anna", "a test"
 	id := w.Do(cluster.RequestCmd{Request: r}).ID
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	return w.State().Request(id)
 }
 
@@ -170,5 +170,5 @@ func database(t *testing.T, members string, mode api.Mode, edits ...func(*cluste
 func (w *world) loses(who string) {
 	w.T.Helper()
 	w.silent(who)
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 }

@@ -14,8 +14,8 @@ import (
 
 // All here runs inside Apply, and changes with a feature level only.
 
-// MayGrant has three questions: is the member fit, does it have the data, and is it its turn.
-func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+// CheckPromotion has three questions: is the member fit, does it have the data, and is it its turn.
+func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	return mayGrant(s, c, member, s.Now)
 }
 
@@ -27,7 +27,7 @@ func mayGrant(s *cluster.Registry, c *cluster.Cluster, member string, now entry.
 		{"lease.ready", func() string { return unready(s, c, member) }},
 		{RuleMaintenance, func() string { return maintenanceReason(s, c, member, now) }},
 		{"promotion.migrating", func() string { return unheard(s, c, member) }},
-		{cluster.BehindRule, func() string { return cmp.Or(behind(c, member), unsettled(s, c, member, now)) }},
+		{cluster.RuleBehind, func() string { return cmp.Or(behind(c, member), unsettled(s, c, member, now)) }},
 		{"lease.group", func() string { return apart(s, c, member) }},
 		{"lease.turn", func() string { return headStart(s, c, member, now) }},
 	} {
@@ -41,8 +41,8 @@ func mayGrant(s *cluster.Registry, c *cluster.Cluster, member string, now entry.
 	return nil
 }
 
-// Unfit says why a member could not take over if the holder were lost, or "".
-func (Kind) Unfit(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
+// IneligibleReason says why a member could not take over if the holder were lost, or "".
+func (Kind) IneligibleReason(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
 	return unfit(s, c, m.Name)
 }
 
@@ -56,7 +56,7 @@ func guardRank(g api.Guard) int {
 
 // isTrustedGuard says whether the policy of a lease takes a guard for enough.
 func isTrustedGuard(g api.Guard, spec *cluster.ClusterSpec) bool {
-	return guardRank(g) >= guardRank(cmp.Or(api.Guard(spec.Guard), api.GuardWatchdog))
+	return guardRank(g) >= guardRank(cmp.Or(api.Guard(spec.SelfFencing), api.GuardWatchdog))
 }
 
 // unready says why a member could not serve, whatever data it has.
@@ -69,7 +69,7 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		return "its host is fenced"
 	case m.Session == 0:
 		return "it is not connected to the witnesses"
-	case s.PoweringOff(spec.Host) != nil:
+	case s.PendingPowerOff(spec.Host) != nil:
 		return "its host is being powered off"
 	case !m.Report.Ready:
 		return textutil.OrName(m.Report.Why, "it does not report that it is ready")
@@ -152,20 +152,20 @@ func behindCopy(c *cluster.Cluster, m, other *Copy) string {
 		return ""
 	case d.Mode == "" && other.Report.NoFailover != "": // Waiting for it would block the failover forever.
 		return ""
-	case hadMore && c.Lost() && !r.hasSentAllOf(m, other):
+	case hadMore && c.LacksLivePrimary() && !r.hasSentAllOf(m, other):
 		return fmt.Sprintf("its replication position is %s, but %s had reached %s", at, other.Member, other.High)
 	}
 
 	// Any replica may have acknowledged a write, even before it has reported that it replicates.
 	mayHaveAcknowledged := d.Mode == api.ModeSync && other.Met >= d.Epoch
 	hasEverything := m.Member == d.Member || d.Orderly && r.complete(m)
-	reportedAfterLoss := c.Lost() && other.Report.After == c.Epoch
+	reportedAfterLoss := c.LacksLivePrimary() && other.Report.After == c.Epoch
 	isPositionKnown := len(theirs) > 0 && (other.Session != 0 || reportedAfterLoss)
 	switch {
 	case !mayHaveAcknowledged || hasEverything:
 	case !isPositionKnown:
 		return other.Member + " has not reported its position, and may be the only replica that has an acknowledged write"
-	case c.Lost() && theirs.Covers(at) && !at.Covers(theirs):
+	case c.LacksLivePrimary() && theirs.Covers(at) && !at.Covers(theirs):
 		return fmt.Sprintf("its replication position is %s, but %s is at %s", at, other.Member, theirs)
 	}
 	return ""
@@ -184,13 +184,13 @@ func (r *Record) hasSentAllOf(m, replica *Copy) bool {
 func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	r := Of(c)
 	own := r.Copy(member).Report
-	if c.Settle == 0 && (r.Data.Epoch > 0 || len(own.Position) == 0 && c.Epoch > 0) {
+	if c.SettleUntil == 0 && (r.Data.Epoch > 0 || len(own.Position) == 0 && c.Epoch > 0) {
 		return ""
 	}
 	for _, spec := range c.Spec.Members {
 		switch o := r.Copy(spec.Name); {
 		case spec.Name == member || surelyOff(s, c, spec.Host):
-		case o.Session == 0 && (c.Settle != 0 || len(own.Position) > 0 && !accepts(c, member)):
+		case o.Session == 0 && (c.SettleUntil != 0 || len(own.Position) > 0 && !accepts(c, member)):
 			return fmt.Sprintf("%s has not reported, and may be running or have newer data. Start its agent. "+
 				"If you cannot, run `witnessctl fence off %s`. "+
 				"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`", spec.Name, spec.Host)
@@ -212,7 +212,7 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 // surelyOff does not believe a proof that came with a restore: the host may have been back for months.
 func surelyOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
 	h := s.Host(host)
-	return h.Fenced && (c.Settle == 0 || h.ProofIdx > c.Release.Index)
+	return h.Fenced && (c.SettleUntil == 0 || h.ProofIdx > c.LastRelease.Index)
 }
 
 // sameHistories is all that can be asked of a primary that writes on: the report of its replica may be the later one.
@@ -223,9 +223,9 @@ func sameHistories(primary, replica api.Position) bool {
 // vacantFor returns how long ago the last lease of a group became free.
 func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) time.Duration {
 	var since entry.Time
-	for _, o := range s.Group(c) {
-		if since = max(since, Of(o).Open); o.Release != nil {
-			since = max(since, o.Release.At)
+	for _, o := range s.ColocationGroup(c) {
+		if since = max(since, Of(o).Open); o.LastRelease != nil {
+			since = max(since, o.LastRelease.At)
 		}
 	}
 	return now.Sub(since)
@@ -255,13 +255,13 @@ func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 
 // apart says why a grant would tear a group apart, or would begin one that cannot become whole.
 func apart(s *cluster.Registry, c *cluster.Cluster, member string) string {
-	group, host := s.Group(c), c.Spec.Member(member).Host
+	group, host := s.ColocationGroup(c), c.Spec.Member(member).Host
 	for _, o := range group {
-		if o.Holder != "" && o.HolderHost != host {
-			return fmt.Sprintf("%s is in the same colocation group and has its primary on %s", o.Name, o.HolderHost)
+		if o.Primary != "" && o.PrimaryHost != host {
+			return fmt.Sprintf("%s is in the same colocation group and has its primary on %s", o.Name, o.PrimaryHost)
 		}
 	}
-	if slices.ContainsFunc(group, func(o *cluster.Cluster) bool { return o.Holder != "" }) {
+	if slices.ContainsFunc(group, func(o *cluster.Cluster) bool { return o.Primary != "" }) {
 		return ""
 	}
 	return unfitForAll(s, c, host)
@@ -269,7 +269,7 @@ func apart(s *cluster.Registry, c *cluster.Cluster, member string) string {
 
 // unfitForAll says why a host could not take over a lease together with its group.
 func unfitForAll(s *cluster.Registry, c *cluster.Cluster, host string) string {
-	for _, o := range s.Group(c) {
+	for _, o := range s.ColocationGroup(c) {
 		if why := unfit(s, o, o.Spec.MemberOn(host).Name); why != "" {
 			return textutil.Either(o == c, why, "it cannot take over "+o.Name+", which is in the same colocation group: "+why)
 		}
@@ -279,7 +279,7 @@ func unfitForAll(s *cluster.Registry, c *cluster.Cluster, host string) string {
 
 // wished returns the host to which somebody wants a lease or its group, and since when; "" also while that could not serve.
 func wished(s *cluster.Registry, c *cluster.Cluster) (host string, since entry.Time) {
-	for _, o := range s.Group(c) {
+	for _, o := range s.ColocationGroup(c) {
 		if m := move(o); m != nil && unready(s, o, m.To) == "" {
 			return o.Spec.Member(m.To).Host, m.Since
 		}
@@ -292,9 +292,9 @@ func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 	own := c.Spec.Member(member).Host
 	to, _ := wished(s, c)
 	first := func(host string) bool {
-		return textutil.Either(to != "", host == to, c.Spec.Prefer != "" && s.HostSpec(host).Site == c.Spec.Prefer)
+		return textutil.Either(to != "", host == to, c.Spec.PreferredSite != "" && s.HostSpec(host).Site == c.Spec.PreferredSite)
 	}
-	placed := to == "" && slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return o.Holder != "" })
+	placed := to == "" && slices.ContainsFunc(s.ColocationGroup(c), func(o *cluster.Cluster) bool { return o.Primary != "" })
 	if first(own) || placed || Of(c).Copy(member).Report.Primary || vacantFor(s, c, now) >= TTL(c.Spec) {
 		return ""
 	}

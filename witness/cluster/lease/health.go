@@ -19,56 +19,56 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	of := func(cause, format string, args ...any) health.Health {
 		return health.Of(c.Name, cause, "", format, args...)
 	}
-	if c.Holder == "" {
+	if c.Primary == "" {
 		return vacantHealth(v, c)
 	}
 	if c.PendingFence != nil {
-		ver := v.Judge(c.Name)
-		h := of(heldCause(v, c, ver.Decisive), "%s", ver.Sentence)
+		ver := v.Evaluate(c.Name)
+		h := of(heldCause(v, c, ver.DecisiveRule), "%s", ver.Summary)
 		// These rules either state the impact already, or say that the next fencing attempt is in progress.
-		isFencing := ver.Decisive == "fence.unconfirmed" || ver.Decisive == "fence.pending" || ver.Decisive == "failover.fence"
+		isFencing := ver.DecisiveRule == "fence.unconfirmed" || ver.DecisiveRule == "fence.pending" || ver.DecisiveRule == "failover.fence"
 		if h.Word == health.Down && !isFencing {
-			h.Why = cluster.BlockedText(c, h.Why)
+			h.Why = cluster.FormatBlocked(c, h.Why)
 		}
 		return h
 	}
-	own := r.Copy(c.Holder).Report
+	own := r.Copy(c.Primary).Report
 	candidate, nobody := ruleCandidate(s, c)
 	switch to, _ := wished(s, c); {
-	case s.PoweringOff(c.HolderHost) != nil:
-		return of(health.CauseFencing, "%s, the host of primary %s, is being powered off", c.HolderHost, c.Holder)
+	case s.PendingPowerOff(c.PrimaryHost) != nil:
+		return of(health.CauseFencing, "%s, the host of primary %s, is being powered off", c.PrimaryHost, c.Primary)
 	case to != "":
-		return of(health.CauseSwitchover, "%s is switching over from %s to %s", c.Name, c.HolderHost, to)
-	case c.Overdue != nil:
+		return of(health.CauseSwitchover, "%s is switching over from %s to %s", c.Name, c.PrimaryHost, to)
+	case c.OverdueRenewal != nil:
 		return of(health.CauseSilent,
-			"primary %s may be down. Its lease is still valid, but its lease renewal is overdue (%s)", c.Holder,
-			c.Overdue.Detail)
+			"primary %s may be down. Its lease is still valid, but its lease renewal is overdue (%s)", c.Primary,
+			c.OverdueRenewal.Detail)
 	case c.Settings.Pause && own.Primary && own.Ready:
 		return of(health.CausePaused, "%s", describeMaintenance(c))
 	case own.Unchecked != "" && own.Ready:
-		return of(health.CauseUnwell, "primary %s is running, but its agent cannot check it: %s", c.Holder,
+		return of(health.CauseUnwell, "primary %s is running, but its agent cannot check it: %s", c.Primary,
 			own.Unchecked)
 	case !own.Primary || !own.Ready:
-		return of(health.CauseUnwell, "%s has the lease of %s, but is not a healthy primary: %s", c.Holder, c.Name,
+		return of(health.CauseUnwell, "%s has the lease of %s, but is not a healthy primary: %s", c.Primary, c.Name,
 			textutil.OrName(own.Why, "it does not accept writes yet"))
 	case own.WritesBlocked != "":
-		return of(health.CauseUnwell, "primary %s does not accept writes: %s", c.Holder, own.WritesBlocked)
+		return of(health.CauseUnwell, "primary %s does not accept writes: %s", c.Primary, own.WritesBlocked)
 	case !candidate:
 		return of(health.CauseNoCandidate, "%s", nobody.Text)
-	case !c.Guarded():
+	case !c.ProtectsLeaderKey():
 		return of(health.CauseUnfenced,
 			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
-			c.Holder, c.Name)
-	case !k.Fences(c.Spec) && !s.HasEvidence(c):
+			c.Primary, c.Name)
+	case !k.UsesFenceDevices(c.Spec) && !s.HasEvidence(c):
 		return of(health.CauseNoDevice,
 			"automatic failover is unavailable. The cluster uses no fence devices, "+
-				"and primary %s lacks the required self-fencing (such as a watchdog)", c.Holder)
+				"and primary %s lacks the required self-fencing (such as a watchdog)", c.Primary)
 	}
 	fit, _ := candidates(s, c)
 	if !slices.ContainsFunc(fit, func(member string) bool { return unreachableReason(c, member) == "" }) {
 		return of(health.CauseUnwell, "a failover may not restore service: %s", unreachableReason(c, fit[0]))
 	}
-	return withApplyLag(s, c, v.NextFailure(c))
+	return withApplyLag(s, c, v.NextFailureHealth(c))
 }
 
 // withApplyLag lowers a health status if every candidate would have to apply a backlog first.
@@ -80,7 +80,7 @@ func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) heal
 		return h
 	}
 	lagging := health.Of(c.Name, health.CauseApplyLag, "find out what slows down or blocks replication on "+best,
-		"%s is primary, but a failover would be delayed. Replica %s applies changes at least %s after receiving them", c.Holder, best, lag)
+		"%s is primary, but a failover would be delayed. Replica %s applies changes at least %s after receiving them", c.Primary, best, lag)
 	lagging.Do = append(lagging.Do, h.Do...)
 	lagging.Outlook = h.Outlook
 	return lagging
@@ -94,14 +94,14 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	var may, not []string
 	for _, m := range c.Spec.Members {
 		if err := mayGrant(v.State, c, m.Name, v.Now); err != nil {
-			not = append(not, cluster.Ineligible(m.Name, err.Msg))
+			not = append(not, cluster.FormatIneligible(m.Name, err.Msg))
 		} else {
 			may = append(may, m.Name)
 		}
 	}
 	if c.Settings.Pause && len(may) == 0 {
 		return health.Of(c.Name, health.CauseNoSuccessor, "",
-			"there is no primary, and no member can be promoted. Cluster %s. %s", describeMaintenance(c), cluster.IneligibleText(not))
+			"there is no primary, and no member can be promoted. Cluster %s. %s", describeMaintenance(c), cluster.FormatIneligibleList(not))
 	}
 	fit, _ := candidates(v.State, c)
 	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*TTL(c.Spec) {
@@ -109,7 +109,7 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 			strings.Join(textutil.Either(len(may) > 0, may, fit), " or "))
 	}
 	return health.Of(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
-		c.Name, cluster.IneligibleText(not))
+		c.Name, cluster.FormatIneligibleList(not))
 }
 
 // heldCause says whether what a dead lease waits for comes by itself.
@@ -119,8 +119,8 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	}
 	switch rule {
 	case "fence.pending", "failover.fence", "fence.unconfirmed":
-		return textutil.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
-	case cluster.SettleRule, cluster.RuleReturned, api.RuleDeferred, "lease.grace", "fence.confirmed":
+		return textutil.Either(attempts(v.State, c.PrimaryHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
+	case cluster.RuleSettle, cluster.RuleReturned, api.RuleDeferred, "lease.grace", "fence.confirmed":
 		return health.CauseFencing
 	case "fence.device", "lease.self-fencing":
 		return health.CauseUnproven
@@ -130,42 +130,42 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	return health.CauseHeld
 }
 
-// WayOut has the members back that are missing, and says how a person ends a hold.
-func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
+// Remediate has the members back that are missing, and says how a person ends a hold.
+func (k Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
 	s, c := v.State, w.Cluster
-	stuck := c.Lost() && k.Health(v, c).Word == health.Down
-	if name := c.HolderHost; stuck && c.PendingFence != nil {
-		w.Add(fmt.Sprintf("if %s is running, restart its agent. The agent stops the service and reports that to the witnesses:", name),
+	stuck := c.LacksLivePrimary() && k.Health(v, c).Word == health.Down
+	if name := c.PrimaryHost; stuck && c.PendingFence != nil {
+		w.AddStep(fmt.Sprintf("if %s is running, restart its agent. The agent stops the service and reports that to the witnesses:", name),
 			name, restartAgent)
-		w.Do = append(w.Do, host.RightDevice(name, s.Misled(name)...)...)
-		if c.Spec.Unlocks(host.GradePerson) {
-			w.ConfirmOff(name)
+		w.NextSteps = append(w.NextSteps, host.RightDevice(name, s.Misled(name)...)...)
+		if c.Spec.AcceptsEvidence(host.GradePerson) {
+			w.AddConfirmOffStep(name)
 		}
 	}
 	if c.Settings.Pause {
-		w.Add("in maintenance mode, you must start stopped servers yourself. When the maintenance is finished, run:", "", resumeCommand(c))
+		w.AddStep("in maintenance mode, you must start stopped servers yourself. When the maintenance is finished, run:", "", resumeCommand(c))
 	}
 	var lacking []string
 	for i := range c.Spec.Members {
 		spec := &c.Spec.Members[i]
 		switch why := unready(s, c, spec.Name); {
-		case c.Settle != 0 && Of(c).Copy(spec.Name).Session == 0 && !surelyOff(s, c, spec.Host):
-			w.Miss(spec, "has not reported since the restore")
-			w.Add("start the agent of "+spec.Name+". Or, if you have verified that its host is off and that its data is not newer:",
+		case c.SettleUntil != 0 && Of(c).Copy(spec.Name).Session == 0 && !surelyOff(s, c, spec.Host):
+			w.AddIneligible(spec, "has not reported since the restore")
+			w.AddStep("start the agent of "+spec.Name+". Or, if you have verified that its host is off and that its data is not newer:",
 				"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			stuck = false // no override helps
-		case spec.Name == c.Holder || w.Off(spec):
+		case spec.Name == c.Primary || w.AddStepsIfHostOff(spec):
 		case Of(c).Copy(spec.Name).Session == 0:
-			w.Miss(spec, "is not connected to the witnesses")
+			w.AddIneligible(spec, "is not connected to the witnesses")
 			advice := "the agent of " + spec.Name + " is not connected. Start the agent"
 			if Of(c).Data.Epoch == 0 { // A cluster with replicated data cannot be using `witness-agent exec`.
 				advice += " (if you use `witness-agent exec --wait`, start that command instead)"
 			}
-			w.Add(advice+":", spec.Host, restartAgent)
+			w.AddStep(advice+":", spec.Host, restartAgent)
 		case why != "":
-			w.Miss(spec, "is not ready: "+why)
-			w.Add(spec.Name+" is not ready. `witnessctl cluster show "+c.Name+"` gives the cause, and the agent's log has the details:", spec.Host, "journalctl -u witness-agent -e")
-		case behind(c, spec.Name) != "" || c.Holder == "" && unheard(s, c, spec.Name) != "":
+			w.AddIneligible(spec, "is not ready: "+why)
+			w.AddStep(spec.Name+" is not ready. `witnessctl cluster show "+c.Name+"` gives the cause, and the agent's log has the details:", spec.Host, "journalctl -u witness-agent -e")
+		case behind(c, spec.Name) != "" || c.Primary == "" && unheard(s, c, spec.Name) != "":
 			lacking = append(lacking, spec.Name)
 		}
 	}
@@ -173,8 +173,8 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		sortByData(c, lacking)
 		advice := fmt.Sprintf("of the members that are ready, %s has the newest data (%s). "+
 			"Promoting it can lose writes. Do this only if you cannot recover a member with newer data:", lacking[0], describePositions(c, lacking))
-		w.Add(advice, "",
-			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'", c.Name, lacking[0], cluster.BehindRule))
+		w.AddStep(advice, "",
+			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'", c.Name, lacking[0], cluster.RuleBehind))
 	}
 }
 

@@ -15,80 +15,80 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Dirty reports whether a witness cannot reach the primary's host, which may lead to a fast failover.
-func (Kind) Dirty(s *cluster.Registry, c *cluster.Cluster) bool {
+// NeedsEvaluation reports whether a witness cannot reach the primary's host, which may lead to a fast failover.
+func (Kind) NeedsEvaluation(s *cluster.Registry, c *cluster.Cluster) bool {
 	return unreachableSignal(s, c) != nil
 }
 
-// Resting reports whether the leader can skip a cluster: its primary is reachable and has a live
+// IsIdle reports whether the leader can skip a cluster: its primary is reachable and has a live
 // lease, or only a power-off that is in progress can change anything.
-func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
+func (Kind) IsIdle(v cluster.View, c *cluster.Cluster) bool {
 	if c.PendingFence == nil {
-		return len(v.State.SilentTo(v.Now, c.HolderHost, c.HolderSince)) <= len(v.Voters)/2
+		return len(v.State.SilentTo(v.Now, c.PrimaryHost, c.PrimarySince)) <= len(v.Voters)/2
 	}
-	return v.State.PoweringOff(c.HolderHost) != nil && !v.State.HasEvidence(c)
+	return v.State.PendingPowerOff(c.PrimaryHost) != nil && !v.State.HasEvidence(c)
 }
 
-// Judge acts on an expired lease, and on a primary that is surely gone. For a vacant lease it
+// Evaluate acts on an expired lease, and on a primary that is surely gone. For a vacant lease it
 // reports what each member would be told.
-func (k Kind) Judge(j *cluster.Judge) {
+func (k Kind) Evaluate(j *cluster.Evaluator) {
 	s, c := j.View.State, j.Cluster
 	switch {
 	case c.PendingFence != nil:
-		j.Find("lease.alive", health.No, fmt.Sprintf("primary=%s epoch=%d", c.Holder, c.Epoch),
-			"primary "+c.Holder+" has lost its lease. No replica is promoted until it is confirmed to have stopped")
+		j.AddFinding("lease.alive", health.No, fmt.Sprintf("primary=%s epoch=%d", c.Primary, c.Epoch),
+			"primary "+c.Primary+" has lost its lease. No replica is promoted until it is confirmed to have stopped")
 		judgeDeadLease(j)
-	case c.Holder != "":
-		j.Find("lease.alive", health.Yes,
-			fmt.Sprintf("primary=%s epoch=%d mode=%s", c.Holder, c.Epoch, cmp.Or(Of(c).Data.Mode, "async")),
-			c.Holder+" is the primary of "+c.Name+", and its lease is valid")
+	case c.Primary != "":
+		j.AddFinding("lease.alive", health.Yes,
+			fmt.Sprintf("primary=%s epoch=%d mode=%s", c.Primary, c.Epoch, cmp.Or(Of(c).Data.Mode, "async")),
+			c.Primary+" is the primary of "+c.Name+", and its lease is valid")
 		_, f := ruleCandidate(s, c)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
-		j.Settle("lease.alive", "no failover is needed. Primary %s of %s has a valid lease", c.Holder, c.Name)
+		j.Conclude("lease.alive", "no failover is needed. Primary %s of %s has a valid lease", c.Primary, c.Name)
 		judgeFast(j)
 	default:
 		for _, m := range c.Spec.Members {
 			inputs := fmt.Sprintf("member=%s position=%s", m.Name, Of(c).Copy(m.Name).Report.Position)
 			if err := mayGrant(s, c, m.Name, j.View.Now); err != nil {
-				j.Find(err.Rule, health.No, inputs, m.Name+" cannot acquire the lease: "+err.Msg)
+				j.AddFinding(err.Rule, health.No, inputs, m.Name+" cannot acquire the lease: "+err.Msg)
 			} else {
-				j.Find("lease.turn", health.Yes, inputs, m.Name+" is allowed to acquire the lease")
+				j.AddFinding("lease.turn", health.Yes, inputs, m.Name+" is allowed to acquire the lease")
 			}
 		}
-		j.Settle("primary.present", "%s", k.Health(j.View, c).Why)
+		j.Conclude("primary.present", "%s", k.Health(j.View, c).Why)
 	}
 }
 
 // judgeDeadLease pursues the power-off and the guard's time in parallel, and acts on whichever holds first.
-func judgeDeadLease(j *cluster.Judge) {
+func judgeDeadLease(j *cluster.Evaluator) {
 	s, c := j.View.State, j.Cluster
 	ready := j.ExplainEvidence()
 	switch {
 	case ready != nil:
 		j.ProposeRelease(ready)
-	case c.Kind().Fences(c.Spec):
+	case c.Kind().UsesFenceDevices(c.Spec):
 		byPower(j)
 	case s.HasEvidence(c):
-		j.Settle("lease.self-fencing", "%s will fail over when self-fencing on %s has had time to stop the service",
-			c.Name, c.Holder)
+		j.Conclude("lease.self-fencing", "%s will fail over when self-fencing on %s has had time to stop the service",
+			c.Name, c.Primary)
 	case checkPromisesCanEnd(c) != nil:
-		j.Gate(false, health.Finding{Rule: RuleFailsafe, Verdict: health.No, Text: checkPromisesCanEnd(c).Error()})
+		j.Require(false, health.Finding{Rule: RuleFailsafe, Verdict: health.No, Text: checkPromisesCanEnd(c).Error()})
 		hold(j)
 	default:
-		j.Gate(false,
-			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Holder +
+		j.Require(false,
+			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
 				" did not have the self-fencing (such as a watchdog) that " + c.Name + " requires"})
 		hold(j)
 	}
 }
 
 // byPower has the host of the holder powered off, if that helps somebody and is not too much.
-func byPower(j *cluster.Judge) {
+func byPower(j *cluster.Evaluator) {
 	s, c, g, now := j.View.State, j.Cluster, j.Cluster.PendingFence, j.View.Now
 	wait := func(rule, format string, args ...any) {
-		j.Gate(false, health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf(format, args...)})
+		j.Require(false, health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf(format, args...)})
 	}
-	if s.PoweringOff(g.Host) != nil {
+	if s.PendingPowerOff(g.Host) != nil {
 		failed := attempts(s, g.Host).Attempts
 		if failed > 0 && heldCause(j.View, c, "fence.pending") == health.CauseUnproven {
 			wait("fence.pending", "%s", cluster.RetryingText(c, failed))
@@ -103,42 +103,42 @@ func byPower(j *cluster.Judge) {
 			c.Name)
 		return
 	}
-	if !j.Veto(s.RuleHolderAddress(g.Host)) {
+	if !j.RequireQuietly(s.CheckPrimaryAddress(g.Host)) {
 		hold(j)
 		return
 	}
-	if !j.Gate(s.RuleDevice(g.Host)) || !j.Gate(ruleCandidate(s, c)) || !j.Veto(ruleNeighbours(s, c)) || !j.Gate(ruleBlast(s, g.Host)) ||
-		g.Attempts == 0 && !j.Gate(cluster.RuleRate(s, now, g.Host, false)) || !j.Veto(host.RuleHeard(j.View.Hosts(), g.Host)) {
+	if !j.Require(s.RuleDevice(g.Host)) || !j.Require(ruleCandidate(s, c)) || !j.RequireQuietly(ruleNeighbours(s, c)) || !j.Require(ruleBlast(s, g.Host)) ||
+		g.Attempts == 0 && !j.Require(cluster.CheckFenceRate(s, now, g.Host, false)) || !j.RequireQuietly(host.RuleHeard(j.View.Hosts(), g.Host)) {
 		hold(j)
 		return
 	}
 	if j.WaitsForReturn() {
 		return
 	}
-	proven, f := s.RuleProven(g.Host)
+	proven, f := s.CheckDevicesTested(g.Host)
 	switch tries := attempts(s, g.Host); {
 	// Members that were all cut off come back one by one.
-	case g.Held == "candidate.exists" || g.Held == cluster.SettleRule && now < g.RetryAt:
-		wait(cluster.SettleRule,
+	case g.BlockedBy == "candidate.exists" || g.BlockedBy == cluster.RuleSettle && now < g.RetryAt:
+		wait(cluster.RuleSettle,
 			"the failover of %s is no longer blocked. Primary %s has %s to report that it has stopped. "+
 				"Otherwise %s will be fenced",
-			c.Name, c.Holder, cluster.SettleTime(c.Settings), g.Host)
+			c.Name, c.Primary, cluster.SettleTime(c.Settings), g.Host)
 		hold(j)
-	case now < g.Since.Add(time.Duration(c.Spec.Grace)):
+	case now < g.Since.Add(time.Duration(c.Spec.GracePeriod)):
 		wait("lease.grace", "primary %s has a grace period of %s to report that it has stopped. "+
 			"Otherwise %s will be fenced",
-			c.Holder, time.Duration(c.Spec.Grace), g.Host)
-	case !proven && c.Kind().Leading(s, c, c.Holder, now) > 0:
+			c.Primary, time.Duration(c.Spec.GracePeriod), g.Host)
+	case !proven && c.Kind().RemainingPrimaryTime(s, c, c.Primary, now) > 0:
 		wait(f.Rule, "%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s", g.Host, f.Text)
 	case tries.Attempts > 0 && (tries != g || now < g.RetryAt):
-		wait("fence.unconfirmed", "%s. Last error: %s", cluster.UnconfirmedText(c, tries.Attempts), tries.LastWhy)
+		wait("fence.unconfirmed", "%s. Last error: %s", cluster.FormatUnconfirmed(c, tries.Attempts), tries.LastError)
 		hold(j)
 	default:
-		j.Settle("failover.fence", "%s", cluster.FencingText(c))
-		j.Propose("failover.fence", j.Verdict.Sentence, cluster.PlanItem{
+		j.Conclude("failover.fence", "%s", cluster.FormatFencing(c))
+		j.Propose("failover.fence", j.Verdict.Summary, cluster.PlannedAction{
 			Kind:     cluster.ActionFenceOff,
 			Host:     g.Host,
-			Member:   c.Holder,
+			Member:   c.Primary,
 			Executor: cluster.ExecutorFor(j.View, g.Host, g.Attempts),
 			DeferIf:  s.RetryCondition(g),
 		})
@@ -148,7 +148,7 @@ func byPower(j *cluster.Judge) {
 // attempts returns the pending fence that has tried most to power a host off and goes on: one tries for all leases on it, with its pauses.
 func attempts(s *cluster.Registry, name string) *cluster.PendingFence {
 	most := &cluster.PendingFence{}
-	for c := range s.On(name) {
+	for c := range s.MembersOnHost(name) {
 		if g := c.PendingFence; g != nil && g.Host == name && g.Attempts > most.Attempts {
 			if ok, _ := ruleCandidate(s, c); ok {
 				most = g
@@ -159,9 +159,9 @@ func attempts(s *cluster.Registry, name string) *cluster.PendingFence {
 }
 
 // hold records the rule that has settled the verdict, once.
-func hold(j *cluster.Judge) {
-	if j.Cluster.PendingFence.Held != j.Verdict.Decisive {
-		j.Propose(j.Verdict.Decisive, j.Verdict.Sentence)
+func hold(j *cluster.Evaluator) {
+	if j.Cluster.PendingFence.BlockedBy != j.Verdict.DecisiveRule {
+		j.Propose(j.Verdict.DecisiveRule, j.Verdict.Summary)
 	}
 }
 
@@ -174,11 +174,11 @@ func candidates(s *cluster.Registry, c *cluster.Cluster) (fit, others []string) 
 			why = cmp.Or(why, "its lease renewal is overdue too")
 		}
 		switch {
-		case m.Name == c.Holder:
+		case m.Name == c.Primary:
 		case why == "":
 			fit = append(fit, m.Name)
 		default:
-			others = append(others, cluster.Ineligible(m.Name, why))
+			others = append(others, cluster.FormatIneligible(m.Name, why))
 		}
 	}
 	return fit, others
@@ -190,18 +190,18 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 		return false, health.Finding{Rule: "candidate.exists", Verdict: health.No, Text: describeMaintenance(c)}
 	}
 	fit, others := candidates(s, c)
-	text := fmt.Sprintf("%s can take over from %s", strings.Join(fit, " and "), c.Holder)
+	text := fmt.Sprintf("%s can take over from %s", strings.Join(fit, " and "), c.Primary)
 	if len(fit) == 0 {
-		text = fmt.Sprintf("no replica of %s can take over from primary %s. %s", c.Name, c.Holder,
-			cluster.IneligibleText(others))
+		text = fmt.Sprintf("no replica of %s can take over from primary %s. %s", c.Name, c.Primary,
+			cluster.FormatIneligibleList(others))
 	}
 	return len(fit) > 0, health.Finding{Rule: "candidate.exists", Verdict: health.YesOrNo(len(fit) > 0), Text: text}
 }
 
 // ruleBlast: would that be too many hosts for any lease on it?
 func ruleBlast(s *cluster.Registry, name string) (ok bool, f health.Finding) {
-	for o := range s.On(name) {
-		if ok, f = cluster.RuleBlast(s, o, name); !ok {
+	for o := range s.MembersOnHost(name) {
+		if ok, f = cluster.CheckBlastRadius(s, o, name); !ok {
 			break
 		}
 	}
@@ -210,28 +210,28 @@ func ruleBlast(s *cluster.Registry, name string) (ok bool, f health.Finding) {
 
 // ruleNeighbours: could the other leases that are held on the host move, too?
 func ruleNeighbours(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
-	for o, member := range s.On(c.HolderHost) {
-		if o.Holder != member || o.Lost() {
+	for o, member := range s.MembersOnHost(c.PrimaryHost) {
+		if o.Primary != member || o.LacksLivePrimary() {
 			continue
 		}
-		if _, late := s.RemainingTTL(o.HolderLease); late {
+		if _, late := s.RemainingTTL(o.PrimaryLease); late {
 			continue
 		}
 		if ok, f := ruleCandidate(s, o); !ok {
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
 				Text: fmt.Sprintf("%[1]s is not fenced, because it also runs the healthy primary of %[2]s. "+
-					"If %[1]s were powered off, %[2]s could not fail over: %[3]s", c.HolderHost, o.Name, f.Text),
+					"If %[1]s were powered off, %[2]s could not fail over: %[3]s", c.PrimaryHost, o.Name, f.Text),
 			}
 		}
 	}
 	return true, health.Finding{}
 }
 
-// Switchover moves a lease in good order. Overriding [cluster.BehindRule] it also names the successor of a holder that is lost.
-func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
-	s, to, run := q.State, q.Request.To, c.Current()
-	refuse := func(rule, format string, args ...any) { q.Plan(rule, fmt.Sprintf(format, args...)).Refuse = true }
+// EvaluateSwitchover moves a lease in good order. Overriding [cluster.RuleBehind] it also names the successor of a holder that is lost.
+func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) {
+	s, to, run := q.State, q.Request.To, c.CurrentTransition()
+	refuse := func(rule, format string, args ...any) { q.Decide(rule, fmt.Sprintf(format, args...)).Refuse = true }
 	fit, others := candidates(s, c)
 	if to == "" && len(fit) > 0 {
 		slices.SortStableFunc(fit, func(a, b string) int { return cmp.Compare(ApplyLag(c, a), ApplyLag(c, b)) })
@@ -240,47 +240,47 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		})
 		to = fit[max(connected, 0)]
 	}
-	forced := q.Request.Overrides(cluster.BehindRule)
+	forced := q.Request.Overrides(cluster.RuleBehind)
 	moving, _ := wished(s, c)
 	switch {
 	case forced && q.Request.To == "":
 		refuse("switchover.target", "accepting data loss requires a target. Use --to to name the member whose data is kept")
-	case c.Lost() && !forced:
+	case c.LacksLivePrimary() && !forced:
 		refuse("switchover.primary",
 			"cannot switch over %s, because it has no running primary. Run `witnessctl cluster explain %[1]s` to see the state of the failover",
 			c.Name)
-	case !c.Lost() && (run != nil || moving != ""):
+	case !c.LacksLivePrimary() && (run != nil || moving != ""):
 		refuse("switchover.idle",
 			"another failover or switchover of %s is in progress. Wait until it has finished, and follow it with `witnessctl cluster history %[1]s`",
 			c.Name)
 	case to == "":
 		refuse("candidate.exists", "cannot switch over %[2]s, because no replica can take over from %[1]s. %[3]s",
-			c.Holder, c.Name, cluster.IneligibleText(others))
-	case to == c.Holder:
+			c.Primary, c.Name, cluster.FormatIneligibleList(others))
+	case to == c.Primary:
 		refuse("switchover.target", "%s is already the primary of %s", to, c.Name)
 	case unready(s, c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unready(s, c, to))
-	case !c.Lost() && ApplyLag(c, to) > 0:
+	case !c.LacksLivePrimary() && ApplyLag(c, to) > 0:
 		refuse("switchover.apply-lag",
 			"cannot switch over yet, because %[1]s has an apply lag of at least %[2]s. "+
 				"After a switchover, clients would be unable to write until %[1]s has caught up. "+
 				"Wait until the lag is gone, and repeat the switchover", to, ApplyLag(c, to))
 	case !forced && isDisconnected(c, to):
 		refuse("switchover.target", "%s cannot take over, because it is not replicating from %s%s. Repair replication, "+
-			"and repeat the switchover", to, c.Holder, textutil.Because(Of(c).Copy(to).Report.LinkError))
+			"and repeat the switchover", to, c.Primary, textutil.Because(Of(c).Copy(to).Report.LinkError))
 	case !forced && unreachableReason(c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unreachableReason(c, to))
 	case !forced && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":
 		refuse("lease.group", "%s cannot take over: %s", to, unfitForAll(s, c, c.Spec.Member(to).Host))
 	default:
 		why := behind(c, to)
-		if c.Holder == "" {
+		if c.Primary == "" {
 			why = cmp.Or(why, unheard(s, c, to), unsettled(s, c, to, q.View.Now))
 		}
-		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data that is required for a promotion", "promoting "+to+" could lose writes: "+why)}) && q.Approved() {
-			q.Plan("switchover.request",
+		if q.Require(why == "", health.Finding{Rule: cluster.RuleBehind, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data that is required for a promotion", "promoting "+to+" could lose writes: "+why)}) && q.RequireApproval() {
+			q.Decide("switchover.request",
 				fmt.Sprintf("%s requested a switchover of %s to %s%s", q.Request.By, c.Name, to, message.Comment(q.Request.Reason)),
-				cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
+				cluster.PlannedAction{Kind: cluster.ActionSwitchover, Member: c.Primary, To: to})
 		}
 	}
 }

@@ -66,13 +66,13 @@ func (l *Lag) isLinkDownTooLong(now entry.Time, limit time.Duration) bool {
 // markStaleReplicas updates the other members after a report of the primary, in an edited record.
 func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
 	r, limit := Of(c), MaxLagTime(c.Spec)
-	primary := &r.Copy(c.Holder).Report
-	if c.Lost() || !isHealthyPrimary(primary) {
+	primary := &r.Copy(c.Primary).Report
+	if c.LacksLivePrimary() || !isHealthyPrimary(primary) {
 		return
 	}
 	for i := range r.Copies {
 		replica := &r.Copies[i]
-		if replica.Member == c.Holder {
+		if replica.Member == c.Primary {
 			continue
 		}
 		lag := &replica.Lag
@@ -127,7 +127,7 @@ func (m *Said) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
 		lag := &replica.Lag
 		fallsBehind := !lag.Behind && lag.missesTarget(now, limit)
 		disconnects := !lag.Disconnected && lag.isLinkDownTooLong(now, limit)
-		return replica.Member != c.Holder && (fallsBehind || disconnects)
+		return replica.Member != c.Primary && (fallsBehind || disconnects)
 	})
 }
 
@@ -155,17 +155,17 @@ func staleReason(c *cluster.Cluster, replica *Copy) string {
 func isDisconnected(c *cluster.Cluster, member string) bool {
 	replica := Of(c).Copy(member)
 	isLinkDown := replica.Lag.LinkDownAt != 0 && len(replica.Report.Position) > 0
-	hasPrimary := c.Holder != "" && Of(c).Copy(c.Holder).Report.Primary
+	hasPrimary := c.Primary != "" && Of(c).Copy(c.Primary).Report.Primary
 	return isLinkDown && hasPrimary && behind(c, member) == ""
 }
 
 // unreachableReason explains why clients may be unable to connect to a member, or returns "".
 func unreachableReason(c *cluster.Cluster, member string) string {
-	if c.Holder == "" || c.Lost() || !slices.Contains(Of(c).Copy(c.Holder).Report.Unreachable, member) {
+	if c.Primary == "" || c.LacksLivePrimary() || !slices.Contains(Of(c).Copy(c.Primary).Report.Unreachable, member) {
 		return ""
 	}
 	return fmt.Sprintf("%s cannot connect to the address and port of %s. Clients may be unable to connect as well. "+
-		"Check the firewall of %s", c.Holder, member, c.Spec.Member(member).Host)
+		"Check the firewall of %s", c.Primary, member, c.Spec.Member(member).Host)
 }
 
 // ApplyLag returns how long the changes that a member has received have been waiting to be applied.

@@ -148,7 +148,7 @@ func TestNoFailoverNeedsAnOverride(t *testing.T) {
 	w.crashes()
 	replica.After = 1
 	w.asks("db/b", replica, "replica-priority 0")
-	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
+	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.RuleBehind}})
 	w.asks("db/b", replica, "holds")
 }
 
@@ -163,7 +163,7 @@ func TestApplyLagDelaysAFailoverAndPreventsASwitchover(t *testing.T) {
 	}
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"})
 	if r.Status != cluster.StatusRefused || r.Rule != "switchover.apply-lag" {
-		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
+		t.Errorf("the switchover is %s: %s", r.Status, r.Message)
 	}
 	if warnings := fmt.Sprint(lease.Warnings(w.State().Cluster("db"), "b")); !strings.Contains(warnings, "1m4s") {
 		t.Errorf("the warnings are %s", warnings)
@@ -191,7 +191,7 @@ func TestMaintenanceModePowersNoHostOff(t *testing.T) {
 	w.forecasts(forecast.Down)
 	w.loses("db/a")
 	w.wait(10 * ttl)
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	if w.stands("db", "a", "cluster resume db"); w.State().Host("a").Fenced {
 		t.Error("the primary's host was powered off")
 	}
@@ -203,8 +203,8 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 	disconnected.LinkError = "connection timed out"
 	w.renews("db/b", disconnected, api.AdviceFollow)
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"})
-	if r.Status != cluster.StatusRefused || !strings.Contains(r.Msg.String(), "connection timed out") {
-		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
+	if r.Status != cluster.StatusRefused || !strings.Contains(r.Message.String(), "connection timed out") {
+		t.Errorf("the switchover is %s: %s", r.Status, r.Message)
 	}
 	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"})
 	w.stands("db", "a", "switching over from a to c")
@@ -241,7 +241,7 @@ func TestAnUnreachableReplicaIsOnlyPromotedInAFailover(t *testing.T) {
 	w.renews("db/a", primary, api.AdviceServe)
 	w.stands("db", "a", "Check the firewall of b")
 	if r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"}); r.Status != cluster.StatusRefused {
-		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
+		t.Errorf("the switchover is %s: %s", r.Status, r.Message)
 	}
 	w.loses("db/a")
 	w.asks("db/b", at(10, 0, 1), "holds")

@@ -17,7 +17,7 @@ import (
 const Name = "lease"
 
 // Kind is anything that may run only once, or write only in one place.
-type Kind struct{ cluster.Leased }
+type Kind struct{ cluster.LeaseBase }
 
 // Defaults and limits of a declaration.
 const (
@@ -49,13 +49,13 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.RejectOtherKinds(v, p, c, c.LeaseSpec)
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
 	cluster.ValidateTimedEvidence(v, p, c)
-	v.OneOf(p+".fast_failover", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
-	if !k.Fences(c) && c.Fast != "" {
+	v.OneOf(p+".fast_failover", c.FastFailover, "", cluster.FastFailoverOff, cluster.FastFailoverObserve, cluster.FastFailoverOn)
+	if !k.UsesFenceDevices(c) && c.FastFailover != "" {
 		v.Add(p+".fast_failover", "cluster %q has `fencing: %s`, so no host is powered off. Remove `fast_failover`, which has no effect", c.Name,
 			c.Fencing)
 	}
-	v.OneOf(p+".self_fencing", c.Guard, "", string(api.GuardWatchdog), string(api.GuardSoftware))
-	v.OneOf(p+".dns_when_no_primary", c.NoHolder, "", "nodata", "servfail", "last-good")
+	v.OneOf(p+".self_fencing", c.SelfFencing, "", string(api.GuardWatchdog), string(api.GuardSoftware))
+	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
 	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
 		v.Add(p+".ttl", "the ttl of cluster %q is %s, but must be whole seconds between %s and %s", c.Name, d, minTTL, maxTTL)
 	}
@@ -68,22 +68,22 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 		v.Add(p+".promote_timeout", "promote_timeout of cluster %q is %s. Set it to at least the ttl, which is %s",
 			c.Name, PromoteTimeout(c), TTL(c))
 	}
-	if c.Grace < 0 || time.Duration(c.Grace) > time.Hour {
+	if c.GracePeriod < 0 || time.Duration(c.GracePeriod) > time.Hour {
 		v.Add(p+".grace_period", "grace_period of cluster %q must be between 0s and 1h", c.Name)
 	}
-	if !k.Fences(c) && c.Grace != 0 {
+	if !k.UsesFenceDevices(c) && c.GracePeriod != 0 {
 		v.Add(p+".fencing", "cluster %q has `fencing: %s`, so no host is powered off. Remove `grace_period`, which has no effect", c.Name, c.Fencing)
 	}
-	if c.Service != "" {
-		v.Name(map[string]bool{}, p+".srv_service", c.Service, "service")
+	if c.SRVService != "" {
+		v.Name(map[string]bool{}, p+".srv_service", c.SRVService, "service")
 		if c.Zone == "" || slices.ContainsFunc(c.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 }) {
 			v.Add(p+".srv_service", "`srv_service` of cluster %q requires a `zone` for the SRV record, and a `port` for each member", c.Name)
 		}
 	}
-	cluster.ValidateUnlock(v, p, c, k.Traits())
-	cluster.ValidateOrders(v, p, c)
+	cluster.ValidateAcceptedEvidence(v, p, c, k.Traits())
+	cluster.ValidateRequestPolicy(v, p, c)
 	cluster.ValidatePrefix(v, p, c)
-	cluster.ValidateMembers(v, p, c, k.Fences(c))
+	cluster.ValidateMembers(v, p, c, k.UsesFenceDevices(c))
 	validatePlaces(v, p, c)
 }
 
@@ -94,35 +94,35 @@ func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
 			hosts, sites = append(hosts, m.Host), append(sites, h.Site)
 		}
 	}
-	if c.Prefer != "" && !slices.Contains(sites, c.Prefer) {
-		v.Add(p+".preferred_site", "cluster %q has no member at its preferred_site %q", c.Name, c.Prefer)
+	if c.PreferredSite != "" && !slices.Contains(sites, c.PreferredSite) {
+		v.Add(p+".preferred_site", "cluster %q has no member at its preferred_site %q", c.Name, c.PreferredSite)
 	}
-	if c.Group == "" {
+	if c.ColocationGroup == "" {
 		return
 	}
-	v.Name(map[string]bool{}, p+".colocation_group", c.Group, "group")
+	v.Name(map[string]bool{}, p+".colocation_group", c.ColocationGroup, "group")
 	slices.Sort(hosts)
-	places, size, own := v.Taken("group places"), v.Taken("group size"), textutil.Some(hosts, len(hosts))+" preferred_site: "+c.Prefer
-	if other, ok := places[c.Group]; ok && other != own {
+	places, size, own := v.Taken("group places"), v.Taken("group size"), textutil.Some(hosts, len(hosts))+" preferred_site: "+c.PreferredSite
+	if other, ok := places[c.ColocationGroup]; ok && other != own {
 		v.Add(p+".colocation_group",
-			"the clusters in colocation group %q must have the same hosts and the same preferred_site", c.Group)
+			"the clusters in colocation group %q must have the same hosts and the same preferred_site", c.ColocationGroup)
 	}
-	places[c.Group] = own
-	if size[c.Group] += "."; len(size[c.Group]) == maxGroup+1 {
-		v.Add(p+".colocation_group", "colocation group %q has more than %d clusters", c.Group, maxGroup)
+	places[c.ColocationGroup] = own
+	if size[c.ColocationGroup] += "."; len(size[c.ColocationGroup]) == maxGroup+1 {
+		v.Add(p+".colocation_group", "colocation group %q has more than %d clusters", c.ColocationGroup, maxGroup)
 	}
 }
 
 // Adopt begins with an empty record.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
-	c.Own, c.Settings = &Record{}, settings(c.Spec)
+	c.KindState, c.Settings = &Record{}, settings(c.Spec)
 	dropLeftoverKeys(tx, c.Spec)
-	k.Leased.Adopt(tx, c)
+	k.LeaseBase.Adopt(tx, c)
 }
 
-// Redeclare forgets members that are declared no more, or on another host: their copy is not that of before.
-func (k Kind) Redeclare(tx cluster.Tx, c *cluster.Cluster) {
-	k.Leased.Redeclare(tx, c)
+// Reconfigure forgets members that are declared no more, or on another host: their copy is not that of before.
+func (k Kind) Reconfigure(tx cluster.Tx, c *cluster.Cluster) {
+	k.LeaseBase.Reconfigure(tx, c)
 	before, r := tx.State.Cluster(c.Name).Spec, edit(c)
 	r.Copies = slices.DeleteFunc(r.Copies, func(m Copy) bool {
 		old, next := before.Member(m.Member), c.Spec.Member(m.Member)
@@ -142,40 +142,40 @@ func settings(spec *cluster.ClusterSpec) cluster.Settings {
 	return cluster.Settings{TTL: seconds, RenewInterval: (seconds + 2) / 3}
 }
 
-// MayDrop refuses while somebody holds it: declared again, nobody would know.
-func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
-	if c.Holder == "" {
+// CheckRemoval refuses while somebody holds it: declared again, nobody would know.
+func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
+	if c.Primary == "" {
 		return nil
 	}
 	return entry.Refusedf("config.primary",
-		"cannot remove %[2]s while %[1]s is its primary. Stop the agents of its members first", c.Holder, c.Name)
+		"cannot remove %[2]s while %[1]s is its primary. Stop the agents of its members first", c.Primary, c.Name)
 }
 
 // Restore forgets what the copies were, which may be long ago. The next holder waits for the word of all members.
 func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) {
-	c.Own = &Record{}
-	c.Settle = entry.Never
+	c.KindState = &Record{}
+	c.SettleUntil = entry.Never
 	c.Settings.Pause = false
 }
 
 // Load reads the record.
 func (Kind) Load(c *cluster.Cluster, own []byte) bool {
 	r := new(Record)
-	c.Own = r
+	c.KindState = r
 	return json.Unmarshal(own, r) == nil
 }
 
-// Leads returns the holder once it says that it takes writes.
-func (Kind) Leads(_ *cluster.Registry, c *cluster.Cluster) string {
-	return textutil.Either(!c.Lost() && Of(c).Copy(c.Holder).Report.Primary, c.Holder, "")
+// CurrentPrimary returns the holder once it says that it takes writes.
+func (Kind) CurrentPrimary(_ *cluster.Registry, c *cluster.Cluster) string {
+	return textutil.Either(!c.LacksLivePrimary() && Of(c).Copy(c.Primary).Report.Primary, c.Primary, "")
 }
 
-// Answers knows the primary, and the replicas that follow it.
-func (k Kind) Answers(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
+// HealthCheckFilter knows the primary, and the replicas that follow it.
+func (k Kind) HealthCheckFilter(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
 	return func(member string) bool {
 		m := c.MemberNamed(member)
-		if member == c.Holder {
-			return member == k.Leads(s, c) && slices.Contains([]string{"primary", "leader", "read-write", "read-only"}, check)
+		if member == c.Primary {
+			return member == k.CurrentPrimary(s, c) && slices.Contains([]string{"primary", "leader", "read-write", "read-only"}, check)
 		}
 		return m != nil && m.Role == "replica" && m.Healthy() && !s.Host(m.Host).Fenced && (check == "replica" || check == "read-only")
 	}

@@ -31,20 +31,20 @@ func TestNobodyBeforeTheProof(t *testing.T) {
 	anew.Acquire = true
 	w.RefusedAs(entry.CodeRefused, api.RuleTaken, anew)
 	w.Must(w.release("job/a", ready)) // of a session that never held it
-	w.decide(cluster.Unknown)
+	w.decide(cluster.OutcomeUnknown)
 	w.asks("job/b", ready, "not confirmed to have stopped yet")
 	w.stands("job", "a", "fence confirm-off a")
 	w.wait(time.Minute)
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.asks("job/b", ready, "holds")
 	w.Says("promoted", "epoch 2")
 }
 
 func TestTheHoldersWordSparesItsHost(t *testing.T) {
-	w := single(t, func(c *cluster.ClusterSpec) { c.Grace = entry.Duration(5 * time.Second) })
+	w := single(t, func(c *cluster.ClusterSpec) { c.GracePeriod = entry.Duration(5 * time.Second) })
 	late := w.release("job/a", ready)
 	w.silent("job/a")
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.stands("job", "a", "grace")
 	w.Must(late)
 	w.asks("job/a", ready, "holds")
@@ -67,30 +67,30 @@ func TestNoPowerOffThatHelpsNobody(t *testing.T) {
 	w := single(t)
 	b := w.said("job/b", ready).Session
 	l, _ := w.State().KV.Lease(b)
-	w.Must(cluster.LeaseCheckpoint{Term: w.Term(), Remaining: []cluster.RemainingTTL{{ID: b, Epoch: l.Epoch, Rest: 2000}}})
+	w.Must(cluster.LeaseCheckpoint{Term: w.Term(), Remaining: []cluster.RemainingTTL{{ID: b, Epoch: l.Epoch, RemainingMS: 2000}}})
 	w.loses("job/a")
 	w.stands("job", "a", "its lease renewal is overdue too")
 	w.silent("job/b")
 	w.asks("job/b", ready, "not confirmed to have stopped yet")
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.stands("job", "a", "to report that it has stopped")
 	w.wait(ttl)
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.stands("job", "", "b can be promoted")
 }
 
 func TestReleaseAfterTheWatchdog(t *testing.T) {
 	self := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
-	defaults := func(c *cluster.ClusterSpec) { c.Unlock = nil }
+	defaults := func(c *cluster.ClusterSpec) { c.AcceptedEvidence = nil }
 	for name, policy := range map[string]func(*cluster.ClusterSpec){"self": self, "defaults, with a device that hangs": defaults} {
 		t.Run(name, func(t *testing.T) {
 			w := single(t, policy)
 			w.silent("job/a")
 			w.wait(5*time.Second - time.Millisecond)
 			w.decide("")
-			release := []cluster.PlanItem{{Kind: cluster.ActionRelease, Grade: host.GradeSelf}}
-			plan := cluster.Plan{Cluster: "job", Parent: w.State().Cluster("job").Version, Epoch: 1, Actions: release}
-			w.Refused(cluster.PlanCmd{Plan: plan}, "has to wait another 1ms")
+			release := []cluster.PlannedAction{{Kind: cluster.ActionRelease, Evidence: host.GradeSelf}}
+			plan := cluster.Decision{Cluster: "job", ClusterVersion: w.State().Cluster("job").Version, Epoch: 1, Actions: release}
+			w.Refused(cluster.DecisionCmd{Decision: plan}, "has to wait another 1ms")
 			w.wait(time.Millisecond)
 			w.decide("")
 			w.Says("released", "self-fenced")
@@ -112,18 +112,18 @@ func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
 	software := lease.MemberReport{Ready: true, Primary: true, Guard: api.GuardSoftware, Within: 4}
 	for _, accepted := range []string{"", "software"} {
 		w := single(t, func(c *cluster.ClusterSpec) {
-			c.Unlock = nil
-			c.Guard = accepted
+			c.AcceptedEvidence = nil
+			c.SelfFencing = accepted
 		})
 		w.renews("job/a", software, api.AdviceServe)
 		w.silent("job/a")
 		w.wait(time.Minute)
-		w.decide(cluster.Unknown)
+		w.decide(cluster.OutcomeUnknown)
 		if accepted == "" {
 			w.asks("job/b", ready, "not confirmed to have stopped yet")
 			continue
 		}
-		if release := w.State().Cluster("job").Release; release == nil || release.Grade != host.GradeAssumed {
+		if release := w.State().Cluster("job").LastRelease; release == nil || release.Evidence != host.GradeAssumed {
 			t.Errorf("the release is %+v, want the grade assumed", release)
 		}
 		w.asks("job/b", ready, "holds")
@@ -144,7 +144,7 @@ func TestWhoHasReceivedMost(t *testing.T) {
 	if r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"}); r.Status != cluster.StatusRefused {
 		t.Errorf("without the override: %+v", r)
 	}
-	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.RuleBehind}})
 	w.asks("db/b", at(11, 0, 1), "holds")
 	if r = w.State().Request(r.ID); r.Status != cluster.StatusDone {
 		t.Errorf("with it: %+v", r)
@@ -182,12 +182,12 @@ func TestAlone(t *testing.T) {
 	w.renews("db/a", writing(10, "", 3), api.AdviceServe)
 	w.loses("db/a")
 	w.stands("db", "a", "a acknowledged writes without a replica")
-	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.RuleBehind}})
 	w.stands("db", "a", "")
 	w.Must(cluster.Approve{Request: r.ID, By: "bob", Reason: "agreed"})
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.wait(ttl)
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.asks("db/b", at(10, 0, 1), "holds")
 }
 
@@ -258,7 +258,7 @@ func TestAfterARestore(t *testing.T) {
 }
 
 func TestPreferredSite(t *testing.T) {
-	w := open(t, spec("one", "ab", func(c *cluster.ClusterSpec) { c.Prefer = "site-a" }), spec("two", "ab", func(c *cluster.ClusterSpec) { c.Prefer = "site-b" }))
+	w := open(t, spec("one", "ab", func(c *cluster.ClusterSpec) { c.PreferredSite = "site-a" }), spec("two", "ab", func(c *cluster.ClusterSpec) { c.PreferredSite = "site-b" }))
 	w.asks("one/b", ready, "a is preferred")
 	w.asks("two/b", ready, "holds")
 	w.wait(ttl)
@@ -287,9 +287,9 @@ func TestKeysAreNotForEtcd(t *testing.T) {
 func TestFaultsOfADeclaration(t *testing.T) {
 	memlog.Faults(t, config(
 		spec("one", "ab", func(c *cluster.ClusterSpec) {
-			c.TTL, c.Fast, c.Prefer, c.Guard, c.Group = entry.Duration(time.Second), "quick", "site-c", "software", "g"
+			c.TTL, c.FastFailover, c.PreferredSite, c.SelfFencing, c.ColocationGroup = entry.Duration(time.Second), "quick", "site-c", "software", "g"
 		}),
-		spec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.Group = 1, "g" }),
+		spec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.ColocationGroup = 1, "g" }),
 		spec("pg", "c", func(c *cluster.ClusterSpec) { c.Kind, c.MaxLag = "patroni", 1 }),
 	), "whole seconds", "quick", "no member", "same hosts", "same fencing policy", "max_lag does not apply", "would also stop the other")
 }

@@ -13,7 +13,7 @@ import (
 // Ways by which a copy that lacks writes might pass for complete, or nobody be granted ever again.
 
 func accept(to string) cluster.Request {
-	return cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: to, Override: []string{cluster.BehindRule}}
+	return cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: to, Override: []string{cluster.RuleBehind}}
 }
 
 func TestAProofFromBeforeARestore(t *testing.T) {

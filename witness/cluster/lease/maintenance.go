@@ -66,7 +66,7 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 	if old.Settings.Pause == m.Enabled {
 		return
 	}
-	c := tx.CopyOf(m.Cluster)
+	c := tx.CopyCluster(m.Cluster)
 	r := edit(c)
 	by, reason := textutil.Short(m.By), textutil.Short(m.Reason)
 	event := entry.Event{Kind: "maintenance", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch}

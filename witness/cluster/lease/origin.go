@@ -116,7 +116,7 @@ func (m *Said) CheckOrigin(s *cluster.Registry, c *cluster.Cluster, now entry.Ti
 func (m *Said) checkNewSession(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
 	err := s.CheckNotOtherHost(c, m.Member, m.Origin.Address)
 	if err == nil {
-		err = s.CheckNotMoved(c, m.Member, Of(c).Copy(m.Member).Origin.Address, m.Origin.Address)
+		err = s.CheckAddressUnchanged(c, m.Member, Of(c).Copy(m.Member).Origin.Address, m.Origin.Address)
 	}
 	if err != nil {
 		err.Code = entry.CodeForbidden // The caller may reach another witness from another address.
@@ -269,7 +269,7 @@ func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
 	if !m.RefusalIsNews(tx.State.Cluster(m.Lease), refusal, tx.State.Now) {
 		return
 	}
-	c := tx.CopyOf(m.Lease)
+	c := tx.CopyCluster(m.Lease)
 	if r := edit(c); refusal.Rule == api.RuleDeferred {
 		r.Reboot = RebootClaimed
 	} else {
@@ -280,7 +280,7 @@ func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
 
 // refuteReboot stores that the release from another boot came from a copy.
 func refuteReboot(tx cluster.Tx, m *Said) {
-	c := tx.CopyOf(m.Lease)
+	c := tx.CopyCluster(m.Lease)
 	edit(c).Reboot = RebootRefuted
 	recordConflict(tx, c, m.Member, message.New("identity.copy-released", "member", m.Member, "cluster", m.Lease))
 	tx.Put(c, true)
@@ -308,7 +308,7 @@ func (c Conflict) IsCurrent(now entry.Time) bool {
 
 // bindSession stores the origin of a session that has just begun, or that needs rebinding.
 func bindSession(tx cluster.Tx, m *Said) {
-	c := tx.CopyOf(m.Lease)
+	c := tx.CopyCluster(m.Lease)
 	own := edit(c).note(m.Member)
 	name := c.Spec.Member(m.Member).Host
 	isOtherMachine := own.Origin.Machine != "" && own.Origin.Machine != m.Origin.Machine
@@ -323,7 +323,7 @@ func bindSession(tx cluster.Tx, m *Said) {
 	own.Origin.Configured = tx.State.SourceOf(name, m.Origin.Address).IsConfigured()
 	if m.holds(c) {
 		Of(c).HolderOrigin = own.Origin
-		c.HolderAddress = own.Origin.Address
+		c.PrimaryAddress = own.Origin.Address
 	}
 	own.SharedCredential = m.SharedCredential
 	tx.Put(c, false)

@@ -51,12 +51,12 @@ func heldFrom(t *testing.T, o lease.Origin) *world {
 	return w
 }
 
-func (w *world) expireHolder() { w.Expire(w.T, w.State().Cluster("job").HolderLease) }
+func (w *world) expireHolder() { w.Expire(w.T, w.State().Cluster("job").PrimaryLease) }
 
 func (w *world) wantPowerOff(want bool) {
 	w.T.Helper()
 	w.decide("")
-	if got := w.State().PoweringOff("a") != nil; got != want {
+	if got := w.State().PendingPowerOff("a") != nil; got != want {
 		w.T.Fatalf("power-off of a: %t, want %t: %s", got, want, w.View().Health("job").Why)
 	}
 }
@@ -189,7 +189,7 @@ func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
 				cfg.Hosts[0].Addresses = addresses
 				w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(newAddress), serving))
 			}
-			must.Equal(t, w.State().Cluster("job").HolderAddress, newAddress)
+			must.Equal(t, w.State().Cluster("job").PrimaryAddress, newAddress)
 			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", originAt(addressA), serving))
 		})
 	}
@@ -227,7 +227,7 @@ func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
 		w := heldFrom(t, originAt(addressA))
 		call := w.acquireFrom("job/a", originAt(addressA), serving)
 		w.expireHolder()
-		w.decide(cluster.Confirmed)
+		w.decide(cluster.OutcomeConfirmed)
 		w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
 		must.Equal(t, w.State().Host("a").Fenced, false)
 
@@ -250,7 +250,7 @@ func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
 func TestASessionFromAfterThePowerOffDoesNotRefuteIt(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
 	w.expireHolder()
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
 	w.wait(5 * time.Second)
 

@@ -20,7 +20,7 @@ func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
 		{ID: "move", Kind: recovery.StepSwitchover, Cluster: "db"},
 	}}}
 	w.Must(witness.Configure{Config: cfg})
-	wish := recovery.Wish{Plan: "p", To: "b", Override: []string{cluster.BehindRule}}
+	wish := recovery.Wish{Plan: "p", To: "b", Override: []string{cluster.RuleBehind}}
 	wish.Who = entry.Attribution{By: "anna", Reason: "test"}
 	e, err := w.View().Recovery(time.Time{}).Compose(wish)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Record is what the witnesses keep of a lease beside its holder: Cluster.Own. It is immutable.
+// Record is what the witnesses keep of a lease beside its holder: Cluster.KindState. It is immutable.
 type Record struct {
 	Copies []Copy `json:"copies,omitempty"` // by member
 	Data   Data   `json:"data,omitzero"`
@@ -82,11 +82,11 @@ type Move struct {
 }
 
 // Of returns the record of a lease.
-func Of(c *cluster.Cluster) *Record { return c.Own.(*Record) }
+func Of(c *cluster.Cluster) *Record { return c.KindState.(*Record) }
 
 // move returns the wish that counts, or nil.
 func move(c *cluster.Cluster) *Move {
-	if m, run := Of(c).Move, c.Current(); m != nil && run != nil && run.Request == m.Request {
+	if m, run := Of(c).Move, c.CurrentTransition(); m != nil && run != nil && run.Request == m.Request {
 		return m
 	}
 	return nil
@@ -113,7 +113,7 @@ func (r *Record) find(member string) (int, bool) {
 // edit gives a copied cluster a record that may be changed; positions are replaced, never written to.
 func edit(c *cluster.Cluster) *Record {
 	r := *Of(c)
-	r.Copies, c.Own = slices.Clone(r.Copies), &r
+	r.Copies, c.KindState = slices.Clone(r.Copies), &r
 	return &r
 }
 

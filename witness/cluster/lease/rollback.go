@@ -23,8 +23,8 @@ func PromoteTimeout(spec *cluster.ClusterSpec) time.Duration {
 func shouldRollBack(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	r := Of(c)
 	former := r.Before
-	isOverdue := !r.Data.Promoted && now.Sub(c.HolderSince) > PromoteTimeout(c.Spec)
-	if !isOverdue || former.Member == c.Holder || former.Final.Sum() == 0 {
+	isOverdue := !r.Data.Promoted && now.Sub(c.PrimarySince) > PromoteTimeout(c.Spec)
+	if !isOverdue || former.Member == c.Primary || former.Final.Sum() == 0 {
 		return false
 	}
 	return unready(s, c, former.Member) == "" && r.Copy(former.Member).Report.Position.Covers(former.Final)
@@ -40,8 +40,8 @@ func (m *Said) acceptedNoWrite(c *cluster.Cluster) bool {
 
 // recordFailure puts a release that was not planned into the history and the events.
 func recordFailure(tx cluster.Tx, m *Said) {
-	c := tx.CopyOf(m.Lease)
-	event := entry.Event{Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch}
+	c := tx.CopyCluster(m.Lease)
+	event := entry.Event{Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch}
 	if Of(c).Data.Promoted {
 		event.Kind = "primary-failed"
 		event.Message = message.New("lease.primary-failed",
@@ -52,10 +52,10 @@ func recordFailure(tx cluster.Tx, m *Said) {
 			"member", m.Member, "cluster", c.Name, "error", m.Report.Failure)
 		tx.FailPromotion(c, event.Message)
 	}
-	if c.Current() == nil {
-		tx.StartRun(c, cluster.Run{Kind: cluster.RunFailover, From: m.Member, Reason: tx.Quoted(m.Report.Failure)})
+	if c.CurrentTransition() == nil {
+		tx.StartTransition(c, cluster.Transition{Kind: cluster.TransitionFailover, From: m.Member, Reason: tx.Quoted(m.Report.Failure)})
 	}
-	tx.Phase(c, event.Kind, event.Message)
+	tx.AddPhase(c, event.Kind, event.Message)
 	tx.Event(event)
 	tx.Put(c, true)
 }

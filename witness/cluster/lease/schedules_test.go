@@ -62,10 +62,10 @@ func TestSchedules(t *testing.T) {
 	memlog.Seeds(t, *seed, *schedules, func(seed uint64) {
 		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]api.Position{"one": {}, "two": {}}}
 		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
-		s.spec.Fencing, s.spec.Group = []string{"", cluster.FencingSelf}[s.IntN(2)], []string{"", "g"}[s.IntN(3)/2]
+		s.spec.Fencing, s.spec.ColocationGroup = []string{"", cluster.FencingSelf}[s.IntN(2)], []string{"", "g"}[s.IntN(3)/2]
 		s.spec.FenceLimit = 1000
 		if s.spec.Fencing == cluster.FencingSelf || seed%2 == 0 {
-			s.spec.Unlock = nil // the default, which accepts the watchdog
+			s.spec.AcceptedEvidence = nil // the default, which accepts the watchdog
 		}
 		two := s.spec
 		two.Name = "two"
@@ -89,7 +89,7 @@ func TestSchedules(t *testing.T) {
 		}
 		for _, name := range []string{"one", "two"} {
 			c := s.State().Cluster(name)
-			if moves += c.Epoch; s.State().Leads(c) == "" && s.spec.Group == "" { // the newest data of a group may be in two places
+			if moves += c.Epoch; s.State().CurrentPrimary(c) == "" && s.spec.ColocationGroup == "" { // the newest data of a group may be in two places
 				t.Errorf("seed %d ends with %s", seed, s.View().Health(name).Why)
 			}
 		}
@@ -110,7 +110,7 @@ func (s *schedule) failsAsForecast(seed uint64) (outcome string) {
 			s.step(false)
 		}
 	}
-	if m := s.servers[s.IntN(len(s.servers))]; m.host != s.State().Cluster("one").HolderHost {
+	if m := s.servers[s.IntN(len(s.servers))]; m.host != s.State().Cluster("one").PrimaryHost {
 		s.down[m.host] = "off"
 		steps(60) // it may hold the other lease: one failure at a time
 	}
@@ -119,7 +119,7 @@ func (s *schedule) failsAsForecast(seed uint64) (outcome string) {
 		s.down[f.Fails] = "off"
 		steps(100)
 		c := s.State().Cluster("one")
-		if (f.Outcome == forecast.Down) != c.Lost() && !strings.Contains(f.Sentence, "one host that has the newest data") || !c.Lost() && !slices.Contains(f.Candidates, c.Holder) {
+		if (f.Outcome == forecast.Down) != c.LacksLivePrimary() && !strings.Contains(f.Sentence, "one host that has the newest data") || !c.LacksLivePrimary() && !slices.Contains(f.Candidates, c.Primary) {
 			s.T.Errorf("seed %d: %s Then %s", seed, f.Sentence, s.View().Health("one").Why)
 		}
 	}
@@ -162,18 +162,18 @@ func (s *schedule) step(hostile bool) {
 	}
 	s.late = slices.DeleteFunc(s.late, func(m lease.Said) bool { return s.IntN(6) == 0 && s.propose(m) })
 	if plan := witness.Decide(s.View()); plan != nil {
-		s.Must(cluster.PlanCmd{Plan: *plan})
+		s.Must(cluster.DecisionCmd{Decision: *plan})
 	}
 	for _, a := range s.State().PendingActions() {
-		outcome := []cluster.Outcome{cluster.Confirmed, cluster.Unknown}[s.IntN(3)/2]
-		if outcome == cluster.Confirmed {
+		outcome := []cluster.Outcome{cluster.OutcomeConfirmed, cluster.OutcomeUnknown}[s.IntN(3)/2]
+		if outcome == cluster.OutcomeConfirmed {
 			s.down[a.Host] = "off"
 		}
-		s.Must(cluster.Finished{Action: a.ID, Outcome: outcome, Grade: host.GradeObserved})
+		s.Must(cluster.ActionResult{Action: a.ID, Outcome: outcome, EvidenceKind: host.GradeObserved})
 	}
 	for _, m := range s.servers {
 		steppedDown := !m.hung && s.Now() >= m.until
-		watchdogFired := s.spec.Unlocks(host.GradeSelf) && s.Now() >= m.until.Add(4*time.Second)
+		watchdogFired := s.spec.AcceptsEvidence(host.GradeSelf) && s.Now() >= m.until.Add(4*time.Second)
 		if s.down[m.host] == "off" || steppedDown || watchdogFired {
 			m.writes, m.spent = false, m.epoch
 		}
@@ -208,7 +208,7 @@ func (s *schedule) write(m *server) {
 		return
 	}
 	for _, o := range s.servers {
-		if o != m && o.writes && (o.who[:3] == m.who[:3] || s.spec.Group != "" && o.host != m.host) {
+		if o != m && o.writes && (o.who[:3] == m.who[:3] || s.spec.ColocationGroup != "" && o.host != m.host) {
 			s.T.Fatalf("%s and %s write", m.who, o.who)
 		}
 	}

@@ -30,12 +30,12 @@ func TestOneProofForAllShards(t *testing.T) {
 	w.loses("two/a")
 	w.stands("two", "a", "a is not fenced, because it also runs the healthy primary of one")
 	w.renews("one/b", ready, api.AdviceFollow)
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.stands("two", "a", "the fence device of a is untested and might control another machine. Host a may") // and one may go on, if it was that of another machine
 	w.wait(ttl)
 	w.decide("")
-	w.Must(cluster.Finished{
-		Action: w.State().PendingActions()[0].ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved,
+	w.Must(cluster.ActionResult{
+		Action: w.State().PendingActions()[0].ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved,
 		Paths: []host.Observation{{Kind: host.SignalFence, Host: "a", Device: "bmc"}, {Kind: host.SignalPower, Host: "a", Device: "bmc", Follows: true}},
 	})
 	w.stands("two", "", "")
@@ -46,7 +46,7 @@ func TestOneProofForAllShards(t *testing.T) {
 func TestShardsShareTheirAttempts(t *testing.T) {
 	w := shards(t)
 	w.silent("one/a", "two/a")
-	w.decide(cluster.Unknown)
+	w.decide(cluster.OutcomeUnknown)
 	if offs, one, two := w.State().Host("a").Offs, w.State().Cluster("one").PendingFence, w.State().Cluster("two").PendingFence; len(offs) != 1 || one.Attempts+two.Attempts != 1 {
 		t.Errorf("%v, %+v, %+v", offs, one, two)
 	}
@@ -77,7 +77,7 @@ func TestNoShardVoidsTheProofOfAnother(t *testing.T) {
 	again := w.said("two/a", ready)
 	again.Acquire = true
 	w.Refused(again, "being powered off")
-	w.decide(cluster.Confirmed)
+	w.decide(cluster.OutcomeConfirmed)
 	w.asks("one/b", ready, "holds")
 }
 
@@ -85,14 +85,14 @@ func TestGroupedWhileTheyRun(t *testing.T) {
 	w := shards(t)
 	w.Must(w.release("two/a", ready))
 	w.asks("two/b", ready, "holds")
-	group := func(c *cluster.ClusterSpec) { c.Group = "web" }
+	group := func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" }
 	w.Must(witness.Configure{Config: config(spec("one", "ab", group), spec("two", "ab", group))})
 	w.renews("one/a", serving, api.AdviceServe)
 	w.renews("two/b", serving, api.AdviceRelease)
 }
 
 func TestAGroupStaysTogether(t *testing.T) {
-	w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "web" })
+	w := shards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
 	w.Must(w.release("one/a", lease.MemberReport{Why: "it has crashed"}))
 	w.asks("one/b", ready, "two is in the same colocation group and has its primary on a")
 	w.renews("two/a", serving, api.AdviceRelease)

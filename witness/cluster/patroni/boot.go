@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-var _ cluster.Booter = Kind{}
+var _ cluster.BootChecker = Kind{}
 
 // CheckStartsReadOnly returns nil unless the cluster is paused. Patroni starts PostgreSQL as a
 // standby when it lacks the leader key, but in maintenance mode it does not demote a primary.

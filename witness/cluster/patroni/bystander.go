@@ -18,16 +18,16 @@ import (
 //
 // Nothing depends on the answer but time: a watch may always be late.
 func Bystander(s *cluster.Registry, c *cluster.Cluster, from netip.Addr) bool {
-	if c.Spec.Kind != Name || len(c.Runs) == 0 {
+	if c.Spec.Kind != Name || len(c.Transitions) == 0 {
 		return false
 	}
-	run := c.Runs[len(c.Runs)-1]
-	if run.Kind != cluster.RunSwitchover || run.State == cluster.RunFailed {
+	run := c.Transitions[len(c.Transitions)-1]
+	if run.Kind != cluster.TransitionSwitchover || run.State == cluster.TransitionFailed {
 		return false
 	}
 	key, report := s.KV.Get(c.Spec.Prefix()+"leader"), s.KV.Get(c.Spec.Prefix()+"members/"+run.To)
 	released := key == nil && c.Epoch == run.Epoch && Of(c).FailoverKey != ""
-	granted := key != nil && c.Epoch == run.Epoch+1 && c.Holder == run.To
+	granted := key != nil && c.Epoch == run.Epoch+1 && c.Primary == run.To
 	if report == nil || !released && !(granted && report.ModRevision < key.CreateRevision) {
 		return false
 	}

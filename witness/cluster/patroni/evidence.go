@@ -17,23 +17,23 @@ import (
 )
 
 // Evidence returns the state of synchronous replication, the watchdog and the lease-expiry assumption.
-func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence {
-	return []cluster.Evidence{syncEvidence(s, c), watchdogEvidence(s, c), assumedEvidence(s, c)}
+func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
+	return []cluster.EvidenceStatus{syncEvidence(s, c), watchdogEvidence(s, c), assumedEvidence(s, c)}
 }
 
 // assumedEvidence is the guarantee that etcd gives: Patroni steps down before its lease expires.
-func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
-	e := cluster.Evidence{Grade: host.GradeAssumed}
+func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
+	e := cluster.EvidenceStatus{Kind: host.GradeAssumed}
 	switch {
-	case c.Spec.OnUnproven != cluster.UnprovenLeaseExpiry:
-		e.Why = "lease expiry alone does not count as evidence that the primary has stopped (`on_unconfirmed_fencing: block`)"
-		e.Fix = []api.Remedy{{Text: "to rely on lease expiry alone, set `on_unconfirmed_fencing: lease-expiry`. " +
+	case c.Spec.OnUnconfirmedFencing != cluster.UnconfirmedLeaseExpiry:
+		e.Reason = "lease expiry alone does not count as evidence that the primary has stopped (`on_unconfirmed_fencing: block`)"
+		e.NextSteps = []api.Remedy{{Text: "to rely on lease expiry alone, set `on_unconfirmed_fencing: lease-expiry`. " +
 			"This risks split-brain if Patroni hangs during a network partition"}}
 	case c.Settings.Pause:
-		e.Why = "in maintenance mode, the primary keeps running without its lease"
+		e.Reason = "in maintenance mode, the primary keeps running without its lease"
 	default:
-		e.Holds = true
-		e.Why = fmt.Sprintf("%s is assumed to step down before its lease expires, which is not verified", c.Holder)
+		e.Available = true
+		e.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires, which is not verified", c.Primary)
 		if c.PendingFence != nil {
 			e.ReadyAt = timedEvidenceAt(s, c, 0)
 		}
@@ -72,9 +72,9 @@ func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Success
 	// A standby looks for failsafe calls when it sees that the leader key is gone. If that is
 	// before the evidence is ready, the primary may be alive and call afterwards, so another TTL
 	// has to pass.
-	readyAt := func(e cluster.Evidence) entry.Time {
+	readyAt := func(e cluster.EvidenceStatus) entry.Time {
 		if Of(c).Failsafe && e.ReadyAt > s.Now {
-			return e.ReadyAt.Add(leaseTTL(s, c.HolderLease))
+			return e.ReadyAt.Add(leaseTTL(s, c.PrimaryLease))
 		}
 		return max(e.ReadyAt, 1)
 	}
@@ -162,6 +162,6 @@ func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []
 	setMember(c, m.Name, next)
 	// The release revoked the member's old lease, so this key cannot be a delayed write from before it.
 	if m.Role == "replica" && m.Lease != 0 {
-		tx.FormerPrimaryStopped(c, m.Host, message.New("cluster.former-primary-demoted"))
+		tx.RecordFormerPrimaryStopped(c, m.Host, message.New("cluster.former-primary-demoted"))
 	}
 }

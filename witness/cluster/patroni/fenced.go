@@ -25,16 +25,16 @@ const fencedTag = "quorate_fenced"
 // maxMarkerSize, in bytes, keeps such a key far below the quota, which the witnesses' writes bypass.
 const maxMarkerSize = 2048
 
-// ProvenOff ends the epoch if the member was the primary, and lets the standbys skip their query to it.
-func (k Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, how cluster.Release) {
-	wasPrimary := c.Holder == member && c.Guarded()
-	isCertain := how.Grade.Proves() && hasOnlyTestedDevices(tx.State, c.HolderHost)
+// OnFenceConfirmed ends the epoch if the member was the primary, and lets the standbys skip their query to it.
+func (k Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, how cluster.Release) {
+	wasPrimary := c.Primary == member && c.ProtectsLeaderKey()
+	isCertain := how.Evidence.Proves() && hasOnlyTestedDevices(tx.State, c.PrimaryHost)
 	// With quorum commit, Patroni queries every member named in /sync, whatever its tags are.
 	if wasPrimary && isCertain && !Of(c).QuorumCommit {
 		// This must precede the deletion of the leader key, which wakes the standbys.
 		markFenced(tx, c, member)
 	}
-	k.Leased.ProvenOff(tx, tx.State.Cluster(c.Name), member, how)
+	k.LeaseBase.OnFenceConfirmed(tx, tx.State.Cluster(c.Name), member, how)
 }
 
 // hasOnlyTestedDevices reports whether every fencing level of a host is tested. Any of them may have
@@ -51,7 +51,7 @@ func hasOnlyTestedDevices(s *cluster.Registry, name string) bool {
 // expect them in every member key.
 func markFenced(tx cluster.Tx, c *cluster.Cluster, member string) {
 	m := c.MemberNamed(member)
-	if m == nil || m.Lease != c.HolderLease {
+	if m == nil || m.Lease != c.PrimaryLease {
 		return
 	}
 	value, err := json.Marshal(map[string]any{

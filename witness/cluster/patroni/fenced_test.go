@@ -20,10 +20,10 @@ func fencePrimary(t *testing.T, deviceIsTested bool) *memlog.Log {
 		l.Must(host.Observe{Witness: "w1", Items: []host.Observation{tested}})
 	}
 	l.Expire(t, 1)
-	l.Must(cluster.PlanCmd{Plan: *witness.Decide(l.View())})
+	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	action := l.State().PendingActions()[0].ID
-	l.Must(cluster.Finished{Action: action, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
-	must.Equal(t, l.Demo().Holder, "", "as the primary")
+	l.Must(cluster.ActionResult{Action: action, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+	must.Equal(t, l.Demo().Primary, "", "as the primary")
 	return l
 }
 

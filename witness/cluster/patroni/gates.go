@@ -21,10 +21,10 @@ func rulePaused(c *cluster.Cluster) (bool, health.Finding) {
 
 // ruleRenewal: is the renewal of the holder's lease late?
 func ruleRenewal(c *cluster.Cluster) (bool, health.Finding) {
-	ok := c.Overdue != nil
-	text := "the lease of " + c.Holder + " was renewed in time"
+	ok := c.OverdueRenewal != nil
+	text := "the lease of " + c.Primary + " was renewed in time"
 	if ok {
-		text = "the lease renewal of " + c.Holder + " is overdue: " + c.Overdue.Detail
+		text = "the lease renewal of " + c.Primary + " is overdue: " + c.OverdueRenewal.Detail
 	}
 	return ok, health.Finding{Rule: "signal.renewal", Verdict: health.YesOrNo(ok), Text: text}
 }
@@ -36,7 +36,7 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 	race := raceOf(s, c)
 	for i := range c.Members {
 		m := &c.Members[i]
-		if m.Name == c.Holder {
+		if m.Name == c.Primary {
 			continue
 		}
 		if why := race.unfit(m); why != "" {
@@ -46,9 +46,9 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 		good = append(good, m.Name)
 	}
 	ok := len(good) > 0
-	text := fmt.Sprintf("%s can take over from %s", strings.Join(good, " and "), c.Holder)
+	text := fmt.Sprintf("%s can take over from %s", strings.Join(good, " and "), c.Primary)
 	if !ok {
-		text = fmt.Sprintf("no replica of %s can take over from %s, so fencing the primary would not help", c.Name, c.Holder)
+		text = fmt.Sprintf("no replica of %s can take over from %s, so fencing the primary would not help", c.Name, c.Primary)
 	}
 	return ok, health.Finding{
 		Rule: "candidate.exists", Verdict: health.YesOrNo(ok), Text: text,
@@ -69,7 +69,7 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster, leaseDead bool) (bool, heal
 	race := raceOf(v.State, c)
 	for i := range c.Members {
 		m := &c.Members[i]
-		if m.Name == c.Holder || race.unfit(m) != "" {
+		if m.Name == c.Primary || race.unfit(m) != "" {
 			continue
 		}
 		silent, _, _ := host.RuleReach(v.Hosts(), m.Host, 0)
@@ -97,7 +97,7 @@ func ruleGrantable(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 	race := raceOf(v.State, c)
 	for i := range c.Members {
 		m := &c.Members[i]
-		if m.Name == c.Holder || race.unfit(m) != "" {
+		if m.Name == c.Primary || race.unfit(m) != "" {
 			continue
 		}
 		why := ungrantable(v, c, m)
@@ -107,34 +107,34 @@ func ruleGrantable(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 				Text: m.Name + " would be allowed to acquire the leader key",
 			}
 		}
-		bad = append(bad, cluster.Ineligible(m.Name, why))
+		bad = append(bad, cluster.FormatIneligible(m.Name, why))
 	}
 	return false, health.Finding{
 		Rule: grantableRule, Verdict: health.No,
 		Text: fmt.Sprintf("no replica could acquire the leader key of %s, so fencing %s would not help. %s", c.Name,
-			c.HolderHost, cluster.IneligibleText(bad)),
+			c.PrimaryHost, cluster.FormatIneligibleList(bad)),
 	}
 }
 
 // ungrantable says what a member would be told who asks for the vacant key with the lease that it has now, or "".
 func ungrantable(v cluster.View, c *cluster.Cluster, m *cluster.Member) string {
 	s := v.State
-	if err := s.MayGrant(c, m.Name); err != nil {
+	if err := s.CheckPromotion(c, m.Name); err != nil {
 		return err.Msg
 	}
-	if !s.OwnRoom([]byte(c.Spec.Prefix()+"leader")) && s.KV.Size() > cluster.SharedRoom {
+	if !s.IsInClusterQuota([]byte(c.Spec.Prefix()+"leader")) && s.KV.Size() > cluster.SharedQuota {
 		return "the witnesses' key-value store is full. Delete keys, or upgrade all witnesses so that each cluster gets its own quota"
 	}
 	lease, ok := s.KV.Lease(m.Lease)
 	if !ok {
 		return ""
 	}
-	if other := s.AlsoLeads(lease, c.Name); other != "" {
+	if other := s.OtherClusterOfLease(lease, c.Name); other != "" {
 		return "its lease is also used for the leader key of " + other + ". Restart Patroni on that member"
 	}
 	// A lease that outlives that of the holder by its whole time is renewed by somebody, whoever asked for it.
 	renewed := c.PendingFence != nil && int64(v.Now.Sub(c.PendingFence.Since)/time.Second) > lease.TTL
-	if !renewed && s.People.ShutOut(lease.Owner, c.Name) {
+	if !renewed && s.AccessChecker.LostKeyAccess(lease.Owner, c.Name) {
 		return fmt.Sprintf("%s no longer has permission to write the keys of the cluster. Check `witnessctl access list`",
 			lease.Owner)
 	}

@@ -14,7 +14,7 @@ import (
 // Health judges a cluster by the state, as if that were the present one.
 func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	switch {
-	case c.Holder == "":
+	case c.Primary == "":
 		return vacantHealth(v, c)
 	case c.PendingFence != nil:
 		return guardHealth(v, c)
@@ -27,15 +27,15 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 
 // vacantHealth is for a cluster that nobody holds.
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
-	if c.Last == "" && c.Epoch == 0 {
+	if c.LastPrimary == "" && c.Epoch == 0 {
 		return health.Of(c.Name, health.CauseNeverHeld,
 			"list the witnesses in Patroni's `etcd3.hosts`, and start Patroni",
 			"%s is configured, but no member has tried to become primary yet", c.Name)
 	}
 	fit, unfit := racers(v, c)
-	since, how := c.Settle, "the witnesses were restored"
-	if c.Release != nil {
-		since, how = c.Release.At, c.Release.Describe().String()
+	since, how := c.SettleUntil, "the witnesses were restored"
+	if c.LastRelease != nil {
+		since, how = c.LastRelease.At, c.LastRelease.Describe().String()
 	}
 	switch {
 	case len(fit) == 0:
@@ -49,13 +49,13 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	return health.Of(c.Name, health.CauseElecting, "",
 		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s. "+
 			"It no longer has that role (%[2]s)",
-		textutil.OrName(c.Last, "unknown"), how, strings.Join(fit, " or "), c.Name)
+		textutil.OrName(c.LastPrimary, "unknown"), how, strings.Join(fit, " or "), c.Name)
 }
 
 // electTime is how long healthy members may take to take over: each looks once a
 // loop_wait, and a lease lasts a ttl.
 func electTime(c *cluster.Cluster) time.Duration {
-	return cluster.RenewalLimit(c.Settings) + time.Duration(min(max(c.Settings.TTL, 30), 3600))*time.Second
+	return cluster.RenewalTimeout(c.Settings) + time.Duration(min(max(c.Settings.TTL, 30), 3600))*time.Second
 }
 
 // tries says whether the holder's host may still be proven off without a person:
@@ -70,29 +70,29 @@ func tries(v cluster.View, c *cluster.Cluster) bool {
 // guardHealth is for a holder whose lease is dead.
 // The rule that decides says whether it goes on by itself (failover) or needs a person (down).
 func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
-	g, ver := c.PendingFence, v.Judge(c.Name)
-	why := ver.Sentence
-	switch ver.Decisive {
+	g, ver := c.PendingFence, v.Evaluate(c.Name)
+	why := ver.Summary
+	switch ver.DecisiveRule {
 	case "fence.pending", "failover.fence", "fence.unconfirmed":
 		if tries(v, c) {
 			if g.Attempts > 0 {
 				why = fmt.Sprintf("fencing of %s is unconfirmed after %s, and another witness will try next. Last error: %s", g.Host,
-					textutil.Count(g.Attempts, "attempt"), g.LastWhy)
+					textutil.Count(g.Attempts, "attempt"), g.LastError)
 			}
 			return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 		}
-		return health.Of(c.Name, health.CauseUnproven, "", "%s. Last error: %s", cluster.UnconfirmedText(c, g.Attempts), g.LastWhy)
+		return health.Of(c.Name, health.CauseUnproven, "", "%s. Last error: %s", cluster.FormatUnconfirmed(c, g.Attempts), g.LastError)
 	case cluster.EvidenceRule(host.GradeSync), cluster.EvidenceRule(host.GradeSelf), cluster.EvidenceRule(host.GradeAssumed),
-		"fence.confirmed", cluster.SettleRule, cluster.RuleReturned:
+		"fence.confirmed", cluster.RuleSettle, cluster.RuleReturned:
 		return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 	case "fence.device":
 		return health.Of(c.Name, health.CauseUnproven, "", "%s", why)
 	case "patroni.managed":
-		if silent, _, _ := host.RuleReach(v.Hosts(), g.Host, 0); v.State.Leads(c) == c.Holder && !silent {
+		if silent, _, _ := host.RuleReach(v.Hosts(), g.Host, 0); v.State.CurrentPrimary(c) == c.Primary && !silent {
 			return health.Of(c.Name, health.CausePaused,
 				"if Patroni is not running on the primary, start it with `systemctl restart patroni`",
 				"%s is in maintenance mode (Patroni is paused). The lease of primary %s has expired. "+
-					"Its PostgreSQL is probably still running, and no replica will be promoted", c.Name, c.Holder)
+					"Its PostgreSQL is probably still running, and no replica will be promoted", c.Name, c.Primary)
 		}
 		return health.Of(c.Name, health.CauseHeld, "", "%s", why)
 	case "candidate.exists", grantableRule, "fence.blast-radius":
@@ -104,36 +104,36 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 // signsOfLoss looks for signs that a holder with a live lease is lost, and for whoever
 // replaces it already.
 func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
-	name := c.HolderHost
-	if a := v.State.PoweringOff(name); a != nil && name != "" {
+	name := c.PrimaryHost
+	if a := v.State.PendingPowerOff(name); a != nil && name != "" {
 		return health.Of(c.Name, health.CauseFencing, "",
-			"%s, the host of primary %s, is being powered off: %s", name, c.Holder, a.Why), true
+			"%s, the host of primary %s, is being powered off: %s", name, c.Primary, a.DecisionReason), true
 	}
 	var signs []string
-	if c.Overdue != nil {
-		signs = append(signs, fmt.Sprintf("its lease renewal is overdue (%s)", c.Overdue.Detail))
+	if c.OverdueRenewal != nil {
+		signs = append(signs, fmt.Sprintf("its lease renewal is overdue (%s)", c.OverdueRenewal.Detail))
 	}
-	if silent, _, _ := host.RuleReach(v.Hosts(), name, c.HolderSince); silent && name != "" {
-		signs = append(signs, strings.Join(v.State.SilentTo(v.Now, name, c.HolderSince), " and ")+" cannot reach "+name)
+	if silent, _, _ := host.RuleReach(v.Hosts(), name, c.PrimarySince); silent && name != "" {
+		signs = append(signs, strings.Join(v.State.SilentTo(v.Now, name, c.PrimarySince), " and ")+" cannot reach "+name)
 	}
 	if lost, _ := host.RuleSession(v.Hosts(), name); lost && name != "" {
 		signs = append(signs, name+" has lost its connections to the witnesses")
 	}
-	m := c.MemberNamed(c.Holder)
-	run := c.Current()
+	m := c.MemberNamed(c.Primary)
+	run := c.CurrentTransition()
 	switch {
-	case run != nil && run.Kind == cluster.RunSwitchover || c.Switching(v.State.Wall):
+	case run != nil && run.Kind == cluster.TransitionSwitchover || c.IsSwitchoverDue(v.State.Wall):
 		to := "another member"
 		if run != nil && run.To != "" {
 			to = run.To
 		}
-		return health.Of(c.Name, health.CauseSwitchover, "", "%s is switching over from %s to %s", c.Name, c.Holder, to), true
+		return health.Of(c.Name, health.CauseSwitchover, "", "%s is switching over from %s to %s", c.Name, c.Primary, to), true
 	case len(signs) > 0:
 		return health.Of(c.Name, health.CauseSilent, "",
-			"primary %s may be down. Its lease is still valid, but %s", c.Holder, strings.Join(signs, ", and ")), true
+			"primary %s may be down. Its lease is still valid, but %s", c.Primary, strings.Join(signs, ", and ")), true
 	case m != nil && !m.Healthy():
 		return health.Of(c.Name, health.CauseUnwell, "check the Patroni log on "+textutil.OrName(m.Host, m.Name),
-			"primary %s reports that PostgreSQL is in the state %q", c.Holder, m.State), true
+			"primary %s reports that PostgreSQL is in the state %q", c.Primary, m.State), true
 	}
 	return health.Health{}, false
 }
@@ -148,13 +148,13 @@ func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
 			"%s is in maintenance mode (Patroni is paused) and does not fail over", c.Name)
 	case !candidate:
 		return health.Of(c.Name, health.CauseNoCandidate, "", "no replica could take over if primary %s failed. %s",
-			c.Holder, whyUnfit(v, c))
-	case !c.Guarded():
+			c.Primary, whyUnfit(v, c))
+	case !c.ProtectsLeaderKey():
 		return health.Of(c.Name, health.CauseUnfenced, "",
 			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
-			c.Holder, c.Name)
+			c.Primary, c.Name)
 	}
-	return v.NextFailure(c)
+	return v.NextFailureHealth(c)
 }
 
 // whyUnfit says why nobody but the holder could take over.
@@ -162,14 +162,14 @@ func whyUnfit(v cluster.View, c *cluster.Cluster) string {
 	var out []string
 	race := raceOf(v.State, c)
 	for _, spec := range c.Spec.Members {
-		if m := c.MemberNamed(spec.Name); spec.Name == c.Holder {
+		if m := c.MemberNamed(spec.Name); spec.Name == c.Primary {
 			continue
 		} else if m == nil {
 			why := textutil.Either(v.State.Host(spec.Host).Fenced, "its host is fenced", "it is not connected to the witnesses")
-			out = append(out, cluster.Ineligible(spec.Name, why))
+			out = append(out, cluster.FormatIneligible(spec.Name, why))
 		} else if why := race.unfit(m); why != "" {
-			out = append(out, cluster.Ineligible(m.Name, why))
+			out = append(out, cluster.FormatIneligible(m.Name, why))
 		}
 	}
-	return cluster.IneligibleText(out)
+	return cluster.FormatIneligibleList(out)
 }

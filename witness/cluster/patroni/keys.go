@@ -19,7 +19,7 @@ import (
 // positions and the settings are read from what Patroni writes anyway.
 func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	if movesAnswers(rest, ev) {
-		tx.AnswersMove(name)
+		tx.MarkDNSChanged(name)
 	}
 	switch rest = textutil.Text([]byte(rest)); {
 	case strings.HasPrefix(rest, "members/"):
@@ -31,7 +31,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	case rest == "initialize" && ev.Type == kv.Delete:
 		bootstraps(tx, name, false)
 	case rest == "config":
-		c := tx.CopyOf(name)
+		c := tx.CopyCluster(name)
 		var parsed settings
 		if ev.Type == kv.Put {
 			parsed = parseSettings(ev.KV.Value)
@@ -43,7 +43,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		clearStaleSync(tx, name)
 	case rest == "failsafe" && Of(tx.State.Cluster(name)).Watchdog != nil:
 		// A primary that missed the answer to this write keeps using its old list.
-		c := tx.CopyOf(name)
+		c := tx.CopyCluster(name)
 		resetWatchdog(c)
 		tx.Put(c, true)
 	case rest == "status" && ev.Type == kv.Put:
@@ -82,7 +82,7 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 
 // setOptime keeps the position before, too: see written.
 func setOptime(tx cluster.Tx, name string, pos int64) {
-	c := tx.CopyOf(name)
+	c := tx.CopyCluster(name)
 	if pos != c.Position {
 		c.PreviousPosition, c.PositionAt = c.Position, tx.State.Now
 	}
@@ -93,7 +93,7 @@ func setOptime(tx cluster.Tx, name string, pos int64) {
 // memberChanged follows a member key.
 // Each member writes its key once a loop, so this is no decision: see cluster.Tx.Put.
 func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
-	c := tx.CopyOf(name)
+	c := tx.CopyCluster(name)
 	members := make([]cluster.Member, 0, len(c.Members)+1)
 	for _, m := range c.Members {
 		if m.Name != member {
@@ -104,7 +104,7 @@ func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
 		m := parseMember(member, ev.KV)
 		if spec := c.Spec.Member(member); spec != nil {
 			m.Host = spec.Host
-			tx.SeenOn(spec.Host, ev.KV.Lease)
+			tx.RecordHostRunning(spec.Host, ev.KV.Lease)
 		}
 		if m.Lease != 0 && isReadOnly(&m) {
 			c.ForgetFenced(member)
@@ -199,23 +199,23 @@ func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
 	}
 	m.Role, m.State, m.APIURL, m.ConnURL = doc.Role, doc.State, doc.APIURL, doc.ConnURL
 	m.Position, m.Timeline, m.Version = doc.Position, doc.Timeline, doc.Version
-	m.NoFail, _ = doc.Tags["nofailover"].(bool)
+	m.NoFailover, _ = doc.Tags["nofailover"].(bool)
 	return m
 }
 
 // failoverKey follows the key by which a switchover is asked of Patroni.
 // That may be patronictl's doing as well as a plan's.
 func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
-	c := tx.CopyOf(name)
+	c := tx.CopyCluster(name)
 	if ev.Type == kv.Put && asksForSwitch(ev.KV.Value) {
 		edit(c).FailoverKey = textutil.Text(ev.KV.Value)
 		tx.Put(c, true)
 		return
 	}
 	edit(c).FailoverKey = ""
-	if run := c.Current(); run != nil && run.Kind == cluster.RunSwitchover && run.From == c.Holder && run.Epoch == c.Epoch {
-		tx.Phase(c, "abandoned", message.New("patroni.switchover-abandoned", "member", c.Holder))
-		tx.EndRun(c, cluster.RunFailed, "")
+	if run := c.CurrentTransition(); run != nil && run.Kind == cluster.TransitionSwitchover && run.From == c.Primary && run.Epoch == c.Epoch {
+		tx.AddPhase(c, "abandoned", message.New("patroni.switchover-abandoned", "member", c.Primary))
+		tx.EndTransition(c, cluster.TransitionFailed, "")
 	}
 	tx.Put(c, true)
 }

@@ -15,7 +15,7 @@ import (
 const Name = "patroni"
 
 // Kind is PostgreSQL under Patroni.
-type Kind struct{ cluster.Leased }
+type Kind struct{ cluster.LeaseBase }
 
 // Name returns [Name].
 func (Kind) Name() string { return Name }
@@ -50,36 +50,36 @@ func (Kind) Commands() []entry.Row[cluster.Tx] {
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.RejectOtherKinds(v, p, c, c.PatroniSpec)
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
-	v.OneOf(p+".fast_failover", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
-	v.OneOf(p+".dns_when_no_primary", c.NoHolder, "", "nodata", "servfail", "last-good")
+	v.OneOf(p+".fast_failover", c.FastFailover, "", cluster.FastFailoverOff, cluster.FastFailoverObserve, cluster.FastFailoverOn)
+	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
 	cluster.ValidateTimedEvidence(v, p, c)
-	if !k.Guarded(c) && c.Fast == cluster.FastOn {
+	if !k.ProtectsLeaderKey(c) && c.FastFailover == cluster.FastFailoverOn {
 		v.Add(p+".fast_failover", "cluster %q cannot use `fast_failover: on` with `fencing: none`. Without fencing, the lease has to expire first", c.Name)
 	}
-	cluster.ValidateUnlock(v, p, c, k.Traits())
-	cluster.ValidateOrders(v, p, c)
+	cluster.ValidateAcceptedEvidence(v, p, c, k.Traits())
+	cluster.ValidateRequestPolicy(v, p, c)
 	cluster.ValidatePrefix(v, p, c)
-	cluster.ValidateMembers(v, p, c, k.Fences(c))
+	cluster.ValidateMembers(v, p, c, k.UsesFenceDevices(c))
 }
 
 // Adopt notes that nobody has led the cluster here yet: see mayArrive.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
-	c.Unheld = true
-	k.Leased.Adopt(tx, c)
+	c.NeverHadPrimary = true
+	k.LeaseBase.Adopt(tx, c)
 	k.PrimaryLeaseChanged(tx, c.Name) // Restarts from before the cluster was configured are not known.
 }
 
 // Restore gives a primary that the state does not know the time to step down: see maySettle.
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
 	old := Of(c)
-	c.Own = &State{Failsafe: old.Failsafe, QuorumCommit: old.QuorumCommit, StaleSyncRevision: old.StaleSyncRevision}
-	if c.Guarded() {
-		c.Settle = tx.State.Now.Add(selfDemotion(c.Settings))
+	c.KindState = &State{Failsafe: old.Failsafe, QuorumCommit: old.QuorumCommit, StaleSyncRevision: old.StaleSyncRevision}
+	if c.ProtectsLeaderKey() {
+		c.SettleUntil = tx.State.Now.Add(selfDemotion(c.Settings))
 	}
 }
 
-// MayGrant refuses a replica while a primary may run that the witnesses have never granted.
-func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+// CheckPromotion refuses a replica while a primary may run that the witnesses have never granted.
+func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	return cmp.Or(mayArrive(s, c, member), maySettle(s, c, member))
 }
 
@@ -98,13 +98,13 @@ func selfDemotion(p cluster.Settings) time.Duration {
 // nothing: PostgreSQL may go on without its Patroni. So each other member has to
 // say itself that it is none, or its host has to be off.
 func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	if c.Settle == 0 {
+	if c.SettleUntil == 0 {
 		return nil
 	}
 	if m := c.MemberNamed(member); m != nil && claimsPrimary(m) {
 		return nil
 	}
-	if s.Now >= c.Settle {
+	if s.Now >= c.SettleUntil {
 		for _, other := range c.Spec.Members {
 			m := c.MemberNamed(other.Name)
 			if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
@@ -115,7 +115,7 @@ func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 		return nil
 	}
 	return entry.Refuse("promotion.restored", message.New("promotion.restored-wait",
-		"cluster", c.Name, "member", member, "wait_seconds", c.Settle.Sub(s.Now).Round(time.Second)))
+		"cluster", c.Name, "member", member, "wait_seconds", c.SettleUntil.Sub(s.Now).Round(time.Second)))
 }
 
 // mayArrive keeps a replica from leading a cluster that is new here, as long as
@@ -125,7 +125,7 @@ func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 // no primary, or its host has to be off. Whoever has not said what it is counts as a
 // replica: Patroni goes on when that one write fails.
 func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	if m := c.MemberNamed(member); !c.Unheld || m != nil && claimsPrimary(m) {
+	if m := c.MemberNamed(member); !c.NeverHadPrimary || m != nil && claimsPrimary(m) {
 		return nil
 	}
 	for _, other := range c.Spec.Members {
@@ -144,11 +144,11 @@ func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 // comes to nothing Patroni deletes the key, and all is as it was before.
 func bootstraps(tx cluster.Tx, name string, begins bool) {
 	c := tx.State.Cluster(name)
-	if c == nil || c.Unheld != begins || !begins && (c.Holder != "" || c.HolderSince != 0) {
+	if c == nil || c.NeverHadPrimary != begins || !begins && (c.Primary != "" || c.PrimarySince != 0) {
 		return
 	}
-	c = tx.CopyOf(name)
-	c.Unheld = !begins
+	c = tx.CopyCluster(name)
+	c.NeverHadPrimary = !begins
 	tx.Put(c, true)
 }
 

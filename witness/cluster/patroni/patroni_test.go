@@ -46,7 +46,7 @@ func TestNameInPauseChangesWithTheSerialOnly(t *testing.T) {
 	for _, step := range []string{"request fence-off h1 override=fence.primary,patroni.managed", "decide", "finished h1 unknown unknown"} {
 		old := sc.State()
 		sc.Run(step)
-		if was, is := old.Leads(old.Cluster("pg")), sc.State().Leads(sc.State().Cluster("pg")); was != is && old.DNSIndex == sc.State().DNSIndex {
+		if was, is := old.CurrentPrimary(old.Cluster("pg")), sc.State().CurrentPrimary(sc.State().Cluster("pg")); was != is && old.DNSIndex == sc.State().DNSIndex {
 			t.Errorf("%s: %q instead of %q, with the same serial", step, is, was)
 		}
 	}
@@ -65,7 +65,7 @@ func TestUndeclaredCluster(t *testing.T) {
 	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
 	l.Says("unconfigured-cluster", "cluster demo is not configured in Quorate, so it has no fencing and no DNS names. Its primary is pg1")
 	l.Says("unconfigured-cluster", "`witnessctl cluster adopt`")
-	if got := l.State().Undeclared(); len(got) != 1 || got[0] != (cluster.Undeclared{Namespace: "service", Scope: "demo", Leader: "pg1"}) {
+	if got := l.State().UnconfiguredClusters(); len(got) != 1 || got[0] != (cluster.UnconfiguredCluster{Namespace: "service", Scope: "demo", Leader: "pg1"}) {
 		t.Errorf("undeclared: %+v", got)
 	}
 
@@ -73,10 +73,10 @@ func TestUndeclaredCluster(t *testing.T) {
 	cfg.Hosts = append(cfg.Hosts, host.Host{Name: "db1", Addresses: []string{"10.1.0.1"}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}})
 	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "demo", Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "pg1", Host: "db1"}}})
 	l.Must(witness.Configure{Config: cfg})
-	if c := l.State().Cluster("demo"); c.Holder != "pg1" || c.Epoch != 1 {
-		t.Errorf("%s holds demo with epoch %d; pg1 led before it was declared", c.Holder, c.Epoch)
+	if c := l.State().Cluster("demo"); c.Primary != "pg1" || c.Epoch != 1 {
+		t.Errorf("%s holds demo with epoch %d; pg1 led before it was declared", c.Primary, c.Epoch)
 	}
-	if got := l.State().Undeclared(); len(got) != 0 {
+	if got := l.State().UnconfiguredClusters(); len(got) != 0 {
 		t.Errorf("still undeclared: %+v", got)
 	}
 	if got, _ := l.State().KeysOf(who); !slices.Equal(got, []string{"/service/demo/"}) {

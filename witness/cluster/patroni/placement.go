@@ -15,7 +15,7 @@ func WatchesFromOtherSite(s *cluster.Registry, c *cluster.Cluster, client netip.
 	if c.Spec.Kind != Name || !isStable(c) {
 		return false
 	}
-	if witnessSite == "" || s.SiteOf(c.HolderHost) != witnessSite {
+	if witnessSite == "" || s.SiteOf(c.PrimaryHost) != witnessSite {
 		return false
 	}
 	name, _ := s.HostByAddress(client.String())
@@ -25,6 +25,6 @@ func WatchesFromOtherSite(s *cluster.Registry, c *cluster.Cluster, client netip.
 
 // isStable reports whether a cluster has a primary, and no failover or switchover is in progress.
 func isStable(c *cluster.Cluster) bool {
-	hasPrimary := c.Holder != "" && c.PendingFence == nil
-	return hasPrimary && Of(c).FailoverKey == "" && c.Current() == nil
+	hasPrimary := c.Primary != "" && c.PendingFence == nil
+	return hasPrimary && Of(c).FailoverKey == "" && c.CurrentTransition() == nil
 }

@@ -8,7 +8,7 @@ import (
 
 // NeedsAPICheck reports whether a witness should find out if the member's REST API responds.
 func NeedsAPICheck(c *cluster.Cluster, m cluster.Member) bool {
-	isStandby := m.Host != "" && m.Name != c.Holder
+	isStandby := m.Host != "" && m.Name != c.Primary
 	return Of(c).QuorumCommit && isStandby && !Of(c).Members[m.Name].APIAnswered
 }
 
@@ -30,7 +30,7 @@ func (Kind) RecordProbe(tx cluster.Tx, c *cluster.Cluster, p cluster.MemberProbe
 }
 
 func recordDetached(c *cluster.Cluster, p cluster.MemberProbe) {
-	former := c.AwaitsSuccessor()
+	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil {
 		return
 	}
@@ -44,7 +44,7 @@ func recordDetached(c *cluster.Cluster, p cluster.MemberProbe) {
 // forgetDetached is needed after a failsafe call, because the standbys follow its sender again and
 // acknowledge its commits (Patroni's ha.py, load_cluster_from_dcs).
 func forgetDetached(c *cluster.Cluster) {
-	former := c.AwaitsSuccessor()
+	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil {
 		return
 	}

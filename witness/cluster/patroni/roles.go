@@ -33,9 +33,9 @@ func raceOf(s *cluster.Registry, c *cluster.Cluster) *race {
 			p.State = "powered off" // it races no more, and nobody hears its vote
 		}
 	}
-	r.p.Leader, r.p.Lost, r.p.Optime = c.Holder, c.PendingFence != nil, c.Written(s.Now)
-	if c.Holder == "" {
-		r.p.Leader, r.p.Lost = c.Last, true
+	r.p.Leader, r.p.Lost, r.p.Optime = c.Primary, c.PendingFence != nil, c.RequiredPosition(s.Now)
+	if c.Primary == "" {
+		r.p.Leader, r.p.Lost = c.LastPrimary, true
 	}
 	return r
 }
@@ -63,7 +63,7 @@ func (r *race) judge(m *cluster.Member, rule func(*eligibility.Member) string) s
 // unwon says whether a race for a cluster may end with no winner, which is then recorded.
 // Nobody races in Patroni's maintenance mode.
 func unwon(s *cluster.Registry, c *cluster.Cluster) bool {
-	return c.Holder == "" && c.Last != "" && c.Release != nil && !c.Settings.Pause
+	return c.Primary == "" && c.LastPrimary != "" && c.LastRelease != nil && !c.Settings.Pause
 }
 
 // racers returns the members that may take over from a holder that is gone, and why the
@@ -78,39 +78,39 @@ func racers(v cluster.View, c *cluster.Cluster) (fit []string, unfit string) {
 	return fit, whyUnfit(v, c)
 }
 
-// Leads returns the member that leads a cluster for its clients, or "". A holder whose lease is dead
+// CurrentPrimary returns the member that leads a cluster for its clients, or "". A holder whose lease is dead
 // is none, except in Patroni's maintenance mode: there it runs on without a lease, and
 // nobody else can get the key, so its name must stay.
-func (Kind) Leads(s *cluster.Registry, c *cluster.Cluster) string {
+func (Kind) CurrentPrimary(s *cluster.Registry, c *cluster.Cluster) string {
 	switch {
-	case c.Holder != "" && c.PendingFence == nil:
-		return c.Holder
+	case c.Primary != "" && c.PendingFence == nil:
+		return c.Primary
 	case !c.Settings.Pause:
-	case c.Holder != "" && !s.Host(c.HolderHost).Fenced:
-		return c.Holder
-	case c.Holder == "" && c.Release != nil && c.Release.Grade == host.GradeUnguarded:
-		if spec := c.Spec.Member(c.Last); spec != nil && !s.Host(spec.Host).Fenced {
-			return c.Last
+	case c.Primary != "" && !s.Host(c.PrimaryHost).Fenced:
+		return c.Primary
+	case c.Primary == "" && c.LastRelease != nil && c.LastRelease.Evidence == host.GradeUnguarded:
+		if spec := c.Spec.Member(c.LastPrimary); spec != nil && !s.Host(spec.Host).Fenced {
+			return c.LastPrimary
 		}
 	}
 	return ""
 }
 
-// Standby is so with Patroni's standby_cluster.
-func (Kind) Standby(s *cluster.Registry, c *cluster.Cluster) bool {
+// IsStandbyCluster is so with Patroni's standby_cluster.
+func (Kind) IsStandbyCluster(s *cluster.Registry, c *cluster.Cluster) bool {
 	return raceOf(s, c).p.Settings.Standby
 }
 
-// Unfit judges by the rules of the Patroni that runs.
-func (Kind) Unfit(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
+// IneligibleReason judges by the rules of the Patroni that runs.
+func (Kind) IneligibleReason(s *cluster.Registry, c *cluster.Cluster, m *cluster.Member) string {
 	return raceOf(s, c).unfit(m)
 }
 
-// Answers says whether Patroni itself would answer a health check of load balancers, such
+// HealthCheckFilter says whether Patroni itself would answer a health check of load balancers, such
 // as "replica" or "read-only", with 200 on a member. One whose host is fenced has no answer.
-func (Kind) Answers(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
+func (Kind) HealthCheckFilter(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
 	r := raceOf(s, c)
-	r.p.Leader = s.Leads(c)
+	r.p.Leader = s.CurrentPrimary(c)
 	r.p.Lost = r.p.Leader == ""
 	return func(member string) bool {
 		m := r.p.Member(member)

@@ -45,7 +45,7 @@ type MemberState struct {
 
 // Of returns the Patroni state of a cluster. It returns the zero value for any other kind.
 func Of(c *cluster.Cluster) State {
-	if s, ok := c.Own.(*State); ok {
+	if s, ok := c.KindState.(*State); ok {
 		return *s
 	}
 	return State{}
@@ -54,7 +54,7 @@ func Of(c *cluster.Cluster) State {
 // edit gives a copied cluster its own State, which the caller may change.
 func edit(c *cluster.Cluster) *State {
 	s := new(Of(c))
-	c.Own = s
+	c.KindState = s
 	return s
 }
 

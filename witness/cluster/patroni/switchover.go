@@ -13,32 +13,32 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Switchover lets a living holder hand over to a member that Patroni would accept.
-func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
-	held := c.Holder != "" && c.PendingFence == nil
-	if !q.Gate(held, health.Finding{Rule: "switchover.primary", Verdict: health.YesOrNo(held), Text: textutil.Either(held, c.Holder+" is the primary of "+c.Name+", and its lease is valid",
+// EvaluateSwitchover lets a living holder hand over to a member that Patroni would accept.
+func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) {
+	held := c.Primary != "" && c.PendingFence == nil
+	if !q.Require(held, health.Finding{Rule: "switchover.primary", Verdict: health.YesOrNo(held), Text: textutil.Either(held, c.Primary+" is the primary of "+c.Name+", and its lease is valid",
 		fmt.Sprintf("cannot switch over %s, because it has no running primary. Run `witnessctl cluster explain %s` to see the state of the failover",
 			c.Name, c.Name))}) {
 		return
 	}
-	if err := q.State.CheckFencedHosts(c, c.Holder); err != nil {
-		q.Plan(err.Rule, err.Msg).Refuse = true
+	if err := q.State.CheckFencedHosts(c, c.Primary); err != nil {
+		q.Decide(err.Rule, err.Msg).Refuse = true
 		return
 	}
-	idle := c.Current() == nil && Of(c).FailoverKey == ""
-	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other failover or switchover of "+c.Name+" is in progress",
+	idle := c.CurrentTransition() == nil && Of(c).FailoverKey == ""
+	if !q.Require(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other failover or switchover of "+c.Name+" is in progress",
 		"another failover or switchover of "+c.Name+" is in progress. Wait until it has finished, and follow it with `witnessctl cluster history "+c.Name+"`")}) ||
-		!q.Gate(rulePaused(c)) || !q.Gate(ruleHandover(q.State, c, q.Request.To)) {
+		!q.Require(rulePaused(c)) || !q.Require(ruleHandover(q.State, c, q.Request.To)) {
 		return
 	}
 	to := q.Request.To
 	if to == "" {
 		to = bestCandidate(q.State, c)
 	}
-	q.Plan("switchover.request",
+	q.Decide("switchover.request",
 		fmt.Sprintf("%s requested a switchover of %s from %s to %s%s",
-			q.Request.By, c.Name, c.Holder, to, message.Comment(q.Request.Reason)),
-		cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
+			q.Request.By, c.Name, c.Primary, to, message.Comment(q.Request.Reason)),
+		cluster.PlannedAction{Kind: cluster.ActionSwitchover, Member: c.Primary, To: to})
 }
 
 // ruleHandover: is there a member to whom the holder can hand over in good order, or can
@@ -48,28 +48,28 @@ func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, hea
 	if to == "" {
 		best := bestCandidate(s, c)
 		if best != "" {
-			return true, health.Finding{Rule: "candidate.exists", Verdict: health.Yes, Text: best + " can take over from " + c.Holder, Inputs: "best=" + best}
+			return true, health.Finding{Rule: "candidate.exists", Verdict: health.Yes, Text: best + " can take over from " + c.Primary, Inputs: "best=" + best}
 		}
 		if ok, f := ruleCandidate(s, c); !ok {
 			f.Text = fmt.Sprintf("no replica of %s can take over from %s. %s",
-				c.Name, c.Holder, whyUnfit(cluster.View{State: s}, c))
+				c.Name, c.Primary, whyUnfit(cluster.View{State: s}, c))
 			return false, f
 		}
 		r := raceOf(s, c)
 		var bad []string
 		for i := range c.Members {
-			if m := &c.Members[i]; m.Name != c.Holder {
-				bad = append(bad, cluster.Ineligible(m.Name, r.unfitNow(m)))
+			if m := &c.Members[i]; m.Name != c.Primary {
+				bad = append(bad, cluster.FormatIneligible(m.Name, r.unfitNow(m)))
 			}
 		}
 		return false, health.Finding{
 			Rule: "candidate.exists", Verdict: health.No,
-			Text: fmt.Sprintf("cannot switch over %[2]s, because no replica can safely take over from %[1]s. %[3]s", c.Holder, c.Name, cluster.IneligibleText(bad)),
+			Text: fmt.Sprintf("cannot switch over %[2]s, because no replica can safely take over from %[1]s. %[3]s", c.Primary, c.Name, cluster.FormatIneligibleList(bad)),
 		}
 	}
 	why := ""
 	switch m := c.MemberNamed(to); {
-	case to == c.Holder:
+	case to == c.Primary:
 		why = "it is already the primary"
 	case m == nil && c.Spec.Member(to) == nil:
 		why = "it is not a member of " + c.Name
@@ -92,7 +92,7 @@ func bestCandidate(s *cluster.Registry, c *cluster.Cluster) string {
 	best, first, least := "", int64(0), int64(0)
 	for i := range c.Members {
 		m := &c.Members[i]
-		if m.Name == c.Holder || r.unfitNow(m) != "" {
+		if m.Name == c.Primary || r.unfitNow(m) != "" {
 			continue
 		}
 		p := r.p.Member(m.Name)

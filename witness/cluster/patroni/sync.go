@@ -48,34 +48,34 @@ func checkSyncSettings(settings eligibility.Settings) error {
 }
 
 // syncEvidence reports whether the primary needs standbys that the witnesses know to commit.
-func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
-	e := cluster.Evidence{Grade: host.GradeSync}
+func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
+	e := cluster.EvidenceStatus{Kind: host.GradeSync}
 	keys := readKeys(s, c, "config", "sync")
 	if err := checkSyncSettings(keys.Settings); err != nil {
-		e.Why = err.Error()
-		e.Lost = c.Expects(host.GradeSync)
-		e.Fix = syncFix(c, keys.Settings)
+		e.Reason = err.Error()
+		e.Lost = c.ExpectsEvidence(host.GradeSync)
+		e.NextSteps = syncFix(c, keys.Settings)
 		return e
 	}
 	key := s.KV.Get(c.Spec.Prefix() + "sync")
 	switch {
 	case c.Settings.Pause:
-		e.Why = "the cluster is in maintenance mode"
-	case keys.Sync.Leader != c.Holder || len(keys.Sync.Standbys) == 0:
-		e.Why = c.Holder + " has no synchronous standby at the moment"
+		e.Reason = "the cluster is in maintenance mode"
+	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
+		e.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
-		e.Why = "the quorum in Patroni's /sync key does not guarantee that a standby has every commit"
+		e.Reason = "the quorum in Patroni's /sync key does not guarantee that a standby has every commit"
 	case key.ModRevision <= Of(c).StaleSyncRevision:
-		e.Why = c.Holder + " has not updated Patroni's /sync key since a restart or a settings change, " +
+		e.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change, " +
 			"so its list of synchronous standbys may be outdated"
 	case !canPromoteAny(s, c, keys.Sync.Standbys):
-		e.Why = "no synchronous standby can be promoted at the moment"
+		e.Reason = "no synchronous standby can be promoted at the moment"
 	default:
-		e.Holds = true
-		e.Why = fmt.Sprintf("%s cannot acknowledge a commit without its synchronous standby (%s)",
-			c.Holder, strings.Join(keys.Sync.Standbys, ", "))
+		e.Available = true
+		e.Reason = fmt.Sprintf("%s cannot acknowledge a commit without its synchronous standby (%s)",
+			c.Primary, strings.Join(keys.Sync.Standbys, ", "))
 		if keys.Sync.Quorum > 0 {
-			e.Unreached = unreachedStandbys(c, keys.Sync.Standbys)
+			e.UnreachedStandbys = unreachedStandbys(c, keys.Sync.Standbys)
 		}
 	}
 	return e
@@ -105,7 +105,7 @@ func syncFix(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
 	}
 	return []api.Remedy{{
 		Text: "enable synchronous replication. Each commit then waits for one round trip to the standby:",
-		On:   c.HolderHost,
+		On:   c.PrimaryHost,
 		Run:  command,
 	}}
 }
@@ -114,7 +114,7 @@ func syncFix(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
 func canPromoteAny(s *cluster.Registry, c *cluster.Cluster, standbys []string) bool {
 	return slices.ContainsFunc(c.Members, func(m cluster.Member) bool {
 		usable := m.Host != "" && !s.Host(m.Host).Fenced
-		return usable && m.Name != c.Holder && isNamed(standbys, m.Name)
+		return usable && m.Name != c.Primary && isNamed(standbys, m.Name)
 	})
 }
 
@@ -152,18 +152,18 @@ func checkSyncSuccessor(former *cluster.FormerPrimary, member string) *entry.Err
 		"member", member, "required", frozen.Quorum+1, "primary", former.Member))
 }
 
-// GuardKey freezes /sync between a release and the next grant, and afterwards keeps a former primary
+// CheckKeyChange freezes /sync between a release and the next grant, and afterwards keeps a former primary
 // from writing it. A former primary that could remove a standby from /sync would stop waiting for it.
-func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error {
+func (Kind) CheckKeyChange(c *cluster.Cluster, key string, value []byte) *entry.Error {
 	if key != "sync" {
 		return nil
 	}
-	if former := c.AwaitsSuccessor(); former != nil {
+	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {
 		return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-frozen", "cluster", c.Name, "member", former.Member))
 	}
 	var written eligibility.Cluster
 	written.Set("sync", value)
-	for _, former := range c.Unfenced {
+	for _, former := range c.FormerPrimaries {
 		if written.Sync.Leader == former.Member {
 			return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-former-primary", "member", former.Member, "cluster", c.Name))
 		}
@@ -182,13 +182,13 @@ func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error 
 func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 	deleteFencedMarkers(tx, tx.State.Cluster(name))
 	c := tx.State.Cluster(name)
-	if !c.Guarded() || !namesStandbys(tx.State, c) {
+	if !c.ProtectsLeaderKey() || !namesStandbys(tx.State, c) {
 		return
 	}
-	primary := c.MemberNamed(c.Holder)
+	primary := c.MemberNamed(c.Primary)
 	keepsSetting := primary != nil && eligibility.ParseVersion(primary.Version)[0] >= 4
 	if !keepsSetting {
-		c = tx.CopyOf(name)
+		c = tx.CopyCluster(name)
 		edit(c).StaleSyncRevision = tx.State.KV.Revision()
 		tx.Put(c, true)
 	}
@@ -198,14 +198,14 @@ func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 // namesStandbys reports whether the /sync key belongs to the current primary and names a standby.
 func namesStandbys(s *cluster.Registry, c *cluster.Cluster) bool {
 	stored := readKeys(s, c, "sync").Sync
-	return stored.Leader == c.Holder && len(stored.Standbys) > 0
+	return stored.Leader == c.Primary && len(stored.Standbys) > 0
 }
 
 // hasRunningPrimary reports whether the current Patroni process on the primary has said that
 // PostgreSQL runs. After a crash, Patroni takes the leader key before it tries to start PostgreSQL.
 func hasRunningPrimary(c *cluster.Cluster) bool {
-	primary := c.MemberNamed(c.Holder)
-	if primary == nil || c.Lost() || primary.Lease != c.HolderLease {
+	primary := c.MemberNamed(c.Primary)
+	if primary == nil || c.LacksLivePrimary() || primary.Lease != c.PrimaryLease {
 		return false
 	}
 	return claimsPrimary(primary) && primary.Healthy()
@@ -223,13 +223,13 @@ func clearStaleSync(tx cluster.Tx, name string) {
 	if key == nil || key.ModRevision > Of(c).StaleSyncRevision {
 		return
 	}
-	if !hasRunningPrimary(c) || !c.Guarded() || !namesStandbys(tx.State, c) {
+	if !hasRunningPrimary(c) || !c.ProtectsLeaderKey() || !namesStandbys(tx.State, c) {
 		return
 	}
-	value, _ := json.Marshal(map[string]any{"leader": c.Holder, "sync_standby": nil}) // These values always encode.
+	value, _ := json.Marshal(map[string]any{"leader": c.Primary, "sync_standby": nil}) // These values always encode.
 	tx.PutKey(c, "sync", value)
 	tx.Event(entry.Event{
-		Kind: "sync-reset", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-		Message: message.New("patroni.sync-reset", "member", c.Holder),
+		Kind: "sync-reset", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
+		Message: message.New("patroni.sync-reset", "member", c.Primary),
 	})
 }

@@ -28,15 +28,15 @@ func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	if s := Of(c); s.FailsafeAt != 0 && s.FailsafeEpoch != c.Epoch {
 		edit(c).FailsafeAt = 0
 	}
-	known, primary := Of(c).Watchdog, Of(c).Members[c.Holder]
-	if !runsWithWatchdog(c, c.MemberNamed(c.Holder)) {
+	known, primary := Of(c).Watchdog, Of(c).Members[c.Primary]
+	if !runsWithWatchdog(c, c.MemberNamed(c.Primary)) {
 		if known != nil {
 			edit(c).Watchdog = nil
 		}
 		return
 	}
-	if known == nil || known.Lease != c.HolderLease || known.Margin != primary.WatchdogMargin {
-		edit(c).Watchdog = &Watchdog{Lease: c.HolderLease, Margin: primary.WatchdogMargin, Index: tx.Entry.Index, Since: tx.State.Now}
+	if known == nil || known.Lease != c.PrimaryLease || known.Margin != primary.WatchdogMargin {
+		edit(c).Watchdog = &Watchdog{Lease: c.PrimaryLease, Margin: primary.WatchdogMargin, Index: tx.Entry.Index, Since: tx.State.Now}
 	}
 	c.ExpectEvidence(host.GradeSelf)
 }
@@ -50,14 +50,14 @@ func runsWithWatchdog(c *cluster.Cluster, primary *cluster.Member) bool {
 	paused := c.Settings.Pause || Of(c).Members[primary.Name].Paused
 	running := claimsPrimary(primary) && primary.Healthy()
 	// A key with another lease was written by another Patroni process.
-	return running && !paused && primary.Lease == c.HolderLease
+	return running && !paused && primary.Lease == c.PrimaryLease
 }
 
 // resetWatchdog makes the watchdog unconfirmed in a copied cluster, after a change that the primary
 // may not have seen. If the primary is already lost, the watchdog cannot be confirmed again.
 func resetWatchdog(c *cluster.Cluster) {
 	edit(c).Watchdog = nil
-	if former := c.AwaitsSuccessor(); former != nil {
+	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {
 		next := *former.Succession
 		next.WatchdogAt = 0
 		c.EditFormerPrimary(former.Host, func(f *cluster.FormerPrimary) { f.Succession = &next })
@@ -80,35 +80,35 @@ func leaseTTL(s *cluster.Registry, id int64) time.Duration {
 }
 
 // watchdogEvidence reports whether the primary's host resets itself if it loses the witnesses.
-func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
-	e := cluster.Evidence{Grade: host.GradeSelf}
-	keys := readKeys(s, c, "config", "failsafe", "members/"+c.Holder)
-	primary := keys.Member(c.Holder)
+func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
+	e := cluster.EvidenceStatus{Kind: host.GradeSelf}
+	keys := readKeys(s, c, "config", "failsafe", "members/"+c.Primary)
+	primary := keys.Member(c.Primary)
 	if primary == nil {
-		e.Why = c.Holder + " has not reported its state to the witnesses yet"
+		e.Reason = c.Primary + " has not reported its state to the witnesses yet"
 		return e
 	}
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
-		e.Why = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Holder, err)
-		e.Lost = c.Expects(host.GradeSelf)
-		e.Fix = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
+		e.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Primary, err)
+		e.Lost = c.ExpectsEvidence(host.GradeSelf)
+		e.NextSteps = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
 			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, then restart Patroni"}}
 		return e
 	}
 	switch {
 	case c.Settings.Pause:
-		e.Why = "Patroni disarms its watchdog while the cluster is paused"
+		e.Reason = "Patroni disarms its watchdog while the cluster is paused"
 	case Of(c).Watchdog == nil || !Of(c).Watchdog.Confirmed:
-		e.Why = fmt.Sprintf("the watchdog of %s is not known to be armed yet. "+
-			"The member's role or watchdog settings changed, and Patroni has not renewed its lease since then", c.Holder)
+		e.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed yet. "+
+			"The member's role or watchdog settings changed, and Patroni has not renewed its lease since then", c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case Of(c).Failsafe && len(keys.Failsafe) < 2:
-		e.Why = "the watchdog may not fire, because failsafe_mode is on and Patroni's /failsafe key lists no standby yet"
+		e.Reason = "the watchdog may not fire, because failsafe_mode is on and Patroni's /failsafe key lists no standby yet"
 	default:
-		ttl := leaseTTL(s, c.HolderLease)
+		ttl := leaseTTL(s, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, Of(c).Watchdog.Margin)
-		e.Holds = true
-		e.Why = fmt.Sprintf("the watchdog of %s resets its host after %s without a lease renewal", c.Holder, timeout)
+		e.Available = true
+		e.Reason = fmt.Sprintf("the watchdog of %s resets its host after %s without a lease renewal", c.Primary, timeout)
 		if c.PendingFence != nil {
 			// Patroni writes /status between the renewal and the feed, which can take retry_timeout.
 			feedDelay := time.Duration(min(cmp.Or(max(keys.Settings.RetryTimeout, 0), 10), 3600)) * time.Second
@@ -131,14 +131,14 @@ func watchdogTimeout(ttl time.Duration, margin int64) time.Duration {
 func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Duration) entry.Time {
 	at := cluster.LeaseEnd(s, c).Add(afterLease)
 	if Of(c).FailsafeAt != 0 {
-		at = max(at, failsafeEnd(c, leaseTTL(s, c.HolderLease)))
+		at = max(at, failsafeEnd(c, leaseTTL(s, c.PrimaryLease)))
 	}
-	return at.Add(min(time.Duration(c.Spec.ReleaseAfter), entry.Forever))
+	return at.Add(min(time.Duration(c.Spec.SelfFencingMargin), entry.Forever))
 }
 
 // failsafeEnd returns when the last failsafe call that a standby may have accepted is one TTL old.
 func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
-	return Of(c).FailsafeAt.Add(cluster.ProbeRefresh).Add(ttl)
+	return Of(c).FailsafeAt.Add(cluster.ProbeRefreshInterval).Add(ttl)
 }
 
 // checkTimedSuccessor refuses a successor before readyAt, and while failsafe_mode may have kept the

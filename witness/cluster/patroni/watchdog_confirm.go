@@ -42,7 +42,7 @@ func (ConfirmWatchdogs) CommandName() string { return "confirm-watchdogs" }
 
 // AwaitsWatchdog reports whether the watchdog of a live primary still has to be confirmed.
 func AwaitsWatchdog(c *cluster.Cluster) bool {
-	return Of(c).Watchdog != nil && !Of(c).Watchdog.Confirmed && !c.Lost()
+	return Of(c).Watchdog != nil && !Of(c).Watchdog.Confirmed && !c.LacksLivePrimary()
 }
 
 // ConfirmsWatchdog reports whether a renewal at the given cluster time confirms the watchdog.
@@ -57,7 +57,7 @@ func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {
 		if c == nil || !AwaitsWatchdog(c) || Of(c).Watchdog.Index != ref.Index {
 			continue
 		}
-		c = tx.CopyOf(c.Name)
+		c = tx.CopyCluster(c.Name)
 		watchdog := *Of(c).Watchdog
 		watchdog.Confirmed = true
 		edit(c).Watchdog = &watchdog

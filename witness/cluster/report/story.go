@@ -14,16 +14,16 @@ type Story struct {
 }
 
 // NewStory joins a run of the named cluster with the events of its time.
-func NewStory(s *cluster.Registry, name string, run *cluster.Run) Story {
+func NewStory(s *cluster.Registry, name string, run *cluster.Transition) Story {
 	out := Story{Run: apiconv.Run(run), Rules: []api.Finding{}, Events: []*api.Event{}}
 	first, last := run.ID, run.ID
 	for _, p := range run.Phases {
-		if first, last = min(first, p.Index), max(last, p.Index); len(p.Rules) > 0 {
-			out.Rules = apiconv.Each(p.Rules, apiconv.Finding)
+		if first, last = min(first, p.Index), max(last, p.Index); len(p.Findings) > 0 {
+			out.Rules = apiconv.Each(p.Findings, apiconv.Finding)
 		}
 	}
 	c := s.Cluster(name)
-	if c != nil && c.Current() == run {
+	if c != nil && c.CurrentTransition() == run {
 		last = s.Index
 	}
 	for _, ev := range s.Events(0) {

@@ -15,13 +15,13 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-func failover() *cluster.Run {
+func failover() *cluster.Transition {
 	start := entry.Time(3 * time.Hour)
 	phase := func(name string, after time.Duration, text string) cluster.Phase {
 		return cluster.Phase{Name: name, At: start.Add(after), Wall: 1_795_000_000_000 + after.Milliseconds(), Text: message.Text(text)}
 	}
-	return &cluster.Run{
-		ID: 42, Kind: cluster.RunFailover, From: "pg1", To: "pg2", Epoch: 7, NewEpoch: 8, State: cluster.RunCompleted,
+	return &cluster.Transition{
+		ID: 42, Kind: cluster.TransitionFailover, From: "pg1", To: "pg2", Epoch: 7, NewEpoch: 8, State: cluster.TransitionCompleted,
 		Phases: []cluster.Phase{
 			phase("lease-lost", 0, "the lease of primary pg1 was revoked for a fast failover"),
 			phase("decided", 0, "db1 is being fenced for a fast failover"),
@@ -33,16 +33,16 @@ func failover() *cluster.Run {
 }
 
 func TestTimeline(t *testing.T) {
-	held := &cluster.Run{ID: 9, Kind: cluster.RunFailover, From: "pg1", Epoch: 1, State: cluster.RunHeld, Phases: []cluster.Phase{
+	held := &cluster.Transition{ID: 9, Kind: cluster.TransitionFailover, From: "pg1", Epoch: 1, State: cluster.TransitionBlocked, Phases: []cluster.Phase{
 		{Name: "lease-lost", At: 0, Wall: 1_795_000_000_000, Text: message.Text("dead")}, {Name: "blocked", At: entry.Time(26 * time.Hour), Text: message.Text("held: nobody looked")},
 	}}
-	dark := &cluster.Run{ID: 10, Kind: cluster.RunInterruption, From: "pg1", To: "pg1", Epoch: 1, NewEpoch: 1, State: cluster.RunCompleted, Blackout: true, Phases: []cluster.Phase{
+	dark := &cluster.Transition{ID: 10, Kind: cluster.TransitionInterruption, From: "pg1", To: "pg1", Epoch: 1, NewEpoch: 1, State: cluster.TransitionCompleted, Blackout: true, Phases: []cluster.Phase{
 		{Name: cluster.PhaseLastWrite, At: 0, Wall: 1_795_000_000_000, Text: message.Text("pg1 accepted writes until this time")}, {Name: cluster.PhaseWritable, At: entry.Time(9 * time.Minute), Text: message.Text("pg1 accepts writes")},
 	}}
 	asked := failover()
-	asked.Kind, asked.By, asked.Reason, asked.State, asked.NewEpoch, asked.Phases = cluster.RunSwitchover, "anna@ops", "new kernel", cluster.RunRunning, 0, nil
+	asked.Kind, asked.By, asked.Reason, asked.State, asked.NewEpoch, asked.Phases = cluster.TransitionSwitchover, "anna@ops", "new kernel", cluster.TransitionRunning, 0, nil
 	for name, tc := range map[string]struct {
-		run     *cluster.Run
+		run     *cluster.Transition
 		cluster string
 	}{
 		"failover": {failover(), "demo"},

@@ -224,11 +224,11 @@ func TestTheWitnessThatCanDoesIt(t *testing.T) {
 		began := time.Now()
 		c.Expire(t, 1)
 		time.Sleep(3 * time.Second)
-		if c.Demo().Holder != "" || machine.done() != "off" {
-			t.Fatalf("after %s: holder %q, orders %q", time.Since(began), c.Demo().Holder, machine.done())
+		if c.Demo().Primary != "" || machine.done() != "off" {
+			t.Fatalf("after %s: holder %q, orders %q", time.Since(began), c.Demo().Primary, machine.done())
 		}
 		for _, a := range n1.State().Actions() {
-			if a.By != "w2" {
+			if a.ExecutedBy != "w2" {
 				t.Errorf("action %+v, want it done by w2", a)
 			}
 		}
@@ -319,7 +319,7 @@ func TestEachOfManyHostsHasItsTurn(t *testing.T) {
 
 // The outcomes and grades of package fencing go into the log as they are.
 func TestSameWords(t *testing.T) {
-	if got, want := fmt.Sprint([]fencing.Outcome{fencing.Confirmed, fencing.Refused, fencing.Unknown}), fmt.Sprint([]cluster.Outcome{cluster.Confirmed, cluster.Refused, cluster.Unknown}); got != want {
+	if got, want := fmt.Sprint([]fencing.Outcome{fencing.Confirmed, fencing.Refused, fencing.Unknown}), fmt.Sprint([]cluster.Outcome{cluster.OutcomeConfirmed, cluster.OutcomeRefused, cluster.OutcomeUnknown}); got != want {
 		t.Errorf("outcomes %s, in the log %s", got, want)
 	}
 	if got := fmt.Sprint([]fencing.Grade{fencing.GradeObservedOff, fencing.GradeFeedsOff, fencing.GradeSelfFenced, fencing.GradeUnknown}); got != fmt.Sprint(byDevices) {

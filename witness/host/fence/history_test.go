@@ -35,7 +35,7 @@ func newPowerLoss(t *testing.T, node *memlog.Node) *powerLoss {
 
 func (p *powerLoss) losePower() { p.bmc.set(func(b *bmc) { b.state = fencing.PowerOff }) }
 
-func (p *powerLoss) fence(t *testing.T) (cluster.Finished, time.Duration) {
+func (p *powerLoss) fence(t *testing.T) (cluster.ActionResult, time.Duration) {
 	began := time.Now()
 	got := powerOff(t, p.fencer, p.node.State())
 	took := time.Since(began)
@@ -80,7 +80,7 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 				spoil(t, p)
 				p.losePower()
 				got, took := p.fence(t)
-				must.Equal(t, got.Outcome, cluster.Confirmed, got.Reason)
+				must.Equal(t, got.Outcome, cluster.OutcomeConfirmed, got.Reason)
 				must.Equal(t, p.bmc.done(), "off")
 				if name == allHold && took >= lookAtLeisure/2 || name != allHold && took < linger {
 					t.Errorf("confirmed after %s: %s", took, got.Reason)
@@ -128,7 +128,7 @@ func TestWaitRunsInParallelWithTheLease(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				must.Equal(t, p.bmc.done(), "", "commands before the end of the lease")
 				got, took := p.fence(t)
-				must.Equal(t, got.Outcome, cluster.Confirmed, got.Reason)
+				must.Equal(t, got.Outcome, cluster.OutcomeConfirmed, got.Reason)
 				must.Equal(t, p.bmc.done(), "off")
 				if want := linger - c.counted + lookAtLeisure; took < want || took > want+time.Second {
 					t.Errorf("confirmed after %s, want %s: %s", took, want, got.Reason)

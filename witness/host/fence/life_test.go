@@ -45,7 +45,7 @@ func (b *bmc) runs() bool {
 	return b.state == fencing.PowerOn || time.Since(b.turned) < 10*time.Millisecond
 }
 
-func powerOff(t *testing.T, f *Fencer, s *witness.State) cluster.Finished {
+func powerOff(t *testing.T, f *Fencer, s *witness.State) cluster.ActionResult {
 	return f.Execute(t.Context(), s, &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h1"}, nil)
 }
 
@@ -64,7 +64,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		if can := c.State().Fencers("h1"); len(can) != 0 {
 			t.Errorf("%v count as able to power it off", can)
 		}
-		if got := powerOff(t, f, c.State()); got.Outcome != cluster.Unknown || !strings.Contains(got.Reason, "h1 still responds to w2") || !strings.Contains(got.Reason, "must control another machine") {
+		if got := powerOff(t, f, c.State()); got.Outcome != cluster.OutcomeUnknown || !strings.Contains(got.Reason, "h1 still responds to w2") || !strings.Contains(got.Reason, "must control another machine") {
 			t.Errorf("a power-off by it: %s, %s", got.Outcome, got.Reason)
 		}
 		h.set(b.runs)
@@ -76,7 +76,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		stop()
 		got := powerOff(t, f, c.State())
 		c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
-		if got.Outcome != cluster.Confirmed || !c.State().Trust("h1", "bmc").Follows {
+		if got.Outcome != cluster.OutcomeConfirmed || !c.State().Trust("h1", "bmc").Follows {
 			t.Errorf("a power-off by the right device: %s, %s, %+v", got.Outcome, got.Reason, got.Paths)
 		}
 	})
@@ -92,7 +92,7 @@ func TestSignsOfLifeCostLittle(t *testing.T) {
 				f.Life.(*body).set(b.runs)
 			}
 			began := time.Now()
-			if got := powerOff(t, f, c.State()); got.Outcome != cluster.Confirmed {
+			if got := powerOff(t, f, c.State()); got.Outcome != cluster.OutcomeConfirmed {
 				t.Fatalf("%s: %s", got.Outcome, got.Reason)
 			}
 			return time.Since(began)
@@ -117,7 +117,7 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 				}}
 				got := powerOff(t, f, c.State())
 				c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
-				if got.Outcome != cluster.Confirmed || len(c.State().Misled("h1")) != 0 || !c.State().Trust("h1", "bmc").Follows {
+				if got.Outcome != cluster.OutcomeConfirmed || len(c.State().Misled("h1")) != 0 || !c.State().Trust("h1", "bmc").Follows {
 					t.Errorf("%s: %s; %+v", got.Outcome, got.Reason, got.Paths)
 				}
 			})
@@ -150,7 +150,7 @@ func TestOneFeedFollows(t *testing.T) {
 					follow += item.Device
 				}
 			}
-			if want := map[bool]cluster.Outcome{false: cluster.Confirmed, true: cluster.Unknown}[goesOn]; got.Outcome != want || (follow == "b") == goesOn {
+			if want := map[bool]cluster.Outcome{false: cluster.OutcomeConfirmed, true: cluster.OutcomeUnknown}[goesOn]; got.Outcome != want || (follow == "b") == goesOn {
 				t.Errorf("the host goes on: %t: %s, %q follows: %s", goesOn, got.Outcome, follow, got.Reason)
 			}
 		}
@@ -188,7 +188,7 @@ func TestWhoCannotLookProvesNothing(t *testing.T) {
 		f := fencer(&bmc{state: fencing.PowerOn})
 		f.Life, f.Short = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
 		got := powerOff(t, f, c.State())
-		if got.Outcome != cluster.Unknown || !strings.Contains(got.Reason, "too many open files") {
+		if got.Outcome != cluster.OutcomeUnknown || !strings.Contains(got.Reason, "too many open files") {
 			t.Errorf("%s: %s", got.Outcome, got.Reason)
 		}
 	})
@@ -220,7 +220,7 @@ func TestOnlyTheRightDeviceOfADistantHostPassesItsTest(t *testing.T) {
 			stop()
 			got := powerOff(t, f, c.State())
 			c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
-			isConfirmed := got.Outcome == cluster.Confirmed
+			isConfirmed := got.Outcome == cluster.OutcomeConfirmed
 			if isConfirmed != isRight || c.State().Trust("h1", "bmc").Follows != isRight {
 				t.Errorf("right device %v: %s, %s, %+v", isRight, got.Outcome, got.Reason, got.Paths)
 			}

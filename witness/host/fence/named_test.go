@@ -12,19 +12,19 @@ import (
 func TestAnotherHostsBMCGetsNoOrder(t *testing.T) {
 	s := &slipped{T: t, c: newCluster(), rack: rackOfBMCs(t, bmcs{at: [3]int{1, 0, 2}, named: true})}
 	s.find()
-	do := func(kind string) cluster.Finished {
+	do := func(kind string) cluster.ActionResult {
 		return s.checker.Fencer.Execute(t.Context(), s.c.State(), &cluster.Action{Kind: kind, Host: "h1"}, nil)
 	}
 	s.cutOff.Store(true)
 	for _, kind := range []string{cluster.ActionFenceOff, cluster.ActionFenceOff, cluster.ActionFenceOn} {
 		got := do(kind)
-		if got.Outcome != cluster.Refused || !strings.Contains(got.Reason, "another host (h2)") || !s.on(1) {
+		if got.Outcome != cluster.OutcomeRefused || !strings.Contains(got.Reason, "another host (h2)") || !s.on(1) {
 			t.Fatalf("%s: %s, h2 is on: %t: %s", kind, got.Outcome, s.on(1), got.Reason)
 		}
 		s.c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
 	}
 	s.checker.Fencer.Reveal = func(string, map[string]string) (map[string]string, error) { return s.declared[1].Settings, nil }
-	if got := do(cluster.ActionFenceOff); got.Outcome != cluster.Confirmed || s.on(0) || !s.on(1) {
+	if got := do(cluster.ActionFenceOff); got.Outcome != cluster.OutcomeConfirmed || s.on(0) || !s.on(1) {
 		t.Errorf("with the cables put right, before the next check: %s: %s", got.Outcome, got.Reason)
 	}
 }

@@ -46,11 +46,11 @@ func (f *Fencer) reach(ctx context.Context) context.Context {
 }
 
 // Execute powers the host of an action off or on, as the state declares it. begin is [fencing.Host.Begin].
-func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.Finished {
+func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult {
 	spec := s.Config.Host(a.Host)
 	if spec == nil {
-		return cluster.Finished{
-			Outcome: cluster.Refused, Grade: host.GradeUnknown,
+		return cluster.ActionResult{
+			Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown,
 			Reason: "host " + a.Host + " is no longer configured",
 		}
 	}
@@ -75,24 +75,24 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	case cluster.ActionFenceOn:
 		res = fencing.On(ctx, h, f.Timing)
 	default:
-		return cluster.Finished{
-			Outcome: cluster.Refused, Grade: host.GradeUnknown,
+		return cluster.ActionResult{
+			Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown,
 			Reason: "this witness does not support the action " + a.Kind,
 		}
 	}
 	if deferral != nil && deferral.reason != "" {
-		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: deferral.reason, Deferred: true}
+		return cluster.ActionResult{Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown, Reason: deferral.reason, Deferred: true}
 	}
 	evidence, err := json.Marshal(res.Evidence)
 	if err != nil {
-		return cluster.Finished{
-			Outcome: cluster.Unknown, Grade: host.GradeUnknown,
+		return cluster.ActionResult{
+			Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown,
 			Reason: fmt.Sprintf("cannot encode the fencing evidence: %v", err),
 		}
 	}
-	out := cluster.Finished{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
+	out := cluster.ActionResult{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
 	if grade := host.Grade(res.Evidence.Grade); slices.Contains(byDevices, grade) {
-		out.Grade = grade
+		out.EvidenceKind = grade
 	}
 	if a.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
 		out.Paths = showed(spec, &h, res.Evidence.Devices)
@@ -176,7 +176,7 @@ func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *host.Host) *
 }
 
 // judge compares a proof with the host's own signs. One that comes after it voids it.
-func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, res *fencing.Result, out *cluster.Finished) {
+func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, res *fencing.Result, out *cluster.ActionResult) {
 	if a.life == nil {
 		return
 	}
@@ -202,7 +202,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 		sign = renewsAfterOff(ctx, a.life, spec.Name, res.Evidence.Since)
 	}
 	if sign == "" && a.short != nil && a.short(began) != "" {
-		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
+		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.GradeUnknown
 		out.Reason = fmt.Sprintf("%s may still be running, although its fence device reports Off. "+
 			"This witness could not verify that the host has stopped responding (%s). Treat the host as running",
 			spec.Name, a.short(began))
@@ -210,7 +210,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	}
 	follows := sign == "" && before.isAlive
 	if sign != "" {
-		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
+		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.GradeUnknown
 		out.Reason = fmt.Sprintf("%s. %s. Treat %s as running", sign, wrong(s.Config, proved), spec.Name)
 	}
 	if sign == "" && !follows {

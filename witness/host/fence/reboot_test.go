@@ -21,7 +21,7 @@ type dying struct {
 	dead          chan struct{}
 }
 
-func (d *dying) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.Finished {
+func (d *dying) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult {
 	if d.before != nil && d.before(a) {
 		close(d.dead)
 		<-ctx.Done()
@@ -80,7 +80,7 @@ func rebootWith(t *testing.T, c *memlog.Node, d dying, assigned bool) {
 	}
 	time.Sleep(5 * time.Minute)
 	for _, r := range c.State().Requests() {
-		if r.Status != cluster.StatusDone || r.Off == "" {
+		if r.Status != cluster.StatusDone || r.PowerOffAction == "" {
 			t.Errorf("%s: the request ended as %+v", mortal, r)
 		}
 	}
@@ -99,7 +99,7 @@ func watchOutlet(t *testing.T, c *memlog.Node, machine *bmc) {
 		if machine.done() == "off on" {
 			proven := false
 			for _, a := range c.State().Actions() {
-				proven = proven || a.Kind == cluster.ActionFenceOff && a.Outcome == cluster.Confirmed
+				proven = proven || a.Kind == cluster.ActionFenceOff && a.Outcome == cluster.OutcomeConfirmed
 			}
 			if !proven {
 				t.Error("the machine was switched on before its off was an entry")

@@ -73,7 +73,7 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 			t.Errorf("after a good test: %+v", c.State().Host("h1").Paths)
 		}
 		time.Sleep(time.Minute)
-		if c.Demo().Holder != "" {
+		if c.Demo().Primary != "" {
 			t.Errorf("the host is not powered off: %+v", c.Demo().PendingFence)
 		}
 	})

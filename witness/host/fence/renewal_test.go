@@ -87,8 +87,8 @@ func TestARenewalAfterAPowerOffVoidsIt(t *testing.T) {
 		runs    bool
 		outcome cluster.Outcome
 	}{
-		{"the wrong device", true, cluster.Unknown},
-		{"the right device", false, cluster.Confirmed},
+		{"the wrong device", true, cluster.OutcomeUnknown},
+		{"the right device", false, cluster.OutcomeConfirmed},
 	} {
 		memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
 			f := fencer(&bmc{state: fencing.PowerOn})

@@ -87,7 +87,7 @@ func (s *slipped) Since(_ context.Context, host string, _ time.Time, _ time.Dura
 
 // find declares the rack, and says how the slip shows while all is well.
 func (s *slipped) find() string {
-	s.c.Patroni(s.T, cluster.FastOn)
+	s.c.Patroni(s.T, cluster.FastFailoverOn)
 	if _, err := s.c.Apply(s.declare(*s.c.State().Config)); err != nil {
 		if !strings.Contains(err.Error(), "are both fenced through") {
 			s.Fatal(err)
@@ -103,7 +103,7 @@ func (s *slipped) find() string {
 	s.checker.check(s.Context(), "h1")
 	s.checker.check(s.Context(), "h3")
 	state := s.c.State()
-	switch unproven, _, _ := state.Unproven("demo"); {
+	switch unproven, _, _ := state.UntestedHosts("demo"); {
 	case len(state.Fencers("h3")) == 0:
 		s.Fatalf("a right device does not count: %+v", state.Host("h3"))
 	case len(state.Misled("h1")) > 0:
@@ -133,7 +133,7 @@ func (s *slipped) fail(cutOff bool) string {
 	if tried := len(maps.Collect(s.c.State().Actions())); tried == 0 || s.c.State().Proven("h1") {
 		s.Errorf("want the wrong device tried, and not proven: %d power-offs, %+v", tried, s.c.State().Trust("h1", "d1"))
 	}
-	return fmt.Sprintf("cut off %t, released %t, neighbour off %t", cutOff, s.c.Demo().Holder == "", !s.on(1))
+	return fmt.Sprintf("cut off %t, released %t, neighbour off %t", cutOff, s.c.Demo().Primary == "", !s.on(1))
 }
 
 // turn is one round of a witness: probe, decide, execute, check.
@@ -154,7 +154,7 @@ func (s *slipped) turn(writes bool) {
 		s.c.Must(s.T, f)
 	}
 	s.checker.check(s.Context(), "h1")
-	if c := s.c.Demo(); c.Holder != "pg1" && writes && s.on(0) {
-		s.Fatalf("pg1 is released and still writes: %+v", c.Release)
+	if c := s.c.Demo(); c.Primary != "pg1" && writes && s.on(0) {
+		s.Fatalf("pg1 is released and still writes: %+v", c.LastRelease)
 	}
 }

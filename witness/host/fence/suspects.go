@@ -106,19 +106,19 @@ func needsWatch(s *witness.State, name string) bool {
 	if s.Host(name).Fenced {
 		return false
 	}
-	for c, member := range s.On(name) {
-		if !c.Kind().Fences(c.Spec) {
+	for c, member := range s.MembersOnHost(name) {
+		if !c.Kind().UsesFenceDevices(c.Spec) {
 			continue
 		}
 		if former := c.FormerPrimaryOn(name); former != nil && former.Attempts == 0 {
-			return s.PoweringOff(name) == nil
+			return s.PendingPowerOff(name) == nil
 		}
-		if c.Holder != member {
+		if c.Primary != member {
 			continue
 		}
-		unreachable := len(s.SilentTo(s.Now, name, c.HolderSince)) > 1
-		if c.PendingFence != nil || c.Overdue != nil || unreachable {
-			return s.PoweringOff(name) == nil
+		unreachable := len(s.SilentTo(s.Now, name, c.PrimarySince)) > 1
+		if c.PendingFence != nil || c.OverdueRenewal != nil || unreachable {
+			return s.PendingPowerOff(name) == nil
 		}
 	}
 	return false

@@ -59,8 +59,8 @@ func (c *Checker) pick(s *witness.State) []string {
 
 // hasMemberInTouch reports whether any member on a host has a session with the witnesses.
 func hasMemberInTouch(s *witness.State, name string) bool {
-	for c, member := range s.On(name) {
-		if c.Kind().Standing(&s.Registry, c, member).InTouch {
+	for c, member := range s.MembersOnHost(name) {
+		if c.Kind().MemberStatus(&s.Registry, c, member).Connected {
 			return true
 		}
 	}

@@ -63,7 +63,7 @@ func services(s *witness.State, spec *host.Host) (out []service, named bool) {
 
 // hasSession reports whether any member on a host is in contact with the witnesses.
 func hasSession(s *witness.State, host string) bool {
-	for c, member := range s.On(host) {
+	for c, member := range s.MembersOnHost(host) {
 		if c.MemberNamed(member) != nil {
 			return true
 		}

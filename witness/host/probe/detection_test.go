@@ -148,7 +148,7 @@ func overWAN(t *testing.T, test func(*testing.T, *wan)) {
 
 var declarations = map[string]func(*testing.T, *memlog.Node){
 	"patroni": func(t *testing.T, l *memlog.Node) {
-		l.Patroni(t, cluster.FastOn)
+		l.Patroni(t, cluster.FastFailoverOn)
 		for name, ip := range map[string]string{"pg1": primaryIP, "pg2": standbyIP} {
 			l.Must(t, memlog.Put("members/"+name, `{"state":"running","api_url":"http://`+ip+`:8008/patroni"}`, 0))
 		}
@@ -297,9 +297,9 @@ func TestFencedRebootIsNoGap(t *testing.T) {
 		afterFencing := reboot(func() {
 			request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "anna", Reason: "a test"}
 			w.log.Must(t, cluster.RequestCmd{Request: request})
-			w.log.Must(t, cluster.PlanCmd{Plan: *witness.Decide(w.log.View())})
+			w.log.Must(t, cluster.DecisionCmd{Decision: *witness.Decide(w.log.View())})
 			action := w.log.State().PendingActions()[0].ID
-			w.log.Must(t, cluster.Finished{Action: action, Executor: "w2", Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+			w.log.Must(t, cluster.ActionResult{Action: action, Executor: "w2", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
 		})
 		if unexplained := reboot(func() {}); afterFencing > detectionBudget || unexplained < 2*detectionBudget {
 			t.Errorf("detection takes %s after a fenced reboot, and %s after an unexplained silence", afterFencing, unexplained)

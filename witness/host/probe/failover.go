@@ -128,18 +128,18 @@ func (w *memberWatch) learn(m *cluster.Member) {
 
 func needsProbes(c *cluster.Cluster) bool {
 	needsCheck := func(m cluster.Member) bool { return patroni.NeedsAPICheck(c, m) }
-	return len(c.Unfenced) > 0 || mayRunInFailsafe(c) || slices.ContainsFunc(c.Members, needsCheck)
+	return len(c.FormerPrimaries) > 0 || mayRunInFailsafe(c) || slices.ContainsFunc(c.Members, needsCheck)
 }
 
 // mayRunInFailsafe reports whether a primary without a lease may be kept running by its standbys.
 func mayRunInFailsafe(c *cluster.Cluster) bool {
-	leaseLost := c.PendingFence != nil || c.AwaitsSuccessor() != nil
-	return patroni.Of(c).Failsafe && (leaseLost || c.Overdue != nil)
+	leaseLost := c.PendingFence != nil || c.FormerPrimaryAwaitingSuccessor() != nil
+	return patroni.Of(c).Failsafe && (leaseLost || c.OverdueRenewal != nil)
 }
 
 // awaitsDetach reports whether the next grant waits for this standby to stop replicating.
 func awaitsDetach(c *cluster.Cluster, member string) bool {
-	former := c.AwaitsSuccessor()
+	former := c.FormerPrimaryAwaitingSuccessor()
 	if former == nil || former.Succession.Quorum == 0 {
 		return false
 	}
@@ -155,7 +155,7 @@ func (w *memberWatch) isAPICheckDue(c *cluster.Cluster, member string) bool {
 func (f *Failover) probeMember(ctx context.Context, name, member string, watch *memberWatch) {
 	s := f.Node.State()
 	c := s.Cluster(name)
-	if c == nil || c.Spec.Member(member) == nil || member == c.Holder {
+	if c == nil || c.Spec.Member(member) == nil || member == c.Primary {
 		return
 	}
 	if watch.epoch != c.Epoch {
@@ -188,7 +188,7 @@ func (f *Failover) probeMember(ctx context.Context, name, member string, watch *
 		}
 	}
 	// The repetition comes one interval early, so that it is never later than ProbeRefresh.
-	repeatedTooSoon := time.Since(watch.reportedAt) < cluster.ProbeRefresh-failoverInterval
+	repeatedTooSoon := time.Since(watch.reportedAt) < cluster.ProbeRefreshInterval-failoverInterval
 	if result.Finding == "" || repeatedTooSoon {
 		return
 	}

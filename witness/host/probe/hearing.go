@@ -42,7 +42,7 @@ func (h *Hearing) TurnedAwayFromHTTP(remote, principal, why string) {
 	s := h.State()
 	ap, _ := netip.ParseAddrPort(remote)
 	host, _ := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
-	for c := range s.On(host) {
+	for c := range s.MembersOnHost(host) {
 		if p := s.Principal(principal); c.Traits().AgentSessions && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: c.Name}).OK) {
 			h.TurnedAway(remote, "", why)
 			return
@@ -127,11 +127,11 @@ func (h *Hearing) excuses(s *witness.State, host string, now time.Time) (turnedA
 		return "", ""
 	}
 	c := s.Cluster(name)
-	turn := now.Add(-cluster.RenewalLimit(c.Settings))
+	turn := now.Add(-cluster.RenewalTimeout(c.Settings))
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	turnedAway = h.lapses[party{host: host}].since(turn)
-	if lease, ok := s.KV.Lease(c.HolderLease); ok && turnedAway == "" && c.HolderHost == host {
+	if lease, ok := s.KV.Lease(c.PrimaryLease); ok && turnedAway == "" && c.PrimaryHost == host {
 		turnedAway = h.lapses[party{principal: lease.Owner}].since(turn)
 	}
 	return turnedAway, h.shortage.since(turn)

@@ -138,12 +138,12 @@ func TestFencedHostThatAnswersIsRunning(t *testing.T) {
 		w.set(func() { w.open = map[string]bool{} })
 		l.after(5*time.Second, host.SignalReach, true, "the host is not reported as unreachable")
 		s := l.State()
-		if c := s.Cluster(s.Placed["h1"].Cluster); c.Holder != "" {
-			l.Expire(t, c.HolderLease)
+		if c := s.Cluster(s.Placed["h1"].Cluster); c.Primary != "" {
+			l.Expire(t, c.PrimaryLease)
 		}
 		confirm := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "a test"}
 		l.Must(t, cluster.RequestCmd{Request: confirm})
-		l.Must(t, cluster.PlanCmd{Plan: *witness.Decide(l.View())})
+		l.Must(t, cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 		if time.Sleep(time.Minute); !l.State().Host("h1").IsOff() {
 			t.Fatal("a silent host does not count as off")
 		}

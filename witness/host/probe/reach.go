@@ -75,7 +75,7 @@ func runsAgent(s *witness.State, host string) bool {
 	return usesAgent(s.Cluster(s.Placed[host].Cluster))
 }
 
-func isFast(s *witness.State, c *cluster.Cluster) bool { return s.FastFailover(c.Spec) }
+func isFast(s *witness.State, c *cluster.Cluster) bool { return s.UsesFastFailover(c.Spec) }
 
 // visitor returns a visit that probes the hosts of one cluster until each has answered or is down.
 func (r *Reporter) visitor() visit {
@@ -98,7 +98,7 @@ func (r *Reporter) visitor() visit {
 					continue
 				}
 				// Without fast failover, only its lease decides about a primary.
-				matters := fast || p.host != c.HolderHost
+				matters := fast || p.host != c.PrimaryHost
 				troubled = troubled || p.fails > 0 && matters
 				switch {
 				case p.fails >= r.Timing.Fall: // the round does not wait for a host that is down
@@ -124,7 +124,7 @@ func (r *Reporter) visitor() visit {
 			}
 			retry.Sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
-		return c.Guarded() && (troubled || c.Overdue != nil || c.PendingFence != nil)
+		return c.ProtectsLeaderKey() && (troubled || c.OverdueRenewal != nil || c.PendingFence != nil)
 	}
 }
 

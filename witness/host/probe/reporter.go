@@ -167,7 +167,7 @@ func (r *Reporter) about(items []host.Observation, s *witness.State, hostName st
 	reach := r.reach[hostName]
 	// Among many troubled clusters the next probe may be far away. An old "down" must not speak against a holder; against a
 	// successor it may, which holds a power-off back.
-	if name, _, ok := s.MemberOn(hostName); ok && reach.down && s.Cluster(name).HolderHost == hostName && now.Sub(reach.at) > host.SignalRefresh+r.Timing.Interval+r.Timing.Timeout {
+	if name, _, ok := s.MemberOn(hostName); ok && reach.down && s.Cluster(name).PrimaryHost == hostName && now.Sub(reach.at) > host.SignalRefresh+r.Timing.Interval+r.Timing.Timeout {
 		reach = finding{}
 	}
 	var turnedAway, deaf string

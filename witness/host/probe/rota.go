@@ -55,16 +55,16 @@ type reason struct {
 }
 
 func reasonOf(s *witness.State, c *cluster.Cluster) reason {
-	r := reason{epoch: max(c.Epoch, 1) - 1, moving: c.SwitchoverRequested() || c.Holder == "" && c.Last != ""}
-	if !c.Guarded() {
+	r := reason{epoch: max(c.Epoch, 1) - 1, moving: c.SwitchoverRequested() || c.Primary == "" && c.LastPrimary != ""}
+	if !c.ProtectsLeaderKey() {
 		return r // no decision can come of a probe
 	}
 	fast := isFast(s, c)
-	if r.late = c.Overdue != nil || c.PendingFence != nil; fast {
+	if r.late = c.OverdueRenewal != nil || c.PendingFence != nil; fast {
 		r.members = len(c.Members) // who could never be reached has to be known before it holds
 	}
 	for _, m := range c.Spec.Members {
-		holds := m.Host == c.HolderHost
+		holds := m.Host == c.PrimaryHost
 		for _, sig := range s.Host(m.Host).Signals {
 			if sig.Down && sig.Kind == host.SignalSession && (fast || !holds) { // else its lease decides
 				r.lost++

@@ -38,7 +38,7 @@ type Writes struct {
 	Dial   func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	client *http.Client
-	news   chan cluster.WritesSeen
+	news   chan cluster.WriteObservation
 }
 
 // Run asks until ctx ends.
@@ -52,7 +52,7 @@ func (w *Writes) Run(ctx context.Context) error {
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, // nothing secret is sent, nothing decided by the answer
 		},
 	}
-	w.news = make(chan cluster.WritesSeen, 1024)
+	w.news = make(chan cluster.WriteObservation, 1024)
 	var reports panics.Jobs
 	defer reports.Wait()
 	reports.Loop(ctx, func() { w.report(ctx) })
@@ -213,7 +213,7 @@ func (r *writer) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context
 // changing says whether the holder changes or is about to.
 func (r *writer) changing(c *cluster.Cluster) bool {
 	t := &r.seen
-	now := c != nil && (c.Current() != nil || c.SwitchoverRequested() || c.Holder != t.member || c.Epoch != t.epoch || t.yes.IsZero() || t.refused > 0)
+	now := c != nil && (c.CurrentTransition() != nil || c.SwitchoverRequested() || c.Primary != t.member || c.Epoch != t.epoch || t.yes.IsZero() || t.refused > 0)
 	switch {
 	case !now:
 		r.hurry = time.Time{}
@@ -226,7 +226,7 @@ func (r *writer) changing(c *cluster.Cluster) bool {
 // look asks the holder once. While nobody holds the cluster it asks the last one,
 // which stops before it gives up its key.
 func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
-	t, member := &r.seen, cmp.Or(c.Holder, c.Last)
+	t, member := &r.seen, cmp.Or(c.Primary, c.LastPrimary)
 	if member != t.member || c.Epoch != t.epoch {
 		if member != t.member && !t.yes.IsZero() && !t.told {
 			if t.ended.IsZero() {
@@ -287,7 +287,7 @@ func (r *writer) checkWritable(ctx context.Context) (sent time.Time, err error) 
 	}
 	s := r.w.Node.State()
 	c := s.Cluster(r.cluster)
-	if c == nil || t.told && s.Leads(c) != t.member {
+	if c == nil || t.told && s.CurrentPrimary(c) != t.member {
 		return sent, errNoLease
 	}
 	return sent, checkSyncStandbys(s, c, t.standbys)
@@ -321,10 +321,10 @@ func (r *writer) refused(sent time.Time, err error) {
 // promotion returns the last moment at which the new holder surely took no writes
 // yet. ok is false if that is not known.
 func (r *writer) promotion(c *cluster.Cluster) (after entry.Time, ok bool) {
-	if len(c.Runs) == 0 {
+	if len(c.Transitions) == 0 {
 		return 0, false
 	}
-	run := c.Runs[len(c.Runs)-1]
+	run := c.Transitions[len(c.Transitions)-1]
 	granted := run.Phase("promoted")
 	if run.NewEpoch != r.seen.epoch || granted == nil || run.Phase(cluster.PhaseWritable) != nil && r.seen.no.IsZero() {
 		return 0, false
@@ -340,9 +340,9 @@ func (r *writer) at(t time.Time) entry.Time { return r.w.Node.ElapsedAt(t) }
 // tell queues what was seen. What nobody takes for so long is of no interest any more.
 func (r *writer) tell(began bool, after entry.Time, before time.Time) {
 	select {
-	case r.w.news <- cluster.WritesSeen{
+	case r.w.news <- cluster.WriteObservation{
 		Witness: r.w.Node.Name(), Cluster: r.cluster, Epoch: r.seen.epoch, Member: r.seen.member,
-		Began: began, After: after, Before: max(r.at(before), after),
+		Started: began, After: after, Before: max(r.at(before), after),
 		Isolated: !began && r.seen.isolated,
 	}:
 	default:

@@ -53,7 +53,7 @@ func (w rigWitness) View() witness.View {
 func withOutageRig(t *testing.T, test func(*outageRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &outageRig{t: t, node: memlog.New("w1", "w2", "w3"), drops: dropsNothing}
-		r.node.Patroni(t, cluster.FastOff)
+		r.node.Patroni(t, cluster.FastFailoverOff)
 		for i := 1; i <= 3; i++ {
 			key := fmt.Sprintf(`{"role":"replica","state":"running","api_url":"http://10.0.0.%d:8008/patroni",`+
 				`"conn_url":"postgres://10.0.0.%[1]d:5432/postgres"}`, i)
@@ -109,9 +109,9 @@ func (r *outageRig) dialer(name string) func(context.Context, string, string) (n
 
 // failOver confirms the power-off of h1, whose lease has ended, and promotes pg2.
 func (r *outageRig) failOver() entry.Time {
-	r.node.Must(r.t, cluster.PlanCmd{Plan: *witness.Decide(r.node.View())})
+	r.node.Must(r.t, cluster.DecisionCmd{Decision: *witness.Decide(r.node.View())})
 	off := r.node.State().PendingActions()[0]
-	r.node.Must(r.t, cluster.Finished{Action: off.ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+	r.node.Must(r.t, cluster.ActionResult{Action: off.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
 	time.Sleep(2100 * time.Millisecond)
 	r.node.Must(r.t, memlog.Put("leader", "pg2", 2))
 	return r.node.View().Now
@@ -121,7 +121,7 @@ func (r *outageRig) failOver() entry.Time {
 func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
 	r.t.Helper()
 	time.Sleep(10 * time.Second)
-	runs := r.node.Demo().Runs
+	runs := r.node.Demo().Transitions
 	if len(runs) == 0 {
 		r.t.Fatal("the history has no outage")
 	}

@@ -24,9 +24,9 @@ import (
 func TestWritesEndAndBegin(t *testing.T) {
 	const takes, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
 	synctest.Test(t, func(t *testing.T) {
-		s, seen := memlog.New(), make(chan cluster.WritesSeen, 9)
+		s, seen := memlog.New(), make(chan cluster.WriteObservation, 9)
 		s.Filter(func(cmd entry.Command) error {
-			if w, ok := cmd.(cluster.WritesSeen); ok {
+			if w, ok := cmd.(cluster.WriteObservation); ok {
 				seen <- w
 			}
 			return nil
@@ -73,7 +73,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 			if len(seen) != 1 {
 				t.Fatalf("%s: it says %d things, want one", what, len(seen))
 			}
-			if w := <-seen; w.Began != began || w.After > at || w.Before < at || w.Before.Sub(w.After) > 600*time.Millisecond {
+			if w := <-seen; w.Started != began || w.After > at || w.Before < at || w.Before.Sub(w.After) > 600*time.Millisecond {
 				t.Errorf("%s at %s: it says %+v", what, at, w)
 			}
 		}

@@ -129,7 +129,7 @@ func TestLessorMarks(t *testing.T) {
 		t.Fatalf("marks %v before 3/8 of the TTL", got)
 	}
 	rests := l.Unrenewed(at(4), s)
-	if len(rests) != 1 || rests[0].ID != 1 || rests[0].Rest != 6000 {
+	if len(rests) != 1 || rests[0].ID != 1 || rests[0].RemainingMS != 6000 {
 		t.Fatalf("marks %v; want lease 1 with 6 s, without the margin", rests)
 	}
 	if got := l.Renew(at(4), s, 1); got.Wait == nil {

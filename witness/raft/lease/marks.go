@@ -48,7 +48,7 @@ func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []cluster.RemainingT
 		}
 		t.marking, t.marked = make(chan struct{}), true
 		t.marks++
-		out = append(out, cluster.RemainingTTL{ID: lease.ID, Epoch: lease.Epoch, Rest: ms})
+		out = append(out, cluster.RemainingTTL{ID: lease.ID, Epoch: lease.Epoch, RemainingMS: ms})
 	}
 	return out
 }

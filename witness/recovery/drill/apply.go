@@ -159,7 +159,7 @@ func (d *Diary) busy() string {
 		return fmt.Sprintf("execution %d of plan %s is still running", open[0].ID, open[0].Plan)
 	}
 	for id, r := range d.clusters.Requests() {
-		if r.Open() {
+		if r.IsOpen() {
 			return fmt.Sprintf("request %d (%s) is still in progress", id, r.Kind)
 		}
 	}

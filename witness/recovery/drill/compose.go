@@ -94,7 +94,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 			"and that can be powered off. The primary's host is never tested",
 			textutil.OrName(spec.Host, "any host of "+spec.Cluster))
 		for _, m := range s.Cluster(spec.Cluster).Spec.Members {
-			if (spec.Host == "" || spec.Host == m.Host) && s.NoSpare(m.Host) == message.None && len(s.Fencers(m.Host)) > 0 {
+			if (spec.Host == "" || spec.Host == m.Host) && s.NotSpareReason(m.Host) == message.None && len(s.Fencers(m.Host)) > 0 {
 				fit = append(fit, m.Host)
 			}
 		}

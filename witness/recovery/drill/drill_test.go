@@ -88,7 +88,7 @@ func TestPause(t *testing.T) {
 	w.play(w.at("move"))
 	w.must(pause(w))
 	w.ends(drill.Failed, "execution timer")
-	must.Equal(t, fmt.Sprint(w.s.Cluster("db").Holder, w.s.Cluster("db").Epoch), "n4", "there and back")
+	must.Equal(t, fmt.Sprint(w.s.Cluster("db").Primary, w.s.Cluster("db").Epoch), "n4", "there and back")
 
 	w = started(t, "lose")
 	must.Equal(t, w.do(pause(w)).Rule, "pause.needed")
@@ -96,10 +96,10 @@ func TestPause(t *testing.T) {
 }
 
 func TestNeverTheHolder(t *testing.T) {
-	planned := func() (*world, cluster.Begin) {
+	planned := func() (*world, cluster.StartAction) {
 		w := started(t, "spare")
 		w.play(func() bool { return len(w.s.PendingActions()) > 0 })
-		return w, cluster.Begin{Action: w.s.PendingActions()[0].ID}
+		return w, cluster.StartAction{Action: w.s.PendingActions()[0].ID}
 	}
 	w, begin := planned()
 	w.handOver("s")
@@ -110,7 +110,7 @@ func TestNeverTheHolder(t *testing.T) {
 	w, begin = planned()
 	w.must(begin)
 	w.handOver("s")
-	must.Equal(t, w.s.Cluster("db").Holder, "", "who is being powered off is granted")
+	must.Equal(t, w.s.Cluster("db").Primary, "", "who is being powered off is granted")
 }
 
 func TestFailures(t *testing.T) {

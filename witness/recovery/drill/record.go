@@ -101,7 +101,7 @@ func (tx Tx) note(c AddNote) {
 	fault(strings.TrimSpace(text) == "" || len(text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("the text must have 1 to %d characters, and the owner at most %d characters", textutil.MaxNote, textutil.MaxNamed))
 	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action item requires an owner (--owner) and a due date (such as --due 2027-03-31)")
 	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action item can have an owner or a due date")
-	switch e, gone := d.book.Execution(n.Of), d.clusters.People.StillThere(n.Who.Principal); {
+	switch e, gone := d.book.Execution(n.Of), d.clusters.AccessChecker.CheckPrincipalExists(n.Who.Principal); {
 	case len(faults) > 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	case gone != nil:

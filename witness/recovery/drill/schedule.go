@@ -140,7 +140,7 @@ func (v View) times(spec *Spec) times {
 	if cl := v.Diary.config.Cluster(spec.Cluster); cl != nil && spec.Kind == FenceTest { // any of its hosts may be the spare by then
 		for _, m := range cl.Members {
 			if spec.Host == "" || spec.Host == m.Host {
-				own = append(own, slices.Collect(v.Diary.clusters.AffectedNames("", m.Host))...)
+				own = append(own, slices.Collect(v.Diary.clusters.AffectedClusterNames("", m.Host))...)
 			}
 		}
 	}

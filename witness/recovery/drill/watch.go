@@ -30,7 +30,7 @@ func (v View) watch() entry.Command {
 	}
 	for _, a := range e.Aims { // the way back would lead to the member that has failed
 		if c := v.Diary.clusters.Cluster(a.Cluster); run.Kind == Switchover && c != nil && c.Traits().SinglePrimary &&
-			slices.ContainsFunc(c.Runs, func(r *cluster.Run) bool { return r.ID > e.ID && r.Kind == cluster.RunFailover }) {
+			slices.ContainsFunc(c.Transitions, func(r *cluster.Transition) bool { return r.ID > e.ID && r.Kind == cluster.TransitionFailover }) {
 			return recovery.Abort{Execution: e.ID, By: Calendar, Reason: "a drill cannot continue during a real failure, and " + c.Name + " has had a failover"}
 		}
 	}
@@ -49,7 +49,7 @@ func (v View) watch() entry.Command {
 		if c := v.Diary.clusters.Cluster(e.Aims[0].Cluster); c != nil && c.Spec.MemberOn(run.Subject) != nil {
 			// Its key may outlive the power-off: only a report of a later life counts.
 			member := c.Spec.MemberOn(run.Subject).Name
-			if standby := v.Standby(c, member); standby.Unfit == "" && c.Kind().Standing(v.Diary.clusters, c, member).Since > e.Step("on").Request {
+			if standby := v.Standby(c, member); standby.Unfit == "" && c.Kind().MemberStatus(v.Diary.clusters, c, member).SinceIndex > e.Step("on").Request {
 				return end(s, true, "%s has rejoined as a replica", member)
 			}
 		}
@@ -102,8 +102,8 @@ func (v View) failure(run *Run, e *recovery.Execution) string {
 		if h := v.Health(name); h.Word.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {
 			return fmt.Sprintf("the health status of %s became %s: %s", name, h.Word, h.Why)
 		}
-		if c.Traits().SinglePrimary && c.HolderSince > run.Since {
-			return fmt.Sprintf("the primary of %s changed to %s", name, c.Holder)
+		if c.Traits().SinglePrimary && c.PrimarySince > run.Since {
+			return fmt.Sprintf("the primary of %s changed to %s", name, c.Primary)
 		}
 	}
 	return ""

@@ -114,19 +114,19 @@ func (w *world) turn(d time.Duration) {
 		}
 	}
 	for _, a := range w.s.PendingActions() {
-		if w.do(cluster.Begin{Action: a.ID}) != nil {
+		if w.do(cluster.StartAction{Action: a.ID}) != nil {
 			continue
 		}
-		if a.Kind == cluster.ActionFenceOff && a.Request != 0 && w.s.Cluster("db").Holder == a.Host {
+		if a.Kind == cluster.ActionFenceOff && a.Request != 0 && w.s.Cluster("db").Primary == a.Host {
 			w.t.Fatal(w.now, "a drill powers the holder off")
 		}
-		if w.must(cluster.Finished{Action: a.ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved}); a.Kind == cluster.ActionFenceOff {
+		if w.must(cluster.ActionResult{Action: a.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved}); a.Kind == cluster.ActionFenceOff {
 			w.stop(a.Host)
 		}
 	}
-	if v, _ := w.view(); w.s.Busy() {
+	if v, _ := w.view(); w.s.HasPendingWork() {
 		if p := witness.Decide(v); p != nil {
-			w.must(cluster.PlanCmd{Plan: *p})
+			w.must(cluster.DecisionCmd{Decision: *p})
 		}
 	}
 	w.patroni()
@@ -171,18 +171,18 @@ func (w *world) report(member, role string) {
 func (w *world) patroni() {
 	for _, m := range []string{"n", "s"} {
 		c := w.s.Cluster("db")
-		if w.leases[m] == 0 && w.down != m && !w.s.Host(m).Fenced && c.Holder != m {
+		if w.leases[m] == 0 && w.down != m && !w.s.Host(m).Fenced && c.Primary != m {
 			w.leases[m] = int64(w.s.Index)
 			w.must(cluster.LeaseGrant{ID: w.leases[m], TTL: 30})
 			w.report(m, "replica")
 		}
-		if c.Holder == "" && w.leases[m] != 0 && w.do(memlog.Create(keys+"leader", m, w.leases[m])) == nil {
+		if c.Primary == "" && w.leases[m] != 0 && w.do(memlog.Create(keys+"leader", m, w.leases[m])) == nil {
 			w.report(m, "primary")
 		}
 	}
 	var wish struct{ Member string }
 	if c := w.s.Cluster("db"); patroni.Of(c).FailoverKey != "" && !w.deaf && json.Unmarshal([]byte(patroni.Of(c).FailoverKey), &wish) == nil {
-		if w.leases[wish.Member] != 0 && !c.Lost() {
+		if w.leases[wish.Member] != 0 && !c.LacksLivePrimary() {
 			w.handOver(wish.Member)
 		}
 		w.must(memlog.Write(keys+"failover", "{}", 0))
@@ -191,7 +191,7 @@ func (w *world) patroni() {
 
 // handOver is a switchover of Patroni's, whoever has asked for it.
 func (w *world) handOver(to string) {
-	key, from := []byte(keys+"leader"), w.s.Cluster("db").Holder
+	key, from := []byte(keys+"leader"), w.s.Cluster("db").Primary
 	w.must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(from)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
 	if w.report(from, "replica"); w.do(memlog.Create(string(key), to, w.leases[to])) == nil {
 		w.report(to, "primary")

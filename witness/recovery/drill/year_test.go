@@ -135,7 +135,7 @@ func TestAYear(t *testing.T) {
 		w.see = j.see
 		for mend := w.now; w.now.Year() == 2027; {
 			step, odds := time.Duration(1+r.IntN(1200))*time.Second, 6000
-			if w.s.Drills.Running != nil || w.s.Busy() {
+			if w.s.Drills.Running != nil || w.s.HasPendingWork() {
 				step, odds = 5*time.Second, 1500
 			}
 			if w.now.After(mend) {
@@ -146,7 +146,7 @@ func TestAYear(t *testing.T) {
 			}
 			w.turn(step)
 			for _, m := range []string{"n", "s"} { // a person tidies up after a failover
-				if w.s.Host(m).Fenced && w.s.Drills.Running == nil && !w.s.Busy() {
+				if w.s.Host(m).Fenced && w.s.Drills.Running == nil && !w.s.HasPendingWork() {
 					w.must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: m, By: "anna", Reason: "mended"}})
 				}
 			}
@@ -171,8 +171,8 @@ func TestAYear(t *testing.T) {
 // mishap lets something happen at a few throws, and says whether that lasts.
 func (j *judge) mishap(r *rand.Rand, throw int) (lasts bool) {
 	c := j.s.Cluster("db")
-	spare := map[string]string{"n": "s", "s": "n"}[c.Holder]
-	whole := j.leases[spare] != 0 && !c.Lost()
+	spare := map[string]string{"n": "s", "s": "n"}[c.Primary]
+	whole := j.leases[spare] != 0 && !c.LacksLivePrimary()
 	switch throw {
 	case 0, 1, 2:
 		j.leaderless(time.Duration(1+r.IntN(10)) * time.Second)
@@ -194,7 +194,7 @@ func (j *judge) mishap(r *rand.Rand, throw int) (lasts bool) {
 	case 10:
 		if whole {
 			j.count["failover"]++
-			j.stop(c.Holder)
+			j.stop(c.Primary)
 		}
 	case 11:
 		if whole {

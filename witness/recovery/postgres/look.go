@@ -133,8 +133,8 @@ func (s *sessions) survey(ctx context.Context) *survey {
 		return &survey{}
 	}
 	v := &survey{epoch: c.Epoch}
-	if c.Holder != "" {
-		now := s.look(ctx, c.Holder)
+	if c.Primary != "" {
+		now := s.look(ctx, c.Primary)
 		if v.alive, v.trouble = now.Err == nil && !now.Standby, now.Err; v.alive {
 			s.remember(c.Epoch, now)
 		}
@@ -142,7 +142,7 @@ func (s *sessions) survey(ctx context.Context) *survey {
 	v.primary = s.primary(c.Epoch)
 	var group panics.Group
 	for _, m := range c.Spec.Members {
-		if m.Name != c.Holder && (c.Holder != "" || m.Name != c.Last) {
+		if m.Name != c.Primary && (c.Primary != "" || m.Name != c.LastPrimary) {
 			standby := &server{}
 			v.others = append(v.others, standby)
 			group.Go(func() { *standby = *s.look(ctx, m.Name) })

@@ -91,7 +91,7 @@ func (c *Client) every() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := s.Executing(c.Cluster); e != nil && !e.Aftercare() || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
-		(c.trouble != nil || cl != nil && (cl.Lost() || cl.Current() != nil || cl.Overdue != nil || !cl.TakesWrites())) {
+		(c.trouble != nil || cl != nil && (cl.LacksLivePrimary() || cl.CurrentTransition() != nil || cl.OverdueRenewal != nil || !cl.AcceptsWrites())) {
 		return Fast
 	}
 	return c.Interval
@@ -216,13 +216,13 @@ func (c *Client) Addresses() (out []string) {
 	} else if cl == nil {
 		return nil
 	}
-	hosts, _ := s.HolderAddresses(c.Cluster)
+	hosts, _ := s.PrimaryAddresses(c.Cluster)
 	if name := c.name(); name != "" && c.Names != nil {
 		hosts = c.Names.Addresses(name)
 	}
 	for _, host := range hosts {
 		i := slices.IndexFunc(cl.Spec.Members, func(m cluster.MemberSpec) bool {
-			return slices.Contains(s.HostAddresses(m.Host), host) && (m.Name == cl.Holder || m.Host != cl.HolderHost)
+			return slices.Contains(s.HostAddresses(m.Host), host) && (m.Name == cl.Primary || m.Host != cl.PrimaryHost)
 		})
 		out = append(out, net.JoinHostPort(host, c.port(cl, &cl.Spec.Members[max(i, 0)])))
 	}

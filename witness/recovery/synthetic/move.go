@@ -19,10 +19,10 @@ import (
 type Move struct {
 	Execution *recovery.Execution
 	Aim       recovery.Aim
-	Step      *recovery.Step // nil if the witnesses moved it by themselves, or nobody has
-	Run       *cluster.Run   // nil if the epoch has not changed
-	Epoch     uint64         // before
-	From      string         // the holder before
+	Step      *recovery.Step      // nil if the witnesses moved it by themselves, or nobody has
+	Run       *cluster.Transition // nil if the epoch has not changed
+	Epoch     uint64              // before
+	From      string              // the holder before
 
 	begun, over entry.Time // see from and until of Measure
 }
@@ -55,7 +55,7 @@ func MoveOf(s *witness.State, w recovery.Work, name string) Move {
 	if c == nil {
 		return m
 	}
-	for _, r := range c.Runs {
+	for _, r := range c.Transitions {
 		if granted := r.Phase("promoted"); r.Epoch == m.Epoch && r.NewEpoch > r.Epoch && granted != nil {
 			m.Run, m.begun, m.over = r, min(m.begun, granted.At.Add(-clockError)), max(m.over, granted.At)
 		}

@@ -63,8 +63,8 @@ func checkMembers(cfg *witness.Config) []host.Fault {
 		c := &cfg.Clusters[i]
 		view := dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone, NoService: witness.AllKinds.Prefix(c) == ""}
 		for _, m := range c.Members {
-			if len(m.Data) > 0 {
-				view.Members = append(view.Members, dnsfailover.Target{Name: m.Name, Data: m.Data})
+			if len(m.DNSRecords) > 0 {
+				view.Members = append(view.Members, dnsfailover.Target{Name: m.Name, Data: m.DNSRecords})
 			}
 		}
 		if len(view.Members) == 0 {

@@ -18,7 +18,7 @@ func TestNamesFollowTheVote(t *testing.T) {
 	spec := &cfg.Clusters[0]
 	spec.Kind = corosync.Name
 	for i := range spec.Members {
-		spec.Members[i].Node = uint32(i + 1)
+		spec.Members[i].NodeID = uint32(i + 1)
 	}
 	st := memlog.New()
 	st.Must(t, witness.Configure{Config: cfg})

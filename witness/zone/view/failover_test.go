@@ -54,9 +54,9 @@ func TestNamesFollowTheState(t *testing.T) {
 	if plan == nil || len(plan.Actions) != 1 {
 		t.Fatalf("no power-off is decided: %+v", witness.Evaluate(view, "demo"))
 	}
-	st.Must(t, cluster.PlanCmd{Plan: *plan})
+	st.Must(t, cluster.DecisionCmd{Decision: *plan})
 	action := st.State().PendingActions()[0].ID
-	st.Must(t, cluster.Finished{Action: action, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+	st.Must(t, cluster.ActionResult{Action: action, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
 	has("fenced", "no \t10.0.1.1\n", "no "+primary("10.0.1.2"))
 
 	st.Must(t, memlog.Put("leader", "pg2", 2))

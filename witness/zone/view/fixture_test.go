@@ -32,7 +32,7 @@ func newFixture(t testing.TB, cfg witness.Config) *fixture {
 func (f *fixture) confirmOff(host string) {
 	f.T.Helper()
 	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: host, By: "anna", Reason: "test"}})
-	f.Must(cluster.PlanCmd{Plan: *witness.Decide(witness.View{State: f.State()})})
+	f.Must(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: f.State()})})
 }
 
 func (f *fixture) view() *dnsfailover.View { return must.Get(f.builder.View(f.State()))(f.T) }

@@ -12,7 +12,7 @@ import (
 
 // follower tells an editor what changes from state to state, for as long as one configuration lasts.
 type follower struct {
-	last   cluster.AnswerMark
+	last   cluster.DNSCheckpoint
 	editor *dnsfailover.Editor
 	names  []string // of the editor's clusters, ascending
 	off    []netip.Addr
@@ -21,7 +21,7 @@ type follower struct {
 }
 
 func newFollower(s *witness.State, zones []dnsfailover.ZoneSpec) *follower {
-	f := &follower{last: s.AnswerMark(), off: s.OffAddresses()}
+	f := &follower{last: s.DNSCheckpoint(), off: s.OffAddresses()}
 	var clusters []dnsfailover.ClusterView
 	for name, c := range s.Clusters() {
 		if c.Spec.Zone != "" {
@@ -35,7 +35,7 @@ func newFollower(s *witness.State, zones []dnsfailover.ZoneSpec) *follower {
 
 // follow goes on to another state, and returns false if that needs a new follower.
 func (f *follower) follow(s *witness.State) bool {
-	clusters, hosts, all := s.ChangedAnswers(f.last)
+	clusters, hosts, all := s.DNSChangesSince(f.last)
 	if all {
 		return false
 	}
@@ -57,7 +57,7 @@ func (f *follower) follow(s *witness.State) bool {
 		}
 	}
 	f.followPools(s)
-	f.last = s.AnswerMark()
+	f.last = s.DNSCheckpoint()
 	return true
 }
 

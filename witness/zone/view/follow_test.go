@@ -24,7 +24,7 @@ import (
 func TestNoChangeGoesUntold(t *testing.T) {
 	changes := 0
 	check := func(prev, next *witness.State) {
-		told, _, all := next.ChangedAnswers(prev.AnswerMark())
+		told, _, all := next.DNSChangesSince(prev.DNSCheckpoint())
 		for name, c := range next.Clusters() {
 			if all || t.Failed() {
 				return
@@ -77,7 +77,7 @@ func newFleet(t testing.TB, n int) *fleet {
 		}
 		f.put(i, "leader", "pg0")
 	}
-	if c := f.s.Cluster(fmt.Sprint("c", n-1)); c == nil || c.Holder != "pg0" {
+	if c := f.s.Cluster(fmt.Sprint("c", n-1)); c == nil || c.Primary != "pg0" {
 		t.Fatalf("the last cluster is %+v", c)
 	}
 	return f
@@ -95,7 +95,7 @@ func (f *fleet) put(c int, key, value string) {
 func (f *fleet) fence(c, member int) {
 	f.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h%d-%d", c, member), By: "anna", Reason: "test"}})
 	if plan := witness.Decide(witness.View{State: f.s, Presence: host.Presence{Now: f.s.Now}}); plan != nil {
-		f.apply(cluster.PlanCmd{Plan: *plan})
+		f.apply(cluster.DecisionCmd{Decision: *plan})
 	}
 }
 

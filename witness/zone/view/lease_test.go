@@ -24,7 +24,7 @@ func TestServiceOfALease(t *testing.T) {
 	}
 	cfg = config("")
 	cfg.Clusters[0] = *spec
-	cfg.Clusters[0].Service = "mysql"
+	cfg.Clusters[0].SRVService = "mysql"
 	f.Must(witness.Configure{Config: cfg, By: "anna"})
 	wantAll(t, zone(), "_mysql._tcp.primary.demo.db.test. 5 IN SRV 0 1 3307 pg1.demo.db.test.")
 }

@@ -111,19 +111,19 @@ func TestPreparedChangeLowersTheTTL(t *testing.T) {
 			t.Fatalf("not a new serial (%d, entry %d)", f.State().DNSIndex, f.State().Index)
 		}
 	}
-	order := cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, For: time.Minute, By: "anna", Reason: "x"}
+	order := cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, Duration: time.Minute, By: "anna", Reason: "x"}
 	expect(60)
 	f.Must(order)
 	expect(5)
-	if _, over := f.State().Cluster(order.Cluster).PreparedOver(f.Now().Add(time.Minute).Add(-1)); over {
+	if _, over := f.State().Cluster(order.Cluster).ExpiredPreparation(f.Now().Add(time.Minute).Add(-1)); over {
 		t.Fatal("it ends too early")
 	}
 	f.Advance(time.Minute)
-	if end, over := f.State().Cluster(order.Cluster).PreparedOver(f.Now()); over {
+	if end, over := f.State().Cluster(order.Cluster).ExpiredPreparation(f.Now()); over {
 		f.Must(end)
 	}
 	expect(60)
-	order.For = 0
+	order.Duration = 0
 	f.Must(order)
 	expect(5)
 	order.State = entry.OverrideClear

@@ -94,7 +94,7 @@ func rolePolicy(s *witness.State, c *cluster.Cluster, own *host.AnswerPolicy, em
 	p := policy(own)
 	p.WhenEmpty = cmp.Or(p.WhenEmpty, dnsfailover.Policy(empty))
 	p.MaxStale = cmp.Or(p.MaxStale, time.Duration(c.Spec.MaxStale))
-	if c.Prepared != nil || own.TTL+own.DegradedTTL > 0 && c.Degraded() {
+	if c.PreparedChange != nil || own.TTL+own.DegradedTTL > 0 && c.IsDegraded() {
 		p.TTL = lowTTL(own, s.Config, c.Spec.Zone)
 	}
 	return p

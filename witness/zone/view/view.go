@@ -117,13 +117,13 @@ func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zo
 func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
 		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: c.Traits().DefaultPort == 0,
-		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryAnswers, c.Spec.NoHolder),
-		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaAnswers, ""),
+		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryDNSPolicy, c.Spec.DNSWhenNoPrimary),
+		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaDNSPolicy, ""),
 	}
-	if c.Spec.Service != "" { // the port is that of a fallback, which is no member
-		view.NoService, view.Service, view.Port = false, "_"+c.Spec.Service+"._tcp", c.Spec.Members[0].Port
+	if c.Spec.SRVService != "" { // the port is that of a fallback, which is no member
+		view.NoService, view.Service, view.Port = false, "_"+c.Spec.SRVService+"._tcp", c.Spec.Members[0].Port
 	}
-	writes, reads := s.Writes(c), s.Reads(c)
+	writes, reads := s.WritablePrimary(c), s.ReplicaFilter(c)
 	if view.PrimaryPolicy.WhenEmpty == "" {
 		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // docs/dev/dns.md compares the policies.
 	}
@@ -131,7 +131,7 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 		t := target(s, c, m)
 		view.Members = append(view.Members, t)
 		if !c.Traits().SinglePrimary { // several hold it together
-			if s.Serves(c, m.Name) {
+			if s.IsServing(c, m.Name) {
 				view.Primaries = append(view.Primaries, t)
 			}
 			continue
@@ -139,7 +139,7 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 		switch {
 		case m.Name == writes:
 			view.Primary = &t
-		case (m.Name == c.Holder || m.Name == c.Last && c.Holder == "") && !s.Standby(c):
+		case (m.Name == c.Primary || m.Name == c.LastPrimary && c.Primary == "") && !s.IsStandbyCluster(c):
 			view.LastPrimary = &t
 		case reads(m.Name):
 			view.Replicas = append(view.Replicas, t)
@@ -151,7 +151,7 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 // target gives a member its addresses: those declared for its host, or what
 // the member itself reports.
 func target(s *witness.State, c *cluster.Cluster, m cluster.MemberSpec) dnsfailover.Target {
-	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Data: m.Data}
+	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Data: m.DNSRecords}
 	if h := s.HostSpec(m.Host); h != nil {
 		t.Addrs = addrs(h.Addresses)
 	}

@@ -84,7 +84,7 @@ func TestCatalogFollowsTheConfiguration(t *testing.T) {
 // Members of clusters have records of their own, which are checked with the rest.
 func TestDataOfMembers(t *testing.T) {
 	cfg := config("")
-	cfg.Clusters[0].Members[0].Data = map[string]string{"MX": "10 mail", "_http._tcp SRV": "0 0 8008 pg1.demo"}
+	cfg.Clusters[0].Members[0].DNSRecords = map[string]string{"MX": "10 mail", "_http._tcp SRV": "0 0 8008 pg1.demo"}
 	if faults := Check(&cfg); len(faults) > 0 {
 		t.Error(faults)
 	}
@@ -92,8 +92,8 @@ func TestDataOfMembers(t *testing.T) {
 	if err != nil || trace.Rcode != "NOERROR" || trace.Steps[0].Cluster != "demo" {
 		t.Errorf("there is no holder, and the name does not exist: %+v, %v", trace, err)
 	}
-	cfg.Clusters[0].Members[0].Data = map[string]string{"MX": "mail", "A": "192.0.2.1"}
-	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "inner", Members: []cluster.MemberSpec{{Name: "x", Data: map[string]string{"MX": "10 mail"}}}})
+	cfg.Clusters[0].Members[0].DNSRecords = map[string]string{"MX": "mail", "A": "192.0.2.1"}
+	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "inner", Members: []cluster.MemberSpec{{Name: "x", DNSRecords: map[string]string{"MX": "10 mail"}}}})
 	if faults := Check(&cfg); len(faults) != 3 || faults[0].Path != "clusters[0]" || faults[2].Path != "clusters[1]" {
 		t.Errorf("%v", faults)
 	}

@@ -39,11 +39,11 @@ func (l *Learner) watchRenewals(s *witness.State, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, c := range s.Clusters() {
-		if c.Holder == "" || !c.Traits().SinglePrimary {
+		if c.Primary == "" || !c.Traits().SinglePrimary {
 			continue
 		}
 		before := time.Now()
-		since, ok := l.Node.SinceRenewal(c.HolderLease)
+		since, ok := l.Node.SinceRenewal(c.PrimaryLease)
 		if !ok {
 			continue
 		}

@@ -34,9 +34,9 @@ func newSoleNode(t *testing.T) *soleNode {
 			Name: "lab",
 			Kind: corosync.Name,
 			Members: []cluster.MemberSpec{
-				{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
+				{Name: "n1", Host: "h1", NodeID: 1}, {Name: "n2", Host: "h2", NodeID: 2},
 			},
-			CorosyncSpec: cluster.CorosyncSpec{Qnetd: "labcluster"},
+			CorosyncSpec: cluster.CorosyncSpec{CorosyncClusterName: "labcluster"},
 		}},
 	}}))(t)
 	return n
