@@ -52,7 +52,7 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if o.dry {
 		return a.print(found.Cluster, func(w io.Writer) {
 			writeAdopted(w, &found.Cluster)
-			text, _ := found.WithDevice(deviceHost, o.algorithm)
+			text, _ := found.WithQuorumDevice(deviceHost, o.algorithm)
 			fmt.Fprintf(w, "# The new corosync.conf would be:\n#   %s\n", strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n#   "))
 		})
 	}
@@ -63,7 +63,7 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 			a.stdin = tty
 		}
 	}
-	device := adopt.Device{Host: deviceHost, Algorithm: o.algorithm}
+	device := adopt.QuorumDevice{Host: deviceHost, Algorithm: o.algorithm}
 	if device.Addresses, err = a.takeIn(ctx, &found.Cluster, o.bmcs, true); err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (o *adoptedCorosync) next(w io.Writer) {
 }
 
 // certify has the witnesses sign a certificate for a new key of the cluster.
-func (a *app) certify(ctx context.Context, cluster string, d *adopt.Device) error {
+func (a *app) certify(ctx context.Context, cluster string, d *adopt.QuorumDevice) error {
 	key, body, err := a.signed(ctx, api.CertOrder{Kind: pki.KindQdevice, Name: cluster, By: a.by})
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (a *app) certify(ctx context.Context, cluster string, d *adopt.Device) erro
 	if err != nil {
 		return err
 	}
-	d.Authority = []byte(body.CA)
-	d.Identity, err = pkcs12.Modern.Encode(key, cert, nil, "")
+	d.CACert = []byte(body.CA)
+	d.ClientPKCS12, err = pkcs12.Modern.Encode(key, cert, nil, "")
 	return err
 }

@@ -75,7 +75,7 @@ func (a *app) decideSiteFailover(o *adoptOptions, found *adopt.Cluster, configur
 			return err
 		}
 	}
-	found.Choose(choice)
+	found.SetSiteFailover(choice)
 	return nil
 }
 

@@ -76,7 +76,7 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 }
 
 func (a *app) previewPatroni(found *adopt.Cluster, o *adoptOptions) error {
-	found.Choose(adopt.SiteFailover(o.siteFailover))
+	found.SetSiteFailover(adopt.SiteFailover(o.siteFailover))
 	if found.IsCitus {
 		found.Notes = append(found.Notes, citusAdvice)
 	}
@@ -142,7 +142,7 @@ func patroniPrincipal(cluster, member string) string { return "patroni-" + clust
 // On each host, the script installs only the certificate of the member that runs there.
 func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addresses []string, file string) error {
 	spec := &found.Config.Clusters[0]
-	store := &adopt.Store{Addresses: addresses, Credentials: map[string]pairproto.Credential{}}
+	store := &adopt.PatroniStore{Addresses: addresses, Credentials: map[string]pairproto.Credential{}}
 	for _, m := range spec.Members {
 		principal := patroniPrincipal(spec.Name, m.Name)
 		if err := a.openKeys(ctx, principal, spec.Name, m.Name); err != nil {
@@ -156,7 +156,7 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 		if err != nil {
 			return err
 		}
-		store.Authority = answer.CA
+		store.CACert = answer.CA
 		store.Credentials[m.Name] = pairproto.Credential{Certificate: answer.Cert, Key: string(secret)}
 	}
 	script, err := found.PatroniScript(store)

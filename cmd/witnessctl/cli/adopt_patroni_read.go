@@ -74,7 +74,7 @@ func (o *adoptOptions) read(ctx context.Context) (*adopt.Cluster, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	return adopt.PatroniFilesInNamespace(members, o.namespace)
+	return adopt.ParsePatroniFilesInNamespace(members, o.namespace)
 }
 
 // readPatroniSource returns the configuration of each member in a file or a directory.
@@ -99,7 +99,7 @@ func readPatroniSource(name string) ([]adopt.Source, error) {
 		}
 		files = append(files, adopt.Source{Name: file, Data: data})
 	}
-	return adopt.PatroniDirectory(name, files)
+	return adopt.SourcesFromPatroniDir(name, files)
 }
 
 func isDirectory(name string) bool {
@@ -128,7 +128,7 @@ func (o *adoptOptions) readAPI(ctx context.Context, address string) (*adopt.Clus
 			return nil, fmt.Errorf("cannot read Patroni's REST API. %s.\nCause: %w", advice, err)
 		}
 	}
-	return adopt.PatroniAnswers(bodies[0], bodies[1], bodies[2], o.namespace)
+	return adopt.ParsePatroniResponses(bodies[0], bodies[1], bodies[2], o.namespace)
 }
 
 // getBody returns a JSON response with its control characters escaped. It ignores the status, which

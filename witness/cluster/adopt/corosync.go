@@ -145,9 +145,9 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 // file, and then lets no device in, or gives both sides a quorum (votequorum(5)).
 var excluded = []string{"two_node", "auto_tie_breaker", "auto_tie_breaker_node", "last_man_standing", "last_man_standing_window", "expected_votes"}
 
-// WithDevice returns corosync.conf with the witnesses as quorum device, and its new
+// WithQuorumDevice returns corosync.conf with the witnesses as quorum device, and its new
 // config_version. Everything else stays as it is.
-func (c *Corosync) WithDevice(host, algorithm string) (text string, version int) {
+func (c *Corosync) WithQuorumDevice(host, algorithm string) (text string, version int) {
 	lines, drop := slices.Clone(c.lines), map[int]bool{}
 	version = c.version + 1
 	totem, quorum := c.top.one("totem"), c.top.one("quorum")

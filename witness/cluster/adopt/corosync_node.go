@@ -33,13 +33,13 @@ func SBDFunctions() string {
 	return strings.ReplaceAll(sbdScript, "@WATCHDOG@", fmt.Sprint(WatchdogTimeout.Seconds()))
 }
 
-// Device is the witnesses as a quorum device, for the nodes of one corosync cluster.
-type Device struct {
-	Host      string   // the one name by which nodes find all witnesses
-	Addresses []string // of the witnesses
-	Algorithm string   // ffsplit or lms
-	Authority []byte   // certificate, PEM
-	Identity  []byte   // the cluster's certificate and key, PKCS#12 without a password
+// QuorumDevice is the witnesses as a quorum device, for the nodes of one corosync cluster.
+type QuorumDevice struct {
+	Host         string   // the one name by which nodes find all witnesses
+	Addresses    []string // of the witnesses
+	Algorithm    string   // ffsplit or lms
+	CACert       []byte   // certificate, PEM
+	ClientPKCS12 []byte   // the cluster's certificate and key, PKCS#12 without a password
 
 	Sites map[string]string // of the witnesses, by address
 }
@@ -47,7 +47,7 @@ type Device struct {
 // orderWitnesses returns the addresses in the order in which a node tries them. corosync-qdevice
 // never gets past a first address that is silent, so that witness must not be lost together with
 // another node. The node's own site comes first, and the sites of the other nodes come last.
-func (c *Corosync) orderWitnesses(d Device, position int) []string {
+func (c *Corosync) orderWitnesses(d QuorumDevice, position int) []string {
 	own := ""
 	for _, m := range c.Config.Clusters[0].Members {
 		if m.NodeID == c.Nodes[position] {
@@ -74,8 +74,8 @@ func (c *Corosync) orderWitnesses(d Device, position int) []string {
 }
 
 // NodeScript returns the shell script that each node runs once.
-func (c *Corosync) NodeScript(d Device) []byte {
-	conf, version := c.WithDevice(d.Host, d.Algorithm)
+func (c *Corosync) NodeScript(d QuorumDevice) []byte {
+	conf, version := c.WithQuorumDevice(d.Host, d.Algorithm)
 	var hosts []string
 	for i, id := range c.Nodes {
 		order := c.orderWitnesses(d, i)
@@ -84,7 +84,7 @@ func (c *Corosync) NodeScript(d Device) []byte {
 	return []byte(strings.NewReplacer(
 		"@SBD@", SBDFunctions(),
 		"@NAME@", c.Name, "@HOST@", d.Host, "@VERSION@", fmt.Sprint(version), "@HOSTS@", strings.Join(hosts, "\n"),
-		"@OLD@", sum(c.raw), "@NEW@", sum([]byte(conf)), "@CONF@", conf, "@CA@", string(d.Authority), "@P12@", base64.StdEncoding.EncodeToString(d.Identity),
+		"@OLD@", sum(c.raw), "@NEW@", sum([]byte(conf)), "@CONF@", conf, "@CA@", string(d.CACert), "@P12@", base64.StdEncoding.EncodeToString(d.ClientPKCS12),
 	).Replace(nodeScript))
 }
 

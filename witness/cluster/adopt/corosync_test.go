@@ -79,7 +79,7 @@ clusters:
 	}
 
 	// two_node shuts a quorum device out, and nobody says so: it goes. The rest stays.
-	conf, version := c.WithDevice("witness", "ffsplit")
+	conf, version := c.WithQuorumDevice("witness", "ffsplit")
 	head, _, _ := strings.Cut(twoNodes, "quorum {")
 	const quorum = `quorum {
   provider: corosync_votequorum
@@ -102,7 +102,7 @@ clusters:
 		t.Errorf("version %d, got\n%s", version, conf)
 	}
 
-	script := c.NodeScript(Device{Host: "witness", Addresses: []string{"10.0.1.11", "10.0.2.11"}, Algorithm: "ffsplit", Authority: []byte("CA\n"), Identity: []byte("P12")})
+	script := c.NodeScript(QuorumDevice{Host: "witness", Addresses: []string{"10.0.1.11", "10.0.2.11"}, Algorithm: "ffsplit", CACert: []byte("CA\n"), ClientPKCS12: []byte("P12")})
 	if i := strings.IndexByte(string(script), '@'); i >= 0 && strings.Contains(string(script), "@NAME@") {
 		t.Error("a placeholder is left")
 	}
@@ -120,7 +120,7 @@ func TestNodesAvoidTheWitnessAtAnotherNodesSite(t *testing.T) {
 	c := must.Get(ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, lookup))(t)
 	c.SetSite(c.Config.Hosts[0].Name, "south")
 	c.SetSite(c.Config.Hosts[1].Name, "north")
-	script := c.NodeScript(Device{
+	script := c.NodeScript(QuorumDevice{
 		Addresses: []string{"w1", "w2", "w3"},
 		Sites:     map[string]string{"w1": "north", "w2": "south", "w3": "west"},
 	})

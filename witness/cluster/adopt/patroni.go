@@ -44,9 +44,9 @@ func joinSegments(separator string, paths ...string) string {
 	return strings.Join(strings.FieldsFunc(strings.Join(paths, "/"), func(r rune) bool { return r == '/' }), separator)
 }
 
-// PatroniAnswers reads a member's responses to GET /cluster, GET /patroni and GET /config. The REST
+// ParsePatroniResponses reads a member's responses to GET /cluster, GET /patroni and GET /config. The REST
 // API does not report the namespace.
-func PatroniAnswers(cluster, patroniStatus, config []byte, namespace string) (*Cluster, error) {
+func ParsePatroniResponses(cluster, patroniStatus, config []byte, namespace string) (*Cluster, error) {
 	var status struct {
 		Patroni struct {
 			Scope string `json:"scope"`

@@ -42,8 +42,8 @@ func (f SiteFailover) Apply(spec *cluster.ClusterSpec) {
 	}
 }
 
-// Choose records an operator's choice. An empty choice keeps the evidence that was found.
-func (c *Cluster) Choose(choice SiteFailover) {
+// SetSiteFailover records an operator's choice. An empty choice keeps the evidence that was found.
+func (c *Cluster) SetSiteFailover(choice SiteFailover) {
 	if choice == "" {
 		return
 	}

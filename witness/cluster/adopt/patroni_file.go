@@ -86,13 +86,15 @@ func (p *patroniFile) address() (string, uint16, error) {
 	return host, standard(number), nil
 }
 
-// PatroniFiles reads the configuration of one cluster from one source for each member. It reports
+// ParsePatroniFiles reads the configuration of one cluster from one source for each member. It reports
 // all errors at once. Host names are left in the addresses for the caller to resolve.
-func PatroniFiles(files []Source) (*Cluster, error) { return PatroniFilesInNamespace(files, "") }
+func ParsePatroniFiles(files []Source) (*Cluster, error) {
+	return ParsePatroniFilesInNamespace(files, "")
+}
 
-// PatroniFilesInNamespace is like PatroniFiles, but a namespace that is not empty overrides the
+// ParsePatroniFilesInNamespace is like ParsePatroniFiles, but a namespace that is not empty overrides the
 // files, as PATRONI_NAMESPACE does.
-func PatroniFilesInNamespace(files []Source, namespace string) (*Cluster, error) {
+func ParsePatroniFilesInNamespace(files []Source, namespace string) (*Cluster, error) {
 	if len(files) == 0 {
 		return nil, errors.New("no Patroni configuration was found: the files must end in .yml or .yaml")
 	}
@@ -127,10 +129,10 @@ func PatroniFilesInNamespace(files []Source, namespace string) (*Cluster, error)
 	return newPatroniCluster(location, nodes, &config)
 }
 
-// PatroniDirectory returns one source for each member in the files of a directory, which must be in
+// SourcesFromPatroniDir returns one source for each member in the files of a directory, which must be in
 // alphabetical order. If every file configures a different member, the files are returned as they
 // are. Otherwise they are merged, as Patroni does when it is started with a directory.
-func PatroniDirectory(name string, files []Source) ([]Source, error) {
+func SourcesFromPatroniDir(name string, files []Source) ([]Source, error) {
 	merged := map[string]any{}
 	members := map[string]bool{}
 	for _, f := range files {

@@ -25,16 +25,16 @@ var (
 	watchdogScript string
 )
 
-// Store is the witnesses as the store of one Patroni cluster.
-type Store struct {
+// PatroniStore is the witnesses as the store of one Patroni cluster.
+type PatroniStore struct {
 	Addresses []string // of the witnesses
-	Authority string   // the CA certificate of the witnesses, in PEM
+	CACert    string   // the CA certificate of the witnesses, in PEM
 	// Credentials has the client certificate of each member, by its name.
 	Credentials map[string]pairproto.Credential
 }
 
 // endpoints returns the host and port of each witness's etcd API.
-func (s *Store) endpoints() []string {
+func (s *PatroniStore) endpoints() []string {
 	var endpoints []string
 	for _, address := range s.Addresses {
 		endpoints = append(endpoints, net.JoinHostPort(address, "2379"))
@@ -46,7 +46,7 @@ func (s *Store) endpoints() []string {
 //
 // It leaves use_proxies off, so that Patroni discovers new witnesses and can start with any of them.
 // The witnesses themselves keep a standby away from the witness at its primary's site.
-func (s *Store) section() string {
+func (s *PatroniStore) section() string {
 	hosts := strings.Join(s.endpoints(), ",")
 	if strings.HasPrefix(hosts, "[") { // YAML would read an IPv6 address as the start of a list.
 		hosts = strconv.Quote(hosts)
@@ -60,7 +60,7 @@ func (s *Store) section() string {
 
 // PatroniScript returns the program that each host of an adopted cluster runs once. It
 // is in Python, since Patroni is.
-func (c *Cluster) PatroniScript(s *Store) ([]byte, error) {
+func (c *Cluster) PatroniScript(s *PatroniStore) ([]byte, error) {
 	spec := &c.Config.Clusters[0]
 	files := map[string]map[string]string{}
 	var members, addresses []string
@@ -68,7 +68,7 @@ func (c *Cluster) PatroniScript(s *Store) ([]byte, error) {
 		members = append(members, m.Name)
 		addresses = append(addresses, c.Host(m.Host).Addresses...)
 		own := s.Credentials[m.Name]
-		files[m.Name] = map[string]string{"ca.pem": s.Authority, "patroni.pem": own.Certificate, "patroni.key": own.Key}
+		files[m.Name] = map[string]string{"ca.pem": s.CACert, "patroni.pem": own.Certificate, "patroni.key": own.Key}
 	}
 	raw, err := json.Marshal(map[string]any{
 		"cluster":       spec.Name,

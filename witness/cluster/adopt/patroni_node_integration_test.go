@@ -33,9 +33,9 @@ type scriptHost struct {
 
 func newScriptHost(t *testing.T, choice SiteFailover, extra string) *scriptHost {
 	h := &scriptHost{t: t, dir: t.TempDir()}
-	found := must.Get(PatroniFiles([]Source{{"pg1.yml", []byte(memberConfig)}}))(t)
-	found.Choose(choice)
-	must.Write(t, h.path("demo.py"), string(must.Get(found.PatroniScript(&Store{Addresses: []string{"10.0.1.11"}}))(t)))
+	found := must.Get(ParsePatroniFiles([]Source{{"pg1.yml", []byte(memberConfig)}}))(t)
+	found.SetSiteFailover(choice)
+	must.Write(t, h.path("demo.py"), string(must.Get(found.PatroniScript(&PatroniStore{Addresses: []string{"10.0.1.11"}}))(t)))
 	must.Write(t, h.path("config.yml"), memberConfig+strings.ReplaceAll(extra, "PIPE", h.path("pipe")))
 	must.NoError(t, syscall.Mkfifo(h.path("pipe"), 0o600))
 	return h

@@ -10,7 +10,7 @@ import (
 )
 
 func TestPatroniFiles(t *testing.T) {
-	got, err := PatroniFiles([]Source{
+	got, err := ParsePatroniFiles([]Source{
 		{"pg2.yml", []byte("scope: demo\nname: pg2\nnamespace: /db/\npostgresql: {connect_address: '10.0.2.21:5433'}")},
 		{"pg1.yml", []byte("scope: demo\nname: pg1\nnamespace: /db/\npostgresql: {connect_address: '10.0.1.21:5432'}")},
 	})
@@ -43,7 +43,7 @@ clusters:
 
 // The answers are those of Patroni 3.0.2, shortened.
 func TestPatroniAnswers(t *testing.T) {
-	got, err := PatroniAnswers(
+	got, err := ParsePatroniResponses(
 		[]byte(`{"members": [{"name": "pg1", "role": "leader", "state": "running", "api_url": "http://10.77.0.21:8008/patroni", "host": "10.77.0.21", "port": 5432, "timeline": 1}]}`),
 		[]byte(`{"state": "running", "role": "master", "database_system_identifier": "7721691964068915709", "patroni": {"version": "3.0.2", "scope": "demo"}}`),
 		[]byte(`{"ttl": 20, "loop_wait": 10, "retry_timeout": 10, "failsafe_mode": false}`), "/db/")
@@ -96,7 +96,7 @@ func TestPatroniFilesFollowPatronisRules(t *testing.T) {
 			pg1 + "postgresql: {connect_address: 'db.north:1'}", pg2 + "postgresql: {connect_address: 'db.north:2'}",
 		},
 	} {
-		must.Equal(t, describe(must.Get(PatroniFiles(sources(texts...)))(t)), want, texts)
+		must.Equal(t, describe(must.Get(ParsePatroniFiles(sources(texts...)))(t)), want, texts)
 	}
 	for want, texts := range map[string][]string{
 		"name is missing":                            {at},
@@ -107,7 +107,7 @@ func TestPatroniFilesFollowPatronisRules(t *testing.T) {
 		"is for the Patroni cluster /db/shop":        {pg1 + at, pg2 + at + "namespace: db"},
 		"is for the Patroni cluster /service/shop/2": {pg1 + at + "citus: {group: 1}", pg2 + at + "citus: {group: 2}"},
 	} {
-		_, err := PatroniFiles(sources(texts...))
+		_, err := ParsePatroniFiles(sources(texts...))
 		must.Contain(t, fmt.Sprint(err), want)
 	}
 }
@@ -123,7 +123,7 @@ func TestPatroniDirectory(t *testing.T) {
 			"scope: shop\nname: pg2\npostgresql: {listen: 10.0.0.2}",
 		},
 	} {
-		members := must.Get(PatroniDirectory("conf.d", sources(texts...)))(t)
-		must.Equal(t, describe(must.Get(PatroniFiles(members))(t)), want, texts)
+		members := must.Get(SourcesFromPatroniDir("conf.d", sources(texts...)))(t)
+		must.Equal(t, describe(must.Get(ParsePatroniFiles(members))(t)), want, texts)
 	}
 }
