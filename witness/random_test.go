@@ -248,16 +248,16 @@ func (g *nonsense) qnetd() entry.Command {
 	for range 1 + g.rng.IntN(3) {
 		op := corosync.QnetdOp{
 			Kind:    pick(g, "init", "init", "option", "config", "config", "membership", "membership", "membership", "quorum", "heuristics", "ask", "answered", "answered", "down", "timer", "nonsense"),
-			Cluster: pick(g, "cs", "cs", "cs", "cs", "cs", "pg", "gone"), Node: uint32(g.rng.IntN(4)), Conn: uint64(g.rng.IntN(40)), Op: uint64(g.rng.IntN(12)),
+			Cluster: pick(g, "cs", "cs", "cs", "cs", "cs", "pg", "gone"), Node: uint32(g.rng.IntN(4)), Conn: uint64(g.rng.IntN(40)), Number: uint64(g.rng.IntN(12)),
 			Algorithm: pick(g, vote.FFSplit, vote.FFSplit, vote.LMS, vote.TwoNodeLMS, vote.Test, 9), Heartbeat: uint32(g.rng.IntN(9000)),
 			TieBreaker: vote.TieBreaker{Mode: uint8(g.rng.IntN(4)), Node: uint32(g.rng.IntN(3))}, Addr: pick(g, "10.0.0.1:1", "10.0.0.2:1", "x"),
-			Verified: g.rng.IntN(2) == 0, Hold: g.rng.IntN(4) == 0, Ring: g.ring(), Nodes: g.ids(), Leaving: g.ids(), Initial: g.rng.IntN(2) == 0,
+			Verified: g.rng.IntN(2) == 0, KeepsVote: g.rng.IntN(4) == 0, Ring: g.ring(), Nodes: g.ids(), Leaving: g.ids(), Initial: g.rng.IntN(2) == 0,
 			Heuristics: vote.Heuristics(g.rng.IntN(5)), KeepActive: g.rng.IntN(2) == 0, Quorate: g.rng.IntN(2) == 0,
-			Seq: uint32(g.rng.IntN(6)), Cause: pick(g, "closed", "broken", "dropped", "expired", "power", "x"),
+			VoteSeq: uint32(g.rng.IntN(6)), Cause: pick(g, "closed", "broken", "dropped", "expired", "power", "x"),
 		}
-		if c := g.s.Cluster("cs"); c != nil && corosync.Of(c) != nil {
-			if n := corosync.Of(c).Node(op.Node); n != nil && n.Session != nil && g.rng.IntN(4) > 0 { // a message that fits
-				cmd.Owner, cmd.Boot, op.Conn, op.Op, op.Seq = n.Session.Owner, n.Session.Boot, n.Session.Conn, n.Session.Ops+1, n.Session.VoteSeq
+		if c := g.s.Cluster("cs"); c != nil && corosync.QuorumOf(c) != nil {
+			if n := corosync.QuorumOf(c).Node(op.Node); n != nil && n.Session != nil && g.rng.IntN(4) > 0 { // a message that fits
+				cmd.Owner, cmd.Boot, op.Conn, op.Number, op.VoteSeq = n.Session.Owner, n.Session.Boot, n.Session.Conn, n.Session.LastOp+1, n.Session.VoteSeq
 			}
 		}
 		cmd.Ops = append(cmd.Ops, op)
@@ -266,9 +266,9 @@ func (g *nonsense) qnetd() entry.Command {
 }
 
 func (g *nonsense) qnetdExpire() entry.Command {
-	ref := corosync.QnetdRef{Cluster: pick(g, "cs", "cs", "pg", ""), Node: uint32(g.rng.IntN(4)), Index: uint64(g.rng.IntN(150))}
-	if c := g.s.Cluster(ref.Cluster); c != nil && corosync.Of(c) != nil && g.rng.IntN(4) > 0 {
+	ref := corosync.SessionRef{Cluster: pick(g, "cs", "cs", "pg", ""), Node: uint32(g.rng.IntN(4)), Index: uint64(g.rng.IntN(150))}
+	if c := g.s.Cluster(ref.Cluster); c != nil && corosync.QuorumOf(c) != nil && g.rng.IntN(4) > 0 {
 		ref.Index = cmp.Or(scenario.Session(g.s, ref.Cluster, ref.Node).Index, ref.Index)
 	}
-	return corosync.QnetdExpire{Items: []corosync.QnetdRef{ref}, Term: g.s.Term + uint64(g.rng.IntN(2))}
+	return corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: g.s.Term + uint64(g.rng.IntN(2))}
 }

@@ -35,7 +35,7 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.
 		if !sees(name, "") {
 			continue
 		}
-		n := len(corosync.Of(c).Connected())
+		n := len(corosync.QuorumOf(c).ConnectedNodes())
 		out.Clients += n
 		if n > 0 {
 			out.Active++
@@ -48,15 +48,15 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.
 }
 
 func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) api.QnetdCluster {
-	q := corosync.Of(c)
+	q := corosync.QuorumOf(c)
 	out := api.QnetdCluster{
-		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, Run: q.Run,
-		Epoch: c.Epoch, Holder: c.Primary, NotVoting: q.NotVoting, Text: witness.Evaluate(v, c.Name).Summary, Nodes: []api.QnetdNode{},
+		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, Run: q.RoundIndex,
+		Epoch: c.Epoch, Holder: c.Primary, NotVoting: q.NoVoteReason, Text: witness.Evaluate(v, c.Name).Summary, Nodes: []api.QnetdNode{},
 	}
 	if out.Phase == corosync.PhaseIdle {
 		out.Phase = "idle"
 	}
-	nodes := q.Connected()
+	nodes := q.ConnectedNodes()
 	out.KeepActive = q.Algorithm == vote.FFSplit && len(nodes) > 0
 	slices.SortFunc(nodes, func(a, b *corosync.QuorumNode) int { return int(int64(a.ID) - int64(b.ID)) })
 	for _, n := range nodes {
@@ -65,10 +65,10 @@ func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) api.Qnetd
 		out.Nodes = append(out.Nodes, api.QnetdNode{
 			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr),
 			Heartbeat: api.Duration(time.Duration(e.Heartbeat) * time.Millisecond),
-			Config:    e.Config, ConfigVersion: e.ConfigVersion,
-			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), AtMembership: e.AtMembership.String(), Regular: e.Regular.String(),
+			Config:    e.ConfigNodes, ConfigVersion: e.ConfigVersion,
+			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), AtMembership: e.MembershipHeuristics.String(), Regular: e.RegularHeuristics.String(),
 			TLS: e.TLS, Verified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now.Sub(e.Since)), Quorate: n.Quorate,
-			Silent: corosync.PeerLimit(e.Heartbeat).Seconds(), OwnerSilent: corosync.SessionLimit(e.Heartbeat, 0).Seconds() + contact,
+			Silent: corosync.PeerTimeout(e.Heartbeat).Seconds(), OwnerSilent: corosync.SessionTimeout(e.Heartbeat, 0).Seconds() + contact,
 		})
 	}
 	return out
@@ -104,7 +104,7 @@ func (a *API) reportSBD(ctx context.Context, in *sbdInput) (api.SBDBody, error) 
 	if err := a.b.Barrier(limited); err != nil {
 		return api.SBDBody{}, err
 	}
-	if v := a.b.View(); report.IsNews(&v.State.Registry, v.Now) {
+	if v := a.b.View(); report.NeedsLogEntry(&v.State.Registry, v.Now) {
 		if _, err := a.propose(ctx, report); err != nil {
 			return api.SBDBody{}, err
 		}

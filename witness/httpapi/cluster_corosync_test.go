@@ -36,7 +36,7 @@ func TestQuorumDevice(t *testing.T) {
 		{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true},
 		{Kind: corosync.QnetdMembership, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 9}},
 	} {
-		op.Cluster, op.Node, op.Conn, op.Op = "files", 1, 1, uint64(i)
+		op.Cluster, op.Node, op.Conn, op.Number = "files", 1, 1, uint64(i)
 		d.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 	for _, name := range []string{"files", "labcluster"} {
@@ -86,7 +86,7 @@ func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {
 				{Kind: corosync.QnetdMembership, Nodes: tc.members, Ring: vote.Ring{Node: 1, Seq: 9}},
 			} {
 				for _, id := range tc.connected {
-					op.Cluster, op.Node, op.Conn, op.Op = "files", id, uint64(id), uint64(i)
+					op.Cluster, op.Node, op.Conn, op.Number = "files", id, uint64(id), uint64(i)
 					op.Addr = fmt.Sprintf("10.0.0.%d:4000", id)
 					d.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
 				}

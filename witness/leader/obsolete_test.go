@@ -51,8 +51,8 @@ func (c votes) rings(t *testing.T, seq uint64, sees ...[]uint32) {
 func (c votes) answers(t *testing.T) {
 	t.Helper()
 	for _, n := range c.quorum().Nodes {
-		if n.Session.Vote == vote.NACK && !n.Session.Answered {
-			c.says(t, n.ID, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Seq: n.Session.VoteSeq})
+		if n.Session.Vote == vote.NACK && !n.Session.NACKAnswered {
+			c.says(t, n.ID, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: n.Session.VoteSeq})
 		}
 	}
 }
@@ -62,14 +62,14 @@ func (c votes) says(t *testing.T, node uint32, ops ...corosync.QnetdOp) {
 	for _, op := range ops {
 		op.Cluster, op.Node, op.Conn = "lab", node, uint64(node)
 		if n := c.quorum().Node(node); n != nil && n.Session != nil {
-			op.Op = n.Session.Ops + 1
+			op.Number = n.Session.LastOp + 1
 		}
 		c.Must(t, corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 }
 
 func (c votes) quorum() *corosync.Quorum {
-	return corosync.Of(c.State().Cluster("lab"))
+	return corosync.QuorumOf(c.State().Cluster("lab"))
 }
 
 // A power-off whose executor was away is not done once the vote has moved: not if

@@ -70,7 +70,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		put("witness_healthy", flag(able), name, cause)
 	}
 	for name, c := range corosync.Clusters(&s.Registry) {
-		put("qnetd_voting", flag(corosync.Voting(c) == ""), name)
+		put("qnetd_voting", flag(corosync.NoVoteReason(c) == ""), name)
 		put("qnetd_vote_moving", flag(c.IsVoteMoving()), name)
 	}
 	var forecasts []clusterForecast

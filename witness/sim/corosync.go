@@ -288,7 +288,7 @@ func (d *qdevice) lose(c *qconn, how string) {
 	if !d.c.sticky {
 		d.count(vote.NACK)
 	}
-	cause := corosync.GoneClosed
+	cause := corosync.EndClosed
 	c.up.send(func() { c.n.drop(c, cause) })
 	d.connectLater(d.w.between(0, qHeartbeat/2))
 }
@@ -336,7 +336,7 @@ func (d *qdevice) heed(c *qconn, seq uint32, v vote.Vote, ring vote.Ring) {
 	c.up.send(func() {
 		c.heard = c.d.w.now
 		if c.sent == seq && c.sentAs == vote.NACK && !c.over {
-			c.n.submit(c, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Seq: seq}, nil)
+			c.n.submit(c, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: seq}, nil)
 		}
 	})
 }
@@ -351,7 +351,7 @@ func (d *qdevice) killQdevice() {
 	}
 	d.w.trace("fault: the qdevice of node %d is killed", d.id)
 	d.conn, d.down, c.open, c.back.dead = nil, true, false, true
-	c.up.send(func() { c.n.drop(c, corosync.GoneBroken) })
+	c.up.send(func() { c.n.drop(c, corosync.EndBroken) })
 	ring := d.ring
 	d.w.after(qHeartbeat*5/4, nil, func() {
 		if d.ring == ring {

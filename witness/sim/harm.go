@@ -32,7 +32,7 @@ func (h *Harm) Next(s *witness.State) entry.Command {
 		h.conns++
 		return corosync.QnetdCmd{Owner: "w1", Boot: 1 << 40, Ops: []corosync.QnetdOp{{
 			Kind: corosync.QnetdInit, Cluster: h.Cluster, Node: member.NodeID, Conn: h.conns, Heartbeat: 1000, Addr: fmt.Sprintf("192.0.2.%d:1", n(2)), Verified: true,
-			Algorithm: corosync.Of(s.Cluster(h.Cluster)).Algorithm, TieBreaker: corosync.Of(s.Cluster(h.Cluster)).TieBreaker,
+			Algorithm: corosync.QuorumOf(s.Cluster(h.Cluster)).Algorithm, TieBreaker: corosync.QuorumOf(s.Cluster(h.Cluster)).TieBreaker,
 		}}}
 	}
 	lease := int64(1<<40 + n(2))

@@ -90,23 +90,23 @@ func (n *node) gate() {
 	n.gateLater()
 	o := n.own
 	o.listening = n.fresh()
-	limit := corosync.PeerLimit(uint32(qHeartbeat / time.Millisecond))
+	limit := corosync.PeerTimeout(uint32(qHeartbeat / time.Millisecond))
 	if n.w.opt.Break.PeerEarly {
 		limit = limit * 2 / 3 // as stock corosync-qnetd
 	}
 	for _, c := range slices.Clone(o.conns) {
 		switch {
 		case !o.listening:
-			n.drop(c, corosync.GoneDropped)
+			n.drop(c, corosync.EndDropped)
 		case n.w.now-c.heard > limit:
-			n.drop(c, corosync.GoneExpired)
+			n.drop(c, corosync.EndExpired)
 		}
 	}
 }
 
 func (n *node) accept(c *qconn) {
 	if !n.fresh() {
-		n.drop(c, corosync.GoneDropped)
+		n.drop(c, corosync.EndDropped)
 		return
 	}
 	c.heard = n.w.now
@@ -117,7 +117,7 @@ func (n *node) accept(c *qconn) {
 	}
 	n.submit(c, op, func(r corosync.QnetdReply, index uint64) {
 		if r.Code != 0 {
-			n.drop(c, corosync.GoneDropped)
+			n.drop(c, corosync.EndDropped)
 			return
 		}
 		c.known, c.born = true, index
@@ -143,7 +143,7 @@ func (n *node) echo(c *qconn) {
 	}
 	c.heard = n.w.now
 	if !n.fresh() {
-		n.drop(c, corosync.GoneDropped)
+		n.drop(c, corosync.EndDropped)
 		return
 	}
 	c.back.send(func() { c.outstanding = false })
@@ -165,7 +165,7 @@ func (n *node) submit(c *qconn, op corosync.QnetdOp, done func(corosync.QnetdRep
 	op.Cluster, op.Node, op.Conn = c.d.c.name, c.d.id, c.number
 	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
 		c.op++
-		op.Op = c.op
+		op.Number = c.op
 	}
 	n.own.queue = append(n.own.queue, &submitted{op, n.w.now, c, done})
 	n.commitNext()
@@ -200,8 +200,8 @@ func (n *node) commitBatch(batch []*submitted) {
 			r := res.Qnetd[i]
 			switch {
 			case s.op.Kind == corosync.QnetdDown:
-			case r.Gone:
-				n.drop(s.c, corosync.GoneDropped)
+			case r.SessionGone:
+				n.drop(s.c, corosync.EndDropped)
 			case s.done != nil:
 				s.done(r, res.Index)
 			}
@@ -226,7 +226,7 @@ func (n *node) commitBatch(batch []*submitted) {
 		default:
 			over, o.busy = true, false
 			for _, s := range batch {
-				n.drop(s.c, corosync.GoneDropped)
+				n.drop(s.c, corosync.EndDropped)
 			}
 			n.commitNext()
 		}
@@ -242,9 +242,9 @@ func (n *node) lookConns() {
 		if !c.known || n.st.Index < c.born {
 			continue
 		}
-		q := corosync.Of(n.st.Cluster(c.d.c.name)).Node(c.d.id)
+		q := corosync.QuorumOf(n.st.Cluster(c.d.c.name)).Node(c.d.id)
 		if q == nil || q.Session == nil || q.Session.Boot != n.own.boot || q.Session.Conn != c.number {
-			n.drop(c, corosync.GoneDropped)
+			n.drop(c, corosync.EndDropped)
 			continue
 		}
 		s := *q.Session
@@ -265,13 +265,13 @@ func (n *node) reconcileConns() {
 		return
 	}
 	for _, c := range n.w.quorums {
-		for _, q := range corosync.Of(n.st.Cluster(c.name)).Nodes {
+		for _, q := range corosync.QuorumOf(n.st.Cluster(c.name)).Nodes {
 			s := q.Session
 			if s == nil || s.Owner != n.name || s.Boot == n.own.boot && n.hasConn(s.Conn) {
 				continue
 			}
 			cmd := corosync.QnetdCmd{Owner: n.name, Boot: s.Boot, Ops: []corosync.QnetdOp{{
-				Kind: corosync.QnetdDown, Cluster: c.name, Node: q.ID, Conn: s.Conn, Cause: corosync.GoneDropped,
+				Kind: corosync.QnetdDown, Cluster: c.name, Node: q.ID, Conn: s.Conn, Cause: corosync.EndDropped,
 			}}}
 			if l := n.w.leader(); l != nil {
 				n.w.send(n.place(), l.place(), &l.actor, func() { l.propose(cmd, nil) })

@@ -316,7 +316,7 @@ func (w *walker) connects(host string) {
 	all := append(slices.Collect(maps.Keys(w.nodes)), node)
 	slices.Sort(all)
 	op := func(node uint32, op corosync.QnetdOp) {
-		op.Cluster, op.Node, op.Conn, op.Op = "files", node, uint64(node), w.nodes[node]
+		op.Cluster, op.Node, op.Conn, op.Number = "files", node, uint64(node), w.nodes[node]
 		w.nodes[node]++
 		w.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}

@@ -34,7 +34,7 @@ func (sc *Scenario) op(name string, node uint32, op corosync.QnetdOp) {
 	op.Cluster, op.Node, op.Conn = name, node, q.conn
 	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
 		q.op++
-		op.Op = q.op
+		op.Number = q.op
 	}
 	sc.devices[key] = q
 	res := sc.apply(corosync.QnetdCmd{Owner: q.owner, Boot: 1, Ops: []corosync.QnetdOp{op}})
@@ -45,10 +45,10 @@ func (sc *Scenario) op(name string, node uint32, op corosync.QnetdOp) {
 	} else if r.Vote != vote.None {
 		text += " " + strings.ToUpper(r.Vote.String())
 	}
-	if r.Gone {
+	if r.SessionGone {
 		text += " gone"
 	}
-	sc.say("%s", strings.TrimSpace(text+" "+r.Why))
+	sc.say("%s", strings.TrimSpace(text+" "+r.Reason))
 }
 
 func ids(text string) []uint32 {
@@ -90,7 +90,7 @@ func inQdevice(sc *Scenario, in input) {
 		}
 		op.Ring = ringOf(in.get("ring", fmt.Sprintf("%d.1", node)))
 		op.Addr = in.get("addr", fmt.Sprintf("10.0.0.%d", node)) + ":4000"
-		op.Verified, op.Hold = in.get("verified", "") == "yes", in.get("hold", "") == "yes"
+		op.Verified, op.KeepsVote = in.get("verified", "") == "yes", in.get("hold", "") == "yes"
 	case "config":
 		op.Kind, op.Nodes, op.Initial = corosync.QnetdConfig, ids(in.at(3)), in.get("initial", "") == "yes"
 	case "members":
@@ -103,14 +103,14 @@ func inQdevice(sc *Scenario, in input) {
 		op.Kind, op.KeepActive = corosync.QnetdOption, in.at(3) == "yes"
 	case "answer":
 		op.Kind = corosync.QnetdAnswered
-		if n := corosync.Of(sc.State().Cluster(name)).Node(node); n.Session != nil {
-			op.Seq = n.Session.VoteSeq
+		if n := corosync.QuorumOf(sc.State().Cluster(name)).Node(node); n.Session != nil {
+			op.VoteSeq = n.Session.VoteSeq
 		}
 		if seq := in.at(3); seq != "" {
-			op.Seq = uint32(sc.number(seq))
+			op.VoteSeq = uint32(sc.number(seq))
 		}
 	case "again": // its INIT, once more
-		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = corosync.QnetdInit, corosync.Of(sc.State().Cluster(name)).Algorithm, 8000, corosync.Of(sc.State().Cluster(name)).TieBreaker
+		op.Kind, op.Algorithm, op.Heartbeat, op.TieBreaker = corosync.QnetdInit, corosync.QuorumOf(sc.State().Cluster(name)).Algorithm, 8000, corosync.QuorumOf(sc.State().Cluster(name)).TieBreaker
 		op.Ring, op.Addr = ringOf(fmt.Sprintf("%d.1", node)), fmt.Sprintf("10.0.0.%d:4000", node)
 	case "timer":
 		op.Kind = corosync.QnetdTimer
@@ -123,12 +123,12 @@ func inQdevice(sc *Scenario, in input) {
 }
 
 // Session names the session of a node, or the one that has ended last; its Index is 0 if there is none.
-func Session(s *witness.State, name string, node uint32) corosync.QnetdRef {
-	ref := corosync.QnetdRef{Cluster: name, Node: node}
-	if n := corosync.Of(s.Cluster(name)).Node(node); n != nil && n.Session != nil {
+func Session(s *witness.State, name string, node uint32) corosync.SessionRef {
+	ref := corosync.SessionRef{Cluster: name, Node: node}
+	if n := corosync.QuorumOf(s.Cluster(name)).Node(node); n != nil && n.Session != nil {
 		ref.Index = n.Session.Index
-	} else if n != nil && n.Gone != nil {
-		ref.Index = n.Gone.Index
+	} else if n != nil && n.SessionEnd != nil {
+		ref.Index = n.SessionEnd.Index
 	}
 	return ref
 }
@@ -137,20 +137,20 @@ func Session(s *witness.State, name string, node uint32) corosync.QnetdRef {
 // is over: `qexpire lab 1 [term=2]`.
 func inQexpire(sc *Scenario, in input) {
 	ref := Session(sc.State(), in.at(0), uint32(sc.number(in.at(1))))
-	sc.apply(corosync.QnetdExpire{Items: []corosync.QnetdRef{ref}, Term: uint64(in.num(sc, "term", int64(sc.Term())))})
+	sc.apply(corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: uint64(in.num(sc, "term", int64(sc.Term())))})
 }
 
 // inVotes shows where the vote of a cluster is.
 func inVotes(sc *Scenario, in input) {
 	c := sc.State().Cluster(in.at(0))
-	q := corosync.Of(c)
+	q := corosync.QuorumOf(c)
 	sc.say("%s, epoch %d, %s has the vote, phase %q", c.Name, c.Epoch, cmp.Or(c.Primary, "nobody"), q.Phase)
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		text := corosync.NodeName(c.Spec, n.ID)
 		if s := n.Session; s != nil {
 			text += fmt.Sprintf(" at %s in %s: told %s %d", s.Owner, s.Ring, s.Vote, s.VoteSeq)
-			if s.Vote == vote.NACK && s.Answered {
+			if s.Vote == vote.NACK && s.NACKAnswered {
 				text += " (answered)"
 			}
 		} else {
@@ -159,11 +159,11 @@ func inVotes(sc *Scenario, in input) {
 		if n.MayCountACK {
 			text += ", may count an ACK"
 		}
-		if g := n.Gone; g != nil {
-			text += fmt.Sprintf(", gone: %s, sticky %t, void after %s", g.Cause, g.NoExpiry, g.Void())
+		if g := n.SessionEnd; g != nil {
+			text += fmt.Sprintf(", gone: %s, sticky %t, void after %s", g.Cause, g.NoExpiry, g.ACKLifetime())
 		}
-		if n.Lost > 0 {
-			text += fmt.Sprintf(", lost with epoch %d", n.Lost)
+		if n.LostVoteEpoch > 0 {
+			text += fmt.Sprintf(", lost with epoch %d", n.LostVoteEpoch)
 		}
 		sc.say("  %s", text)
 	}
@@ -171,7 +171,7 @@ func inVotes(sc *Scenario, in input) {
 
 // inQalert is what the leader says of clusters without a full vote.
 func inQalert(sc *Scenario, in input) {
-	sc.apply(corosync.QnetdAlert{Items: []corosync.QnetdVoting{{Cluster: in.at(0), Why: strings.Join(in.args[1:], " ")}}})
+	sc.apply(corosync.QnetdAlert{Items: []corosync.VotingStatus{{Cluster: in.at(0), Reason: strings.Join(in.args[1:], " ")}}})
 }
 
 // inQconnect connects nodes with all they say at first: `qconnect lab 1,2 1.9`.

@@ -50,7 +50,7 @@ func (p *pair) send(node uint32, op corosync.QnetdOp) {
 	op.Cluster = "pair"
 	op.Node = node
 	op.Conn = uint64(node)
-	op.Op = p.ops
+	op.Number = p.ops
 	p.mem.Do(p.t, corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{op}})
 }
 
@@ -68,7 +68,7 @@ func (p *pair) formRing(members ...uint32) {
 
 // loseNode1 lets the session of n1 expire, and leaves n2 alone with the vote.
 func (p *pair) loseNode1() {
-	p.send(1, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.GoneExpired})
+	p.send(1, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndExpired})
 	p.formRing(2)
 }
 

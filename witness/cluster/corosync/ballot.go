@@ -14,7 +14,7 @@ import (
 // is answered at once. ACK and NACK always follow as messages of their own.
 func cast(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) QnetdReply {
 	runVote(tx, c)
-	if n.Session.Decided == vote.WaitForReply || Of(c).Phase == PhaseWaiting && Of(c).Algorithm == vote.FFSplit {
+	if n.Session.WantedVote == vote.WaitForReply || QuorumOf(c).Phase == PhaseWaiting && QuorumOf(c).Algorithm == vote.FFSplit {
 		return QnetdReply{Vote: vote.WaitForReply}
 	}
 	return QnetdReply{Vote: vote.NoChange}
@@ -23,7 +23,7 @@ func cast(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) QnetdReply {
 // strict says whether a cluster is decided as stock lms does.
 // That is for those who want its very answers; NACK before ACK holds for them too.
 func strict(c *cluster.Cluster) bool {
-	return Of(c).Algorithm == vote.LMS && c.Spec.StrictLMS == "yes"
+	return QuorumOf(c).Algorithm == vote.LMS && c.Spec.StrictLMS == "yes"
 }
 
 // rerun runs the vote after somebody came or went. Stock lms does not.
@@ -32,8 +32,8 @@ func rerun(tx cluster.Tx, c *cluster.Cluster) {
 		runVote(tx, c)
 		return
 	}
-	if len(Of(c).Connected()) == 0 {
-		Of(c).Phase = PhaseIdle
+	if len(QuorumOf(c).ConnectedNodes()) == 0 {
+		QuorumOf(c).Phase = PhaseIdle
 	}
 	advance(tx, c)
 }
@@ -41,10 +41,10 @@ func rerun(tx cluster.Tx, c *cluster.Cluster) {
 // runVote lets the connected nodes vote anew. It abandons what was under way.
 // Abandoning is safe, since no ACK goes out but through advance, which looks at all who may count one.
 func runVote(tx cluster.Tx, c *cluster.Cluster) {
-	q := Of(c)
+	q := QuorumOf(c)
 	ballot := q.Ballot()
 	if len(ballot.Clients) == 0 { // nobody to tell, but the holder may be gone for good by now
-		q.Phase, q.Run = PhaseIdle, tx.Entry.Index
+		q.Phase, q.RoundIndex = PhaseIdle, tx.Entry.Index
 		advance(tx, c)
 		return
 	}
@@ -53,18 +53,18 @@ func runVote(tx cluster.Tx, c *cluster.Cluster) {
 
 // beginRun begins a run with its result: the losers are told first.
 func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
-	q := Of(c)
-	q.Run, q.Phase = tx.Entry.Index, PhaseNACK
+	q := QuorumOf(c)
+	q.RoundIndex, q.Phase = tx.Entry.Index, PhaseNACK
 	// ffsplit decides only when all agree who is with whom. Until then each keeps the vote that it has.
 	if q.Algorithm == vote.FFSplit && !r.Stable {
 		q.Phase = PhaseWaiting
 	}
-	for i, n := range q.Connected() {
-		n.Session.Decided = r.Votes[i]
+	for i, n := range q.ConnectedNodes() {
+		n.Session.WantedVote = r.Votes[i]
 		if r.Votes[i] == vote.NACK {
 			tell(tx, n, vote.NACK)
 			if !r.Fleeting[i] { // a NACK that only says "not yet" must not count as having lost
-				n.Last = vote.NACK
+				n.LastVote = vote.NACK
 			}
 		}
 	}
@@ -84,28 +84,28 @@ func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
 // castStrict runs lms for one client as the stock server does, on the values
 // that were stored before its message.
 func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.Ballot, ring vote.Ring) QnetdReply {
-	q := Of(c)
+	q := QuorumOf(c)
 	i := slices.IndexFunc(before.Clients, func(x vote.Client) bool { return x.ID == n.ID })
 	v, fleeting := vote.StrictLMS(before, i, ring)
-	n.Session.Decided = v
+	n.Session.WantedVote = v
 	if v == vote.WaitForReply {
 		return QnetdReply{Vote: v}
 	}
 	if v == vote.NACK {
 		tell(tx, n, v)
 		if !fleeting {
-			n.Last = v
+			n.LastVote = v
 		}
 	}
-	q.Run, q.Phase = tx.Entry.Index, PhaseNACK
+	q.RoundIndex, q.Phase = tx.Entry.Index, PhaseNACK
 	q.Selected = nil
 	// Stock lms has no notion of a partition: it is made here of all who are to have an ACK, and of whom they see.
-	for _, m := range q.Connected() {
-		if v == vote.ACK && m.Session.Decided == vote.ACK && m.Session.Ring != n.Session.Ring {
-			m.Session.Decided, m.Last = vote.NACK, vote.NACK // the stock server lets both have it
+	for _, m := range q.ConnectedNodes() {
+		if v == vote.ACK && m.Session.WantedVote == vote.ACK && m.Session.Ring != n.Session.Ring {
+			m.Session.WantedVote, m.LastVote = vote.NACK, vote.NACK // the stock server lets both have it
 			tell(tx, m, vote.NACK)
 		}
-		if m.Session.Decided == vote.ACK {
+		if m.Session.WantedVote == vote.ACK {
 			q.Selected = append(append(q.Selected, m.ID), m.Session.Members...)
 		}
 	}
@@ -121,13 +121,13 @@ func castStrict(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, before *vote.B
 func tell(tx cluster.Tx, n *QuorumNode, v vote.Vote) {
 	s := n.Session
 	s.VoteSeq++
-	s.Vote, s.VoteRing, s.Answered, s.LastSent = v, s.Ring, false, v
+	s.Vote, s.VoteRing, s.NACKAnswered, s.LastSent = v, s.Ring, false, v
 }
 
 // decided notes that another partition shall have the vote.
 // It only begins the record for people. The holder changes in moveVote.
 func decided(tx cluster.Tx, c *cluster.Cluster) {
-	q := Of(c)
+	q := QuorumOf(c)
 	if c.Primary == "" || slices.Equal(q.Selected, q.Partition) {
 		return
 	}
@@ -146,7 +146,7 @@ func decided(tx cluster.Tx, c *cluster.Cluster) {
 // advance sends the ACKs of a run once nobody else may count one.
 // It is the only place where an ACK is given, and is called whenever an obstacle may have gone: an answer, a time, a proof.
 func advance(tx cluster.Tx, c *cluster.Cluster) {
-	q := Of(c)
+	q := QuorumOf(c)
 	switch q.Phase {
 	case PhaseIdle:
 		// The holder outlives its sessions for as long as one of its nodes may count an ACK.
@@ -158,18 +158,18 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 	default:
 		return
 	}
-	if len(q.Withdrawing()) > 0 { // safety rule 3
+	if len(q.WithdrawingNodes()) > 0 { // safety rule 3
 		return
 	}
 	if isTakeoverBlocked(tx.State, c) {
 		return
 	}
 	q.Phase = PhaseACK
-	for _, n := range q.Connected() {
-		if n.Session.Decided == vote.ACK {
+	for _, n := range q.ConnectedNodes() {
+		if n.Session.WantedVote == vote.ACK {
 			tell(tx, n, vote.ACK)
 			// Marked in the entry that tells it: whether the message ever arrives, nobody will know.
-			n.MayCountACK, n.Gone, n.Last = true, nil, vote.ACK
+			n.MayCountACK, n.SessionEnd, n.LastVote = true, nil, vote.ACK
 		}
 	}
 	moveVote(tx, c, q.Selected)
@@ -178,7 +178,7 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 // isTakeoverBlocked reports whether the vote would go to other nodes while a fenced node is running
 // and may still count its old vote. Nodes that have the vote keep it, so that they keep quorum.
 func isTakeoverBlocked(s *cluster.Registry, c *cluster.Cluster) bool {
-	q := Of(c)
+	q := QuorumOf(c)
 	hasVote := func(id uint32) bool { return slices.Contains(q.Partition, id) }
 	isTakeover := len(q.Selected) > 0 && !slices.ContainsFunc(q.Selected, hasVote)
 	return isTakeover && s.CheckFencedHosts(c, "") != nil
@@ -187,7 +187,7 @@ func isTakeoverBlocked(s *cluster.Registry, c *cluster.Cluster) bool {
 // moveVote makes a partition the holder; nil = nobody has the vote.
 // The epoch rises with each other partition, also when it only grows or shrinks.
 func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
-	q := Of(c)
+	q := QuorumOf(c)
 	if slices.Equal(to, q.Partition) { // the vote was in doubt and stays: no new epoch
 		if run := c.CurrentTransition(); run != nil {
 			tx.AddPhase(c, "vote-kept", message.New("corosync.vote-kept", "nodes", c.Primary, "cluster", c.Name))
@@ -226,7 +226,7 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 // markLosers marks the nodes that had the vote and have it no more, and names them.
 // One that left by itself did not lose it.
 func markLosers(tx cluster.Tx, c *cluster.Cluster, from, to []uint32) string {
-	q := Of(c)
+	q := QuorumOf(c)
 	var lost []uint32
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
@@ -237,9 +237,9 @@ func markLosers(tx cluster.Tx, c *cluster.Cluster, from, to []uint32) string {
 		}
 		switch {
 		case slices.Contains(to, n.ID): // it has the vote again, so no reason is left to power it off
-			n.Lost, n.Attempts, n.RetryAt = 0, 0, 0
+			n.LostVoteEpoch, n.FenceAttempts, n.RetryAt = 0, 0, 0
 		case slices.Contains(from, n.ID) && !n.Left:
-			n.Lost, n.Attempts, n.RetryAt = c.Epoch, 0, 0
+			n.LostVoteEpoch, n.FenceAttempts, n.RetryAt = c.Epoch, 0, 0
 			lost = append(lost, n.ID)
 		}
 	}

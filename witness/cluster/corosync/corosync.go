@@ -22,8 +22,8 @@ const Name = "corosync"
 // Kind is a corosync cluster whose quorum device the witnesses are. Its holder is the partition with their vote.
 type Kind struct{}
 
-// Of returns the sessions and the vote of a cluster; nil for one of another kind.
-func Of(c *cluster.Cluster) *Quorum {
+// QuorumOf returns the sessions and the vote of a cluster; nil for one of another kind.
+func QuorumOf(c *cluster.Cluster) *Quorum {
 	q, _ := c.KindState.(*Quorum)
 	return q
 }
@@ -31,7 +31,7 @@ func Of(c *cluster.Cluster) *Quorum {
 // copyOf returns a copy of a cluster whose sessions and vote may be changed, and that is then put.
 func copyOf(tx cluster.Tx, name string) *cluster.Cluster {
 	c := tx.CopyCluster(name)
-	c.KindState = Of(c).clone()
+	c.KindState = QuorumOf(c).clone()
 	return c
 }
 
@@ -39,7 +39,7 @@ func copyOf(tx cluster.Tx, name string) *cluster.Cluster {
 func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
 	return func(yield func(string, *cluster.Cluster) bool) {
 		for name, c := range s.Clusters() {
-			if Of(c) != nil && !yield(name, c) {
+			if QuorumOf(c) != nil && !yield(name, c) {
 				return
 			}
 		}
@@ -83,13 +83,13 @@ func (Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 
 // Reconfigure may let time end an ACK that only a proof could before.
 func (Kind) Reconfigure(_ cluster.Tx, c *cluster.Cluster) {
-	c.KindState = Of(c).clone()
-	Of(c).declared(c.Spec)
+	c.KindState = QuorumOf(c).clone()
+	QuorumOf(c).declared(c.Spec)
 }
 
 // CheckRemoval refuses while a node may count an ACK: declared again, the cluster would not know of it.
 func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
-	if node := Of(c).counted(); node != "" {
+	if node := QuorumOf(c).counted(); node != "" {
 		return entry.Refusedf("config.voting",
 			"cannot remove cluster %[2]s, because %[1]s may still use the quorum device's vote. "+
 				"Stop corosync-qdevice on all nodes of the cluster first",
@@ -100,7 +100,7 @@ func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
 
 // Restore takes every node for one that may count an ACK.
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
-	c.KindState = Of(c).restored(c.Spec, tx.Entry.Index)
+	c.KindState = QuorumOf(c).restored(c.Spec, tx.Entry.Index)
 }
 
 // Load reads the Quorum.
@@ -111,7 +111,7 @@ func (Kind) Load(c *cluster.Cluster, own []byte) bool {
 
 // NeedsEvaluation reports whether a node awaits self-fencing or a proactive power-off.
 func (Kind) NeedsEvaluation(_ *cluster.Registry, c *cluster.Cluster) bool {
-	q := Of(c)
+	q := QuorumOf(c)
 	for i := range q.Nodes {
 		if q.awaitsSelfFencing(&q.Nodes[i]) {
 			return true
@@ -131,7 +131,7 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 
 // Status: the vote moves from the moment at which the losers are told until the winners are.
 func (Kind) Status(c *cluster.Cluster) cluster.Status {
-	q := Of(c)
+	q := QuorumOf(c)
 	out := cluster.Status{VoteMoving: q.Phase == PhaseNACK && !slices.Equal(q.Selected, q.Partition), MembershipUnstable: q.Phase == PhaseWaiting}
 	out.Degraded = out.VoteMoving || len(q.Partition) < len(c.Spec.Members)
 	for i := range q.Nodes {
@@ -146,12 +146,12 @@ func (Kind) Status(c *cluster.Cluster) cluster.Status {
 // MemberStatus counts the life of a node from the start of its session.
 func (Kind) MemberStatus(_ *cluster.Registry, c *cluster.Cluster, member string) cluster.MemberStatus {
 	id := c.Spec.Member(member).NodeID
-	out := cluster.MemberStatus{IsPrimary: slices.Contains(Of(c).Partition, id)}
-	n := Of(c).Node(id)
+	out := cluster.MemberStatus{IsPrimary: slices.Contains(QuorumOf(c).Partition, id)}
+	n := QuorumOf(c).Node(id)
 	if n == nil {
 		return out
 	}
-	if out.FenceAttempts = n.Attempts; n.Session != nil {
+	if out.FenceAttempts = n.FenceAttempts; n.Session != nil {
 		out.Connected, out.SinceIndex = true, n.Session.Index
 	}
 	return out
@@ -159,7 +159,7 @@ func (Kind) MemberStatus(_ *cluster.Registry, c *cluster.Cluster, member string)
 
 // Connection names the witness that has the session of a node, and what it was last told.
 func (Kind) Connection(c *cluster.Cluster, member string) cluster.Connection {
-	n := Of(c).Node(c.Spec.Member(member).NodeID)
+	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || n.Session == nil {
 		return cluster.Connection{State: "not connected", IneligibleReason: "its corosync-qdevice is not connected"}
 	}
@@ -171,7 +171,7 @@ func (Kind) Connection(c *cluster.Cluster, member string) cluster.Connection {
 
 // RemainingPrimaryTime is for ever while the node may count an ACK: it may keep that without the witnesses.
 func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) time.Duration {
-	if n := Of(c).Node(c.Spec.Member(member).NodeID); n != nil && n.MayCountACK {
+	if n := QuorumOf(c).Node(c.Spec.Member(member).NodeID); n != nil && n.MayCountACK {
 		return entry.Forever
 	}
 	return 0
@@ -179,7 +179,7 @@ func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member
 
 // UntestedDeviceEffect is a person's word, where no time ends an ACK.
 func (k Kind) UntestedDeviceEffect(c *cluster.Cluster) string {
-	return textutil.Either(k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm),
+	return textutil.Either(k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm),
 		"a failed node keeps the quorum device's vote until an operator confirms that it is off", "")
 }
 

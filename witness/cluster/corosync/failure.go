@@ -11,8 +11,8 @@ import (
 
 // CheckSuccessor returns an error if the nodes that survive a failure would not become quorate.
 func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failure) error {
-	q, left := Of(c), 0
-	for _, node := range q.Connected() {
+	q, left := QuorumOf(c), 0
+	for _, node := range q.ConnectedNodes() {
 		name := NodeHost(c.Spec, node.ID)
 		switch {
 		case !slices.Contains(q.Partition, node.ID):
@@ -34,7 +34,7 @@ func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failur
 // has one vote with ffsplit, and one vote less than the number of nodes with lms.
 func isQuorate(c *cluster.Cluster, nodes int) bool {
 	all, device := len(c.Spec.Members), 1
-	if Of(c).Algorithm != vote.FFSplit {
+	if QuorumOf(c).Algorithm != vote.FFSplit {
 		device = max(all-1, 1)
 	}
 	return nodes > 0 && nodes+device > (all+device)/2

@@ -44,7 +44,7 @@ func (q *Quorum) ringWithout(id uint32) (newest RingRecord, ok bool) {
 	if q.Phase != PhaseACK || slices.Contains(q.Partition, id) {
 		return newest, false
 	}
-	for _, n := range q.Connected() {
+	for _, n := range q.ConnectedNodes() {
 		if !slices.Contains(q.Partition, n.ID) {
 			continue
 		}
@@ -60,7 +60,7 @@ func (q *Quorum) ringWithout(id uint32) (newest RingRecord, ok bool) {
 
 // isQuorate reports whether a connected node of the partition with the vote says that it has quorum.
 func (q *Quorum) isQuorate() bool {
-	return slices.ContainsFunc(q.Connected(), func(n *QuorumNode) bool {
+	return slices.ContainsFunc(q.ConnectedNodes(), func(n *QuorumNode) bool {
 		return n.Quorate && slices.Contains(q.Partition, n.ID)
 	})
 }
@@ -78,7 +78,7 @@ func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Gr
 	h := s.Host(hostName)
 	c, n := NodeOn(s, hostName)
 	if c != nil {
-		ring, absent := Of(c).ringWithout(c.Spec.MemberOn(hostName).NodeID)
+		ring, absent := QuorumOf(c).ringWithout(c.Spec.MemberOn(hostName).NodeID)
 		switch {
 		case !absent:
 		case h.IsOff() && h.ProofIdx > ring.Index && c.Spec.AcceptsEvidence(h.Grade):
@@ -100,7 +100,7 @@ func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Gr
 
 // isRingMember reports whether a connected node counts the host among its corosync members.
 func isRingMember(c *cluster.Cluster, hostName string) bool {
-	return c != nil && slices.ContainsFunc(Of(c).Connected(), func(n *QuorumNode) bool {
+	return c != nil && slices.ContainsFunc(QuorumOf(c).ConnectedNodes(), func(n *QuorumNode) bool {
 		return slices.Contains(n.Session.Members, c.Spec.MemberOn(hostName).NodeID)
 	})
 }
@@ -131,7 +131,7 @@ func (q *Quorum) awaitsSelfFencing(n *QuorumNode) bool {
 // The invariant: the node has had no quorum for the whole wait. Another partition has had the vote
 // and quorum with an unchanged membership all that time, and two partitions are never both quorate.
 func selfFencedAt(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode) (entry.Time, error) {
-	q, name := Of(c), NodeName(c.Spec, n.ID)
+	q, name := QuorumOf(c), NodeName(c.Spec, n.ID)
 	ring, _ := q.ringWithout(n.ID)
 	if err := checkArmed(s, c, n.ID, ring.At); err != nil {
 		return 0, err
@@ -142,7 +142,7 @@ func selfFencedAt(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode) (entry
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
-	return max(ring.At, c.PrimarySince, n.SBD.At).Add(n.SBD.Status.Wait()), nil
+	return max(ring.At, c.PrimarySince, n.SBD.At).Add(n.SBD.Status.SelfFencingTime()), nil
 }
 
 // checkReset returns an error if a node shows that its watchdog has not reset it.
@@ -170,7 +170,7 @@ func selfFencingLeft(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode, now
 
 // judgeSelfFencing proposes to record the first node whose watchdog must have reset it.
 func judgeSelfFencing(j *cluster.Evaluator) {
-	c, q := j.Cluster, Of(j.Cluster)
+	c, q := j.Cluster, QuorumOf(j.Cluster)
 	for _, m := range c.Spec.Members {
 		n := q.Node(m.NodeID)
 		if n == nil || !q.awaitsSelfFencing(n) {
@@ -185,7 +185,7 @@ func judgeSelfFencing(j *cluster.Evaluator) {
 				m.Name+" has lost quorum, and SBD is armed on that node")
 		default:
 			why := fmt.Sprintf("%s is considered self-fenced. It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",
-				m.Name, textutil.Span(n.SBD.Status.Wait()))
+				m.Name, textutil.Span(n.SBD.Status.SelfFencingTime()))
 			j.AddFinding(ruleSelfFenced, health.Yes, "", why)
 			j.Propose(ruleSelfFenced, why, cluster.PlannedAction{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})
 			return
@@ -195,8 +195,8 @@ func judgeSelfFencing(j *cluster.Evaluator) {
 
 // CheckSelfFenced repeats the decision of the Raft leader on the state of this witness.
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	n := Of(c).Node(c.Spec.Member(member).NodeID)
-	if n == nil || !Of(c).awaitsSelfFencing(n) {
+	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
+	if n == nil || !QuorumOf(c).awaitsSelfFencing(n) {
 		return entry.Unsafe("%s does not count as self-fenced. It has not dropped out of %s with SBD armed", member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)
@@ -213,7 +213,7 @@ func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member stri
 func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p *cluster.Decision) {
 	c = copyOf(tx, c.Name)
 	spec := c.Spec.Member(member)
-	n := Of(c).Node(spec.NodeID)
+	n := QuorumOf(c).Node(spec.NodeID)
 	n.SelfFencedIndex = tx.Entry.Index
 	n.SBD = nil
 	n.Quorate = false // what the node last reported is from before its reset

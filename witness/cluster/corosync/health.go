@@ -14,14 +14,14 @@ import (
 
 // Health is what the quorum device knows of a cluster, which may run by its own votes while the device is silent.
 func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
-	q := Of(c)
+	q := QuorumOf(c)
 	silent := 0
 	for _, m := range c.Spec.Members {
 		if gone, _, _ := host.RuleReach(v.Hosts(), m.Host, 0); gone || v.State.Host(m.Host).Fenced {
 			silent++
 		}
 	}
-	why := NotVoting(v.State, c)
+	why := DescribeNoVote(v.State, c)
 	fit, unfit := q.fit()
 	unconfigured := unconfiguredNodes(c)
 	lost, awaitsFencing := lostNodesHealth(v, c)
@@ -32,7 +32,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return movingHealth(v, c)
 	case awaitsFencing:
 		return lost
-	case len(q.Connected()) == 0 || c.Primary == "":
+	case len(q.ConnectedNodes()) == 0 || c.Primary == "":
 		return health.Of(c.Name, health.CauseNoVote, "", "the quorum device is not voting for %s: %s", c.Name, why)
 	case q.Phase == PhaseWaiting:
 		return health.Of(c.Name, health.CauseUnstable, "", "%s", v.Evaluate(c.Name).Summary)
@@ -76,7 +76,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 // keepsVote says whether the loss of some node with the vote would take a person: no time ends its ACK, and the witnesses would not
 // prove it off unasked.
 func keepsVote(v cluster.View, c *cluster.Cluster) bool {
-	q := Of(c)
+	q := QuorumOf(c)
 	return ackWithoutExpiry(c.Spec, q.Algorithm) && slices.ContainsFunc(q.Partition, func(id uint32) bool {
 		name := NodeHost(c.Spec, id)
 		return !offUnasked(v, c, name) || len(v.State.PathWitnesses(name)) > 0 && len(v.Hosts().AbleToFence(name)) == 0
@@ -90,8 +90,8 @@ func offUnasked(v cluster.View, c *cluster.Cluster, host string) bool {
 
 // sparesNode reports whether the partition with the vote is quorate with one node less.
 func sparesNode(c *cluster.Cluster) bool {
-	q, left := Of(c), -1
-	for _, node := range q.Connected() {
+	q, left := QuorumOf(c), -1
+	for _, node := range q.ConnectedNodes() {
 		if slices.Contains(q.Partition, node.ID) {
 			left++
 		}
@@ -102,11 +102,11 @@ func sparesNode(c *cluster.Cluster) bool {
 // movingHealth is for a vote that is being withdrawn from its holder.
 // That is a failover while time or a power-off will end it, and down when only a person can.
 func movingHealth(v cluster.View, c *cluster.Cluster) health.Health {
-	for _, n := range Of(c).Withdrawing() {
-		if !Of(c).stuck(n) {
+	for _, n := range QuorumOf(c).WithdrawingNodes() {
+		if !QuorumOf(c).stuck(n) {
 			continue
 		}
-		if fit, _ := Of(c).fit(); fit > 0 && n.Attempts == 0 && offUnasked(v, c, NodeHost(c.Spec, n.ID)) {
+		if fit, _ := QuorumOf(c).fit(); fit > 0 && n.FenceAttempts == 0 && offUnasked(v, c, NodeHost(c.Spec, n.ID)) {
 			break // it is powered off without anybody
 		}
 		return health.Of(c.Name, health.CauseUnproven, "", "%s", v.Evaluate(c.Name).Summary)
@@ -114,9 +114,9 @@ func movingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	return health.Of(c.Name, health.CauseMoving, "", "%s", v.Evaluate(c.Name).Summary)
 }
 
-// Voting says why the quorum device of a cluster gives no full vote, or "".
-func Voting(c *cluster.Cluster) string {
-	q := Of(c)
+// NoVoteReason says why the quorum device of a cluster gives no full vote, or "".
+func NoVoteReason(c *cluster.Cluster) string {
+	q := QuorumOf(c)
 	var away []string
 	for _, m := range c.Spec.Members {
 		if n := q.Node(m.NodeID); n == nil || n.Session == nil {
@@ -138,7 +138,7 @@ func Voting(c *cluster.Cluster) string {
 // machine is neither proven off nor missed by any witness. Pacemaker ends itself and corosync on
 // a node that was fenced and lives, and leaves there what it had started.
 func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) bool {
-	q := Of(c)
+	q := QuorumOf(c)
 	if n := q.Node(m.NodeID); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(s.SilentTo(s.Now, m.Host, 0)) > 0 {
 		return false
 	}
@@ -146,7 +146,7 @@ func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) boo
 		return false
 	}
 	with := 0 // nodes that have the vote, and say who is with them
-	for _, n := range q.Connected() {
+	for _, n := range q.ConnectedNodes() {
 		if !slices.Contains(q.Partition, n.ID) || len(n.Session.Members) == 0 {
 			continue
 		}
@@ -158,10 +158,10 @@ func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) boo
 	return with > 0
 }
 
-// NotVoting says why the quorum device gives a cluster no full vote, and which nodes may run
+// DescribeNoVote says why the quorum device gives a cluster no full vote, and which nodes may run
 // on without it; "" if all is well.
-func NotVoting(s *cluster.Registry, c *cluster.Cluster) string {
-	why := Voting(c)
+func DescribeNoVote(s *cluster.Registry, c *cluster.Cluster) string {
+	why := NoVoteReason(c)
 	for i := range c.Spec.Members {
 		if m := &c.Spec.Members[i]; livesOn(s, c, m) {
 			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. If it was fenced, its resources may be running on two nodes",
@@ -176,11 +176,11 @@ func (Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
 	twoNode := "" // a node whose device may be shut out
 	for i := range w.Cluster.Spec.Members {
 		spec := &w.Cluster.Spec.Members[i]
-		n := Of(w.Cluster).Node(spec.NodeID)
+		n := QuorumOf(w.Cluster).Node(spec.NodeID)
 		switch {
 		case adviseOnLostNode(v, w, spec):
 		case w.AddStepsIfHostOff(spec) || n != nil && n.Session != nil:
-		case n != nil && Of(w.Cluster).stuck(n):
+		case n != nil && QuorumOf(w.Cluster).stuck(n):
 			w.AddIneligible(spec, "is disconnected but keeps the quorum device's vote")
 			w.AddStep("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
 			if !w.State.Proven(spec.Host) {

@@ -19,11 +19,11 @@ import (
 // vote to others and are not about to have it, and those that keep an ACK which
 // only a power-off can end.
 func nodesToFence(c *cluster.Cluster) []*QuorumNode {
-	q := Of(c)
+	q := QuorumOf(c)
 	var out []*QuorumNode
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
-		lost := n.Lost > 0 && len(q.Partition) > 0 && !slices.Contains(q.Partition, n.ID) && !slices.Contains(q.Selected, n.ID)
+		lost := n.LostVoteEpoch > 0 && len(q.Partition) > 0 && !slices.Contains(q.Partition, n.ID) && !slices.Contains(q.Selected, n.ID)
 		if lost && !n.isSelfFenced() || q.stuck(n) {
 			out = append(out, n)
 		}
@@ -34,13 +34,13 @@ func nodesToFence(c *cluster.Cluster) []*QuorumNode {
 // stuck says whether others shall have the vote and only the power-off of a node
 // can take it from there. One that is with them has the vote as they do.
 func (q *Quorum) stuck(n *QuorumNode) bool {
-	return q.Phase == PhaseNACK && len(q.Selected) > 0 && !slices.Contains(q.Selected, n.ID) && n.MayCountACK && n.Gone != nil && n.Gone.NoExpiry
+	return q.Phase == PhaseNACK && len(q.Selected) > 0 && !slices.Contains(q.Selected, n.ID) && n.MayCountACK && n.SessionEnd != nil && n.SessionEnd.NoExpiry
 }
 
 // fit counts the connected nodes that have the vote or shall have it and could run the service, and names those
 // that could not. Heuristics are all that corosync tells a quorum device of that; a node without any is believed to.
 func (q *Quorum) fit() (fit int, unfit []uint32) {
-	for _, n := range q.Connected() {
+	for _, n := range q.ConnectedNodes() {
 		switch {
 		case !slices.Contains(q.Selected, n.ID):
 		case n.Session.Heuristics == vote.Fail:
@@ -54,7 +54,7 @@ func (q *Quorum) fit() (fit int, unfit []uint32) {
 
 // Evaluate explains the vote, which Apply has decided, and plans only the fencing of lost nodes.
 func (Kind) Evaluate(j *cluster.Evaluator) {
-	c, q := j.Cluster, Of(j.Cluster)
+	c, q := j.Cluster, QuorumOf(j.Cluster)
 	connections(j)
 	res := vote.Run(q.Ballot()) // once more, for its reasons: the state keeps the result only
 	if q.Phase != PhaseIdle {
@@ -77,7 +77,7 @@ func (Kind) Evaluate(j *cluster.Evaluator) {
 	case PhaseNACK:
 		withdrawing(j)
 	default:
-		j.AddFinding("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", q.Run),
+		j.AddFinding("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", q.RoundIndex),
 			"every node that lost the quorum device's vote has confirmed this, and no other node can still use the vote")
 		text := fmt.Sprintf("the quorum device votes for %[1]s in cluster %[2]s (epoch %[3]d)", c.Primary, c.Name, c.Epoch)
 		if c.Primary == "" {
@@ -104,8 +104,8 @@ func heldText(c *cluster.Cluster) string {
 // lostNames names the nodes that have lost the vote, and were not proven off since.
 func lostNames(c *cluster.Cluster) string {
 	var ids []uint32
-	for i := range Of(c).Nodes {
-		if n := &Of(c).Nodes[i]; n.Lost > 0 {
+	for i := range QuorumOf(c).Nodes {
+		if n := &QuorumOf(c).Nodes[i]; n.LostVoteEpoch > 0 {
 			ids = append(ids, n.ID)
 		}
 	}
@@ -116,7 +116,7 @@ func lostNames(c *cluster.Cluster) string {
 func connections(j *cluster.Evaluator) {
 	var on, off []string
 	for _, m := range j.Cluster.Spec.Members {
-		if n := Of(j.Cluster).Node(m.NodeID); n != nil && n.Session != nil {
+		if n := QuorumOf(j.Cluster).Node(m.NodeID); n != nil && n.Session != nil {
 			on = append(on, m.Name+" to "+n.Session.Owner)
 		} else {
 			off = append(off, m.Name)
@@ -126,29 +126,29 @@ func connections(j *cluster.Evaluator) {
 	if len(off) > 0 {
 		text += "; not connected: " + strings.Join(off, ", ")
 	}
-	j.AddFinding("vote.connected", health.YesOrNo(len(off) == 0), fmt.Sprintf("algorithm=%q tie_breaker=%q", Of(j.Cluster).Algorithm, Of(j.Cluster).TieBreaker), text)
+	j.AddFinding("vote.connected", health.YesOrNo(len(off) == 0), fmt.Sprintf("algorithm=%q tie_breaker=%q", QuorumOf(j.Cluster).Algorithm, QuorumOf(j.Cluster).TieBreaker), text)
 }
 
 // withdrawing says what the winners wait for.
 func withdrawing(j *cluster.Evaluator) {
-	c, q := j.Cluster, Of(j.Cluster)
+	c, q := j.Cluster, QuorumOf(j.Cluster)
 	to := "no partition"
 	if len(q.Selected) > 0 {
 		to = nodeNames(c.Spec, q.Selected)
 	}
 	rule, why := "vote.nack-first", ""
-	for _, n := range q.Withdrawing() {
+	for _, n := range q.WithdrawingNodes() {
 		name := NodeName(c.Spec, n.ID)
 		switch {
-		case n.Session != nil && n.Session.Decided == vote.NACK:
+		case n.Session != nil && n.Session.WantedVote == vote.NACK:
 			why = fmt.Sprintf("%s has not yet confirmed that it lost the vote (NACK %d)", name, n.Session.VoteSeq)
 		case n.Session != nil: // neither winner nor loser yet
 			why = fmt.Sprintf("%s may still use the vote, and does not agree with the other nodes on the membership yet", name)
-		case n.Gone.NoExpiry && slices.Contains(q.Selected, n.ID):
+		case n.SessionEnd.NoExpiry && slices.Contains(q.Selected, n.ID):
 			why = fmt.Sprintf("%[1]s is in the winning partition, but is disconnected and keeps its old vote. "+
 				"The quorum device cannot vote again until %[1]s reconnects or is confirmed off",
 				name)
-		case n.Gone.NoExpiry: // the one wait that no time ends
+		case n.SessionEnd.NoExpiry: // the one wait that no time ends
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected but keeps the vote (%s with wait_for_all). "+
 				"The node may still be running, so it must be confirmed off first. Run `witnessctl fence off %s`. "+
@@ -156,9 +156,9 @@ func withdrawing(j *cluster.Evaluator) {
 				name, q.Algorithm, textutil.OrName(NodeHost(c.Spec, n.ID), name))
 		default:
 			why = fmt.Sprintf("%s may still be using the vote, for up to %s after it disconnected (%s)", name,
-				n.Gone.Void().Round(100*time.Millisecond), goneText(n.Gone.Cause))
+				n.SessionEnd.ACKLifetime().Round(100*time.Millisecond), goneText(n.SessionEnd.Cause))
 		}
-		j.AddFinding(rule, health.Wait, fmt.Sprintf("run=%d node=%d", q.Run, n.ID), why)
+		j.AddFinding(rule, health.Wait, fmt.Sprintf("run=%d node=%d", q.RoundIndex, n.ID), why)
 	}
 	j.Conclude(rule, "the quorum device is waiting to move its vote in cluster %s to %s%s", c.Name, to,
 		textutil.Either(why == "", "", ". Node "+why))
@@ -181,7 +181,7 @@ func judgeLosers(j *cluster.Evaluator) {
 	j.AddFinding("fence.policy", health.Yes, "fencing=proactive",
 		"a node of "+c.Name+" is fenced automatically when it loses the quorum device's vote to another partition")
 	// The loser may be the only one that can run the service, and get its quorum back.
-	if fit, unfit := Of(c).fit(); fit == 0 && len(unfit) > 0 && len(nodesToFence(c)) > 0 {
+	if fit, unfit := QuorumOf(c).fit(); fit == 0 && len(unfit) > 0 && len(nodesToFence(c)) > 0 {
 		j.AddFinding("candidate.exists", health.No, "",
 			"the qdevice heuristics fail on "+nodeNames(c.Spec, unfit)+". No node could take over, so no node is fenced automatically")
 		return
@@ -236,27 +236,27 @@ func judgeLoser(j *cluster.Evaluator, n *QuorumNode) {
 		}
 	}
 	// Further attempts are the same power-off.
-	if n.Attempts == 0 {
+	if n.FenceAttempts == 0 {
 		ok, f := cluster.CheckFenceRate(s, j.View.Now, hostName, false)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
 		if !ok {
 			return
 		}
 	}
-	if n.Attempts > 0 && j.View.Now < n.RetryAt {
+	if n.FenceAttempts > 0 && j.View.Now < n.RetryAt {
 		j.AddFinding("fence.backoff", health.Wait,
-			fmt.Sprintf("attempts=%d retry_in=%s", n.Attempts, n.RetryAt.Sub(j.View.Now).Round(100*time.Millisecond)),
+			fmt.Sprintf("attempts=%d retry_in=%s", n.FenceAttempts, n.RetryAt.Sub(j.View.Now).Round(100*time.Millisecond)),
 			"the last power-off of "+hostName+" is unconfirmed")
 		return
 	}
-	executor := cluster.ExecutorFor(j.View, hostName, n.Attempts)
+	executor := cluster.ExecutorFor(j.View, hostName, n.FenceAttempts)
 	rule, why := "vote.loser", fmt.Sprintf("%[5]s is being fenced. Node %[1]s of %[2]s lost the quorum device's vote to %[3]s (epoch %[4]d)",
-		name, c.Name, c.Primary, n.Lost, hostName)
-	if n.Lost == 0 {
+		name, c.Name, c.Primary, n.LostVoteEpoch, hostName)
+	if n.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
 		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can vote for %[3]s in cluster %[2]s. "+
 			"Node %[1]s is disconnected but keeps the vote until its host is off",
-			name, c.Name, nodeNames(c.Spec, Of(c).Selected), hostName)
+			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	j.AddFinding(rule, health.Yes, "", why)
 	j.Propose(rule, why, cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: hostName, Member: name, Executor: executor})
@@ -330,11 +330,11 @@ func (Kind) EvaluatePowerOff(q *cluster.RequestEvaluator, c *cluster.Cluster, me
 	if q.Request.Requester == "" {
 		// A node that keeps its ACK without the witnesses stands in the way of those
 		// who shall have the vote: its power-off is what they wait for.
-		n, soon := Of(c).Node(target.NodeID), Of(c).Phase == PhaseNACK && slices.Contains(Of(c).Selected, target.NodeID)
-		holds := soon || slices.Contains(Of(c).Partition, target.NodeID) && !(n != nil && Of(c).stuck(n))
+		n, soon := QuorumOf(c).Node(target.NodeID), QuorumOf(c).Phase == PhaseNACK && slices.Contains(QuorumOf(c).Selected, target.NodeID)
+		holds := soon || slices.Contains(QuorumOf(c).Partition, target.NodeID) && !(n != nil && QuorumOf(c).stuck(n))
 		text := fmt.Sprintf("%s does not have the quorum device's vote in cluster %s", member, c.Name)
 		switch {
-		case holds && slices.Contains(Of(c).Partition, target.NodeID):
+		case holds && slices.Contains(QuorumOf(c).Partition, target.NodeID):
 			text = fmt.Sprintf("powering off %[1]s could cause an outage. It is in the partition of %[3]s that has the quorum device's vote (%[2]s)",
 				member, c.Primary, c.Name)
 		case holds:
@@ -352,7 +352,7 @@ func (Kind) EvaluatePowerOff(q *cluster.RequestEvaluator, c *cluster.Cluster, me
 func (Kind) HasVote(s *cluster.Registry, c *cluster.Cluster, host string) (bool, string) {
 	member := c.Spec.Member(s.Placed[host].Member)
 	switch {
-	case member != nil && slices.Contains(Of(c).Partition, member.NodeID):
+	case member != nil && slices.Contains(QuorumOf(c).Partition, member.NodeID):
 		return true, fmt.Sprintf("%s is in the partition of %s that has the quorum device's vote (epoch %d)", member.Name, c.Name, c.Epoch)
 	case c.Primary == "":
 		return false, "no partition has the quorum device's vote"

@@ -12,7 +12,7 @@ import (
 // fencingProgress says whether somebody waits for a node to be fenced, and whether an attempt has
 // failed. It looks at the requests of Pacemaker since the node dropped out, and at proactive fencing.
 func fencingProgress(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) (awaited, failed bool) {
-	ring, absent := Of(c).ringWithout(m.NodeID)
+	ring, absent := QuorumOf(c).ringWithout(m.NodeID)
 	if !absent {
 		return false, false
 	}
@@ -24,9 +24,9 @@ func fencingProgress(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberS
 		awaited = r.Status != cluster.StatusDone
 		failed = awaited && (failed || !r.IsOpen())
 	}
-	n := Of(c).Node(m.NodeID)
+	n := QuorumOf(c).Node(m.NodeID)
 	if fencingPolicy(c.Spec) == cluster.FencingProactive && slices.Contains(nodesToFence(c), n) {
-		return true, failed || n.Attempts > 0
+		return true, failed || n.FenceAttempts > 0
 	}
 	return awaited, failed
 }
@@ -39,7 +39,7 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 	}
 	awaited, failed := fencingProgress(v.State, c, m)
 	noSBD := NodeSelfFencing(v.State, c, m.NodeID, v.Now).Why
-	if n := Of(c).Node(m.NodeID); n != nil && Of(c).awaitsSelfFencing(n) {
+	if n := QuorumOf(c).Node(m.NodeID); n != nil && QuorumOf(c).awaitsSelfFencing(n) {
 		left, err := selfFencingLeft(v.State, c, n, v.Now)
 		if err == nil {
 			return health.Of(c.Name, health.CauseSelfFencing, "",
@@ -75,9 +75,9 @@ func lostNodesHealth(v cluster.View, c *cluster.Cluster) (worst health.Health, f
 // adviseOnLostNode adds the steps for a node that is blocked, self-fenced or unreachable. It
 // reports false for any other node.
 func adviseOnLostNode(v cluster.View, w *cluster.RemediationBuilder, m *cluster.MemberSpec) bool {
-	n := Of(w.Cluster).Node(m.NodeID)
+	n := QuorumOf(w.Cluster).Node(m.NodeID)
 	h, unfenced := unfencedHealth(v, w.Cluster, m)
-	_, absent := Of(w.Cluster).ringWithout(m.NodeID)
+	_, absent := QuorumOf(w.Cluster).ringWithout(m.NodeID)
 	switch {
 	case unfenced && h.Word == health.Down:
 		w.AddIneligible(m, "is not fenced")

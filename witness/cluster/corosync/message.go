@@ -21,13 +21,13 @@ type QnetdCmd struct {
 // ended for their clients, too. Only the leader that watched the time may say
 // so: it is void when Term is not the term of its entry.
 type QnetdExpire struct {
-	Items []QnetdRef `json:"items"`
-	Term  uint64     `json:"term"`
+	Items []SessionRef `json:"items"`
+	Term  uint64       `json:"term"`
 }
 
 // QnetdAlert marks clusters whose quorum device gives no full vote.
 type QnetdAlert struct {
-	Items []QnetdVoting `json:"items"`
+	Items []VotingStatus `json:"items"`
 }
 
 func (QnetdCmd) CommandName() string    { return "qnetd" }
@@ -41,7 +41,7 @@ type QnetdOp struct {
 	Cluster string `json:"c"`    // as declared here, not corosync's name for it
 	Node    uint32 `json:"n"`    // node id
 	Conn    uint64 `json:"conn"` // number of the connection at its witness
-	Op      uint64 `json:"op"`   // number of this message in its session, from 1
+	Number  uint64 `json:"op"`   // number of this message in its session, from 1
 
 	Algorithm  vote.Algorithm  `json:"alg,omitempty"` // of init, like the fields down to Hold
 	TieBreaker vote.TieBreaker `json:"tie"`
@@ -49,7 +49,7 @@ type QnetdOp struct {
 	Addr       string          `json:"addr,omitempty"` // of the client, ip:port
 	TLS        bool            `json:"tls,omitempty"`
 	Verified   bool            `json:"verified,omitempty"` // its certificate names the cluster
-	Hold       bool            `json:"hold,omitempty"`     // a proxy: its vote does not end with its connection
+	KeepsVote  bool            `json:"hold,omitempty"`     // a proxy: its vote does not end with its connection
 
 	Ring       vote.Ring       `json:"ring"`              // of the membership; init has one too
 	Nodes      []uint32        `json:"nodes,omitempty"`   // as configured, or in the membership: by Kind
@@ -59,7 +59,7 @@ type QnetdOp struct {
 	Heuristics vote.Heuristics `json:"heur,omitempty"`    // result of the node's own checks; none if it has none
 	KeepActive bool            `json:"kap,omitempty"`
 	Quorate    bool            `json:"quorate,omitempty"`
-	Seq        uint32          `json:"seq,omitempty"`   // of the vote that is answered
+	VoteSeq    uint32          `json:"seq,omitempty"`   // of the vote that is answered
 	Cause      string          `json:"cause,omitempty"` // of down: how the session ended, as its witness saw it
 }
 
@@ -79,25 +79,25 @@ const (
 
 // QnetdReply is what a client is answered.
 type QnetdReply struct {
-	Code uint16    `json:"code,omitempty"` // reply error code of the protocol; nothing was stored then
-	Vote vote.Vote `json:"vote,omitempty"` // never ACK or NACK: those follow from the state, as messages of their own
-	Ring vote.Ring `json:"ring"`
-	Gone bool      `json:"gone,omitempty"` // there is no such session: close the connection
-	Why  string    `json:"why,omitempty"`
+	Code        uint16    `json:"code,omitempty"` // reply error code of the protocol; nothing was stored then
+	Vote        vote.Vote `json:"vote,omitempty"` // never ACK or NACK: those follow from the state, as messages of their own
+	Ring        vote.Ring `json:"ring"`
+	SessionGone bool      `json:"gone,omitempty"` // there is no such session: close the connection
+	Reason      string    `json:"why,omitempty"`
 }
 
-// QnetdRef names a session, or one that ended, by the entry that made or ended it.
-type QnetdRef struct {
+// SessionRef names a session, or one that ended, by the entry that made or ended it.
+type SessionRef struct {
 	Cluster string `json:"c"`
 	Node    uint32 `json:"n"`
 	Index   uint64 `json:"i"`
 }
 
-// QnetdVoting says why the quorum device of a cluster gives no full vote; "" = it
+// VotingStatus says why the quorum device of a cluster gives no full vote; "" = it
 // does again.
-type QnetdVoting struct {
+type VotingStatus struct {
 	Cluster string `json:"c"`
-	Why     string `json:"why,omitempty"`
+	Reason  string `json:"why,omitempty"`
 }
 
 // Reply error codes of the protocol that only the replicated state can tell.
@@ -123,25 +123,25 @@ func applyMessages(tx cluster.Tx, cmd QnetdCmd) {
 		op := &cmd.Ops[i]
 		reply := qnetdOp(tx, &cmd, op)
 		replies = append(replies, reply)
-		tx.Extra = fmt.Appendf(tx.Extra, "%s %s %d %d %d %d %t;", op.Kind, op.Cluster, op.Node, op.Op, reply.Code, reply.Vote, reply.Gone)
+		tx.Extra = fmt.Appendf(tx.Extra, "%s %s %d %d %d %d %t;", op.Kind, op.Cluster, op.Node, op.Number, reply.Code, reply.Vote, reply.SessionGone)
 	}
 	tx.Reply = replies
 }
 
 // gone has the witness close the connection. The client then connects anew, and says everything again.
-var gone = QnetdReply{Gone: true}
+var gone = QnetdReply{SessionGone: true}
 
 // qnetdOp applies one message to a copy of its cluster.
 func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 	c := tx.State.Cluster(op.Cluster)
-	if c == nil || Of(c) == nil {
-		return QnetdReply{Gone: true, Why: "unknown corosync cluster " + op.Cluster}
+	if c == nil || QuorumOf(c) == nil {
+		return QnetdReply{SessionGone: true, Reason: "unknown corosync cluster " + op.Cluster}
 	}
 	c = copyOf(tx, op.Cluster)
 	if op.Kind == QnetdInit {
 		return qnetdInit(tx, cmd, op, c)
 	}
-	n := Of(c).Node(op.Node)
+	n := QuorumOf(c).Node(op.Node)
 	// The node may have moved to another witness while this was on its way: only its newest connection speaks for it.
 	if n == nil || n.Session == nil || n.Session.Owner != cmd.Owner || n.Session.Boot != cmd.Boot || n.Session.Conn != op.Conn {
 		return gone
@@ -152,10 +152,10 @@ func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 		tx.Put(c, true)
 		return gone
 	}
-	if op.Op <= s.Ops {
+	if op.Number <= s.LastOp {
 		return QnetdReply{Vote: vote.NoChange, Ring: s.Ring} // the same message again
 	}
-	s.Ops, s.Stale = op.Op, false // it speaks on this session, so this is the one that lives
+	s.LastOp, s.Stale = op.Number, false // it speaks on this session, so this is the one that lives
 	told := s.VoteSeq
 	reply := qnetdMessage(tx, op, c, n)
 	if reply.Code == 0 && reply.Vote != vote.None && s.VoteSeq == told { // a vote of its own follows the answer
@@ -169,10 +169,10 @@ func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 
 // qnetdMessage takes what a connected client said.
 func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode) QnetdReply {
-	s, alg := n.Session, Of(c).Algorithm
+	s, alg := n.Session, QuorumOf(c).Algorithm
 	switch op.Kind {
 	case QnetdOption:
-		s.KeepActive, s.Hold = op.KeepActive, op.Hold
+		s.KeepActive, s.KeepsVote = op.KeepActive, op.KeepsVote
 		if op.Heartbeat != 0 {
 			s.Heartbeat = op.Heartbeat
 		}
@@ -180,7 +180,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 		if code := alg.CheckConfig(n.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
 			return QnetdReply{Code: max(code, vote.CodeInvalidConfigList)}
 		}
-		s.Config, s.ConfigVersion = op.Nodes, op.Version
+		s.ConfigNodes, s.ConfigVersion = op.Nodes, op.Version
 		switch {
 		case alg != vote.FFSplit: // only ffsplit counts the configured nodes
 			return QnetdReply{Vote: vote.NoChange}
@@ -196,42 +196,42 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 			nodeLeft(tx, c, id)
 		}
 		if strict(c) && len(s.Members) > 0 {
-			return castStrict(tx, c, n, Of(c).Ballot(), s.Ring)
+			return castStrict(tx, c, n, QuorumOf(c).Ballot(), s.Ring)
 		}
 		// corosync has been seen to count an ACK of before once more after a NACK,
 		// until its qdevice casts the NACK again: half a timeout later by itself,
 		// at once if it is told.
-		if op.Quorate && s.Decided == vote.NACK && s.Vote == vote.NACK && s.Answered {
+		if op.Quorate && s.WantedVote == vote.NACK && s.Vote == vote.NACK && s.NACKAnswered {
 			tell(tx, n, vote.NACK)
 		}
 		return QnetdReply{Vote: vote.NoChange}
 	case QnetdHeuristics:
-		s.Regular, s.Heuristics = op.Heuristics, op.Heuristics
+		s.RegularHeuristics, s.Heuristics = op.Heuristics, op.Heuristics
 		switch {
 		case alg != vote.FFSplit:
 			return QnetdReply{Vote: vote.NoChange}
-		case len(s.Config) == 0 || len(s.Members) == 0:
+		case len(s.ConfigNodes) == 0 || len(s.Members) == 0:
 			return QnetdReply{Vote: vote.AskLater}
 		}
 		return cast(tx, c, n)
 	case QnetdTimer:
-		if strict(c) && s.Decided == vote.WaitForReply {
-			return castStrict(tx, c, n, Of(c).Ballot(), s.Ring)
+		if strict(c) && s.WantedVote == vote.WaitForReply {
+			return castStrict(tx, c, n, QuorumOf(c).Ballot(), s.Ring)
 		}
 	case QnetdAsk:
 		if alg == vote.FFSplit {
 			// A message that the algorithm does not support, as the stock server answers.
 			return QnetdReply{Code: 14}
 		}
-		if n.Last == vote.None {
+		if n.LastVote == vote.None {
 			return QnetdReply{Vote: vote.AskLater}
 		}
 		return QnetdReply{Vote: vote.NoChange}
 	case QnetdAnswered:
-		if op.Seq == s.VoteSeq && s.Vote == vote.NACK && !s.Answered { // the answer to an earlier vote says nothing of this one
-			s.Answered = true
+		if op.VoteSeq == s.VoteSeq && s.Vote == vote.NACK && !s.NACKAnswered { // the answer to an earlier vote says nothing of this one
+			s.NACKAnswered = true
 			if s.VoteRing == s.Ring { // it heeds a vote for another ring as no vote
-				n.MayCountACK, n.Gone = false, nil
+				n.MayCountACK, n.SessionEnd = false, nil
 			}
 			advance(tx, c)
 		}
@@ -241,7 +241,7 @@ func qnetdMessage(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode)
 
 // qnetdMembership takes the list that a client sends whenever corosync has formed a new ring.
 func qnetdMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNode) QnetdReply {
-	s, q := n.Session, Of(c)
+	s, q := n.Session, QuorumOf(c)
 	if code := q.Algorithm.CheckMembers(n.ID, op.Nodes); code != 0 || len(op.Nodes) > MaxQuorumNodes {
 		return QnetdReply{Code: max(code, vote.CodeInvalidMembershipList)}
 	}
@@ -249,11 +249,11 @@ func qnetdMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNo
 	before := q.Ballot()
 	s.Members, s.Ring = op.Nodes, op.Ring
 	n.noteRing(tx, op.Ring)
-	s.AtMembership, s.Heuristics = op.Heuristics, op.Heuristics
+	s.MembershipHeuristics, s.Heuristics = op.Heuristics, op.Heuristics
 	if strict(c) {
 		return castStrict(tx, c, n, before, op.Ring)
 	}
-	if q.Algorithm == vote.FFSplit && len(s.Config) == 0 {
+	if q.Algorithm == vote.FFSplit && len(s.ConfigNodes) == 0 {
 		return QnetdReply{Vote: vote.AskLater}
 	}
 	return cast(tx, c, n)

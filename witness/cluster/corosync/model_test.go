@@ -209,7 +209,7 @@ func (g *game) step() {
 		if k := c.conn; k != nil && g.rng.IntN(2) == 0 {
 			g.note("node %d: closes", c.id)
 			g.lose(c)
-			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.GoneClosed})
+			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndClosed})
 		}
 	case 2: // it notices that the witnesses are silent; they will find out by time
 		if c.conn != nil {
@@ -221,7 +221,7 @@ func (g *game) step() {
 			g.note("node %d: dropped", c.id)
 			k.toward = nil
 			k.back = nil
-			g.tell(c, k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.GoneDropped})
+			g.tell(c, k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndDropped})
 		}
 	case 4: // its qdevice is killed: the kernel resets the connection
 		if k := c.conn; k != nil && g.rng.IntN(2) == 0 {
@@ -229,7 +229,7 @@ func (g *game) step() {
 			counts := c.counts
 			g.lose(c)
 			c.counts, c.killed = counts, true
-			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.GoneBroken})
+			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndBroken})
 		}
 	case 28: // votequorum misses its polls
 		if c.killed {
@@ -300,12 +300,12 @@ func (g *game) tell(c *modelClient, k *modelConn, op corosync.QnetdOp) {
 	op.Cluster, op.Node, op.Conn = "lab", c.id, k.conn
 	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
 		k.op++
-		op.Op = k.op
+		op.Number = k.op
 	}
 	res := g.apply(corosync.QnetdCmd{Owner: fmt.Sprintf("w%d", 1+k.conn%3), Boot: 1, Ops: []corosync.QnetdOp{op}})
 	r := res.Qnetd[0]
 	g.note("  log %d: node %d connection %d %s %s %v: %v", g.State().Index, c.id, k.conn, op.Kind, op.Ring, op.Nodes, r)
-	if r.Gone || r.Code != 0 || op.Kind == corosync.QnetdDown {
+	if r.SessionGone || r.Code != 0 || op.Kind == corosync.QnetdDown {
 		k.dead = true
 	} else if op.Kind == corosync.QnetdInit && c.conn == k {
 		g.introduce(c)
@@ -319,7 +319,7 @@ func (g *game) votes(c *modelClient) {
 	if k == nil {
 		return
 	}
-	n := corosync.Of(g.State().Cluster("lab")).Node(c.id)
+	n := corosync.QuorumOf(g.State().Cluster("lab")).Node(c.id)
 	mine := n != nil && n.Session != nil && n.Session.Conn == k.conn
 	k.dead = k.dead || k.init && !mine // its owner sees that it is void
 	if !k.dead && mine && n.Session.VoteSeq > k.sent {
@@ -334,7 +334,7 @@ func (g *game) votes(c *modelClient) {
 			g.note("node %d: counts %s for %s", c.id, v.vote, v.ring)
 		}
 		if v.vote == vote.NACK {
-			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Seq: v.seq})
+			g.say(k, corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: v.seq})
 		}
 		return
 	}
@@ -355,7 +355,7 @@ func (g *game) expire(c *modelClient) {
 		term--
 	}
 	g.note("  expire node %d in term %d of %d", c.id, term, g.Term())
-	g.apply(corosync.QnetdExpire{Items: []corosync.QnetdRef{ref}, Term: term})
+	g.apply(corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: term})
 }
 
 // check: all clients that count an ACK are in one membership.
@@ -417,15 +417,15 @@ func TestNodeIDsOfThePast(t *testing.T) {
 	}
 	hello := corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000}
 	for node := uint32(1); node <= 200; node++ {
-		if r := say(node, hello); r.Gone {
-			t.Fatalf("node %d is refused: %s", node, r.Why)
+		if r := say(node, hello); r.SessionGone {
+			t.Fatalf("node %d is refused: %s", node, r.Reason)
 		}
-		say(node, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.GoneClosed})
+		say(node, corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: corosync.EndClosed})
 	}
-	if r := say(900, hello); r.Gone {
-		t.Errorf("a declared node is refused: %s", r.Why)
+	if r := say(900, hello); r.SessionGone {
+		t.Errorf("a declared node is refused: %s", r.Reason)
 	}
-	if n := len(corosync.Of(l.State().Cluster("cs")).Nodes); n > corosync.MaxQuorumNodes {
+	if n := len(corosync.QuorumOf(l.State().Cluster("cs")).Nodes); n > corosync.MaxQuorumNodes {
 		t.Errorf("the state has %d nodes", n)
 	}
 }

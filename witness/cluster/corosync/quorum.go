@@ -16,15 +16,15 @@ import (
 // Selected is whom the algorithm wants, Partition who has been told so. They differ while the losers are being told, and
 // only Partition is ever named in DNS.
 type Quorum struct {
-	Algorithm  vote.Algorithm  `json:"algorithm"`            // as the clients ask for it; it is not declared here
-	TieBreaker vote.TieBreaker `json:"tie_breaker"`          // the same for all nodes
-	Nodes      []QuorumNode    `json:"nodes,omitempty"`      // by id: those that were ever connected
-	Selected   []uint32        `json:"selected,omitempty"`   // what the last run that could decide selected
-	Phase      string          `json:"phase,omitempty"`      // of the present run
-	Run        uint64          `json:"run,omitempty"`        // index of the entry that began the present run
-	Partition  []uint32        `json:"partition,omitempty"`  // nodes of the holder; nil while nobody has the vote
-	Orders     uint64          `json:"orders,omitempty"`     // sessions so far
-	NotVoting  string          `json:"not_voting,omitempty"` // why the device gives no full vote, once that was an alert
+	Algorithm    vote.Algorithm  `json:"algorithm"`            // as the clients ask for it; it is not declared here
+	TieBreaker   vote.TieBreaker `json:"tie_breaker"`          // the same for all nodes
+	Nodes        []QuorumNode    `json:"nodes,omitempty"`      // by id: those that were ever connected
+	Selected     []uint32        `json:"selected,omitempty"`   // what the last run that could decide selected
+	Phase        string          `json:"phase,omitempty"`      // of the present run
+	RoundIndex   uint64          `json:"run,omitempty"`        // index of the entry that began the present run
+	Partition    []uint32        `json:"partition,omitempty"`  // nodes of the holder; nil while nobody has the vote
+	SessionCount uint64          `json:"orders,omitempty"`     // sessions so far
+	NoVoteReason string          `json:"not_voting,omitempty"` // why the device gives no full vote, once that was an alert
 }
 
 // The phases of a run. An ACK is sent in PhaseACK only.
@@ -37,24 +37,24 @@ const (
 
 // QuorumNode is one node of a corosync cluster.
 type QuorumNode struct {
-	ID      uint32         `json:"id"`                // corosync's nodeid; it need not be declared
-	Session *QuorumSession `json:"session,omitempty"` // nil = not connected
-	Last    vote.Vote      `json:"last,omitempty"`    // the last ACK or NACK that counts
+	ID       uint32         `json:"id"`                // corosync's nodeid; it need not be declared
+	Session  *QuorumSession `json:"session,omitempty"` // nil = not connected
+	LastVote vote.Vote      `json:"last,omitempty"`    // the last ACK or NACK that counts
 	// MayCountACK says that the node may still count an ACK: it was sent one and has not
 	// answered a NACK since, nor is its session known to be over for it.
 	MayCountACK bool        `json:"may,omitempty"`
-	Gone        *QuorumGone `json:"gone,omitempty"`    // how its session ended, while MayCountACK
+	SessionEnd  *SessionEnd `json:"gone,omitempty"`    // how its session ended, while MayCountACK
 	Left        bool        `json:"left,omitempty"`    // it ended its session itself
 	Quorate     bool        `json:"quorate,omitempty"` // what it last said of itself
-	// Lost is the epoch with which it lost the vote to others; 0 = it did not,
+	// LostVoteEpoch is the epoch with which it lost the vote to others; 0 = it did not,
 	// or has been proven off since.
-	Lost     uint64       `json:"lost,omitempty"`
-	Attempts int          `json:"attempts,omitempty"` // power-offs that proved nothing
-	RetryAt  entry.Time   `json:"retry_at,omitempty"` // no further attempt before
-	Swaps    []entry.Time `json:"swaps,omitempty"`    // when sessions of another address took over, lately
-	// Past is the newest connection that the node had at each life of a witness. The
+	LostVoteEpoch uint64       `json:"lost,omitempty"`
+	FenceAttempts int          `json:"attempts,omitempty"` // power-offs that proved nothing
+	RetryAt       entry.Time   `json:"retry_at,omitempty"` // no further attempt before
+	TakeoverTimes []entry.Time `json:"swaps,omitempty"`    // when sessions of another address took over, lately
+	// LastConns is the newest connection that the node had at each life of a witness. The
 	// start of an older one that gets here late, or twice, is void.
-	Past []QuorumPast `json:"past,omitempty"`
+	LastConns []LastConn `json:"past,omitempty"`
 
 	LastRing        *RingRecord `json:"last_ring,omitempty"`
 	SBD             *SBDRecord  `json:"sbd,omitempty"`
@@ -62,8 +62,8 @@ type QuorumNode struct {
 	Unreachable     bool        `json:"unreachable,omitempty"` // its last session ended in silence
 }
 
-// QuorumPast is the newest connection of a node at one life of a witness.
-type QuorumPast struct {
+// LastConn is the newest connection of a node at one life of a witness.
+type LastConn struct {
 	Owner string `json:"owner"`
 	Boot  uint64 `json:"boot"`
 	Conn  uint64 `json:"conn"`
@@ -75,19 +75,19 @@ const maxPast = 8
 // meet notes a connection, or says that it is not newer than one of before.
 // Connections are numbered by each life of a witness, so numbers of different ones cannot be compared.
 func (n *QuorumNode) meet(owner string, boot, conn uint64) bool {
-	for i, p := range n.Past {
+	for i, p := range n.LastConns {
 		if p.Owner != owner || p.Boot != boot {
 			continue
 		}
 		if conn <= p.Conn {
 			return false
 		}
-		n.Past = slices.Delete(slices.Clone(n.Past), i, i+1)
+		n.LastConns = slices.Delete(slices.Clone(n.LastConns), i, i+1)
 		break
 	}
-	n.Past = append(slices.Clone(n.Past), QuorumPast{owner, boot, conn})
-	if len(n.Past) > maxPast {
-		n.Past = n.Past[1:]
+	n.LastConns = append(slices.Clone(n.LastConns), LastConn{owner, boot, conn})
+	if len(n.LastConns) > maxPast {
+		n.LastConns = n.LastConns[1:]
 	}
 	return true
 }
@@ -105,33 +105,33 @@ type QuorumSession struct {
 	TLS       bool       `json:"tls"`            // the connection is encrypted
 	Verified  bool       `json:"verified"`       // its certificate names the cluster
 	Heartbeat uint32     `json:"heartbeat"`      // ms
-	Hold      bool       `json:"hold,omitempty"` // a proxy: its vote does not end with its connection
-	Ops       uint64     `json:"ops"`            // number of the last message that was applied
+	KeepsVote bool       `json:"hold,omitempty"` // a proxy: its vote does not end with its connection
+	LastOp    uint64     `json:"ops"`            // number of the last message that was applied
 
 	// Stale: it took the place of another session, and nothing was heard on it
 	// since. It may be the older of the two, whose start was late to get here.
 	Stale bool `json:"stale,omitempty"`
 
-	Config        []uint32        `json:"config,omitempty"` // node ids in its corosync.conf
-	ConfigVersion uint64          `json:"config_version,omitempty"`
-	Members       []uint32        `json:"members,omitempty"`     // node ids that it sees, itself included
-	Ring          vote.Ring       `json:"ring"`                  // names that membership; a client ignores a vote for another ring
-	KeepActive    bool            `json:"keep_active,omitempty"` // keep_active_partition_tie_breaker of corosync-qdevice(8)
-	Heuristics    vote.Heuristics `json:"heuristics,omitempty"`  // what counts: the newest of the next two
-	AtMembership  vote.Heuristics `json:"at_membership,omitempty"`
-	Regular       vote.Heuristics `json:"regular,omitempty"`
+	ConfigNodes          []uint32        `json:"config,omitempty"` // node ids in its corosync.conf
+	ConfigVersion        uint64          `json:"config_version,omitempty"`
+	Members              []uint32        `json:"members,omitempty"`     // node ids that it sees, itself included
+	Ring                 vote.Ring       `json:"ring"`                  // names that membership; a client ignores a vote for another ring
+	KeepActive           bool            `json:"keep_active,omitempty"` // keep_active_partition_tie_breaker of corosync-qdevice(8)
+	Heuristics           vote.Heuristics `json:"heuristics,omitempty"`  // what counts: the newest of the next two
+	MembershipHeuristics vote.Heuristics `json:"at_membership,omitempty"`
+	RegularHeuristics    vote.Heuristics `json:"regular,omitempty"`
 
-	Decided  vote.Vote `json:"want,omitempty"`     // of the present run
-	Vote     vote.Vote `json:"vote,omitempty"`     // the last VOTE_INFO
-	VoteSeq  uint32    `json:"vote_seq,omitempty"` // its number
-	VoteRing vote.Ring `json:"vote_ring"`          // the membership that it was decided for
-	Answered bool      `json:"answered,omitempty"` // it was answered, if it was a NACK
-	LastSent vote.Vote `json:"said,omitempty"`     // the last vote of any message, for people
+	WantedVote   vote.Vote `json:"want,omitempty"`     // of the present run
+	Vote         vote.Vote `json:"vote,omitempty"`     // the last VOTE_INFO
+	VoteSeq      uint32    `json:"vote_seq,omitempty"` // its number
+	VoteRing     vote.Ring `json:"vote_ring"`          // the membership that it was decided for
+	NACKAnswered bool      `json:"answered,omitempty"` // it was answered, if it was a NACK
+	LastSent     vote.Vote `json:"said,omitempty"`     // the last vote of any message, for people
 }
 
-// QuorumGone says how the last session of a node ended that may still count an
+// SessionEnd says how the last session of a node ended that may still count an
 // ACK. Its witnesses cannot know when the client noticed; the leader waits.
-type QuorumGone struct {
+type SessionEnd struct {
 	Index     uint64 `json:"index"` // of the entry that ended the session
 	Cause     string `json:"cause"` // one of the constants below
 	Heartbeat uint32 `json:"heartbeat"`
@@ -142,51 +142,51 @@ type QuorumGone struct {
 
 // How a session ended.
 const (
-	GoneClosed  = "closed"  // the client ended it in good order; ffsplit has cast a NACK
-	GoneBroken  = "broken"  // the client's machine ended it without a goodbye: qdevice was killed
-	GoneDropped = "dropped" // the witness or the network ended it, and the client may not know yet
-	GoneExpired = "expired" // silent for longer than any client waits
-	goneStale   = "stale"   // it took the place of another, and nothing was heard on it since
-	goneHeld    = "held"    // a proxy lost its connection and takes the vote along
-	gonePower   = "power"   // the node was proven off
+	EndClosed  = "closed"  // the client ended it in good order; ffsplit has cast a NACK
+	EndBroken  = "broken"  // the client's machine ended it without a goodbye: qdevice was killed
+	EndDropped = "dropped" // the witness or the network ended it, and the client may not know yet
+	EndExpired = "expired" // silent for longer than any client waits
+	goneStale  = "stale"   // it took the place of another, and nothing was heard on it since
+	goneHeld   = "held"    // a proxy lost its connection and takes the vote along
+	gonePower  = "power"   // the node was proven off
 )
 
-// Void returns how long after a session ended like that an ACK of it may still
+// ACKLifetime returns how long after a session ended like that an ACK of it may still
 // count, so that the leader waits longer.
 // 0 means that it is over with the session. HB is the heartbeat, T corosync's quorum.device.timeout.
-func (g *QuorumGone) Void() time.Duration {
+func (g *SessionEnd) ACKLifetime() time.Duration {
 	hb := time.Duration(g.Heartbeat) * time.Millisecond
 	switch g.Cause {
-	case GoneBroken: // a killed qdevice: votequorum drops its vote after T = 1.25 HB
+	case EndBroken: // a killed qdevice: votequorum drops its vote after T = 1.25 HB
 		return hb*5/4 + goneMargin(hb)
-	case GoneDropped, goneStale:
+	case EndDropped, goneStale:
 		return 2*hb + goneMargin(hb)
 	case goneHeld:
-		return PeerLimit(g.Heartbeat)
+		return PeerTimeout(g.Heartbeat)
 	}
 	return 0
 }
 
-// Stale says that the other session of the node may be the one that lives: its
+// IsStale says that the other session of the node may be the one that lives: its
 // witness has to notice first, which takes it as long as it does without contact.
-func (g *QuorumGone) Stale() bool { return g.Cause == goneStale }
+func (g *SessionEnd) IsStale() bool { return g.Cause == goneStale }
 
 // goneMargin covers clocks of different speed, timers and the way of messages.
 func goneMargin(hb time.Duration) time.Duration { return hb/50 + 250*time.Millisecond }
 
-// SessionLimit is how long the leader may miss reports of a session's witness,
+// SessionTimeout is how long the leader may miss reports of a session's witness,
 // which answers echoes for at most contact after the last report that was
 // acknowledged, before the client has surely given up: it does so after 2 HB.
-func SessionLimit(heartbeat uint32, contact time.Duration) time.Duration {
+func SessionTimeout(heartbeat uint32, contact time.Duration) time.Duration {
 	hb := time.Duration(heartbeat) * time.Millisecond
 	return 2*hb + contact + goneMargin(hb)
 }
 
-// PeerLimit is how long a witness waits for a message of a client. Stock
+// PeerTimeout is how long a witness waits for a message of a client. Stock
 // corosync-qnetd waits 1.5 HB, less than its client: that is how two sides come
 // to be quorate. The margin covers a qdevice that was killed just before its next
 // heartbeat, and whose end got lost: votequorum counts its vote for T = 1.25 HB.
-func PeerLimit(heartbeat uint32) time.Duration {
+func PeerTimeout(heartbeat uint32) time.Duration {
 	hb := time.Duration(heartbeat) * time.Millisecond
 	return hb*9/4 + goneMargin(hb)
 }
@@ -224,9 +224,9 @@ func (q *Quorum) grow(id uint32) *QuorumNode {
 	return &q.Nodes[i]
 }
 
-// Connected returns the connected nodes in the order of their sessions.
+// ConnectedNodes returns the connected nodes in the order of their sessions.
 // The stock server walks its clients in that order, and some ties go by it.
-func (q *Quorum) Connected() []*QuorumNode {
+func (q *Quorum) ConnectedNodes() []*QuorumNode {
 	var out []*QuorumNode
 	for i := range q.Nodes {
 		if q.Nodes[i].Session != nil {
@@ -243,25 +243,25 @@ func (q *Quorum) Connected() []*QuorumNode {
 // Nodes that are not connected have no say, though they may still count an ACK: advance waits for those.
 func (q *Quorum) Ballot() *vote.Ballot {
 	b := &vote.Ballot{Algorithm: q.Algorithm, TieBreaker: q.TieBreaker, Selected: q.Selected}
-	for _, n := range q.Connected() {
+	for _, n := range q.ConnectedNodes() {
 		s := n.Session
 		b.Clients = append(b.Clients, vote.Client{
-			ID: n.ID, Config: s.Config, Members: s.Members, Ring: s.Ring, Heuristics: s.Heuristics, KeepActive: s.KeepActive, Last: n.Last,
+			ID: n.ID, Config: s.ConfigNodes, Members: s.Members, Ring: s.Ring, Heuristics: s.Heuristics, KeepActive: s.KeepActive, Last: n.LastVote,
 		})
 	}
 	return b
 }
 
-// Withdrawing lists the nodes outside the wanted partition that must answer a
+// WithdrawingNodes lists the nodes outside the wanted partition that must answer a
 // NACK, or be surely gone, before anybody gets an ACK.
 // A NACK that was sent is not enough: until it is answered, corosync there may count the vote.
-func (q *Quorum) Withdrawing() []*QuorumNode {
+func (q *Quorum) WithdrawingNodes() []*QuorumNode {
 	var out []*QuorumNode
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		s := n.Session
-		told := s != nil && s.Decided == vote.NACK && (s.Vote != vote.NACK || !s.Answered)
-		if told || n.MayCountACK && (s == nil || s.Decided != vote.ACK) {
+		told := s != nil && s.WantedVote == vote.NACK && (s.Vote != vote.NACK || !s.NACKAnswered)
+		if told || n.MayCountACK && (s == nil || s.WantedVote != vote.ACK) {
 			out = append(out, n)
 		}
 	}
@@ -283,10 +283,10 @@ func (q *Quorum) counted() string {
 // connected have come to use, says nothing of those that are gone.
 func (q *Quorum) declared(spec *cluster.ClusterSpec) {
 	for i := range q.Nodes {
-		if n := &q.Nodes[i]; n.Gone != nil && q.Algorithm == vote.LMS && !ackWithoutExpiry(spec, vote.LMS) {
-			g := *n.Gone
+		if n := &q.Nodes[i]; n.SessionEnd != nil && q.Algorithm == vote.LMS && !ackWithoutExpiry(spec, vote.LMS) {
+			g := *n.SessionEnd
 			g.NoExpiry = false
-			n.Gone = &g
+			n.SessionEnd = &g
 		}
 	}
 }
@@ -299,10 +299,10 @@ const defaultHeartbeat = 10_000
 // surely given up, or it is proven off.
 // Its declared members count, and not the nodes of the old state: others may have been given an ACK since.
 func (q *Quorum) restored(spec *cluster.ClusterSpec, index uint64) *Quorum {
-	next := &Quorum{Algorithm: q.Algorithm, TieBreaker: q.TieBreaker, Orders: q.Orders}
+	next := &Quorum{Algorithm: q.Algorithm, TieBreaker: q.TieBreaker, SessionCount: q.SessionCount}
 	slowest := uint32(defaultHeartbeat)
 	for i := range q.Nodes {
-		if s, g := q.Nodes[i].Session, q.Nodes[i].Gone; s != nil {
+		if s, g := q.Nodes[i].Session, q.Nodes[i].SessionEnd; s != nil {
 			slowest = max(slowest, s.Heartbeat)
 		} else if g != nil {
 			slowest = max(slowest, g.Heartbeat)
@@ -311,7 +311,7 @@ func (q *Quorum) restored(spec *cluster.ClusterSpec, index uint64) *Quorum {
 	sticky := ackWithoutExpiry(spec, q.Algorithm) || q.Algorithm == vote.Test
 	for i := range spec.Members {
 		n := next.grow(spec.Members[i].NodeID)
-		n.MayCountACK, n.Gone = true, &QuorumGone{Index: index, Cause: GoneDropped, Heartbeat: slowest, NoExpiry: sticky}
+		n.MayCountACK, n.SessionEnd = true, &SessionEnd{Index: index, Cause: EndDropped, Heartbeat: slowest, NoExpiry: sticky}
 	}
 	return next
 }

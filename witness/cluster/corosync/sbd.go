@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// ReportLifetime is how long an SBD report counts. It covers two missed monitor operations at
+	// SBDReportLifetime is how long an SBD report counts. It covers two missed monitor operations at
 	// the documented interval of 30 s, and the time until the other nodes notice a failure.
-	ReportLifetime = 2 * time.Minute
+	SBDReportLifetime = 2 * time.Minute
 	// reportRefresh is the age from which on an unchanged report is written to the Raft log again.
 	reportRefresh = 20 * time.Second
 	// sbdMargin covers the 4 s for which sbd keeps feeding the watchdog after the last healthy
@@ -37,10 +37,10 @@ type SBDStatus struct {
 
 func milliseconds(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// Wait returns how long a node can keep running after it was cut off from the quorate partition.
+// SelfFencingTime returns how long a node can keep running after it was cut off from the quorate partition.
 // Corosync needs token plus consensus to notice that. It then waits for the quorum device for up
 // to sync_timeout, and reports its old quorum meanwhile. Only then does sbd stop feeding the watchdog.
-func (s SBDStatus) Wait() time.Duration {
+func (s SBDStatus) SelfFencingTime() time.Duration {
 	return milliseconds(s.MembershipMS) + milliseconds(s.SyncMS) + sbdMargin + milliseconds(s.WatchdogMS)
 }
 
@@ -55,9 +55,9 @@ func (s SBDStatus) checkTimeouts(heartbeat uint32) message.Message {
 	case watchdog < sync+5*time.Second:
 		return message.New("corosync.sbd-watchdog-short",
 			"watchdog_seconds", watchdog, "sync_seconds", sync)
-	case sync < PeerLimit(heartbeat):
+	case sync < PeerTimeout(heartbeat):
 		return message.New("corosync.sbd-sync-short",
-			"sync_seconds", sync, "required_seconds", PeerLimit(heartbeat).Round(100*time.Millisecond))
+			"sync_seconds", sync, "required_seconds", PeerTimeout(heartbeat).Round(100*time.Millisecond))
 	}
 	return message.None
 }
@@ -92,10 +92,10 @@ func (SBDReport) CommandName() string { return "sbd-report" }
 func NodeOn(s *cluster.Registry, hostName string) (*cluster.Cluster, *QuorumNode) {
 	name, member, _ := s.MemberOn(hostName)
 	c := s.Cluster(name)
-	if c == nil || Of(c) == nil {
+	if c == nil || QuorumOf(c) == nil {
 		return nil, nil
 	}
-	return c, Of(c).Node(c.Spec.Member(member).NodeID)
+	return c, QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 }
 
 // judged returns the reported status, with a problem added if the timeouts do not fit together.
@@ -109,9 +109,9 @@ func (r SBDReport) judged(n *QuorumNode) (SBDStatus, message.Message) {
 	return status, cmp.Or(message.Text(status.Problem), status.checkTimeouts(heartbeat))
 }
 
-// IsNews reports whether the report is worth an entry in the Raft log at the cluster time now. A
+// NeedsLogEntry reports whether the report is worth an entry in the Raft log at the cluster time now. A
 // report of a problem never expires, so it is not repeated.
-func (r SBDReport) IsNews(s *cluster.Registry, now entry.Time) bool {
+func (r SBDReport) NeedsLogEntry(s *cluster.Registry, now entry.Time) bool {
 	_, n := NodeOn(s, r.Host)
 	if n == nil {
 		return false
@@ -131,7 +131,7 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 		return
 	}
 	c = copyOf(tx, c.Name)
-	n = Of(c).Node(n.ID)
+	n = QuorumOf(c).Node(n.ID)
 	status, problem := cmd.judged(n)
 	name := NodeName(c.Spec, n.ID)
 	wasArmed := n.hasArmedSBD()
@@ -160,7 +160,7 @@ func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Problem =
 
 // checkArmed returns an error unless the node was known to fence itself at the given cluster time.
 func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
-	n, name := Of(c).Node(id), NodeName(c.Spec, id)
+	n, name := QuorumOf(c).Node(id), NodeName(c.Spec, id)
 	switch {
 	case !c.Spec.AcceptsEvidence(host.GradeSelf):
 		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped. See `accepted_evidence`", c.Name, host.GradeSelf)
@@ -171,13 +171,13 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 			"It is therefore unknown whether that node resets itself when it loses quorum", name)
 	case n.SBD.Problem != message.None:
 		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, n.SBD.Problem)
-	case n.SBD.ageAt(s, at) > ReportLifetime:
+	case n.SBD.ageAt(s, at) > SBDReportLifetime:
 		return fmt.Errorf("the last SBD report of %s is older than %s. Either Pacemaker does not monitor fence_witness there, "+
-			"or the node is in maintenance mode", name, textutil.Span(ReportLifetime))
-	case ackWithoutExpiry(c.Spec, Of(c).Algorithm):
+			"or the node is in maintenance mode", name, textutil.Span(SBDReportLifetime))
+	case ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm):
 		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+
 			"With the algorithm %s, a disconnected node keeps the quorum device's vote",
-			name, Of(c).Algorithm)
+			name, QuorumOf(c).Algorithm)
 	}
 	return nil
 }
@@ -185,13 +185,13 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 // NodeSelfFencing assesses one node at the cluster time now. A node that is already outside the
 // partition with the vote is assessed for the moment at which it dropped out.
 func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now entry.Time) api.SelfFencing {
-	if ring, absent := Of(c).ringWithout(id); absent {
+	if ring, absent := QuorumOf(c).ringWithout(id); absent {
 		now = ring.At
 	}
 	if err := checkArmed(s, c, id, now); err != nil {
 		return api.SelfFencing{Why: err.Error()}
 	}
-	wait := Of(c).Node(id).SBD.Status.Wait()
+	wait := QuorumOf(c).Node(id).SBD.Status.SelfFencingTime()
 	return api.SelfFencing{
 		Armed:   true,
 		Seconds: wait.Seconds(),
@@ -203,7 +203,7 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 // Evidence says whether every node of the partition with the vote is known to fence itself.
 // [NodeSelfFencing] says how long that takes.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
-	q := Of(c)
+	q := QuorumOf(c)
 	e := cluster.EvidenceStatus{Kind: host.GradeSelf, Available: len(q.Partition) > 0, Reason: "SBD is armed on " + c.Primary}
 	if !e.Available {
 		e.Reason = "no partition has the quorum device's vote"
@@ -225,10 +225,10 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	return []cluster.EvidenceStatus{e}
 }
 
-// ReportExpired reports whether an SBD report has expired between the last entry of the Raft log
+// HasExpiredSBDReport reports whether an SBD report has expired between the last entry of the Raft log
 // and the cluster time now. The state shows that only after another entry has advanced its clock.
-func ReportExpired(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	return slices.ContainsFunc(Of(c).Nodes, func(n QuorumNode) bool {
-		return n.hasArmedSBD() && n.SBD.ageAt(s, s.Now) <= ReportLifetime && n.SBD.ageAt(s, now) > ReportLifetime
+func HasExpiredSBDReport(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	return slices.ContainsFunc(QuorumOf(c).Nodes, func(n QuorumNode) bool {
+		return n.hasArmedSBD() && n.SBD.ageAt(s, s.Now) <= SBDReportLifetime && n.SBD.ageAt(s, now) > SBDReportLifetime
 	})
 }

@@ -16,7 +16,7 @@ import (
 // qnetdInit takes a new session, in place of one that the same node had.
 // The stock server refuses a second session of a node. Here it is the rule: a client whose witness is lost turns to another.
 func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) QnetdReply {
-	q := Of(c)
+	q := QuorumOf(c)
 	old := q.Node(op.Node)
 	if old != nil && old.Session != nil && old.Session.Owner == cmd.Owner && old.Session.Boot == cmd.Boot && old.Session.Conn == op.Conn {
 		return QnetdReply{Ring: old.Session.Ring} // the same message again
@@ -30,10 +30,10 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 			Host:    NodeHost(c.Spec, op.Node),
 			Message: err.Cause(),
 		})
-		return QnetdReply{Code: qnetdDuplicateNode, Why: err.Msg}
+		return QnetdReply{Code: qnetdDuplicateNode, Reason: err.Msg}
 	}
 	// All nodes have to ask for the same algorithm and tie breaker, or their votes could not be compared.
-	for _, n := range q.Connected() {
+	for _, n := range q.ConnectedNodes() {
 		switch {
 		case n.ID == op.Node:
 		case q.TieBreaker != op.TieBreaker:
@@ -44,35 +44,35 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	}
 	if old == nil && len(q.Nodes) >= MaxQuorumNodes { // ids of the past make room
 		q.Nodes = slices.DeleteFunc(q.Nodes, func(n QuorumNode) bool {
-			return n.Session == nil && !n.MayCountACK && n.Lost == 0 && NodeHost(c.Spec, n.ID) == ""
+			return n.Session == nil && !n.MayCountACK && n.LostVoteEpoch == 0 && NodeHost(c.Spec, n.ID) == ""
 		})
 	}
 	if old == nil && len(q.Nodes) >= MaxQuorumNodes {
-		return QnetdReply{Gone: true, Why: fmt.Sprintf("%s already has the maximum of %d nodes", c.Name, len(q.Nodes))}
+		return QnetdReply{SessionGone: true, Reason: fmt.Sprintf("%s already has the maximum of %d nodes", c.Name, len(q.Nodes))}
 	}
 	n := q.grow(op.Node)
 	// Its ACK of before may still count, so the end of this session alone must not clear it: see Stale.
 	second := n.Session != nil || n.MayCountACK
 	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) { // a proposal whose fate was unknown may arrive after a later one
-		return QnetdReply{Gone: true, Why: "the node has already made a newer connection to this witness"}
+		return QnetdReply{SessionGone: true, Reason: "the node has already made a newer connection to this witness"}
 	}
 	// What meet has noted is kept, though the session is refused.
 	if n.Session != nil && !supersede(tx, c, n, op) {
 		tx.Put(c, false)
 		return QnetdReply{
-			Code: qnetdDuplicateNode,
-			Why:  fmt.Sprintf("node %d of %s is already connected from %s", n.ID, c.Name, n.Session.Addr),
+			Code:   qnetdDuplicateNode,
+			Reason: fmt.Sprintf("node %d of %s is already connected from %s", n.ID, c.Name, n.Session.Addr),
 		}
 	}
 	if n.Session == nil && (n.Left || !slices.Contains(q.Partition, n.ID)) {
-		n.Last = vote.None // a newcomer; a holder whose witness was lost is none
+		n.LastVote = vote.None // a newcomer; a holder whose witness was lost is none
 	}
-	q.Orders++
+	q.SessionCount++
 	q.Algorithm, q.TieBreaker = op.Algorithm, op.TieBreaker // differs only if no other node is connected
-	n.Left, n.Gone = false, nil                             // what it may still count is the new session's to answer for
+	n.Left, n.SessionEnd = false, nil                       // what it may still count is the new session's to answer for
 	n.Session = &QuorumSession{
-		Owner: cmd.Owner, Boot: cmd.Boot, Conn: op.Conn, Index: tx.Entry.Index, Order: q.Orders, Since: tx.State.Now, Wall: tx.State.Wall,
-		Addr: op.Addr, TLS: op.TLS, Verified: op.Verified, Heartbeat: op.Heartbeat, Ring: op.Ring, Hold: op.Hold, Stale: second,
+		Owner: cmd.Owner, Boot: cmd.Boot, Conn: op.Conn, Index: tx.Entry.Index, Order: q.SessionCount, Since: tx.State.Now, Wall: tx.State.Wall,
+		Addr: op.Addr, TLS: op.TLS, Verified: op.Verified, Heartbeat: op.Heartbeat, Ring: op.Ring, KeepsVote: op.KeepsVote, Stale: second,
 	}
 	// From here on the vote decides about the node, as for any other that is connected.
 	if spec := c.Spec.MemberOn(NodeHost(c.Spec, n.ID)); spec != nil {
@@ -111,7 +111,7 @@ func checkNodeAddress(s *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *ent
 		return err
 	}
 	// The address of the current session may have been configured only after it began.
-	if node := Of(c).Node(op.Node); node != nil && node.Session != nil {
+	if node := QuorumOf(c).Node(op.Node); node != nil && node.Session != nil {
 		if before := host.CanonicalAddress(node.Session.Addr); s.SourceOf(name, before).IsConfigured() {
 			return s.CheckAddressUnchanged(c, member, before, from)
 		}
@@ -129,8 +129,8 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 		return false
 	}
 	if moved {
-		n.Swaps = slices.DeleteFunc(slices.Clone(n.Swaps), func(t entry.Time) bool { return tx.State.Now.Sub(t) > swapWindow })
-		if len(n.Swaps) >= maxSwaps {
+		n.TakeoverTimes = slices.DeleteFunc(slices.Clone(n.TakeoverTimes), func(t entry.Time) bool { return tx.State.Now.Sub(t) > swapWindow })
+		if len(n.TakeoverTimes) >= maxSwaps {
 			tx.Event(entry.Event{
 				Kind: "qnetd-duplicate", Level: entry.LevelAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
 				Rule: "qnetd.duplicate",
@@ -140,7 +140,7 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 			})
 			return false
 		}
-		n.Swaps = append(n.Swaps, tx.State.Now)
+		n.TakeoverTimes = append(n.TakeoverTimes, tx.State.Now)
 	}
 	tx.Event(entry.Event{
 		Kind: "qnetd-superseded", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
@@ -163,24 +163,24 @@ func addressOf(addr string) string {
 // endSession ends a node's session and lets the others vote anew.
 // The node loses its ACK only if the way in which the session ended proves that its client has dropped it.
 func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) {
-	s, q := n.Session, Of(c)
+	s, q := n.Session, QuorumOf(c)
 	if s == nil {
 		return
 	}
 	sticky := ackWithoutExpiry(c.Spec, q.Algorithm) && cause != gonePower
 	n.Session = nil
-	n.Left = cause == GoneClosed // who leaves has lost nothing, and is not powered off for it
+	n.Left = cause == EndClosed // who leaves has lost nothing, and is not powered off for it
 	if n.Left {
 		n.SBD = nil
 	}
-	n.Unreachable = !slices.Contains([]string{GoneClosed, GoneBroken, gonePower}, cause)
-	g := &QuorumGone{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, NoExpiry: sticky}
+	n.Unreachable = !slices.Contains([]string{EndClosed, EndBroken, gonePower}, cause)
+	g := &SessionEnd{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, NoExpiry: sticky}
 	switch {
 	case !n.MayCountACK: // it had no ACK, so there is nothing to wait for
-	case sticky || g.Void() > 0: // it may not know yet, or may keep the ACK anyway: the leader watches the time
-		n.Gone = g
+	case sticky || g.ACKLifetime() > 0: // it may not know yet, or may keep the ACK anyway: the leader watches the time
+		n.SessionEnd = g
 	default:
-		n.MayCountACK, n.Gone = false, nil
+		n.MayCountACK, n.SessionEnd = false, nil
 	}
 	level := entry.LevelWarn
 	if n.Left {
@@ -200,22 +200,22 @@ func (s *QuorumSession) downCause(seen string) string {
 	switch {
 	case s.Stale: // nothing: the other session may be the one that lives
 		return goneStale
-	case s.Hold && seen != GoneExpired: // a proxy goes on telling its qdevice ACK while it looks for another witness
+	case s.KeepsVote && seen != EndExpired: // a proxy goes on telling its qdevice ACK while it looks for another witness
 		return goneHeld
-	case seen == GoneClosed || seen == GoneBroken || seen == GoneExpired: // any other word gets the careful default
+	case seen == EndClosed || seen == EndBroken || seen == EndExpired: // any other word gets the careful default
 		return seen
 	}
-	return GoneDropped
+	return EndDropped
 }
 
 // goneText words a cause for events.
 func goneText(cause string) message.Message {
 	switch cause {
-	case GoneClosed:
+	case EndClosed:
 		return message.New("corosync.session-closed")
-	case GoneBroken:
+	case EndBroken:
 		return message.New("corosync.session-broken")
-	case GoneExpired:
+	case EndExpired:
 		return message.New("corosync.session-expired")
 	case gonePower:
 		return message.New("corosync.session-fenced")
@@ -229,7 +229,7 @@ func goneText(cause string) message.Message {
 
 // nodeLeft notes that the others saw a node leave in good order: its votes are gone.
 func nodeLeft(tx cluster.Tx, c *cluster.Cluster, id uint32) {
-	n := Of(c).Node(id)
+	n := QuorumOf(c).Node(id)
 	if n == nil || n.Session != nil {
 		return // it still talks to us itself
 	}
@@ -244,7 +244,7 @@ func voidACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 	if !n.MayCountACK {
 		return
 	}
-	n.MayCountACK, n.Gone = false, nil
+	n.MayCountACK, n.SessionEnd = false, nil
 	advance(tx, c)
 }
 
@@ -257,18 +257,18 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 	}
 	for _, ref := range cmd.Items {
 		c := tx.State.Cluster(ref.Cluster)
-		if c == nil || Of(c) == nil {
+		if c == nil || QuorumOf(c) == nil {
 			continue
 		}
 		c = copyOf(tx, ref.Cluster)
-		n := Of(c).Node(ref.Node)
+		n := QuorumOf(c).Node(ref.Node)
 		switch {
 		case n == nil:
 			continue
 		// By index: a session that was made since the leader looked is another one.
 		case n.Session != nil && n.Session.Index == ref.Index:
-			endSession(tx, c, n, GoneExpired)
-		case n.Session == nil && n.Gone != nil && n.Gone.Index == ref.Index && !n.Gone.NoExpiry:
+			endSession(tx, c, n, EndExpired)
+		case n.Session == nil && n.SessionEnd != nil && n.SessionEnd.Index == ref.Index && !n.SessionEnd.NoExpiry:
 			voidACK(tx, c, n)
 		default:
 			continue
@@ -283,12 +283,12 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 	for _, item := range cmd.Items {
 		c := tx.State.Cluster(item.Cluster)
-		why := textutil.Text([]byte(item.Why))
-		if c == nil || Of(c) == nil || Of(c).NotVoting == why {
+		why := textutil.Text([]byte(item.Reason))
+		if c == nil || QuorumOf(c) == nil || QuorumOf(c).NoVoteReason == why {
 			continue
 		}
 		c = copyOf(tx, item.Cluster)
-		Of(c).NotVoting = why
+		QuorumOf(c).NoVoteReason = why
 		if why == "" {
 			tx.Event(entry.Event{
 				Kind: "qnetd-voting", Cluster: c.Name, Epoch: c.Epoch,
@@ -309,9 +309,9 @@ func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 func (Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, _ cluster.Release) {
 	c = copyOf(tx, c.Name)
 	spec := c.Spec.Member(member)
-	n := Of(c).Node(spec.NodeID)
+	n := QuorumOf(c).Node(spec.NodeID)
 	if n == nil { // The node has never connected, but its running host may have blocked the vote.
-		if Of(c).Phase == PhaseNACK {
+		if QuorumOf(c).Phase == PhaseNACK {
 			advance(tx, c)
 			tx.Put(c, true)
 		}
@@ -322,10 +322,10 @@ func (Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, _
 		endSession(tx, c, n, gonePower)
 	}
 	voidACK(tx, c, n)
-	if Of(c).Phase == PhaseNACK {
+	if QuorumOf(c).Phase == PhaseNACK {
 		advance(tx, c) // The vote may have been blocked because this host was running.
 	}
-	n.Lost, n.Attempts, n.RetryAt = 0, 0, 0 // also if the vote went to others by this very proof
+	n.LostVoteEpoch, n.FenceAttempts, n.RetryAt = 0, 0, 0 // also if the vote went to others by this very proof
 	n.SBD = nil
 	tx.Put(c, true)
 }
@@ -333,11 +333,11 @@ func (Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, _
 // OnFenceUnconfirmed sends a loser into its next attempt, later each time.
 func (Kind) OnFenceUnconfirmed(tx cluster.Tx, c *cluster.Cluster, member string) {
 	c = copyOf(tx, c.Name)
-	n := Of(c).Node(c.Spec.Member(member).NodeID)
+	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil {
 		return
 	}
-	n.Attempts++
-	n.RetryAt = tx.State.Now.Add(cluster.FenceBackoff(n.Attempts))
+	n.FenceAttempts++
+	n.RetryAt = tx.State.Now.Add(cluster.FenceBackoff(n.FenceAttempts))
 	tx.Put(c, true)
 }

@@ -15,12 +15,12 @@ import (
 // even if it never connects, as long as a connected node has it in its membership or corosync.conf.
 func unconfiguredNodes(c *cluster.Cluster) []uint32 {
 	var ids []uint32
-	for _, n := range Of(c).Nodes {
+	for _, n := range QuorumOf(c).Nodes {
 		if n.Session != nil || n.MayCountACK {
 			ids = append(ids, n.ID)
 		}
 		if n.Session != nil {
-			ids = append(append(ids, n.Session.Members...), n.Session.Config...)
+			ids = append(append(ids, n.Session.Members...), n.Session.ConfigNodes...)
 		}
 	}
 	slices.Sort(ids)
@@ -32,7 +32,7 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 	var names []string
 	for _, id := range ids {
 		name := fmt.Sprint("node ", id)
-		if n := Of(c).Node(id); n != nil && n.Session != nil {
+		if n := QuorumOf(c).Node(id); n != nil && n.Session != nil {
 			name += " at " + addressOf(n.Session.Addr)
 		}
 		names = append(names, name)

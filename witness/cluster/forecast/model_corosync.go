@@ -18,7 +18,7 @@ func (corosyncModel) hasData(*trial) bool { return false }
 // successors returns the nodes that have the vote, once none of them is a lost node.
 func (corosyncModel) successors(t *trial) (out []string) {
 	c := t.cluster()
-	for _, id := range corosync.Of(c).Partition {
+	for _, id := range corosync.QuorumOf(c).Partition {
 		out = append(out, corosync.NodeName(c.Spec, id))
 	}
 	if slices.ContainsFunc(out, t.loses) || t.awaitsSBD() {
@@ -34,22 +34,22 @@ func (corosyncModel) fail(t *trial) {
 	expire := corosync.QnetdExpire{Term: t.State.Term}
 	var after time.Duration
 	var seq uint64
-	for _, n := range corosync.Of(t.was).Connected() {
+	for _, n := range corosync.QuorumOf(t.was).ConnectedNodes() {
 		if beat := n.Session.Heartbeat; lost(n.ID) {
-			expire.Items = append(expire.Items, corosync.QnetdRef{Cluster: t.was.Name, Node: n.ID, Index: n.Session.Index})
-			after = max(after, corosync.PeerLimit(beat)-time.Duration(beat)*time.Millisecond/2)
+			expire.Items = append(expire.Items, corosync.SessionRef{Cluster: t.was.Name, Node: n.ID, Index: n.Session.Index})
+			after = max(after, corosync.PeerTimeout(beat)-time.Duration(beat)*time.Millisecond/2)
 			seq = max(seq, n.Session.Ring.Seq)
 		}
 	}
 	t.signs = []sign{{after, func() {
 		t.apply(expire)
 		for range 2 { // stock lms decides for one node at a time, by what the others have said before
-			for _, n := range corosync.Of(t.cluster()).Connected() {
+			for _, n := range corosync.QuorumOf(t.cluster()).ConnectedNodes() {
 				s := n.Session
 				left := slices.DeleteFunc(slices.Clone(s.Members), lost)
 				ring := vote.Ring{Node: slices.Min(append(left, n.ID)), Seq: seq + 1}
 				t.apply(corosync.QnetdCmd{Owner: s.Owner, Boot: s.Boot, Ops: []corosync.QnetdOp{
-					{Kind: corosync.QnetdMembership, Cluster: t.was.Name, Node: n.ID, Conn: s.Conn, Op: s.Ops + 1, Nodes: left, Ring: ring, Heuristics: s.Heuristics},
+					{Kind: corosync.QnetdMembership, Cluster: t.was.Name, Node: n.ID, Conn: s.Conn, Number: s.LastOp + 1, Nodes: left, Ring: ring, Heuristics: s.Heuristics},
 				}})
 			}
 		}
@@ -61,7 +61,7 @@ const maxTrials = 16
 
 // voters returns the connected nodes that have the vote. One that has it by the word of the others is missed less than any of them.
 func voters(c *cluster.Cluster) (out []uint32) {
-	q := corosync.Of(c)
+	q := corosync.QuorumOf(c)
 	for _, id := range q.Partition {
 		if n := q.Node(id); n != nil && n.Session != nil && len(out) < maxTrials {
 			out = append(out, id)

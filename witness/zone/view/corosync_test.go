@@ -42,15 +42,15 @@ func TestNamesFollowTheVote(t *testing.T) {
 	}
 	for node := uint32(1); node <= 2; node++ {
 		say(node, corosync.QnetdOp{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}})
-		say(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Op: 1, Nodes: []uint32{1, 2}, Initial: true})
-		say(node, corosync.QnetdOp{Kind: corosync.QnetdMembership, Op: 2, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}})
+		say(node, corosync.QnetdOp{Kind: corosync.QnetdConfig, Number: 1, Nodes: []uint32{1, 2}, Initial: true})
+		say(node, corosync.QnetdOp{Kind: corosync.QnetdMembership, Number: 2, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}})
 	}
 	names("together", "10.0.1.1", "10.0.1.2")
-	say(2, corosync.QnetdOp{Kind: corosync.QnetdMembership, Op: 3, Nodes: []uint32{2}, Ring: vote.Ring{Node: 2, Seq: 13}})
+	say(2, corosync.QnetdOp{Kind: corosync.QnetdMembership, Number: 3, Nodes: []uint32{2}, Ring: vote.Ring{Node: 2, Seq: 13}})
 	names("one has seen a cut", "10.0.1.1", "10.0.1.2")
-	say(1, corosync.QnetdOp{Kind: corosync.QnetdMembership, Op: 3, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 13}})
+	say(1, corosync.QnetdOp{Kind: corosync.QnetdMembership, Number: 3, Nodes: []uint32{1}, Ring: vote.Ring{Node: 1, Seq: 13}})
 	names("the loser has been told")
-	say(2, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Op: 4, Seq: corosync.Of(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
+	say(2, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Number: 4, VoteSeq: corosync.QuorumOf(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
 	names("decided", "10.0.1.1")
 	if zone := zoneText(t, new(Builder), st.State(), "db.test."); !strings.Contains(zone, `"epoch=2 primary=pg1"`) {
 		t.Errorf("the zone does not tell the holder:\n%s", zone)

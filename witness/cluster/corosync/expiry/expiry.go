@@ -32,9 +32,9 @@ type Watch struct {
 
 	term   uint64 // of the last turn
 	last   time.Time
-	since  map[corosync.QnetdRef]time.Time // when a session, or the end of one, was seen first
-	silent map[string]time.Time            // cluster → since when its device gives no full vote
-	looked time.Time                       // for a missing vote
+	since  map[corosync.SessionRef]time.Time // when a session, or the end of one, was seen first
+	silent map[string]time.Time              // cluster → since when its device gives no full vote
+	looked time.Time                         // for a missing vote
 
 	index     uint64    // of the last entry of the Raft log that Alert has seen
 	indexSeen time.Time // when it saw that entry first
@@ -84,31 +84,31 @@ func (w *Watch) Turn(term uint64, now time.Time) {
 
 // Wait is a session, or the ACK of one that has ended. It expires when its age is beyond its limit.
 type Wait struct {
-	Ref        corosync.QnetdRef
+	Ref        corosync.SessionRef
 	Owner      string // of the session; "" if that has ended
 	Age, Limit time.Duration
 }
 
 // Waits returns all that can expire.
 func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
-	kept := map[corosync.QnetdRef]time.Time{}
+	kept := map[corosync.SessionRef]time.Time{}
 	for name, c := range s.Clusters() {
-		q := corosync.Of(c)
+		q := corosync.QuorumOf(c)
 		if q == nil {
 			continue
 		}
 		for i := range q.Nodes {
 			n := &q.Nodes[i]
-			wait := Wait{Ref: corosync.QnetdRef{Cluster: name, Node: n.ID}}
+			wait := Wait{Ref: corosync.SessionRef{Cluster: name, Node: n.ID}}
 			var heard report
 			switch {
 			case n.Session != nil:
 				heard = w.lastReport(n.Session)
 				wait.Ref.Index, wait.Owner = n.Session.Index, n.Session.Owner
-				wait.Limit = corosync.SessionLimit(n.Session.Heartbeat, heard.contact)
-			case n.Gone != nil && !n.Gone.NoExpiry:
-				wait.Ref.Index, wait.Limit = n.Gone.Index, n.Gone.Void()
-				if n.Gone.Stale() {
+				wait.Limit = corosync.SessionTimeout(n.Session.Heartbeat, heard.contact)
+			case n.SessionEnd != nil && !n.SessionEnd.NoExpiry:
+				wait.Ref.Index, wait.Limit = n.SessionEnd.Index, n.SessionEnd.ACKLifetime()
+				if n.SessionEnd.IsStale() {
 					wait.Limit += w.Contact
 				}
 			default:
@@ -148,17 +148,17 @@ func (w *Watch) Alert(s *witness.State, now time.Time) entry.Command {
 		return nil
 	}
 	w.looked = now
-	var items []corosync.QnetdVoting
+	var items []corosync.VotingStatus
 	silent := map[string]time.Time{}
 	for name, c := range s.Clusters() {
-		q := corosync.Of(c)
+		q := corosync.QuorumOf(c)
 		if q == nil {
 			continue
 		}
-		why := corosync.NotVoting(&s.Registry, c)
+		why := corosync.DescribeNoVote(&s.Registry, c)
 		if why == "" {
-			if q.NotVoting != "" {
-				items = append(items, corosync.QnetdVoting{Cluster: name})
+			if q.NoVoteReason != "" {
+				items = append(items, corosync.VotingStatus{Cluster: name})
 			}
 			continue
 		}
@@ -167,8 +167,8 @@ func (w *Watch) Alert(s *witness.State, now time.Time) entry.Command {
 			since = now
 		}
 		silent[name] = since
-		if q.NotVoting != why && now.Sub(since) > alertAfter {
-			items = append(items, corosync.QnetdVoting{Cluster: name, Why: why})
+		if q.NoVoteReason != why && now.Sub(since) > alertAfter {
+			items = append(items, corosync.VotingStatus{Cluster: name, Reason: why})
 		}
 	}
 	w.silent = silent
@@ -186,7 +186,7 @@ func (w *Watch) expireReports(s *witness.State, now time.Time) entry.Command {
 		w.indexSeen = now
 	}
 	for _, c := range corosync.Clusters(&s.Registry) {
-		if corosync.ReportExpired(&s.Registry, c, s.Now.Add(now.Sub(w.indexSeen))) {
+		if corosync.HasExpiredSBDReport(&s.Registry, c, s.Now.Add(now.Sub(w.indexSeen))) {
 			return entry.Touch{}
 		}
 	}

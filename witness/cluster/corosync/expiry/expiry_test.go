@@ -22,10 +22,10 @@ func TestIdleWitnessesNoticeAnExpiredSBDReport(t *testing.T) {
 		}
 		return cmd != nil
 	}
-	if alertAfter(0) || alertAfter(corosync.ReportLifetime/2) {
+	if alertAfter(0) || alertAfter(corosync.SBDReportLifetime/2) {
 		t.Error("an entry was proposed while the reports were fresh")
 	}
-	alertAfter(corosync.ReportLifetime)
+	alertAfter(corosync.SBDReportLifetime)
 	if e, holds := sc.State().EvidenceOf(sc.State().Cluster("lab"), host.GradeSelf); holds || !e.Lost {
 		t.Errorf("after the reports have expired: %+v", e)
 	}

@@ -68,7 +68,7 @@ func TestResetProvesNothing(t *testing.T) {
 	p.voted()
 	_ = p.conn.(*net.TCPConn).SetLinger(0)
 	_ = p.conn.Close()
-	if g := n.ended(t).Gone; g == nil || g.Void() < 2*8*time.Second {
+	if g := n.ended(t).SessionEnd; g == nil || g.ACKLifetime() < 2*8*time.Second {
 		t.Errorf("its vote is taken for void too early: %+v", g)
 	}
 }

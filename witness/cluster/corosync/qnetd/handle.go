@@ -22,7 +22,7 @@ func (c *session) serverError(code wire.ErrorCode, seq *uint32) *ending {
 // dropped is an end of which the client may know nothing, so its vote counts on for a
 // while.
 func dropped(format string, args ...any) *ending {
-	return &ending{corosync.GoneDropped, fmt.Sprintf(format, args...)}
+	return &ending{corosync.EndDropped, fmt.Sprintf(format, args...)}
 }
 
 // handle takes one message; it returns why the connection shall end, or nil.
@@ -86,7 +86,7 @@ func (c *session) handle(f wire.Frame) *ending {
 		// Only the answer to the newest NACK frees the vote for others. That to an ACK or
 		// to an overtaken vote changes nothing, and is not worth an entry.
 		if nacked {
-			c.submit(corosync.QnetdOp{Kind: corosync.QnetdAnswered, Seq: m.Seq}, func(corosync.QnetdReply) {})
+			c.submit(corosync.QnetdOp{Kind: corosync.QnetdAnswered, VoteSeq: m.Seq}, func(corosync.QnetdReply) {})
 		}
 	case wire.HeuristicsChange:
 		c.submit(corosync.QnetdOp{Kind: corosync.QnetdHeuristics, Heuristics: vote.Heuristics(m.Heuristics)}, func(r corosync.QnetdReply) {
@@ -235,7 +235,7 @@ func (c *session) onInit(m wire.Init) *ending {
 	op := corosync.QnetdOp{
 		Kind: corosync.QnetdInit, Algorithm: alg, TieBreaker: vote.TieBreaker{Mode: uint8(m.TieBreaker.Mode), Node: m.TieBreaker.NodeID},
 		Heartbeat: m.HeartbeatMS, Ring: ringIn(m.Ring), Addr: c.addr, TLS: c.tls != nil, Verified: c.tls != nil && certificate(c.tls, c.name) == nil,
-		Hold: m.Hold,
+		KeepsVote: m.Hold,
 	}
 	c.submit(op, func(r corosync.QnetdReply) {
 		// By listing HOLD the witness promises to reckon with a vote that outlives the
@@ -274,7 +274,7 @@ func (c *session) onSetOption(m wire.SetOption) *ending {
 		c.keepActive = *m.KeepActive
 	}
 	// The entry has no way to say "unchanged", so it carries the values in force.
-	op.KeepActive, op.Hold = c.keepActive, c.hold
+	op.KeepActive, op.KeepsVote = c.keepActive, c.hold
 	c.submit(op, func(r corosync.QnetdReply) {
 		// Only now: owner and leader have to count with the same interval.
 		if op.Heartbeat != 0 {

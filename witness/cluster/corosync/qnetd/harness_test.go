@@ -42,7 +42,7 @@ func newSoleNode(t *testing.T) *soleNode {
 	return n
 }
 
-func (n *soleNode) quorum() *corosync.Quorum { return corosync.Of(n.State().Cluster("lab")) }
+func (n *soleNode) quorum() *corosync.Quorum { return corosync.QuorumOf(n.State().Cluster("lab")) }
 
 // ended waits until the session of node 1 is over, and returns the node.
 func (n *soleNode) ended(t *testing.T) *corosync.QuorumNode {

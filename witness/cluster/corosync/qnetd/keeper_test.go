@@ -36,7 +36,7 @@ func newVigil(t *testing.T) *vigil {
 			{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2}, Initial: true},
 			{Kind: corosync.QnetdMembership, Nodes: []uint32{1, 2}, Ring: vote.Ring{Node: 1, Seq: 9}},
 		} {
-			op.Cluster, op.Node, op.Conn, op.Op = "lab", node, 1, uint64(i)
+			op.Cluster, op.Node, op.Conn, op.Number = "lab", node, 1, uint64(i)
 			ops = append(ops, op)
 		}
 		must.Get(n.Propose(t.Context(), corosync.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops}))(t)
@@ -126,7 +126,7 @@ func TestBrokenConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVigil(t)
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
-		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.GoneBroken}}})
+		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.EndBroken}}})
 		time.Sleep(8 * time.Second)
 		v.n.lead(false)
 		v.n.lead(true)
@@ -146,20 +146,20 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVigil(t)
 		v.others.Go(func() { v.report(2, 1, 100*time.Second) })
-		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.GoneClosed}}})
+		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{Kind: corosync.QnetdDown, Cluster: "lab", Node: 1, Conn: 1, Cause: corosync.EndClosed}}})
 		time.Sleep(29 * time.Second)
-		if why := v.n.quorum().NotVoting; why != "" {
+		if why := v.n.quorum().NoVoteReason; why != "" {
 			t.Errorf("alert after 29 s: %s", why)
 		}
 		time.Sleep(5 * time.Second)
-		if why := v.n.quorum().NotVoting; why != "n1 is not connected" {
+		if why := v.n.quorum().NoVoteReason; why != "n1 is not connected" {
 			t.Errorf("the alert says %q", why)
 		}
 		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{
 			Kind: corosync.QnetdInit, Cluster: "lab", Node: 1, Conn: 2, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest},
 		}}})
 		time.Sleep(3 * time.Second)
-		if why := v.n.quorum().NotVoting; why != "" {
+		if why := v.n.quorum().NoVoteReason; why != "" {
 			t.Errorf("the alert stays: %s", why)
 		}
 	})

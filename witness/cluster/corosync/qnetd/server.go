@@ -226,7 +226,7 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	s.sessions.all[ses.conn] = ses
 	// The lobby may push another stranger out from within this call, under our lock.
 	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() {
-		panics.Go(func() { ses.drop(corosync.GoneDropped, "too many connections without a session") })
+		panics.Go(func() { ses.drop(corosync.EndDropped, "too many connections without a session") })
 	})
 	return ses, true
 }
@@ -258,7 +258,7 @@ func (s *Server) has(conn uint64) bool {
 
 func (s *Server) dropAll(why string) {
 	for _, ses := range s.list() {
-		ses.drop(corosync.GoneDropped, why)
+		ses.drop(corosync.EndDropped, why)
 	}
 }
 

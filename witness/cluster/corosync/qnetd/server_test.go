@@ -217,10 +217,10 @@ func TestDeadPeer(t *testing.T) {
 	t.Parallel()
 	for _, hb := range []uint32{1000, 8000, 120000} {
 		own := 2 * time.Duration(hb) * time.Millisecond
-		if got := corosync.PeerLimit(hb); got <= own {
+		if got := corosync.PeerTimeout(hb); got <= own {
 			t.Errorf("HB %d ms: dead after %s, its client gives up after %s", hb, got, own)
 		}
-		if got := corosync.SessionLimit(hb, 5*time.Second); got <= own+5*time.Second {
+		if got := corosync.SessionTimeout(hb, 5*time.Second); got <= own+5*time.Second {
 			t.Errorf("HB %d ms: the leader waits %s for a witness that answers echoes for 5s after its report", hb, got)
 		}
 	}

@@ -112,13 +112,13 @@ func (c *session) serve() {
 	var writer panics.Jobs
 	writer.Go(func() {
 		if err := panics.Catch(func() { c.write(done) }); err != nil {
-			c.drop(corosync.GoneDropped, err.Error())
+			c.drop(corosync.EndDropped, err.Error())
 		}
 	})
 	// If we have dropped it, the reader only sees a closed socket: our reason came first,
 	// and stays.
 	if err := panics.Catch(func() { c.drop(c.read()) }); err != nil {
-		c.drop(corosync.GoneDropped, err.Error())
+		c.drop(corosync.EndDropped, err.Error())
 	}
 	close(done)
 	writer.Wait()
@@ -170,7 +170,7 @@ func (c *session) read() (cause, why string) {
 			// last vote of that for another 1.25 HB. Only close_notify is the client's own
 			// word.
 			if c.under != nil && c.under.fin.Load() {
-				return corosync.GoneBroken, "the connection closed without a TLS shutdown, so the client was probably killed"
+				return corosync.EndBroken, "the connection closed without a TLS shutdown, so the client was probably killed"
 			}
 			return endOf(err)
 		}
@@ -194,16 +194,16 @@ func (c *session) read() (cause, why string) {
 func endOf(err error) (cause, why string) {
 	switch {
 	case err == io.EOF: //nolint:errorlint // Only a bare EOF is a clean shutdown; under TLS it follows close_notify.
-		return corosync.GoneClosed, ""
+		return corosync.EndClosed, ""
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return corosync.GoneExpired, "the client timed out"
+		return corosync.EndExpired, "the client timed out"
 	// Closed within a message, as no client in good order does.
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return corosync.GoneBroken, err.Error()
+		return corosync.EndBroken, err.Error()
 	}
 	// A reset may be of a firewall, a bad record is our word alone: the client may
 	// know nothing of it.
-	return corosync.GoneDropped, err.Error()
+	return corosync.EndDropped, err.Error()
 }
 
 // alive restarts the time after which a silent client is dead.
@@ -216,7 +216,7 @@ func (c *session) alive() {
 	c.heardAt = now
 	c.mu.Unlock()
 	if hb := c.hb.Load(); hb != 0 {
-		_ = c.raw.SetReadDeadline(now.Add(corosync.PeerLimit(hb)))
+		_ = c.raw.SetReadDeadline(now.Add(corosync.PeerTimeout(hb)))
 	}
 }
 
@@ -230,7 +230,7 @@ func (c *session) write(done <-chan struct{}) {
 			// Asked a second time: the reply may have waited here, or the process been
 			// paused, since handle has asked.
 			if o.echo && !c.s.contact.fresh() {
-				c.drop(corosync.GoneDropped, "no contact with the Raft leader")
+				c.drop(corosync.EndDropped, "no contact with the Raft leader")
 				return
 			}
 			c.mu.Lock()
@@ -241,7 +241,7 @@ func (c *session) write(done <-chan struct{}) {
 			c.mu.Unlock()
 			_ = c.raw.SetWriteDeadline(time.Now().Add(writeMax))
 			if _, err := conn.Write(o.raw); err != nil {
-				c.drop(corosync.GoneDropped, err.Error())
+				c.drop(corosync.EndDropped, err.Error())
 				return
 			}
 		}
@@ -254,7 +254,7 @@ func (c *session) write(done <-chan struct{}) {
 func (c *session) send(m wire.Message) {
 	raw, err := wire.Append(nil, m)
 	if err != nil {
-		c.drop(corosync.GoneDropped, "cannot encode a message: "+err.Error())
+		c.drop(corosync.EndDropped, "cannot encode a message: "+err.Error())
 		return
 	}
 	_, echo := m.(wire.EchoReply)
@@ -262,7 +262,7 @@ func (c *session) send(m wire.Message) {
 	case c.out <- outgoing{raw, echo}:
 		c.s.metrics.sent.Inc()
 	default:
-		c.drop(corosync.GoneDropped, "the client is not reading its messages")
+		c.drop(corosync.EndDropped, "the client is not reading its messages")
 	}
 }
 
@@ -296,7 +296,7 @@ func (c *session) submit(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
 	// need none: the number of the connection makes them unique.
 	if op.Kind != corosync.QnetdInit && op.Kind != corosync.QnetdDown {
 		c.op++
-		op.Op = c.op
+		op.Number = c.op
 	}
 	c.waiting.Add(1)
 	err := c.s.pipe.put(op, func(r corosync.QnetdReply, index uint64, err error) {
@@ -313,21 +313,21 @@ func (c *session) submit(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
 		switch {
 		case err != nil:
 			c.s.turnAway(c.addr, "cannot commit to the Raft log")
-			c.drop(corosync.GoneDropped, "cannot commit to the Raft log: "+err.Error())
+			c.drop(corosync.EndDropped, "cannot commit to the Raft log: "+err.Error())
 		case done == nil:
 		// Another connection of the node has taken over, or the leader has given this one
 		// up.
-		case r.Gone:
-			c.drop(corosync.GoneDropped, "the session is no longer valid"+textutil.Because(r.Why))
+		case r.SessionGone:
+			c.drop(corosync.EndDropped, "the session is no longer valid"+textutil.Because(r.Reason))
 		default:
 			done(r)
-			c.replied(op.Op)
+			c.replied(op.Number)
 		}
 	})
 	if err != nil {
 		c.waiting.Add(-1)
 		c.s.turnAway(c.addr, err.Error())
-		c.drop(corosync.GoneDropped, err.Error())
+		c.drop(corosync.EndDropped, err.Error())
 		if op.Kind == corosync.QnetdDown {
 			c.s.forget(c)
 		}

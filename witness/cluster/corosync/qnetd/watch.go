@@ -53,20 +53,20 @@ func (c *session) look(state *witness.State) {
 	}
 	c.looked = cl
 	var own *corosync.QuorumSession
-	if cl != nil && corosync.Of(cl) != nil {
-		if n := corosync.Of(cl).Node(c.node); n != nil && c.s.owns(n.Session, c.conn) {
+	if cl != nil && corosync.QuorumOf(cl) != nil {
+		if n := corosync.QuorumOf(cl).Node(c.node); n != nil && c.s.owns(n.Session, c.conn) {
 			own = n.Session
 		}
 	}
 	if own == nil {
 		panics.Go(func() {
-			c.drop(corosync.GoneDropped, "the session has ended, or a newer connection of the node has replaced it")
+			c.drop(corosync.EndDropped, "the session has ended, or a newer connection of the node has replaced it")
 		})
 		return
 	}
 	// Stock lms judges by stored values, and gets out of a wait only by asking again after
 	// HB/4.
-	if own.Decided == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && corosync.Of(cl).Algorithm == vote.LMS && !c.timing {
+	if own.WantedVote == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && corosync.QuorumOf(cl).Algorithm == vote.LMS && !c.timing {
 		c.timing = true
 		panics.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
 	}
@@ -76,7 +76,7 @@ func (c *session) look(state *witness.State) {
 		return
 	}
 	// The state has seen messages that the client has no answer to yet.
-	if own.Ops > c.answers {
+	if own.LastOp > c.answers {
 		c.looked = nil // replied looks again
 		return
 	}
@@ -131,18 +131,18 @@ func (s *Server) reconcile(ctx context.Context) error {
 		}
 		former := map[uint64][]corosync.QnetdOp{}
 		for name, c := range s.Node.State().Clusters() {
-			if corosync.Of(c) == nil {
+			if corosync.QuorumOf(c) == nil {
 				continue
 			}
-			for i := range corosync.Of(c).Nodes {
-				q := corosync.Of(c).Nodes[i].Session
+			for i := range corosync.QuorumOf(c).Nodes {
+				q := corosync.QuorumOf(c).Nodes[i].Session
 				// A session is here before it is in the log, so one that is just beginning
 				// is never taken for a leftover.
 				if q == nil || q.Owner != s.Node.Name() || q.Boot == s.boot && s.has(q.Conn) {
 					continue
 				}
 				former[q.Boot] = append(former[q.Boot], corosync.QnetdOp{
-					Kind: corosync.QnetdDown, Cluster: name, Node: corosync.Of(c).Nodes[i].ID, Conn: q.Conn, Cause: corosync.GoneDropped,
+					Kind: corosync.QnetdDown, Cluster: name, Node: corosync.QuorumOf(c).Nodes[i].ID, Conn: q.Conn, Cause: corosync.EndDropped,
 				})
 			}
 		}
