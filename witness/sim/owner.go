@@ -22,7 +22,7 @@ type owner struct {
 	queue     []*submitted
 	busy      bool
 
-	watch expiry.Watch    // on the leader
+	watch expiry.Tracker  // on the leader
 	heard map[string]bool // witnesses that have reported in its term
 }
 
@@ -38,7 +38,7 @@ func (n *node) startOwner() {
 		return
 	}
 	n.w.bootSeq++
-	n.own = &owner{boot: n.w.bootSeq, watch: expiry.Watch{Contact: qContact}}
+	n.own = &owner{boot: n.w.bootSeq, watch: expiry.Tracker{ContactTimeout: qContact}}
 	n.reportLater()
 	n.gateLater()
 	n.reconcileConnsLater()
@@ -73,7 +73,7 @@ func (n *node) report() {
 				return
 			}
 			l.own.heard[n.name] = true
-			l.own.watch.Heard(n.name, boot, qContact, instant(at))
+			l.own.watch.RecordAlive(n.name, boot, qContact, instant(at))
 			w.send(l.place(), n.place(), &n.actor, func() {
 				if n.own == o && sent > o.contact {
 					o.contact, o.met = sent, true
@@ -291,13 +291,13 @@ func (n *node) hasConn(number uint64) bool {
 func (n *node) armConns() {
 	if n.own != nil {
 		n.own.heard = map[string]bool{}
-		n.own.watch.Turn(n.term, instant(n.w.now))
+		n.own.watch.Advance(n.term, instant(n.w.now))
 		n.watchConnsLater(n.term)
 	}
 }
 
 func (n *node) watchConnsLater(term uint64) {
-	n.w.after(expiry.Tick, &n.actor, func() {
+	n.w.after(expiry.TickInterval, &n.actor, func() {
 		if n.ready && n.term == term {
 			n.watchConns()
 			n.watchConnsLater(term)
@@ -309,23 +309,23 @@ func (n *node) watchConnsLater(term uint64) {
 func (n *node) watchConns() {
 	w, o := n.w, n.own
 	if !w.opt.Break.IgnorePauses {
-		o.watch.Turn(n.term, instant(w.now))
+		o.watch.Advance(n.term, instant(w.now))
 	}
-	waits := o.watch.Waits(n.st, instant(w.now))
+	waits := o.watch.Timers(n.st, instant(w.now))
 	for i := range waits {
 		switch wait := &waits[i]; {
 		case wait.Owner == "" && w.opt.Break.VoidEarly:
-			wait.Limit = 0
+			wait.Timeout = 0
 		case wait.Owner != "" && w.opt.Break.OwnerEarly:
-			wait.Limit = qContact
+			wait.Timeout = qContact
 		case wait.Owner != "" && w.opt.Break.InheritSessions && !o.heard[wait.Owner]:
 			wait.Age = time.Hour
 		}
 	}
-	if cmd := expiry.Due(waits, n.term); cmd != nil {
+	if cmd := expiry.ExpireCommand(waits, n.term); cmd != nil {
 		n.propose(cmd, nil)
 	}
-	if cmd := o.watch.Alert(n.st, instant(w.now)); cmd != nil {
+	if cmd := o.watch.AlertCommand(n.st, instant(w.now)); cmd != nil {
 		n.propose(cmd, nil)
 	}
 }

@@ -2,7 +2,7 @@
 // because their witness has been silent for too long, and when the ACK of one that has ended counts no more.
 //
 // It reads no clock and proposes nothing: qnetd's keeper does both, and so does the simulator. The limits
-// themselves are rules of the state machine. Start at [Watch.Turn].
+// themselves are rules of the state machine. Start at [Watch.Advance].
 package expiry
 
 import (
@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	Tick       = 200 * time.Millisecond // between two looks
-	pause      = time.Second            // a gap between two looks that is a pause
-	maxItems   = 512                    // of one entry
-	alertEvery = time.Second            // how often a missing vote is looked for
-	alertAfter = 30 * time.Second       // how long it is missing before that is an alert
+	TickInterval = 200 * time.Millisecond // between two looks
+	pause        = time.Second            // a gap between two looks that is a pause
+	maxItems     = 512                    // of one entry
+	alertEvery   = time.Second            // how often a missing vote is looked for
+	alertAfter   = 30 * time.Second       // how long it is missing before that is an alert
 )
 
-// Watch counts by the monotonic clock of one process. Heard may be called at any time; all else is for one goroutine.
-type Watch struct {
-	Contact time.Duration // for how long an owner that has not said so answers echoes after a report
+// Tracker counts by the monotonic clock of one process. Heard may be called at any time; all else is for one goroutine.
+type Tracker struct {
+	ContactTimeout time.Duration // for how long an owner that has not said so answers echoes after a report
 
 	mu     sync.Mutex
 	owners map[owner]report
@@ -51,8 +51,8 @@ type report struct {
 	contact time.Duration
 }
 
-// Heard notes that an owner lived when its report came, and for how long it answers echoes after it.
-func (w *Watch) Heard(from string, boot uint64, contact time.Duration, at time.Time) {
+// RecordAlive notes that an owner lived when its report came, and for how long it answers echoes after it.
+func (w *Tracker) RecordAlive(from string, boot uint64, contact time.Duration, at time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.owners == nil {
@@ -64,33 +64,33 @@ func (w *Watch) Heard(from string, boot uint64, contact time.Duration, at time.T
 	w.owners[owner{from, boot}] = report{at, max(contact, 0)}
 }
 
-func (w *Watch) lastReport(s *corosync.QuorumSession) report {
+func (w *Tracker) lastReport(s *corosync.QuorumSession) report {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if r, ok := w.owners[owner{s.Owner, s.Boot}]; ok {
 		return r
 	}
-	return report{contact: w.Contact}
+	return report{contact: w.ContactTimeout}
 }
 
-// Turn is called at each Tick, before Waits, with the term in which this witness leads, or 0. A new
+// Advance is called at each Tick, before Waits, with the term in which this witness leads, or 0. A new
 // leader, or one that was paused, has heard nothing for a while, so it gives everybody the full time.
-func (w *Watch) Turn(term uint64, now time.Time) {
+func (w *Tracker) Advance(term uint64, now time.Time) {
 	if term != w.term || now.Sub(w.last) > pause {
 		w.since, w.silent = nil, nil
 	}
 	w.term, w.last = term, now
 }
 
-// Wait is a session, or the ACK of one that has ended. It expires when its age is beyond its limit.
-type Wait struct {
-	Ref        corosync.SessionRef
-	Owner      string // of the session; "" if that has ended
-	Age, Limit time.Duration
+// Timer is a session, or the ACK of one that has ended. It expires when its age is beyond its limit.
+type Timer struct {
+	Ref          corosync.SessionRef
+	Owner        string // of the session; "" if that has ended
+	Age, Timeout time.Duration
 }
 
-// Waits returns all that can expire.
-func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
+// Timers returns all that can expire.
+func (w *Tracker) Timers(s *witness.State, now time.Time) (out []Timer) {
 	kept := map[corosync.SessionRef]time.Time{}
 	for name, c := range s.Clusters() {
 		q := corosync.QuorumOf(c)
@@ -99,17 +99,17 @@ func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
 		}
 		for i := range q.Nodes {
 			n := &q.Nodes[i]
-			wait := Wait{Ref: corosync.SessionRef{Cluster: name, Node: n.ID}}
+			wait := Timer{Ref: corosync.SessionRef{Cluster: name, Node: n.ID}}
 			var heard report
 			switch {
 			case n.Session != nil:
 				heard = w.lastReport(n.Session)
 				wait.Ref.Index, wait.Owner = n.Session.Index, n.Session.Owner
-				wait.Limit = corosync.SessionTimeout(n.Session.Heartbeat, heard.contact)
+				wait.Timeout = corosync.SessionTimeout(n.Session.Heartbeat, heard.contact)
 			case n.SessionEnd != nil && !n.SessionEnd.NoExpiry:
-				wait.Ref.Index, wait.Limit = n.SessionEnd.Index, n.SessionEnd.ACKLifetime()
+				wait.Ref.Index, wait.Timeout = n.SessionEnd.Index, n.SessionEnd.ACKLifetime()
 				if n.SessionEnd.IsStale() {
-					wait.Limit += w.Contact
+					wait.Timeout += w.ContactTimeout
 				}
 			default:
 				continue
@@ -127,11 +127,11 @@ func (w *Watch) Waits(s *witness.State, now time.Time) (out []Wait) {
 	return out
 }
 
-// Due returns the entry that ends what has expired, or nil. Only the leader of this term may commit it.
-func Due(waits []Wait, term uint64) entry.Command {
+// ExpireCommand returns the entry that ends what has expired, or nil. Only the leader of this term may commit it.
+func ExpireCommand(waits []Timer, term uint64) entry.Command {
 	cmd := corosync.QnetdExpire{Term: term}
 	for _, wait := range waits {
-		if wait.Age > wait.Limit && len(cmd.Items) < maxItems {
+		if wait.Age > wait.Timeout && len(cmd.Items) < maxItems {
 			cmd.Items = append(cmd.Items, wait.Ref)
 		}
 	}
@@ -141,9 +141,9 @@ func Due(waits []Wait, term uint64) entry.Command {
 	return cmd
 }
 
-// Alert returns the entry, or nil, that makes it an alert when a declared cluster has no full vote of its
+// AlertCommand returns the entry, or nil, that makes it an alert when a declared cluster has no full vote of its
 // quorum device for a while: nobody else would notice.
-func (w *Watch) Alert(s *witness.State, now time.Time) entry.Command {
+func (w *Tracker) AlertCommand(s *witness.State, now time.Time) entry.Command {
 	if now.Sub(w.looked) < alertEvery {
 		return nil
 	}
@@ -180,7 +180,7 @@ func (w *Watch) Alert(s *witness.State, now time.Time) entry.Command {
 
 // expireReports returns an entry that advances the cluster clock when an SBD report has expired, or
 // nil. Without it, idle witnesses would keep showing a cluster as protected by SBD.
-func (w *Watch) expireReports(s *witness.State, now time.Time) entry.Command {
+func (w *Tracker) expireReports(s *witness.State, now time.Time) entry.Command {
 	if s.Index != w.index {
 		w.index = s.Index
 		w.indexSeen = now

@@ -11,12 +11,12 @@ import (
 
 func TestIdleWitnessesNoticeAnExpiredSBDReport(t *testing.T) {
 	sc := scenario.Play(t, "corosync lab=n1,n2\nqconnect lab 1,2 1.9\nsbd h-n1\nsbd h-n2")
-	var w Watch
+	var w Tracker
 	now := time.Now()
 	alertAfter := func(d time.Duration) bool {
 		now = now.Add(d)
 		sc.Advance(d)
-		cmd := w.Alert(sc.State(), now)
+		cmd := w.AlertCommand(sc.State(), now)
 		if cmd != nil {
 			sc.Must(cmd)
 		}

@@ -108,6 +108,6 @@ func (s *Server) Alive(ctx context.Context, from string, req []byte) ([]byte, er
 	if err := s.Node.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
-	s.keeper.Heard(from, r.Boot, r.Contact, now)
+	s.keeper.RecordAlive(from, r.Boot, r.Contact, now)
 	return []byte("{}"), nil
 }

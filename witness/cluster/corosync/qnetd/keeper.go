@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// keeper is what the leader does for all sessions: it gives an [expiry.Watch] the time, and the log what that finds.
+// keeper is what the leader does for all sessions: it gives an [expiry.Tracker] the time, and the log what that finds.
 type keeper struct {
-	expiry.Watch
+	expiry.Tracker
 	node witness.Node
 	log  *slog.Logger
 
@@ -23,7 +23,7 @@ type keeper struct {
 }
 
 func (k *keeper) run(ctx context.Context) error {
-	tick := time.NewTicker(expiry.Tick)
+	tick := time.NewTicker(expiry.TickInterval)
 	defer tick.Stop()
 	defer k.work.Wait()
 	for {
@@ -34,13 +34,13 @@ func (k *keeper) run(ctx context.Context) error {
 		}
 		now := time.Now() // not the tick's own time, which is as old as a pause
 		if !k.node.IsLeader() {
-			k.Turn(0, now)
+			k.Advance(0, now)
 			continue
 		}
 		s := k.node.State()
-		k.Turn(s.Term, now)
-		k.propose(ctx, expiry.Due(k.Waits(s, now), s.Term))
-		k.propose(ctx, k.Alert(s, now))
+		k.Advance(s.Term, now)
+		k.propose(ctx, expiry.ExpireCommand(k.Timers(s, now), s.Term))
+		k.propose(ctx, k.AlertCommand(s, now))
 	}
 }
 

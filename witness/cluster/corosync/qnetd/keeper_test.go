@@ -41,7 +41,7 @@ func newVigil(t *testing.T) *vigil {
 		}
 		must.Get(n.Propose(t.Context(), corosync.QnetdCmd{Owner: owner(node), Boot: 1, Ops: ops}))(t)
 	}
-	v.k = &keeper{node: n, log: slog.New(slog.DiscardHandler), Watch: expiry.Watch{Contact: 5 * time.Second}}
+	v.k = &keeper{node: n, log: slog.New(slog.DiscardHandler), Tracker: expiry.Tracker{ContactTimeout: 5 * time.Second}}
 	must.Run(t, v.k.run)
 	t.Cleanup(v.others.Wait)
 	return v
@@ -61,7 +61,7 @@ func (v *vigil) node(id uint32) *corosync.QuorumNode {
 // report has the owner of a node report every second for a while.
 func (v *vigil) report(node uint32, boot uint64, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end) && v.Context().Err() == nil; time.Sleep(time.Second) {
-		v.k.Heard(owner(node), boot, 5*time.Second, time.Now())
+		v.k.RecordAlive(owner(node), boot, 5*time.Second, time.Now())
 	}
 }
 

@@ -100,7 +100,7 @@ func (s *Server) Open() error {
 	s.Limits.Clients = cmp.Or(s.Limits.Clients, 20000)
 	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
 	s.lobby.TurnedAway = func(remote, _, why string) { s.turnAway(remote, why) }
-	s.keeper.node, s.keeper.log, s.keeper.Contact = s.Node, s.Log, s.Contact
+	s.keeper.node, s.keeper.log, s.keeper.ContactTimeout = s.Node, s.Log, s.Contact
 	s.contact.limit = s.Contact
 	s.pace.Rate, s.entries.Rate = cmp.Or(s.pace.Rate, messageRate), cmp.Or(s.entries.Rate, entryRate)
 	s.metrics = newMetrics(s)
