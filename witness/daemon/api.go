@@ -100,7 +100,7 @@ func (p *parts) qnetdInfo() func() api.QnetdInfo {
 		return nil
 	}
 	return func() api.QnetdInfo {
-		return api.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.Clients(), Contact: q.Contact.Seconds()}
+		return api.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.ClientCount(), Contact: q.ContactTimeout.Seconds()}
 	}
 }
 

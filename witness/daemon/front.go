@@ -69,12 +69,12 @@ func (p *parts) openQnetd() error {
 		return nil
 	}
 	s := &qnetd.Server{
-		Listen: cfg.Listen, Node: p.node, Log: p.log, Track: p.life.Sockets.Track, Hearing: p.life.Hearing,
-		Renewed: p.life.Renewals.Note,
-		Contact: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
-		Denied:  p.gate.Denied(drift.PortQnetd),
-		Refused: func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },
-		TLS:     qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
+		Listen: cfg.Listen, Node: p.node, Log: p.log, OnConnect: p.life.Sockets.Track, Overload: p.life.Hearing,
+		OnHeartbeat:    p.life.Renewals.Note,
+		ContactTimeout: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
+		OnDenied:       p.gate.Denied(drift.PortQnetd),
+		OnRefused:      func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },
+		TLS:            qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
 	}
 	if cfg.own {
 		sign := func() (*tls.Certificate, error) { return p.certs.Qnetd(wire.ServerName) }
@@ -86,7 +86,7 @@ func (p *parts) openQnetd() error {
 	if cfg.TLS != qnetd.TLSRequired {
 		p.log.Warn("the quorum device port does not require TLS, so any client can pose as a corosync node", "tls", cfg.TLS)
 	}
-	p.node.Handle(qnetd.AliveMethod, s.Alive)
+	p.node.Handle(qnetd.AliveMethod, s.HandleAlive)
 	p.qnetd, p.Qnetd, p.servers = s, s.Addr(), append(p.servers, s.Run)
 	return p.reg.Register(s)
 }
@@ -190,7 +190,7 @@ func (p *parts) uses() (out []connlimit.Use) {
 	add(portHTTP, p.lobbies[portHTTP].Uses())
 	add(portPeer, p.node.Uses())
 	if p.qnetd != nil {
-		add(drift.PortQnetd, p.qnetd.Uses())
+		add(drift.PortQnetd, p.qnetd.ConnUsage())
 	}
 	return out
 }

@@ -92,7 +92,7 @@ func (*refusals) Failed(error) bool           { return false }
 // Neither messages nor new sessions of a host beyond its budget get into the log, and the witness owns up to both.
 func TestHostBeyondItsBudget(t *testing.T) {
 	var told refusals
-	s, _ := serve(t, func(s *Server) { s.Hearing, s.entries.Rate, s.entries.Burst = &told, 0.001, 1 })
+	s, _ := serve(t, func(s *Server) { s.Overload, s.entries.Rate, s.entries.Burst = &told, 0.001, 1 })
 	first := join(t, s, 1)
 	second := dial(t, s).say(preinit())
 	second.hear()

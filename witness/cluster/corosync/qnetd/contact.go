@@ -39,11 +39,11 @@ type aliveReport struct {
 }
 
 // reportEvery is the time between two reports of a witness that is content.
-func (s *Server) reportEvery() time.Duration { return min(time.Second, s.Contact/4) }
+func (s *Server) reportEvery() time.Duration { return min(time.Second, s.ContactTimeout/4) }
 
 // report tells the leader again and again that this witness lives.
 func (s *Server) report(ctx context.Context) error {
-	raw, err := json.Marshal(aliveReport{Boot: s.boot, Contact: s.Contact})
+	raw, err := json.Marshal(aliveReport{Boot: s.boot, Contact: s.ContactTimeout})
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (s *Server) reportOnce(ctx context.Context, raw []byte) bool {
 	if leader == "" {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(s.Contact/3, 300*time.Millisecond))
+	ctx, cancel := context.WithTimeout(ctx, max(s.ContactTimeout/3, 300*time.Millisecond))
 	defer cancel()
 	panics.Go(func() { s.whileLeads(ctx, leader, cancel) })
 	sent := time.Now()
@@ -94,9 +94,9 @@ func (s *Server) whileLeads(ctx context.Context, leader string, giveUp context.C
 	}
 }
 
-// Alive answers [AliveMethod] on the leader. It notes when the report came, and
+// HandleAlive answers [AliveMethod] on the leader. It notes when the report came, and
 // then proves that this node leads: whoever leads later begins to count later.
-func (s *Server) Alive(ctx context.Context, from string, req []byte) ([]byte, error) {
+func (s *Server) HandleAlive(ctx context.Context, from string, req []byte) ([]byte, error) {
 	var r aliveReport
 	if err := json.Unmarshal(req, &r); err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the liveness report of a witness: " + err.Error()}

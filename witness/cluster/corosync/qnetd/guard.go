@@ -44,22 +44,22 @@ func (c *session) pace(cluster string) *ending {
 
 // turnAway reports a client that this witness could not serve (safety rule 10).
 func (s *Server) turnAway(remote, why string) {
-	if s.Hearing != nil {
-		s.Hearing.TurnedAway(remote, "", why)
+	if s.Overload != nil {
+		s.Overload.TurnedAway(remote, "", why)
 	}
 }
 
 // deny counts a refusal.
 func (c *session) deny(reason string) *ending {
-	if c.s.Denied != nil {
-		c.s.Denied(c.cluster, reason, c.addr)
+	if c.s.OnDenied != nil {
+		c.s.OnDenied(c.cluster, reason, c.addr)
 	}
 	return dropped("%s", reason)
 }
 
 // noteHeartbeat reports a heartbeat as a sign of life of the node's host.
 func (c *session) noteHeartbeat() {
-	if c.s.Renewed == nil || !c.known.Load() {
+	if c.s.OnHeartbeat == nil || !c.known.Load() {
 		return
 	}
 	cl := c.s.Node.State().Cluster(c.cluster)
@@ -67,6 +67,6 @@ func (c *session) noteHeartbeat() {
 		return
 	}
 	if name := corosync.NodeHost(cl.Spec, c.node); name != "" {
-		c.s.Renewed(name, time.Duration(c.hb.Load())*time.Millisecond+time.Second)
+		c.s.OnHeartbeat(name, time.Duration(c.hb.Load())*time.Millisecond+time.Second)
 	}
 }

@@ -70,12 +70,12 @@ func (n *soleNode) lead(on bool) {
 func serve(t *testing.T, edit func(*Server)) (*Server, *soleNode) {
 	t.Helper()
 	n := newSoleNode(t)
-	s := &Server{Listen: "127.0.0.1:0", Node: n, Log: slog.New(slog.DiscardHandler), TLS: TLS{Mode: TLSOff}, Contact: 2 * time.Second}
+	s := &Server{Listen: "127.0.0.1:0", Node: n, Log: slog.New(slog.DiscardHandler), TLS: TLS{Mode: TLSOff}, ContactTimeout: 2 * time.Second}
 	if edit != nil {
 		edit(s)
 	}
 	must.NoError(t, s.Open())
-	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.Alive(ctx, "w1", req) })
+	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.HandleAlive(ctx, "w1", req) })
 	must.Run(t, s.Run)
 	until(t, "the port is open", func() bool { return knock(s) == nil })
 	return s, n

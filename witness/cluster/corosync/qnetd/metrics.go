@@ -36,7 +36,7 @@ func newMetrics(s *Server) metrics {
 			Name: "quorate_qnetd_commit_duration_seconds", Help: "Time from proposing a batch of client messages to the Raft leader until the result arrives.", Buckets: prometheus.ExponentialBuckets(0.001,
 				2, 13), // 1 ms to proposeMax
 		}),
-		clients:         gauge("clients", "Number of corosync-qdevice clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
+		clients:         gauge("clients", "Number of corosync-qdevice clients with a session on this witness.", func() float64 { return float64(s.ClientCount()) }),
 		unauthenticated: gauge("unauthenticated_connections", "Number of qnetd connections that have no session yet.", waiting),
 		contact: gauge("contact_age_seconds", "Time since the last confirmed contact with the Raft leader. -1 if there has been no contact.", func() float64 {
 			age, ok := s.contact.age()
@@ -66,5 +66,5 @@ func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.unauthenticated, m.contact}
 }
 
-// Uses says how many places are taken.
-func (s *Server) Uses() []connlimit.Use { return s.lobby.Uses()[:2] }
+// ConnUsage says how many places are taken.
+func (s *Server) ConnUsage() []connlimit.Use { return s.lobby.Uses()[:2] }

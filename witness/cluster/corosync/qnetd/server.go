@@ -21,13 +21,13 @@ import (
 )
 
 // AliveMethod is the internal call by which an owner tells the leader that it
-// lives. Whoever makes a Server has [Server.Alive] answer it.
+// lives. Whoever makes a Server has [Server.HandleAlive] answer it.
 const AliveMethod = "qnetd.alive"
 
 // Limits bound what clients can make a witness hold; zero means the default.
 type Limits struct {
-	Clients   int // connections in all; default 20000
-	Strangers int // connections without a session, see connlimit.Lobby; default 2048
+	Clients         int // connections in all; default 20000
+	Unauthenticated int // connections without a session, see connlimit.Lobby; default 2048
 }
 
 // Server serves the clients of one witness. Fill in the exported fields, then
@@ -38,21 +38,21 @@ type Server struct {
 	Log    *slog.Logger
 	TLS    TLS
 	Limits Limits
-	// Contact is how old the last confirmed contact with the leader may be for
+	// ContactTimeout is how old the last confirmed contact with the leader may be for
 	// echoes to be answered. It must be longer than an election.
-	Contact time.Duration
-	// Track is told of every connection; nil = nobody.
-	Track func(net.Conn)
-	// Refused is told of every client that named a cluster and got no session for a
+	ContactTimeout time.Duration
+	// OnConnect is told of every connection; nil = nobody.
+	OnConnect func(net.Conn)
+	// OnRefused is told of every client that named a cluster and got no session for a
 	// reason that its owner can end; nil = nobody.
-	Refused func(cluster, remote, why string)
-	// Denied is told of every client that is cut off for who it is, or for what it asks; nil = nobody.
-	Denied func(who, reason, from string)
-	// Renewed is told that the node on a host has sent a heartbeat, and within which time it sends the
+	OnRefused func(cluster, remote, why string)
+	// OnDenied is told of every client that is cut off for who it is, or for what it asks; nil = nobody.
+	OnDenied func(who, reason, from string)
+	// OnHeartbeat is told that the node on a host has sent a heartbeat, and within which time it sends the
 	// next one; nil = nobody.
-	Renewed func(host string, within time.Duration)
-	// Hearing is told of clients for which this witness had no place, budget or time, and of errors of accept; nil = nobody.
-	Hearing interface {
+	OnHeartbeat func(host string, within time.Duration)
+	// Overload is told of clients for which this witness had no place, budget or time, and of errors of accept; nil = nobody.
+	Overload interface {
 		TurnedAway(remote, principal, why string)
 		Failed(error) bool
 	}
@@ -98,10 +98,10 @@ func (s *Server) Open() error {
 	s.sessions.all = map[uint64]*session{}
 	s.pipe = &pipeline{s: s, in: make(chan *pending, queueMax)}
 	s.Limits.Clients = cmp.Or(s.Limits.Clients, 20000)
-	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Strangers, 2048), s.Limits.Clients
+	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Unauthenticated, 2048), s.Limits.Clients
 	s.lobby.TurnedAway = func(remote, _, why string) { s.turnAway(remote, why) }
-	s.keeper.node, s.keeper.log, s.keeper.ContactTimeout = s.Node, s.Log, s.Contact
-	s.contact.limit = s.Contact
+	s.keeper.node, s.keeper.log, s.keeper.ContactTimeout = s.Node, s.Log, s.ContactTimeout
+	s.contact.limit = s.ContactTimeout
 	s.pace.Rate, s.entries.Rate = cmp.Or(s.pace.Rate, messageRate), cmp.Or(s.entries.Rate, entryRate)
 	s.metrics = newMetrics(s)
 	return nil
@@ -167,7 +167,7 @@ func (s *Server) gate(ctx context.Context) error {
 		case !fresh && l != nil:
 			stop()
 			s.Log.Warn("qnetd has no contact with the Raft leader; closing its sessions and refusing connections",
-				"limit", s.Contact)
+				"limit", s.ContactTimeout)
 			// An ffsplit client casts a NACK at once then, rather than after up to 2 HB.
 			s.dropAll("no contact with the Raft leader")
 		}
@@ -189,15 +189,15 @@ func (s *Server) accept(l net.Listener) {
 				return
 			}
 			s.quiet.warn(s.Log, "accept", "qnetd cannot accept a connection", "err", err)
-			if s.Hearing != nil {
-				s.Hearing.Failed(err)
+			if s.Overload != nil {
+				s.Overload.Failed(err)
 			}
 			time.Sleep(20 * time.Millisecond) // out of file descriptors, for example
 			continue
 		}
 		s.metrics.accepted.Inc()
-		if s.Track != nil {
-			s.Track(conn)
+		if s.OnConnect != nil {
+			s.OnConnect(conn)
 		}
 		ses, ok := s.admit(conn)
 		if !ok {
@@ -262,10 +262,10 @@ func (s *Server) dropAll(why string) {
 	}
 }
 
-// Clients returns how many clients have a session here.
+// ClientCount returns how many clients have a session here.
 //
 // Connections before or without INIT are not counted; see the gauge of strangers.
-func (s *Server) Clients() int {
+func (s *Server) ClientCount() int {
 	n := 0
 	for _, ses := range s.list() {
 		if ses.known.Load() {

@@ -68,7 +68,7 @@ func TestErrorCodes(t *testing.T) {
 // SERVER_ERROR would exit for good.
 func TestCutOff(t *testing.T) {
 	told := make(chan string, 10)
-	s, _ := serve(t, func(s *Server) { s.Refused = func(cluster, _, why string) { told <- cluster + ": " + why } })
+	s, _ := serve(t, func(s *Server) { s.OnRefused = func(cluster, _, why string) { told <- cluster + ": " + why } })
 	for name, say := range map[string][]wire.Message{
 		"a cluster that is not declared": {wire.Preinit{Seq: 1, Cluster: "nosuch"}},
 		"a second INIT":                  {preinit(), initOf(1), initOf(1)},
@@ -183,7 +183,7 @@ func TestNoContact(t *testing.T) {
 // TestIdleConnections: thousands that say nothing stay within their bounds, and
 // in nobody's way.
 func TestIdleConnections(t *testing.T) {
-	s, _ := serve(t, func(s *Server) { s.Limits = Limits{Strangers: 50} })
+	s, _ := serve(t, func(s *Server) { s.Limits = Limits{Unauthenticated: 50} })
 	kept := join(t, s, 1)
 	for range 300 {
 		dial(t, s)

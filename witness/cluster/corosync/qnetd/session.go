@@ -134,8 +134,8 @@ func (c *session) serve() {
 	if c.turnedAway {
 		c.deny("unknown cluster or certificate")
 	}
-	if c.turnedAway && c.s.Refused != nil {
-		c.s.Refused(c.asked, c.addr, end.why)
+	if c.turnedAway && c.s.OnRefused != nil {
+		c.s.OnRefused(c.asked, c.addr, end.why)
 	}
 	if end.why != "" {
 		c.s.quiet.warn(c.s.Log, "stranger "+c.remote.String()+end.why,
