@@ -48,7 +48,7 @@ func runVote(tx cluster.Tx, c *cluster.Cluster) {
 		advance(tx, c)
 		return
 	}
-	beginRun(tx, c, vote.Run(ballot))
+	beginRun(tx, c, vote.Decide(ballot))
 }
 
 // beginRun begins a run with its result: the losers are told first.
@@ -63,7 +63,7 @@ func beginRun(tx cluster.Tx, c *cluster.Cluster, r vote.Result) {
 		n.Session.WantedVote = r.Votes[i]
 		if r.Votes[i] == vote.NACK {
 			tell(tx, n, vote.NACK)
-			if !r.Fleeting[i] { // a NACK that only says "not yet" must not count as having lost
+			if !r.Transient[i] { // a NACK that only says "not yet" must not count as having lost
 				n.LastVote = vote.NACK
 			}
 		}

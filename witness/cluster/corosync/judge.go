@@ -56,10 +56,10 @@ func (q *Quorum) fit() (fit int, unfit []uint32) {
 func (Kind) Evaluate(j *cluster.Evaluator) {
 	c, q := j.Cluster, QuorumOf(j.Cluster)
 	connections(j)
-	res := vote.Run(q.Ballot()) // once more, for its reasons: the state keeps the result only
+	res := vote.Decide(q.Ballot()) // once more, for its reasons: the state keeps the result only
 	if q.Phase != PhaseIdle {
 		for _, st := range res.Steps {
-			j.AddFinding(st.Rule, health.YesOrNo(st.Yes), "", st.Text)
+			j.AddFinding(st.Rule, health.YesOrNo(st.Passed), "", st.Text)
 		}
 	}
 	switch q.Phase {
@@ -69,7 +69,7 @@ func (Kind) Evaluate(j *cluster.Evaluator) {
 	case PhaseWaiting:
 		why := "the connected nodes do not agree on their membership yet"
 		for _, st := range res.Steps {
-			if st.Rule == "vote.stable" && !st.Yes {
+			if st.Rule == "vote.stable" && !st.Passed {
 				why = st.Text
 			}
 		}

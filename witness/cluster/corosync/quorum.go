@@ -246,7 +246,7 @@ func (q *Quorum) Ballot() *vote.Ballot {
 	for _, n := range q.ConnectedNodes() {
 		s := n.Session
 		b.Clients = append(b.Clients, vote.Client{
-			ID: n.ID, Config: s.ConfigNodes, Members: s.Members, Ring: s.Ring, Heuristics: s.Heuristics, KeepActive: s.KeepActive, Last: n.LastVote,
+			ID: n.ID, ConfigNodes: s.ConfigNodes, Members: s.Members, Ring: s.Ring, Heuristics: s.Heuristics, KeepActive: s.KeepActive, LastVote: n.LastVote,
 		})
 	}
 	return b

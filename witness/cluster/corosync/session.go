@@ -21,7 +21,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	if old != nil && old.Session != nil && old.Session.Owner == cmd.Owner && old.Session.Boot == cmd.Boot && old.Session.Conn == op.Conn {
 		return QnetdReply{Ring: old.Session.Ring} // the same message again
 	}
-	if !op.Algorithm.Offered() {
+	if !op.Algorithm.IsSupported() {
 		return QnetdReply{Code: vote.CodeUnsupportedAlgorithm}
 	}
 	if err := checkNodeAddress(tx.State, c, op); err != nil {

@@ -208,7 +208,7 @@ func (c *session) onInit(m wire.Init) *ending {
 	// long others wait.
 	case m.HeartbeatMS < heartbeatMin || m.HeartbeatMS > heartbeatMax:
 		return refuse(wire.InvalidHeartbeatInterval)
-	case !alg.Offered():
+	case !alg.IsSupported():
 		return refuse(wire.UnsupportedAlgorithm)
 	// corosync has no node 0.
 	case m.NodeID == 0:

@@ -56,15 +56,15 @@ func (b *Ballot) ffsplit(r *Result) {
 func (b *Ballot) unstable() string {
 	for i := range b.Clients {
 		x := &b.Clients[i]
-		if len(x.Config) == 0 || len(x.Members) == 0 {
+		if len(x.ConfigNodes) == 0 || len(x.Members) == 0 {
 			return fmt.Sprintf("node %d has not reported its configuration and membership yet", x.ID)
 		}
 		for j := range b.Clients {
 			y := &b.Clients[j]
 			// Asked for both orders of each pair, so subset comes to equality.
-			if i != j && !subset(x.Config, y.Config) {
+			if i != j && !subset(x.ConfigNodes, y.ConfigNodes) {
 				return fmt.Sprintf("the node lists in corosync.conf differ. Node %d has nodes %s, and node %d has nodes %s",
-					x.ID, list(x.Config), y.ID, list(y.Config))
+					x.ID, list(x.ConfigNodes), y.ID, list(y.ConfigNodes))
 			}
 			// Nodes report a new ring one after the other. Deciding between the reports
 			// would set a partition against its own past.
@@ -101,12 +101,12 @@ func (b *Ballot) score(i int) (score, active int) {
 // the best client so far (-1 = none), by which rule and why.
 func (b *Ballot) better(i, best int) (bool, string, string) {
 	c := &b.Clients[i]
-	n, half := len(c.Members), len(c.Config)/2
+	n, half := len(c.Members), len(c.ConfigNodes)/2
 	part := "the partition of nodes " + list(c.Members)
 	// A minority gets nothing even if it is the only one connected: the majority may run
 	// on without the device.
-	if len(c.Config)%2 == 1 || n != half {
-		return n > half, "vote.majority", fmt.Sprintf("%s has %d of %d configured nodes", part, n, len(c.Config))
+	if len(c.ConfigNodes)%2 == 1 || n != half {
+		return n > half, "vote.majority", fmt.Sprintf("%s has %d of %d configured nodes", part, n, len(c.ConfigNodes))
 	}
 	score, active := b.score(i)
 	// Against nobody these are zero, so a lone half wins, with failed heuristics and
@@ -132,7 +132,7 @@ func (b *Ballot) better(i, best int) (bool, string, string) {
 		}
 	}
 	// Of the configured nodes, where lms takes the connected ones.
-	preferred := b.TieBreaker.among(c.Config)
+	preferred := b.TieBreaker.among(c.ConfigNodes)
 	ok := slices.Contains(c.Members, preferred)
 	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half, and the tie breaker is node %d", part, preferred)
 }

@@ -27,7 +27,7 @@ func (b *Ballot) lms(r *Result) {
 		// A node that boots alone must not take the vote from one that runs the services.
 		// It stays a newcomer, or its next message would win the tie break.
 		case parts > 1 && b.newcomer(i, c.Ring):
-			r.Votes[i], r.Fleeting[i] = NACK, true
+			r.Votes[i], r.Transient[i] = NACK, true
 			r.step("vote.newcomer", false, "node %d has just joined, and another partition already has the vote", c.ID)
 		case parts > 0:
 			r.Votes[i] = NACK
@@ -82,11 +82,11 @@ func (b *Ballot) waits(i int, ring Ring) bool {
 
 // newcomer says whether a client never had a vote while one in another ring has.
 func (b *Ballot) newcomer(i int, ring Ring) bool {
-	if b.Clients[i].Last != None {
+	if b.Clients[i].LastVote != None {
 		return false
 	}
 	for j := range b.Clients {
-		if i != j && b.Clients[j].Ring != ring && b.Clients[j].Last == ACK {
+		if i != j && b.Clients[j].Ring != ring && b.Clients[j].LastVote == ACK {
 			return true
 		}
 	}
@@ -246,7 +246,7 @@ func (b *Ballot) twoNodes(r *Result) {
 			r.Votes[i] = WaitForReply
 			r.step("vote.stable", false, "node %d and the other node do not see the same membership yet", c.ID)
 		case k >= 0 && b.newcomer(i, c.Ring):
-			r.Votes[i], r.Fleeting[i] = NACK, true
+			r.Votes[i], r.Transient[i] = NACK, true
 			r.step("vote.newcomer", false, "node %d has just joined, and the other node already has the vote", c.ID)
 		// Heuristics only choose between two that are apart; a pair or a lone node gets
 		// the vote though they fail.

@@ -137,13 +137,13 @@ func (r Ring) String() string { return fmt.Sprintf("%d.%x", r.Node, r.Seq) }
 
 // Client is one connected client of a cluster with what it last said.
 type Client struct {
-	ID         uint32
-	Config     []uint32 // configured nodes; empty = not said yet
-	Members    []uint32 // nodes of its membership; empty = not said yet
-	Ring       Ring     // of its membership; before the first, of its start
-	Heuristics Heuristics
-	KeepActive bool // ffsplit: it asks for keep_active_partition
-	Last       Vote // lms and 2nodelms: the last ACK or NACK that counts; None = a newcomer
+	ID          uint32
+	ConfigNodes []uint32 // configured nodes; empty = not said yet
+	Members     []uint32 // nodes of its membership; empty = not said yet
+	Ring        Ring     // of its membership; before the first, of its start
+	Heuristics  Heuristics
+	KeepActive  bool // ffsplit: it asks for keep_active_partition
+	LastVote    Vote // lms and 2nodelms: the last ACK or NACK that counts; None = a newcomer
 }
 
 // Ballot is what an algorithm decides on.
@@ -159,8 +159,8 @@ type Result struct {
 	// Votes are in the order of the clients: ACK, NACK, WaitForReply for one whose
 	// surroundings do not agree with it yet, None for one that has not said enough.
 	Votes []Vote
-	// Fleeting marks a NACK that is not to be remembered as the client's Last.
-	Fleeting []bool
+	// Transient marks a NACK that is not to be remembered as the client's Last.
+	Transient []bool
 	// Selected are the nodes of the winning partition, ascending; nil if there
 	// is none, or if nothing can be decided yet.
 	Selected []uint32
@@ -171,21 +171,21 @@ type Result struct {
 
 // Step is one thing that led to a result, for people.
 type Step struct {
-	Rule string `json:"rule"`
-	Yes  bool   `json:"yes"`
-	Text string `json:"text"`
+	Rule   string `json:"rule"`
+	Passed bool   `json:"yes"`
+	Text   string `json:"text"`
 }
 
 func (r *Result) step(rule string, yes bool, format string, args ...any) {
-	r.Steps = append(r.Steps, Step{Rule: rule, Yes: yes, Text: fmt.Sprintf(format, args...)})
+	r.Steps = append(r.Steps, Step{Rule: rule, Passed: yes, Text: fmt.Sprintf(format, args...)})
 }
 
-// Run decides a ballot. An algorithm that is not offered gives no votes.
+// Decide decides a ballot. An algorithm that is not offered gives no votes.
 //
 // It runs inside the state machine, on every witness and at every replay: other votes
 // for the same ballot would part the states of two versions.
-func Run(b *Ballot) Result {
-	r := Result{Votes: make([]Vote, len(b.Clients)), Fleeting: make([]bool, len(b.Clients))}
+func Decide(b *Ballot) Result {
+	r := Result{Votes: make([]Vote, len(b.Clients)), Transient: make([]bool, len(b.Clients))}
 	switch b.Algorithm {
 	case FFSplit:
 		b.ffsplit(&r)
@@ -199,8 +199,8 @@ func Run(b *Ballot) Result {
 	return r
 }
 
-// Offered says whether an algorithm may be used.
-func (a Algorithm) Offered() bool { return a == FFSplit || a == LMS || a == TwoNodeLMS }
+// IsSupported says whether an algorithm may be used.
+func (a Algorithm) IsSupported() bool { return a == FFSplit || a == LMS || a == TwoNodeLMS }
 
 // The faults of lists, as reply error codes of the protocol.
 const (

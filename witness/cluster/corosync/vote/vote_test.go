@@ -14,7 +14,7 @@ import (
 func client(t *testing.T, config []uint32, text string) Client {
 	t.Helper()
 	f := strings.Fields(text)
-	c := Client{Config: config, ID: nodes(f[0])[0], Members: nodes(f[2])}
+	c := Client{ConfigNodes: config, ID: nodes(f[0])[0], Members: nodes(f[2])}
 	must.Get(fmt.Sscanf(f[1], "%d.%d", &c.Ring.Node, &c.Ring.Seq))(t)
 	for _, w := range f[3:] {
 		switch w {
@@ -25,13 +25,13 @@ func client(t *testing.T, config []uint32, text string) Client {
 		case "kap":
 			c.KeepActive = true
 		case "ack":
-			c.Last = ACK
+			c.LastVote = ACK
 		case "nack":
-			c.Last = NACK
+			c.LastVote = NACK
 		case "mute":
-			c.Config = nil
+			c.ConfigNodes = nil
 		case "other":
-			c.Config = []uint32{c.ID}
+			c.ConfigNodes = []uint32{c.ID}
 		default:
 			t.Fatal(w)
 		}
@@ -127,7 +127,7 @@ func TestTables(t *testing.T) {
 		for _, text := range row.clients {
 			b.Clients = append(b.Clients, client(t, upTo(row.nodes), strings.ReplaceAll(text, ".d", ".13")))
 		}
-		r := Run(b)
+		r := Decide(b)
 		got := ""
 		for _, v := range r.Votes {
 			got += string("-ANLW"[v])
@@ -153,7 +153,7 @@ func TestStrictLMS(t *testing.T) {
 	if one != ACK || two != ACK {
 		t.Errorf("stock lms tells both sides ACK with a tie breaker that names a node; here %s and %s", one, two)
 	}
-	if r := Run(b); r.Votes[0] != ACK || r.Votes[1] != NACK {
+	if r := Decide(b); r.Votes[0] != ACK || r.Votes[1] != NACK {
 		t.Errorf("corrected: %v, want ACK for node 1 alone", r.Votes)
 	}
 }
@@ -181,8 +181,8 @@ func TestAllTwoNodeBallots(t *testing.T) {
 						if alg == FFSplit && (i/15%3 > 0 || j/15%3 > 0) {
 							continue // it looks at no last vote
 						}
-						one := Client{ID: 1, Config: upTo(2), Ring: states[i%5].ring, Members: states[i%5].members, Heuristics: Heuristics(i / 5 % 3), Last: Vote(i / 15 % 3), KeepActive: i >= 45}
-						two := Client{ID: 2, Config: upTo(2), Ring: states[j%5].ring, Members: states[j%5].members, Heuristics: Heuristics(j / 5 % 3), Last: Vote(j / 15 % 3), KeepActive: j >= 45}
+						one := Client{ID: 1, ConfigNodes: upTo(2), Ring: states[i%5].ring, Members: states[i%5].members, Heuristics: Heuristics(i / 5 % 3), LastVote: Vote(i / 15 % 3), KeepActive: i >= 45}
+						two := Client{ID: 2, ConfigNodes: upTo(2), Ring: states[j%5].ring, Members: states[j%5].members, Heuristics: Heuristics(j / 5 % 3), LastVote: Vote(j / 15 % 3), KeepActive: j >= 45}
 						if slices.Contains(one.Members, 2) && !slices.Contains(one.Members, 1) || slices.Equal(one.Members, []uint32{2}) || slices.Equal(two.Members, []uint32{1}) {
 							continue // no node is outside its own membership
 						}
@@ -202,7 +202,7 @@ func TestAllTwoNodeBallots(t *testing.T) {
 // check asserts what must hold of every result.
 func check(t *testing.T, b *Ballot) {
 	t.Helper()
-	r := Run(b)
+	r := Decide(b)
 	var ring *Ring
 	for i := range b.Clients {
 		c := &b.Clients[i]
@@ -236,7 +236,7 @@ func isConnectedPair(b *Ballot) bool {
 		return false
 	}
 	first, second := b.Clients[0], b.Clients[1]
-	return len(first.Config) == 2 && len(first.Members) == 2 && first.Ring == second.Ring
+	return len(first.ConfigNodes) == 2 && len(first.Members) == 2 && first.Ring == second.Ring
 }
 
 // FuzzBallots makes ballots of up to six nodes.
@@ -257,12 +257,12 @@ func FuzzBallots(f *testing.F) {
 			id := uint32(len(b.Clients) + 1)
 			members := bits(raw[i+1]&(1<<n-1) | 1<<(id-1))
 			b.Clients = append(b.Clients, Client{
-				ID: id, Config: upTo(n), Members: members, Ring: Ring{members[0], uint64(raw[i]&3) + 1},
-				Heuristics: Heuristics(raw[i] >> 2 % 3), Last: Vote(raw[i]>>4) % 3, KeepActive: raw[i] >= 128,
+				ID: id, ConfigNodes: upTo(n), Members: members, Ring: Ring{members[0], uint64(raw[i]&3) + 1},
+				Heuristics: Heuristics(raw[i] >> 2 % 3), LastVote: Vote(raw[i]>>4) % 3, KeepActive: raw[i] >= 128,
 			})
 		}
-		r := Run(b)
-		if len(r.Votes) != len(b.Clients) || len(r.Fleeting) != len(b.Clients) {
+		r := Decide(b)
+		if len(r.Votes) != len(b.Clients) || len(r.Transient) != len(b.Clients) {
 			t.Fatalf("%d votes for %d clients", len(r.Votes), len(b.Clients))
 		}
 		if b.Algorithm != TwoNodeLMS {
