@@ -117,9 +117,9 @@ func (d *deployment) waitForecast(t *testing.T, id, outcome string) forecast.Sce
 		// Patroni writes /sync a moment after a standby has become synchronous. Until then, the
 		// forecast relies on the watchdog.
 		if d.synchronous != "" && id == cluster.ScenarioSite && s.Evidence != host.GradeSync {
-			return s, errors.New(s.Sentence)
+			return s, errors.New(s.Summary)
 		}
-		return s, lab.Unless(s.Outcome == outcome, s.Sentence)
+		return s, lab.Unless(s.Outcome == outcome, s.Summary)
 	})
 }
 

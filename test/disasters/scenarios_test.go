@@ -245,7 +245,7 @@ func (s *series) verifyRelease(t *testing.T, old *patroni.Member, expected forec
 	must.Equal(t, expected.Evidence, host.Grade(release.Grade), "as the evidence in the forecast")
 	// With a synchronous standby, stopAndVerify checks that no row is lost.
 	if s.d.synchronous != "" && (expected.Loss == nil || *expected.Loss != 0) {
-		t.Errorf("the forecast does not promise that no data is lost: %s", expected.Sentence)
+		t.Errorf("the forecast does not promise that no data is lost: %s", expected.Summary)
 	}
 }
 

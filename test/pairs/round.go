@@ -47,7 +47,7 @@ func (c *campaign) round(t testing.TB) outcome {
 		clock(), o.forecast.Outcome, o.forecast.Candidates, o.forecast.Seconds,
 		o.successor, c.Client.Outage(o.began).Seconds(), o.lost, loss.Printed)
 	for _, violation := range o.violations() {
-		t.Errorf("%s on %s: %s\nThe forecast was: %s", o.fault.Name, o.victim, violation, o.forecast.Sentence)
+		t.Errorf("%s on %s: %s\nThe forecast was: %s", o.fault.Name, o.victim, violation, o.forecast.Summary)
 	}
 	return o
 }
@@ -135,13 +135,13 @@ func (c *campaign) forecast(t testing.TB, f Fault) forecast.Scenario {
 			return forecast.Scenario{}, err
 		}
 		if f.Prepare == nil && body.Forecast.Outcome != forecast.Failover {
-			return forecast.Scenario{}, fmt.Errorf("a healthy pair would not fail over: %s", body.Forecast.Sentence)
+			return forecast.Scenario{}, fmt.Errorf("a healthy pair would not fail over: %s", body.Forecast.Summary)
 		}
 		for _, s := range body.Forecast.Scenarios {
 			if s.ID == f.scenario() && s.Outcome != forecast.Unknown {
 				// All witnesses are running, but one that has just restarted still counts as down.
-				missesWitness := strings.Contains(s.Sentence, "not a quorum")
-				return s, lab.Unless(!missesWitness, s.Sentence)
+				missesWitness := strings.Contains(s.Summary, "not a quorum")
+				return s, lab.Unless(!missesWitness, s.Summary)
 			}
 		}
 		return forecast.Scenario{}, fmt.Errorf("the outcome of %s is unknown: %+v", f.scenario(), body.Forecast)

@@ -222,7 +222,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	measured := o.outageAt(start).Duration()
 	shown, within := run.Outage.Std(), run.Within.Std()
 	line := fmt.Sprintf("| %s | %.2f s | %.2f s, or up to %.2f less | %+.2f s |", f.name, measured.Seconds(), shown.Seconds(), within.Seconds(), (shown - measured).Seconds())
-	t.Logf("%s\n%s took over; the forecast was: %s", line, run.To, overview.Forecast.Sentence)
+	t.Logf("%s\n%s took over; the forecast was: %s", line, run.To, overview.Forecast.Summary)
 	for _, p := range run.Phases {
 		t.Logf("%8.3f s (%.3f) %s: %s", p.Offset.Seconds(), p.Within.Seconds(), p.Name, p.Text)
 	}

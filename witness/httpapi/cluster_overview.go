@@ -33,7 +33,7 @@ func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *cluster
 	if err := ctx.Err(); err != nil { // its reader has left the queue
 		return out, err
 	}
-	out.Forecast = forecast.Of(v, c, standbys)
+	out.Forecast = forecast.Compute(v, c, standbys)
 	return out, nil
 }
 

@@ -97,7 +97,7 @@ func TestSiteFailureWaitsForNoPromise(t *testing.T) {
 		w, primary := healthyPrimary(t, seed)
 		view := w.leader().view()
 		before := view.State.Cluster("shop")
-		predicted := forecast.Of(view, before, nil).Scenarios[2]
+		predicted := forecast.Compute(view, before, nil).Scenarios[2]
 		w.setSiteCut(primary.host, true)
 		primary.host.powerOff("its site is lost")
 		var leaseEnd entry.Time

@@ -37,7 +37,7 @@ func TestForecastsComeTrue(t *testing.T) {
 		for range 2 {
 			w.runUntil(40*time.Second+w.between(0, loopWait), func() bool { return false })
 			f, kind, heirs := w.failAsForecast()
-			if strings.Contains(f.Sentence, "heuristics") { // those of this model say nothing of who can serve
+			if strings.Contains(f.Summary, "heuristics") { // those of this model say nothing of who can serve
 				break
 			}
 			took := w.runUntil(90*time.Second, func() bool { return heirs() != nil })
@@ -45,14 +45,14 @@ func TestForecastsComeTrue(t *testing.T) {
 			right := f.Outcome == forecast.Down && got == nil || f.Outcome == forecast.Failover && got != nil &&
 				(slices.Equal(f.Candidates, got) || kind == "patroni" && slices.Contains(f.Candidates, got[0]))
 			if !right || w.broken() {
-				t.Errorf("seed %d: %s Then %v took over. %v", s, f.Sentence, got, w.report.Violations)
+				t.Errorf("seed %d: %s Then %v took over. %v", s, f.Summary, got, w.report.Violations)
 			}
-			key := fmt.Sprint(kind, " ", f.Outcome, strings.Repeat(" measured", f.Measured))
+			key := fmt.Sprint(kind, " ", f.Outcome, strings.Repeat(" measured", f.MeasuredFailovers))
 			if seen[key]++; got == nil {
 				break
 			}
 			late[key] = append(late[key], took.Seconds()-f.Seconds)
-			if h := w.hostNamed(strings.Replace(f.Fails, "m", "h", 1)); h != nil && w.chance(2) {
+			if h := w.hostNamed(strings.Replace(f.FailedMember, "m", "h", 1)); h != nil && w.chance(2) {
 				h.powerOn("button")
 			}
 		}
@@ -75,9 +75,9 @@ func (w *world) failAsForecast() (f forecast.Forecast, kind string, heirs func()
 	v := w.leader().view()
 	if len(w.quorums) > 0 {
 		c := w.quorums[0]
-		f = forecast.Of(v, v.State.Cluster(c.name), nil)
-		gone := c.nodes[max(0, slices.IndexFunc(c.nodes, func(d *qdevice) bool { return fmt.Sprint("n", d.id) == f.Fails }))]
-		if f.Fails == "" {
+		f = forecast.Compute(v, v.State.Cluster(c.name), nil)
+		gone := c.nodes[max(0, slices.IndexFunc(c.nodes, func(d *qdevice) bool { return fmt.Sprint("n", d.id) == f.FailedMember }))]
+		if f.FailedMember == "" {
 			gone = c.nodes[slices.IndexFunc(c.nodes, func(d *qdevice) bool { return d.counts == vote.ACK })]
 		}
 		w.cutAll(gone.place, 0, len(w.nodes)+len(c.nodes), true)
@@ -94,7 +94,7 @@ func (w *world) failAsForecast() (f forecast.Forecast, kind string, heirs func()
 		}
 	}
 	c := w.clusters[0]
-	f = forecast.Of(v, v.State.Cluster(c.name), nil)
+	f = forecast.Compute(v, v.State.Cluster(c.name), nil)
 	w.hostNamed(v.State.Cluster(c.name).PrimaryHost).powerOff("a fault")
 	return f, "patroni", func() []string {
 		if i := slices.IndexFunc(c.members, func(m *member) bool { return m.writing }); i >= 0 {

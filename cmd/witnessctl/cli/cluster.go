@@ -246,7 +246,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	if c.Run != nil {
 		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)
 	}
-	if f := &body.Forecast; f.Outcome != forecast.UnderWay && f.Outcome != forecast.Lost { // or it would repeat the first line
+	if f := &body.Forecast; f.Outcome != forecast.InProgress && f.Outcome != forecast.AlreadyDown { // or it would repeat the first line
 		writeClusterForecast(w, c.Name, f, c.Health.Do)
 	}
 }

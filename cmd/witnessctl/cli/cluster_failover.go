@@ -215,7 +215,7 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 	case view.Forecast.Outcome != forecast.Failover:
 		return append(slices.Clone(c.Health.Do), explainStep(c.Name)),
 			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
-				c.Name, strings.TrimSuffix(view.Forecast.Sentence, "."))
+				c.Name, strings.TrimSuffix(view.Forecast.Summary, "."))
 	case c.Health.Word == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. "+
 			"The cluster is suspect for this reason: %s. Pass --force to power off %s anyway",

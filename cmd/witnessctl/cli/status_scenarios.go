@@ -73,10 +73,10 @@ func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, shown 
 	writeScenarios(w, []adminapi.ClusterScenarios{{Cluster: name, Scenarios: f.Scenarios}})
 	shown = slices.Clone(shown)
 	for i, s := range f.Scenarios {
-		if i == 0 || s.Sentence != f.Scenarios[i-1].Sentence {
-			fmt.Fprintln(w, s.Sentence)
+		if i == 0 || s.Summary != f.Scenarios[i-1].Summary {
+			fmt.Fprintln(w, s.Summary)
 		}
-		steps := slices.DeleteFunc(slices.Clone(s.Do), func(step api.Remedy) bool { return slices.Contains(shown, step) })
+		steps := slices.DeleteFunc(slices.Clone(s.NextSteps), func(step api.Remedy) bool { return slices.Contains(shown, step) })
 		doctor.WriteSteps(w, steps)
 		shown = append(shown, steps...)
 	}

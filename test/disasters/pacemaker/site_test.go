@@ -151,7 +151,7 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 	during := d.awaitStatus(t, "SBD will have reset it in")
 	started := d.awaitTakeover(t)
 	after := d.awaitStatus(t, "systemctl start pacemaker")
-	t.Logf("forecast: %s\nstatus during the wait:\n%s\nstatus afterwards:\n%s", site.Sentence, during, after)
+	t.Logf("forecast: %s\nstatus during the wait:\n%s\nstatus afterwards:\n%s", site.Summary, during, after)
 	if strings.Contains(during+after, "running outside the cluster") {
 		t.Error("status advises to power off a node that is unreachable")
 	}

@@ -206,7 +206,7 @@ func (d *deployment) waitForecast(t *testing.T, id string) forecast.Scenario {
 			return forecast.Scenario{}, fmt.Errorf("there is no such forecast: %v", err)
 		}
 		s := o.Forecast.Scenarios[i]
-		return s, lab.Unless(s.Outcome == forecast.Automatic, s.Sentence)
+		return s, lab.Unless(s.Outcome == forecast.Automatic, s.Summary)
 	})
 }
 

@@ -50,7 +50,7 @@ func (k *Cache) Lookup(v witness.View, c *cluster.Cluster, h *health.Health) (sc
 
 // Refresh plays the scenarios of a cluster and caches them. The result must not be changed.
 func (k *Cache) Refresh(v witness.View, c *cluster.Cluster, h *health.Health, standbys []recovery.Standby) []Scenario {
-	scenarios := Of(v, c, standbys).Scenarios
+	scenarios := Compute(v, c, standbys).Scenarios
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.entries == nil || k.config != v.State.ConfigVersion {

@@ -21,7 +21,7 @@ const lastRuns = 5
 func (f *Forecast) time(t *trial) (duration, basis string) {
 	took, from := t.spent(), "The time is estimated from the settings"
 	past := t.past()
-	switch f.Measured = len(past); {
+	switch f.MeasuredFailovers = len(past); {
 	case len(past) > 0:
 		var each []string
 		for _, d := range past {

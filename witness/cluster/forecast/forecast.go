@@ -21,18 +21,18 @@ import (
 
 // Forecast is what would happen if the host of the holder stopped dead, and nothing else failed.
 type Forecast struct {
-	Sentence   string   `json:"summary"`
-	Outcome    string   `json:"outcome" enum:"failover,down,in-progress,already-down,unknown" doc:"failover: a replica is promoted automatically. down: no replica is promoted automatically. in-progress: a failover or switchover is running. already-down: the cluster is down and needs an operator"`
-	Fails      string   `json:"failed_member,omitempty" doc:"the member that is assumed to fail. For a corosync cluster, the node whose failure has the greatest impact"`
-	Successor  string   `json:"successor,omitempty" doc:"the member that would be promoted; absent if there are several candidates"`
-	Candidates []string `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Seconds    float64  `json:"seconds,omitempty" doc:"the estimated time until the new primary accepts writes; not an upper limit"`
-	Measured   int      `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
-	Loss       *float64 `json:"loss,omitempty" doc:"the expected data loss in seconds of writes; 0 with synchronous replication; absent if unknown"`
-	Lag        *int64   `json:"lag,omitempty" doc:"the expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
+	Summary           string   `json:"summary"`
+	Outcome           string   `json:"outcome" enum:"failover,down,in-progress,already-down,unknown" doc:"failover: a replica is promoted automatically. down: no replica is promoted automatically. in-progress: a failover or switchover is running. already-down: the cluster is down and needs an operator"`
+	FailedMember      string   `json:"failed_member,omitempty" doc:"the member that is assumed to fail. For a corosync cluster, the node whose failure has the greatest impact"`
+	Successor         string   `json:"successor,omitempty" doc:"the member that would be promoted; absent if there are several candidates"`
+	Candidates        []string `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
+	Seconds           float64  `json:"seconds,omitempty" doc:"the estimated time until the new primary accepts writes; not an upper limit"`
+	MeasuredFailovers int      `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
+	Loss              *float64 `json:"loss,omitempty" doc:"the expected data loss in seconds of writes; 0 with synchronous replication; absent if unknown"`
+	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
 
-	Findings []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
-	Do       []api.Remedy  `json:"next_steps" doc:"the steps that would improve the outcome"`
+	Findings  []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
+	NextSteps []api.Remedy  `json:"next_steps" doc:"the steps that would improve the outcome"`
 
 	Scenarios []Scenario `json:"scenarios" doc:"the scenarios host, host-and-bmc and site. The other fields of the forecast describe the host scenario"`
 	Warnings  []string   `json:"warnings,omitempty" doc:"additional risks, for example that all synchronous standbys are at the primary's site"`
@@ -42,15 +42,15 @@ type Forecast struct {
 
 // The outcomes.
 const (
-	Failover = "failover"     // another member would take over without a person
-	Down     = "down"         // nobody would
-	UnderWay = "in-progress"  // the holder changes at this moment
-	Lost     = "already-down" // it is lost already, and needs a person
-	Unknown  = "unknown"      // this witness cannot tell
+	Failover    = "failover"     // another member would take over without a person
+	Down        = "down"         // nobody would
+	InProgress  = "in-progress"  // the holder changes at this moment
+	AlreadyDown = "already-down" // it is lost already, and needs a person
+	Unknown     = "unknown"      // this witness cannot tell
 )
 
-// Of returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
-func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecast {
+// Compute returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
+func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecast {
 	now := v.Health(c.Name)
 	first, t := forScenario(v, c, &now, cluster.ScenarioHost, standbys)
 	scenarios := []Scenario{first.summarize(cluster.ScenarioHost, t, standbys)}
@@ -73,27 +73,27 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 // forScenario returns the forecast for one scenario, and its trial if one was played.
 func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.Standby) (Forecast, *trial) {
 	var t *trial
-	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []api.Finding{}, Do: []api.Remedy{}}
+	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []api.Finding{}, NextSteps: []api.Remedy{}}
 	if now.Word != health.Partial { // Those steps belong to one scenario, which lists them itself.
-		f.Do = append(f.Do, now.Do...)
+		f.NextSteps = append(f.NextSteps, now.Do...)
 	}
 	switch {
 	case v.Lost > 0:
-		f.Sentence = fmt.Sprintf("No forecast is available, because %s has no contact with a quorum of the witnesses. "+
+		f.Summary = fmt.Sprintf("No forecast is available, because %s has no contact with a quorum of the witnesses. "+
 			"Without a quorum, no failover is possible.",
 			v.Self())
 	case now.Word == health.Down:
-		f.Outcome, f.Sentence = Lost, "The cluster is already down. Status: "+strings.TrimSuffix(now.Why, ".")+"."
+		f.Outcome, f.Summary = AlreadyDown, "The cluster is already down. Status: "+strings.TrimSuffix(now.Why, ".")+"."
 	case now.Word == health.Failover || now.Word == health.Switchover || now.Cause == health.CauseUnstable:
-		f.Outcome, f.Sentence = UnderWay, "A failover or switchover is in progress. Status: "+now.Why+"."
+		f.Outcome, f.Summary = InProgress, "A failover or switchover is in progress. Status: "+now.Why+"."
 	case c.IsPrimaryDown():
-		f.Outcome, f.Sentence = Down, "No replica would be promoted. Status: "+now.Why+"."
+		f.Outcome, f.Summary = Down, "No replica would be promoted. Status: "+now.Why+"."
 	case c.Traits().SinglePrimary:
 		t = play(v, c, scenario, c.Primary)
 	case len(voters(c)) == 0:
-		f.Sentence = "After a failure, the cluster would depend on the votes of its own nodes. Status: " + now.Why + "."
+		f.Summary = "After a failure, the cluster would depend on the votes of its own nodes. Status: " + now.Why + "."
 	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
-		f.Outcome, f.Sentence = Down, "If one more node failed now, the service might stop. "+
+		f.Outcome, f.Summary = Down, "If one more node failed now, the service might stop. "+
 			textutil.Either(now.Cause == health.CauseNoVote, "The remaining nodes would have no quorum.",
 				"The qdevice heuristics fail on the remaining nodes.")
 	default:
@@ -107,7 +107,7 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 
 // tell words a trial.
 func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
-	f.Outcome, f.Fails = t.outcome, t.member
+	f.Outcome, f.FailedMember = t.outcome, t.member
 	f.note("forecast.failure", "",
 		"the forecast assumes that %s loses power. "+
 			"Its fence devices, the witnesses and the other members are assumed to keep working",
@@ -137,10 +137,10 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 		}
 		if t.waitsForProof() {
 			_, _, do := t.before.State.UntestedHosts(t.was.Name)
-			f.Do = append(f.Do, do...)
+			f.NextSteps = append(f.NextSteps, do...)
 		}
 	}
-	f.Sentence = fmt.Sprintf("If %s failed now, %s.", t.subject(), would)
+	f.Summary = fmt.Sprintf("If %s failed now, %s.", t.subject(), would)
 }
 
 func (f *Forecast) note(rule, inputs, format string, args ...any) {

@@ -59,7 +59,7 @@ var (
 )
 
 func sentence(l *memlog.Log, standbys ...recovery.Standby) string {
-	return strings.TrimPrefix(forecast.Of(l.View(), l.Demo(), standbys).Sentence, "If pg1 failed now, ")
+	return strings.TrimPrefix(forecast.Compute(l.View(), l.Demo(), standbys).Summary, "If pg1 failed now, ")
 }
 
 func TestSentences(t *testing.T) {
@@ -105,7 +105,7 @@ func TestSentences(t *testing.T) {
 	must.Contain(t, sentence(l, recovery.Standby{Member: "pg2", Timed: true, Lag: 200 * time.Millisecond}), "About 0.2 s of writes would be lost.")
 	v := l.View()
 	v.Lost = time.Second
-	must.Equal(t, forecast.Of(v, l.Demo(), nil).Outcome, forecast.Unknown)
+	must.Equal(t, forecast.Compute(v, l.Demo(), nil).Outcome, forecast.Unknown)
 }
 
 // A failover that waited for the lease says nothing of a fast one, and the other way round.
@@ -134,7 +134,7 @@ func TestANodeWithoutASession(t *testing.T) {
 	}
 	v := sc.View()
 	must.Contain(t, v.Health("lab").Why, "The quorum device votes for n1,n2,n3,n4", "n4 is not connected")
-	must.Contain(t, forecast.Of(v, v.State.Cluster("lab"), nil).Sentence, "would have the quorum device's vote")
+	must.Contain(t, forecast.Compute(v, v.State.Cluster("lab"), nil).Summary, "would have the quorum device's vote")
 }
 
 // memory hashes all that a value leads to, with the room behind the end of each slice: an append there changes no [witness.State.Hash]
@@ -186,10 +186,10 @@ func TestInEveryState(t *testing.T) {
 			v := sc.View()
 			before := sum(v)
 			for name, c := range v.State.Clusters() {
-				f, h := forecast.Of(v, c, nil), v.Health(name)
+				f, h := forecast.Compute(v, c, nil), v.Health(name)
 				judged := h.Word.OK() || h.Word == health.Unprotected && h.Cause != health.CauseUnchecked
-				if judged && h.Word.OK() != (f.Outcome == forecast.Failover) && !further.MatchString(h.Why+f.Sentence) || f.Fails != "" && f.Outcome == forecast.Unknown {
-					t.Errorf("%s after %s%s\n%s", file, input, h.Why, f.Sentence)
+				if judged && h.Word.OK() != (f.Outcome == forecast.Failover) && !further.MatchString(h.Why+f.Summary) || f.FailedMember != "" && f.Outcome == forecast.Unknown {
+					t.Errorf("%s after %s%s\n%s", file, input, h.Why, f.Summary)
 				}
 				if err := compareOutlook(h, f); err != nil && h.Word.OK() && f.Outcome == forecast.Failover {
 					t.Errorf("%s after %s%v", file, input, err)
@@ -220,6 +220,6 @@ func BenchmarkShards(b *testing.B) {
 		l.Must(lease.Said{Lease: fmt.Sprint("s", i/2), Member: []string{"a", "b"}[i%2], Session: 10 + i, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: i%2 == 0}})
 	}
 	for b.Loop() {
-		must.Equal(b, forecast.Of(l.View(), l.State().Cluster("s0"), nil).Successor, "b")
+		must.Equal(b, forecast.Compute(l.View(), l.State().Cluster("s0"), nil).Successor, "b")
 	}
 }

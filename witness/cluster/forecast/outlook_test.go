@@ -86,7 +86,7 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 func TestWarningAboutSynchronousStandbys(t *testing.T) {
 	warnings := func(standbys string) string {
 		l := synchronous(place(demo(t, nil, replica(3, 5000, "")), "aac", "abc"), standbys)
-		return strings.Join(forecast.Of(l.View(), l.Demo(), nil).Warnings, "\n")
+		return strings.Join(forecast.Compute(l.View(), l.Demo(), nil).Warnings, "\n")
 	}
 	must.Contain(t, warnings("pg2"), "site a", "all its synchronous standbys (pg2)")
 	must.Equal(t, warnings("pg3"), "")
@@ -185,7 +185,7 @@ func TestOutlookEqualsTrial(t *testing.T) {
 		if h.Outlook == (health.Outlook{}) {
 			continue
 		}
-		if err := compareOutlook(h, forecast.Of(v, c, nil)); err != nil {
+		if err := compareOutlook(h, forecast.Compute(v, c, nil)); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
 		}
 		allVerified := !slices.ContainsFunc(h.Outlook.Outcomes(), func(o health.Outcome) bool { return o != health.OutcomeAutomatic })

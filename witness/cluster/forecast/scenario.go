@@ -14,20 +14,20 @@ import (
 
 // Scenario is the forecast for one kind of failure.
 type Scenario struct {
-	ID         string       `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
-	Outcome    string       `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover"`
-	Sentence   string       `json:"summary"`
-	Site       string       `json:"site,omitempty" doc:"the site that is assumed to fail"`
-	Evidence   host.Grade   `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
-	Assumption bool         `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
-	Untested   bool         `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
-	Candidates []string     `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Seconds    float64      `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
-	Measured   int          `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
-	Loss       *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
-	Lag        *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
-	LossText   string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
-	Do         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
+	ID                string       `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
+	Outcome           string       `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover"`
+	Summary           string       `json:"summary"`
+	Site              string       `json:"site,omitempty" doc:"the site that is assumed to fail"`
+	Evidence          host.Grade   `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
+	Assumption        bool         `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
+	Untested          bool         `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
+	Candidates        []string     `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
+	Seconds           float64      `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
+	MeasuredFailovers int          `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
+	Loss              *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
+	Lag               *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
+	LossText          string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
+	NextSteps         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
 }
 
 // The outcomes of a scenario, beside [Unknown].
@@ -39,8 +39,8 @@ const (
 // summarize turns the forecast for one scenario into its public form. t is nil if no trial was
 // played.
 func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) Scenario {
-	s := Scenario{ID: id, Outcome: Unknown, Sentence: f.Sentence, Candidates: []string{}, Do: f.Do}
-	if f.Outcome == Down || f.Outcome == Lost {
+	s := Scenario{ID: id, Outcome: Unknown, Summary: f.Summary, Candidates: []string{}, NextSteps: f.NextSteps}
+	if f.Outcome == Down || f.Outcome == AlreadyDown {
 		s.Outcome = Manual
 	}
 	if t == nil {
@@ -50,18 +50,18 @@ func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) S
 	why, fix, missing := t.failure.MissingSites(t.before.Presence)
 	if missing && (s.Site == "" || f.Outcome == Failover) {
 		s.Outcome = Unknown
-		s.Sentence = fmt.Sprintf("The effect of a site failure is unknown, because %s.", why)
-		s.Do = fix
+		s.Summary = fmt.Sprintf("The effect of a site failure is unknown, because %s.", why)
+		s.NextSteps = fix
 		return s
 	}
 	assessment := t.assess()
 	if t.before.Health(t.was.Name).Word.OK() {
-		s.Do = t.improvements(&assessment, f.Do)
+		s.NextSteps = t.improvements(&assessment, f.NextSteps)
 	}
 	switch {
 	case assessment.Cause == health.CauseUnreachedStandby:
 		s.Outcome = Unknown
-		s.Sentence = "The outcome is unknown: " + assessment.Reason + "."
+		s.Summary = "The outcome is unknown: " + assessment.Reason + "."
 		return s
 	case f.Outcome == Down:
 		t.successors = t.survivors() // An operator would promote one of them.
@@ -83,7 +83,7 @@ func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Grade) {
 	s.Outcome = Automatic
 	s.Candidates = f.Candidates
 	s.Seconds = f.Seconds
-	s.Measured = f.Measured
+	s.MeasuredFailovers = f.MeasuredFailovers
 	s.Evidence = evidence
 	s.Assumption = evidence == host.GradeUnguarded || evidence == host.GradeAssumed
 	if off, _ := t.powerOff(t.host); evidence.Proves() {
@@ -96,7 +96,7 @@ func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Grade) {
 func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
 	if !a.Outcome.IsAutomatic() {
 		s.Outcome = string(a.Outcome)
-		s.Sentence += " However, " + a.Reason + "."
+		s.Summary += " However, " + a.Reason + "."
 		return
 	}
 	off, possible := t.powerOff(t.host)
@@ -109,7 +109,7 @@ func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
 		fenced := t.endOf(&cluster.Action{Host: t.host, PlannedAt: t.Now}).after
 		s.Seconds = fenced.Round(100 * time.Millisecond).Seconds()
 	}
-	s.Sentence += fmt.Sprintf(" Pacemaker can start to recover resources after about %.0f s, when %s is fenced.", s.Seconds, t.host)
+	s.Summary += fmt.Sprintf(" Pacemaker can start to recover resources after about %.0f s, when %s is fenced.", s.Seconds, t.host)
 }
 
 // assess returns the assessment of the trial's failure, which has the reasons and the advice.

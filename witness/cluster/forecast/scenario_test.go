@@ -41,7 +41,7 @@ func addPDU(l *memlog.Log, site string) *memlog.Log {
 // outcomes returns the outcome and the evidence of each scenario, and the sentence about the site.
 func outcomes(v witness.View) string {
 	var out []string
-	scenarios := forecast.Of(v, v.State.Cluster("demo"), nil).Scenarios
+	scenarios := forecast.Compute(v, v.State.Cluster("demo"), nil).Scenarios
 	for _, s := range scenarios {
 		text := strings.TrimSpace(s.Outcome + " " + string(s.Evidence))
 		if s.Untested {
@@ -52,7 +52,7 @@ func outcomes(v witness.View) string {
 		}
 		out = append(out, s.ID+": "+text)
 	}
-	return strings.Join(out, ", ") + ". " + scenarios[2].Sentence
+	return strings.Join(out, ", ") + ". " + scenarios[2].Summary
 }
 
 func TestScenariosWithFenceDevices(t *testing.T) {

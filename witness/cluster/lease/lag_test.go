@@ -15,9 +15,9 @@ import (
 // forecasts requires the outcome of the forecast for db.
 func (w *world) forecasts(outcome string) forecast.Forecast {
 	w.T.Helper()
-	f := forecast.Of(w.View(), w.State().Cluster("db"), nil)
+	f := forecast.Compute(w.View(), w.State().Cluster("db"), nil)
 	if f.Outcome != outcome {
-		w.T.Fatalf("the forecast is %s, want %s: %s", f.Outcome, outcome, f.Sentence)
+		w.T.Fatalf("the forecast is %s, want %s: %s", f.Outcome, outcome, f.Summary)
 	}
 	return f
 }
@@ -88,7 +88,7 @@ func TestTheLagIsUnknownWhileTheHistoriesDiffer(t *testing.T) {
 		w.renews("db/a", primary, api.AdviceServe)
 		w.renews("db/b", replica, api.AdviceFollow)
 		if f := w.forecasts(forecast.Failover); f.Lag == nil || *f.Lag != 32 {
-			t.Errorf("want a lag of 32: %s", f.Sentence)
+			t.Errorf("want a lag of 32: %s", f.Summary)
 		}
 	}
 }

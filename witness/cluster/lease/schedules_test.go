@@ -114,13 +114,13 @@ func (s *schedule) failsAsForecast(seed uint64) (outcome string) {
 		s.down[m.host] = "off"
 		steps(60) // it may hold the other lease: one failure at a time
 	}
-	f := forecast.Of(s.View(), s.State().Cluster("one"), nil)
-	if f.Fails != "" {
-		s.down[f.Fails] = "off"
+	f := forecast.Compute(s.View(), s.State().Cluster("one"), nil)
+	if f.FailedMember != "" {
+		s.down[f.FailedMember] = "off"
 		steps(100)
 		c := s.State().Cluster("one")
-		if (f.Outcome == forecast.Down) != c.LacksLivePrimary() && !strings.Contains(f.Sentence, "one host that has the newest data") || !c.LacksLivePrimary() && !slices.Contains(f.Candidates, c.Primary) {
-			s.T.Errorf("seed %d: %s Then %s", seed, f.Sentence, s.View().Health("one").Why)
+		if (f.Outcome == forecast.Down) != c.LacksLivePrimary() && !strings.Contains(f.Summary, "one host that has the newest data") || !c.LacksLivePrimary() && !slices.Contains(f.Candidates, c.Primary) {
+			s.T.Errorf("seed %d: %s Then %s", seed, f.Summary, s.View().Health("one").Why)
 		}
 	}
 	return f.Outcome
