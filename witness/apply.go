@@ -187,7 +187,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 			return ""
 		}
 	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WriteObservation, zone.ExternalPlan, zone.ExternalDone,
-		lease.Said, lease.Positions, cluster.MemberProbe, corosync.SBDReport:
+		lease.MemberUpdate, lease.PositionBatch, cluster.MemberProbe, corosync.SBDReport:
 	default:
 		return ""
 	}

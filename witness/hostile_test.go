@@ -183,12 +183,12 @@ func orders() []entry.Entry {
 		member.MachineSettings{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
 		member.MachineVersion{Node: "w1", Step: member.VersionReturned, Version: "2", Before: "1", By: "anna", Key: "k", Reason: "x"},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", IdempotencyKey: "k", KeyPerPrincipal: true}, ArrivedAt: entry.Time(30 * time.Second)},
-		lease.Said{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.MemberReport{Position: copied}},
-		lease.Said{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.MemberReport{Ready: true, Position: copied, Guard: api.GuardWatchdog, Within: 2}},
-		lease.Said{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true, Mode: api.ModeSync, Seq: 1, Lost: "x"}},
-		lease.Positions{Items: []lease.Said{{Lease: "db", Member: "b", Session: 8, Report: lease.MemberReport{Position: api.Position{"h": 2}, Follows: 1}}}},
+		lease.MemberUpdate{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.MemberReport{Position: copied}},
+		lease.MemberUpdate{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.MemberReport{Ready: true, Position: copied, SelfFencing: api.GuardWatchdog, SelfFencingTimeout: 2}},
+		lease.MemberUpdate{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true, Mode: api.ModeSync, Seq: 1, LostWrites: "x"}},
+		lease.PositionBatch{Items: []lease.MemberUpdate{{Lease: "db", Member: "b", Session: 8, Report: lease.MemberReport{Position: api.Position{"h": 2}, Follows: 1}}}},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.RuleBehind}, By: "anna", Reason: "x", Principal: "anna"}},
-		lease.Said{Lease: "db", Member: "a", Session: 7, Release: true, Epoch: 1, Unused: true, Leave: true, Report: lease.MemberReport{Ready: true, Position: copied, After: 1}},
+		lease.MemberUpdate{Lease: "db", Member: "a", Session: 7, Release: true, Epoch: 1, Unused: true, Leave: true, Report: lease.MemberReport{Ready: true, Position: copied, After: 1}},
 		recovery.StartCmd{Within: time.Hour, Execution: recovery.Execution{
 			Plan: "p", Mode: recovery.ModePlanned, Config: 1, Hash: hash, Who: entry.Attribution{By: "eve", Reason: "x"}, Aims: []recovery.Aim{{Cluster: "pg", From: "pg1"}},
 			Steps: []*recovery.Step{

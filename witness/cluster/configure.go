@@ -85,10 +85,10 @@ func (tx Tx) mayAdopt(specs []ClusterSpec) *entry.Error {
 	for i := range specs {
 		spec := &specs[i]
 		kind, checks := tx.State.Kinds.Of(spec).(interface {
-			MayAdopt(*Registry, *ClusterSpec) *entry.Error
+			CheckAdoption(*Registry, *ClusterSpec) *entry.Error
 		})
 		if checks && tx.State.Cluster(spec.Name) == nil {
-			if err := kind.MayAdopt(tx.State, spec); err != nil {
+			if err := kind.CheckAdoption(tx.State, spec); err != nil {
 				return err
 			}
 		}

@@ -125,8 +125,8 @@ func TestAMemberCredentialIsValidForOneMember(t *testing.T) {
 	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/renew", batchOfA)
 	p.wants(`"holds":false`, "admin", fromB, "/v1/leases/renew", asB(batchOfA))
 	s := p.mem.State()
-	if r := lease.Of(s.Cluster("job")); r.Copy("a").SharedCredential || !r.Copy("b").SharedCredential {
-		t.Errorf("only b has a shared credential: %+v", r.Copies)
+	if r := lease.StateOf(s.Cluster("job")); r.Replica("a").SharedCredential || !r.Replica("b").SharedCredential {
+		t.Errorf("only b has a shared credential: %+v", r.Replicas)
 	}
 	if got := s.MemberLimits(access.Who{Name: "of-a", Kind: access.Program}); !slices.Equal(got["job"], []string{"a"}) {
 		t.Errorf("the limits for the etcd API are %v", got)

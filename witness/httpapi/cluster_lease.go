@@ -28,9 +28,9 @@ func (in *leaseInput[B]) target(*witness.State) access.Target {
 }
 
 // said returns a call as the state machine takes it, with what this witness knows about its sender.
-func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.Said {
+func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.MemberUpdate {
 	s, sender := a.b.State(), callerOf(ctx)
-	m := lease.Said{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: apiconv.StoredReport(c.Report)}
+	m := lease.MemberUpdate{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: apiconv.StoredReport(c.Report)}
 	m.Origin = lease.Origin{Machine: c.Machine, Boot: c.Boot}
 	m.Uptime = c.Uptime.Std().Milliseconds()
 	var local []string
@@ -65,13 +65,13 @@ func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseCall]) (api
 	return a.answer(ctx, m)
 }
 
-func (a *API) answer(ctx context.Context, m lease.Said) (api.LeaseAnswer, error) {
+func (a *API) answer(ctx context.Context, m lease.MemberUpdate) (api.LeaseAnswer, error) {
 	answer, err := a.hear(ctx, m)
 	return api.LeaseAnswer{LeaseResponse: answer}, err
 }
 
 // hear renews a session first, so that a slow disk does not cost it; then the log gets what is new.
-func (a *API) hear(ctx context.Context, m lease.Said) (api.LeaseResponse, error) {
+func (a *API) hear(ctx context.Context, m lease.MemberUpdate) (api.LeaseResponse, error) {
 	if err := lease.ValidateReport(&m.Report); err != nil {
 		return api.LeaseResponse{}, err
 	}
@@ -88,12 +88,12 @@ func (a *API) hear(ctx context.Context, m lease.Said) (api.LeaseResponse, error)
 	}
 	s := a.b.State()
 	now := a.clusterTime(s)
-	c, refusal := m.Find(&s.Registry)
+	c, refusal := m.FindCluster(&s.Registry)
 	if refusal == nil {
 		refusal = m.CheckOrigin(&s.Registry, c, now) // The state was perhaps outdated before the renewal.
 	}
-	if refusal == nil && !m.Release && !m.Resumes(&s.Registry, c, now) {
-		refusal = m.Refusal(c)
+	if refusal == nil && !m.Release && !m.ReinstatesLease(&s.Registry, c, now) {
+		refusal = m.CheckSession(c)
 		if refusal != nil && m.ContradictsOff(&s.Registry, c, now) {
 			_, _ = a.propose(ctx, m) // The log refuses it too. If it gets lost, the next call repeats it.
 		}
@@ -101,10 +101,10 @@ func (a *API) hear(ctx context.Context, m lease.Said) (api.LeaseResponse, error)
 	if refusal != nil {
 		return api.LeaseResponse{}, refusal
 	}
-	switch m.Needs(&s.Registry, c, now) {
-	case lease.Later:
+	switch m.Urgency(&s.Registry, c, now) {
+	case lease.UrgencyBatched:
 		a.positions.add(a.b, m)
-	case lease.Now:
+	case lease.UrgencyImmediate:
 		_, err = a.propose(ctx, m)
 	}
 	begins := ttl == 0 && !m.Release
@@ -115,15 +115,15 @@ func (a *API) hear(ctx context.Context, m lease.Said) (api.LeaseResponse, error)
 		return api.LeaseResponse{}, err
 	}
 	s = a.b.State()
-	if c, refusal = m.Find(&s.Registry); refusal != nil {
+	if c, refusal = m.FindCluster(&s.Registry); refusal != nil {
 		return api.LeaseResponse{}, refusal
 	}
 	if begins {
 		a.noteRenewal(&m)
 	}
-	out := m.Answer(&s.Registry, c, max(now, s.Now), ttl)
+	out := m.Response(&s.Registry, c, max(now, s.Now), ttl)
 	if out.TTL == 0 && !m.Release {
-		return api.LeaseResponse{}, m.Ended()
+		return api.LeaseResponse{}, m.SessionEndedError()
 	}
 	if out.Failsafe != nil {
 		lease.AddFailsafeKeys(&out, a.failsafeSecret())
@@ -141,9 +141,9 @@ func (a *API) failsafeSecret() []byte {
 }
 
 // checkUptime refuses the call of a resumed snapshot. See [uptimes].
-func (a *API) checkUptime(m *lease.Said) *entry.Error {
+func (a *API) checkUptime(m *lease.MemberUpdate) *entry.Error {
 	s := a.b.State()
-	c, notFound := m.Find(&s.Registry)
+	c, notFound := m.FindCluster(&s.Registry)
 	if m.Uptime == 0 || notFound != nil || !m.IsFromSessionOrigin(&s.Registry, c) {
 		return nil
 	}
@@ -151,9 +151,9 @@ func (a *API) checkUptime(m *lease.Said) *entry.Error {
 }
 
 // noteRenewal reports a call as a sign of life of its member's host. It needs no quorum.
-func (a *API) noteRenewal(m *lease.Said) {
+func (a *API) noteRenewal(m *lease.MemberUpdate) {
 	s := a.b.State()
-	c, notFound := m.Find(&s.Registry)
+	c, notFound := m.FindCluster(&s.Registry)
 	if a.opts.Renewed == nil || notFound != nil {
 		return
 	}
@@ -168,15 +168,15 @@ func (a *API) clusterTime(s *witness.State) entry.Time {
 
 // checkOrigin refuses a call from the wrong machine before the call can renew the session. It costs
 // nothing for a call that passes.
-func (a *API) checkOrigin(ctx context.Context, m lease.Said) error {
+func (a *API) checkOrigin(ctx context.Context, m lease.MemberUpdate) error {
 	check := func(s *witness.State) (refusal *entry.Error, isNews bool) {
-		c, notFound := m.Find(&s.Registry)
+		c, notFound := m.FindCluster(&s.Registry)
 		if notFound != nil {
 			return nil, false
 		}
 		now := a.clusterTime(s)
 		refusal = m.CheckOrigin(&s.Registry, c, now)
-		return refusal, refusal != nil && m.RefusalIsNews(c, refusal, now)
+		return refusal, refusal != nil && m.RefusalNeedsLogEntry(c, refusal, now)
 	}
 	if refusal, _ := check(a.b.State()); refusal == nil {
 		return nil
@@ -199,7 +199,7 @@ func (a *API) checkOrigin(ctx context.Context, m lease.Said) error {
 // positions gathers what nobody waits for into few entries. One that is lost comes again with the next renewal.
 type positions struct {
 	mu sync.Mutex
-	of map[int64]lease.Said // by session
+	of map[int64]lease.MemberUpdate // by session
 }
 
 const (
@@ -207,11 +207,11 @@ const (
 	positionsMost  = 200 // in one entry
 )
 
-func (p *positions) add(b Backend, m lease.Said) {
+func (p *positions) add(b Backend, m lease.MemberUpdate) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.of == nil {
-		p.of = map[int64]lease.Said{}
+		p.of = map[int64]lease.MemberUpdate{}
 		panics.AfterFunc(positionsEvery, func() { p.propose(b) })
 	}
 	m.Acquire = false
@@ -226,7 +226,7 @@ func (p *positions) propose(b Backend) {
 	ctx, cancel := context.WithTimeout(context.Background(), proposeTime)
 	defer cancel()
 	for items := range slices.Chunk(all, positionsMost) {
-		if _, err := b.Propose(ctx, lease.Positions{Items: items}); err != nil {
+		if _, err := b.Propose(ctx, lease.PositionBatch{Items: items}); err != nil {
 			return
 		}
 	}

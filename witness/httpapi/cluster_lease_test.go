@@ -31,7 +31,7 @@ const readyCall = `"member":"a","session":"0123456789","report":{"ready":true}`
 // twin lets the same call arrive at another witness, right after the first renewal.
 type twin struct {
 	*memapi.Backend
-	call lease.Said
+	call lease.MemberUpdate
 }
 
 func (b twin) Renew(ctx context.Context, id int64) (int64, error) {
@@ -43,7 +43,7 @@ func TestAcquireAtTwoWitnesses(t *testing.T) {
 	d, door := guarded(t)
 	declareLeases(t, d.mem, "job")
 	session := lease.SessionID("job", &api.LeaseCall{Member: "a", Session: "0123456789"})
-	call := lease.Said{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.MemberReport{Ready: true}}
+	call := lease.MemberUpdate{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.MemberReport{Ready: true}}
 	call.Origin.Address = "192.0.2.1" // that of every httptest request
 	d.serve(httpapi.Options{Access: door, Backend: twin{d.mem, call}})
 	if _, body := d.call("POST", "/v1/leases/job/acquire", "{"+readyCall+"}", "Who", "admin"); !strings.Contains(string(body), `"holds":true`) {

@@ -28,7 +28,7 @@ type sentCall struct {
 }
 
 // check refuses a call that was sent before the latest call of its session, and otherwise records it.
-func (u *uptimes) check(m *lease.Said) *entry.Error {
+func (u *uptimes) check(m *lease.MemberUpdate) *entry.Error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	key := leaseMember{m.Lease, m.Member}

@@ -62,8 +62,8 @@ func TestASharedHostIsShownToEachLease(t *testing.T) {
 		}
 	})
 	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Cluster: "sb"}}}, By: "test"},
-		lease.Said{Lease: "sb", Member: "a", Session: 70, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true}},
-		lease.Said{Lease: "sb", Member: "b", Session: 71, Acquire: true, Report: lease.MemberReport{Ready: true}})
+		lease.MemberUpdate{Lease: "sb", Member: "a", Session: 70, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true}},
+		lease.MemberUpdate{Lease: "sb", Member: "b", Session: 71, Acquire: true, Report: lease.MemberReport{Ready: true}})
 	d.mem.Expire(t, 70)
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"a","reason":"trouble of sa"}`, "Who", "admin")
 	run := fmt.Sprint("/v1/clusters/sb/runs/", d.mem.State().Cluster("sb").CurrentTransition().ID)

@@ -24,13 +24,13 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 	if c.Primary != "" {
 		out.HeldFor = seconds(s.Now.Sub(c.PrimarySince))
 	}
-	if record, ok := c.KindState.(*lease.Record); ok {
-		out.Mode = record.Data.Mode
+	if record, ok := c.KindState.(*lease.State); ok {
+		out.Mode = record.Latest.Mode
 		out.Maintenance = apiconv.Maintenance(record.Maintenance)
-		out.Failsafe = new(lease.FailsafeOf(c))
+		out.Failsafe = new(lease.FailsafeStatusOf(c))
 		for i := range out.Members {
 			m := &out.Members[i]
-			report := record.Copy(m.Name).Report
+			report := record.Replica(m.Name).Report
 			m.Position = report.Position
 			if !lease.IsLagKnown(c, m.Name) {
 				m.Lag = nil

@@ -90,7 +90,7 @@ func TestClientConstantsMatchTheState(t *testing.T) {
 // configuration, which is one document everywhere, and the text of a remedy.
 func TestAPIHasNoStoredTypes(t *testing.T) {
 	stored, shared := map[reflect.Type]bool{}, map[reflect.Type]bool{}
-	for _, root := range []any{witness.State{}, lease.Record{}, corosync.Quorum{}} {
+	for _, root := range []any{witness.State{}, lease.State{}, corosync.Quorum{}} {
 		addTypes(stored, reflect.TypeOf(root))
 	}
 	addTypes(shared, reflect.TypeFor[witness.Config]())

@@ -107,12 +107,12 @@ func (w *sharedWorld) addUser(name string, roles ...string) {
 	w.apply(cmd)
 }
 
-func (w *sharedWorld) memberCall(name, member string) lease.Said {
-	session := lease.Of(w.mem.State().Cluster(name)).Copy(member).Session
+func (w *sharedWorld) memberCall(name, member string) lease.MemberUpdate {
+	session := lease.StateOf(w.mem.State().Cluster(name)).Replica(member).Session
 	if session == 0 {
 		session = lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
 	}
-	return lease.Said{Lease: name, Member: member, Session: session, Report: lease.MemberReport{Ready: true}, Acquire: true}
+	return lease.MemberUpdate{Lease: name, Member: member, Session: session, Report: lease.MemberReport{Ready: true}, Acquire: true}
 }
 
 // promote makes a member the primary of both leases. The present primaries step down first.
@@ -120,7 +120,7 @@ func (w *sharedWorld) promote(member string) {
 	w.t.Helper()
 	for _, name := range sharedLeases {
 		if c := w.mem.State().Cluster(name); c.Primary != "" {
-			w.apply(lease.Said{Lease: name, Member: c.Primary, Session: c.PrimaryLease, Release: true, Epoch: c.Epoch})
+			w.apply(lease.MemberUpdate{Lease: name, Member: c.Primary, Session: c.PrimaryLease, Release: true, Epoch: c.Epoch})
 		}
 	}
 	for range 10 { // Other members have their turn first, and a group needs both sessions.

@@ -50,7 +50,7 @@ func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
 func (a *API) entrySender(c *caller, cmd entry.Command) string {
 	s := a.b.State()
 	// A member's current session has its own limit, so that no other caller can cost it the lease.
-	if m, ok := cmd.(lease.Said); ok {
+	if m, ok := cmd.(lease.MemberUpdate); ok {
 		sender := "member " + m.Lease + "/" + m.Member
 		if _, current := s.KV.Lease(m.Session); !current {
 			sender += " without a session"

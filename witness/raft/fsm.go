@@ -101,7 +101,7 @@ const quietTime = 20 * time.Millisecond
 // wait for [Node.News], or the leader's loop would run for every write.
 func routine(cmd entry.Command) bool {
 	switch cmd.(type) {
-	case cluster.Txn, cluster.LeaseGrant, cluster.LeaseCheckpoint, lease.Positions:
+	case cluster.Txn, cluster.LeaseGrant, cluster.LeaseCheckpoint, lease.PositionBatch:
 		return true
 	}
 	return false

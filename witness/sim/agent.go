@@ -255,9 +255,9 @@ func (a *agent) call(call *core.Call) {
 }
 
 // said turns a call into a command, as the HTTP API does.
-func (a *agent) said(call *core.Call) lease.Said {
+func (a *agent) said(call *core.Call) lease.MemberUpdate {
 	body := &call.Body
-	return lease.Said{
+	return lease.MemberUpdate{
 		Lease:   a.service.name,
 		Member:  body.Member,
 		Session: lease.SessionID(a.service.name, &body.LeaseCall),
@@ -272,29 +272,29 @@ func (a *agent) said(call *core.Call) lease.Said {
 }
 
 // hear serves a call of the lease API on the Raft leader, in the same order as httpapi does.
-func (n *node) hear(m lease.Said, reply func(api.LeaseResponse, *entry.Error)) {
+func (n *node) hear(m lease.MemberUpdate, reply func(api.LeaseResponse, *entry.Error)) {
 	answer := func(ttl int64) {
-		c, notFound := m.Find(&n.st.Registry)
+		c, notFound := m.FindCluster(&n.st.Registry)
 		if notFound != nil {
 			reply(api.LeaseResponse{}, notFound)
 			return
 		}
-		out := m.Answer(&n.st.Registry, c, n.clock(), ttl)
+		out := m.Response(&n.st.Registry, c, n.clock(), ttl)
 		if out.TTL == 0 && !m.Release {
-			reply(api.LeaseResponse{}, m.Ended())
+			reply(api.LeaseResponse{}, m.SessionEndedError())
 			return
 		}
 		lease.AddFailsafeKeys(&out, failsafeSecret)
 		reply(out, nil)
 	}
 	// A call from the wrong machine is refused before it can renew the session.
-	c, notFound := m.Find(&n.st.Registry)
+	c, notFound := m.FindCluster(&n.st.Registry)
 	if notFound != nil {
 		reply(api.LeaseResponse{}, notFound)
 		return
 	}
 	if refusal := m.CheckOrigin(&n.st.Registry, c, n.clock()); refusal != nil && n.ready {
-		if m.RefusalIsNews(c, refusal, n.clock()) {
+		if m.RefusalNeedsLogEntry(c, refusal, n.clock()) {
 			n.propose(m, func(witness.Result) { reply(api.LeaseResponse{}, refusal) })
 		} else {
 			reply(api.LeaseResponse{}, refusal)
@@ -302,18 +302,18 @@ func (n *node) hear(m lease.Said, reply func(api.LeaseResponse, *entry.Error)) {
 		return
 	}
 	n.renew(m.Session, func(ttl int64) {
-		c, refusal := m.Find(&n.st.Registry)
+		c, refusal := m.FindCluster(&n.st.Registry)
 		if refusal == nil {
 			refusal = m.CheckOrigin(&n.st.Registry, c, n.clock())
 		}
-		if refusal == nil && !m.Release && !m.Resumes(&n.st.Registry, c, n.clock()) {
-			refusal = m.Refusal(c)
+		if refusal == nil && !m.Release && !m.ReinstatesLease(&n.st.Registry, c, n.clock()) {
+			refusal = m.CheckSession(c)
 		}
 		if refusal != nil {
 			reply(api.LeaseResponse{}, refusal)
 			return
 		}
-		if m.Needs(&n.st.Registry, c, n.clock()) != lease.Now {
+		if m.Urgency(&n.st.Registry, c, n.clock()) != lease.UrgencyImmediate {
 			answer(ttl)
 			return
 		}

@@ -27,8 +27,8 @@ func healthyPrimary(t *testing.T, seed uint64) (*world, *agent) {
 	w := newWorld(seed, Options{Failsafe: true})
 	w.calm = true
 	w.runFor(time.Minute + w.between(0, 10*time.Second))
-	if status := lease.FailsafeOf(w.prev.Cluster("shop")); !status.Available {
-		t.Fatalf("seed %d: failsafe mode is unavailable: %s", seed, status.Why)
+	if status := lease.FailsafeStatusOf(w.prev.Cluster("shop")); !status.Available {
+		t.Fatalf("seed %d: failsafe mode is unavailable: %s", seed, status.Reason)
 	}
 	return w, w.services[0].writer().agents[0]
 }
@@ -68,8 +68,8 @@ func TestPrimaryOutlastsTheWitnesses(t *testing.T) {
 				serves("around a partition of all members", time.Minute)
 			}
 		}
-		if c := w.prev.Cluster("shop"); c.Epoch != epoch || !lease.FailsafeOf(c).Available {
-			t.Errorf("seed %d: epoch %d, want %d; %+v", seed, c.Epoch, epoch, lease.FailsafeOf(c))
+		if c := w.prev.Cluster("shop"); c.Epoch != epoch || !lease.FailsafeStatusOf(c).Available {
+			t.Errorf("seed %d: epoch %d, want %d; %+v", seed, c.Epoch, epoch, lease.FailsafeStatusOf(c))
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestSiteFailureWaitsForNoPromise(t *testing.T) {
 		if c := w.prev.Cluster("shop"); c.ProtectsLeaderKey() && c.Epoch > before.Epoch {
 			released++
 			// The guard's time, self_fencing_margin, and the second in which the simulated leader decides.
-			limit := time.Duration(lease.Of(before).Within)*time.Second + 2*time.Second
+			limit := time.Duration(lease.StateOf(before).SelfFencingTimeout)*time.Second + 2*time.Second
 			if before.Spec.Fencing == cluster.FencingSelf && c.LastRelease.At.Sub(leaseEnd) > limit {
 				t.Errorf("seed %d: the primary was released %s after its lease ended", seed, c.LastRelease.At.Sub(leaseEnd))
 			}

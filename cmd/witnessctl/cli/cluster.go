@@ -215,9 +215,9 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == api.ModeSync, "synchronous: a replica receives each write before it is acknowledged", "not synchronous: replicas may lack acknowledged writes, so they cannot be promoted"))
 	}
 	if f := c.Failsafe; f != nil && f.Available {
-		fmt.Fprintf(w, "failsafe    available: %s\n", f.Why)
+		fmt.Fprintf(w, "failsafe    available: %s\n", f.Reason)
 	} else if f != nil {
-		fmt.Fprintf(w, "failsafe    unavailable: %s\n", f.Why)
+		fmt.Fprintf(w, "failsafe    unavailable: %s\n", f.Reason)
 	}
 	if witness.AllKinds.Of(&p).ProtectsLeaderKey(&p) {
 		grades := each(p.EffectiveEvidence(), func(g host.Grade) string { return string(g) })

@@ -205,7 +205,7 @@ func TestACrashSoonAfterMaintenanceFailsOver(t *testing.T) {
 		w.pass(ttl)
 		w.setMaintenance(false)
 		for range 100 {
-			if lease.Of(w.State().Cluster("db")).Copy(primary.name).Report.Maintenance {
+			if lease.StateOf(w.State().Cluster("db")).Replica(primary.name).Report.Maintenance {
 				w.pass(ttl / 100)
 			}
 		}

@@ -21,8 +21,8 @@ func TestIdentityConditions(t *testing.T) {
 			Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}},
 		}},
 	}})
-	call := func(member string, session int64, from string) lease.Said {
-		return lease.Said{Lease: "job", Member: member, Session: session, Acquire: true, Origin: lease.Origin{Address: from}}
+	call := func(member string, session int64, from string) lease.MemberUpdate {
+		return lease.MemberUpdate{Lease: "job", Member: member, Session: session, Acquire: true, Origin: lease.Origin{Address: from}}
 	}
 	want := func(kinds ...string) {
 		t.Helper()
@@ -38,7 +38,7 @@ func TestIdentityConditions(t *testing.T) {
 	want()
 	l.Do(call("a", 1, "192.0.2.99"))
 	want(alert.MemberConflict)
-	l.At(l.Now().Add(3 * lease.ConflictRefresh))
+	l.At(l.Now().Add(3 * lease.ConflictRefreshInterval))
 	want()
 	l.Must(call("b", 2, "192.0.2.1"))
 	want(alert.WeakIdentity)

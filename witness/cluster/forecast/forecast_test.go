@@ -217,7 +217,7 @@ func BenchmarkShards(b *testing.B) {
 	}
 	l.Must(witness.Configure{Config: cfg})
 	for i := range int64(1000) {
-		l.Must(lease.Said{Lease: fmt.Sprint("s", i/2), Member: []string{"a", "b"}[i%2], Session: 10 + i, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: i%2 == 0}})
+		l.Must(lease.MemberUpdate{Lease: fmt.Sprint("s", i/2), Member: []string{"a", "b"}[i%2], Session: 10 + i, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: i%2 == 0}})
 	}
 	for b.Loop() {
 		must.Equal(b, forecast.Compute(l.View(), l.State().Cluster("s0"), nil).Successor, "b")

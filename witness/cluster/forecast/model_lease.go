@@ -11,11 +11,13 @@ import (
 
 type leaseModel struct{ defaultModel }
 
-func (leaseModel) hasData(t *trial) bool { return lease.Of(t.was).Data.Epoch > 0 }
+func (leaseModel) hasData(t *trial) bool { return lease.StateOf(t.was).Latest.Epoch > 0 }
 
 func (leaseModel) isLagKnown(t *trial, member string) bool { return lease.IsLagKnown(t.was, member) }
 
-func (leaseModel) isSynchronous(t *trial) bool { return lease.Of(t.was).Data.Mode == api.ModeSync }
+func (leaseModel) isSynchronous(t *trial) bool {
+	return lease.StateOf(t.was).Latest.Mode == api.ModeSync
+}
 
 func (leaseModel) applyLag(t *trial) (longest time.Duration) {
 	for _, member := range t.successors {
@@ -34,20 +36,20 @@ func (leaseModel) epochEnded(t *trial) {
 // reportAnew has the standbys of a lease read their positions once its epoch is over. The log gets those once in a TTL, each at
 // another moment, so of fit ones that move nobody knows which is ahead: each is taken to have all that anybody had.
 func (t *trial) reportAnew(c *cluster.Cluster) {
-	for _, m := range lease.Of(c).Copies {
+	for _, m := range lease.StateOf(c).Replicas {
 		if m.Session == 0 || m.Member == c.Primary || t.loses(m.Member) {
 			continue
 		}
-		if t.before.Now.Sub(m.At) < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.IneligibleReason(c, c.MemberNamed(m.Member)) == "" {
+		if t.before.Now.Sub(m.ReportedAt) < 2*lease.TTL(c.Spec) && len(m.HighWaterMark) > 0 && t.before.State.IneligibleReason(c, c.MemberNamed(m.Member)) == "" {
 			m.Report.Position = api.Position{}
-			for _, o := range lease.Of(c).Copies {
-				for history, n := range textutil.Either(o.Line >= m.Line, o.High, nil) {
+			for _, o := range lease.StateOf(c).Replicas {
+				for history, n := range textutil.Either(o.LastFollowedEpoch >= m.LastFollowedEpoch, o.HighWaterMark, nil) {
 					m.Report.Position[history] = max(m.Report.Position[history], n)
 				}
 			}
 		}
 		m.Report.After = c.Epoch
-		m.Report.Failsafe.Stopped = lease.Of(c).Failsafe.Generation // A dead primary has asked for no promise.
-		t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report, Origin: m.Origin})
+		m.Report.Failsafe.Stopped = lease.StateOf(c).Failsafe.Generation // A dead primary has asked for no promise.
+		t.apply(lease.MemberUpdate{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report, Origin: m.Origin})
 	}
 }

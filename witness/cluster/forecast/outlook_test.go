@@ -148,17 +148,17 @@ func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
 	l.Must(witness.Configure{Config: cfg}, says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
 	guard := pick(r, api.GuardWatchdog, api.GuardSoftware)
 	mode := pick(r, "", api.ModeSync)
-	primary := lease.MemberReport{Ready: true, Primary: true, Guard: guard, Within: 5}
-	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Acquire: true, Report: primary})
+	primary := lease.MemberReport{Ready: true, Primary: true, SelfFencing: guard, SelfFencingTimeout: 5}
+	l.Do(lease.MemberUpdate{Lease: "pair", Member: "pg1", Session: 10, Acquire: true, Report: primary})
 	primary.Position = api.Position{"history": 1}
-	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
-	standby := lease.MemberReport{Ready: true, Follows: 1, Position: primary.Position, Guard: guard, Within: 5}
+	l.Do(lease.MemberUpdate{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
+	standby := lease.MemberReport{Ready: true, Follows: 1, Position: primary.Position, SelfFencing: guard, SelfFencingTimeout: 5}
 	for i, m := range spec.Members[1:] {
-		l.Do(lease.Said{Lease: "pair", Member: m.Name, Session: int64(11 + i), Acquire: true, Report: standby})
+		l.Do(lease.MemberUpdate{Lease: "pair", Member: m.Name, Session: int64(11 + i), Acquire: true, Report: standby})
 	}
 	primary.Mode = mode
 	primary.Seq = 1
-	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
+	l.Do(lease.MemberUpdate{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
 	l.Advance(time.Minute)
 	l.Must(says("w1", host.Observation{Kind: host.SignalSession}))
 	return l

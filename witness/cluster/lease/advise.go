@@ -18,34 +18,34 @@ type Urgency int
 
 // The urgencies.
 const (
-	Nothing Urgency = iota // the log knows it, or nearly
-	Later                  // a position, for [Positions]
-	Now                    // an entry, before the answer
+	UrgencyNone      Urgency = iota // the log knows it, or nearly
+	UrgencyBatched                  // a position, for [Positions]
+	UrgencyImmediate                // an entry, before the answer
 )
 
-// Needs says what a call needs in a state that is up to date.
-func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Urgency {
-	own, on := Of(c).Copy(m.Member), c.Spec.Member(m.Member).Host
+// Urgency says what a call needs in a state that is up to date.
+func (m *MemberUpdate) Urgency(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Urgency {
+	own, on := StateOf(c).Replica(m.Member), c.Spec.Member(m.Member).Host
 	moved := !maps.Equal(own.Report.Position, m.Report.Position)
 	switch {
 	case m.Release || own.Session != m.Session || m.holds(c) && ignored(c, now):
-		return Now
-	case m.refutesReboot(c), m.needsRebinding(s, c), m.Resumes(s, c, now):
-		return Now
+		return UrgencyImmediate
+	case m.refutesReboot(c), m.needsRebinding(s, c), m.ReinstatesLease(s, c, now):
+		return UrgencyImmediate
 	case s.Host(on).Fenced && now.Sub(s.Host(on).FencedAt) > cluster.MaxWriteDelay: // so it is on, whatever somebody has confirmed
-		return Now
+		return UrgencyImmediate
 	case m.Report.Seq < own.Report.Seq:
-		return Nothing
+		return UrgencyNone
 	case !same(own.Report, m.Report), moved && (c.LacksLivePrimary() || !m.Report.Position.Covers(own.Report.Position)):
-		return Now
+		return UrgencyImmediate
 	case m.Acquire && c.Primary == "" && mayGrant(s, c, m.Member, now) == nil:
-		return Now
+		return UrgencyImmediate
 	case m.marksStaleReplica(c, now):
-		return Now
-	case moved && (now.Sub(own.At) >= TTL(c.Spec) || m.reachesTarget(c)):
-		return Later
+		return UrgencyImmediate
+	case moved && (now.Sub(own.ReportedAt) >= TTL(c.Spec) || m.reachesTarget(c)):
+		return UrgencyBatched
 	}
-	return Nothing
+	return UrgencyNone
 }
 
 // hurry is the pause between calls while the holder may change at any moment.
@@ -55,15 +55,15 @@ const hurry = 100 * time.Millisecond
 // waits for the next renewal as a sign of life, and cannot wait long.
 const maxPause = 10 * time.Second
 
-// Answer tells a member how things are; seconds is what its session was renewed for, or 0.
-func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, seconds int64) api.LeaseResponse {
-	r := Of(c)
-	if r.Copy(m.Member).Session != m.Session || m.holds(c) && c.PendingFence != nil {
+// Response tells a member how things are; seconds is what its session was renewed for, or 0.
+func (m *MemberUpdate) Response(s *cluster.Registry, c *cluster.Cluster, now entry.Time, seconds int64) api.LeaseResponse {
+	r := StateOf(c)
+	if r.Replica(m.Member).Session != m.Session || m.holds(c) && c.PendingFence != nil {
 		seconds = 0
 	}
-	out := api.LeaseResponse{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Primary, Do: api.AdviceWait, Mode: r.Data.Mode}
+	out := api.LeaseResponse{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Primary, Do: api.AdviceWait, Mode: r.Latest.Mode}
 	if spec := c.Spec.Member(c.Primary); spec != nil {
-		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
+		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.PromotionPosition
 	}
 	out.Maintenance = c.Settings.Pause
 	for _, member := range c.Spec.Members {
@@ -152,12 +152,12 @@ func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	}
 	if shouldRollBack(s, c, now) {
 		return fmt.Sprintf("the promotion of %s has not finished within %s (`promote_timeout`). The old primary %s can take over again",
-			c.Primary, PromoteTimeout(c.Spec), Of(c).Before.Member)
+			c.Primary, PromoteTimeout(c.Spec), StateOf(c).Previous.Member)
 	}
 	if slices.ContainsFunc(s.ColocationGroup(c), func(o *cluster.Cluster) bool { return keepsPrimary(o, now) }) {
 		return ""
 	}
-	if own := Of(c).Copy(c.Primary).Report; !own.Ready && (own.Primary || now.Sub(c.PrimarySince) > TTL(c.Spec)) {
+	if own := StateOf(c).Replica(c.Primary).Report; !own.Ready && (own.Primary || now.Sub(c.PrimarySince) > TTL(c.Spec)) {
 		if fit, _ := candidates(s, c); len(fit) > 0 {
 			return fmt.Sprintf("%s is unhealthy, and %s can take over", c.Primary, fit[0])
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Said is a call of a member that changes something. A renewal by itself is no entry.
-type Said struct {
+// MemberUpdate is a call of a member that changes something. A renewal by itself is no entry.
+type MemberUpdate struct {
 	Lease   string       `json:"lease"`
 	Member  string       `json:"member"`
 	Session int64        `json:"session"` // see SessionID
@@ -39,13 +39,13 @@ type Said struct {
 	Leave   bool   `json:"leave,omitempty"`
 }
 
-// Positions are renewals in which nothing else is new, of many leases. Nobody waits for them.
-type Positions struct {
-	Items []Said `json:"items"`
+// PositionBatch are renewals in which nothing else is new, of many leases. Nobody waits for them.
+type PositionBatch struct {
+	Items []MemberUpdate `json:"items"`
 }
 
-func (Said) CommandName() string      { return "lease-said" }
-func (Positions) CommandName() string { return "lease-positions" }
+func (MemberUpdate) CommandName() string  { return "lease-said" }
+func (PositionBatch) CommandName() string { return "lease-positions" }
 
 // Commands returns the commands that lease clusters add to the Raft log.
 func (Kind) Commands() []entry.Row[cluster.Tx] {
@@ -58,8 +58,8 @@ func SessionID(name string, c *api.LeaseCall) int64 {
 	return int64(binary.BigEndian.Uint64(sum[:])>>2 | 1<<62)
 }
 
-// Find returns the lease that a call is about, or a not-found error.
-func (m *Said) Find(s *cluster.Registry) (*cluster.Cluster, *entry.Error) {
+// FindCluster returns the lease that a call is about, or a not-found error.
+func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entry.Error) {
 	c := s.Cluster(m.Lease)
 	switch {
 	case c == nil || c.Spec.Kind != Name:
@@ -73,23 +73,23 @@ func (m *Said) Find(s *cluster.Registry) (*cluster.Cluster, *entry.Error) {
 	return c, nil
 }
 
-// Ended is the refusal of a session that is over.
-func (m *Said) Ended() *entry.Error {
+// SessionEndedError is the refusal of a session that is over.
+func (m *MemberUpdate) SessionEndedError() *entry.Error {
 	return entry.Refusedf(api.RuleEnded,
 		"the session of %s in cluster %s has ended. Stop the service, and release the lease with the old session. "+
 			"Then start a new session to acquire the lease again",
 		m.Member, m.Lease)
 }
 
-func (m *Said) holds(c *cluster.Cluster) bool {
+func (m *MemberUpdate) holds(c *cluster.Cluster) bool {
 	return c.Primary == m.Member && c.PrimaryLease == m.Session
 }
 
-// Refusal says why a call that is no release cannot be taken, or returns nil.
-func (m *Said) Refusal(c *cluster.Cluster) *entry.Error {
-	switch session := Of(c).Copy(m.Member).Session; {
-	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == Of(c).Copy(m.Member).Ended):
-		return m.Ended()
+// CheckSession says why a call that is no release cannot be taken, or returns nil.
+func (m *MemberUpdate) CheckSession(c *cluster.Cluster) *entry.Error {
+	switch session := StateOf(c).Replica(m.Member).Session; {
+	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == StateOf(c).Replica(m.Member).EndedSession):
+		return m.SessionEndedError()
 	case session != m.Session && session != 0, c.Primary == m.Member && !m.holds(c):
 		return entry.Refusedf(api.RuleTaken,
 			"%s has another session in cluster %s that is still active or not released yet. "+
@@ -99,8 +99,8 @@ func (m *Said) Refusal(c *cluster.Cluster) *entry.Error {
 	return nil
 }
 
-func said(tx cluster.Tx, m Said) {
-	c, err := m.Find(tx.State)
+func said(tx cluster.Tx, m MemberUpdate) {
+	c, err := m.FindCluster(tx.State)
 	if tx.Err = err; err != nil {
 		return
 	}
@@ -116,20 +116,20 @@ func said(tx cluster.Tx, m Said) {
 	if m.refutesReboot(c) {
 		refuteReboot(tx, &m)
 	}
-	if m.Resumes(tx.State, c, tx.State.Now) {
+	if m.ReinstatesLease(tx.State, c, tx.State.Now) {
 		resume(tx, c.Name)
 		c = tx.State.Cluster(c.Name)
 	}
-	if refusal := m.Refusal(c); refusal != nil {
+	if refusal := m.CheckSession(c); refusal != nil {
 		if m.ContradictsOff(tx.State, c, tx.State.Now) {
 			recordCallOfFencedHost(tx, c, &m)
 		}
 		tx.Err = refusal
 		return
 	}
-	own := Of(c).Copy(m.Member)
+	own := StateOf(c).Replica(m.Member)
 	if _, known := tx.State.KV.Lease(m.Session); known && own.Session == 0 { // its member was declared anew since
-		tx.Err = m.Ended()
+		tx.Err = m.SessionEndedError()
 		return
 	}
 	on := c.Spec.Member(m.Member).Host
@@ -161,10 +161,10 @@ func said(tx cluster.Tx, m Said) {
 }
 
 // positions takes those that have not been overtaken by anything new.
-func positions(tx cluster.Tx, all Positions) {
+func positions(tx cluster.Tx, all PositionBatch) {
 	for _, m := range all.Items {
-		if c, err := m.Find(tx.State); err == nil && !c.LacksLivePrimary() && m.Refusal(c) == nil && !m.Acquire {
-			if known := Of(c).Copy(m.Member).Report; same(known, m.Report) && !(known.Position.Covers(m.Report.Position) && len(known.Position) > 0) {
+		if c, err := m.FindCluster(tx.State); err == nil && !c.LacksLivePrimary() && m.CheckSession(c) == nil && !m.Acquire {
+			if known := StateOf(c).Replica(m.Member).Report; same(known, m.Report) && !(known.Position.Covers(m.Report.Position) && len(known.Position) > 0) {
 				report(tx, &m)
 			}
 		}
@@ -179,7 +179,7 @@ func same(a, b MemberReport) bool {
 }
 
 // report keeps what a member says in its session.
-func report(tx cluster.Tx, m *Said) {
+func report(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
 	r, now := edit(c), m.Report
 	own := r.note(m.Member)
@@ -187,7 +187,7 @@ func report(tx cluster.Tx, m *Said) {
 	if now.Seq < was.Seq {
 		return
 	}
-	own.Report, own.At = now, tx.State.Now
+	own.Report, own.ReportedAt = now, tx.State.Now
 	// The release ended the member's old session, so this report is from after it.
 	if !now.Primary && now.Ready {
 		tx.RecordFormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, message.New("cluster.former-primary-demoted"))
@@ -195,16 +195,16 @@ func report(tx cluster.Tx, m *Said) {
 	if !now.Primary && !now.MayBePrimary {
 		c.ForgetFenced(m.Member)
 	}
-	follows := !holds && now.Follows != 0 && now.Follows == r.Data.Epoch
-	if follows && own.Line < now.Follows {
-		own.Line, own.High = now.Follows, nil
-		own.Lag.retarget(r.Copy(r.Data.Member).High, tx.State.Now)
+	follows := !holds && now.Follows != 0 && now.Follows == r.Latest.Epoch
+	if follows && own.LastFollowedEpoch < now.Follows {
+		own.LastFollowedEpoch, own.HighWaterMark = now.Follows, nil
+		own.Lag.retarget(r.Replica(r.Latest.Member).HighWaterMark, tx.State.Now)
 	}
 	// Only under a living holder may it leave a history, and enter one only if the report is surely not late: else that may be
 	// the copy that it had before it was made anew.
-	goesOn := now.Position.Covers(own.High) && (len(now.Position) == len(own.High) || now.After == c.Epoch)
-	emptied := now.Position.Sum() < own.High.Sum() && (now.Position.Sum() == 0 || holds && !now.Primary)
-	if len(now.Position) > 0 && (!c.LacksLivePrimary() && (holds || follows) && !emptied || own.Line > 0 && goesOn) {
+	goesOn := now.Position.Covers(own.HighWaterMark) && (len(now.Position) == len(own.HighWaterMark) || now.After == c.Epoch)
+	emptied := now.Position.Sum() < own.HighWaterMark.Sum() && (now.Position.Sum() == 0 || holds && !now.Primary)
+	if len(now.Position) > 0 && (!c.LacksLivePrimary() && (holds || follows) && !emptied || own.LastFollowedEpoch > 0 && goesOn) {
 		own.reach(now.Position)
 	}
 	if !holds {
@@ -213,32 +213,32 @@ func report(tx cluster.Tx, m *Said) {
 	switch {
 	case holds:
 		holderSays(tx, c, was)
-	case c.Primary == "" && m.Member == r.Data.Member && own.Line >= r.Data.Epoch && now.Ready && now.After == c.Epoch && now.Position.Covers(own.High):
-		r.Data.Final, r.Data.Orderly = now.Position, r.Data.Orderly || m.Release
+	case c.Primary == "" && m.Member == r.Latest.Member && own.LastFollowedEpoch >= r.Latest.Epoch && now.Ready && now.After == c.Epoch && now.Position.Covers(own.HighWaterMark):
+		r.Latest.FinalPosition, r.Latest.Graceful = now.Position, r.Latest.Graceful || m.Release
 	}
-	if now.Lost != "" && now.Lost != was.Lost {
+	if now.LostWrites != "" && now.LostWrites != was.LostWrites {
 		tx.Event(entry.Event{
 			Kind: "data-lost", Level: entry.LevelAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
 			Epoch:   c.Epoch,
-			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", now.Lost),
+			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", now.LostWrites),
 		})
 	}
 	show(c)
-	tx.Put(c, now.Ready != was.Ready || r.Data.Mode != Of(tx.State.Cluster(c.Name)).Data.Mode)
+	tx.Put(c, now.Ready != was.Ready || r.Latest.Mode != StateOf(tx.State.Cluster(c.Name)).Latest.Mode)
 }
 
 // holderSays follows the report of a holder, in a copied cluster with an edited record.
 func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
-	r := Of(c)
-	own := r.Copy(c.Primary)
-	now, mode := own.Report, r.Data.Mode
+	r := StateOf(c)
+	own := r.Replica(c.Primary)
+	now, mode := own.Report, r.Latest.Mode
 	if len(now.Position) > 0 {
-		r.Data.Epoch, own.Line = c.Epoch, c.Epoch
+		r.Latest.Epoch, own.LastFollowedEpoch = c.Epoch, c.Epoch
 	}
-	if now.Mode != "" || now.Primary && !r.Data.Promised { // a promise does not end by silence
-		r.Data.Mode, r.Data.Promised = now.Mode, now.Mode != ""
+	if now.Mode != "" || now.Primary && !r.Latest.ModeReported { // a promise does not end by silence
+		r.Latest.Mode, r.Latest.ModeReported = now.Mode, now.Mode != ""
 	}
-	if r.Data.Mode != mode && r.Data.Mode != "" {
+	if r.Latest.Mode != mode && r.Latest.Mode != "" {
 		tx.Event(entry.Event{
 			Kind:  "lease-" + string(now.Mode),
 			Level: textutil.Either(now.Mode == api.ModeAlone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name,
@@ -247,16 +247,16 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 				"member", c.Primary, "synchronous", now.Mode != api.ModeAlone),
 		})
 	}
-	r.Data.Promoted = r.Data.Promoted || now.Primary
+	r.Latest.Promoted = r.Latest.Promoted || now.Primary
 	if now.Primary && now.Ready && !now.Maintenance {
 		r.ResumedAt = 0 // The primary has survived the maintenance, so any later failure is a real one.
 	}
 	trackUnreplicated(tx, c)
 	markStaleReplicas(c, tx.State.Now)
-	if now.Primary && guardRank(now.Guard) < guardRank(r.Guard) {
-		r.Guard = now.Guard
+	if now.Primary && guardRank(now.SelfFencing) < guardRank(r.SelfFencing) {
+		r.SelfFencing = now.SelfFencing
 	}
-	r.Within = max(r.Within, now.Within)
+	r.SelfFencingTimeout = max(r.SelfFencingTimeout, now.SelfFencingTimeout)
 	if now.Primary && !was.Primary {
 		tx.RecordWritable(c)
 	}
@@ -269,29 +269,29 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 // trackUnreplicated follows the primary's [Report.Unreplicated], in an edited record. Only a report
 // with a position withdraws it, so that a primary that crashes cannot make its replicas look complete.
 func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
-	r := Of(c)
-	primary := r.Copy(c.Primary)
+	r := StateOf(c)
+	primary := r.Replica(c.Primary)
 	reason := primary.Report.Unreplicated
-	isWithdrawn := r.Data.Unreplicated != "" && isHealthyPrimary(&primary.Report)
+	isWithdrawn := r.Latest.Unreplicated != "" && isHealthyPrimary(&primary.Report)
 	if reason == "" && !isWithdrawn {
 		return
 	}
-	if r.Data.Unreplicated == "" {
+	if r.Latest.Unreplicated == "" {
 		tx.Event(entry.Event{
 			Kind: "replication-broken", Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost,
 			Epoch:   c.Epoch,
 			Message: message.New("lease.replication-broken", "member", c.Primary, "reason", reason),
 		})
 	}
-	r.Data.Unreplicated = reason
+	r.Latest.Unreplicated = reason
 	// Positions may have started again from zero, so the highest ones so far no longer compare.
-	for i := range r.Copies {
-		if replica := &r.Copies[i]; replica != primary {
-			replica.High = nil
+	for i := range r.Replicas {
+		if replica := &r.Replicas[i]; replica != primary {
+			replica.HighWaterMark = nil
 		}
 	}
 	if len(primary.Report.Position) > 0 {
-		primary.High = primary.Report.Position
+		primary.HighWaterMark = primary.Report.Position
 	}
 }
 
@@ -302,44 +302,44 @@ func ignored(c *cluster.Cluster, now entry.Time) bool {
 }
 
 // grant begins an epoch. From here on the data is the new holder's: it may write before its next report comes.
-func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
+func grant(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
 	accepted := accepts(c, m.Member)
 	tx.Promote(c, m.Member, m.Session)
 	c = tx.CopyCluster(c.Name)
 	r := edit(c)
 	own := r.note(m.Member)
 	if accepted { // what others had is lost, also if this epoch stays unused
-		r.Data = Data{Epoch: min(r.Data.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Data.Mode}
+		r.Latest = LatestWrites{Epoch: min(r.Latest.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Latest.Mode}
 	}
-	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: textutil.Either(r.Data.Mode == "", "", api.ModeAlone)}
-	if r.Before.Member == m.Member {
-		r.Data.Unreplicated = r.Before.Unreplicated
+	r.Previous, r.Latest = r.Latest, LatestWrites{Member: m.Member, Mode: textutil.Either(r.Latest.Mode == "", "", api.ModeAlone)}
+	if r.Previous.Member == m.Member {
+		r.Latest.Unreplicated = r.Previous.Unreplicated
 	}
 	own.Lag = Lag{}
-	if r.Before.Epoch > 0 || len(own.Report.Position) > 0 {
-		r.Data.Epoch, own.Line, own.High = c.Epoch, c.Epoch, own.Report.Position
+	if r.Previous.Epoch > 0 || len(own.Report.Position) > 0 {
+		r.Latest.Epoch, own.LastFollowedEpoch, own.HighWaterMark = c.Epoch, c.Epoch, own.Report.Position
 	}
-	for i := range r.Copies {
+	for i := range r.Replicas {
 		// A server without its agent goes on following the one that it did.
-		if o := &r.Copies[i]; o.Session != 0 || r.Before.Member == m.Member && o.Met > 0 && o.Met >= r.Before.Epoch {
-			o.Met = c.Epoch
+		if o := &r.Replicas[i]; o.Session != 0 || r.Previous.Member == m.Member && o.LastSessionEpoch > 0 && o.LastSessionEpoch >= r.Previous.Epoch {
+			o.LastSessionEpoch = c.Epoch
 		}
 	}
-	r.Base, r.Guard, r.Within, r.Move = own.Report.Position, own.Report.Guard, own.Report.Within, nil
-	r.HolderOrigin = own.Origin
-	r.Reboot = ""
+	r.PromotionPosition, r.SelfFencing, r.SelfFencingTimeout, r.Switchover = own.Report.Position, own.Report.SelfFencing, own.Report.SelfFencingTimeout, nil
+	r.PrimaryOrigin = own.Origin
+	r.RebootClaim = ""
 	c.PrimaryAddress = own.Origin.Address
 	show(c)
 	tx.Put(c, true)
 }
 
 // release is never refused: the caller has to be able to repeat it until it knows that it holds nothing.
-func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
+func release(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
 	holds := m.holds(c) && (m.Epoch == c.Epoch || m.Epoch == 0 && m.Leave)
 	if holds {
 		unused := m.acceptedNoWrite(c)
 		m.Report.After, m.Report.Primary = c.Epoch, false
-		if seq := Of(c).Copy(m.Member).Report.Seq; m.Report.Seq < seq { // this is its last word all the same
+		if seq := StateOf(c).Replica(m.Member).Report.Seq; m.Report.Seq < seq { // this is its last word all the same
 			m.Report.Seq, m.Report.Mode = seq, ""
 		}
 		noteReleaseAfterReboot(tx, m)
@@ -348,15 +348,15 @@ func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 		if failed {
 			recordFailure(tx, m)
 		}
-		tx.StepDown(tx.State.Cluster(c.Name), cmp.Or(m.Report.Failure, m.Report.Why), failed)
+		tx.StepDown(tx.State.Cluster(c.Name), cmp.Or(m.Report.Failure, m.Report.Reason), failed)
 		if c = tx.CopyCluster(c.Name); unused {
 			r := edit(c)
-			r.Data = r.Before
+			r.Latest = r.Previous
 			tx.Put(c, true)
 		}
 		report(tx, m) // and all that it wrote
 	}
-	if m.Leave && !m.holds(tx.State.Cluster(c.Name)) && Of(c).Copy(m.Member).Session == m.Session {
+	if m.Leave && !m.holds(tx.State.Cluster(c.Name)) && StateOf(c).Replica(m.Member).Session == m.Session {
 		tx.EndSession(m.Session)
 	}
 }
@@ -368,21 +368,21 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	member, isMember := strings.CutPrefix(rest, "members/")
 	switch spec := c.Spec.Member(member); {
 	case rest == "failover" && ev.Type == kv.Put && run != nil && tx.State.Request(run.Request) != nil:
-		r.Move = &Move{Request: run.Request, To: run.To, Since: tx.State.Now, Accept: tx.State.Request(run.Request).Overrides(cluster.RuleBehind)}
+		r.Switchover = &Switchover{Request: run.Request, To: run.To, Since: tx.State.Now, AcceptLoss: tx.State.Request(run.Request).Overrides(cluster.RuleBehind)}
 	case !isMember || spec == nil:
 		return
 	case ev.Type == kv.Put:
 		if !r.hasHadSession() {
-			r.Open = tx.State.Now
+			r.FirstMemberAt = tx.State.Now
 		}
 		own := r.note(member)
-		own.Session, own.Report = ev.KV.Lease, MemberReport{Lost: own.Report.Lost}
+		own.Session, own.Report = ev.KV.Lease, MemberReport{LostWrites: own.Report.LostWrites}
 		if !c.LacksLivePrimary() {
-			own.Met = c.Epoch
+			own.LastSessionEpoch = c.Epoch
 		}
 	default:
 		own := r.note(member)
-		own.Session, own.Ended = 0, own.Session
+		own.Session, own.EndedSession = 0, own.Session
 	}
 	show(c)
 	tx.Put(c, true)

@@ -10,7 +10,7 @@ var _ cluster.BootChecker = Kind{}
 
 // CheckStartsReadOnly uses the last report of the member, which outlives its session.
 func (Kind) CheckStartsReadOnly(c *cluster.Cluster, member string) error {
-	if !Of(c).Copy(member).Report.StartsReadOnly {
+	if !StateOf(c).Replica(member).Report.StartsReadOnly {
 		return fmt.Errorf("member %s has not reported that the service of %s starts read-only", member, c.Name)
 	}
 	return nil

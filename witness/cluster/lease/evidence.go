@@ -19,10 +19,10 @@ func needsGuard(spec *cluster.ClusterSpec) bool {
 // Evidence returns the state of the primary's hardware watchdog and of the assumptions that the
 // operator has chosen. It uses the weakest guard that the primary has reported in its epoch.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
-	r := Of(c)
-	watchdog := cluster.EvidenceStatus{Kind: host.GradeSelf, Available: r.Guard == api.GuardWatchdog}
+	r := StateOf(c)
+	watchdog := cluster.EvidenceStatus{Kind: host.GradeSelf, Available: r.SelfFencing == api.GuardWatchdog}
 	if watchdog.Available {
-		watchdog.Reason = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires", c.Primary, r.Within)
+		watchdog.Reason = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires", c.Primary, r.SelfFencingTimeout)
 	} else {
 		watchdog.Reason = fmt.Sprintf("the agent of %s does not report a hardware watchdog", c.Primary)
 		watchdog.Lost = c.ExpectsEvidence(host.GradeSelf)
@@ -31,11 +31,11 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 
 	assumed := cluster.EvidenceStatus{Kind: host.GradeAssumed}
 	switch {
-	case c.Spec.SelfFencing == string(api.GuardSoftware) && r.Guard != "":
+	case c.Spec.SelfFencing == string(api.GuardSoftware) && r.SelfFencing != "":
 		assumed.Available = true
 		assumed.Reason = fmt.Sprintf("software self-fencing on %s is assumed to stop the service within %d s after its lease expires. "+
 			"This is not verified",
-			c.Primary, r.Within)
+			c.Primary, r.SelfFencingTimeout)
 	case c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		assumed.Available = true
 		assumed.Reason = fmt.Sprintf("%s is assumed to stop before its lease expires, which is not verified", c.Primary)
@@ -61,7 +61,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 // hardware watchdog.
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	trackFailsafe(tx, c)
-	if c.Primary != "" && Of(c).Guard == api.GuardWatchdog {
+	if c.Primary != "" && StateOf(c).SelfFencing == api.GuardWatchdog {
 		c.ExpectEvidence(host.GradeSelf)
 	}
 }

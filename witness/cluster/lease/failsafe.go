@@ -62,9 +62,9 @@ type FailsafeStandby struct {
 }
 
 // nonParticipant returns a member that has not reported a failsafe port, or "".
-func (r *Record) nonParticipant(spec *cluster.ClusterSpec) string {
+func (r *State) nonParticipant(spec *cluster.ClusterSpec) string {
 	for _, m := range spec.Members {
-		if r.Copy(m.Name).Report.Failsafe.Port == 0 {
+		if r.Replica(m.Name).Report.Failsafe.Port == 0 {
 			return m.Name
 		}
 	}
@@ -73,7 +73,7 @@ func (r *Record) nonParticipant(spec *cluster.ClusterSpec) string {
 
 // trackFailsafe updates the failsafe state of a copied cluster.
 func trackFailsafe(tx cluster.Tx, c *cluster.Cluster) {
-	r := Of(c)
+	r := StateOf(c)
 	f := r.Failsafe
 	if f.Epoch != c.Epoch {
 		f = Failsafe{}
@@ -85,7 +85,7 @@ func trackFailsafe(tx cluster.Tx, c *cluster.Cluster) {
 		if c.LacksLivePrimary() {
 			f.trackPromises(r)
 		} else {
-			f.trackPrimary(r.Copy(c.Primary).Report.Failsafe, canOffer)
+			f.trackPrimary(r.Replica(c.Primary).Report.Failsafe, canOffer)
 		}
 	}
 	if f.Active && !r.Failsafe.Active {
@@ -114,7 +114,7 @@ func (f *Failsafe) trackStandbys(c *cluster.Cluster, index uint64) {
 		if m.Name == primary {
 			continue
 		}
-		standby := FailsafeStandby{Member: m.Name, Host: m.Host, Machine: Of(c).Copy(m.Name).Origin.Machine}
+		standby := FailsafeStandby{Member: m.Name, Host: m.Host, Machine: StateOf(c).Replica(m.Name).Origin.Machine}
 		standbys = append(standbys, standby)
 		if slices.Contains(f.Required, m.Name) && slices.Contains(f.Standbys, standby) {
 			required = append(required, m.Name)
@@ -150,14 +150,14 @@ func (f *Failsafe) trackPrimary(report FailsafeReport, canOffer bool) {
 
 // trackPromises sets EndsAt from the standbys that have stopped giving promises. A report arrives
 // after it was made, so a delay can only make the failover wait longer.
-func (f *Failsafe) trackPromises(r *Record) {
+func (f *Failsafe) trackPromises(r *State) {
 	for _, member := range f.Required {
-		standby := r.Copy(member)
+		standby := r.Replica(member)
 		if standby.Report.Failsafe.Stopped != f.Generation {
 			continue
 		}
 		remaining := min(max(standby.Report.Failsafe.Remaining, 0), entry.Forever.Milliseconds())
-		end := max(standby.At.Add(time.Duration(remaining)*time.Millisecond), 1)
+		end := max(standby.ReportedAt.Add(time.Duration(remaining)*time.Millisecond), 1)
 		if f.EndsAt == 0 || end < f.EndsAt {
 			f.EndsAt = end
 		}
@@ -166,7 +166,7 @@ func (f *Failsafe) trackPromises(r *Record) {
 
 // awaitsPromises reports whether the primary has lost its lease and may be running on promises.
 func awaitsPromises(c *cluster.Cluster) bool {
-	f := &Of(c).Failsafe
+	f := &StateOf(c).Failsafe
 	switch {
 	case !f.Enabled || !c.LacksLivePrimary():
 		return false
@@ -180,7 +180,7 @@ func awaitsPromises(c *cluster.Cluster) bool {
 // promisesEnd returns the cluster time from which no promise keeps the primary running. It returns
 // [entry.Never] while that time is unknown.
 func promisesEnd(c *cluster.Cluster) entry.Time {
-	switch f := &Of(c).Failsafe; {
+	switch f := &StateOf(c).Failsafe; {
 	case !awaitsPromises(c):
 		return 0
 	case f.EndsAt == 0:
@@ -192,13 +192,13 @@ func promisesEnd(c *cluster.Cluster) entry.Time {
 
 // hasReportingStandby reports whether a standby that the primary depends on has a session.
 func hasReportingStandby(c *cluster.Cluster) bool {
-	r := Of(c)
-	return slices.ContainsFunc(r.Failsafe.Required, func(member string) bool { return r.Copy(member).Session != 0 })
+	r := StateOf(c)
+	return slices.ContainsFunc(r.Failsafe.Required, func(member string) bool { return r.Replica(member).Session != 0 })
 }
 
 // checkPromisesCanEnd returns an error if the witnesses cannot learn when the promises end.
 func checkPromisesCanEnd(c *cluster.Cluster) error {
-	f := &Of(c).Failsafe
+	f := &StateOf(c).Failsafe
 	switch {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
@@ -226,7 +226,7 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	case end == entry.Never:
 		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps running as long as its replicas allow it. "+
 			"The failover waits until %s reports that it no longer allows this",
-			strings.Join(Of(c).Failsafe.Required, " or "))
+			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseGuardDeadline(s, c):
 		e.Reason += ". The failover waits longer than that, because the primary may have kept running in failsafe mode"
 	}
@@ -242,9 +242,9 @@ func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string
 		return nil
 	}
 	// An agent begins a new session only after it has stopped the service.
-	former := Of(c).Copy(c.LastPrimary)
+	former := StateOf(c).Replica(c.LastPrimary)
 	hasSteppedDown := former.Session != 0 && former.Report.Ready && !former.Report.Primary
-	if hasSteppedDown && !Of(c).Failsafe.ReleasedAfterReboot {
+	if hasSteppedDown && !StateOf(c).Failsafe.ReleasedAfterReboot {
 		return nil
 	}
 	return fmt.Errorf("the former primary %s may be running in failsafe mode. "+
@@ -265,7 +265,7 @@ func (k Kind) RemainingPrimaryTime(s *cluster.Registry, c *cluster.Cluster, memb
 // reported on its promises. Otherwise a cluster that lost power as a whole would stay down until a
 // standby returns. Only the former primary can then be promoted: see checkPromisesExpired. A
 // caller behind NAT is not trusted, because it could be a copy of a primary that is still running.
-func (m *Said) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+func (m *MemberUpdate) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	if promisesEnd(c) != entry.Never || hasReportingStandby(c) {
 		return false
 	}
@@ -274,25 +274,25 @@ func (m *Said) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now entry.T
 }
 
 // noteReleaseAfterReboot records that the primary's release comes from another boot.
-func noteReleaseAfterReboot(tx cluster.Tx, m *Said) {
+func noteReleaseAfterReboot(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
-	if r := Of(c); r.Failsafe.Enabled && !m.isSameBoot(r.HolderOrigin) {
+	if r := StateOf(c); r.Failsafe.Enabled && !m.isSameBoot(r.PrimaryOrigin) {
 		edit(c).Failsafe.ReleasedAfterReboot = true
 		tx.Put(c, false)
 	}
 }
 
-// Resumes reports whether a call reinstates the expired lease of a primary that has kept running
+// ReinstatesLease reports whether a call reinstates the expired lease of a primary that has kept running
 // in failsafe mode. That is safe because no other member has been promoted, and it saves the
 // clients an outage when the network of the witnesses has been repaired.
-func (m *Said) Resumes(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+func (m *MemberUpdate) ReinstatesLease(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	if m.Release || !m.holds(c) || !s.CanReinstate(c) {
 		return false
 	}
-	r := Of(c)
-	isLatest := m.Report.Seq >= r.Copy(m.Member).Report.Seq
+	r := StateOf(c)
+	isLatest := m.Report.Seq >= r.Replica(m.Member).Report.Seq
 	isServing := m.Report.Primary && m.Report.Failsafe.Active && r.Failsafe.Enabled
-	isDisputed := r.Reboot != "" || move(c) != nil || s.IsBelievedOff(c.PrimaryHost, now)
+	isDisputed := r.RebootClaim != "" || move(c) != nil || s.IsBelievedOff(c.PrimaryHost, now)
 	return isLatest && isServing && !isDisputed
 }
 
@@ -304,9 +304,9 @@ func resume(tx cluster.Tx, name string) {
 	r.Failsafe.Generation = tx.Entry.Index
 	r.Failsafe.Offered = false
 	r.Failsafe.EndsAt = 0
-	for i := range r.Copies {
-		if r.Copies[i].Session != 0 {
-			r.Copies[i].Met = c.Epoch
+	for i := range r.Replicas {
+		if r.Replicas[i].Session != 0 {
+			r.Replicas[i].LastSessionEpoch = c.Epoch
 		}
 	}
 	tx.Reinstate(c)
@@ -315,27 +315,27 @@ func resume(tx cluster.Tx, name string) {
 // FailsafeStatus tells an operator whether the primary would survive the loss of all witnesses.
 type FailsafeStatus struct {
 	Available bool   `json:"available" doc:"whether the primary has recently reached every replica directly, and would keep running without the witnesses"`
-	Why       string `json:"reason"`
+	Reason    string `json:"reason"`
 }
 
-// FailsafeOf returns the status of failsafe mode, as far as the primary has observed it.
-func FailsafeOf(c *cluster.Cluster) FailsafeStatus {
-	r := Of(c)
-	report := r.Copy(c.Primary).Report.Failsafe
-	absent := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return r.Copy(m.Name).Session == 0 })
+// FailsafeStatusOf returns the status of failsafe mode, as far as the primary has observed it.
+func FailsafeStatusOf(c *cluster.Cluster) FailsafeStatus {
+	r := StateOf(c)
+	report := r.Replica(c.Primary).Report.Failsafe
+	absent := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return r.Replica(m.Name).Session == 0 })
 	switch {
 	case c.LacksLivePrimary():
-		return FailsafeStatus{Why: "there is no primary with a valid lease"}
+		return FailsafeStatus{Reason: "there is no primary with a valid lease"}
 	case len(c.Spec.Members) == 1:
-		return FailsafeStatus{Why: "the cluster has no replica"}
+		return FailsafeStatus{Reason: "the cluster has no replica"}
 	case absent >= 0:
-		return FailsafeStatus{Why: c.Spec.Members[absent].Name + " is not connected to the witnesses, and failsafe mode needs every replica"}
+		return FailsafeStatus{Reason: c.Spec.Members[absent].Name + " is not connected to the witnesses, and failsafe mode needs every replica"}
 	case r.nonParticipant(c.Spec) != "":
-		return FailsafeStatus{Why: r.nonParticipant(c.Spec) + " does not take part in failsafe mode. Every member must use `witness-agent run` with failsafe enabled"}
+		return FailsafeStatus{Reason: r.nonParticipant(c.Spec) + " does not take part in failsafe mode. Every member must use `witness-agent run` with failsafe enabled"}
 	case report.Error != "":
-		return FailsafeStatus{Why: report.Error}
+		return FailsafeStatus{Reason: report.Error}
 	case !report.Reached || report.Generation != r.Failsafe.Generation:
-		return FailsafeStatus{Why: c.Primary + " has not contacted all its replicas directly yet, which failsafe mode requires"}
+		return FailsafeStatus{Reason: c.Primary + " has not contacted all its replicas directly yet, which failsafe mode requires"}
 	}
-	return FailsafeStatus{Available: true, Why: c.Primary + " can reach every replica, and keeps running if the witnesses fail"}
+	return FailsafeStatus{Available: true, Reason: c.Primary + " can reach every replica, and keeps running if the witnesses fail"}
 }

@@ -14,8 +14,8 @@ import (
 const FailsafeKeyPurpose = "lease failsafe"
 
 // failsafeAnswer returns the failsafe part of an answer, without its keys. It may return nil.
-func (m *Said) failsafeAnswer(s *cluster.Registry, c *cluster.Cluster, hasSession bool) *api.FailsafeAnswer {
-	r := Of(c)
+func (m *MemberUpdate) failsafeAnswer(s *cluster.Registry, c *cluster.Cluster, hasSession bool) *api.FailsafeAnswer {
+	r := StateOf(c)
 	f := &r.Failsafe
 	out := &api.FailsafeAnswer{Generation: f.Generation}
 	switch {
@@ -28,7 +28,7 @@ func (m *Said) failsafeAnswer(s *cluster.Registry, c *cluster.Cluster, hasSessio
 		out.Standby = m.Member
 	case r.nonParticipant(c.Spec) == "":
 		for _, standby := range f.Standbys {
-			own := r.Copy(standby.Member)
+			own := r.Replica(standby.Member)
 			peer := api.FailsafePeer{Member: standby.Member, Addresses: s.HostAddresses(standby.Host), Port: own.Report.Failsafe.Port}
 			if len(peer.Addresses) == 0 {
 				peer.Addresses = []string{own.Origin.Address}

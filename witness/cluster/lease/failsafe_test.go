@@ -18,7 +18,9 @@ func withFailsafe(r lease.MemberReport, f lease.FailsafeReport) lease.MemberRepo
 	return r
 }
 
-func (w *world) generation() uint64 { return lease.Of(w.State().Cluster("job")).Failsafe.Generation }
+func (w *world) generation() uint64 {
+	return lease.StateOf(w.State().Cluster("job")).Failsafe.Generation
+}
 
 func selfFencing(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
 
@@ -164,7 +166,7 @@ func TestFailsafeKeys(t *testing.T) {
 	if b.Key == c.Key || len(b.Peers) > 0 {
 		t.Errorf("one standby could answer for the other: %+v, %+v", b, c)
 	}
-	if record, _ := json.Marshal(lease.Of(w.State().Cluster("job"))); strings.Contains(string(record), b.Key) {
+	if record, _ := json.Marshal(lease.StateOf(w.State().Cluster("job"))); strings.Contains(string(record), b.Key) {
 		t.Error("a key is part of the replicated state")
 	}
 }
@@ -173,7 +175,7 @@ func TestAClientWithoutFailsafeDelaysNothing(t *testing.T) {
 	w := open(t, spec("job", "ab", selfFencing))
 	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
 	w.asks("job/b", ready, "a is the primary")
-	if status := lease.FailsafeOf(w.State().Cluster("job")); status.Available || !strings.Contains(status.Why, "b does not take part") {
+	if status := lease.FailsafeStatusOf(w.State().Cluster("job")); status.Available || !strings.Contains(status.Reason, "b does not take part") {
 		t.Errorf("the status is %+v", status)
 	}
 	w.expirePrimary()

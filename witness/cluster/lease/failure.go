@@ -32,12 +32,12 @@ func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Fail
 // SynchronousStandbys returns the members that may acknowledge a write. Any one of them is enough
 // for the primary.
 func (Kind) SynchronousStandbys(_ *cluster.Registry, c *cluster.Cluster) (names []string) {
-	r := Of(c)
-	if r.Data.Mode != api.ModeSync {
+	r := StateOf(c)
+	if r.Latest.Mode != api.ModeSync {
 		return nil
 	}
 	for _, m := range c.Spec.Members {
-		if m.Name != c.Primary && r.Copy(m.Name).Met >= r.Data.Epoch {
+		if m.Name != c.Primary && r.Replica(m.Name).LastSessionEpoch >= r.Latest.Epoch {
 			names = append(names, m.Name)
 		}
 	}

@@ -141,7 +141,7 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 	fit, _ := candidates(s, c)
 	for _, member := range fit {
 		name := c.Spec.Member(member).Host
-		_, late := s.RemainingTTL(Of(c).Copy(member).Session)
+		_, late := s.RemainingTTL(StateOf(c).Replica(member).Session)
 		if !late && !s.JustBack(v.Now, name) && !slices.ContainsFunc(s.Host(name).Signals, isUnreachable) {
 			return true, health.Finding{}
 		}

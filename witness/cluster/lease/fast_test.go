@@ -52,7 +52,7 @@ func TestFastFailover(t *testing.T) {
 			w.testDevice("a")
 			signals(w)
 			w.decide("")
-			if late := w.said("db/a", writing(11, "", 1)); late.Refusal(w.State().Cluster("db")) == nil {
+			if late := w.said("db/a", writing(11, "", 1)); late.CheckSession(w.State().Cluster("db")) == nil {
 				t.Fatal("the primary can renew while it is being powered off")
 			}
 			w.asks("db/b", at(10, 1, 0), "has lost its lease")

@@ -57,13 +57,13 @@ func open(t *testing.T, specs ...cluster.ClusterSpec) *world {
 }
 
 // said makes a call of lease/member in its present session.
-func (w *world) said(who string, r lease.MemberReport) lease.Said {
+func (w *world) said(who string, r lease.MemberReport) lease.MemberUpdate {
 	name, member, _ := strings.Cut(who, "/")
-	return lease.Said{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint(w.lives[who])})}
+	return lease.MemberUpdate{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint(w.lives[who])})}
 }
 
-func (w *world) answer(m lease.Said) api.LeaseResponse {
-	return m.Answer(&w.State().Registry, w.State().Cluster(m.Lease), w.Now(), 10)
+func (w *world) answer(m lease.MemberUpdate) api.LeaseResponse {
+	return m.Response(&w.State().Registry, w.State().Cluster(m.Lease), w.Now(), 10)
 }
 
 // asks acquires, and wants "holds" or a part of why not.
@@ -90,7 +90,7 @@ func (w *world) renews(who string, r lease.MemberReport, want api.Advice) {
 	}
 }
 
-func (w *world) release(who string, r lease.MemberReport) lease.Said {
+func (w *world) release(who string, r lease.MemberReport) lease.MemberUpdate {
 	m := w.said(who, r)
 	m.Release, m.Epoch = true, w.State().Cluster(m.Lease).Epoch
 	return m
@@ -139,8 +139,8 @@ func (w *world) order(r cluster.Request) *cluster.Request {
 func (w *world) wait(d time.Duration) { w.At(w.Now().Add(d)) }
 
 var (
-	ready   = lease.MemberReport{Ready: true, Guard: api.GuardWatchdog, Within: 4}
-	serving = lease.MemberReport{Ready: true, Primary: true, Guard: api.GuardWatchdog, Within: 4}
+	ready   = lease.MemberReport{Ready: true, SelfFencing: api.GuardWatchdog, SelfFencingTimeout: 4}
+	serving = lease.MemberReport{Ready: true, Primary: true, SelfFencing: api.GuardWatchdog, SelfFencingTimeout: 4}
 )
 
 // at is the report of a member that has n of one history.

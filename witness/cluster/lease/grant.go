@@ -61,7 +61,7 @@ func isTrustedGuard(g api.Guard, spec *cluster.ClusterSpec) bool {
 
 // unready says why a member could not serve, whatever data it has.
 func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
-	m, spec := Of(c).Copy(member), c.Spec.Member(member)
+	m, spec := StateOf(c).Replica(member), c.Spec.Member(member)
 	switch {
 	case spec == nil:
 		return "it is not a configured member"
@@ -72,9 +72,9 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	case s.PendingPowerOff(spec.Host) != nil:
 		return "its host is being powered off"
 	case !m.Report.Ready:
-		return textutil.OrName(m.Report.Why, "it does not report that it is ready")
-	case needsGuard(c.Spec) && !isTrustedGuard(m.Report.Guard, c.Spec):
-		return untrustedGuardReason(c, m.Report.Guard)
+		return textutil.OrName(m.Report.Reason, "it does not report that it is ready")
+	case needsGuard(c.Spec) && !isTrustedGuard(m.Report.SelfFencing, c.Spec):
+		return untrustedGuardReason(c, m.Report.SelfFencing)
 	}
 	if err := s.CheckFencedHosts(c, member); err != nil {
 		return err.Msg
@@ -93,19 +93,19 @@ func untrustedGuardReason(c *cluster.Cluster, reported api.Guard) string {
 
 func accepts(c *cluster.Cluster, member string) bool {
 	m := move(c)
-	return m != nil && m.Accept && m.To == member
+	return m != nil && m.AcceptLoss && m.To == member
 }
 
 // complete says whether a copy is known to have all that the last holder wrote. A position that counts nothing shows nothing.
-func (r *Record) complete(m *Copy) bool {
-	return r.Data.Final.Sum() > 0 && m.Report.Position.Covers(r.Data.Final)
+func (r *State) complete(m *Replica) bool {
+	return r.Latest.FinalPosition.Sum() > 0 && m.Report.Position.Covers(r.Latest.FinalPosition)
 }
 
 // behind says why a member may lack what was acknowledged.
 func behind(c *cluster.Cluster, member string) string {
-	r := Of(c)
-	m, d := r.Copy(member), r.Data
-	at, last := m.Report.Position, r.Copy(d.Member)
+	r := StateOf(c)
+	m, d := r.Replica(member), r.Latest
+	at, last := m.Report.Position, r.Replica(d.Member)
 	replacesPrimary := member != d.Member && !m.Report.Primary
 	switch {
 	case accepts(c, member):
@@ -114,21 +114,21 @@ func behind(c *cluster.Cluster, member string) string {
 		return fmt.Sprintf("it may be missing writes from %s: %s", d.Member, d.Unreplicated)
 	case replacesPrimary && m.Report.NoFailover != "":
 		return m.Report.NoFailover
-	case m.Line < d.Epoch:
+	case m.LastFollowedEpoch < d.Epoch:
 		return fmt.Sprintf("it has not yet replicated from the latest primary %s (epoch %d)%s",
 			d.Member, d.Epoch, textutil.Because(m.Report.LinkError))
 	case replacesPrimary && staleReason(c, m) != "":
 		return staleReason(c, m)
 	case d.Mode == api.ModeAlone && member != d.Member && !r.complete(m):
 		return d.Member + " acknowledged writes without a replica"
-	case c.Spec.MaxLag > 0 && at.Lag(last.High) > c.Spec.MaxLag:
-		return fmt.Sprintf("its replication position is %d behind %s, and `max_lag` is %d", at.Lag(last.High), d.Member, c.Spec.MaxLag)
+	case c.Spec.MaxLag > 0 && at.Lag(last.HighWaterMark) > c.Spec.MaxLag:
+		return fmt.Sprintf("its replication position is %d behind %s, and `max_lag` is %d", at.Lag(last.HighWaterMark), d.Member, c.Spec.MaxLag)
 	}
 	if d.Epoch == 0 {
 		return ""
 	}
-	for i := range r.Copies {
-		if why := behindCopy(c, m, &r.Copies[i]); why != "" {
+	for i := range r.Replicas {
+		if why := behindCopy(c, m, &r.Replicas[i]); why != "" {
 			return why
 		}
 	}
@@ -137,13 +137,13 @@ func behind(c *cluster.Cluster, member string) string {
 
 // behindCopy returns why the member m may lack writes that another copy has or had, or "". If both
 // are the same, it checks that m has lost nothing.
-func behindCopy(c *cluster.Cluster, m, other *Copy) string {
-	r := Of(c)
-	d, at, theirs := r.Data, m.Report.Position, other.Report.Position
-	hadMore := other.Line >= d.Epoch && !at.Covers(other.High)
+func behindCopy(c *cluster.Cluster, m, other *Replica) string {
+	r := StateOf(c)
+	d, at, theirs := r.Latest, m.Report.Position, other.Report.Position
+	hadMore := other.LastFollowedEpoch >= d.Epoch && !at.Covers(other.HighWaterMark)
 	switch {
 	case other == m && hadMore:
-		return fmt.Sprintf("it may have lost data, because its replication position went back to %s from %s", at, m.High)
+		return fmt.Sprintf("it may have lost data, because its replication position went back to %s from %s", at, m.HighWaterMark)
 	case other == m:
 		return ""
 	case other.Member == d.Member: // Asynchronous replication may lose what only the primary had.
@@ -153,12 +153,12 @@ func behindCopy(c *cluster.Cluster, m, other *Copy) string {
 	case d.Mode == "" && other.Report.NoFailover != "": // Waiting for it would block the failover forever.
 		return ""
 	case hadMore && c.LacksLivePrimary() && !r.hasSentAllOf(m, other):
-		return fmt.Sprintf("its replication position is %s, but %s had reached %s", at, other.Member, other.High)
+		return fmt.Sprintf("its replication position is %s, but %s had reached %s", at, other.Member, other.HighWaterMark)
 	}
 
 	// Any replica may have acknowledged a write, even before it has reported that it replicates.
-	mayHaveAcknowledged := d.Mode == api.ModeSync && other.Met >= d.Epoch
-	hasEverything := m.Member == d.Member || d.Orderly && r.complete(m)
+	mayHaveAcknowledged := d.Mode == api.ModeSync && other.LastSessionEpoch >= d.Epoch
+	hasEverything := m.Member == d.Member || d.Graceful && r.complete(m)
 	reportedAfterLoss := c.LacksLivePrimary() && other.Report.After == c.Epoch
 	isPositionKnown := len(theirs) > 0 && (other.Session != 0 || reportedAfterLoss)
 	switch {
@@ -174,21 +174,21 @@ func behindCopy(c *cluster.Cluster, m, other *Copy) string {
 // hasSentAllOf reports whether m is the last primary and still has everything that a replica ever
 // received, even if both have forgotten their exact positions in a restart. The replica's current
 // position must be covered, because the primary cannot tell if its files were replaced by a backup.
-func (r *Record) hasSentAllOf(m, replica *Copy) bool {
-	isDurablePrimary := m.Member == r.Data.Member && m.Report.HasAllWrites
+func (r *State) hasSentAllOf(m, replica *Replica) bool {
+	isDurablePrimary := m.Member == r.Latest.Member && m.Report.HasAllWrites
 	isReporting := replica.Session != 0 && len(replica.Report.Position) > 0
 	return isDurablePrimary && isReporting && m.Report.Position.Covers(replica.Report.Position)
 }
 
 // unheard says whose word is missing while the witnesses do not know who wrote last: before the first grant, and after a restore.
 func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
-	r := Of(c)
-	own := r.Copy(member).Report
-	if c.SettleUntil == 0 && (r.Data.Epoch > 0 || len(own.Position) == 0 && c.Epoch > 0) {
+	r := StateOf(c)
+	own := r.Replica(member).Report
+	if c.SettleUntil == 0 && (r.Latest.Epoch > 0 || len(own.Position) == 0 && c.Epoch > 0) {
 		return ""
 	}
 	for _, spec := range c.Spec.Members {
-		switch o := r.Copy(spec.Name); {
+		switch o := r.Replica(spec.Name); {
 		case spec.Name == member || surelyOff(s, c, spec.Host):
 		case o.Session == 0 && (c.SettleUntil != 0 || len(own.Position) > 0 && !accepts(c, member)):
 			return fmt.Sprintf("%s has not reported, and may be running or have newer data. Start its agent. "+
@@ -199,9 +199,9 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		case accepts(c, member):
 		case o.Session != 0 && o.Report.MayBePrimary:
 			return fmt.Sprintf("%s may be running as the primary (%s). If this persists, repair its service or run `witnessctl fence off %s`",
-				spec.Name, textutil.OrName(o.Report.Why, "its agent has not checked yet"), spec.Host)
+				spec.Name, textutil.OrName(o.Report.Reason, "its agent has not checked yet"), spec.Host)
 		case len(own.Position) > 0 && len(o.Report.Position) == 0:
-			return spec.Name + " has not reported its position" + textutil.Either(o.Report.Why == "", "", ": "+o.Report.Why)
+			return spec.Name + " has not reported its position" + textutil.Either(o.Report.Reason == "", "", ": "+o.Report.Reason)
 		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):
 			return fmt.Sprintf("its replication position is %s, but %s is at %s", own.Position, spec.Name, o.Report.Position)
 		}
@@ -224,7 +224,7 @@ func sameHistories(primary, replica api.Position) bool {
 func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) time.Duration {
 	var since entry.Time
 	for _, o := range s.ColocationGroup(c) {
-		if since = max(since, Of(o).Open); o.LastRelease != nil {
+		if since = max(since, StateOf(o).FirstMemberAt); o.LastRelease != nil {
 			since = max(since, o.LastRelease.At)
 		}
 	}
@@ -233,20 +233,20 @@ func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) time.Dur
 
 // unsettled says why it is too early to know that a member is as far as any: replicas receive until the holder has stopped.
 func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
-	r := Of(c)
-	m, d, patient := r.Copy(member), r.Data, vacantFor(s, c, now) < TTL(c.Spec)
+	r := StateOf(c)
+	m, d, patient := r.Replica(member), r.Latest, vacantFor(s, c, now) < TTL(c.Spec)
 	switch {
-	case d.Epoch == 0 || accepts(c, member) || d.Orderly && r.complete(m):
+	case d.Epoch == 0 || accepts(c, member) || d.Graceful && r.complete(m):
 		return ""
 	case m.Report.After != c.Epoch:
 		return fmt.Sprintf("its replication position may be outdated. It was read before the last primary (epoch %d) lost its role. "+
 			"The member's agent must read the position again, and report it with `after: %[1]d`",
 			c.Epoch)
-	case !m.Report.Position.Covers(d.Final) && (patient || unfit(s, c, d.Member) == ""):
-		return fmt.Sprintf("its replication position is %s, but %s wrote up to %s", m.Report.Position, d.Member, d.Final)
+	case !m.Report.Position.Covers(d.FinalPosition) && (patient || unfit(s, c, d.Member) == ""):
+		return fmt.Sprintf("its replication position is %s, but %s wrote up to %s", m.Report.Position, d.Member, d.FinalPosition)
 	}
-	for i := range r.Copies {
-		if o := &r.Copies[i]; o.Session != 0 && o.Member != d.Member && o.Report.After != c.Epoch && (patient && o.Line >= d.Epoch || d.Mode == api.ModeSync && o.Met >= d.Epoch) {
+	for i := range r.Replicas {
+		if o := &r.Replicas[i]; o.Session != 0 && o.Member != d.Member && o.Report.After != c.Epoch && (patient && o.LastFollowedEpoch >= d.Epoch || d.Mode == api.ModeSync && o.LastSessionEpoch >= d.Epoch) {
 			return o.Member + " has not reported its final replication position yet"
 		}
 	}
@@ -295,11 +295,11 @@ func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 		return textutil.Either(to != "", host == to, c.Spec.PreferredSite != "" && s.HostSpec(host).Site == c.Spec.PreferredSite)
 	}
 	placed := to == "" && slices.ContainsFunc(s.ColocationGroup(c), func(o *cluster.Cluster) bool { return o.Primary != "" })
-	if first(own) || placed || Of(c).Copy(member).Report.Primary || vacantFor(s, c, now) >= TTL(c.Spec) {
+	if first(own) || placed || StateOf(c).Replica(member).Report.Primary || vacantFor(s, c, now) >= TTL(c.Spec) {
 		return ""
 	}
 	for _, m := range c.Spec.Members {
-		starting := Of(c).Data.Member == "" && !s.Host(m.Host).Fenced // all come at about the same time
+		starting := StateOf(c).Latest.Member == "" && !s.Host(m.Host).Fenced // all come at about the same time
 		if first(m.Host) && (starting || unready(s, c, m.Name) == "" && to != "" || unfitForAll(s, c, m.Host) == "") {
 			return fmt.Sprintf("%s is preferred, and has up to %s to acquire the lease first", m.Name, TTL(c.Spec))
 		}

@@ -15,7 +15,7 @@ import (
 
 // Health judges a lease by the state, as if that were the present one.
 func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
-	s, r := v.State, Of(c)
+	s, r := v.State, StateOf(c)
 	of := func(cause, format string, args ...any) health.Health {
 		return health.Of(c.Name, cause, "", format, args...)
 	}
@@ -32,7 +32,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		}
 		return h
 	}
-	own := r.Copy(c.Primary).Report
+	own := r.Replica(c.Primary).Report
 	candidate, nobody := ruleCandidate(s, c)
 	switch to, _ := wished(s, c); {
 	case s.PendingPowerOff(c.PrimaryHost) != nil:
@@ -50,7 +50,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			own.Unchecked)
 	case !own.Primary || !own.Ready:
 		return of(health.CauseUnwell, "%s has the lease of %s, but is not a healthy primary: %s", c.Primary, c.Name,
-			textutil.OrName(own.Why, "it does not accept writes yet"))
+			textutil.OrName(own.Reason, "it does not accept writes yet"))
 	case own.WritesBlocked != "":
 		return of(health.CauseUnwell, "primary %s does not accept writes: %s", c.Primary, own.WritesBlocked)
 	case !candidate:
@@ -87,7 +87,7 @@ func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) heal
 }
 
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
-	if !Of(c).hasHadSession() && c.Epoch == 0 {
+	if !StateOf(c).hasHadSession() && c.Epoch == 0 {
 		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on the members",
 			"%s has no primary, because no agent has connected yet", c.Name)
 	}
@@ -149,16 +149,16 @@ func (k Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
 	for i := range c.Spec.Members {
 		spec := &c.Spec.Members[i]
 		switch why := unready(s, c, spec.Name); {
-		case c.SettleUntil != 0 && Of(c).Copy(spec.Name).Session == 0 && !surelyOff(s, c, spec.Host):
+		case c.SettleUntil != 0 && StateOf(c).Replica(spec.Name).Session == 0 && !surelyOff(s, c, spec.Host):
 			w.AddIneligible(spec, "has not reported since the restore")
 			w.AddStep("start the agent of "+spec.Name+". Or, if you have verified that its host is off and that its data is not newer:",
 				"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			stuck = false // no override helps
 		case spec.Name == c.Primary || w.AddStepsIfHostOff(spec):
-		case Of(c).Copy(spec.Name).Session == 0:
+		case StateOf(c).Replica(spec.Name).Session == 0:
 			w.AddIneligible(spec, "is not connected to the witnesses")
 			advice := "the agent of " + spec.Name + " is not connected. Start the agent"
-			if Of(c).Data.Epoch == 0 { // A cluster with replicated data cannot be using `witness-agent exec`.
+			if StateOf(c).Latest.Epoch == 0 { // A cluster with replicated data cannot be using `witness-agent exec`.
 				advice += " (if you use `witness-agent exec --wait`, start that command instead)"
 			}
 			w.AddStep(advice+":", spec.Host, restartAgent)

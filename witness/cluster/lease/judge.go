@@ -40,7 +40,7 @@ func (k Kind) Evaluate(j *cluster.Evaluator) {
 		judgeDeadLease(j)
 	case c.Primary != "":
 		j.AddFinding("lease.alive", health.Yes,
-			fmt.Sprintf("primary=%s epoch=%d mode=%s", c.Primary, c.Epoch, cmp.Or(Of(c).Data.Mode, "async")),
+			fmt.Sprintf("primary=%s epoch=%d mode=%s", c.Primary, c.Epoch, cmp.Or(StateOf(c).Latest.Mode, "async")),
 			c.Primary+" is the primary of "+c.Name+", and its lease is valid")
 		_, f := ruleCandidate(s, c)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
@@ -48,7 +48,7 @@ func (k Kind) Evaluate(j *cluster.Evaluator) {
 		judgeFast(j)
 	default:
 		for _, m := range c.Spec.Members {
-			inputs := fmt.Sprintf("member=%s position=%s", m.Name, Of(c).Copy(m.Name).Report.Position)
+			inputs := fmt.Sprintf("member=%s position=%s", m.Name, StateOf(c).Replica(m.Name).Report.Position)
 			if err := mayGrant(s, c, m.Name, j.View.Now); err != nil {
 				j.AddFinding(err.Rule, health.No, inputs, m.Name+" cannot acquire the lease: "+err.Msg)
 			} else {
@@ -170,7 +170,7 @@ func hold(j *cluster.Evaluator) {
 func candidates(s *cluster.Registry, c *cluster.Cluster) (fit, others []string) {
 	for _, m := range c.Spec.Members {
 		why := unfitForAll(s, c, m.Host)
-		if _, late := s.RemainingTTL(Of(c).Copy(m.Name).Session); late && c.PendingFence != nil {
+		if _, late := s.RemainingTTL(StateOf(c).Replica(m.Name).Session); late && c.PendingFence != nil {
 			why = cmp.Or(why, "its lease renewal is overdue too")
 		}
 		switch {
@@ -267,7 +267,7 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 				"Wait until the lag is gone, and repeat the switchover", to, ApplyLag(c, to))
 	case !forced && isDisconnected(c, to):
 		refuse("switchover.target", "%s cannot take over, because it is not replicating from %s%s. Repair replication, "+
-			"and repeat the switchover", to, c.Primary, textutil.Because(Of(c).Copy(to).Report.LinkError))
+			"and repeat the switchover", to, c.Primary, textutil.Because(StateOf(c).Replica(to).Report.LinkError))
 	case !forced && unreachableReason(c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unreachableReason(c, to))
 	case !forced && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":

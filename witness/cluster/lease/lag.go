@@ -65,13 +65,13 @@ func (l *Lag) isLinkDownTooLong(now entry.Time, limit time.Duration) bool {
 
 // markStaleReplicas updates the other members after a report of the primary, in an edited record.
 func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
-	r, limit := Of(c), MaxLagTime(c.Spec)
-	primary := &r.Copy(c.Primary).Report
+	r, limit := StateOf(c), MaxLagTime(c.Spec)
+	primary := &r.Replica(c.Primary).Report
 	if c.LacksLivePrimary() || !isHealthyPrimary(primary) {
 		return
 	}
-	for i := range r.Copies {
-		replica := &r.Copies[i]
+	for i := range r.Replicas {
+		replica := &r.Replicas[i]
 		if replica.Member == c.Primary {
 			continue
 		}
@@ -95,16 +95,16 @@ func (l *Lag) clearTarget() {
 }
 
 // trackReplica updates a member that is not the primary after its own report, in an edited record.
-func trackReplica(c *cluster.Cluster, replica *Copy, follows bool, now entry.Time) {
-	r, lag := Of(c), &replica.Lag
-	if lag.Target != nil && reaches(replica.Report.Position, lag.Target, r.Copy(r.Data.Member).High) {
+func trackReplica(c *cluster.Cluster, replica *Replica, follows bool, now entry.Time) {
+	r, lag := StateOf(c), &replica.Lag
+	if lag.Target != nil && reaches(replica.Report.Position, lag.Target, r.Replica(r.Latest.Member).HighWaterMark) {
 		lag.clearTarget()
 	}
 	switch {
 	case follows:
 		lag.LinkDownAt = 0
 		lag.Disconnected = false
-	case lag.LinkDownAt == 0 && r.Data.Epoch > 0:
+	case lag.LinkDownAt == 0 && r.Latest.Epoch > 0:
 		lag.LinkDownAt = max(now, 1)
 	}
 }
@@ -118,12 +118,12 @@ func (l *Lag) retarget(primary api.Position, now entry.Time) {
 }
 
 // marksStaleReplica reports whether a call of the primary would mark a replica as stale.
-func (m *Said) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
+func (m *MemberUpdate) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
 	if !m.holds(c) || !isHealthyPrimary(&m.Report) {
 		return false
 	}
 	limit := MaxLagTime(c.Spec)
-	return slices.ContainsFunc(Of(c).Copies, func(replica Copy) bool {
+	return slices.ContainsFunc(StateOf(c).Replicas, func(replica Replica) bool {
 		lag := &replica.Lag
 		fallsBehind := !lag.Behind && lag.missesTarget(now, limit)
 		disconnects := !lag.Disconnected && lag.isLinkDownTooLong(now, limit)
@@ -132,14 +132,14 @@ func (m *Said) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
 }
 
 // reachesTarget reports whether the call of a replica shows that it has reached its target.
-func (m *Said) reachesTarget(c *cluster.Cluster) bool {
-	r := Of(c)
-	target := r.Copy(m.Member).Lag.Target
-	return target != nil && reaches(m.Report.Position, target, r.Copy(r.Data.Member).High)
+func (m *MemberUpdate) reachesTarget(c *cluster.Cluster) bool {
+	r := StateOf(c)
+	target := r.Replica(m.Member).Lag.Target
+	return target != nil && reaches(m.Report.Position, target, r.Replica(r.Latest.Member).HighWaterMark)
 }
 
 // staleReason returns why a replica is too far behind to be promoted automatically, or "".
-func staleReason(c *cluster.Cluster, replica *Copy) string {
+func staleReason(c *cluster.Cluster, replica *Replica) string {
 	limit, cause := MaxLagTime(c.Spec), textutil.Because(replica.Report.LinkError)
 	switch {
 	case replica.Lag.Disconnected:
@@ -153,15 +153,15 @@ func staleReason(c *cluster.Cluster, replica *Copy) string {
 // isDisconnected reports whether a replica that is still a candidate has lost its link. A switchover
 // to it would close the primary and then wait in vain for the last writes.
 func isDisconnected(c *cluster.Cluster, member string) bool {
-	replica := Of(c).Copy(member)
+	replica := StateOf(c).Replica(member)
 	isLinkDown := replica.Lag.LinkDownAt != 0 && len(replica.Report.Position) > 0
-	hasPrimary := c.Primary != "" && Of(c).Copy(c.Primary).Report.Primary
+	hasPrimary := c.Primary != "" && StateOf(c).Replica(c.Primary).Report.Primary
 	return isLinkDown && hasPrimary && behind(c, member) == ""
 }
 
 // unreachableReason explains why clients may be unable to connect to a member, or returns "".
 func unreachableReason(c *cluster.Cluster, member string) string {
-	if c.Primary == "" || c.LacksLivePrimary() || !slices.Contains(Of(c).Copy(c.Primary).Report.Unreachable, member) {
+	if c.Primary == "" || c.LacksLivePrimary() || !slices.Contains(StateOf(c).Replica(c.Primary).Report.Unreachable, member) {
 		return ""
 	}
 	return fmt.Sprintf("%s cannot connect to the address and port of %s. Clients may be unable to connect as well. "+
@@ -171,12 +171,12 @@ func unreachableReason(c *cluster.Cluster, member string) string {
 // ApplyLag returns how long the changes that a member has received have been waiting to be applied.
 // A promotion has to apply them first.
 func ApplyLag(c *cluster.Cluster, member string) time.Duration {
-	return time.Duration(min(max(Of(c).Copy(member).Report.ApplyLag, 0), api.MaxApplyLag)) * time.Second
+	return time.Duration(min(max(StateOf(c).Replica(member).Report.ApplyLag, 0), api.MaxApplyLag)) * time.Second
 }
 
 // Warnings returns what an operator should know about a member. None of it blocks a failover.
 func Warnings(c *cluster.Cluster, member string) []string {
-	own := Of(c).Copy(member)
+	own := StateOf(c).Replica(member)
 	if own.Session == 0 {
 		return nil
 	}
@@ -197,16 +197,16 @@ func Warnings(c *cluster.Cluster, member string) []string {
 // Around a promotion, a missing history would count from zero, although its numbers continue those of
 // the previous history. The result is only for display, and no promotion rule uses it.
 func IsLagKnown(c *cluster.Cluster, member string) bool {
-	r := Of(c)
-	return member == r.Data.Member || sameHistories(r.Copy(member).Report.Position, r.Copy(r.Data.Member).High)
+	r := StateOf(c)
+	return member == r.Latest.Member || sameHistories(r.Replica(member).Report.Position, r.Replica(r.Latest.Member).HighWaterMark)
 }
 
 // sortByData orders members so that the one with the newest data comes first.
 func sortByData(c *cluster.Cluster, members []string) {
-	r := Of(c)
+	r := StateOf(c)
 	all := api.Position{}
-	for _, m := range r.Copies {
-		for _, position := range []api.Position{m.High, m.Report.Position} {
+	for _, m := range r.Replicas {
+		for _, position := range []api.Position{m.HighWaterMark, m.Report.Position} {
 			for history, n := range position {
 				all[history] = max(all[history], n)
 			}
@@ -219,12 +219,12 @@ func sortByData(c *cluster.Cluster, members []string) {
 		return 1
 	}
 	slices.SortStableFunc(members, func(first, second string) int {
-		a, b := r.Copy(first), r.Copy(second)
+		a, b := r.Replica(first), r.Replica(second)
 		return cmp.Or(
 			rank(a.Report.Position.Sum() > 0)-rank(b.Report.Position.Sum() > 0),
-			cmp.Compare(b.Line, a.Line),
+			cmp.Compare(b.LastFollowedEpoch, a.LastFollowedEpoch),
 			cmp.Compare(a.Report.Position.Lag(all), b.Report.Position.Lag(all)),
-			rank(first == r.Data.Member)-rank(second == r.Data.Member),
+			rank(first == r.Latest.Member)-rank(second == r.Latest.Member),
 		)
 	})
 }
@@ -233,7 +233,7 @@ func sortByData(c *cluster.Cluster, members []string) {
 func describePositions(c *cluster.Cluster, members []string) string {
 	var parts []string
 	for _, member := range members {
-		parts = append(parts, fmt.Sprintf("%s is at %s", member, Of(c).Copy(member).Report.Position))
+		parts = append(parts, fmt.Sprintf("%s is at %s", member, StateOf(c).Replica(member).Report.Position))
 	}
 	return strings.Join(parts, "; ")
 }

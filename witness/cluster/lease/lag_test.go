@@ -24,7 +24,7 @@ func (w *world) forecasts(outcome string) forecast.Forecast {
 
 func (w *world) needs(who string, r lease.MemberReport) lease.Urgency {
 	m := w.said(who, r)
-	return m.Needs(&w.State().Registry, w.State().Cluster(m.Lease), w.Now())
+	return m.Urgency(&w.State().Registry, w.State().Cluster(m.Lease), w.Now())
 }
 
 // crashes lets the agent of a release the lease because its service has stopped.
@@ -51,11 +51,11 @@ func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 		w.forecasts(forecast.Failover)
 
 		w.wait(ttl / 2)
-		if w.needs("db/a", writing(c.written, "", 1)) != lease.Now {
+		if w.needs("db/a", writing(c.written, "", 1)) != lease.UrgencyImmediate {
 			t.Fatal("the renewal of an idle primary is not logged, so the replica would never be marked")
 		}
 		w.renews("db/a", writing(c.written, "", 1), api.AdviceServe)
-		if w.needs("db/a", writing(c.written, "", 1)) != lease.Nothing {
+		if w.needs("db/a", writing(c.written, "", 1)) != lease.UrgencyNone {
 			t.Error("every renewal is logged while a replica is stale")
 		}
 		w.stands("db", "a", want)
@@ -103,7 +103,7 @@ func TestAReplicaThatCatchesUpIsACandidateAgain(t *testing.T) {
 		}
 	}
 	w.renews("db/b", at(499, 1, 0), api.AdviceFollow)
-	if w.needs("db/b", at(500, 1, 0)) != lease.Later {
+	if w.needs("db/b", at(500, 1, 0)) != lease.UrgencyBatched {
 		t.Error("the position that ends the lag is not logged")
 	}
 	w.renews("db/b", at(500, 1, 0), api.AdviceFollow)
@@ -115,7 +115,7 @@ func TestTheFailureOfThePrimaryMakesNoReplicaStale(t *testing.T) {
 	w.renews("db/a", writing(20, "", 1), api.AdviceServe)
 	w.renews("db/b", at(10, 0, 0), api.AdviceFollow)
 	w.wait(5 * ttl)
-	w.renews("db/a", lease.MemberReport{Primary: true, Why: "it hangs", Seq: 2}, api.AdviceRelease)
+	w.renews("db/a", lease.MemberReport{Primary: true, Reason: "it hangs", Seq: 2}, api.AdviceRelease)
 	w.loses("db/a")
 	w.asks("db/b", at(10, 0, 1), "holds")
 }

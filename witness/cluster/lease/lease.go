@@ -115,7 +115,7 @@ func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
 
 // Adopt begins with an empty record.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
-	c.KindState, c.Settings = &Record{}, settings(c.Spec)
+	c.KindState, c.Settings = &State{}, settings(c.Spec)
 	dropLeftoverKeys(tx, c.Spec)
 	k.LeaseBase.Adopt(tx, c)
 }
@@ -124,12 +124,12 @@ func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 func (k Kind) Reconfigure(tx cluster.Tx, c *cluster.Cluster) {
 	k.LeaseBase.Reconfigure(tx, c)
 	before, r := tx.State.Cluster(c.Name).Spec, edit(c)
-	r.Copies = slices.DeleteFunc(r.Copies, func(m Copy) bool {
+	r.Replicas = slices.DeleteFunc(r.Replicas, func(m Replica) bool {
 		old, next := before.Member(m.Member), c.Spec.Member(m.Member)
 		return old == nil || next == nil || old.Host != next.Host
 	})
-	if m := r.Move; m != nil && r.Copy(m.To).Session == 0 { // whose loss was accepted may be another copy now
-		r.Move = &Move{Request: m.Request, To: m.To, Since: m.Since}
+	if m := r.Switchover; m != nil && r.Replica(m.To).Session == 0 { // whose loss was accepted may be another copy now
+		r.Switchover = &Switchover{Request: m.Request, To: m.To, Since: m.Since}
 	}
 	c.Settings = settings(c.Spec)
 	c.Settings.Pause = r.Maintenance != nil
@@ -153,21 +153,21 @@ func (Kind) CheckRemoval(c *cluster.Cluster) *entry.Error {
 
 // Restore forgets what the copies were, which may be long ago. The next holder waits for the word of all members.
 func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) {
-	c.KindState = &Record{}
+	c.KindState = &State{}
 	c.SettleUntil = entry.Never
 	c.Settings.Pause = false
 }
 
 // Load reads the record.
 func (Kind) Load(c *cluster.Cluster, own []byte) bool {
-	r := new(Record)
+	r := new(State)
 	c.KindState = r
 	return json.Unmarshal(own, r) == nil
 }
 
 // CurrentPrimary returns the holder once it says that it takes writes.
 func (Kind) CurrentPrimary(_ *cluster.Registry, c *cluster.Cluster) string {
-	return textutil.Either(!c.LacksLivePrimary() && Of(c).Copy(c.Primary).Report.Primary, c.Primary, "")
+	return textutil.Either(!c.LacksLivePrimary() && StateOf(c).Replica(c.Primary).Report.Primary, c.Primary, "")
 }
 
 // HealthCheckFilter knows the primary, and the replicas that follow it.

@@ -53,7 +53,7 @@ func TestTheHoldersWordSparesItsHost(t *testing.T) {
 }
 
 func TestAHolderThatIsNotWell(t *testing.T) {
-	w, unwell := single(t), lease.MemberReport{Primary: true, Why: "its disk is full"}
+	w, unwell := single(t), lease.MemberReport{Primary: true, Reason: "its disk is full"}
 	w.renews("job/a", unwell, api.AdviceRelease)
 	late := w.said("job/b", ready)
 	late.Acquire = true
@@ -95,7 +95,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 			w.decide("")
 			w.Says("released", "self-fenced")
 			if name == "self" {
-				w.asks("job/b", lease.MemberReport{Ready: true, Guard: api.GuardSoftware}, "requires a hardware watchdog")
+				w.asks("job/b", lease.MemberReport{Ready: true, SelfFencing: api.GuardSoftware}, "requires a hardware watchdog")
 			}
 			w.asks("job/b", ready, "holds")
 		})
@@ -109,7 +109,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 }
 
 func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
-	software := lease.MemberReport{Ready: true, Primary: true, Guard: api.GuardSoftware, Within: 4}
+	software := lease.MemberReport{Ready: true, Primary: true, SelfFencing: api.GuardSoftware, SelfFencingTimeout: 4}
 	for _, accepted := range []string{"", "software"} {
 		w := single(t, func(c *cluster.ClusterSpec) {
 			c.AcceptedEvidence = nil
@@ -159,7 +159,7 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 	gone.Leave = true
 	w.Must(gone)
 	forked := at(99, 0, 2)
-	forked.Lost = "rows 11 to 99"
+	forked.LostWrites = "rows 11 to 99"
 	w.asks("db/a", forked, "it has not yet replicated from the latest primary b (epoch 2)")
 	w.Says("data-lost", "rows 11 to 99")
 }
@@ -169,7 +169,7 @@ func TestAnEpochThatWasNotUsed(t *testing.T) {
 	w.loses("db/a")
 	w.renews("db/c", at(10, 0, 1), api.AdviceAcquire)
 	w.asks("db/b", at(10, 0, 1), "holds")
-	failed := w.release("db/b", lease.MemberReport{Why: "it cannot be promoted"})
+	failed := w.release("db/b", lease.MemberReport{Reason: "it cannot be promoted"})
 	failed.Unused = true
 	w.Must(failed)
 	w.asks("db/c", at(10, 0, 2), "holds")
@@ -208,7 +208,7 @@ func TestAReplicaThatNeverSaidThatItFollows(t *testing.T) {
 
 func TestMaxLag(t *testing.T) {
 	w := database(t, "ab", "", func(c *cluster.ClusterSpec) { c.MaxLag = 5 })
-	w.Must(lease.Positions{Items: []lease.Said{w.said("db/a", writing(16, "", 1))}})
+	w.Must(lease.PositionBatch{Items: []lease.MemberUpdate{w.said("db/a", writing(16, "", 1))}})
 	w.stands("db", "a", "its replication position is 6 behind a")
 }
 

@@ -13,9 +13,9 @@ import (
 // A lease cluster starts without keys. Only the witnesses write its keys, so an older key would
 // pass for a primary or a session that never existed, and no client could delete that key again.
 
-// MayAdopt refuses a new lease cluster whose prefix has keys that another program may still use.
+// CheckAdoption refuses a new lease cluster whose prefix has keys that another program may still use.
 // Keys that an earlier lease cluster can have left are accepted, and dropLeftoverKeys deletes them.
-func (Kind) MayAdopt(s *cluster.Registry, spec *cluster.ClusterSpec) *entry.Error {
+func (Kind) CheckAdoption(s *cluster.Registry, spec *cluster.ClusterSpec) *entry.Error {
 	prefix := spec.Prefix()
 	for key := range s.KV.Below(prefix) {
 		if rest := key[len(prefix):]; rest != "failover" && !strings.HasPrefix(rest, "members/") {

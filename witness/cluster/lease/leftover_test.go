@@ -27,7 +27,7 @@ func TestLeaseStartsWithoutOlderKeys(t *testing.T) {
 			}
 			l.Must(witness.Configure{Config: cfg})
 			must.Equal(t, l.State().KV.Get("/service/jobs/"+key) == nil, true, key)
-			must.Equal(t, lease.Of(l.State().Cluster("jobs")).Copy("a").Session, 0, key)
+			must.Equal(t, lease.StateOf(l.State().Cluster("jobs")).Replica("a").Session, 0, key)
 		}
 	}
 }

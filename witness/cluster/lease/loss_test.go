@@ -38,7 +38,7 @@ func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
 
 func TestAHolderThatHasLostItsTail(t *testing.T) {
 	w := database(t, "abc", api.ModeSync)
-	w.Must(w.release("db/a", lease.MemberReport{Why: "it has crashed"}))
+	w.Must(w.release("db/a", lease.MemberReport{Reason: "it has crashed"}))
 	w.asks("db/a", at(15, 0, 1), "b has not reported its final replication position")
 }
 
@@ -56,7 +56,7 @@ func TestAHolderThatStartsAgainEmpty(t *testing.T) {
 	w, empty := database(t, "ab", ""), lease.MemberReport{Ready: true, Position: api.Position{"empty": 0}, After: 1, Seq: 1}
 	w.silent("db/b")
 	w.Must(w.release("db/a", empty))
-	if own := lease.Of(w.State().Cluster("db")).Copy("a"); own.High["h"] != 10 {
+	if own := lease.StateOf(w.State().Cluster("db")).Replica("a"); own.HighWaterMark["h"] != 10 {
 		t.Errorf("%+v", own)
 	}
 }
@@ -86,7 +86,7 @@ func TestAStandbyThatWasWronglyConfirmedOff(t *testing.T) {
 	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "b"})
 	w.wait(2 * time.Minute)
 	m := w.said("db/b", at(10, 1, 0))
-	if m.Needs(&w.State().Registry, w.State().Cluster("db"), w.Now()) != lease.Now {
+	if m.Urgency(&w.State().Registry, w.State().Cluster("db"), w.Now()) != lease.UrgencyImmediate {
 		t.Error("its renewal is no news")
 	}
 	w.Must(m)
@@ -98,7 +98,7 @@ func TestLossesHaveABudget(t *testing.T) {
 	w.Restarts = false
 	before := w.State().LastEvent()
 	for i := range 2000 {
-		w.Must(w.said("job/b", lease.MemberReport{Ready: true, Lost: time.Duration(i).String()}))
+		w.Must(w.said("job/b", lease.MemberReport{Ready: true, LostWrites: time.Duration(i).String()}))
 	}
 	if n := w.State().LastEvent() - before; n > 1000 {
 		t.Errorf("%d events", n)

@@ -87,14 +87,14 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 // keepsPrimary reports whether maintenance mode reserves the lease for the last primary. That lasts
 // for up to one TTL after a resume, until its agent has confirmed that the service runs as the primary.
 func keepsPrimary(c *cluster.Cluster, now entry.Time) bool {
-	r := Of(c)
+	r := StateOf(c)
 	justResumed := r.ResumedAt != 0 && now < r.ResumedAt.Add(TTL(c.Spec))
-	return c.Settings.Pause || justResumed && r.Copy(r.Data.Member).Session != 0
+	return c.Settings.Pause || justResumed && r.Replica(r.Latest.Member).Session != 0
 }
 
 // maintenanceReason returns why maintenance mode keeps a member from acquiring the lease, or "".
 func maintenanceReason(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
-	last := Of(c).Data.Member
+	last := StateOf(c).Latest.Member
 	if last == "" || last == member {
 		return ""
 	}
@@ -106,7 +106,7 @@ func maintenanceReason(s *cluster.Registry, c *cluster.Cluster, member string, n
 
 // describeMaintenance is the sentence for a cluster that is in maintenance mode.
 func describeMaintenance(c *cluster.Cluster) string {
-	m := Of(c).Maintenance
+	m := StateOf(c).Maintenance
 	return fmt.Sprintf("%s is in maintenance mode and does not fail over (paused by %s, reason: %s)", c.Name, m.By, m.Reason)
 }
 

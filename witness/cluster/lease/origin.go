@@ -28,16 +28,16 @@ type Origin struct {
 	Configured bool `json:"configured,omitempty"`
 }
 
-// Reboot is what is known about a claim that the holder's machine has rebooted.
-type Reboot string
+// RebootClaim is what is known about a claim that the holder's machine has rebooted.
+type RebootClaim string
 
 const (
 	// RebootClaimed means that a release has come from another boot of the holder's machine, and
 	// that the original boot has not called since.
-	RebootClaimed Reboot = "claimed"
+	RebootClaimed RebootClaim = "claimed"
 	// RebootRefuted means that the original boot has called after such a release. The release came
 	// from a copy, so no release from another boot is accepted in this epoch.
-	RebootRefuted Reboot = "refuted"
+	RebootRefuted RebootClaim = "refuted"
 )
 
 // Conflict is the latest call that was refused because of its origin.
@@ -46,8 +46,8 @@ type Conflict struct {
 	Text message.Message `json:"text"`
 }
 
-// ConflictRefresh is how often a conflict that continues is written to the Raft log again.
-const ConflictRefresh = time.Minute
+// ConflictRefreshInterval is how often a conflict that continues is written to the Raft log again.
+const ConflictRefreshInterval = time.Minute
 
 // SetAddress sets the address of the call's origin from its source address and the addresses that
 // the caller reports for its own network interfaces. The reported addresses matter in two cases:
@@ -55,9 +55,9 @@ const ConflictRefresh = time.Minute
 //   - A machine with several addresses may use any of them, such as a virtual IP. If no NAT is in
 //     between, the call counts as coming from the address under which the member is known.
 //   - Behind NAT, a machine that has the address of another member's host counts as that host.
-func (m *Said) SetAddress(s *cluster.Registry, source string, local []string) {
+func (m *MemberUpdate) SetAddress(s *cluster.Registry, source string, local []string) {
 	m.Origin.Address = source
-	c, err := m.Find(s)
+	c, err := m.FindCluster(s)
 	if err != nil {
 		return
 	}
@@ -67,7 +67,7 @@ func (m *Said) SetAddress(s *cluster.Registry, source string, local []string) {
 	}
 	parsed, _ := netip.ParseAddr(source)
 	isDirect := slices.Contains(local, source) || parsed.IsLoopback()
-	last := Of(c).Copy(m.Member).Origin
+	last := StateOf(c).Replica(m.Member).Origin
 	known := last.Address
 	isOtherMachine := last.Machine != "" && last.Machine != m.Origin.Machine
 	own := slices.IndexFunc(local, func(address string) bool { return s.HostAddr[address] == name })
@@ -85,17 +85,17 @@ func (m *Said) SetAddress(s *cluster.Registry, source string, local []string) {
 
 // sessionOrigin returns the origin to which the session of a call is bound. It returns false if the
 // session is neither the member's current one nor holds the lease.
-func (m *Said) sessionOrigin(c *cluster.Cluster) (Origin, bool) {
+func (m *MemberUpdate) sessionOrigin(c *cluster.Cluster) (Origin, bool) {
 	if m.holds(c) {
-		return Of(c).HolderOrigin, true
+		return StateOf(c).PrimaryOrigin, true
 	}
-	own := Of(c).Copy(m.Member)
+	own := StateOf(c).Replica(m.Member)
 	return own.Origin, own.Session == m.Session
 }
 
 // CheckOrigin refuses a call that may not come from the machine that runs the member. A refused
 // call must not renew the session.
-func (m *Said) CheckOrigin(s *cluster.Registry, c *cluster.Cluster, now entry.Time) *entry.Error {
+func (m *MemberUpdate) CheckOrigin(s *cluster.Registry, c *cluster.Cluster, now entry.Time) *entry.Error {
 	bound, isBound := m.sessionOrigin(c)
 	switch {
 	case !isBound && m.Release:
@@ -113,10 +113,10 @@ func (m *Said) CheckOrigin(s *cluster.Registry, c *cluster.Cluster, now entry.Ti
 }
 
 // checkNewSession refuses a session that would make the witnesses fence the wrong host.
-func (m *Said) checkNewSession(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
+func (m *MemberUpdate) checkNewSession(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
 	err := s.CheckNotOtherHost(c, m.Member, m.Origin.Address)
 	if err == nil {
-		err = s.CheckAddressUnchanged(c, m.Member, Of(c).Copy(m.Member).Origin.Address, m.Origin.Address)
+		err = s.CheckAddressUnchanged(c, m.Member, StateOf(c).Replica(m.Member).Origin.Address, m.Origin.Address)
 	}
 	if err != nil {
 		err.Code = entry.CodeForbidden // The caller may reach another witness from another address.
@@ -125,7 +125,7 @@ func (m *Said) checkNewSession(s *cluster.Registry, c *cluster.Cluster) *entry.E
 }
 
 // isSameMachine reports whether a call comes from the host and the machine of its session.
-func (m *Said) isSameMachine(s *cluster.Registry, c *cluster.Cluster, bound Origin) bool {
+func (m *MemberUpdate) isSameMachine(s *cluster.Registry, c *cluster.Cluster, bound Origin) bool {
 	name := c.Spec.Member(m.Member).Host
 	renumbered := bound.Configured && s.SourceOf(name, m.Origin.Address).IsConfigured()
 	sameHost := renumbered || s.SameHost(name, bound.Address, m.Origin.Address)
@@ -134,7 +134,7 @@ func (m *Said) isSameMachine(s *cluster.Registry, c *cluster.Cluster, bound Orig
 
 // needsRebinding reports whether a call comes from a configured address, while its session is
 // recorded with an address that was or is not configured.
-func (m *Said) needsRebinding(s *cluster.Registry, c *cluster.Cluster) bool {
+func (m *MemberUpdate) needsRebinding(s *cluster.Registry, c *cluster.Cluster) bool {
 	name := c.Spec.Member(m.Member).Host
 	bound, _ := m.sessionOrigin(c)
 	isUpToDate := bound.Configured && s.SourceOf(name, bound.Address).IsConfigured()
@@ -142,10 +142,10 @@ func (m *Said) needsRebinding(s *cluster.Registry, c *cluster.Cluster) bool {
 }
 
 // isSameBoot reports whether a call comes from the boot that began its session.
-func (m *Said) isSameBoot(bound Origin) bool { return bound.Boot == m.Origin.Boot }
+func (m *MemberUpdate) isSameBoot(bound Origin) bool { return bound.Boot == m.Origin.Boot }
 
 // refuseCopy uses [RuleEnded], on which every client stops its service and abandons the session.
-func (m *Said) refuseCopy(bound Origin) *entry.Error {
+func (m *MemberUpdate) refuseCopy(bound Origin) *entry.Error {
 	onlyAddressDiffers := bound.Machine == m.Origin.Machine && bound.Address != m.Origin.Address
 	err := entry.Refuse(api.RuleEnded, message.New("identity.copied-session",
 		"address", m.Origin.Address, "member", m.Member, "cluster", m.Lease, "previous", bound.Address,
@@ -157,9 +157,9 @@ func (m *Said) refuseCopy(bound Origin) *entry.Error {
 // checkReleaseAfterReboot judges a release from another boot of what seems to be the same machine.
 // A copy behind the same NAT gateway can look exactly like that. The release therefore counts only
 // when the original would have stopped by itself, and only if the original has not called since.
-func (m *Said) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) *entry.Error {
-	if m.holds(c) && Of(c).Reboot == RebootRefuted {
-		return m.refuseCopy(Of(c).HolderOrigin)
+func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) *entry.Error {
+	if m.holds(c) && StateOf(c).RebootClaim == RebootRefuted {
+		return m.refuseCopy(StateOf(c).PrimaryOrigin)
 	}
 	if m.holds(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
@@ -170,7 +170,7 @@ func (m *Said) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, 
 
 // hasHadTimeToStop reports whether the holder's lease, the failsafe promises and the time of its
 // guard have passed.
-func (m *Said) hasHadTimeToStop(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+func (m *MemberUpdate) hasHadTimeToStop(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	return c.PendingFence != nil && (now >= guardDeadline(s, c) || m.returnsAlone(s, c, now))
 }
 
@@ -181,7 +181,7 @@ func guardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
 
 // leaseGuardDeadline is guardDeadline for a holder that has received no failsafe promise.
 func leaseGuardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
-	return cluster.LeaseEnd(s, c).Add(time.Duration(min(max(Of(c).Within, 0), 3600)) * time.Second)
+	return cluster.LeaseEnd(s, c).Add(time.Duration(min(max(StateOf(c).SelfFencingTimeout, 0), 3600)) * time.Second)
 }
 
 // awaitsReleaseAfterReboot reports whether the power-off of a holder with a dead lease has to wait,
@@ -191,18 +191,18 @@ func awaitsReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry
 	if deadline == entry.Never { // No standby has reported on its promises.
 		deadline = leaseGuardDeadline(s, c)
 	}
-	return Of(c).Reboot == RebootClaimed && now < deadline.Add(cluster.SettleTime(c.Settings))
+	return StateOf(c).RebootClaim == RebootClaimed && now < deadline.Add(cluster.SettleTime(c.Settings))
 }
 
 // refutesReboot reports whether a call that has passed [Said.CheckOrigin] shows that the holder's
 // machine has not rebooted, although a release has claimed so.
-func (m *Said) refutesReboot(c *cluster.Cluster) bool {
-	return Of(c).Reboot == RebootClaimed && m.holds(c) && !m.Release
+func (m *MemberUpdate) refutesReboot(c *cluster.Cluster) bool {
+	return StateOf(c).RebootClaim == RebootClaimed && m.holds(c) && !m.Release
 }
 
 // IsSignOfLife reports whether a call shows that the member's host is running. The call of a copy
 // does not: it would block the failover of an original that is really off.
-func (m *Said) IsSignOfLife(s *cluster.Registry, c *cluster.Cluster) bool {
+func (m *MemberUpdate) IsSignOfLife(s *cluster.Registry, c *cluster.Cluster) bool {
 	if s.SourceOf(c.Spec.Member(m.Member).Host, m.Origin.Address) == host.SourceOwn {
 		return true
 	}
@@ -211,28 +211,28 @@ func (m *Said) IsSignOfLife(s *cluster.Registry, c *cluster.Cluster) bool {
 
 // isFromEndedSession reports whether a call comes from the machine and the boot of the member's last
 // session, which has ended.
-func (m *Said) isFromEndedSession(s *cluster.Registry, c *cluster.Cluster) bool {
-	own := Of(c).Copy(m.Member)
-	isLastSession := own.Session == 0 && own.Ended == m.Session
+func (m *MemberUpdate) isFromEndedSession(s *cluster.Registry, c *cluster.Cluster) bool {
+	own := StateOf(c).Replica(m.Member)
+	isLastSession := own.Session == 0 && own.EndedSession == m.Session
 	return isLastSession && m.isSameMachine(s, c, own.Origin) && m.isSameBoot(own.Origin)
 }
 
 // survivedPowerOff reports whether a call shows that a fenced primary's host was never off, because
 // it is still in the same boot. A power-on by Quorate cannot explain such a call.
-func (m *Said) survivedPowerOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+func (m *MemberUpdate) survivedPowerOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	name := c.Spec.Member(m.Member).Host
 	mayBeFromBefore := now.Sub(s.Host(name).FencedAt) <= cluster.InFlightTime
 	if mayBeFromBefore || m.Origin.Boot == "" {
 		return false
 	}
 	// A session that has reported since the power-off may belong to the next boot.
-	predatesPowerOff := Of(c).Copy(m.Member).At <= s.Host(name).FencedAt
+	predatesPowerOff := StateOf(c).Replica(m.Member).ReportedAt <= s.Host(name).FencedAt
 	return predatesPowerOff && s.ReliesOnPowerOff(name) && m.isFromEndedSession(s, c)
 }
 
 // ContradictsOff reports whether a call comes from a host that is recorded as off, or is about to
 // be, or that has survived its power-off. Such a call needs an entry even if its session has ended.
-func (m *Said) ContradictsOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+func (m *MemberUpdate) ContradictsOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	if m.survivedPowerOff(s, c, now) {
 		return true
 	}
@@ -240,7 +240,7 @@ func (m *Said) ContradictsOff(s *cluster.Registry, c *cluster.Cluster, now entry
 }
 
 // recordCallOfFencedHost records a call for which [Said.ContradictsOff] is true.
-func recordCallOfFencedHost(tx cluster.Tx, c *cluster.Cluster, m *Said) {
+func recordCallOfFencedHost(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
 	name := c.Spec.Member(m.Member).Host
 	sign := message.New("host.member-calls", "member", m.Member)
 	tx.RecordSignOfLife(name, sign)
@@ -250,28 +250,28 @@ func recordCallOfFencedHost(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 }
 
 // IsFromSessionOrigin reports whether a call has a current session and comes from its origin.
-func (m *Said) IsFromSessionOrigin(s *cluster.Registry, c *cluster.Cluster) bool {
+func (m *MemberUpdate) IsFromSessionOrigin(s *cluster.Registry, c *cluster.Cluster) bool {
 	bound, isBound := m.sessionOrigin(c)
 	return isBound && m.isSameMachine(s, c, bound) && m.isSameBoot(bound)
 }
 
-// RefusalIsNews reports whether a call that [Said.CheckOrigin] refuses needs an entry all the same.
-func (m *Said) RefusalIsNews(c *cluster.Cluster, refusal *entry.Error, now entry.Time) bool {
+// RefusalNeedsLogEntry reports whether a call that [Said.CheckOrigin] refuses needs an entry all the same.
+func (m *MemberUpdate) RefusalNeedsLogEntry(c *cluster.Cluster, refusal *entry.Error, now entry.Time) bool {
 	if refusal.Rule == api.RuleDeferred {
-		return m.holds(c) && Of(c).Reboot == ""
+		return m.holds(c) && StateOf(c).RebootClaim == ""
 	}
-	last := Of(c).Copy(m.Member).Conflict
-	return last.Text == message.None || now.Sub(last.At) >= ConflictRefresh
+	last := StateOf(c).Replica(m.Member).Conflict
+	return last.Text == message.None || now.Sub(last.At) >= ConflictRefreshInterval
 }
 
 // recordRefusal stores what a call that was refused for its origin has revealed.
-func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
-	if !m.RefusalIsNews(tx.State.Cluster(m.Lease), refusal, tx.State.Now) {
+func recordRefusal(tx cluster.Tx, m *MemberUpdate, refusal *entry.Error) {
+	if !m.RefusalNeedsLogEntry(tx.State.Cluster(m.Lease), refusal, tx.State.Now) {
 		return
 	}
 	c := tx.CopyCluster(m.Lease)
 	if r := edit(c); refusal.Rule == api.RuleDeferred {
-		r.Reboot = RebootClaimed
+		r.RebootClaim = RebootClaimed
 	} else {
 		recordConflict(tx, c, m.Member, refusal.Cause())
 	}
@@ -279,9 +279,9 @@ func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
 }
 
 // refuteReboot stores that the release from another boot came from a copy.
-func refuteReboot(tx cluster.Tx, m *Said) {
+func refuteReboot(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
-	edit(c).Reboot = RebootRefuted
+	edit(c).RebootClaim = RebootRefuted
 	recordConflict(tx, c, m.Member, message.New("identity.copy-released", "member", m.Member, "cluster", m.Lease))
 	tx.Put(c, true)
 }
@@ -289,7 +289,7 @@ func refuteReboot(tx cluster.Tx, m *Said) {
 // recordConflict changes a copied cluster with an edited record. It records an event unless the same
 // conflict continues.
 func recordConflict(tx cluster.Tx, c *cluster.Cluster, member string, text message.Message) {
-	own := Of(c).note(member)
+	own := StateOf(c).note(member)
 	continues := own.Conflict.Text == text && own.Conflict.IsCurrent(tx.State.Now)
 	own.Conflict = Conflict{At: tx.State.Now, Text: text}
 	if !continues {
@@ -303,11 +303,11 @@ func recordConflict(tx cluster.Tx, c *cluster.Cluster, member string, text messa
 
 // IsCurrent reports whether the refused caller may still be running.
 func (c Conflict) IsCurrent(now entry.Time) bool {
-	return c.Text != message.None && now.Sub(c.At) < 2*ConflictRefresh
+	return c.Text != message.None && now.Sub(c.At) < 2*ConflictRefreshInterval
 }
 
 // bindSession stores the origin of a session that has just begun, or that needs rebinding.
-func bindSession(tx cluster.Tx, m *Said) {
+func bindSession(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
 	own := edit(c).note(m.Member)
 	name := c.Spec.Member(m.Member).Host
@@ -322,7 +322,7 @@ func bindSession(tx cluster.Tx, m *Said) {
 	own.Origin = m.Origin
 	own.Origin.Configured = tx.State.SourceOf(name, m.Origin.Address).IsConfigured()
 	if m.holds(c) {
-		Of(c).HolderOrigin = own.Origin
+		StateOf(c).PrimaryOrigin = own.Origin
 		c.PrimaryAddress = own.Origin.Address
 	}
 	own.SharedCredential = m.SharedCredential
@@ -331,7 +331,7 @@ func bindSession(tx cluster.Tx, m *Said) {
 
 // Identity implements [cluster.IdentityTracker].
 func (Kind) Identity(c *cluster.Cluster, member string, now entry.Time) cluster.Identity {
-	known := Of(c).Copy(member)
+	known := StateOf(c).Replica(member)
 	identity := cluster.Identity{Address: known.Origin.Address, SharedCredential: known.SharedCredential}
 	if known.Conflict.IsCurrent(now) {
 		identity.Conflict = known.Conflict.Text

@@ -31,13 +31,13 @@ func rebooted(o lease.Origin) lease.Origin {
 	return o
 }
 
-func (w *world) acquireFrom(who string, o lease.Origin, r lease.MemberReport) lease.Said {
+func (w *world) acquireFrom(who string, o lease.Origin, r lease.MemberReport) lease.MemberUpdate {
 	m := w.said(who, r)
 	m.Acquire, m.Origin = true, o
 	return m
 }
 
-func (w *world) releaseFrom(who string, o lease.Origin) lease.Said {
+func (w *world) releaseFrom(who string, o lease.Origin) lease.MemberUpdate {
 	m := w.said(who, lease.MemberReport{})
 	m.Release, m.Leave, m.Origin = true, true, o
 	return m
@@ -101,7 +101,7 @@ func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 	w.expireHolder()
 	w.wantPowerOff(false)
 	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
-	w.wait(time.Duration(serving.Within) * time.Second)
+	w.wait(time.Duration(serving.SelfFencingTimeout) * time.Second)
 	w.wantPowerOff(false)
 	w.Must(release)
 	w.stands("job", "", "")
@@ -120,7 +120,7 @@ func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 	release := w.releaseFrom("job/a", rebooted(originAt(gateway)))
 	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
 	renewal := w.acquireFrom("job/a", originAt(gateway), serving)
-	if renewal.Needs(&w.State().Registry, w.State().Cluster("job"), w.Now()) != lease.Now {
+	if renewal.Urgency(&w.State().Registry, w.State().Cluster("job"), w.Now()) != lease.UrgencyImmediate {
 		t.Fatal("the renewal would not be written to the log")
 	}
 	w.Must(renewal)

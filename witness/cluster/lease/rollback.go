@@ -21,28 +21,28 @@ func PromoteTimeout(spec *cluster.ClusterSpec) time.Duration {
 // shouldRollBack reports whether the holder's promotion is overdue and the former primary is ready
 // and still has everything that it wrote. Without such a member, waiting is the only way forward.
 func shouldRollBack(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	r := Of(c)
-	former := r.Before
-	isOverdue := !r.Data.Promoted && now.Sub(c.PrimarySince) > PromoteTimeout(c.Spec)
-	if !isOverdue || former.Member == c.Primary || former.Final.Sum() == 0 {
+	r := StateOf(c)
+	former := r.Previous
+	isOverdue := !r.Latest.Promoted && now.Sub(c.PrimarySince) > PromoteTimeout(c.Spec)
+	if !isOverdue || former.Member == c.Primary || former.FinalPosition.Sum() == 0 {
 		return false
 	}
-	return unready(s, c, former.Member) == "" && r.Copy(former.Member).Report.Position.Covers(former.Final)
+	return unready(s, c, former.Member) == "" && r.Replica(former.Member).Report.Position.Covers(former.FinalPosition)
 }
 
 // acceptedNoWrite reports whether a release shows that the epoch was not used. Either the member
 // says so, or its final position has not moved since it acquired the lease.
-func (m *Said) acceptedNoWrite(c *cluster.Cluster) bool {
-	r, final := Of(c), m.Report.Position
-	isUnchanged := m.Report.Ready && final.Sum() > 0 && r.Base.Covers(final)
-	return !r.Data.Promoted && (m.Unused || isUnchanged)
+func (m *MemberUpdate) acceptedNoWrite(c *cluster.Cluster) bool {
+	r, final := StateOf(c), m.Report.Position
+	isUnchanged := m.Report.Ready && final.Sum() > 0 && r.PromotionPosition.Covers(final)
+	return !r.Latest.Promoted && (m.Unused || isUnchanged)
 }
 
 // recordFailure puts a release that was not planned into the history and the events.
-func recordFailure(tx cluster.Tx, m *Said) {
+func recordFailure(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
 	event := entry.Event{Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch}
-	if Of(c).Data.Promoted {
+	if StateOf(c).Latest.Promoted {
 		event.Kind = "primary-failed"
 		event.Message = message.New("lease.primary-failed",
 			"member", m.Member, "cluster", c.Name, "error", m.Report.Failure)

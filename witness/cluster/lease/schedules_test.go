@@ -47,7 +47,7 @@ type schedule struct {
 	servers []*server
 	down    map[string]string // by host: off, cut (from the witnesses), apart (from the other hosts)
 	renewed map[int64]entry.Time
-	late    []lease.Said            // entries on their way
+	late    []lease.MemberUpdate    // entries on their way
 	acked   map[string]api.Position // by lease
 
 	rollbacks int // Promotions that the witnesses cancelled because they were overdue.
@@ -160,7 +160,7 @@ func (s *schedule) step(hostile bool) {
 			delete(s.renewed, id)
 		}
 	}
-	s.late = slices.DeleteFunc(s.late, func(m lease.Said) bool { return s.IntN(6) == 0 && s.propose(m) })
+	s.late = slices.DeleteFunc(s.late, func(m lease.MemberUpdate) bool { return s.IntN(6) == 0 && s.propose(m) })
 	if plan := witness.Decide(s.View()); plan != nil {
 		s.Must(cluster.DecisionCmd{Decision: *plan})
 	}
@@ -187,7 +187,7 @@ func (s *schedule) step(hostile bool) {
 }
 
 // propose also begins the time of a new session, as the leader does.
-func (s *schedule) propose(m lease.Said) bool {
+func (s *schedule) propose(m lease.MemberUpdate) bool {
 	s.Do(m)
 	if l, ok := s.State().KV.Lease(m.Session); ok && !l.Dead && s.renewed[m.Session] == 0 {
 		s.renewed[m.Session] = s.Now()
@@ -213,7 +213,7 @@ func (s *schedule) write(m *server) {
 		}
 	}
 	if s.sync && !m.rows.Covers(s.acked[m.who[:3]]) {
-		s.T.Fatalf("%s writes with %s, and %s was acknowledged: %+v", m.who, m.rows, s.acked[m.who[:3]], lease.Of(s.State().Cluster(m.who[:3])))
+		s.T.Fatalf("%s writes with %s, and %s was acknowledged: %+v", m.who, m.rows, s.acked[m.who[:3]], lease.StateOf(s.State().Cluster(m.who[:3])))
 	}
 	m.rows[fmt.Sprint(m.epoch)]++
 	replicas := s.replicas(m)
@@ -227,7 +227,7 @@ func (s *schedule) write(m *server) {
 
 func (s *schedule) call(m *server, hostile bool) {
 	r := &m.report
-	r.Ready, r.Guard, r.Within, r.Primary, r.Position = true, api.GuardWatchdog, 4, m.writes, maps.Clone(m.rows)
+	r.Ready, r.SelfFencing, r.SelfFencingTimeout, r.Primary, r.Position = true, api.GuardWatchdog, 4, m.writes, maps.Clone(m.rows)
 	if synced := slices.ContainsFunc(s.replicas(m), func(o *server) bool { return o.rows.Covers(m.rows) }); s.sync && m.writes && synced != (r.Mode == api.ModeSync) {
 		r.Mode, r.Seq, m.alone = map[bool]api.Mode{true: api.ModeSync, false: api.ModeAlone}[synced], r.Seq+1, m.alone && !synced
 	}
@@ -243,7 +243,7 @@ func (s *schedule) call(m *server, hostile bool) {
 	if s.renewed[call.Session] != 0 {
 		s.renewed[call.Session], left = s.Now(), 10
 	}
-	if err := call.Refusal(c); err != nil && !call.Release {
+	if err := call.CheckSession(c); err != nil && !call.Release {
 		if m.writes, m.spent = false, m.epoch; m.epoch == 0 && err.Rule == api.RuleEnded {
 			call.Release, call.Leave, call.Report.Primary = true, true, false
 			s.propose(call)
@@ -251,22 +251,22 @@ func (s *schedule) call(m *server, hostile bool) {
 		}
 		return
 	}
-	if need := call.Needs(&s.State().Registry, c, s.Now()); need == lease.Later {
+	if need := call.Urgency(&s.State().Registry, c, s.Now()); need == lease.UrgencyBatched {
 		later := call
 		later.Acquire = false // as the API does, or the position of a standby would be ignored
-		s.Must(lease.Positions{Items: []lease.Said{later}})
-	} else if need == lease.Now && hostile && fate < 3 {
+		s.Must(lease.PositionBatch{Items: []lease.MemberUpdate{later}})
+	} else if need == lease.UrgencyImmediate && hostile && fate < 3 {
 		s.late = append(s.late, call)
 		return
-	} else if need == lease.Now {
+	} else if need == lease.UrgencyImmediate {
 		s.propose(call)
 	}
 	if !hostile || fate != 3 {
-		s.obey(m, &call, call.Answer(&s.State().Registry, s.State().Cluster(call.Lease), s.Now(), left))
+		s.obey(m, &call, call.Response(&s.State().Registry, s.State().Cluster(call.Lease), s.Now(), left))
 	}
 }
 
-func (s *schedule) obey(m *server, call *lease.Said, a api.LeaseResponse) {
+func (s *schedule) obey(m *server, call *lease.MemberUpdate, a api.LeaseResponse) {
 	r := &m.report
 	if r.Follows = 0; a.Holder == "" {
 		r.After = a.Epoch

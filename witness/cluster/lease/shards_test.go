@@ -93,7 +93,7 @@ func TestGroupedWhileTheyRun(t *testing.T) {
 
 func TestAGroupStaysTogether(t *testing.T) {
 	w := shards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
-	w.Must(w.release("one/a", lease.MemberReport{Why: "it has crashed"}))
+	w.Must(w.release("one/a", lease.MemberReport{Reason: "it has crashed"}))
 	w.asks("one/b", ready, "two is in the same colocation group and has its primary on a")
 	w.renews("two/a", serving, api.AdviceRelease)
 	w.Must(w.release("two/a", ready))

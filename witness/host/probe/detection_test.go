@@ -167,7 +167,7 @@ var declarations = map[string]func(*testing.T, *memlog.Node){
 			}},
 		}})
 		for i, member := range []string{"a", "b"} {
-			l.Must(t, lease.Said{Lease: "demo", Member: member, Session: int64(i + 1), Acquire: true, Report: lease.MemberReport{Ready: true}})
+			l.Must(t, lease.MemberUpdate{Lease: "demo", Member: member, Session: int64(i + 1), Acquire: true, Report: lease.MemberReport{Ready: true}})
 		}
 	},
 }
