@@ -239,7 +239,7 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 // running cluster rule out. An unchanged policy passes, so that it does not block other changes.
 func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Error {
 	rules, ok := c.kind.(interface {
-		RulesOut(s *Registry, c *Cluster, g host.Grade) error
+		CheckEvidenceSettings(s *Registry, c *Cluster, g host.Grade) error
 	})
 	if !ok || next == nil {
 		return nil
@@ -248,7 +248,7 @@ func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Erro
 		if slices.Contains(c.Spec.AcceptedEvidence, g) {
 			continue
 		}
-		if err := rules.RulesOut(s, c, g); err != nil {
+		if err := rules.CheckEvidenceSettings(s, c, g); err != nil {
 			return entry.Refusedf("config.evidence",
 				"cluster %s cannot use %s as evidence that a failed primary has stopped. "+
 					"Reason: %v. Alternatively, remove %[2]s from `accepted_evidence`", c.Name, g, err)

@@ -18,11 +18,11 @@ type bystanders interface {
 	StoreFor(prefix string, from netip.Addr) (store *kv.Store, early bool)
 }
 
-// StoreFor is Store, and says whether whoever watches a prefix is a [patroni.Bystander] in it.
+// StoreFor is Store, and says whether whoever watches a prefix is a [patroni.IsSwitchoverBystander] in it.
 func (e *Replica) StoreFor(prefix string, from netip.Addr) (*kv.Store, bool) {
 	s := e.State()
 	name, rest := s.ClusterOfKey(prefix)
-	return s.KV, name != "" && rest == "" && patroni.Bystander(&s.Registry, s.Cluster(name), from)
+	return s.KV, name != "" && rest == "" && patroni.IsSwitchoverBystander(&s.Registry, s.Cluster(name), from)
 }
 
 // next returns the state that the stream is to catch up with. No event is left out or changes its place by the wait.

@@ -125,7 +125,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 			c.agenda.By(name, now.Add(watchdogTick))
 			ago, renewed := c.LastRenewal(cl.PrimaryLease)
 			if renewed && patroni.ConfirmsWatchdog(cl, v.Now.Add(-ago)) && len(armed) < maxSignals {
-				armed = append(armed, patroni.WatchdogRef{Cluster: name, Index: patroni.Of(cl).Watchdog.Index})
+				armed = append(armed, patroni.WatchdogRef{Cluster: name, Index: patroni.StateOf(cl).Watchdog.Index})
 			}
 		}
 		since, ok := c.SinceRenewal(cl.PrimaryLease)

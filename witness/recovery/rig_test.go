@@ -148,7 +148,7 @@ func (r *rig) patroni(name string, c *cluster.Cluster) {
 	case r.deaf:
 	case c.Primary == "":
 		r.lead(name, map[string]string{"n": "s", "s": "n"}[c.LastPrimary])
-	case json.Unmarshal([]byte(patroni.Of(c).FailoverKey), &wish) == nil:
+	case json.Unmarshal([]byte(patroni.StateOf(c).FailoverKey), &wish) == nil:
 		key := []byte(at + "leader")
 		r.Must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Primary)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
 		r.lead(name, wish.Member, wish.Leader)

@@ -98,7 +98,7 @@ func inFailsafe(sc *Scenario, in input) {
 // inArmed records that the Raft leader has seen a renewal that confirms the watchdog: `armed pg`.
 func inArmed(sc *Scenario, in input) {
 	ref := patroni.WatchdogRef{Cluster: in.at(0)}
-	if watchdog := patroni.Of(sc.State().Cluster(in.at(0))).Watchdog; watchdog != nil {
+	if watchdog := patroni.StateOf(sc.State().Cluster(in.at(0))).Watchdog; watchdog != nil {
 		ref.Index = watchdog.Index
 	}
 	sc.apply(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{ref}})

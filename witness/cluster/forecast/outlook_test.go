@@ -40,7 +40,7 @@ func quorumCommit(l *memlog.Log, answering ...string) *memlog.Log {
 func armed(l *memlog.Log) *memlog.Log {
 	l.Must(memlog.Put("members/pg1", `{"role":"primary","state":"running","tags":{"quorate_watchdog":{"mode":"required"}}}`, 1))
 	l.Advance(time.Minute)
-	l.Must(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{{Cluster: "demo", Index: patroni.Of(l.Demo()).Watchdog.Index}}})
+	l.Must(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{{Cluster: "demo", Index: patroni.StateOf(l.Demo()).Watchdog.Index}}})
 	return l
 }
 

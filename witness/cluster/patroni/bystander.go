@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 )
 
-// Bystander says whether the client at an address is a member that should not hear of a switchover yet: it neither gives nor takes
+// IsSwitchoverBystander says whether the client at an address is a member that should not hear of a switchover yet: it neither gives nor takes
 // the leader key, and that is on its way from the one to the other.
 //
 // A Patroni that finds no leader while another member is asked for sleeps for 2 s (ha.py, process_unhealthy_cluster, 3.0 to 4.1), and
@@ -17,7 +17,7 @@ import (
 // Patroni 3.0.2 makes them a turn later, and a replica that comes before its slot waits 5 s: so before version 4 it may sleep.
 //
 // Nothing depends on the answer but time: a watch may always be late.
-func Bystander(s *cluster.Registry, c *cluster.Cluster, from netip.Addr) bool {
+func IsSwitchoverBystander(s *cluster.Registry, c *cluster.Cluster, from netip.Addr) bool {
 	if c.Spec.Kind != Name || len(c.Transitions) == 0 {
 		return false
 	}
@@ -26,7 +26,7 @@ func Bystander(s *cluster.Registry, c *cluster.Cluster, from netip.Addr) bool {
 		return false
 	}
 	key, report := s.KV.Get(c.Spec.Prefix()+"leader"), s.KV.Get(c.Spec.Prefix()+"members/"+run.To)
-	released := key == nil && c.Epoch == run.Epoch && Of(c).FailoverKey != ""
+	released := key == nil && c.Epoch == run.Epoch && StateOf(c).FailoverKey != ""
 	granted := key != nil && c.Epoch == run.Epoch+1 && c.Primary == run.To
 	if report == nil || !released && !(granted && report.ModRevision < key.CreateRevision) {
 		return false

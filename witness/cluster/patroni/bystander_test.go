@@ -26,11 +26,11 @@ func TestBystander(t *testing.T) {
 		sc.Run(step[0])
 		s, held := sc.State(), ""
 		for _, h := range s.Config.Hosts {
-			if patroni.Bystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(h.Addresses[0])) {
+			if patroni.IsSwitchoverBystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(h.Addresses[0])) {
 				held += h.Name
 			}
 		}
-		if stranger := patroni.Bystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr("192.0.2.1")); held != step[1] || stranger {
+		if stranger := patroni.IsSwitchoverBystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr("192.0.2.1")); held != step[1] || stranger {
 			t.Errorf("after %q the watch of %q waits, want %q; a stranger's: %v", step[0], held, step[1], stranger)
 		}
 	}
@@ -40,7 +40,7 @@ func TestNoBystanderBeforePatroni4(t *testing.T) {
 	for version, want := range map[string]bool{"3.0.2": false, "4.0.7": true} {
 		sc := scenario.Play(t, three+"\nrequest switchover pg to=pg2\ndecide\ngiveup /service/pg/leader pg1")
 		sc.Must(memlog.Write("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`, 2))
-		if s := sc.State(); patroni.Bystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(s.Config.Host("h3").Addresses[0])) != want {
+		if s := sc.State(); patroni.IsSwitchoverBystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(s.Config.Host("h3").Addresses[0])) != want {
 			t.Errorf("with %s: not %v", version, want)
 		}
 	}

@@ -41,9 +41,9 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 	return e
 }
 
-// RulesOut returns an error, with the fix, if the settings of a running cluster rule out a kind of
+// CheckEvidenceSettings returns an error, with the fix, if the settings of a running cluster rule out a kind of
 // evidence. It returns nil while the settings are not known.
-func (Kind) RulesOut(s *cluster.Registry, c *cluster.Cluster, g host.Grade) error {
+func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, g host.Grade) error {
 	switch g {
 	case host.GradeSync:
 		if s.KV.Get(c.Spec.Prefix()+"config") == nil {
@@ -53,7 +53,7 @@ func (Kind) RulesOut(s *cluster.Registry, c *cluster.Cluster, g host.Grade) erro
 			return fmt.Errorf("%w. Change that with `%s`", err, patronictl(c, "edit-config"))
 		}
 	case host.GradeSelf:
-		hasWatchdog := func(m cluster.Member) bool { return Of(c).Members[m.Name].WatchdogMargin != 0 }
+		hasWatchdog := func(m cluster.Member) bool { return StateOf(c).Members[m.Name].WatchdogMargin != 0 }
 		if len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
 			return errors.New("no member reports a watchdog with `mode: required`. Set one up as described in docs/concepts/site-failures.md")
 		}
@@ -73,7 +73,7 @@ func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Success
 	// before the evidence is ready, the primary may be alive and call afterwards, so another TTL
 	// has to pass.
 	readyAt := func(e cluster.EvidenceStatus) entry.Time {
-		if Of(c).Failsafe && e.ReadyAt > s.Now {
+		if StateOf(c).Failsafe && e.ReadyAt > s.Now {
 			return e.ReadyAt.Add(leaseTTL(s, c.PrimaryLease))
 		}
 		return max(e.ReadyAt, 1)
@@ -142,7 +142,7 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 // followMember adds to a member what the evidence needs from its new member key. The copied cluster
 // still has the member's previous state.
 func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []byte) {
-	old, next := Of(c).Members[m.Name], MemberState{}
+	old, next := StateOf(c).Members[m.Name], MemberState{}
 	if bytes.Contains(value, []byte(eligibility.WatchdogTag)) {
 		var doc struct {
 			Tags  eligibility.Tags `json:"tags"`
@@ -156,7 +156,7 @@ func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []
 	if before := c.MemberNamed(m.Name); before != nil && before.Lease == m.Lease {
 		next.LeaseSince = old.LeaseSince
 		next.APIAnswered = old.APIAnswered && before.APIURL == m.APIURL
-	} else if Of(c).Failsafe {
+	} else if StateOf(c).Failsafe {
 		next.LeaseSince = tx.State.Now
 	}
 	setMember(c, m.Name, next)

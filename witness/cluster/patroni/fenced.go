@@ -30,7 +30,7 @@ func (k Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string,
 	wasPrimary := c.Primary == member && c.ProtectsLeaderKey()
 	isCertain := how.Evidence.Proves() && hasOnlyTestedDevices(tx.State, c.PrimaryHost)
 	// With quorum commit, Patroni queries every member named in /sync, whatever its tags are.
-	if wasPrimary && isCertain && !Of(c).QuorumCommit {
+	if wasPrimary && isCertain && !StateOf(c).QuorumCommit {
 		// This must precede the deletion of the leader key, which wakes the standbys.
 		markFenced(tx, c, member)
 	}

@@ -41,7 +41,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		followSettings(tx, c, ev)
 		tx.Put(c, true)
 		clearStaleSync(tx, name)
-	case rest == "failsafe" && Of(tx.State.Cluster(name)).Watchdog != nil:
+	case rest == "failsafe" && StateOf(tx.State.Cluster(name)).Watchdog != nil:
 		// A primary that missed the answer to this write keeps using its old list.
 		c := tx.CopyCluster(name)
 		resetWatchdog(c)

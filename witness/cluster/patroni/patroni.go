@@ -71,7 +71,7 @@ func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 
 // Restore gives a primary that the state does not know the time to step down: see maySettle.
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
-	old := Of(c)
+	old := StateOf(c)
 	c.KindState = &State{Failsafe: old.Failsafe, QuorumCommit: old.QuorumCommit, StaleSyncRevision: old.StaleSyncRevision}
 	if c.ProtectsLeaderKey() {
 		c.SettleUntil = tx.State.Now.Add(selfDemotion(c.Settings))

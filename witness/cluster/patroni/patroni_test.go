@@ -33,7 +33,7 @@ func TestPatroniSettingsAsPatroniReadsThem(t *testing.T) {
 		sc := scenario.Play(t, "config pg=pg1@h1 fencing=none")
 		sc.Must(memlog.Write("/service/pg/config", text, 0))
 		c := sc.State().Cluster("pg")
-		if got := (settings{c.Settings, patroni.Of(c).Failsafe}); got != want {
+		if got := (settings{c.Settings, patroni.StateOf(c).Failsafe}); got != want {
 			t.Errorf("%s is read as %+v, want %+v", text, got, want)
 		}
 	}

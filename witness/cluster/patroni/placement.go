@@ -26,5 +26,5 @@ func WatchesFromOtherSite(s *cluster.Registry, c *cluster.Cluster, client netip.
 // isStable reports whether a cluster has a primary, and no failover or switchover is in progress.
 func isStable(c *cluster.Cluster) bool {
 	hasPrimary := c.Primary != "" && c.PendingFence == nil
-	return hasPrimary && Of(c).FailoverKey == "" && c.CurrentTransition() == nil
+	return hasPrimary && StateOf(c).FailoverKey == "" && c.CurrentTransition() == nil
 }

@@ -9,7 +9,7 @@ import (
 // NeedsAPICheck reports whether a witness should find out if the member's REST API responds.
 func NeedsAPICheck(c *cluster.Cluster, m cluster.Member) bool {
 	isStandby := m.Host != "" && m.Name != c.Primary
-	return Of(c).QuorumCommit && isStandby && !Of(c).Members[m.Name].APIAnswered
+	return StateOf(c).QuorumCommit && isStandby && !StateOf(c).Members[m.Name].APIAnswered
 }
 
 // RecordProbe implements [cluster.ProbeRecorder].
@@ -23,7 +23,7 @@ func (Kind) RecordProbe(tx cluster.Tx, c *cluster.Cluster, p cluster.MemberProbe
 	case cluster.ProbeDetached:
 		recordDetached(c, p)
 	case cluster.ProbeAnswered:
-		m := Of(c).Members[p.Member]
+		m := StateOf(c).Members[p.Member]
 		m.APIAnswered = c.MemberNamed(p.Member) != nil
 		setMember(c, p.Member, m)
 	}

@@ -43,8 +43,8 @@ type MemberState struct {
 	APIAnswered bool `json:"api_answered,omitempty"`
 }
 
-// Of returns the Patroni state of a cluster. It returns the zero value for any other kind.
-func Of(c *cluster.Cluster) State {
+// StateOf returns the Patroni state of a cluster. It returns the zero value for any other kind.
+func StateOf(c *cluster.Cluster) State {
 	if s, ok := c.KindState.(*State); ok {
 		return *s
 	}
@@ -53,7 +53,7 @@ func Of(c *cluster.Cluster) State {
 
 // edit gives a copied cluster its own State, which the caller may change.
 func edit(c *cluster.Cluster) *State {
-	s := new(Of(c))
+	s := new(StateOf(c))
 	c.KindState = s
 	return s
 }
@@ -61,11 +61,11 @@ func edit(c *cluster.Cluster) *State {
 // setMember changes the state of a member in a copied cluster. It keeps the State if nothing has
 // changed, because readers compare the pointer to skip routine updates.
 func setMember(c *cluster.Cluster, name string, m MemberState) {
-	if Of(c).Members[name] == m {
+	if StateOf(c).Members[name] == m {
 		return
 	}
 	members := map[string]MemberState{}
-	maps.Copy(members, Of(c).Members)
+	maps.Copy(members, StateOf(c).Members)
 	members[name] = m
 	if m == (MemberState{}) {
 		delete(members, name)

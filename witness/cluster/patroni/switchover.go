@@ -25,7 +25,7 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 		q.Decide(err.Rule, err.Msg).Refuse = true
 		return
 	}
-	idle := c.CurrentTransition() == nil && Of(c).FailoverKey == ""
+	idle := c.CurrentTransition() == nil && StateOf(c).FailoverKey == ""
 	if !q.Require(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other failover or switchover of "+c.Name+" is in progress",
 		"another failover or switchover of "+c.Name+" is in progress. Wait until it has finished, and follow it with `witnessctl cluster history "+c.Name+"`")}) ||
 		!q.Require(rulePaused(c)) || !q.Require(ruleHandover(q.State, c, q.Request.To)) {
@@ -106,13 +106,13 @@ func bestCandidate(s *cluster.Registry, c *cluster.Cluster) string {
 
 // RequestedSwitchover implements [cluster.ExternalSwitchovers].
 func (Kind) RequestedSwitchover(c *cluster.Cluster) (at time.Time, requested bool) {
-	if Of(c).FailoverKey == "" {
+	if StateOf(c).FailoverKey == "" {
 		return at, false
 	}
 	var key struct {
 		At time.Time `json:"scheduled_at"`
 	}
-	_ = json.Unmarshal([]byte(Of(c).FailoverKey), &key) // The oldest format is not JSON, and has no schedule.
+	_ = json.Unmarshal([]byte(StateOf(c).FailoverKey), &key) // The oldest format is not JSON, and has no schedule.
 	return key.At, true
 }
 

@@ -65,7 +65,7 @@ func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatu
 		e.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
 		e.Reason = "the quorum in Patroni's /sync key does not guarantee that a standby has every commit"
-	case key.ModRevision <= Of(c).StaleSyncRevision:
+	case key.ModRevision <= StateOf(c).StaleSyncRevision:
 		e.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change, " +
 			"so its list of synchronous standbys may be outdated"
 	case !canPromoteAny(s, c, keys.Sync.Standbys):
@@ -85,7 +85,7 @@ func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatu
 func unreachedStandbys(c *cluster.Cluster, standbys []string) []string {
 	var unreached []string
 	for _, m := range c.Members {
-		if isNamed(standbys, m.Name) && !Of(c).Members[m.Name].APIAnswered {
+		if isNamed(standbys, m.Name) && !StateOf(c).Members[m.Name].APIAnswered {
 			unreached = append(unreached, m.Name)
 		}
 	}
@@ -216,11 +216,11 @@ func hasRunningPrimary(c *cluster.Cluster) bool {
 // primary runs, because no standby could be promoted without it.
 func clearStaleSync(tx cluster.Tx, name string) {
 	c := tx.State.Cluster(name)
-	if Of(c).StaleSyncRevision == 0 {
+	if StateOf(c).StaleSyncRevision == 0 {
 		return
 	}
 	key := tx.State.KV.Get(c.Spec.Prefix() + "sync")
-	if key == nil || key.ModRevision > Of(c).StaleSyncRevision {
+	if key == nil || key.ModRevision > StateOf(c).StaleSyncRevision {
 		return
 	}
 	if !hasRunningPrimary(c) || !c.ProtectsLeaderKey() || !namesStandbys(tx.State, c) {

@@ -25,10 +25,10 @@ const resetTime = time.Second
 
 // TrackEvidence keeps the state of the primary's watchdog in step with what the primary publishes.
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
-	if s := Of(c); s.FailsafeAt != 0 && s.FailsafeEpoch != c.Epoch {
+	if s := StateOf(c); s.FailsafeAt != 0 && s.FailsafeEpoch != c.Epoch {
 		edit(c).FailsafeAt = 0
 	}
-	known, primary := Of(c).Watchdog, Of(c).Members[c.Primary]
+	known, primary := StateOf(c).Watchdog, StateOf(c).Members[c.Primary]
 	if !runsWithWatchdog(c, c.MemberNamed(c.Primary)) {
 		if known != nil {
 			edit(c).Watchdog = nil
@@ -44,10 +44,10 @@ func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 // runsWithWatchdog reports whether the member key of the primary shows a state in which Patroni
 // keeps its watchdog armed. Patroni disarms the watchdog while the cluster is paused.
 func runsWithWatchdog(c *cluster.Cluster, primary *cluster.Member) bool {
-	if primary == nil || Of(c).Members[primary.Name].WatchdogMargin == 0 {
+	if primary == nil || StateOf(c).Members[primary.Name].WatchdogMargin == 0 {
 		return false
 	}
-	paused := c.Settings.Pause || Of(c).Members[primary.Name].Paused
+	paused := c.Settings.Pause || StateOf(c).Members[primary.Name].Paused
 	running := claimsPrimary(primary) && primary.Healthy()
 	// A key with another lease was written by another Patroni process.
 	return running && !paused && primary.Lease == c.PrimaryLease
@@ -98,15 +98,15 @@ func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceS
 	switch {
 	case c.Settings.Pause:
 		e.Reason = "Patroni disarms its watchdog while the cluster is paused"
-	case Of(c).Watchdog == nil || !Of(c).Watchdog.Confirmed:
+	case StateOf(c).Watchdog == nil || !StateOf(c).Watchdog.Confirmed:
 		e.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed yet. "+
 			"The member's role or watchdog settings changed, and Patroni has not renewed its lease since then", c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
-	case Of(c).Failsafe && len(keys.Failsafe) < 2:
+	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
 		e.Reason = "the watchdog may not fire, because failsafe_mode is on and Patroni's /failsafe key lists no standby yet"
 	default:
 		ttl := leaseTTL(s, c.PrimaryLease)
-		timeout := watchdogTimeout(ttl, Of(c).Watchdog.Margin)
+		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)
 		e.Available = true
 		e.Reason = fmt.Sprintf("the watchdog of %s resets its host after %s without a lease renewal", c.Primary, timeout)
 		if c.PendingFence != nil {
@@ -130,7 +130,7 @@ func watchdogTimeout(ttl time.Duration, margin int64) time.Duration {
 // It counts from the last renewal or from the last known failsafe call, whichever is later.
 func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Duration) entry.Time {
 	at := cluster.LeaseEnd(s, c).Add(afterLease)
-	if Of(c).FailsafeAt != 0 {
+	if StateOf(c).FailsafeAt != 0 {
 		at = max(at, failsafeEnd(c, leaseTTL(s, c.PrimaryLease)))
 	}
 	return at.Add(min(time.Duration(c.Spec.SelfFencingMargin), entry.Forever))
@@ -138,7 +138,7 @@ func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Du
 
 // failsafeEnd returns when the last failsafe call that a standby may have accepted is one TTL old.
 func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
-	return Of(c).FailsafeAt.Add(cluster.ProbeRefreshInterval).Add(ttl)
+	return StateOf(c).FailsafeAt.Add(cluster.ProbeRefreshInterval).Add(ttl)
 }
 
 // checkTimedSuccessor refuses a successor before readyAt, and while failsafe_mode may have kept the
@@ -153,7 +153,7 @@ func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluste
 	if s.Now < readyAt {
 		return entry.Refuse(rule, message.New("promotion.too-early", "primary", former.Member))
 	}
-	if !Of(c).Failsafe {
+	if !StateOf(c).Failsafe {
 		return nil
 	}
 	m := c.MemberNamed(member)
@@ -161,10 +161,10 @@ func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluste
 		return entry.Refuse(rule, message.New("patroni.not-in-failsafe", "member", member, "primary", former.Member))
 	}
 	ttl := leaseTTL(s, m.Lease)
-	if ttl == 0 || s.Now < Of(c).Members[member].LeaseSince.Add(ttl) {
+	if ttl == 0 || s.Now < StateOf(c).Members[member].LeaseSince.Add(ttl) {
 		return entry.Refuse(rule, message.New("patroni.restarted", "member", member, "primary", former.Member))
 	}
-	if Of(c).FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {
+	if StateOf(c).FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {
 		return entry.Refuse(rule, message.New("patroni.recent-failsafe", "primary", former.Member))
 	}
 	return nil

@@ -42,23 +42,23 @@ func (ConfirmWatchdogs) CommandName() string { return "confirm-watchdogs" }
 
 // AwaitsWatchdog reports whether the watchdog of a live primary still has to be confirmed.
 func AwaitsWatchdog(c *cluster.Cluster) bool {
-	return Of(c).Watchdog != nil && !Of(c).Watchdog.Confirmed && !c.LacksLivePrimary()
+	return StateOf(c).Watchdog != nil && !StateOf(c).Watchdog.Confirmed && !c.LacksLivePrimary()
 }
 
 // ConfirmsWatchdog reports whether a renewal at the given cluster time confirms the watchdog.
 func ConfirmsWatchdog(c *cluster.Cluster, renewedAt entry.Time) bool {
 	loop := time.Duration(min(cmp.Or(max(c.Settings.RenewInterval, 0), 10), 3600)) * time.Second
-	return renewedAt >= Of(c).Watchdog.Since.Add(loop)
+	return renewedAt >= StateOf(c).Watchdog.Since.Add(loop)
 }
 
 func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {
 	for _, ref := range cmd.Items {
 		c := tx.State.Cluster(ref.Cluster)
-		if c == nil || !AwaitsWatchdog(c) || Of(c).Watchdog.Index != ref.Index {
+		if c == nil || !AwaitsWatchdog(c) || StateOf(c).Watchdog.Index != ref.Index {
 			continue
 		}
 		c = tx.CopyCluster(c.Name)
-		watchdog := *Of(c).Watchdog
+		watchdog := *StateOf(c).Watchdog
 		watchdog.Confirmed = true
 		edit(c).Watchdog = &watchdog
 		tx.Put(c, true)

@@ -134,7 +134,7 @@ func needsProbes(c *cluster.Cluster) bool {
 // mayRunInFailsafe reports whether a primary without a lease may be kept running by its standbys.
 func mayRunInFailsafe(c *cluster.Cluster) bool {
 	leaseLost := c.PendingFence != nil || c.FormerPrimaryAwaitingSuccessor() != nil
-	return patroni.Of(c).Failsafe && (leaseLost || c.OverdueRenewal != nil)
+	return patroni.StateOf(c).Failsafe && (leaseLost || c.OverdueRenewal != nil)
 }
 
 // awaitsDetach reports whether the next grant waits for this standby to stop replicating.

@@ -181,7 +181,7 @@ func (w *world) patroni() {
 		}
 	}
 	var wish struct{ Member string }
-	if c := w.s.Cluster("db"); patroni.Of(c).FailoverKey != "" && !w.deaf && json.Unmarshal([]byte(patroni.Of(c).FailoverKey), &wish) == nil {
+	if c := w.s.Cluster("db"); patroni.StateOf(c).FailoverKey != "" && !w.deaf && json.Unmarshal([]byte(patroni.StateOf(c).FailoverKey), &wish) == nil {
 		if w.leases[wish.Member] != 0 && !c.LacksLivePrimary() {
 			w.handOver(wish.Member)
 		}
