@@ -85,7 +85,7 @@ func (c *cast) keys(ctx context.Context) (*eligibility.Cluster, error) {
 	}
 	now := &eligibility.Cluster{}
 	for _, kv := range answer.Kvs {
-		now.Set(strings.TrimPrefix(string(kv.Key), prefix), kv.Value)
+		now.SetKey(strings.TrimPrefix(string(kv.Key), prefix), kv.Value)
 	}
 	return now, nil
 }
@@ -310,7 +310,7 @@ func (c *cast) withLeader(words []string) (with []*Member) {
 func (c *cast) mayFollow(t *testing.T, words ...string) string {
 	t.Helper()
 	now := must.Get(c.keys(t.Context()))(t)
-	now.Lost = true
+	now.LeaderDown = true
 	for _, m := range c.withLeader(words) {
 		now.Member(m.Name).State = "stopped"
 	}
@@ -320,7 +320,7 @@ func (c *cast) mayFollow(t *testing.T, words ...string) string {
 		if m == nil {
 			continue
 		}
-		if why := now.Unfit(m); why == "" && !now.Settings.Pause {
+		if why := now.IneligibleReason(m); why == "" && !now.Settings.Pause {
 			may = append(may, role)
 		} else {
 			t.Logf("%s: %s", role, why)

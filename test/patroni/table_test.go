@@ -62,7 +62,7 @@ func TestAnswersOfMembers(t *testing.T) {
 		var got []string
 		err := lab.Until(t.Context(), settleBound/4, "the answers of the table", func(ctx context.Context) error {
 			got = nil
-			for _, path := range eligibility.Paths {
+			for _, path := range eligibility.HealthCheckPaths {
 				if status, _, _ := c.cluster.Get(ctx, c.roles[name], "/"+path, nil); status == 200 { // nobody answers: not 200
 					got = append(got, path)
 				}

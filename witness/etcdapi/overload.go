@@ -36,7 +36,7 @@ func isReport(store *kv.Store, r *pb.PutRequest) bool {
 		return false
 	}
 	old := store.Get(key)
-	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || eligibility.SameAnswers(old.Value, r.Value))
+	return old != nil && old.Lease == r.Lease && (strings.HasSuffix(key, "/status") || eligibility.SameReplicaStatus(old.Value, r.Value))
 }
 
 func (q *reports) enter(ctx context.Context, patience time.Duration) error {

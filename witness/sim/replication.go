@@ -51,7 +51,7 @@ func (c *database) readKeys(st *witness.State) *eligibility.Cluster {
 	var keys eligibility.Cluster
 	for _, name := range []string{"sync", "failsafe"} {
 		if key := st.KV.Get(c.prefix + name); key != nil {
-			keys.Set(name, key.Value)
+			keys.SetKey(name, key.Value)
 		}
 	}
 	return &keys

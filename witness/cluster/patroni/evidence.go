@@ -122,9 +122,9 @@ func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *c
 func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 	var old, next eligibility.Cluster
 	if ev.Prev != nil {
-		old.Set("config", ev.Prev.Value)
+		old.SetKey("config", ev.Prev.Value)
 	}
-	next.Set("config", ev.KV.Value)
+	next.SetKey("config", ev.KV.Value)
 	edit(c).QuorumCommit = next.Settings.Quorum
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)

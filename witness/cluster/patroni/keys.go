@@ -77,7 +77,7 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 	if rest == "config" {
 		return !bytes.Equal(before, after)
 	}
-	return strings.HasPrefix(rest, "members/") && !eligibility.SameAnswers(before, after)
+	return strings.HasPrefix(rest, "members/") && !eligibility.SameReplicaStatus(before, after)
 }
 
 // setOptime keeps the position before, too: see written.

@@ -124,9 +124,9 @@ func makeFit(w *cluster.RemediationBuilder, r *race, spec *cluster.MemberSpec, m
 		tag, _, _ = strings.Cut(tag, " ")
 		w.AddStep("remove "+tag+" from the tags in the patroni.yml of "+spec.Name+", and reload Patroni:", spec.Host,
 			"systemctl reload patroni")
-	case r.p.Forked(p) != "":
+	case r.p.DivergenceReason(p) != "":
 		w.AddIneligible(spec, "has diverged from the primary")
-		w.AddStep(fmt.Sprintf("%s has writes that no other member has. Save them if you need them. %s reinitialize it from the primary:", spec.Name, textutil.Either(r.p.Lost, "When the cluster has a primary again,", "Then")),
+		w.AddStep(fmt.Sprintf("%s has writes that no other member has. Save them if you need them. %s reinitialize it from the primary:", spec.Name, textutil.Either(r.p.LeaderDown, "When the cluster has a primary again,", "Then")),
 			spec.Host,
 			patronictl(w.Cluster, "reinit", spec.Name))
 	default:

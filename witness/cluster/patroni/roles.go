@@ -18,33 +18,33 @@ type race struct {
 // raceOf reads the keys of a cluster anew. That costs, so callers keep the result for all members.
 func raceOf(s *cluster.Registry, c *cluster.Cluster) *race {
 	r := &race{s: s, c: c}
-	r.p.Set("config", nil) // Patroni's defaults, while there is no such key
+	r.p.SetKey("config", nil) // Patroni's defaults, while there is no such key
 	for _, key := range []string{"config", "sync", "history", "failsafe"} {
 		if kv := s.KV.Get(c.Spec.Prefix() + key); kv != nil {
-			r.p.Set(key, kv.Value)
+			r.p.SetKey(key, kv.Value)
 		}
 	}
 	for i := range c.Members {
 		m := &c.Members[i]
 		if kv := s.KV.Get(c.Spec.Prefix() + "members/" + m.Name); kv != nil {
-			r.p.Set("members/"+m.Name, kv.Value)
+			r.p.SetKey("members/"+m.Name, kv.Value)
 		}
 		if p := r.p.Member(m.Name); p != nil && s.Host(m.Host).Fenced {
 			p.State = "powered off" // it races no more, and nobody hears its vote
 		}
 	}
-	r.p.Leader, r.p.Lost, r.p.Optime = c.Primary, c.PendingFence != nil, c.RequiredPosition(s.Now)
+	r.p.Leader, r.p.LeaderDown, r.p.Optime = c.Primary, c.PendingFence != nil, c.RequiredPosition(s.Now)
 	if c.Primary == "" {
-		r.p.Leader, r.p.Lost = c.LastPrimary, true
+		r.p.Leader, r.p.LeaderDown = c.LastPrimary, true
 	}
 	return r
 }
 
 // unfit says why a member could not follow if the holder is lost, or "".
-func (r *race) unfit(m *cluster.Member) string { return r.judge(m, r.p.Unfit) }
+func (r *race) unfit(m *cluster.Member) string { return r.judge(m, r.p.IneligibleReason) }
 
 // unfitNow says why the holder could not hand over to a member in good order, or "".
-func (r *race) unfitNow(m *cluster.Member) string { return r.judge(m, r.p.UnfitNow) }
+func (r *race) unfitNow(m *cluster.Member) string { return r.judge(m, r.p.SwitchoverIneligibleReason) }
 
 // judge puts what only the witnesses know before a rule of Patroni.
 func (r *race) judge(m *cluster.Member, rule func(*eligibility.Member) string) string {
@@ -111,7 +111,7 @@ func (Kind) IneligibleReason(s *cluster.Registry, c *cluster.Cluster, m *cluster
 func (Kind) HealthCheckFilter(s *cluster.Registry, c *cluster.Cluster, check string) func(member string) bool {
 	r := raceOf(s, c)
 	r.p.Leader = s.CurrentPrimary(c)
-	r.p.Lost = r.p.Leader == ""
+	r.p.LeaderDown = r.p.Leader == ""
 	return func(member string) bool {
 		m := r.p.Member(member)
 		if spec := c.Spec.Member(member); spec != nil && s.Host(spec.Host).Fenced {
@@ -120,6 +120,6 @@ func (Kind) HealthCheckFilter(s *cluster.Registry, c *cluster.Cluster, check str
 		if m == nil { // the holder counts from its grant on, even before its member key is there
 			m = &eligibility.Member{Name: member}
 		}
-		return r.p.Answers(m, check)
+		return r.p.PassesHealthCheck(m, check)
 	}
 }

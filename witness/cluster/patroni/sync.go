@@ -25,10 +25,10 @@ import (
 // readKeys parses some of Patroni's keys.
 func readKeys(s *cluster.Registry, c *cluster.Cluster, keys ...string) *eligibility.Cluster {
 	var parsed eligibility.Cluster
-	parsed.Set("config", nil)
+	parsed.SetKey("config", nil)
 	for _, key := range keys {
 		if kv := s.KV.Get(c.Spec.Prefix() + key); kv != nil {
-			parsed.Set(key, kv.Value)
+			parsed.SetKey(key, kv.Value)
 		}
 	}
 	return &parsed
@@ -162,7 +162,7 @@ func (Kind) CheckKeyChange(c *cluster.Cluster, key string, value []byte) *entry.
 		return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-frozen", "cluster", c.Name, "member", former.Member))
 	}
 	var written eligibility.Cluster
-	written.Set("sync", value)
+	written.SetKey("sync", value)
 	for _, former := range c.FormerPrimaries {
 		if written.Sync.Leader == former.Member {
 			return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-former-primary", "member", former.Member, "cluster", c.Name))

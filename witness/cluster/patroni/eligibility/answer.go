@@ -1,15 +1,15 @@
 package eligibility
 
-// Paths are the health checks of Patroni's REST API, without their slash.
-var Paths = []string{
+// HealthCheckPaths are the health checks of Patroni's REST API, without their slash.
+var HealthCheckPaths = []string{
 	"primary", "read-write", "leader", "standby-leader", "replica", "read-only",
 	"synchronous", "asynchronous", "quorum", "read-only-sync", "read-only-quorum", "health",
 }
 
-// Answers says whether a member answers a health check with 200. The rules are those of
+// PassesHealthCheck says whether a member answers a health check with 200. The rules are those of
 // patroni/api.py, do_GET. Tags that keep it from leading do not matter there.
-func (c *Cluster) Answers(m *Member, path string) bool {
-	leads := m.Name == c.Leader && !c.Lost // it may say "replica" for a moment yet
+func (c *Cluster) PassesHealthCheck(m *Member, path string) bool {
+	leads := m.Name == c.Leader && !c.LeaderDown // it may say "replica" for a moment yet
 	replica := m.Role == "replica" && m.Running() && !truthy(m.Tags["noloadbalance"]) && !leads
 	quorum := c.Settings.Quorum && m.Version.since(4, 0, 0)
 	inSync := c.syncs(m) && c.Sync.has(m.Name, false) && !c.Settings.Standby

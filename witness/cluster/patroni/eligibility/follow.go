@@ -5,13 +5,13 @@ import (
 	"strings"
 )
 
-// Unfit says why a member may not follow when the leader is lost, or "". The rules are
+// IneligibleReason says why a member may not follow when the leader is lost, or "". The rules are
 // those of Patroni's leader race (patroni/ha.py, is_healthiest_node), which each member
 // judges for itself, and one of our own: a fork is nobody's successor. Patroni would
 // promote one, and all that was written since the fork would be gone.
 //
 // Patroni's pause is not among the reasons: it is one of the whole cluster.
-func (c *Cluster) Unfit(m *Member) string {
+func (c *Cluster) IneligibleReason(m *Member) string {
 	tag, no := m.Tags.NoFailover(m.Version)
 	switch {
 	case no:
@@ -21,7 +21,7 @@ func (c *Cluster) Unfit(m *Member) string {
 	case c.Settings.Failsafe && len(c.Failsafe) > 0 && !c.Failsafe[m.Name]:
 		return "it is not listed in Patroni's /failsafe key yet"
 	}
-	for _, why := range []string{c.Forked(m), c.async(m), c.late(m), c.outvoted(m), c.behindFork(m)} {
+	for _, why := range []string{c.DivergenceReason(m), c.async(m), c.late(m), c.outvoted(m), c.behindFork(m)} {
 		if why != "" {
 			return why
 		}
@@ -29,10 +29,10 @@ func (c *Cluster) Unfit(m *Member) string {
 	return ""
 }
 
-// UnfitNow says why the leader may not hand over to a member in good order, or "". That
+// SwitchoverIneligibleReason says why the leader may not hand over to a member in good order, or "". That
 // asks for more than a failover: nothing may be lost, so it must be receiving.
-func (c *Cluster) UnfitNow(m *Member) string {
-	if why := c.Unfit(m); why != "" {
+func (c *Cluster) SwitchoverIneligibleReason(m *Member) string {
+	if why := c.IneligibleReason(m); why != "" {
 		return why
 	}
 	switch {
@@ -47,10 +47,10 @@ func (c *Cluster) UnfitNow(m *Member) string {
 	return ""
 }
 
-// Forked says since when a member has a history of its own, or "". It is an old leader
+// DivergenceReason says since when a member has a history of its own, or "". It is an old leader
 // that came back with more than the next one had taken over, and that pg_rewind did not
 // put right: it says "running", and receives nothing.
-func (c *Cluster) Forked(m *Member) string {
+func (c *Cluster) DivergenceReason(m *Member) string {
 	now := c.timeline()
 	if m.Timeline == 0 || m.Timeline >= now || m.Name == c.Leader {
 		return ""
@@ -60,7 +60,7 @@ func (c *Cluster) Forked(m *Member) string {
 			return fmt.Sprintf("it has diverged, with %d bytes of WAL past the end of timeline %d", m.Position-f.End, m.Timeline)
 		}
 	}
-	if c.Lost {
+	if c.LeaderDown {
 		return "" // it may just not have followed yet, and Patroni says how much may be lost
 	}
 	return fmt.Sprintf("it is still on timeline %d, and %s is on timeline %d", m.Timeline, orName(c.Leader, "the cluster"), now)
@@ -135,7 +135,7 @@ func (c *Cluster) outvoted(m *Member) string {
 // leads, or with check_timeline nobody.
 func (c *Cluster) behindFork(m *Member) string {
 	has := m.Position
-	if !c.Lost {
+	if !c.LeaderDown {
 		has = max(has, c.Optime) // it will have received that
 	}
 	for i := range c.Members {
@@ -144,7 +144,7 @@ func (c *Cluster) behindFork(m *Member) string {
 		if o.Name == m.Name || no || !o.Running() || o.Position <= has || c.syncs(m) && !c.Sync.has(o.Name, true) {
 			continue
 		}
-		if why := c.Forked(o); strings.HasPrefix(why, "it has diverged") {
+		if why := c.DivergenceReason(o); strings.HasPrefix(why, "it has diverged") {
 			return fmt.Sprintf("Patroni would prefer %s, which has more WAL but is on a diverged timeline", o.Name)
 		}
 	}

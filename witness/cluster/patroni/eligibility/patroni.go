@@ -1,8 +1,8 @@
 // Package eligibility says of a PostgreSQL cluster under Patroni what Patroni itself would
 // say: who may follow when the leader is lost, and what each member answers to the health
 // checks of load balancers. It decides as the version does that each member runs, from
-// 3.0 to 4.1, and only by what Patroni writes into its store. Start with [Cluster.Unfit]
-// and [Cluster.Answers]; testdata has a table of cases for each.
+// 3.0 to 4.1, and only by what Patroni writes into its store. Start with [Cluster.IneligibleReason]
+// and [Cluster.PassesHealthCheck]; testdata has a table of cases for each.
 //
 // It knows nothing of witnesses, hosts or fencing. What Patroni asks its members over
 // HTTP in the moment of a race (is its watchdog usable, does it answer at all) is not in
@@ -17,16 +17,16 @@ import (
 )
 
 // Cluster is what Patroni wrote about one cluster. Its zero value is a cluster of which
-// nothing is known yet; [Cluster.Set] fills it.
+// nothing is known yet; [Cluster.SetKey] fills it.
 type Cluster struct {
-	Leader   string // value of the leader key; who held it last, if that is gone
-	Lost     bool   // the leader is lost: what it has written is all that there will be
-	Settings Settings
-	Sync     Sync
-	Optime   int64           // the leader's position in bytes of WAL, as it last wrote it
-	Forks    []Fork          // oldest first
-	Failsafe map[string]bool // members that are listed for failsafe_mode; nil if there is no list
-	Members  []Member
+	Leader     string // value of the leader key; who held it last, if that is gone
+	LeaderDown bool   // the leader is lost: what it has written is all that there will be
+	Settings   Settings
+	Sync       Sync
+	Optime     int64           // the leader's position in bytes of WAL, as it last wrote it
+	Forks      []Fork          // oldest first
+	Failsafe   map[string]bool // members that are listed for failsafe_mode; nil if there is no list
+	Members    []Member
 }
 
 // Settings are those of Patroni's dynamic configuration that decide who may follow.
@@ -90,10 +90,10 @@ func (c *Cluster) Member(name string) *Member {
 	return nil
 }
 
-// Set takes in one key. Its name is what follows "/<namespace>/<scope>/", such as
+// SetKey takes in one key. Its name is what follows "/<namespace>/<scope>/", such as
 // "config" or "members/pg1". Keys that decide nothing are ignored, and a value that
 // Patroni could not read counts as it does there.
-func (c *Cluster) Set(key string, value []byte) {
+func (c *Cluster) SetKey(key string, value []byte) {
 	switch {
 	case key == "leader":
 		c.Leader = string(value)
@@ -253,8 +253,8 @@ func (v Version) since(major, minor, patch int) bool {
 	return true
 }
 
-// SameAnswers says whether two values of a member's key agree in all by which it counts as a replica for load balancers.
-func SameAnswers(before, after []byte) bool {
+// SameReplicaStatus says whether two values of a member's key agree in all by which it counts as a replica for load balancers.
+func SameReplicaStatus(before, after []byte) bool {
 	m, n := member("", before), member("", after)
 	return m.Role == n.Role && m.Running() == n.Running() && reflect.DeepEqual(m.Tags, n.Tags)
 }

@@ -19,10 +19,10 @@ func TestFollowers(t *testing.T) {
 	for _, row := range table(t, "testdata/followers.txt", 10) {
 		for i, version := range versions {
 			c := lab(version, row[1], row[4+i], map[string]string{"pg1": "", "pg2": row[2], "pg3": row[3]})
-			c.Lost = true
+			c.LeaderDown = true
 			var may []string
 			for _, name := range []string{"pg2", "pg3"} {
-				if why := c.Unfit(c.Member(name)); why == "" && !c.Settings.Pause {
+				if why := c.IneligibleReason(c.Member(name)); why == "" && !c.Settings.Pause {
 					may = append(may, name)
 				} else {
 					t.Logf("%s, %s: %s: %s", row[0], version, name, why)
@@ -42,14 +42,14 @@ func TestFollowers(t *testing.T) {
 // Patroni 3.0.2 ignores a switchover to a standby that it has not made synchronous yet.
 func TestSwitchoverWaitsForSynchronousStandby(t *testing.T) {
 	var c Cluster
-	c.Set("config", []byte(`{"synchronous_mode":true}`))
-	c.Set("leader", []byte("pg1"))
-	c.Set("members/pg2", []byte(`{"role":"replica","state":"running","version":"3.0.2"}`))
-	if why := c.UnfitNow(c.Member("pg2")); why != "it is not a synchronous standby yet" {
+	c.SetKey("config", []byte(`{"synchronous_mode":true}`))
+	c.SetKey("leader", []byte("pg1"))
+	c.SetKey("members/pg2", []byte(`{"role":"replica","state":"running","version":"3.0.2"}`))
+	if why := c.SwitchoverIneligibleReason(c.Member("pg2")); why != "it is not a synchronous standby yet" {
 		t.Errorf("without a /sync key, the obstacle is %q", why)
 	}
-	c.Set("sync", []byte(`{"leader":"pg1","sync_standby":"pg2"}`))
-	if why := c.UnfitNow(c.Member("pg2")); why != "" {
+	c.SetKey("sync", []byte(`{"leader":"pg1","sync_standby":"pg2"}`))
+	if why := c.SwitchoverIneligibleReason(c.Member("pg2")); why != "" {
 		t.Errorf("with pg2 in /sync, the obstacle is %q", why)
 	}
 }
@@ -63,8 +63,8 @@ func TestAnswers(t *testing.T) {
 			members[name] = what
 			c := lab(version, row[1], row[3+i], members)
 			var yes []string
-			for _, path := range Paths {
-				if c.Answers(c.Member(name), path) {
+			for _, path := range HealthCheckPaths {
+				if c.PassesHealthCheck(c.Member(name), path) {
 					yes = append(yes, path)
 				}
 			}
@@ -122,10 +122,10 @@ func lab(version, words, syncs string, members map[string]string) *Cluster {
 		if err != nil {
 			panic(err)
 		}
-		c.Set(key, raw)
+		c.SetKey(key, raw)
 	}
 	set("config", settings)
-	c.Set("leader", []byte("pg1"))
+	c.SetKey("leader", []byte("pg1"))
 	set("status", map[string]any{"optime": optime})
 	set("history", []any{[]any{1, fork, "no recovery target specified"}})
 	if standbys, quorum, _ := strings.Cut(syncs, "/"); syncs != "-" {
