@@ -61,8 +61,8 @@ type RoleAnswer struct {
 // RunBody is one failover, switchover or interruption.
 type RunBody struct {
 	api.Meta
-	Cluster string       `json:"cluster"`
-	Run     report.Story `json:"run"`
+	Cluster string                  `json:"cluster"`
+	Run     report.TransitionDetail `json:"run"`
 }
 
 // ClusterView is a cluster as the API shows it.

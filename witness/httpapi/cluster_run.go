@@ -37,7 +37,7 @@ func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (admin
 	}
 	for _, run := range slices.Backward(runs) {
 		if run.ID == in.ID {
-			story, sees := report.NewStory(&s.Registry, in.Cluster, run), a.sees(ctx, s)
+			story, sees := report.NewTransitionDetail(&s.Registry, in.Cluster, run), a.sees(ctx, s)
 			story.Events = slices.DeleteFunc(story.Events, func(ev *api.Event) bool { return ev.Cluster != in.Cluster && !sees(ev.Cluster, ev.Host) })
 			return adminapi.RunBody{Cluster: in.Cluster, Run: story}, nil
 		}

@@ -71,12 +71,12 @@ func (a *app) history(c *cobra.Command) action {
 	}
 }
 
-func writeStory(w io.Writer, name string, run *report.Story) {
+func writeStory(w io.Writer, name string, run *report.TransitionDetail) {
 	seen := map[string]bool{}
 	for i := range run.Phases {
 		run.Phases[i].Text = withoutRepeatedError(run.Phases[i].Text, seen)
 	}
-	_ = report.Timeline(w, run.Run, name) // w is a buffer
+	_ = report.Write(w, run.Run, name) // w is a buffer
 	shown := map[string]api.Finding{}
 	for _, p := range run.Phases {
 		changed := slices.DeleteFunc(slices.Clone(p.Rules), func(f api.Finding) bool { return shown[f.Rule] == f })
@@ -170,8 +170,8 @@ func writeHistory(w io.Writer, h *api.History) {
 		if len(r.Phases) > 0 {
 			began = when(r.Phases[0].Time)
 		}
-		unseen = unseen || r.State == cluster.TransitionCompleted && report.Outage(r) == "-"
-		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, report.Outage(r), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
+		unseen = unseen || r.State == cluster.TransitionCompleted && report.FormatOutage(r) == "-"
+		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, report.FormatOutage(r), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
 	}
 	t.write(w)
 	if unseen {

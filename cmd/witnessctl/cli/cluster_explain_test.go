@@ -11,7 +11,7 @@ import (
 )
 
 func TestHistoryPrintsARepeatedErrorOnce(t *testing.T) {
-	story := &report.Story{Run: &api.Run{}}
+	story := &report.TransitionDetail{Run: &api.Run{}}
 	rules := []api.Finding{{Rule: "fence.device", Text: "db1 has a fence device"}}
 	for i := range 3 {
 		cause := fmt.Sprintf(" is unconfirmed: Error %d. Check the BMC.", i/2)

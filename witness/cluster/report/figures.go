@@ -22,8 +22,8 @@ func outageSentence(r *api.Run) string {
 		seconds(r.Within))
 }
 
-// Outage formats the outage for a table. It returns "-" if the outage was not observed.
-func Outage(r *api.Run) string {
+// FormatOutage formats the outage for a table. It returns "-" if the outage was not observed.
+func FormatOutage(r *api.Run) string {
 	if !r.OutageObserved() {
 		return "-"
 	}

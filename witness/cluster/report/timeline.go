@@ -13,11 +13,11 @@ import (
 // barWidth is the width of the bars in columns: all of it is the whole run.
 const barWidth = 24
 
-// Timeline writes the story of one failover or switchover: a heading and one
+// Write writes the story of one failover or switchover: a heading and one
 // line for each phase with its time since the first one, how long the step to
 // it took, and that step as a bar on a common scale. docs/reference/health.md says what
 // each phase means. The cluster is named in the heading, if given. It returns the error of w.
-func Timeline(w io.Writer, run *api.Run, cluster string) error {
+func Write(w io.Writer, run *api.Run, cluster string) error {
 	var b strings.Builder
 	heading(&b, run, cluster)
 	if len(run.Phases) == 0 {
