@@ -27,9 +27,9 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	next := *s
 	next.wire()
 	a := &applier{Tx: entry.Tx{State: &next.Log, Entry: e}, State: &next}
-	a.Rooms = a
+	a.Hooks = a
 	if c, ok := e.Cmd.(AttributedCommand); ok {
-		a.Entry.Cmd, a.Who = c.Cmd, &c.Attribution
+		a.Entry.Cmd, a.Attribution = c.Cmd, &c.Attribution
 	}
 	next.Index, next.Term = e.Index, e.Term
 	next.Now = max(s.Now, e.Stamp.Time)
@@ -79,13 +79,13 @@ type applier struct {
 }
 
 // Archived, WitnessRemoved, Resealed, WitnessMoved and CausedBy are what one room may cause in another: see [Rooms].
-func (tx *applier) Archived() uint64 { return tx.State.Archived() }
+func (tx *applier) ArchivedSeq() uint64 { return tx.State.Archived() }
 
 func (tx *applier) WitnessRemoved(name string) {
 	tx.pools().ForgetResults(func(w string) bool { return w == name })
 }
 
-func (tx *applier) Resealed() { tx.secrets().DropDataKeys() }
+func (tx *applier) SecretsResealed() { tx.secrets().DropDataKeys() }
 
 // WitnessMoved lets `ns` follow a witness, and returns in how many zones. That is a new
 // version of the configuration, so that a change that was planned before does not undo it.
@@ -152,17 +152,17 @@ func (tx *applier) refusal() {
 		return // somebody else was faster, and it is asked again
 	}
 	by, what := p.Requester()
-	tx.Event(entry.Event{
-		Kind: "refused", Level: entry.LevelWarn, Rule: tx.Err.Rule,
+	tx.Emit(entry.Event{
+		Kind: "refused", Severity: entry.SeverityWarn, Rule: tx.Err.Rule,
 		Message: message.New("log.command-refused",
 			"by", textutil.Short(by), "command", what.Truncate(textutil.MaxNamed), "cause", tx.Err.Cause()),
 	})
 }
 
-// CausedBy returns who can make an event happen as often as they like; "" for what always is recorded: power actions, proofs,
+// EventOwner returns who can make an event happen as often as they like; "" for what always is recorded: power actions, proofs,
 // what people do, configuration and access.
 // The result is a key in the state, so it must not be reworded.
-func (tx *applier) CausedBy(ev entry.Event) string {
+func (tx *applier) EventOwner(ev entry.Event) string {
 	if r := tx.State.Request(ev.Request); r != nil {
 		if strings.HasPrefix(ev.Kind, "requested-") || ev.Kind == "request-"+cluster.StatusRefused {
 			return tx.State.Program(r.Principal)
@@ -209,11 +209,11 @@ func (tx *applier) mix(digest uint64) uint64 {
 	put(0, digest)
 	put(1, tx.Entry.Index)
 	put(2, tx.State.KV.Digest())
-	put(3, tx.State.LastEvent())
+	put(3, tx.State.LastEventSeq())
 	put(4, uint64(tx.State.Now))
 	put(5, tx.State.DNSIndex)
 	_, _ = h.Write(buf[:])
-	_, _ = h.Write(tx.Extra)
+	_, _ = h.Write(tx.DigestExtra)
 	for i := range tx.Events {
 		_, _ = h.Write([]byte(tx.Events[i].Hash))
 	}

@@ -33,7 +33,7 @@ func (s *State) CheckQuota(principal string, cmd entry.Command, now entry.Time) 
 	if !limited {
 		return nil
 	}
-	wait := s.Log.Wait(entry.CommandQuota, owner, now)
+	wait := s.Log.RateLimitDelay(entry.CommandQuota, owner, now)
 	if wait == 0 {
 		return nil
 	}
@@ -45,18 +45,18 @@ func (s *State) CheckQuota(principal string, cmd entry.Command, now entry.Time) 
 // chargeQuota charges the current command to its principal. If the quota is used up, it sets Err
 // and returns false.
 func (tx *applier) chargeQuota() bool {
-	if tx.Who == nil {
+	if tx.Attribution == nil {
 		return true
 	}
-	owner, limited := tx.State.quotaOwner(tx.Who.Principal, tx.Entry.Cmd)
+	owner, limited := tx.State.quotaOwner(tx.Attribution.Principal, tx.Entry.Cmd)
 	if !limited {
 		return true
 	}
-	if tx.Err = tx.State.CheckQuota(tx.Who.Principal, tx.Entry.Cmd, tx.State.Now); tx.Err != nil {
+	if tx.Err = tx.State.CheckQuota(tx.Attribution.Principal, tx.Entry.Cmd, tx.State.Now); tx.Err != nil {
 		return false
 	}
-	tx.PruneBudgets()
-	tx.Pay(entry.CommandQuota, owner)
+	tx.PruneRateLimits()
+	tx.TakeToken(entry.CommandQuota, owner)
 	return true
 }
 

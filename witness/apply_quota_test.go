@@ -45,9 +45,9 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		for range 150 {
 			must.Equal(t, overQuota("ann", cmd) || overQuota("root", cmd), false, cmd)
 		}
-		events := l.State().LastEvent()
+		events := l.State().LastEventSeq()
 		must.Equal(t, overQuota("ann", cmd), true, cmd)
-		must.Equal(t, l.State().LastEvent(), events, cmd)
+		must.Equal(t, l.State().LastEventSeq(), events, cmd)
 		must.Equal(t, overQuota("root", cmd) || overQuota("bob", cmd) || overQuota("ann", switchover("pay")), false, cmd)
 		l.At(l.Now().Add(time.Minute))
 		must.Equal(t, overQuota("ann", cmd), false, cmd)

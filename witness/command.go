@@ -121,11 +121,11 @@ func (AttributedCommand) CommandName() string { return "attributed" }
 
 // Attribute adds the author in ctx to a command that an operator can give. It returns other commands unchanged.
 func Attribute(ctx context.Context, c entry.Command) entry.Command {
-	who := entry.AttributionOf(ctx)
+	who := entry.AttributionFromContext(ctx)
 	if _, ok := c.(entry.Attributable); !ok || who == nil || *who == (entry.Attribution{}) {
 		return c
 	}
-	return AttributedCommand{who.Clipped(), c}
+	return AttributedCommand{who.Truncated(), c}
 }
 
 type attributedJSON struct {

@@ -224,7 +224,7 @@ func (c Config) Redacted() Config {
 	return c.WithSettings(func(_ string, settings map[string]string) map[string]string {
 		masked := make(map[string]string, len(settings))
 		for k, v := range settings {
-			if entry.SecretSetting(k) {
+			if entry.IsSecretSetting(k) {
 				v = "********"
 			}
 			masked[k] = v

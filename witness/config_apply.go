@@ -76,7 +76,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		return
 	}
 	before := tx.State.Config
-	tx.PruneBudgets()
+	tx.PruneRateLimits()
 	tx.State.ConfigVersion, tx.State.DNSIndex = tx.Entry.Index, tx.Entry.Index
 	tx.State.declare(cfg)
 	for _, s := range subjects {
@@ -85,11 +85,11 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		}
 	}
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "configured",
 		Message: message.New("config.applied",
 			"version", tx.Entry.Index, "clusters", len(cfg.Clusters), "hosts", len(cfg.Hosts), "by", cmd.By,
-			"reason", tx.Because("")),
+			"reason", tx.ReasonSuffix("")),
 	})
 }
 
@@ -146,9 +146,9 @@ func (tx *applier) reseal(c secret.Reseal) {
 		return
 	}
 	tx.setConfig(&cfg)
-	tx.Rooms.Resealed()
+	tx.Hooks.SecretsResealed()
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "resealed",
 		Message: message.New("config.resealed",
 			"version", tx.Entry.Index, "secrets", len(c.Settings), "key", tx.State.KeyVersion()),

@@ -43,7 +43,7 @@ func logged(t testing.TB, s *State, limit int, cmds ...entry.Command) *State {
 }
 
 func withClusters(t testing.TB, n int) *State {
-	s := logged(t, New(), 100, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	s := logged(t, New(), 100, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return logged(t, s, partBytes, s.ConfigCommands(Configure{Config: manyClusters(n)}, "first")...)
 }
 
@@ -93,7 +93,7 @@ func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
 		}
 	}
 	s = logged(t, s, 200, hosts())
-	if s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: entry.Stamp{Time: entry.Time(2 * draftTime)}, Cmd: entry.Touch{}}); len(s.changes.Drafts) > 0 {
+	if s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: entry.Stamp{Time: entry.Time(2 * draftTime)}, Cmd: entry.Noop{}}); len(s.changes.Drafts) > 0 {
 		t.Error("a part that nobody finishes is kept")
 	}
 }

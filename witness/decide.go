@@ -112,11 +112,11 @@ func (v View) WitnessHealth() health.Health {
 // something is lost by it is no reason; see State.ConfigLosses.
 func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	cmd := Configure{Config: *cfg}
-	if need := RequiredFeatureLevel(cmd); s.Level > 0 && need > s.Level {
+	if need := RequiredFeatureLevel(cmd); s.FeatureLevel > 0 && need > s.FeatureLevel {
 		return entry.Refusedf("upgrade.level",
 			"this configuration needs features that are enabled only when all witnesses are upgraded. "+
 				"It requires feature level %d, but the witnesses use level %d. Upgrade all witnesses first",
-			need, s.Level)
+			need, s.FeatureLevel)
 	}
 	for _, l := range s.ConfigLosses(cfg) {
 		cmd.ConfirmedLosses = append(cmd.ConfirmedLosses, l.Name)

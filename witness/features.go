@@ -29,7 +29,7 @@ var AllKinds = cluster.Kinds{
 
 // subject is one room, as far as something happens to all of them. Each part may be missing.
 type subject struct {
-	commands  []entry.Row[*applier]
+	commands  []entry.Handler[*applier]
 	configure func(a *applier, before *Config) // follows a new configuration
 	restore   func(a *applier, c *Restore)     // follows a restore
 	duties    []Job
@@ -44,7 +44,7 @@ var subjects = []subject{
 	},
 	{
 		commands:  within((*applier).secrets, secret.Commands),
-		configure: func(a *applier, _ *Config) { a.Resealed() },
+		configure: func(a *applier, _ *Config) { a.SecretsResealed() },
 		restore: func(a *applier, c *Restore) {
 			if c.LostWitnesses == nil {
 				a.State.Keyring.Load(c.DataKeys)
@@ -95,14 +95,14 @@ var subjects = []subject{
 }
 
 // commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.
-var commands = func() map[string]entry.Row[*applier] {
-	rows := []entry.Row[*applier]{
-		entry.On((*applier).configure),
-		entry.On((*applier).configPart),
-		entry.On((*applier).reseal),
-		entry.On((*applier).observe),
-		entry.On((*applier).restore),
-		entry.On(func(*applier, AttributedCommand) {
+var commands = func() map[string]entry.Handler[*applier] {
+	rows := []entry.Handler[*applier]{
+		entry.NewHandler((*applier).configure),
+		entry.NewHandler((*applier).configPart),
+		entry.NewHandler((*applier).reseal),
+		entry.NewHandler((*applier).observe),
+		entry.NewHandler((*applier).restore),
+		entry.NewHandler(func(*applier, AttributedCommand) {
 			panic("witness: an attributed command contains another attributed command")
 		}), // Apply unwraps it
 	}
@@ -112,7 +112,7 @@ var commands = func() map[string]entry.Row[*applier] {
 	for _, k := range AllKinds {
 		rows = append(rows, within((*applier).clusters, k.Commands())...)
 	}
-	byName := map[string]entry.Row[*applier]{}
+	byName := map[string]entry.Handler[*applier]{}
 	for _, row := range rows {
 		if _, twice := byName[row.Name]; twice {
 			panic("witness: duplicate command name " + row.Name)
@@ -123,10 +123,10 @@ var commands = func() map[string]entry.Row[*applier] {
 }()
 
 // within lets the commands of a room be applied to the whole state.
-func within[T any](room func(*applier) T, rows []entry.Row[T]) (out []entry.Row[*applier]) {
+func within[T any](room func(*applier) T, rows []entry.Handler[T]) (out []entry.Handler[*applier]) {
 	for _, row := range rows {
 		apply := func(a *applier, c entry.Command) { row.Apply(room(a), c) }
-		out = append(out, entry.Row[*applier]{Name: row.Name, Decode: row.Decode, Apply: apply})
+		out = append(out, entry.Handler[*applier]{Name: row.Name, Decode: row.Decode, Apply: apply})
 	}
 	return out
 }

@@ -156,7 +156,7 @@ func TestDecodeCommandErrors(t *testing.T) {
 }
 
 func TestEncodeDecodeRoundTrip(t *testing.T) {
-	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7}, entry.Touch{}, entry.LevelCmd{Level: entry.Level}, cluster.Compact{Rev: 3}} // which no scenario has
+	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7}, entry.Noop{}, entry.FeatureLevelCmd{Level: entry.MaxFeatureLevel}, cluster.Compact{Rev: 3}} // which no scenario has
 	for _, e := range slices.Concat(scenarioLogs(t)...) {
 		cmds = append(cmds, e.Cmd)
 	}

@@ -102,7 +102,7 @@ type plots struct {
 
 // begun returns the state after an entry before the first, which has brought the newest feature level.
 func begun() *witness.State {
-	s, _, _ := witness.New().Apply(entry.Entry{Cmd: entry.Bootstrap{ClusterID: 1, Level: entry.Level}})
+	s, _, _ := witness.New().Apply(entry.Entry{Cmd: entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}})
 	return s
 }
 

@@ -134,9 +134,9 @@ func (h *hostile) filled(raw []byte, keep int) entry.Command {
 	v.Set(reflect.ValueOf(cmd))
 	h.fill("", v)
 	switch v.Interface().(type) {
-	case entry.LevelCmd, entry.Bootstrap, witness.Restore: // an unknown level stops a witness, and shall
+	case entry.FeatureLevelCmd, entry.Bootstrap, witness.Restore: // an unknown level stops a witness, and shall
 		level := v.FieldByName("Level")
-		level.SetInt(min(level.Int(), entry.Level))
+		level.SetInt(min(level.Int(), entry.MaxFeatureLevel))
 	}
 	return v.Interface().(entry.Command)
 }

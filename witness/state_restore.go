@@ -37,16 +37,16 @@ func (tx *applier) restore(c Restore) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a restore requires the state of a witness cluster and a new cluster ID")
 		return
 	}
-	entry.MustKnow(c.Level)
+	entry.MustSupportLevel(c.Level)
 	if tx.State.HighestRevisionOrEpoch() >= tx.Entry.Index {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"a restore requires a Raft index above every epoch and revision of the restored state")
 		return
 	}
 	old := tx.State.ClusterID
-	tx.State.ClusterID, tx.State.Level, tx.State.Incarnation = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Incarnation+1
-	tx.Event(entry.Event{
-		Kind: "restored", Level: entry.LevelAlert,
+	tx.State.ClusterID, tx.State.FeatureLevel, tx.State.Incarnation = c.ClusterID, max(tx.State.FeatureLevel, c.Level), tx.State.Incarnation+1
+	tx.Emit(entry.Event{
+		Kind: "restored", Severity: entry.SeverityAlert,
 		Message: message.New("log.restored",
 			"old_id", fmt.Sprintf("%016x", old), "id", fmt.Sprintf("%016x", c.ClusterID),
 			"incarnation", tx.State.Incarnation+1, "source", c.Source, "by", c.By, "epoch", tx.Entry.Index),

@@ -14,7 +14,7 @@ import (
 // reached, and a secondary name server takes its serial for a rise (RFC 1982).
 func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 	sc := scenario.New(t)
-	sc.Do(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	sc.Do(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	now := time.UnixMilli(sc.State().Wall)
 	sc.Run("config pg=pg1@h1,pg2@h2 fencing=none\nput /service/pg/initialize 7001")
 	failovers := func(n int) {
@@ -46,7 +46,7 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		}
 		sc.SetState(from)
 		sc.Freeze(now)
-		if res := sc.DoAt(index, witness.Restore{ClusterID: index, Level: entry.Level, Source: "a backup", Node: "n1", PublicKey: "key"}); res.Err != nil {
+		if res := sc.DoAt(index, witness.Restore{ClusterID: index, Level: entry.MaxFeatureLevel, Source: "a backup", Node: "n1", PublicKey: "key"}); res.Err != nil {
 			t.Fatal(name, res.Err)
 		}
 		first := top()
@@ -74,7 +74,7 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 		}
 	}
 	ahead, _ := older.RestoreIndex(now.AddDate(5, 0, 0), 0)
-	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Restore{ClusterID: 9, Level: entry.Level, Node: "n1", PublicKey: "key"}})
+	next, _, _ := older.Apply(entry.Entry{Index: ahead, Term: 9, Stamp: entry.Stamp{Wall: now.UnixMilli()}, Cmd: witness.Restore{ClusterID: 9, Level: entry.MaxFeatureLevel, Node: "n1", PublicKey: "key"}})
 	if _, err := next.RestoreIndex(now, 0); err == nil {
 		t.Error("a life begins below one that had a clock ahead of time")
 	}
@@ -83,7 +83,7 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 // Answers may change more often than once a second for a while, as when all clients register again.
 func TestSerialOutrunsTheClock(t *testing.T) {
 	sc := scenario.New(t)
-	sc.Do(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	sc.Do(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	now := time.UnixMilli(sc.State().Wall)
 	sc.Run("config pg=pg1@h1,pg2@h2 fencing=none")
 	for range 2 {

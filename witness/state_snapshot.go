@@ -71,7 +71,7 @@ type snapshot struct {
 	OpenClusters  []string                `json:"open_clusters,omitempty"`
 	AccessReports []access.ReportMark     `json:"access_reports,omitempty"`
 	Leaderless    time.Duration           `json:"leaderless,omitempty"`
-	RateLimits    []entry.Budget          `json:"budgets,omitempty"`
+	RateLimits    []entry.TokenBucket     `json:"budgets,omitempty"`
 	zone.Serials
 	UnreachableWitnesses []member.SilentWitness `json:"silent_witnesses,omitempty"`
 	Majority             entry.Time             `json:"majority,omitempty"`
@@ -90,7 +90,7 @@ const snapshotFormat = 2
 // Marshal returns the whole state as JSON: equal states give equal bytes.
 func (s *State) Marshal() ([]byte, error) {
 	snap := snapshot{
-		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.Level,
+		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.FeatureLevel,
 		Digest: s.digest, ConfigVersion: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
 		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.Silent, Majority: s.Majority, RiskyChange: s.Risky, Serials: s.Serials, KV: s.KV,
 		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
@@ -117,17 +117,17 @@ func Unmarshal(raw []byte) (*State, error) {
 			"Use the version of Quorate that wrote it",
 			snap.Format, snapshotFormat)
 	}
-	if snap.Level > entry.Level {
+	if snap.Level > entry.MaxFeatureLevel {
 		return nil, fmt.Errorf("cannot read the witness's saved state, because a newer version wrote it. "+
 			"It uses feature level %d, and this version supports only level %d. Start the newer version of Quorate",
-			snap.Level, entry.Level)
+			snap.Level, entry.MaxFeatureLevel)
 	}
 	if snap.Config == nil || snap.KV == nil {
 		return nil, fmt.Errorf("cannot read the witness's saved state, because it is incomplete. " +
 			"It must contain a configuration and a key-value store")
 	}
 	s := &State{digest: snap.Digest, changes: snap.configChanges, Log: entry.Log{
-		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, Level: snap.Level,
+		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, FeatureLevel: snap.Level,
 		ConfigVersion: snap.ConfigVersion, DNSIndex: snap.DNSIndex, DNSWall: snap.DNSWall, Leaderless: snap.Leaderless, Blackout: snap.Blackout,
 	}}
 	s.KV, s.Serials, s.Silent, s.Majority, s.Risky = snap.KV, snap.Serials, snap.UnreachableWitnesses, snap.Majority, snap.RiskyChange

@@ -85,7 +85,7 @@ func writeRow(b *strings.Builder, cells ...string) {
 
 // fullText returns the description with the facts that the code supplies.
 func (k *key) fullText() string {
-	if k.isSetting() && entry.SecretSetting(k.name) {
+	if k.isSetting() && entry.IsSecretSetting(k.name) {
 		return k.Text + " The value is masked in all output."
 	}
 	return k.Text

@@ -51,7 +51,7 @@ func (l *logSource) View() *dnsfailover.View {
 func TestUpdates(t *testing.T) {
 	source := &logSource{t: t, Node: memlog.New()}
 	for _, cmd := range []entry.Command{
-		entry.Bootstrap{ClusterID: 1, Level: entry.Level},
+		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
 		witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{
 			Name: Apex, NS: []zone.NameServer{{Name: "ns1." + Apex, Address: "127.0.0.1"}}, Records: "fixed A 192.0.2.1",
 		}}}},

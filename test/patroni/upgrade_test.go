@@ -53,7 +53,7 @@ func TestRollingUpgrade(t *testing.T) {
 	start := time.Now()
 
 	for _, n := range s.leaderLast(t) {
-		must.Equal(t, must.Get(n.Status(ctx))(t).Level, entry.Level, "before the upgrade of", n.Name)
+		must.Equal(t, must.Get(n.Status(ctx))(t).Level, entry.MaxFeatureLevel, "before the upgrade of", n.Name)
 		n.Program = next
 		s.restart(t, n)
 		s.waitSameDigest(t) // of both versions, and it has its vote
@@ -62,7 +62,7 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, n := range s.witnesses.Nodes {
 		lab.Wait(t, bound, "the feature level of the next release", func(ctx context.Context) error {
 			status, err := n.Status(ctx)
-			return cmp.Or(err, lab.Unless(status.Level == entry.Level+1, status))
+			return cmp.Or(err, lab.Unless(status.Level == entry.MaxFeatureLevel+1, status))
 		})
 	}
 	s.waitSameDigest(t)

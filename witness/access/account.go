@@ -84,7 +84,7 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	p := *old
 	p.Links = append(slices.Clone(old.Links), c.LinkedLogin)
 	tx.State.storePrincipal(p.Name, &p)
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "login-linked",
 		Message: message.New("access.login-linked",
 			"login", c.Login, "principal", p.Name, "subject", textutil.Short(c.Subject),
@@ -134,11 +134,11 @@ func (s *Directory) MayBeSameUser(a, b entry.Actor) (same bool, why message.Mess
 
 // identities returns the names of the people that an actor may be, and their accounts.
 func (s *Directory) identities(a entry.Actor) (names, accounts []string) {
-	principals := []string{a.Principal, a.For}
+	principals := []string{a.Principal, a.OnBehalfOf}
 	if p := s.Principal(a.Principal); p != nil {
 		principals = append(principals, p.Owner)
 	}
-	if p := s.PrincipalOfLogin(a.For); p != nil {
+	if p := s.PrincipalOfLogin(a.OnBehalfOf); p != nil {
 		principals = append(principals, p.Name)
 	}
 	all := a.Accounts

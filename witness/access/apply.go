@@ -53,11 +53,11 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 		return err
 	}
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{
-		Kind: "principal", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "principal", Severity: entry.SeverityWarn,
 		Message: message.New("access.principal-set",
 			"principal", p.Name, "old_roles", before, "roles", p.describe(), "by", c.By,
-			"reason", tx.Because(c.Reason)),
+			"reason", tx.ReasonSuffix(c.Reason)),
 	})
 	if first {
 		tx.firstPrincipal()
@@ -71,8 +71,8 @@ func (tx Tx) firstPrincipal() {
 	open := tx.State.Scopes.ActiveClusterNames()
 	tx.State.openClusters = open
 	if len(open) > 0 {
-		tx.Event(entry.Event{
-			Kind: "access-disabled", Level: entry.LevelWarn,
+		tx.Emit(entry.Event{
+			Kind: "access-disabled", Severity: entry.SeverityWarn,
 			Message: message.New("access.enabled", "open_clusters", message.First(open, 10)),
 		})
 	}
@@ -105,10 +105,10 @@ func (tx Tx) dropPrincipal(c DropPrincipal) *entry.Error {
 	if err := tx.putPrincipal(c.Name, nil); err != nil {
 		return err
 	}
-	tx.Event(entry.Event{
-		Kind: "principal-removed", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "principal-removed", Severity: entry.SeverityWarn,
 		Message: message.New("access.principal-removed",
-			"principal", c.Name, "by", c.By, "reason", tx.Because(c.Reason)),
+			"principal", c.Name, "by", c.By, "reason", tx.ReasonSuffix(c.Reason)),
 	})
 	return nil
 }
@@ -133,8 +133,8 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 	}
 	text := message.New("access.token-issued",
 		"principal", p.Name, "token", c.Token.ID, "by", c.Token.By, "roles", grantNames(c.Token.Roles),
-		"reason", tx.Because(c.Token.Text))
-	tx.Event(entry.Event{Kind: "token", Level: entry.LevelWarn, Message: text})
+		"reason", tx.ReasonSuffix(c.Token.Text))
+	tx.Emit(entry.Event{Kind: "token", Severity: entry.SeverityWarn, Message: text})
 	return nil
 }
 
@@ -148,10 +148,10 @@ func (tx Tx) dropToken(c DropToken) *entry.Error {
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
 	}
-	tx.Event(entry.Event{
-		Kind: "token-revoked", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "token-revoked", Severity: entry.SeverityWarn,
 		Message: message.New("access.token-revoked",
-			"token", c.ID, "principal", p.Name, "by", c.By, "reason", tx.Because(c.Reason)),
+			"token", c.ID, "principal", p.Name, "by", c.By, "reason", tx.ReasonSuffix(c.Reason)),
 	})
 	return nil
 }
@@ -176,10 +176,10 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 		p.Reviewed, p.Reviewer = tx.State.Wall, c.By
 		tx.State.principals = tx.State.principals.Set(name, &p)
 	}
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "access-review",
 		Message: message.New("access.reviewed",
-			"by", c.By, "principals", message.First(c.Principals, 10), "reason", tx.Because(c.Reason)),
+			"by", c.By, "principals", message.First(c.Principals, 10), "reason", tx.ReasonSuffix(c.Reason)),
 	})
 	return nil
 }
@@ -190,10 +190,10 @@ func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
 		return entry.Errorf(entry.CodeNotFound, "cluster %q has no exemption from access control, so nothing was changed", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
-	tx.Event(entry.Event{
-		Kind: "access-enforced", Level: entry.LevelWarn, Cluster: c.Cluster,
+	tx.Emit(entry.Event{
+		Kind: "access-enforced", Severity: entry.SeverityWarn, Cluster: c.Cluster,
 		Message: message.New("access.cluster-closed",
-			"cluster", c.Cluster, "by", c.By, "reason", tx.Because(c.Reason)),
+			"cluster", c.Cluster, "by", c.By, "reason", tx.ReasonSuffix(c.Reason)),
 	})
 	return nil
 }

@@ -137,8 +137,8 @@ func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 	for i := range tx.State.breakGlass {
 		tx.State.breakGlass[i].Accounts = tx.Accounts()
 	}
-	tx.Event(entry.Event{
-		Kind: "break-glass-codes", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "break-glass-codes", Severity: entry.SeverityWarn,
 		Message: message.New("access.break-glass-codes", "codes", len(c.Codes), "by", c.By),
 	})
 	return nil
@@ -166,8 +166,8 @@ func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
 	c.Token.Made, c.Token.Used = tx.State.Wall, 0
 	p.Tokens, p.Version = append(slices.Clone(p.Tokens), c.Token), tx.Entry.Index
 	tx.State.storePrincipal(p.Name, &p)
-	tx.Event(entry.Event{
-		Kind: "break-glass", Level: entry.LevelAlert,
+	tx.Emit(entry.Event{
+		Kind: "break-glass", Severity: entry.SeverityAlert,
 		Message: message.New("access.break-glass",
 			"by", c.By, "witness", c.Witness, "address", c.Address, "reason", c.Reason,
 			"codes_left", len(tx.State.breakGlass)),

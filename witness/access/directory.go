@@ -49,7 +49,7 @@ type Tx struct {
 }
 
 // Commands are those about access.
-var Commands = []entry.Row[Tx]{
+var Commands = []entry.Handler[Tx]{
 	answered(Tx.setPrincipal),
 	answered(Tx.dropPrincipal),
 	answered(Tx.addToken),
@@ -60,12 +60,12 @@ var Commands = []entry.Row[Tx]{
 	answered(Tx.closeCluster),
 	answered(Tx.signOut),
 	answered(Tx.linkLogin),
-	entry.On(Tx.accessReport),
+	entry.NewHandler(Tx.accessReport),
 }
 
 // answered makes the row of a function that returns its refusal.
-func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Row[Tx] {
-	return entry.On(func(a Tx, c C) { a.Err = apply(a, c) })
+func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Handler[Tx] {
+	return entry.NewHandler(func(a Tx, c C) { a.Err = apply(a, c) })
 }
 
 // Save returns what a snapshot keeps.

@@ -146,7 +146,7 @@ func TestBreakGlass(t *testing.T) {
 	l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
 	use := access.UseBreakGlass{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), Expires: 99, By: "anna"}}
 	l.Must(use)
-	if len(l.Last) != 1 || l.Last[0].Level != entry.LevelAlert {
+	if len(l.Last) != 1 || l.Last[0].Severity != entry.SeverityAlert {
 		t.Errorf("%+v", l.Last)
 	}
 	who := access.Who{Name: access.BreakGlassName, Kind: access.Person, Token: "s1"}

@@ -7,7 +7,7 @@ import (
 
 // Credential returns what [Directory.Recheck] needs to authorize the caller again later.
 func (who Who) Credential() entry.Credential {
-	c := entry.Credential{Token: who.Token, Open: who.Open}
+	c := entry.Credential{Token: who.Token, AccessControlDisabled: who.Open}
 	if who.Name == AnonymousName { // Its roles follow from the clusters that are open at the time.
 		return c
 	}
@@ -18,7 +18,7 @@ func (who Who) Credential() entry.Credential {
 }
 
 // TargetOf returns the target of a required permission.
-func TargetOf(need entry.Need) Target {
+func TargetOf(need entry.RequiredPermission) Target {
 	return Target{Cluster: need.Cluster, Host: need.Host, Requester: need.Requester}
 }
 
@@ -27,8 +27,8 @@ func TargetOf(need entry.Need) Target {
 // started by the witnesses, and always passes.
 //
 // Recheck runs inside Apply, so a change to the table of roles needs a new feature level.
-func (s *Directory) Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error {
-	if principal == "" && !c.Open {
+func (s *Directory) Recheck(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error {
+	if principal == "" && !c.AccessControlDisabled {
 		return nil
 	}
 	if s.tokenExpired(c.Token) {

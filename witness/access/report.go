@@ -53,7 +53,7 @@ func (tx Tx) logins(c *AccessReport) {
 		}
 	}
 	if len(names) > 0 {
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind:    "login",
 			Message: message.New("access.logins", "witness", c.Witness, "logins", message.First(names, 10)),
 		})
@@ -65,8 +65,8 @@ const RulePanic = "http.panic"
 
 func (tx Tx) turnedAway(at string, r *AccessRefusal) {
 	if r.Rule == RulePanic {
-		tx.Event(entry.Event{
-			Kind: "api-panic", Level: entry.LevelAlert, Rule: r.Rule,
+		tx.Emit(entry.Event{
+			Kind: "api-panic", Severity: entry.SeverityAlert, Rule: r.Rule,
 			Message: message.New("access.request-panicked",
 				"witness", at, "count", r.Count, "principal", r.Who, "detail", r.Text),
 		})
@@ -76,7 +76,7 @@ func (tx Tx) turnedAway(at string, r *AccessRefusal) {
 	for _, f := range r.Addresses {
 		from = append(from, message.New("access.source", "address", f.Address, "count", f.Count))
 	}
-	event := entry.Event{Level: entry.LevelWarn, Rule: r.Rule}
+	event := entry.Event{Severity: entry.SeverityWarn, Rule: r.Rule}
 	if r.Kind == RefusedAccess {
 		event.Kind = "access-refused"
 		event.Message = message.New("access.requests-refused",
@@ -88,5 +88,5 @@ func (tx Tx) turnedAway(at string, r *AccessRefusal) {
 			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.First(from, 10),
 			"detail", r.Text)
 	}
-	tx.Event(event)
+	tx.Emit(event)
 }

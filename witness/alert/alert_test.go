@@ -31,7 +31,7 @@ var monday = time.Date(2027, 3, 8, 0, 0, 0, 0, time.UTC)
 func newWorld(t *testing.T, receivers ...alert.Receiver) *world {
 	w := &world{t: t, s: witness.New(), step: time.Second}
 	w.Receivers = append([]alert.Receiver{{Name: "ops"}}, receivers...)
-	w.do(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	w.do(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return w
 }
 

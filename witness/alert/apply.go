@@ -56,10 +56,10 @@ type Drills interface {
 }
 
 // Commands are those of this room.
-var Commands = []entry.Row[Tx]{
-	entry.On(Tx.revise),
-	entry.On(Tx.delivered),
-	entry.On(Tx.acknowledge),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(Tx.revise),
+	entry.NewHandler(Tx.delivered),
+	entry.NewHandler(Tx.acknowledge),
 }
 
 // Moment is when something is done to a board.
@@ -76,13 +76,13 @@ func (tx Tx) revise(c Revise) {
 	}
 	if !a.Open() {
 		open := time.Duration(a.Ended-a.Since) * time.Millisecond
-		tx.say(a, c.Why, entry.LevelInfo, message.New("alert.closed",
+		tx.say(a, c.Why, entry.SeverityInfo, message.New("alert.closed",
 			"alert", a.ID, "root", a.Root, "change", c.Why, "open_seconds", open))
 		return
 	}
-	level := entry.LevelWarn
+	level := entry.SeverityWarn
 	if a.Severity == Info {
-		level = entry.LevelInfo
+		level = entry.SeverityInfo
 	}
 	lead := a.Lead()
 	tx.say(a, c.Why, level, message.New("alert.changed",
@@ -95,7 +95,7 @@ func (tx Tx) delivered(c Delivered) {
 	if tx.Err = err; err != nil {
 		return
 	}
-	tx.say(a, "delivered", entry.LevelInfo, message.New("alert.delivered",
+	tx.say(a, "delivered", entry.SeverityInfo, message.New("alert.delivered",
 		"alert", a.ID, "root", a.Root, "notice", c.Notice, "receiver", c.Receiver,
 		"witness", textutil.Short(c.Via)))
 	if execution, ok := a.drill(); ok && a.Open() {
@@ -111,9 +111,9 @@ func (tx Tx) acknowledge(c Acknowledge) {
 	case old.Heeded(): // the first has it
 	default:
 		a := *old
-		a.Version, a.Ack = tx.Entry.Index, &Ack{Who: c.Who.Clipped(), Wall: tx.State.Wall, Notice: a.Notice}
+		a.Version, a.Ack = tx.Entry.Index, &Ack{Who: c.Who.Truncated(), Wall: tx.State.Wall, Notice: a.Notice}
 		tx.Board.put(&a)
-		tx.say(&a, "acknowledged", entry.LevelInfo, message.New("alert.acknowledged",
+		tx.say(&a, "acknowledged", entry.SeverityInfo, message.New("alert.acknowledged",
 			"alert", a.ID, "root", a.Root, "by", a.Ack.Who.String(),
 			"after_seconds", time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond, "reason", a.Ack.Who.Reason))
 		if execution, ok := a.drill(); ok {
@@ -129,11 +129,11 @@ func (tx Tx) acknowledge(c Acknowledge) {
 
 // say records an event. It names a cluster only if the alert is about nothing else: readers of one see no other.
 func (tx Tx) say(a *Alert, what, level string, text message.Message) {
-	ev := entry.Event{Kind: "alert-" + what, Level: level, Message: text}
+	ev := entry.Event{Kind: "alert-" + what, Severity: level, Message: text}
 	if len(a.Scope()) == 1 {
 		ev.Cluster = a.Clusters[0]
 	}
-	tx.Event(ev)
+	tx.Emit(ev)
 }
 
 // Revise applies c, and returns the alert as it is then. It refuses what was concluded from another version.

@@ -16,7 +16,7 @@ func Event(in *entry.Event) *api.Event {
 		Index:     in.Index,
 		Time:      Time(in.Wall),
 		Kind:      in.Kind,
-		Level:     in.Level,
+		Level:     in.Severity,
 		Cluster:   in.Cluster,
 		Host:      in.Host,
 		Epoch:     in.Epoch,
@@ -25,7 +25,7 @@ func Event(in *entry.Event) *api.Event {
 		Execution: in.Execution,
 		Action:    in.Action,
 		By:        in.By,
-		Who:       optional(in.Who, Attribution),
+		Who:       optional(in.Attribution, Attribution),
 		Code:      in.Message.Code(),
 		Fields:    in.Message.Fields(),
 		Text:      in.Text(),
@@ -41,7 +41,7 @@ func Attribution(in entry.Attribution) api.Attribution {
 		Reason:    in.Reason,
 		Ticket:    in.Ticket,
 		RequestID: in.RequestID,
-		Trace:     in.Trace,
+		Trace:     in.TraceParent,
 		Accounts:  string(in.Accounts),
 	}
 }

@@ -25,11 +25,11 @@ type Tx struct {
 }
 
 // Commands are those about the trail.
-var Commands = []entry.Row[Tx]{
-	entry.On(Tx.signKey),
-	entry.On(Tx.auditCheckpoint),
-	entry.On(Tx.auditNote),
-	entry.On(Tx.forwarded),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(Tx.signKey),
+	entry.NewHandler(Tx.auditCheckpoint),
+	entry.NewHandler(Tx.auditNote),
+	entry.NewHandler(Tx.forwarded),
 }
 
 func (tx Tx) auditNote(c AuditNote) {
@@ -38,7 +38,7 @@ func (tx Tx) auditNote(c AuditNote) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness sent an invalid note for the audit log (unknown kind or invalid length)")
 		return
 	}
-	tx.Event(entry.Event{Kind: c.Kind, Level: level, Message: message.New("audit.note", "text", c.Text)})
+	tx.Emit(entry.Event{Kind: c.Kind, Severity: level, Message: message.New("audit.note", "text", c.Text)})
 }
 
 // Restore retires the keys of the witnesses that are lost; if that is nil, of all.
@@ -57,28 +57,28 @@ func (tx Tx) Restore(lost []string) {
 // Load takes the signers and collectors of a snapshot.
 func (s *Trail) Load(signers []*Signer, forwards []*Forward) error {
 	return cmp.Or(
-		entry.Fill(&s.signers, "signer", signers, func(g *Signer) string { return g.Node }),
-		entry.Fill(&s.forwards, "collector", forwards, func(f *Forward) string { return f.Collector }),
+		entry.LoadMap(&s.signers, "signer", signers, func(g *Signer) string { return g.Node }),
+		entry.LoadMap(&s.forwards, "collector", forwards, func(f *Forward) string { return f.Collector }),
 	)
 }
 
 // Behind tells once of each witness for whose archive half of what can be kept
 // is kept.
 func (tx Tx) Behind() {
-	if tx.State.LastEvent() < entry.KeepBehind/2 {
+	if tx.State.LastEventSeq() < entry.MaxUnarchivedEvents/2 {
 		return
 	}
 	for name, g := range tx.State.signers.All() {
-		if g.Told || g.InUse() == nil || tx.State.LastEvent()-g.seq() < entry.KeepBehind/2 {
+		if g.Told || g.InUse() == nil || tx.State.LastEventSeq()-g.seq() < entry.MaxUnarchivedEvents/2 {
 			continue
 		}
 		next := *g
 		next.Told = true
 		tx.State.signers = tx.State.signers.Set(name, &next)
-		tx.Event(entry.Event{
-			Kind: NoteGap, Level: entry.LevelAlert,
+		tx.Emit(entry.Event{
+			Kind: NoteGap, Severity: entry.SeverityAlert,
 			Message: message.New("audit.archive-behind",
-				"witness", name, "behind", tx.State.LastEvent()-g.seq(), "kept", entry.KeepBehind),
+				"witness", name, "behind", tx.State.LastEventSeq()-g.seq(), "kept", entry.MaxUnarchivedEvents),
 		})
 	}
 }

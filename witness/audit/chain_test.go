@@ -20,7 +20,7 @@ import (
 // configured returns a bootstrapped log with one cluster.
 func configured(t *testing.T) *scenario.Scenario {
 	sc := scenario.New(t)
-	sc.Must(entry.Bootstrap{ClusterID: 0xabc, Level: entry.Level})
+	sc.Must(entry.Bootstrap{ClusterID: 0xabc, Level: entry.MaxFeatureLevel})
 	sc.Run("config pg=pg1@h1,pg2@h2")
 	return sc
 }
@@ -33,35 +33,35 @@ func checkChain(t *testing.T, s *witness.State) {
 		first = seq
 		break
 	}
-	before, ok := s.Before(first)
+	before, ok := s.HashBefore(first)
 	if !ok {
 		t.Fatalf("the hash before event %d is not known", first)
 	}
 	for seq, ev := range s.Events(0) {
-		if got := entry.Link(before, ev.Record()); got != ev.Hash {
+		if got := entry.ChainHash(before, ev.HashInput()); got != ev.Hash {
 			t.Fatalf("event %d has hash %s, its content %s", seq, ev.Hash, got)
 		}
 		before = ev.Hash
 	}
-	if before != s.Head() {
-		t.Fatalf("the chain ends with %s, the state says %s", before, s.Head())
+	if before != s.HeadHash() {
+		t.Fatalf("the chain ends with %s, the state says %s", before, s.HeadHash())
 	}
 }
 
 func TestEventsAreChained(t *testing.T) {
 	sc := configured(t)
-	if before, _ := sc.State().Before(1); before != entry.ChainStart(0xabc) {
+	if before, _ := sc.State().HashBefore(1); before != entry.ChainStart(0xabc) {
 		t.Errorf("the chain starts at %s", before)
 	}
 	checkChain(t, sc.State())
-	last := sc.State().LastEvent()
-	sc.Do(entry.Touch{})
-	if sc.State().LastEvent() != last {
+	last := sc.State().LastEventSeq()
+	sc.Do(entry.Noop{})
+	if sc.State().LastEventSeq() != last {
 		t.Error("an entry without an event changes the chain")
 	}
 	back := memlog.Reloaded(t, sc.State())
-	if back.Head() != sc.State().Head() {
-		t.Errorf("restored with head %s", back.Head())
+	if back.HeadHash() != sc.State().HeadHash() {
+		t.Errorf("restored with head %s", back.HeadHash())
 	}
 	checkChain(t, back)
 }
@@ -77,20 +77,20 @@ func TestRefusalsAreEvents(t *testing.T) {
 		cluster.Approve{Request: 99, By: "anna", Reason: "x"},
 		cluster.Approve{Request: 99, By: "anna", Reason: "x", Deny: true},
 	} {
-		last := sc.State().LastEvent()
+		last := sc.State().LastEventSeq()
 		sc.Refused(cmd)
 		for _, ev := range sc.State().Events(last + 1) {
 			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text(), "refused: ") || len(ev.Text()) > 1000 {
 				t.Errorf("%+v", ev)
 			}
 		}
-		if sc.State().LastEvent() != last+1 {
-			t.Errorf("%s: %d events", witness.CommandName(cmd), sc.State().LastEvent()-last)
+		if sc.State().LastEventSeq() != last+1 {
+			t.Errorf("%s: %d events", witness.CommandName(cmd), sc.State().LastEventSeq()-last)
 		}
 	}
-	last := sc.State().LastEvent()
-	if res := sc.Do(witness.Configure{BaseVersion: 99, By: "anna"}); res.Err == nil || sc.State().LastEvent() != last {
-		t.Errorf("somebody else was faster: %+v, %d events; it is asked again", res.Err, sc.State().LastEvent()-last)
+	last := sc.State().LastEventSeq()
+	if res := sc.Do(witness.Configure{BaseVersion: 99, By: "anna"}); res.Err == nil || sc.State().LastEventSeq() != last {
+		t.Errorf("somebody else was faster: %+v, %d events; it is asked again", res.Err, sc.State().LastEventSeq()-last)
 	}
 	checkChain(t, sc.State())
 }
@@ -117,7 +117,7 @@ func (g signer) announce() audit.SignKey {
 }
 
 func (g signer) sign(s *witness.State) audit.Checkpoint {
-	c := audit.Checkpoint{Node: g.node, Key: audit.KeyID(g.public()), Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: s.LastEvent(), Head: s.Head(), Index: s.Index}
+	c := audit.Checkpoint{Node: g.node, Key: audit.KeyID(g.public()), Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: s.LastEventSeq(), Head: s.HeadHash(), Index: s.Index}
 	c.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(g.key, c.Text()))
 	return c
 }
@@ -133,10 +133,10 @@ func TestCheckpoints(t *testing.T) {
 	for _, bad := range []audit.Checkpoint{other.sign(sc.State()), changed, ofW2, elsewhere} {
 		sc.Refused(bad)
 	}
-	events := sc.State().LastEvent()
+	events := sc.State().LastEventSeq()
 	sc.Must(good)
 	sc.Refused(good)
-	if sc.State().LastEvent() != events {
+	if sc.State().LastEventSeq() != events {
 		t.Error("a checkpoint is an event, so there would be always one more to sign")
 	}
 	sc.Must(other.announce())
@@ -159,7 +159,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 	sc.Must(w2.announce())
 	kept := func() uint64 {
 		for seq := range sc.State().Events(0) {
-			return sc.State().LastEvent() - seq + 1
+			return sc.State().LastEventSeq() - seq + 1
 		}
 		return 0
 	}
@@ -199,7 +199,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 }
 
 func BenchmarkEvent(b *testing.B) {
-	s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: entry.Bootstrap{ClusterID: 1, Level: entry.Level}})
+	s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}})
 	note := audit.AuditNote{Kind: audit.NoteResumed, Text: "the archive of w1 is written again"}
 	for b.Loop() {
 		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: note})
@@ -216,7 +216,7 @@ func TestRefusalsAreTheSameEverywhere(t *testing.T) {
 		if l.Refused(witness.Configure{Config: witness.Config{Clusters: []cluster.ClusterSpec{bad}}, By: "anna"}); len(l.Last) != 1 {
 			t.Fatalf("%+v", l.Last)
 		}
-		seen[l.State().Head()] = true
+		seen[l.State().HeadHash()] = true
 	}
 	if len(seen) != 1 {
 		t.Errorf("one entry made %d different histories", len(seen))

@@ -76,7 +76,7 @@ const (
 	NoteRollback = "rolled-back"    // a witness was put back to an earlier state
 )
 
-var auditNotes = map[string]string{NoteMismatch: entry.LevelAlert, NoteGap: entry.LevelAlert, NoteDisk: entry.LevelAlert, NoteForward: entry.LevelAlert, NoteResumed: entry.LevelInfo, NoteRollback: entry.LevelAlert}
+var auditNotes = map[string]string{NoteMismatch: entry.SeverityAlert, NoteGap: entry.SeverityAlert, NoteDisk: entry.SeverityAlert, NoteForward: entry.SeverityAlert, NoteResumed: entry.SeverityInfo, NoteRollback: entry.SeverityAlert}
 
 const (
 	maxSigners    = 1000 // as many as removed witnesses are remembered
@@ -134,7 +134,7 @@ func (g *Signer) seq() uint64 {
 
 // Archived returns up to where every witness that signs has archived the events.
 func (s *Trail) Archived() uint64 {
-	least := s.LastEvent()
+	least := s.LastEventSeq()
 	for _, g := range s.signers.All() {
 		if g.InUse() != nil {
 			least = min(least, g.seq())
@@ -158,12 +158,12 @@ func (tx Tx) signKey(c SignKey) {
 		}
 		used.Until = tx.Entry.Index
 		tx.State.signers = tx.State.signers.Set(c.Node, &next)
-		tx.Event(entry.Event{
-			Kind: "sign-key", Level: entry.LevelWarn,
+		tx.Emit(entry.Event{
+			Kind: "sign-key", Severity: entry.SeverityWarn,
 			Message: message.New("audit.key-retired",
 				"witness", c.Node, "key", used.ID, "reason", textutil.Short(c.Reason)),
 		})
-		tx.Forget()
+		tx.TrimEvents()
 		return
 	}
 	public, err := ParsePublic(c.Public)
@@ -187,12 +187,12 @@ func (tx Tx) signKey(c SignKey) {
 	if used != nil {
 		used.Until = tx.Entry.Index
 	} else {
-		next.From = tx.State.LastEvent() // what was before, others have archived
+		next.From = tx.State.LastEventSeq() // what was before, others have archived
 	}
 	next.Keys = append(next.Keys, SignerKey{ID: KeyID(public), Public: c.Public, Since: tx.Entry.Index})
 	next.Keys = next.Keys[max(0, len(next.Keys)-maxSignerKeys):]
 	tx.State.signers = tx.State.signers.Set(c.Node, &next)
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "sign-key",
 		Message: message.New("audit.key-added",
 			"witness", c.Node, "key", KeyID(public), "public_key", c.Public),
@@ -214,7 +214,7 @@ func (tx Tx) auditCheckpoint(c Checkpoint) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the signature of the audit log was rejected, because it does not match key %s", used.ID)
 		return
 	}
-	if c.Seq > tx.State.LastEvent() {
+	if c.Seq > tx.State.LastEventSeq() {
 		tx.Err = entry.Errorf(entry.CodeConflict,
 			"the signature of audit event %d was rejected, because the event does not exist yet", c.Seq)
 		return
@@ -227,5 +227,5 @@ func (tx Tx) auditCheckpoint(c Checkpoint) {
 	next := *old
 	next.Last, next.Told = &c, false
 	tx.State.signers = tx.State.signers.Set(c.Node, &next)
-	tx.Forget()
+	tx.TrimEvents()
 }

@@ -86,7 +86,7 @@ func (s *Trail) Forwards() []*Forward { return textutil.Values(s.forwards.All())
 func (s *Trail) LateCollectors() (out []string) {
 	for _, f := range s.forwards.All() {
 		if f.Stage != ForwardFine {
-			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. Cause: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
+			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. Cause: %s", f.Collector, f.Seq, s.LastEventSeq(), f.Text))
 		}
 	}
 	return out
@@ -102,7 +102,7 @@ func (tx Tx) Configure(collectors []Collector) {
 	}
 	for i := range collectors {
 		if name := collectors[i].Name; tx.State.Forward(name) == nil {
-			tx.State.forwards = tx.State.forwards.Set(name, &Forward{Collector: name, Seq: tx.State.LastEvent()})
+			tx.State.forwards = tx.State.forwards.Set(name, &Forward{Collector: name, Seq: tx.State.LastEventSeq()})
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (tx Tx) forwarded(c Forwarded) {
 	case old == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured", textutil.Short(c.Collector))
 		return
-	case c.Seq < old.Seq || c.Seq > tx.State.LastEvent():
+	case c.Seq < old.Seq || c.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict, "a progress report for audit collector %s was rejected. "+
 			"Its event number must be between %d (already delivered) and the latest event", c.Collector, old.Seq)
 		return
@@ -126,10 +126,10 @@ func (tx Tx) forwarded(c Forwarded) {
 	if c.Stage == old.Stage {
 		return
 	}
-	ev := entry.Event{Kind: NoteForward, Level: entry.LevelAlert}
+	ev := entry.Event{Kind: NoteForward, Severity: entry.SeverityAlert}
 	switch c.Stage {
 	case ForwardFine:
-		ev.Level, ev.Message = entry.LevelInfo, message.New("audit.collector-recovered", "collector", c.Collector)
+		ev.Severity, ev.Message = entry.SeverityInfo, message.New("audit.collector-recovered", "collector", c.Collector)
 	case ForwardStalled:
 		ev.Message = message.New("audit.collector-stalled",
 			"collector", c.Collector, "seq", c.Seq, "error", c.Text)
@@ -139,5 +139,5 @@ func (tx Tx) forwarded(c Forwarded) {
 	case ForwardLost:
 		ev.Message = message.New("audit.collector-missed", "collector", c.Collector, "error", c.Text)
 	}
-	tx.Event(ev)
+	tx.Emit(ev)
 }

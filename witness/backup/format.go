@@ -85,7 +85,7 @@ func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) 
 		return nil, err
 	}
 	sum, s := sha256.Sum256(sealed), c.State
-	m.Format, m.ClusterID, m.Life, m.Level, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Incarnation, s.Level, s.Index, witness.HashSnapshot(state)
+	m.Format, m.ClusterID, m.Life, m.Level, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Incarnation, s.FeatureLevel, s.Index, witness.HashSnapshot(state)
 	m.Recipients, m.Size, m.SHA256 = recipients, len(sealed), hex.EncodeToString(sum[:])
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {

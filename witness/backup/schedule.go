@@ -137,7 +137,7 @@ func (s *Schedule) copies() ([]stored, error) {
 }
 
 func (s *Schedule) write(state *witness.State, files []stored, now time.Time) error {
-	m := mark{state.LastEvent(), state.KV.Revision(), state.ConfigVersion}
+	m := mark{state.LastEventSeq(), state.KV.Revision(), state.ConfigVersion}
 	if len(files) > 0 && m == s.saved {
 		return os.Chtimes(files[0].path, now, now)
 	}

@@ -32,7 +32,7 @@ type witnesses struct {
 // newWitnesses returns witnesses with the hosts h1 to h3. Every power action ends with the given outcome.
 func newWitnesses(t *testing.T, outcome cluster.Outcome) *witnesses {
 	w := &witnesses{Backend: memapi.Trio(8080)}
-	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	w.Patroni(t, cluster.FastFailoverOff)
 	w.handler = httpapi.New(httpapi.Options{Backend: w.Backend})
 	t.Cleanup(w.Beside(func() {

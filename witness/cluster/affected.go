@@ -46,24 +46,24 @@ func (s *Registry) AffectedClusterNames(name, host string) iter.Seq[string] {
 
 // RequiredPermissions returns the permissions that the author of a request must have. The first is the
 // permission for this kind of request. An override can add a permission, but never replaces one.
-func (s *Registry) RequiredPermissions(r *Request) []entry.Need {
+func (s *Registry) RequiredPermissions(r *Request) []entry.RequiredPermission {
 	needs := r.ownNeeds()
 	for _, name := range s.Policy.RuleClusters(r.Override) {
-		needs = append(needs, entry.Need{Permission: needs[0].Permission, Cluster: name})
+		needs = append(needs, entry.RequiredPermission{Permission: needs[0].Permission, Cluster: name})
 	}
 	return needs
 }
 
-func (r *Request) ownNeeds() []entry.Need {
+func (r *Request) ownNeeds() []entry.RequiredPermission {
 	switch r.Kind {
 	case RequestSwitchover:
-		needs := []entry.Need{{Permission: entry.PermissionSwitchover, Cluster: r.Cluster}}
+		needs := []entry.RequiredPermission{{Permission: entry.PermissionSwitchover, Cluster: r.Cluster}}
 		if r.Overrides(RuleBehind) { // Accepting data loss is as serious as confirming a power-off.
-			needs = append(needs, entry.Need{Permission: entry.PermissionConfirmOff, Cluster: r.Cluster})
+			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionConfirmOff, Cluster: r.Cluster})
 		}
 		return needs
 	case RequestConfirmOff:
-		return []entry.Need{{Permission: entry.PermissionConfirmOff, Host: r.Host}}
+		return []entry.RequiredPermission{{Permission: entry.PermissionConfirmOff, Host: r.Host}}
 	}
-	return []entry.Need{{Permission: entry.PermissionFence, Host: r.Host, Requester: r.Requester}}
+	return []entry.RequiredPermission{{Permission: entry.PermissionFence, Host: r.Host, Requester: r.Requester}}
 }

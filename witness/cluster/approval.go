@@ -102,8 +102,8 @@ func (tx Tx) awaitApproval(id uint64) {
 		wait = min(wait, max(r.Deadline.Sub(tx.State.Elapsed()), 0).Round(time.Second))
 	}
 	tx.editRequest(id, func(r *Request) { r.Status, r.ApprovalExpiresAt = StatusAwaitingApproval, tx.State.Now.Add(wait) })
-	tx.Event(entry.Event{
-		Kind: "approval-required", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
+	tx.Emit(entry.Event{
+		Kind: "approval-required", Severity: entry.SeverityWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
 		Rule: "approval.two-person",
 		Message: message.New("request.needs-approval",
 			"request", id, "by", r.By, "kind", r.Kind, "target", cmp.Or(r.Host, r.Cluster),
@@ -157,8 +157,8 @@ func (tx Tx) agree(id uint64, c Approve) {
 		})
 	})
 	r := tx.State.Request(id)
-	tx.Event(entry.Event{
-		Kind: "approved", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
+	tx.Emit(entry.Event{
+		Kind: "approved", Severity: entry.SeverityWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
 		Rule: "approval.two-person",
 		Message: message.New("request.approved",
 			"by", c.By, "request", id, "requester", r.By, "kind", r.Kind, "host", r.Host, "reason", c.Reason),

@@ -26,7 +26,7 @@ func (s *Registry) comparePeople(r *Request, c *Approve) (same bool, why message
 	if r.Principal == "" && c.Principal == "" {
 		return strings.EqualFold(strings.TrimSpace(r.By), strings.TrimSpace(c.By)), message.None
 	}
-	author := entry.Actor{Principal: cmp.Or(r.Principal, r.By), For: r.OnBehalfOf, Accounts: r.Accounts}
-	approver := entry.Actor{Principal: cmp.Or(c.Principal, c.By), For: c.OnBehalfOf, Accounts: c.Accounts}
+	author := entry.Actor{Principal: cmp.Or(r.Principal, r.By), OnBehalfOf: r.OnBehalfOf, Accounts: r.Accounts}
+	approver := entry.Actor{Principal: cmp.Or(c.Principal, c.By), OnBehalfOf: c.OnBehalfOf, Accounts: c.Accounts}
 	return s.AccessChecker.MayBeSameUser(author, approver)
 }

@@ -87,7 +87,7 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 	}
 	memlog.OneFault(t, cfg, "clusters[0].approval: ")
 	now := memlog.Empty(t)
-	now.Must(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	now.Must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	now.Refused(witness.Configure{Config: cfg})
 }
 

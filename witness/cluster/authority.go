@@ -108,8 +108,8 @@ func (s *Registry) late(a *Action) string {
 	}
 	// A device that was told has probably obeyed. While the order has time it gets its proof, or its author could not know.
 	r := s.Request(a.Request)
-	proving := r != nil && r.Started && s.Elapsed() <= r.Deadline && !s.BlackoutSince(a.Leaderless)
-	if absence, yes := s.Forsaken(a.Leaderless); yes && !proving {
+	proving := r != nil && r.Started && s.Elapsed() <= r.Deadline && !s.HadBlackoutSince(a.Leaderless)
+	if absence, yes := s.LeaderlessTooLong(a.Leaderless); yes && !proving {
 		return absence.String() + " after the request was made, so the request has expired. Repeat it if it is still needed"
 	}
 	if gap := s.Leaderless - a.Leaderless; a.Timeout > 0 && gap > 0 && s.Now.Sub(a.PlannedAt)+gap > a.Timeout {

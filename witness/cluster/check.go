@@ -85,12 +85,12 @@ func checkRequest(s *Registry, p *Decision) *entry.Error {
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", p.Request)
 	case p.AwaitApproval && !s.wantsApproval(r):
-		return entry.Unsafe("request %d does not need approval", p.Request)
+		return entry.Unsafef("request %d does not need approval", p.Request)
 	case len(p.Actions) > 0 && !replaces && s.wantsApproval(r):
-		return entry.Unsafe("request %d needs approval from a second user", p.Request)
+		return entry.Unsafef("request %d needs approval from a second user", p.Request)
 	case (len(p.Actions) > 0 && !replaces || p.JoinAction != "") && r.Requester != "" && r.PowerOffAction == "":
 		if ok, f := ruleVote(s, r); !ok {
-			return entry.Unsafe("%s", f.Text)
+			return entry.Unsafef("%s", f.Text)
 		}
 	}
 	return nil
@@ -107,14 +107,14 @@ func checkItem(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry
 				return err
 			}
 		} else if !asked(s, p, item) {
-			return entry.Unsafe("the power-on was not started, because it does not match the request")
+			return entry.Unsafef("the power-on was not started, because it does not match the request")
 		}
 		if item.RevokeLease {
-			return entry.Unsafe("the Raft leader's decision is invalid, because a power-on cannot revoke a lease")
+			return entry.Unsafef("the Raft leader's decision is invalid, because a power-on cannot revoke a lease")
 		}
 		// An on that overtakes the off would make the proof one about a machine that is running again.
 		if s.pendingFenceOf(item.Host) != nil {
-			return entry.Unsafe("cannot power %s on yet. A failover is waiting for confirmation that it is off", item.Host)
+			return entry.Unsafef("cannot power %s on yet. A failover is waiting for confirmation that it is off", item.Host)
 		}
 		return checkAction(s, item)
 	case ActionRelease:
@@ -126,7 +126,7 @@ func checkItem(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry
 			return nil
 		}
 		if c == nil || p.Request == 0 || !asked(s, p, item) || c.PendingFence != nil || c.Primary != item.Member || c.CurrentTransition() != nil {
-			return entry.Unsafe("the switchover was not started. It requires a request, a running primary, " +
+			return entry.Unsafef("the switchover was not started. It requires a request, a running primary, " +
 				"and no other failover or switchover in progress")
 		}
 		return nil
@@ -134,7 +134,7 @@ func checkItem(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry
 		return checkSelfFenced(s, c, p, item)
 	case RequestConfirmOff:
 		if p.Request == 0 || !asked(s, p, item) || s.HostSpec(item.Host) == nil {
-			return entry.Unsafe("no operator has confirmed that %s is off", item.Host)
+			return entry.Unsafef("no operator has confirmed that %s is off", item.Host)
 		}
 		return nil
 	}
@@ -176,12 +176,12 @@ func checkFence(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entr
 	}
 	if p.Request != 0 {
 		if item.RevokeLease || !asked(s, p, item) {
-			return entry.Unsafe("the power-off was not started, because it does not match request %d", p.Request)
+			return entry.Unsafef("the power-off was not started, because it does not match request %d", p.Request)
 		}
 		return checkAsked(s, p, item) // asked for by name, and judged by the rules that it may override
 	}
 	if c == nil {
-		return entry.Unsafe("%s is not powered off, because no request or failover requires that", item.Host)
+		return entry.Unsafef("%s is not powered off, because no request or failover requires that", item.Host)
 	}
 	if c.FormerPrimaryOn(item.Host) != nil {
 		return checkFormerFence(s, c, item)
@@ -197,7 +197,7 @@ func checkAsked(s *Registry, p *Decision, item *PlannedAction) *entry.Error {
 	}
 	for c := range s.AffectedClusters("", item.Host) {
 		if ok, f := CheckBlastRadius(s, c, item.Host); !ok && !s.Request(p.Request).Overrides(f.Rule) {
-			return entry.Unsafe("%s", f.Text)
+			return entry.Unsafef("%s", f.Text)
 		}
 	}
 	return nil

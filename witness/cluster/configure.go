@@ -208,9 +208,9 @@ func (tx Tx) endCluster(old *Cluster) {
 		tx.AddPhase(&c, "removed", message.New("phase.removed"))
 		tx.editRun(&c, func(run *Transition) { run.State = TransitionFailed })
 	}
-	r.Transitions, r.Index, r.Wall, r.By = c.Transitions, tx.Entry.Index, tx.State.Wall, message.New("log.requester", "by", tx.By(), "reason", tx.Because(""))
-	tx.Event(entry.Event{
-		Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch,
+	r.Transitions, r.Index, r.Wall, r.By = c.Transitions, tx.Entry.Index, tx.State.Wall, message.New("log.requester", "by", tx.Author(), "reason", tx.ReasonSuffix(""))
+	tx.Emit(entry.Event{
+		Kind: "cluster-removed", Severity: entry.SeverityWarn, Cluster: c.Name, Epoch: c.Epoch,
 		Message: message.New("cluster.removed", "cluster", c.Name, "by", r.By, "state", old.briefly()),
 	})
 	tx.State.retired = tx.State.retired.Set(old.Name, r)

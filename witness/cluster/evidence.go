@@ -203,15 +203,15 @@ func (j *Evaluator) ProposeRelease(e *EvidenceStatus) {
 // end an epoch without a power-off or the word of the primary or an operator (safety rule 2).
 func checkRelease(s *Registry, c *Cluster, item *PlannedAction) *entry.Error {
 	if c == nil || c.PendingFence == nil {
-		return entry.Unsafe("a failover without fencing cannot start, because the primary has not lost its lease")
+		return entry.Unsafef("a failover without fencing cannot start, because the primary has not lost its lease")
 	}
 	e, holds := s.EvidenceOf(c, item.Evidence)
 	switch {
 	case !holds:
-		return entry.Unsafe("the failover cannot continue without fencing. "+
+		return entry.Unsafef("the failover cannot continue without fencing. "+
 			"There is no evidence of type %q that the primary of %s has stopped", item.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafe("the failover has to wait another %s. "+
+		return entry.Unsafef("the failover has to wait another %s. "+
 			"Only then does the primary of %s count as stopped (evidence type %q)", e.ReadyAt.Sub(s.Now), c.Name, item.Evidence)
 	}
 	return nil
@@ -221,16 +221,16 @@ func checkRelease(s *Registry, c *Cluster, item *PlannedAction) *entry.Error {
 // unreachable and that synchronous replication will allow a failover at once.
 func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 	if c == nil || c.LacksLivePrimary() {
-		return entry.Unsafe("fast failover cannot start, because the primary has no valid lease")
+		return entry.Unsafef("fast failover cannot start, because the primary has no valid lease")
 	}
 	if !s.UsesFastFailover(c.Spec) {
-		return entry.Unsafe("fast failover cannot start, because it is disabled for %s", c.Name)
+		return entry.Unsafef("fast failover cannot start, because it is disabled for %s", c.Name)
 	}
 	if !suspected(s, c) {
-		return entry.Unsafe("fast failover requires two independent signals that %s is down", c.PrimaryHost)
+		return entry.Unsafef("fast failover requires two independent signals that %s is down", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.GradeSync); !holds {
-		return entry.Unsafe("fast failover without fencing is not possible, because %s has no synchronous standby", c.Name)
+		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby", c.Name)
 	}
 	return nil
 }

@@ -190,7 +190,7 @@ func (tx Tx) RecordFormerPrimaryStopped(c *Cluster, host string, reason message.
 	}
 	text := message.New("cluster.former-primary-stopped", "member", former.Member, "how", reason)
 	tx.AddPhase(c, "former-primary-stopped", text)
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "former-primary-stopped", Cluster: c.Name, Host: host, Epoch: c.Epoch,
 		Message: text,
 	})
@@ -247,8 +247,8 @@ func (tx Tx) recordWritable(c *Cluster, p MemberProbe) {
 		if !f.MayWrite(now) {
 			f.WritableSince = now
 			f.RetryAt = min(f.RetryAt, now)
-			tx.Event(entry.Event{
-				Kind: "former-primary-writable", Level: entry.LevelAlert, Cluster: c.Name, Host: f.Host,
+			tx.Emit(entry.Event{
+				Kind: "former-primary-writable", Severity: entry.SeverityAlert, Cluster: c.Name, Host: f.Host,
 				Epoch: c.Epoch,
 				Message: message.New("cluster.former-primary-writable",
 					"member", f.Member, "witness", p.Witness, "grace_seconds", ReturnGrace(c.Settings)),

@@ -184,10 +184,10 @@ func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
 // checkFormerFence refuses a power-off of a former primary that would exceed the blast radius.
 func checkFormerFence(s *Registry, c *Cluster, item *PlannedAction) *entry.Error {
 	if item.RevokeLease {
-		return entry.Unsafe("the former primary on %s has no lease to revoke", item.Host)
+		return entry.Unsafef("the former primary on %s has no lease to revoke", item.Host)
 	}
 	if ok, finding := CheckBlastRadius(s, c, item.Host); !ok && item.Replaces == "" {
-		return entry.Unsafe("%s", finding.Text)
+		return entry.Unsafef("%s", finding.Text)
 	}
 	return nil
 }

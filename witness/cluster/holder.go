@@ -81,8 +81,8 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 	tx.StartTransition(&c, Transition{Kind: TransitionFailover, From: c.Primary})
 	tx.suspected(&c)
 	tx.AddPhase(&c, "lease-lost", text)
-	tx.Event(entry.Event{
-		Kind: "lease-lost", Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
+	tx.Emit(entry.Event{
+		Kind: "lease-lost", Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Message: text,
 	})
 	tx.Put(&c, true)
@@ -109,7 +109,7 @@ func (tx Tx) provenOff(host string, how Release) {
 // A member key that the kind has already detached from the member stays.
 func (tx Tx) release(name string, how Release) {
 	c := tx.State.Cluster(name)
-	tx.Refill(name)
+	tx.ResetRateLimits(name)
 	prefix := c.Spec.Prefix()
 	leases := []int64{c.PrimaryLease}
 	// Not a lease that leads another cluster: its end would release that one without a proof.
@@ -156,7 +156,7 @@ func (tx Tx) endEpoch(c *Cluster, how Release) {
 	text := message.New("cluster.released",
 		"member", c.Primary, "epoch", c.Epoch, "cluster", c.Name, "how", how.Describe())
 	tx.AddPhase(c, "released", text)
-	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Message: text})
+	tx.Emit(entry.Event{Kind: "released", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Message: text})
 	c.LastPrimary, c.Primary, c.PrimaryHost, c.PrimaryLease = c.Primary, "", "", 0
 	c.PrimaryAddress = ""
 	c.PendingFence, c.OverdueRenewal, c.DryRunEntry = nil, nil, 0
@@ -206,7 +206,7 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	tx.AddPhase(c, "promoted", message.New("phase.promoted", "promotion", text))
 	tx.EndTransition(c, TransitionCompleted, member)
 	c.LastPrimary = "" // DNS has no use for the holder before any more
-	tx.Event(entry.Event{Kind: "promoted", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Message: text})
+	tx.Emit(entry.Event{Kind: "promoted", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Message: text})
 	tx.Put(c, true)
 }
 
@@ -221,8 +221,8 @@ func (tx Tx) reinstate(c *Cluster) {
 	c.PendingFence = nil
 	tx.AddPhase(c, "reinstated", text)
 	tx.EndTransition(c, TransitionCompleted, c.Primary)
-	tx.Event(entry.Event{
-		Kind: "reinstated", Level: entry.LevelWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
+	tx.Emit(entry.Event{
+		Kind: "reinstated", Severity: entry.SeverityWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Message: text,
 	})
 }
@@ -241,7 +241,7 @@ func (tx Tx) RecordHostRunning(host string, lease int64) {
 	h.Fenced = false
 	tx.SetHost(&h)
 	tx.State.DNSIndex = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "host-returned", Host: host, Message: message.New("host.returned", "host", host)})
+	tx.Emit(entry.Event{Kind: "host-returned", Host: host, Message: message.New("host.returned", "host", host)})
 }
 
 // youngerThanProof says whether a lease was granted after the host was proven

@@ -151,8 +151,8 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		}
 		if err != nil {
 			err.Code = entry.CodeGuarded
-			tx.Event(entry.Event{
-				Kind: "leader-key-refused", Level: entry.LevelWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule,
+			tx.Emit(entry.Event{
+				Kind: "leader-key-refused", Severity: entry.SeverityWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule,
 				Message: err.Cause(),
 			})
 			return err
@@ -258,7 +258,7 @@ func (tx Tx) ChargeDNSChange(name string, holder bool) *entry.Error {
 	if !tx.State.Config.HasDNSNames() {
 		return nil
 	}
-	if budget, ok := tx.Pay(textutil.Either(holder, entry.HolderMoves, entry.OtherMoves), "cluster "+name); !ok {
+	if budget, ok := tx.TakeToken(textutil.Either(holder, entry.LeaderChangeLimit, entry.MemberChangeLimit), "cluster "+name); !ok {
 		return &entry.Error{
 			Code: entry.CodeGuarded, Rule: "budget.answers",
 			Msg: fmt.Sprintf("the write was refused by a rate limit. There are too many %s. "+

@@ -39,7 +39,7 @@ type StateMachine interface {
 // Lifecycle configures, restores and removes a cluster. It is part of [StateMachine].
 type Lifecycle interface {
 	// Commands returns the Raft log commands that only this kind has.
-	Commands() []entry.Row[Tx]
+	Commands() []entry.Handler[Tx]
 	// Validate adds the errors in spec to v. The path is the position of spec in the configuration.
 	Validate(v *host.Validator, path string, spec *ClusterSpec)
 	// Adopt initializes a new cluster and stores it.

@@ -95,8 +95,8 @@ func (tx Tx) checkpoint(c LeaseCheckpoint) {
 		default:
 			tx.State.remaining = tx.State.remaining.Set(r.ID, r)
 		}
-		tx.Extra = binary.LittleEndian.AppendUint64(tx.Extra, uint64(r.ID))
-		tx.Extra = binary.LittleEndian.AppendUint64(tx.Extra, uint64(r.RemainingMS))
+		tx.DigestExtra = binary.LittleEndian.AppendUint64(tx.DigestExtra, uint64(r.ID))
+		tx.DigestExtra = binary.LittleEndian.AppendUint64(tx.DigestExtra, uint64(r.RemainingMS))
 	}
 }
 

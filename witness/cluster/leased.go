@@ -17,7 +17,7 @@ import (
 type LeaseBase struct{}
 
 // Commands are none: members speak through the key space.
-func (LeaseBase) Commands() []entry.Row[Tx] { return nil }
+func (LeaseBase) Commands() []entry.Handler[Tx] { return nil }
 
 // ProtectsLeaderKey is so unless fencing is none.
 func (LeaseBase) ProtectsLeaderKey(spec *ClusterSpec) bool { return spec.Fencing != FencingNone }
@@ -63,18 +63,18 @@ func (LeaseBase) CheckFence(s *Registry, c *Cluster, p *Decision, item *PlannedA
 	old := s.Action(item.Replaces)
 	again := old != nil && old.Outcome == OutcomePending && old.Kind == item.Kind && old.Host == item.Host // judged when it was planned
 	if ok, f := CheckBlastRadius(s, c, item.Host); !ok && !again {
-		return entry.Unsafe("%s", f.Text)
+		return entry.Unsafef("%s", f.Text)
 	}
 	switch {
 	// The lease is dead, or this is fast fencing, which the policy must allow and the state must bear out.
 	case c.PrimaryHost != item.Host:
-		return entry.Unsafe("%s does not run the primary of %s", item.Host, c.Name)
+		return entry.Unsafef("%s does not run the primary of %s", item.Host, c.Name)
 	case c.PendingFence != nil:
 		return nil
 	case !item.RevokeLease || !s.UsesFastFailover(c.Spec) || c.Settings.Pause:
-		return entry.Unsafe("primary %s is not fenced, because its lease is still valid", c.Primary)
+		return entry.Unsafef("primary %s is not fenced, because its lease is still valid", c.Primary)
 	case !suspected(s, c):
-		return entry.Unsafe("fast failover requires two independent signals that %s is down", item.Host)
+		return entry.Unsafef("fast failover requires two independent signals that %s is down", item.Host)
 	}
 	return nil
 }

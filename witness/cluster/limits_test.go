@@ -96,8 +96,8 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 		for _, ev := range sc.State().Events(0) {
 			all += ev.Text() + "\n"
 		}
-		if sc.State().LastEvent() > 350 || sc.State().Request(asked) == nil || strings.Count(all, "now record one of these events per minute") != 1 || !strings.Contains(all, "pg2 became the primary of pg") {
-			t.Errorf("%s: %d events, request %v, and last\n%s", name, sc.State().LastEvent(), sc.State().Request(asked), all[len(all)-600:])
+		if sc.State().LastEventSeq() > 350 || sc.State().Request(asked) == nil || strings.Count(all, "now record one of these events per minute") != 1 || !strings.Contains(all, "pg2 became the primary of pg") {
+			t.Errorf("%s: %d events, request %v, and last\n%s", name, sc.State().LastEventSeq(), sc.State().Request(asked), all[len(all)-600:])
 		}
 	}
 }

@@ -97,8 +97,8 @@ func (tx Tx) writesSeen(w WriteObservation) {
 		c.WritesStopped = append(c.WritesStopped, w)
 		tx.lastWrite(c, w.Epoch)
 		if len(before) == 1 && !c.AcceptsWrites() && c.Primary == w.Member {
-			tx.Event(entry.Event{
-				Kind: "no-writes", Level: entry.LevelWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
+			tx.Emit(entry.Event{
+				Kind: "no-writes", Severity: entry.SeverityWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 				Message: message.New("cluster.no-writes",
 					"member", w.Member, "first_witness", before[0].Witness, "witness", w.Witness),
 			})
@@ -226,7 +226,7 @@ func (tx Tx) writable(c *Cluster, w WriteObservation) {
 		length, _, measured := c.Transitions[i].Outage()
 		text := message.New("cluster.writable",
 			"member", w.Member, "cluster", c.Name, "measured", measured, "outage_seconds", length)
-		tx.Event(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.PrimaryHost, Epoch: w.Epoch, Message: text})
+		tx.Emit(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.PrimaryHost, Epoch: w.Epoch, Message: text})
 	}
 }
 

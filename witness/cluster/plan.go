@@ -61,8 +61,8 @@ func (tx Tx) note(p *Decision) {
 		}
 		c.DryRunEntry = tx.Entry.Index
 	}
-	tx.Event(entry.Event{
-		Kind: kind, Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
+	tx.Emit(entry.Event{
+		Kind: kind, Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Rule:    p.Rule,
 		Message: message.New("cluster.decision", "reason", p.Reason),
 	})
@@ -83,7 +83,7 @@ func (tx Tx) planItem(p *Decision, i int) {
 		tx.planned(c, "decided", p)
 		tx.Put(c, true)
 	case ActionSwitchover:
-		tx.Refill(p.Cluster)
+		tx.ResetRateLimits(p.Cluster)
 		tx.planSwitchover(p, item)
 	case ActionSelfFenced:
 		c := tx.State.Cluster(p.Cluster)
@@ -133,8 +133,8 @@ func (tx Tx) planFence(p *Decision, item *PlannedAction, id string) {
 		tx.editRun(c, func(r *Transition) { r.State = TransitionRunning })
 		tx.Put(c, true)
 	}
-	tx.Event(entry.Event{
-		Kind: "planned-" + item.Kind, Level: entry.LevelWarn, Cluster: p.Cluster, Host: item.Host,
+	tx.Emit(entry.Event{
+		Kind: "planned-" + item.Kind, Severity: entry.SeverityWarn, Cluster: p.Cluster, Host: item.Host,
 		Epoch: p.Epoch, Rule: p.Rule, Request: p.Request, Action: id,
 		Message: message.New("cluster.decision", "reason", p.Reason),
 	})
@@ -153,7 +153,7 @@ func (tx Tx) planSwitchover(p *Decision, item *PlannedAction) {
 		r.To, r.By, r.Reason, r.Ticket, r.Request = item.To, req.By, req.Reason, req.Ticket, p.Request
 	})
 	tx.planned(c, "decided", p)
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "planned-switchover", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch, Rule: p.Rule,
 		Message: message.New("cluster.decision", "reason", p.Reason),
 	})
@@ -247,15 +247,15 @@ func (tx Tx) recordOutcome(old *Action, f ActionResult, reason message.Message) 
 	act.EndedAt, act.ExecutedBy = tx.State.Now, f.Executor
 	tx.State.actions = tx.State.actions.Set(act.ID, &act)
 	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)
-	level := entry.LevelInfo
+	level := entry.SeverityInfo
 	if withdrawn := old.Cancelable && act.Outcome == OutcomeRefused && act.ExecutedBy == ""; act.Outcome != OutcomeConfirmed && !withdrawn {
-		level = entry.LevelAlert
+		level = entry.SeverityAlert
 	}
 	if f.Deferred || act.DeferIf == DeferIfDeviceAnswers { // Both are expected after a site failure.
-		level = entry.LevelInfo
+		level = entry.SeverityInfo
 	}
-	tx.Event(entry.Event{
-		Kind: act.Kind + "-" + string(act.Outcome), Level: level, Cluster: act.Cluster, Host: act.Host,
+	tx.Emit(entry.Event{
+		Kind: act.Kind + "-" + string(act.Outcome), Severity: level, Cluster: act.Cluster, Host: act.Host,
 		Epoch: act.Epoch, Request: act.Request, Action: act.ID,
 		Message: message.New("fencing.finished",
 			"action", act.Kind, "host", act.Host, "outcome", act.Outcome, "reason", act.Reason),

@@ -221,10 +221,10 @@ func (v View) planPowerOn(name string) *Decision {
 // checkAutoPowerOn is the part of Check for a power-on that has no request.
 func checkAutoPowerOn(s *Registry, item *PlannedAction) *entry.Error {
 	if !s.Host(item.Host).Fenced {
-		return entry.Unsafe("the host is not powered on automatically, because it is not fenced")
+		return entry.Unsafef("the host is not powered on automatically, because it is not fenced")
 	}
 	if blocker := s.checkPowerOnDue(item.Host, s.Now); blocker != nil {
-		return entry.Unsafe("%s", blocker.finding(item.Host).Text)
+		return entry.Unsafef("%s", blocker.finding(item.Host).Text)
 	}
 	return nil
 }

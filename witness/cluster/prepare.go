@@ -32,8 +32,8 @@ var _ entry.Attributable = PrepareCluster{}
 func (tx Tx) prepareCluster(c PrepareCluster) {
 	old := tx.State.Cluster(c.Cluster)
 	if c.Expired {
-		if old != nil && old.PreparedChange != nil && old.PreparedChange.Over(tx.State.Now) {
-			tx.setPrepared(old, nil, entry.LevelInfo, message.New("dns.preparation-expired", "by", old.PreparedChange.By))
+		if old != nil && old.PreparedChange != nil && old.PreparedChange.IsExpired(tx.State.Now) {
+			tx.setPrepared(old, nil, entry.SeverityInfo, message.New("dns.preparation-expired", "by", old.PreparedChange.By))
 		}
 		return
 	}
@@ -54,14 +54,14 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	}
 	by, why := textutil.Short(c.By), textutil.Short(c.Reason)
 	if c.State == entry.OverrideClear {
-		tx.setPrepared(old, nil, entry.LevelWarn, message.New("dns.preparation-cleared", "by", by, "reason", why))
+		tx.setPrepared(old, nil, entry.SeverityWarn, message.New("dns.preparation-cleared", "by", by, "reason", why))
 		return
 	}
 	f := entry.Override{State: c.State, By: by, Reason: why, Wall: tx.State.Wall}
 	if c.Duration > 0 {
 		f.Expires = tx.State.Now.Add(min(c.Duration, entry.Forever))
 	}
-	tx.setPrepared(old, &f, entry.LevelWarn, message.New("dns.prepared",
+	tx.setPrepared(old, &f, entry.SeverityWarn, message.New("dns.prepared",
 		"for_seconds", min(c.Duration, entry.Forever), "by", by, "reason", why))
 }
 
@@ -73,13 +73,13 @@ func (tx Tx) setPrepared(old *Cluster, f *entry.Override, level string, text mes
 		tx.MarkDNSChanged(c.Name)
 	}
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{
-		Kind: "prepare", Level: level, Cluster: c.Name,
+	tx.Emit(entry.Event{
+		Kind: "prepare", Severity: level, Cluster: c.Name,
 		Message: message.New("dns.preparation", "cluster", c.Name, "change", text),
 	})
 }
 
 // ExpiredPreparation returns the end of the cluster's preparation, and whether there is one whose time is over.
 func (c *Cluster) ExpiredPreparation(now entry.Time) (PrepareCluster, bool) {
-	return PrepareCluster{Cluster: c.Name, State: entry.OverrideClear, Expired: true}, c.PreparedChange != nil && c.PreparedChange.Over(now)
+	return PrepareCluster{Cluster: c.Name, State: entry.OverrideClear, Expired: true}, c.PreparedChange != nil && c.PreparedChange.IsExpired(now)
 }

@@ -69,8 +69,8 @@ func (tx Tx) actionOver(r *Request, act *Action) {
 	case r.Kind == RequestReboot && act.Kind == ActionFenceOn && act.Outcome != OutcomeConfirmed:
 		// The fence has succeeded; that the machine is not back is told beside it.
 		text := message.New("fencing.reboot-not-on", "host", act.Host, "reason", act.Reason)
-		tx.Event(entry.Event{
-			Kind: "reboot-not-on", Level: entry.LevelAlert, Cluster: act.Cluster, Host: act.Host, Request: r.ID,
+		tx.Emit(entry.Event{
+			Kind: "reboot-not-on", Severity: entry.SeverityAlert, Cluster: act.Cluster, Host: act.Host, Request: r.ID,
 			Action:  act.ID,
 			Message: text,
 		})

@@ -61,7 +61,7 @@ type AccessChecker interface {
 	HasPrincipals() bool
 	CheckPrincipalExists(principal string) *entry.Error
 	// Recheck returns a refusal unless the principal still has the required permissions.
-	Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error
+	Recheck(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
 	CanActForMember(principal string) bool
 	MayBeSameUser(a, b entry.Actor) (same bool, why message.Message)
 	UserOf(name string) string
@@ -96,23 +96,23 @@ type Tx struct {
 }
 
 // Commands are those that all kinds of cluster share.
-var Commands = []entry.Row[Tx]{
-	entry.On(Tx.txn),
-	entry.On(Tx.releaseDone),
-	entry.On(Tx.compact),
-	entry.On(Tx.leaseGrant),
-	entry.On(Tx.leaseRevoke),
-	entry.On(Tx.leaseExpire),
-	entry.On(Tx.checkpoint),
-	entry.On(Tx.request),
-	entry.On(Tx.approve),
-	entry.On(Tx.plan),
-	entry.On(Tx.finished),
-	entry.On(Tx.begin),
-	entry.On(Tx.cancel),
-	entry.On(Tx.writesSeen),
-	entry.On(Tx.prepareCluster),
-	entry.On(Tx.memberProbe),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(Tx.txn),
+	entry.NewHandler(Tx.releaseDone),
+	entry.NewHandler(Tx.compact),
+	entry.NewHandler(Tx.leaseGrant),
+	entry.NewHandler(Tx.leaseRevoke),
+	entry.NewHandler(Tx.leaseExpire),
+	entry.NewHandler(Tx.checkpoint),
+	entry.NewHandler(Tx.request),
+	entry.NewHandler(Tx.approve),
+	entry.NewHandler(Tx.plan),
+	entry.NewHandler(Tx.finished),
+	entry.NewHandler(Tx.begin),
+	entry.NewHandler(Tx.cancel),
+	entry.NewHandler(Tx.writesSeen),
+	entry.NewHandler(Tx.prepareCluster),
+	entry.NewHandler(Tx.memberProbe),
 }
 
 // ClusterStates returns all clusters as a map, to be compared with that of another state.

@@ -131,21 +131,21 @@ func (tx Tx) request(c RequestCmd) {
 		underWay = max(tx.State.Elapsed().Sub(c.ArrivedAt), 0)
 		r.Deadline = tx.State.Elapsed().Add(-underWay).Add(tx.State.StartTimeout(&r))
 	}
-	if tx.Who != nil {
-		r.Ticket = tx.Who.Ticket
+	if tx.Attribution != nil {
+		r.Ticket = tx.Attribution.Ticket
 	}
 	tx.ID = r.ID
 	tx.State.requests = tx.State.requests.Set(r.ID, &r)
 	tx.State.openRequests = tx.State.openRequests.Set(r.ID, struct{}{})
 	tx.pruneRequests()
 	tx.recordPowerRequest(&r)
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "requested-" + r.Kind, Cluster: r.Cluster, Host: r.Host, Request: r.ID,
 		Message: message.New("request.created",
 			"by", r.By, "kind", r.Kind, "target", r.Host+r.Cluster, "reason", r.Reason),
 	})
 	switch {
-	case underWay > entry.MaxForsaken: // it hung in a connection or in a stopped process, and its author was answered long ago
+	case underWay > entry.MaxLeaderlessDelay: // it hung in a connection or in a stopped process, and its author was answered long ago
 		tx.endRequest(r.ID, StatusRefused, "request.late", message.New("request.arrived-late", "delay_seconds", underWay))
 	case r.Kind == RequestConfirmOff && tx.State.wantsApproval(&r):
 		if !tx.refuseContradicted(&r) { // Nobody is asked to approve what is known to be wrong.
@@ -256,8 +256,8 @@ func (tx Tx) confirmOff(r *Request) {
 		}
 	}
 	how := Release{Evidence: host.GradePerson, By: r.By, Reason: message.Text(r.Reason)}
-	tx.Event(entry.Event{
-		Kind: "confirmed-off", Level: entry.LevelAlert, Host: r.Host,
+	tx.Emit(entry.Event{
+		Kind: "confirmed-off", Severity: entry.SeverityAlert, Host: r.Host,
 		Message: message.New("confirm.confirmed", "by", r.By, "host", r.Host, "reason", r.Reason),
 	})
 	tx.provenOff(r.Host, how)
@@ -293,12 +293,12 @@ func (tx Tx) endRequest(id uint64, status, rule string, msg message.Message) {
 	})
 	tx.State.openRequests = tx.State.openRequests.Delete(id)
 	r := tx.State.Request(id)
-	level := entry.LevelInfo
+	level := entry.SeverityInfo
 	if status != StatusDone {
-		level = entry.LevelWarn
+		level = entry.SeverityWarn
 	}
-	tx.Event(entry.Event{
-		Kind: "request-" + status, Level: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id,
+	tx.Emit(entry.Event{
+		Kind: "request-" + status, Severity: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id,
 		Action:  r.Action,
 		Message: message.New("request.ended", "kind", r.Kind, "status", status, "result", msg),
 	})

@@ -57,7 +57,7 @@ func (s *Registry) tooLate(r *Request, now entry.Time) (rule string, why message
 		deadline = r.At.Add(r.Leaderless).Add(r.Timeout)
 	}
 	stale := s.recheck(r)
-	switch absence, forsaken := s.Forsaken(r.Leaderless); {
+	switch absence, forsaken := s.LeaderlessTooLong(r.Leaderless); {
 	case r.Effect() != api.EffectPending: // This includes the power-on of a reboot, which must follow.
 	case r.SpareOnly && s.NotSpareReason(r.Host) != message.None:
 		return RuleSpare, s.NotSpareReason(r.Host)

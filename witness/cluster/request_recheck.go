@@ -87,7 +87,7 @@ func (s *Registry) recheckPermissions(r *Request) *entry.Error {
 	if err := s.AccessChecker.Recheck(r.Principal, r.Credential, s.RequiredPermissions(r)...); err != nil {
 		return err
 	}
-	need := entry.Need{Permission: entry.PermissionApprove, Cluster: r.Cluster, Host: r.Host}
+	need := entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: r.Cluster, Host: r.Host}
 	for _, a := range r.Approvals {
 		if err := s.AccessChecker.Recheck(a.Principal, a.Credential, need); err != nil {
 			return err

@@ -99,15 +99,15 @@ func TestPrepareCluster(t *testing.T) {
 	}
 
 	// What the leader says too early, or twice, changes nothing and is no event.
-	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Expired: true}, sc.State().LastEvent()
+	over, last := cluster.PrepareCluster{Cluster: "pg", State: entry.OverrideClear, Expired: true}, sc.State().LastEventSeq()
 	sc.Must(over)
-	if sc.State().Cluster("pg").PreparedChange == nil || sc.State().LastEvent() != last {
+	if sc.State().Cluster("pg").PreparedChange == nil || sc.State().LastEventSeq() != last {
 		t.Fatal("it ended before its time")
 	}
 	sc.Advance(time.Minute)
 	sc.Must(over)
 	sc.Must(over)
-	if sc.State().Cluster("pg").PreparedChange != nil || sc.State().LastEvent() != last+1 {
+	if sc.State().Cluster("pg").PreparedChange != nil || sc.State().LastEventSeq() != last+1 {
 		t.Fatal("it has not ended once")
 	}
 }

@@ -112,14 +112,14 @@ type DNSCheckpoint struct {
 
 // DNSCheckpoint returns the mark of this state.
 func (s *Registry) DNSCheckpoint() DNSCheckpoint {
-	return DNSCheckpoint{s.Config, s.Level, s.Incarnation, s.answered, s.HostStates()}
+	return DNSCheckpoint{s.Config, s.FeatureLevel, s.Incarnation, s.answered, s.HostStates()}
 }
 
 // DNSChangesSince returns the clusters whose DNS answers may differ from those at a mark of the same log, and the hosts
 // that are fenced in only one of the two; or all, if anything may differ. Unlike ChangedClusters it leaves out the
 // clusters that have only renewed their keys, as each does every few seconds.
 func (s *Registry) DNSChangesSince(since DNSCheckpoint) (clusters []string, hosts []*host.Host, all bool) {
-	if since.config != s.Config || since.level != s.Level || since.life != s.Incarnation {
+	if since.config != s.Config || since.level != s.FeatureLevel || since.life != s.Incarnation {
 		return nil, nil, true
 	}
 	clusters = slices.Collect(kv.Diff(since.answered, s.answered))

@@ -66,7 +66,7 @@ func (tx Tx) StartTransition(c *Cluster, run Transition) {
 		}
 	}
 	run.ID, run.Epoch, run.State = tx.Entry.Index, c.Epoch, TransitionRunning
-	run.From = tx.Quoted(run.From)
+	run.From = tx.TruncateClientText(run.From)
 	runs := append([]*Transition(nil), c.Transitions...)
 	if len(runs) >= keepRuns {
 		runs = runs[len(runs)-keepRuns+1:]
@@ -83,7 +83,7 @@ func (tx Tx) StartTransition(c *Cluster, run Transition) {
 // AddPhase adds a step to the current run, if there is one.
 func (tx Tx) AddPhase(c *Cluster, name string, text message.Message) {
 	tx.editRun(c, func(r *Transition) {
-		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxQuoted)})
+		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxClientText)})
 		if len(r.Phases) > 100 { // a run that is held for days: keep its beginning and its end
 			r.Phases = append(append([]Phase(nil), r.Phases[:20]...), r.Phases[len(r.Phases)-60:]...)
 		}
@@ -100,7 +100,7 @@ func (tx Tx) planned(c *Cluster, name string, p *Decision) {
 		last := &r.Phases[len(r.Phases)-1]
 		last.Rule = p.Rule
 		for _, f := range p.Findings {
-			f.Inputs, f.Text = tx.Quoted(f.Inputs), tx.Quoted(f.Text)
+			f.Inputs, f.Text = tx.TruncateClientText(f.Inputs), tx.TruncateClientText(f.Text)
 			last.Findings = append(last.Findings, f)
 		}
 	})
@@ -177,7 +177,7 @@ func (tx Tx) EndTransition(c *Cluster, state, to string) {
 		}
 		r.State, r.NewEpoch = state, c.Epoch
 		if to != "" {
-			r.To = tx.Quoted(to)
+			r.To = tx.TruncateClientText(to)
 		}
 		if r.Request == 0 {
 			return
@@ -214,7 +214,7 @@ func (tx Tx) FailPromotion(c *Cluster, text message.Message) {
 	run := *c.Transitions[i]
 	run.State = TransitionFailed
 	run.Phases = append(slices.Clone(run.Phases), Phase{
-		Name: PhasePromotionFailed, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxQuoted),
+		Name: PhasePromotionFailed, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxClientText),
 	})
 	c.Transitions = slices.Clone(c.Transitions)
 	c.Transitions[i] = &run

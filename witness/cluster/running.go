@@ -168,8 +168,8 @@ func (tx Tx) reportRunning(hostName string, sign message.Message) {
 func (tx Tx) reportBlock(hostName string) {
 	for c := range tx.State.MembersOnHost(hostName) {
 		if err := tx.State.CheckFencedHosts(c, ""); err != nil {
-			tx.Event(entry.Event{
-				Kind: "fenced-host-alive", Level: entry.LevelWarn, Cluster: c.Name, Host: hostName, Epoch: c.Epoch,
+			tx.Emit(entry.Event{
+				Kind: "fenced-host-alive", Severity: entry.SeverityWarn, Cluster: c.Name, Host: hostName, Epoch: c.Epoch,
 				Rule:    RuleHostRunning,
 				Message: err.Cause(),
 			})

@@ -16,11 +16,11 @@ type SelfFencer interface {
 
 func checkSelfFenced(s *Registry, c *Cluster, p *Decision, item *PlannedAction) *entry.Error {
 	if c == nil || p.Request != 0 || len(p.Actions) != 1 {
-		return entry.Unsafe("the Raft leader's decision is invalid. Recording a watchdog reset must be its only action")
+		return entry.Unsafef("the Raft leader's decision is invalid. Recording a watchdog reset must be its only action")
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok || c.Spec.Member(item.Member) == nil {
-		return entry.Unsafe("%s has no member %q that can fence itself", c.Name, item.Member)
+		return entry.Unsafef("%s has no member %q that can fence itself", c.Name, item.Member)
 	}
 	return kind.CheckSelfFenced(s, c, item.Member)
 }

@@ -20,7 +20,7 @@ func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 	} else {
 		c.DryRunEntry = 0
 	}
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "signal", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Message: host.SignalText(from, item),
 	})
@@ -46,7 +46,7 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 		if !item.Down && c.Primary == ref.Member {
 			c.DryRunEntry = 0
 		}
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch,
 			Message: host.SignalText(from, item),
 		})

@@ -70,9 +70,9 @@ func (s *Registry) Load(clusters []*Cluster, retired []*RemovedCluster, actions 
 		s.remaining = s.remaining.Set(r.ID, r)
 	}
 	return cmp.Or(
-		entry.Fill(&s.actions, "action", actions, func(a *Action) string { return a.ID }),
-		entry.Fill(&s.requests, "request", requests, func(r *Request) uint64 { return r.ID }),
-		entry.Fill(&s.retired, "removed cluster", retired, func(r *RemovedCluster) string { return r.Name }),
+		entry.LoadMap(&s.actions, "action", actions, func(a *Action) string { return a.ID }),
+		entry.LoadMap(&s.requests, "request", requests, func(r *Request) uint64 { return r.ID }),
+		entry.LoadMap(&s.retired, "removed cluster", retired, func(r *RemovedCluster) string { return r.Name }),
 	)
 }
 

@@ -11,11 +11,11 @@ import (
 
 // SubmitRequest places a request in somebody's name, and returns its id. It is judged like any other. One entry has room for one.
 func (tx Tx) SubmitRequest(r Request, who entry.Attribution) (id uint64, err *entry.Error) {
-	before := tx.Who
-	tx.Who, tx.ID = &who, 0
+	before := tx.Attribution
+	tx.Attribution, tx.ID = &who, 0
 	tx.request(RequestCmd{Request: r, ArrivedAt: max(tx.State.Elapsed(), 1)})
 	id, err = tx.ID, tx.Err
-	tx.Who, tx.Err = before, nil
+	tx.Attribution, tx.Err = before, nil
 	return id, err
 }
 
@@ -31,8 +31,8 @@ func (tx Tx) SetLowTTL(c *Cluster, by, reason string, low bool) {
 	switch {
 	case low && c.PreparedChange == nil:
 		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: textutil.Short(reason), Wall: tx.State.Wall}
-		tx.setPrepared(c, &f, entry.LevelInfo, message.New("dns.prepared-by-plan", "by", by, "reason", f.Reason))
+		tx.setPrepared(c, &f, entry.SeverityInfo, message.New("dns.prepared-by-plan", "by", by, "reason", f.Reason))
 	case !low && c.PreparedChange != nil && c.PreparedChange.By == by:
-		tx.setPrepared(c, nil, entry.LevelInfo, message.New("dns.preparation-cleared-by-plan", "by", by))
+		tx.setPrepared(c, nil, entry.SeverityInfo, message.New("dns.preparation-cleared-by-plan", "by", by))
 	}
 }

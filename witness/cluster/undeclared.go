@@ -115,5 +115,5 @@ func (tx Tx) undeclaredLeads(ev *kv.Event) {
 		len(parts) != 4 || parts[0] != "" || parts[3] != "leader" || ev.Prev != nil && string(ev.Prev.Value) == string(ev.KV.Value) {
 		return
 	}
-	tx.Event(entry.Event{Kind: "unconfigured-cluster", Level: entry.LevelWarn, Message: undeclared(parts, ev.KV).message()})
+	tx.Emit(entry.Event{Kind: "unconfigured-cluster", Severity: entry.SeverityWarn, Message: undeclared(parts, ev.KV).message()})
 }

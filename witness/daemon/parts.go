@@ -148,7 +148,7 @@ func (p *parts) openRecords() (err error) {
 	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: makeBackup, Log: p.log}
 	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
 		self := p.self()
-		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, p.cfg.version, entry.Level, cfg.common(), cfg.rights()
+		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, p.cfg.version, entry.MaxFeatureLevel, cfg.common(), cfg.rights()
 		self.TZData, _ = calendar.ZoneData()
 		return self
 	}}

@@ -29,7 +29,7 @@ import (
 func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Restore) entry.Entry {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
-	cmd.ClusterID, cmd.Level = binary.BigEndian.Uint64(id[:])>>1|1, entry.Level
+	cmd.ClusterID, cmd.Level = binary.BigEndian.Uint64(id[:])>>1|1, entry.MaxFeatureLevel
 	return entry.Entry{Index: index, Term: s.Term, Cmd: cmd, Stamp: entry.Stamp{Time: s.Now, Wall: now.UnixMilli()}}
 }
 

@@ -37,7 +37,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	}
 	must.Get(s.node.Propose(t.Context(), witness.Configure{Config: declared}))(t)
 	waitFor(t, "the secret is sealed", func() bool {
-		return entry.Sealed(s.node.State().Config.Device("bmc").Settings["password"])
+		return entry.IsSealed(s.node.State().Config.Device("bmc").Settings["password"])
 	})
 	var copies []string
 	waitFor(t, "the first copy on its own disk", func() bool {

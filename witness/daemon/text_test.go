@@ -146,7 +146,7 @@ devices: [{name: bmc, driver: redfish, settings: {url: %q, user: op, password: s
 hosts: [{name: db1, addresses: [127.0.0.8]}, {name: db2, addresses: [127.0.0.9], fence: [{level: 1, device: bmc}]}]
 zones: [{name: example.org, ns: [{name: w1, address: 127.0.0.1}]}]
 clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members: [{name: pg1, host: db1}]}]`, bmc.URL, sha256.Sum256(bmc.Certificate().Raw)), "apply -f -")
-		return d.node.State().Cluster("demo") != nil && d.node.State().Level == entry.Level
+		return d.node.State().Cluster("demo") != nil && d.node.State().FeatureLevel == entry.MaxFeatureLevel
 	})
 	tell := func(door func(int, func(string) string)) {
 		for i, text := range escapetest.Corpus {

@@ -21,15 +21,15 @@ func (a Accounts) With(more ...string) Accounts {
 
 // Actor is one side of the two-person rule: the author of a request, or an approver.
 type Actor struct {
-	Principal string   // the authenticated principal
-	For       string   // the person for whom a service account says that it acts
-	Accounts  Accounts // the accounts that could have used the actor's credential
+	Principal  string   // the authenticated principal
+	OnBehalfOf string   // the person for whom a service account says that it acts
+	Accounts   Accounts // the accounts that could have used the actor's credential
 }
 
 // Accounts returns the accounts that could have sent the current command.
 func (tx *Tx) Accounts() Accounts {
-	if tx.Who == nil {
+	if tx.Attribution == nil {
 		return ""
 	}
-	return tx.Who.Accounts
+	return tx.Attribution.Accounts
 }

@@ -12,12 +12,12 @@ import (
 // whose identity was checked; By is the person that they name. None of the two takes
 // the place of the other.
 type Attribution struct {
-	Principal string `json:"principal,omitempty" doc:"the authenticated principal"`
-	By        string `json:"by,omitempty" doc:"the name that the caller gave; it is not verified"`
-	Reason    string `json:"reason,omitempty"`
-	Ticket    string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
-	RequestID string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
-	Trace     string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
+	Principal   string `json:"principal,omitempty" doc:"the authenticated principal"`
+	By          string `json:"by,omitempty" doc:"the name that the caller gave; it is not verified"`
+	Reason      string `json:"reason,omitempty"`
+	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
+	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
+	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 
 	Accounts Accounts `json:"accounts,omitempty" doc:"the identity provider accounts that could have used the credential"`
 }
@@ -27,9 +27,9 @@ func (w Attribution) String() string {
 	return api.Attribution{Principal: w.Principal, By: w.By}.String()
 }
 
-// Clipped bounds what nobody has checked.
-func (w Attribution) Clipped() Attribution {
-	for _, text := range []*string{&w.Principal, &w.By, &w.Reason, &w.Ticket, &w.RequestID, &w.Trace} {
+// Truncated bounds what nobody has checked.
+func (w Attribution) Truncated() Attribution {
+	for _, text := range []*string{&w.Principal, &w.By, &w.Reason, &w.Ticket, &w.RequestID, &w.TraceParent} {
 		*text = textutil.Short(*text)
 	}
 	return w
@@ -43,8 +43,8 @@ func WithAttribution(ctx context.Context, who *Attribution) context.Context {
 	return context.WithValue(ctx, attributionKey{}, who)
 }
 
-// AttributionOf returns in whose name a context is, or nil.
-func AttributionOf(ctx context.Context) *Attribution {
+// AttributionFromContext returns in whose name a context is, or nil.
+func AttributionFromContext(ctx context.Context) *Attribution {
 	who, _ := ctx.Value(attributionKey{}).(*Attribution)
 	return who
 }

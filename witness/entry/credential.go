@@ -8,8 +8,8 @@ type Credential struct {
 	// Roles are the roles of a person who is known only to the identity provider. The roles of a
 	// configured principal are always read from the current state.
 	Roles []string `json:"roles,omitempty" doc:"roles that the identity provider's claims granted"`
-	// Open reports that no principal was configured, so that every caller had every permission.
-	Open bool `json:"open,omitempty" doc:"access control was not enabled yet"`
+	// AccessControlDisabled reports that no principal was configured, so that every caller had every permission.
+	AccessControlDisabled bool `json:"open,omitempty" doc:"access control was not enabled yet"`
 }
 
 // The permissions that waiting work can require. Package access defines all permissions.
@@ -21,9 +21,9 @@ const (
 	PermissionAccess     = "access"
 )
 
-// Need is a permission that is required for one cluster or host, or for everything if both are
+// RequiredPermission is a permission that is required for one cluster or host, or for everything if both are
 // empty. It extends to every cluster that an action on this target affects.
-type Need struct {
+type RequiredPermission struct {
 	Permission string
 	Cluster    string
 	Host       string

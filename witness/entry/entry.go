@@ -67,17 +67,17 @@ const Forever = 10 * 365 * 24 * time.Hour
 // Never is an instant that cluster time does not reach. It marks a deadline that is not known yet.
 const Never = Time(Forever)
 
-// Row is all that is known of one kind of command. T is the transaction of its room.
-type Row[T any] struct {
+// Handler is all that is known of one kind of command. T is the transaction of its room.
+type Handler[T any] struct {
 	Name   string // in the log
 	Decode func(raw []byte) (Command, error)
 	Apply  func(tx T, c Command) // c is what Decode returns
 }
 
-// On makes the row of the command that a function applies.
-func On[T any, C Command](apply func(T, C)) Row[T] {
+// NewHandler makes the row of the command that a function applies.
+func NewHandler[T any, C Command](apply func(T, C)) Handler[T] {
 	var zero C
-	return Row[T]{
+	return Handler[T]{
 		Name: zero.CommandName(),
 		Decode: func(raw []byte) (Command, error) {
 			var c C

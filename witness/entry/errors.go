@@ -14,19 +14,19 @@ type Code = api.Code
 
 // The codes are those of the HTTP API.
 const (
-	CodeInvalid   = api.CodeInvalid
-	CodeNotFound  = api.CodeNotFound
-	CodeConflict  = api.CodeConflict
-	CodeRefused   = api.CodeRefused
-	CodeForbidden = api.CodeForbidden
-	CodeUnknown   = api.CodeUnknown
-	CodeGuarded   = api.CodeGuarded
-	CodeNoQuorum  = api.CodeNoQuorum
-	CodeUnproven  = api.CodeUnproven
-	CodeInDoubt   = api.CodeInDoubt
-	CodeKV        = api.CodeKV
-	CodeExhausted = api.CodeExhausted
-	CodeInternal  = api.CodeInternal
+	CodeInvalid     = api.CodeInvalid
+	CodeNotFound    = api.CodeNotFound
+	CodeConflict    = api.CodeConflict
+	CodeRefused     = api.CodeRefused
+	CodeForbidden   = api.CodeForbidden
+	CodeUnknown     = api.CodeUnknown
+	CodeGuarded     = api.CodeGuarded
+	CodeNoQuorum    = api.CodeNoQuorum
+	CodeUnconfirmed = api.CodeUnproven
+	CodeInDoubt     = api.CodeInDoubt
+	CodeKV          = api.CodeKV
+	CodeExhausted   = api.CodeExhausted
+	CodeInternal    = api.CodeInternal
 )
 
 // Error is a failure that crosses the edge of the program.
@@ -90,8 +90,8 @@ func Refusedf(rule, format string, args ...any) *Error {
 	return &Error{Code: CodeRefused, Rule: rule, Msg: fmt.Sprintf(format, args...)}
 }
 
-// Unsafe makes the refusal of a plan that would break a safety rule.
-func Unsafe(format string, args ...any) *Error {
+// Unsafef makes the refusal of a plan that would break a safety rule.
+func Unsafef(format string, args ...any) *Error {
 	return &Error{Code: CodeRefused, Rule: "plan.unsafe", Msg: fmt.Sprintf(format, args...)}
 }
 

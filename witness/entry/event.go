@@ -12,21 +12,21 @@ import (
 
 // Event is one thing that happened, for logs, metrics, notifications and people.
 type Event struct {
-	Seq       uint64       `json:"seq"`
-	Index     uint64       `json:"index"`
-	At        Time         `json:"at"`
-	Wall      int64        `json:"wall"`
-	Kind      string       `json:"kind"`
-	Level     string       `json:"level"` // info, warn, alert
-	Cluster   string       `json:"cluster,omitempty"`
-	Host      string       `json:"host,omitempty"`
-	Epoch     uint64       `json:"epoch,omitempty"`
-	Rule      string       `json:"rule,omitempty"`
-	Request   uint64       `json:"request,omitempty"`   // that it is about
-	Execution uint64       `json:"execution,omitempty"` // of a plan, that it is about
-	Action    string       `json:"action,omitempty"`    // that it is about
-	By        string       `json:"by,omitempty"`        // in whose name
-	Who       *Attribution `json:"who,omitempty"`       // who gave the command behind it, as they said
+	Seq         uint64       `json:"seq"`
+	Index       uint64       `json:"index"`
+	At          Time         `json:"at"`
+	Wall        int64        `json:"wall"`
+	Kind        string       `json:"kind"`
+	Severity    string       `json:"level"` // info, warn, alert
+	Cluster     string       `json:"cluster,omitempty"`
+	Host        string       `json:"host,omitempty"`
+	Epoch       uint64       `json:"epoch,omitempty"`
+	Rule        string       `json:"rule,omitempty"`
+	Request     uint64       `json:"request,omitempty"`   // that it is about
+	Execution   uint64       `json:"execution,omitempty"` // of a plan, that it is about
+	Action      string       `json:"action,omitempty"`    // that it is about
+	By          string       `json:"by,omitempty"`        // in whose name
+	Attribution *Attribution `json:"who,omitempty"`       // who gave the command behind it, as they said
 
 	// Message describes the event. See [Event.Text].
 	Message message.Message `json:"message"`
@@ -46,14 +46,14 @@ func (e *Event) Text() string {
 
 // The levels of an event.
 const (
-	LevelInfo  = "info"
-	LevelWarn  = "warn"
-	LevelAlert = "alert"
+	SeverityInfo  = "info"
+	SeverityWarn  = "warn"
+	SeverityAlert = "alert"
 )
 
-// KeepBehind is how many events are kept at most for a witness whose archive is
+// MaxUnarchivedEvents is how many events are kept at most for a witness whose archive is
 // behind; see audit.Signer.
-const KeepBehind = 10000
+const MaxUnarchivedEvents = 10000
 
 // ChainStart returns the hash that stands before the first event of a witness
 // cluster, so that chains of two clusters have nothing in common.
@@ -62,10 +62,10 @@ func ChainStart(clusterID uint64) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Link returns the hash of an event. The events form a hash chain, so changing, adding or removing an
+// ChainHash returns the hash of an event. The events form a hash chain, so changing, adding or removing an
 // event changes the hash of every later one. The hash is the SHA-256 of the previous hash (64 hexadecimal
-// digits), a line feed, and the result of [Event.Record]. Standard tools can therefore verify the chain.
-func Link(before string, record []byte) string {
+// digits), a line feed, and the result of [Event.HashInput]. Standard tools can therefore verify the chain.
+func ChainHash(before string, record []byte) string {
 	h := sha256.New()
 	_, _ = io.WriteString(h, before) // a hash takes everything
 	_, _ = h.Write([]byte{'\n'})
@@ -73,8 +73,8 @@ func Link(before string, record []byte) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// Record returns the event as its hash covers it.
-func (e Event) Record() []byte {
+// HashInput returns the event as its hash covers it.
+func (e Event) HashInput() []byte {
 	e.Hash = ""
 	raw, err := json.Marshal(e)
 	if err != nil {
@@ -83,12 +83,12 @@ func (e Event) Record() []byte {
 	return raw
 }
 
-// Head returns the hash of the newest event.
-func (s *Log) Head() string { return s.head }
+// HeadHash returns the hash of the newest event.
+func (s *Log) HeadHash() string { return s.head }
 
-// Before returns the hash of the event before seq, the first kept one or a
+// HashBefore returns the hash of the event before seq, the first kept one or a
 // later one; false if that is not known any more.
-func (s *Log) Before(seq uint64) (string, bool) {
+func (s *Log) HashBefore(seq uint64) (string, bool) {
 	if ev, ok := s.events.Get(seq - 1); ok {
 		return ev.Hash, ev.Hash != ""
 	}
@@ -110,21 +110,21 @@ func (tx *Tx) StartChain() {
 }
 
 func (tx *Tx) link(ev *Event) {
-	ev.Hash = Link(tx.State.head, ev.Record())
+	ev.Hash = ChainHash(tx.State.head, ev.HashInput())
 	tx.State.head = ev.Hash
 }
 
-// Forget drops the oldest events. Those that an archive still needs stay longer,
+// TrimEvents drops the oldest events. Those that an archive still needs stay longer,
 // up to a limit.
-func (tx *Tx) Forget() {
+func (tx *Tx) TrimEvents() {
 	if tx.State.eventSeq <= keepEvents {
 		return
 	}
 	upTo := tx.State.eventSeq - keepEvents
-	if tx.State.eventSeq > KeepBehind {
-		upTo = min(upTo, max(tx.Rooms.Archived(), tx.State.eventSeq-KeepBehind))
+	if tx.State.eventSeq > MaxUnarchivedEvents {
+		upTo = min(upTo, max(tx.Hooks.ArchivedSeq(), tx.State.eventSeq-MaxUnarchivedEvents))
 	} else {
-		upTo = min(upTo, tx.Rooms.Archived())
+		upTo = min(upTo, tx.Hooks.ArchivedSeq())
 	}
 	for seq, ev := range tx.State.events.All() {
 		if seq > upTo {

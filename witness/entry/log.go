@@ -12,13 +12,13 @@ import (
 
 // Log is what the entries so far have left behind, whatever they were about: the position, the clocks, the history.
 type Log struct {
-	Index       uint64 // of the last applied entry
-	Term        uint64 // of the last applied entry
-	Now         Time   // cluster time of the last applied entry
-	Wall        int64  // Unix milliseconds of the last applied entry, for people
-	ClusterID   uint64 // identity of this witness cluster
-	Incarnation int    // how often it was restored from a backup or recovered from a minority
-	Level       int    // feature level in use; see Level
+	Index        uint64 // of the last applied entry
+	Term         uint64 // of the last applied entry
+	Now          Time   // cluster time of the last applied entry
+	Wall         int64  // Unix milliseconds of the last applied entry, for people
+	ClusterID    uint64 // identity of this witness cluster
+	Incarnation  int    // how often it was restored from a backup or recovered from a minority
+	FeatureLevel int    // feature level in use; see Level
 
 	Leaderless time.Duration // how long nobody led, since the first entry; see Elapsed
 	Blackout   *Blackout     // the last one, or nil
@@ -31,28 +31,28 @@ type Log struct {
 	eventSeq uint64                 // of the newest one
 	head     string                 // hash of the newest one
 	base     string                 // hash of the one before the first that is kept
-	budgets  kv.Map[string, Budget]
+	budgets  kv.Map[string, TokenBucket]
 }
 
 // keepEvents bounds memory and snapshots. What falls out stays in the archives.
 const keepEvents = 2000
 
 // Save returns what a snapshot keeps beside the public fields.
-func (s *Log) Save() (events []*Event, seq uint64, head, base string, budgets []Budget) {
+func (s *Log) Save() (events []*Event, seq uint64, head, base string, budgets []TokenBucket) {
 	return textutil.Values(s.events.All()), s.eventSeq, s.head, s.base, textutil.Values(s.budgets.All())
 }
 
 // Load takes back what Save returned.
-func (s *Log) Load(events []*Event, seq uint64, head, base string, budgets []Budget) error {
+func (s *Log) Load(events []*Event, seq uint64, head, base string, budgets []TokenBucket) error {
 	s.eventSeq, s.head, s.base = seq, head, base
 	for _, b := range budgets {
 		s.budgets = s.budgets.Set(b.Name, b)
 	}
-	return Fill(&s.events, "event", events, func(ev *Event) uint64 { return ev.Seq })
+	return LoadMap(&s.events, "event", events, func(ev *Event) uint64 { return ev.Seq })
 }
 
-// Fill puts a list of a snapshot into a map. It fails if one of these things is null.
-func Fill[K cmp.Ordered, V any](to *kv.Map[K, *V], what string, list []*V, key func(*V) K) error {
+// LoadMap puts a list of a snapshot into a map. It fails if one of these things is null.
+func LoadMap[K cmp.Ordered, V any](to *kv.Map[K, *V], what string, list []*V, key func(*V) K) error {
 	for _, v := range list {
 		if v == nil {
 			return fmt.Errorf("the snapshot contains an empty %s", what)
@@ -65,5 +65,5 @@ func Fill[K cmp.Ordered, V any](to *kv.Map[K, *V], what string, list []*V, key f
 // Events returns the kept events from sequence number seq on.
 func (s *Log) Events(seq uint64) iter.Seq2[uint64, *Event] { return s.events.From(seq) }
 
-// LastEvent returns the sequence number of the newest event.
-func (s *Log) LastEvent() uint64 { return s.eventSeq }
+// LastEventSeq returns the sequence number of the newest event.
+func (s *Log) LastEventSeq() uint64 { return s.eventSeq }

@@ -22,5 +22,5 @@ const (
 	OverrideClear   = "clear"   // take back what was forced
 )
 
-// Over says whether its time has passed. It stays in the state until the leader takes it out.
-func (f *Override) Over(now Time) bool { return f.Expires != 0 && now >= f.Expires }
+// IsExpired says whether its time has passed. It stays in the state until the leader takes it out.
+func (f *Override) IsExpired(now Time) bool { return f.Expires != 0 && now >= f.Expires }

@@ -13,8 +13,8 @@ const SealedPrefix = "sealed:v"
 // MaxKeyText bounds a key as text, in bytes.
 const MaxKeyText = 1000
 
-// Sealed says whether the value of a setting is a sealed secret.
-func Sealed(value string) bool { return strings.HasPrefix(value, SealedPrefix) }
+// IsSealed says whether the value of a setting is a sealed secret.
+func IsSealed(value string) bool { return strings.HasPrefix(value, SealedPrefix) }
 
 // SealedVersion returns the version of the data key that a value is sealed
 // with, or 0.
@@ -40,8 +40,8 @@ var secretSetting = map[string]bool{
 // secretWords mark a fence agent's own option (option.NAME) as a secret: there are too many agents to list theirs.
 var secretWords = []string{"pass", "secret", "token", "key", "community", "priv", "credential"}
 
-// SecretSetting says whether a device setting is never shown.
-func SecretSetting(name string) bool {
+// IsSecretSetting says whether a device setting is never shown.
+func IsSecretSetting(name string) bool {
 	if option, ok := strings.CutPrefix(name, "option."); ok {
 		return slices.ContainsFunc(secretWords, func(word string) bool { return strings.Contains(strings.ToLower(option), word) })
 	}

@@ -15,8 +15,8 @@ type Skipped struct {
 func (Skipped) CommandName() string { return "skipped" }
 
 func (tx *Tx) skipped(c Skipped) {
-	tx.Event(Event{
-		Kind: "entry-skipped", Level: LevelAlert,
+	tx.Emit(Event{
+		Kind: "entry-skipped", Severity: SeverityAlert,
 		Message: message.New("log.entry-skipped",
 			"index", tx.Entry.Index, "command", textutil.Short(c.Kind),
 			"sha256", textutil.Truncate(c.SHA256, 64)),

@@ -28,7 +28,7 @@ type principals struct {
 
 func newPrincipals(t *testing.T) *principals {
 	node := memlog.New()
-	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	node.Patroni(t, "off")
 	gate := authn.New(authn.Options{Node: node, Log: slog.New(slog.DiscardHandler)})
 	p := &principals{&etcdapi.Principals{Gate: gate, State: node.State}, t, node}

@@ -172,7 +172,7 @@ func (s *Inventory) Declare(hosts []Host) {
 
 // Load takes the hosts of a snapshot.
 func (s *Inventory) Load(hosts []*HostState) error {
-	if err := entry.Fill(&s.hosts, "host", hosts, func(h *HostState) string { return h.Name }); err != nil {
+	if err := entry.LoadMap(&s.hosts, "host", hosts, func(h *HostState) string { return h.Name }); err != nil {
 		return err
 	}
 	for _, h := range hosts {

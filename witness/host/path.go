@@ -89,14 +89,14 @@ func (tx Tx) pathEvents(from string, item Observation, before []string, edge boo
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.path"}
 	switch {
 	case len(after) == 0 && tx.State.NobodyCan(item.Host) && (len(before) > 0 || edge):
-		ev.Kind, ev.Level = "unfenceable", entry.LevelAlert
+		ev.Kind, ev.Severity = "unfenceable", entry.SeverityAlert
 		ev.Message = message.New("fencing.unfenceable",
 			"host", item.Host, "witnesses", tx.State.PathWitnesses(item.Host), "device", item.Device,
 			"witness", from, "error", item.Detail)
 	case item.Detail == PathPassive:
 		return
 	case edge && item.Down:
-		ev.Kind, ev.Level = "fence-path-lost", entry.LevelWarn
+		ev.Kind, ev.Severity = "fence-path-lost", entry.SeverityWarn
 		ev.Message = message.New("fencing.path-lost",
 			"witness", from, "host", item.Host, "device", item.Device, "error", item.Detail,
 			"others", stillCan(after))
@@ -107,7 +107,7 @@ func (tx Tx) pathEvents(from string, item Observation, before []string, edge boo
 	default:
 		return
 	}
-	tx.Event(ev)
+	tx.Emit(ev)
 }
 
 func stillCan(fencers []string) message.Message {

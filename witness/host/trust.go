@@ -101,11 +101,11 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.device-test"}
 	switch {
 	case now.Wrong != "" && old.Fenced: // what waited for the proof is released already
-		ev.Kind, ev.Level = "fenced-host-alive", entry.LevelAlert
+		ev.Kind, ev.Severity = "fenced-host-alive", entry.SeverityAlert
 		ev.Message = message.New("fencing.fenced-host-alive",
 			"host", item.Host, "device", item.Device, "detail", now.Wrong)
 	case now.Wrong != "":
-		ev.Kind, ev.Level = "fence-device-wrong", entry.LevelAlert
+		ev.Kind, ev.Severity = "fence-device-wrong", entry.SeverityAlert
 		ev.Message = message.New("fencing.device-wrong",
 			"device", item.Device, "host", item.Host, "detail", now.Wrong,
 			"has_other", len(tx.State.Fencers(item.Host)) > 0)
@@ -118,7 +118,7 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	default:
 		return
 	}
-	tx.Event(ev)
+	tx.Emit(ev)
 }
 
 // Provers returns the levels of a host that may have proven it off, by what their devices did.

@@ -122,7 +122,7 @@ func (a *API) permit(ctx context.Context, s *witness.State, may access.Permissio
 }
 
 // permitNeeds checks all the permissions that a request or an execution requires.
-func (a *API) permitNeeds(ctx context.Context, s *witness.State, needs []entry.Need) error {
+func (a *API) permitNeeds(ctx context.Context, s *witness.State, needs []entry.RequiredPermission) error {
 	for _, need := range needs {
 		if err := a.permit(ctx, s, access.Permission(need.Permission), access.TargetOf(need)); err != nil {
 			return err
@@ -169,7 +169,7 @@ type signature struct {
 // whose identity was checked. What decides is the principal; what the order itself says
 // can only add for whom a program works.
 func sign(ctx context.Context, by, reason string) signature {
-	who, named := callerOf(ctx).who, cmp.Or(entry.AttributionOf(ctx), &entry.Attribution{})
+	who, named := callerOf(ctx).who, cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{})
 	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
 	switch {
 	case who.Open:

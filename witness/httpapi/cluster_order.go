@@ -141,7 +141,7 @@ func (a *API) outcome(body adminapi.RequestBody, err error) (*requestOutput, err
 		return nil, err
 	}
 	r := body.Request
-	ended := &Error{Meta: body.Meta, Fate: body.Fate, Code: entry.CodeUnproven, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
+	ended := &Error{Meta: body.Meta, Fate: body.Fate, Code: entry.CodeUnconfirmed, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
 	switch {
 	case r.Open():
 		return &requestOutput{Status: http.StatusAccepted, Body: body}, nil

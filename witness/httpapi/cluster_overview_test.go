@@ -36,7 +36,7 @@ func TestClusterOverview(t *testing.T) {
 	res, _ := d.call("GET", path, "")
 	d.mem.Advance(1234 * time.Millisecond)
 	d.mem.SetRenewal(1, time.Second)
-	d.apply(entry.Touch{})
+	d.apply(entry.Noop{})
 	d.expect(http.StatusNotModified, "GET", path, "", "If-None-Match", res.Header.Get("ETag"))
 	d.loseHolder()
 	has(t, d.expect(http.StatusOK, "GET", path, ""), `"lease":{"ttl":20,"seconds_left":0}`, `"outcome":"in-progress"`)

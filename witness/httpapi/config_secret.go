@@ -43,8 +43,8 @@ func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (api.Se
 	for _, settings := range s.Config.Settings() {
 		for name, value := range settings {
 			switch {
-			case !entry.SecretSetting(name) || value == "":
-			case !entry.Sealed(value):
+			case !entry.IsSecretSetting(name) || value == "":
+			case !entry.IsSealed(value):
 				out.Clear++
 			case entry.SealedVersion(value) == out.Version:
 				out.Sealed++

@@ -127,7 +127,7 @@ func answered(t testing.TB, api *httpapi.API, status int, method, path, body str
 
 func emptyMemory() *memapi.Backend {
 	m := memapi.New(httpapi.NodeInfo{Name: "w1", Quorum: true})
-	_, _ = m.Propose(context.Background(), entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	_, _ = m.Propose(context.Background(), entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return m
 }
 
@@ -198,7 +198,7 @@ func (sealer) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, err
 	for i := range out.Devices {
 		out.Devices[i].Settings = maps.Clone(out.Devices[i].Settings)
 		for k, v := range out.Devices[i].Settings {
-			if entry.SecretSetting(k) {
+			if entry.IsSecretSetting(k) {
 				out.Devices[i].Settings[k] = entry.SealedPrefix + "1:" + strings.ToUpper(v)
 			}
 		}

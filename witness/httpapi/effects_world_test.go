@@ -60,7 +60,7 @@ func (a sharedAPI) newWorld(t *testing.T, edit func(*witness.Config)) *sharedWor
 	t.Helper()
 	w := &sharedWorld{demo: &demo{t: t, mem: memapi.Trio(7001), api: a.api, ctx: context.Background()}}
 	a.stage.Backend = w.mem
-	w.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	w.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	w.addUser("admin", "admin")
 	w.addUser("second", "admin")
 	w.apply(witness.Configure{Config: *loadConfig(t, "testdata/shared.yaml"), By: "admin"})
@@ -75,7 +75,7 @@ func (a sharedAPI) newWorld(t *testing.T, edit func(*witness.Config)) *sharedWor
 	}
 	w.promote("db1")
 	w.mem.Advance(90 * time.Second)
-	w.apply(entry.Touch{})
+	w.apply(entry.Noop{})
 	return w
 }
 
@@ -237,7 +237,7 @@ func (w *sharedWorld) mustPost(path, body string) {
 // recentEvents returns the latest events, for the message of a failed test.
 func (w *sharedWorld) recentEvents() (text string) {
 	s := w.mem.State()
-	for _, ev := range s.Events(max(s.LastEvent(), 7) - 6) {
+	for _, ev := range s.Events(max(s.LastEventSeq(), 7) - 6) {
 		text += "\n  " + ev.Text()
 	}
 	return text

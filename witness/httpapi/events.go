@@ -25,7 +25,7 @@ type EventFilter struct {
 }
 
 func (f *EventFilter) has(s *witness.State, ev *entry.Event) bool {
-	return among(f.Kind, ev.Kind) && among(f.Level, ev.Level) && f.Place.has(s, ev.Cluster, ev.Host) && f.Period.has(time.UnixMilli(ev.Wall))
+	return among(f.Kind, ev.Kind) && among(f.Level, ev.Severity) && f.Place.has(s, ev.Cluster, ev.Host) && f.Period.has(time.UnixMilli(ev.Wall))
 }
 
 type eventsInput struct {
@@ -38,7 +38,7 @@ type eventsInput struct {
 
 func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (adminapi.EventsBody, error) {
 	since, err := resume("query.cursor", in.after(), in.Since)
-	if err == nil && since > int64(s.LastEvent()) { // the client comes from a witness that is ahead, or from before a restore
+	if err == nil && since > int64(s.LastEventSeq()) { // the client comes from a witness that is ahead, or from before a restore
 		s, err = a.read(ctx, true)
 	}
 	if err != nil {
@@ -46,7 +46,7 @@ func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput)
 	}
 	wanted := a.wanted(ctx, s, in.EventFilter.has)
 	from := start(s, since, wanted)
-	out := adminapi.EventsBody{Meta: a.meta(s), Last: s.LastEvent(), Gap: from < oldest(s) || from > s.LastEvent()+1, Events: []*api.Event{}}
+	out := adminapi.EventsBody{Meta: a.meta(s), Last: s.LastEventSeq(), Gap: from < oldest(s) || from > s.LastEventSeq()+1, Events: []*api.Event{}}
 	for _, ev := range s.Events(from) {
 		if !wanted(ev) {
 			continue
@@ -114,5 +114,5 @@ func oldest(s *witness.State) uint64 {
 	for seq := range s.Events(0) {
 		return seq
 	}
-	return s.LastEvent() + 1
+	return s.LastEventSeq() + 1
 }

@@ -35,7 +35,7 @@ type exportInput struct {
 }
 
 func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
-	out := api.AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []api.AuditProof{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
+	out := api.AuditBody{Last: s.LastEventSeq(), Head: s.HeadHash(), Signers: []api.AuditProof{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
 	if a.sees(ctx, s)("", "") {
 		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.Forwards(), apiconv.CollectorStatus)
 	}

@@ -55,7 +55,7 @@ type stream struct {
 func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {
 	s := a.b.State()
 	if in.fromNow {
-		in.Since = int64(s.LastEvent())
+		in.Since = int64(s.LastEventSeq())
 	}
 	since, err := resume("header.Last-Event-ID", in.LastID, in.Since)
 	if err != nil {
@@ -124,7 +124,7 @@ func (st *stream) left(s *witness.State) bool {
 
 // send answers with a stream.
 func (a *API) send(ctx context.Context, st *stream) (*huma.StreamResponse, error) {
-	if st.next > a.b.State().LastEvent()+1 { // the client comes from a witness that is ahead, or from before a restore
+	if st.next > a.b.State().LastEventSeq()+1 { // the client comes from a witness that is ahead, or from before a restore
 		if _, err := a.read(ctx, true); err != nil {
 			return nil, err
 		}
@@ -165,8 +165,8 @@ func beginEvents(w http.ResponseWriter) {
 
 // write sends what a state has beyond what was sent, after a gap if something is missing.
 func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*entry.Event) bool) error {
-	if to := min(max(st.next, oldest(s)), s.LastEvent()+1); to != st.next {
-		gap := api.Event{Seq: to - 1, Index: s.Index, Time: apiconv.Time(s.Wall), Code: KindGap, Kind: KindGap, Level: entry.LevelWarn}
+	if to := min(max(st.next, oldest(s)), s.LastEventSeq()+1); to != st.next {
+		gap := api.Event{Seq: to - 1, Index: s.Index, Time: apiconv.Time(s.Wall), Code: KindGap, Kind: KindGap, Level: entry.SeverityWarn}
 		gap.Text = fmt.Sprintf("the events up to number %d are no longer in the stream. "+
 			"Reload the current state from the API, and get the missed events from GET /v1/audit/export", gap.Seq)
 		if to < st.next {

@@ -64,7 +64,7 @@ func follow(t *testing.T, url string, header ...string) (next func() *api.Event,
 func TestEventStream(t *testing.T) {
 	d := newDemo(t)
 	url := d.listen()
-	last := d.mem.State().LastEvent()
+	last := d.mem.State().LastEventSeq()
 
 	next, stop := follow(t, url+"/v1/events?follow=1&since=0")
 	for seq := uint64(1); seq <= last; seq++ {
@@ -131,7 +131,7 @@ func TestEventList(t *testing.T) {
 		d.apply(audit.AuditNote{Kind: audit.NoteResumed, Text: "x"})
 	}
 
-	last := d.mem.State().LastEvent()
+	last := d.mem.State().LastEventSeq()
 	for _, tc := range []struct {
 		query string
 		n     int
@@ -157,7 +157,7 @@ func TestGapsAreEvents(t *testing.T) {
 	url := d.listen()
 	order := want[adminapi.RequestBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
 	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
-	last, ofOrder := d.mem.State().LastEvent(), fmt.Sprint("/v1/fences/", order, "/events")
+	last, ofOrder := d.mem.State().LastEventSeq(), fmt.Sprint("/v1/fences/", order, "/events")
 	if rest := d.expect(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1)); strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {
 		t.Errorf("the rest of an order: %s", rest)
 	}

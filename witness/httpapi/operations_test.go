@@ -36,7 +36,7 @@ type ledger struct {
 func (l *ledger) note(ctx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.seen = append(l.seen, *cmp.Or(entry.AttributionOf(ctx), &entry.Attribution{}))
+	l.seen = append(l.seen, *cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{}))
 }
 
 func (l *ledger) Propose(ctx context.Context, c entry.Command) (witness.Result, error) {
@@ -297,15 +297,15 @@ func TestEveryChangeSaysWho(t *testing.T) {
 			fresh.mem.Do(t, alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Severity: alert.Warning, Worst: make([]alert.Condition, 1)}})
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
-		last := l.State().LastEvent()
+		last := l.State().LastEventSeq()
 		res, raw := d.call(route[0], tc.path, tc.body, "Who", "admin",
 			api.HeaderBy, want.By, api.HeaderReason, want.Reason, api.HeaderTicket, want.Ticket)
 		if len(l.seen) == 0 || l.seen[0] != want {
 			t.Errorf("%s is in the name of %+v: %d %s", id, l.seen, res.StatusCode, raw)
 		}
 		for _, ev := range l.State().Events(last + 1) {
-			if ev.Who == nil || *ev.Who != want {
-				t.Errorf("%s: the event %q is in the name of %+v", id, ev.Text(), ev.Who)
+			if ev.Attribution == nil || *ev.Attribution != want {
+				t.Errorf("%s: the event %q is in the name of %+v", id, ev.Text(), ev.Attribution)
 			}
 		}
 	}
@@ -321,7 +321,7 @@ func TestDocumentation(t *testing.T) {
 	}
 	for _, code := range []entry.Code{
 		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded, entry.CodeNoQuorum,
-		entry.CodeUnproven, entry.CodeInDoubt, entry.CodeExhausted, entry.CodeInternal,
+		entry.CodeUnconfirmed, entry.CodeInDoubt, entry.CodeExhausted, entry.CodeInternal,
 	} {
 		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.Status(code)))
 	}

@@ -158,7 +158,7 @@ func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, e
 // attribution returns who stands below a command, and the person for whom a program asks.
 func attribution(ctx context.Context, by, reason string) (entry.Attribution, string) {
 	sig := sign(ctx, by, reason)
-	who := *cmp.Or(entry.AttributionOf(ctx), &entry.Attribution{By: sig.by, Reason: reason})
+	who := *cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{By: sig.by, Reason: reason})
 	who.Principal, who.By = sig.principal, cmp.Or(who.By, sig.principal)
 	return who, sig.person
 }

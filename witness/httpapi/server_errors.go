@@ -36,8 +36,8 @@ var problems = map[entry.Code]struct {
 	entry.CodeInternal:  {http.StatusInternalServerError, "Internal error", "Use another witness. Report the bug together with the log of this witness."},
 	entry.CodeNoQuorum:  {http.StatusServiceUnavailable, "No quorum", "Use another witness, or retry after the time in the Retry-After header. Keep the same Idempotency-Key."},
 	// Libraries repeat 408, 409, 429 and 5xx by themselves, and proxies take 502 for a broken server.
-	entry.CodeUnproven: {http.StatusFailedDependency, "The result is unconfirmed", "The action was not confirmed, so assume that the host is still running. Check the host before you try again."},
-	entry.CodeInDoubt:  {http.StatusFailedDependency, "The request may have been accepted", "Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY."},
+	entry.CodeUnconfirmed: {http.StatusFailedDependency, "The result is unconfirmed", "The action was not confirmed, so assume that the host is still running. Check the host before you try again."},
+	entry.CodeInDoubt:     {http.StatusFailedDependency, "The request may have been accepted", "Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY."},
 }
 
 // Status returns the HTTP status for a code; 500 for one that it does not know.
@@ -110,7 +110,7 @@ func (a *API) fail(err error, subject string) *Error {
 	switch out.Code {
 	case entry.CodeNoQuorum:
 		out.Explain = "witnessctl status"
-	case entry.CodeRefused, entry.CodeUnproven, entry.CodeGuarded, entry.CodeConflict:
+	case entry.CodeRefused, entry.CodeUnconfirmed, entry.CodeGuarded, entry.CodeConflict:
 		if room, _, _ := strings.Cut(out.Rule, "."); subject != "" && room != "drill" && room != "freeze" && room != "rule" { // those say all themselves
 			out.Explain = "witnessctl cluster explain " + subject
 		}

@@ -38,7 +38,7 @@ func withCaller(w http.ResponseWriter, r *http.Request) (*http.Request, *caller)
 	}
 	c.header.Set(HeaderRequestID, c.id)
 	if trace := r.Header.Get(HeaderTrace); traceparent.MatchString(trace) {
-		c.named.Trace = trace
+		c.named.TraceParent = trace
 		c.header.Set(HeaderTrace, trace)
 	}
 	return r.WithContext(context.WithValue(entry.WithAttribution(r.Context(), &c.named), callerKey{}, c)), c
@@ -74,6 +74,6 @@ func (a *API) journal(r *http.Request, status int) {
 		level = slog.LevelInfo
 	}
 	if a.log.Enabled(r.Context(), level) {
-		a.log.Log(r.Context(), level, "request", "id", c.id, "trace", c.named.Trace, "operation", c.op.id, "by", c.who.Name, "from", c.address, "status", status)
+		a.log.Log(r.Context(), level, "request", "id", c.id, "trace", c.named.TraceParent, "operation", c.op.id, "by", c.who.Name, "from", c.address, "status", status)
 	}
 }

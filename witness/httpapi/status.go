@@ -22,7 +22,7 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 	out := adminapi.StatusBody{
 		Meta: a.meta(s), Site: n.Site, Version: n.Version, Role: n.Role, Leader: n.Leader, Term: n.Term,
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
-		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: list(n.Members),
+		Level: s.FeatureLevel, Config: s.ConfigVersion, LastEvent: s.LastEventSeq(), Head: s.HeadHash(), Members: list(n.Members),
 		Words:   map[string]int{},
 		Pending: slices.DeleteFunc(apiconv.Each(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}

@@ -41,7 +41,7 @@ func (a *API) survey(ctx context.Context, anew bool) *survey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	v := a.view(a.b.State())
-	if anew || time.Since(k.at) > surveyTime || k.of.State.LastEvent() != v.State.LastEvent() || (k.of.Lost > 0) != (v.Lost > 0) || !slices.Equal(k.of.Able(), v.Able()) {
+	if anew || time.Since(k.at) > surveyTime || k.of.State.LastEventSeq() != v.State.LastEventSeq() || (k.of.Lost > 0) != (v.Lost > 0) || !slices.Equal(k.of.Able(), v.Able()) {
 		k.last = a.newSurvey(ctx, v)
 		k.of, k.at = v, time.Now()
 	}

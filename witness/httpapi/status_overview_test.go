@@ -145,7 +145,7 @@ func BenchmarkOverview(b *testing.B) {
 		}
 		cfg.Clusters, keys = append(cfg.Clusters, spec), append(keys, memlog.Create(prefix+"leader", "primary", lease))
 	}
-	mem.Must(b, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: cfg})
+	mem.Must(b, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg})
 	mem.Must(b, keys...)
 	mem.Must(b, access.SetPrincipal{Principal: access.Principal{Name: "all", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}, By: "test"},
 		access.SetPrincipal{Principal: access.Principal{Name: "half", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Tier: "gold"}}}, By: "test"})

@@ -159,7 +159,7 @@ func sameClusters(old, now witness.View) bool {
 		return false
 	}
 	old.Now, old.Lost, now.Lost = now.Now, min(old.Lost, 1), min(now.Lost, 1)
-	return old.State.Config == now.State.Config && old.State.LastEvent() == now.State.LastEvent() && reflect.DeepEqual(old.Presence, now.Presence)
+	return old.State.Config == now.State.Config && old.State.LastEventSeq() == now.State.LastEventSeq() && reflect.DeepEqual(old.Presence, now.Presence)
 }
 
 // send writes an answer, or only that its reader has it.

@@ -88,7 +88,7 @@ func TestErrors(t *testing.T) {
 		},
 		"unproven": {
 			method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", "30s"),
-			status: 424, code: entry.CodeUnproven, explain: "witnessctl fence status db3",
+			status: 424, code: entry.CodeUnconfirmed, explain: "witnessctl fence status db3",
 		},
 		"confirmed while alive": {
 			method: "POST", path: "/v1/hosts/db1/confirm-off", body: `{"by":"anna","reason":"I think so"}`,
@@ -216,7 +216,7 @@ func TestUnknownFate(t *testing.T) {
 func TestStatusTableIsComplete(t *testing.T) {
 	for _, code := range []entry.Code{
 		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded,
-		entry.CodeNoQuorum, entry.CodeUnproven, entry.CodeKV, entry.CodeExhausted,
+		entry.CodeNoQuorum, entry.CodeUnconfirmed, entry.CodeKV, entry.CodeExhausted,
 	} {
 		if httpapi.Status(code) == http.StatusInternalServerError {
 			t.Errorf("code %s has no status", code)

@@ -95,7 +95,7 @@ func TestLateOrderIsNotHandedOver(t *testing.T) {
 			res, _ := c.Apply(cmd)
 			assign(t, c, "w2")
 			c.Must(t, cluster.StartAction{Action: c.State().Request(res.ID).Action})
-			c.Must(t, entry.Touch{Leaderless: away})
+			c.Must(t, entry.Noop{Leaderless: away})
 			c.SetAlive()
 			h := &fakeExecutor{answer: proven}
 			run(t, c, h)

@@ -277,7 +277,7 @@ func (l *Loop) left(ctx context.Context, a *cluster.Action) (time.Duration, erro
 	}
 	pctx, cancel := context.WithTimeout(ctx, proposeMax)
 	defer cancel()
-	if _, err := l.Node.Propose(pctx, entry.Touch{}); err != nil {
+	if _, err := l.Node.Propose(pctx, entry.Noop{}); err != nil {
 		return 0, err
 	}
 	err := l.entitled(ctx, a)

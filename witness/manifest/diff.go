@@ -173,7 +173,7 @@ func (d *differ) settings(key, what string, a, b map[string]string) {
 		if had == has && before == after {
 			continue
 		}
-		if entry.SecretSetting(k) {
+		if entry.IsSecretSetting(k) {
 			before, after = masked(had), masked(has)
 			if had && has {
 				after = "(new secret)"
@@ -231,7 +231,7 @@ func summary(v reflect.Value) string {
 	case reflect.Map:
 		var parts []string
 		for k, val := range v.Interface().(map[string]string) {
-			if entry.SecretSetting(k) {
+			if entry.IsSecretSetting(k) {
 				val = Mask
 			}
 			parts = append(parts, k+" "+val)

@@ -69,7 +69,7 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 	settings := make(map[string]string, len(s.settings))
 	var faults []host.Fault
 	for k, v := range s.settings {
-		if entry.Sealed(v) {
+		if entry.IsSealed(v) {
 			faults = append(faults, host.Fault{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, k),
 				Msg: fmt.Sprintf("the value of `%s` looks like an encrypted secret from a witness. "+
@@ -77,7 +77,7 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 			})
 			continue
 		}
-		if v == Mask && entry.SecretSetting(k) {
+		if v == Mask && entry.IsSecretSetting(k) {
 			if old.settings[k] == "" || !sameOpenly(old, s) {
 				faults = append(faults, host.Fault{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
@@ -96,7 +96,7 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 // sameOpenly says whether two of them agree in all but their secrets, and b names no secret address.
 func sameOpenly(a, b secretive) bool {
 	for _, k := range slices.AppendSeq(slices.Collect(maps.Keys(a.settings)), maps.Keys(b.settings)) {
-		if !entry.SecretSetting(k) && a.settings[k] != b.settings[k] {
+		if !entry.IsSecretSetting(k) && a.settings[k] != b.settings[k] {
 			return false
 		}
 	}

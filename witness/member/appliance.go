@@ -40,10 +40,10 @@ var settingsSteps = map[string]struct {
 	level string
 	text  message.Message
 }{
-	"tried":    {entry.LevelInfo, message.New("witness.settings-tried")},
-	"kept":     {entry.LevelInfo, message.New("witness.settings-kept")},
-	"returned": {entry.LevelWarn, message.New("witness.settings-reverted")},
-	"found":    {entry.LevelWarn, message.New("witness.settings-found")},
+	"tried":    {entry.SeverityInfo, message.New("witness.settings-tried")},
+	"kept":     {entry.SeverityInfo, message.New("witness.settings-kept")},
+	"returned": {entry.SeverityWarn, message.New("witness.settings-reverted")},
+	"found":    {entry.SeverityWarn, message.New("witness.settings-found")},
 }
 
 func (tx Tx) machineSettings(c MachineSettings) {
@@ -67,7 +67,7 @@ func (tx Tx) machineSettings(c MachineSettings) {
 	text := message.New("witness.settings",
 		"witness", textutil.Short(c.Node), "step", step.text, "change", cut(c.Change),
 		"reason", cut(c.Reason))
-	tx.Event(entry.Event{Kind: "settings", Level: step.level, Message: text})
+	tx.Emit(entry.Event{Kind: "settings", Severity: step.level, Message: text})
 }
 
 // MachineVersion records what became of a version on a witness that is a whole machine.
@@ -99,26 +99,26 @@ var versionSteps = map[string]struct {
 	level string
 	text  func(c *MachineVersion) message.Message
 }{
-	VersionInstalled: {entry.LevelInfo, func(c *MachineVersion) message.Message {
+	VersionInstalled: {entry.SeverityInfo, func(c *MachineVersion) message.Message {
 		return message.New("witness.version-installed",
 			"version", c.Version, "witness", c.Node, "key", c.Key, "previous", c.Before)
 	}},
-	VersionKept: {entry.LevelInfo, func(c *MachineVersion) message.Message {
+	VersionKept: {entry.SeverityInfo, func(c *MachineVersion) message.Message {
 		return message.New("witness.version-kept",
 			"witness", c.Node, "version", c.Version, "previous", c.Before)
 	}},
-	VersionReturned: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+	VersionReturned: {entry.SeverityWarn, func(c *MachineVersion) message.Message {
 		return message.New("witness.version-reverted",
 			"witness", c.Node, "previous", c.Before, "version", c.Version)
 	}},
-	VersionLost: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+	VersionLost: {entry.SeverityWarn, func(c *MachineVersion) message.Message {
 		return message.New("witness.version-lost",
 			"version", c.Version, "witness", c.Node, "previous", c.Before)
 	}},
-	VersionRefused: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+	VersionRefused: {entry.SeverityWarn, func(c *MachineVersion) message.Message {
 		return message.New("witness.version-refused", "witness", c.Node, "reason", c.Reason)
 	}},
-	VersionFound: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+	VersionFound: {entry.SeverityWarn, func(c *MachineVersion) message.Message {
 		return message.New("witness.version-found",
 			"witness", c.Node, "version", c.Version, "previous", c.Before)
 	}},
@@ -140,5 +140,5 @@ func (tx Tx) machineVersion(c MachineVersion) {
 		*s = cmp.Or(textutil.Short(*s), "?")
 	}
 	c.Reason = textutil.Truncate(c.Reason, textutil.MaxNote)
-	tx.Event(entry.Event{Kind: "version", Level: step.level, Message: step.text(&c)})
+	tx.Emit(entry.Event{Kind: "version", Severity: step.level, Message: step.text(&c)})
 }

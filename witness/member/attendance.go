@@ -18,7 +18,7 @@ type Attendance struct {
 	Alive  int        `json:"alive,omitempty"`  // witnesses with a vote that answer
 	Voters int        `json:"voters,omitempty"`
 
-	Without *entry.Gap `json:"without,omitempty"`
+	Without *entry.QuorumGap `json:"without,omitempty"`
 }
 
 func (Attendance) CommandName() string { return "attendance" }
@@ -50,17 +50,17 @@ func (tx Tx) attendance(c Attendance) {
 		tx.State.Majority = g.To
 		text := message.New("witness.quorum-lost",
 			"gap_seconds", g.To.Sub(g.From), "started_at", tx.clockAt(g.From), "ended_at", tx.clockAt(g.To))
-		if b := tx.State.Blackout; b != nil && b.Gap == *g {
+		if b := tx.State.Blackout; b != nil && b.QuorumGap == *g {
 			text = message.New("witness.blackout", "ended_at", tx.clockAt(g.To), "gap_seconds", g.To.Sub(g.From))
 		}
-		tx.Event(entry.Event{Kind: "no-quorum", Level: entry.LevelAlert, Message: text})
+		tx.Emit(entry.Event{Kind: "no-quorum", Severity: entry.SeverityAlert, Message: text})
 	}
 	if c.Silent != "" && tx.State.Removed(c.Silent) == 0 {
 		tx.silent(&c)
 	}
 	if since, ok := tx.State.SilentSince(c.Back); ok {
 		tx.excuse(c.Back)
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind: "witness-reachable",
 			Message: message.New("witness.reachable",
 				"witness", c.Back, "after", tx.age(since), "quorum", c.present()),
@@ -77,8 +77,8 @@ func (tx Tx) silent(c *Attendance) {
 		since = tx.State.Elapsed()
 	}
 	tx.State.Silent = append(slices.Clone(tx.State.Silent), SilentWitness{Name: c.Silent, Since: since})
-	tx.Event(entry.Event{
-		Kind: "witness-unreachable", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "witness-unreachable", Severity: entry.SeverityWarn,
 		Message: message.New("witness.unreachable",
 			"witness", c.Silent, "last_seen_at", tx.clockAt(since), "quorum", c.present()),
 	})

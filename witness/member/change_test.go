@@ -202,7 +202,7 @@ func TestMachineVersion(t *testing.T) {
 			t.Fatalf("%s: %d events", step, len(l.Last))
 		}
 		ev := l.Last[0]
-		if got := ev.Level + " " + ev.Text(); !strings.HasPrefix(got, want) || ev.Kind != "version" || ev.By != "anna" {
+		if got := ev.Severity + " " + ev.Text(); !strings.HasPrefix(got, want) || ev.Kind != "version" || ev.By != "anna" {
 			t.Errorf("%s: %s by %q\nwant %s", step, got, ev.By, want)
 		}
 	}

@@ -162,15 +162,15 @@ func (tx Tx) authority(c Authority) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the witness cluster already has a certificate authority (CA)")
 		return
 	case old == nil || old.Cert != c.Cert:
-		tx.Event(entry.Event{
-			Kind: "ca-created", Level: entry.LevelWarn,
+		tx.Emit(entry.Event{
+			Kind: "ca-created", Severity: entry.SeverityWarn,
 			Message: message.New("witness.ca-created", "by", c.By),
 		})
 	}
 	c.Replace = false
 	c.inheritHistory(old)
-	tx.State.authority, tx.Extra = &c, []byte(c.Key)
-	tx.Rooms.Resealed()
+	tx.State.authority, tx.DigestExtra = &c, []byte(c.Key)
+	tx.Hooks.SecretsResealed()
 }
 
 func (tx Tx) invite(c Invite) {
@@ -199,8 +199,8 @@ func (tx Tx) invite(c Invite) {
 			"Try again later, because each invitation is deleted only one day after it expires", maxInvites)
 	default:
 		tx.State.invites = tx.State.invites.Set(c.Hash, &Invitation{Invite: c, Made: tx.State.Now})
-		tx.Event(entry.Event{
-			Kind: "invited", Level: entry.LevelWarn,
+		tx.Emit(entry.Event{
+			Kind: "invited", Severity: entry.SeverityWarn,
 			Message: message.New("witness.invited", "witness", c.Name, "ttl_seconds", c.TTL, "by", c.By),
 		})
 	}
@@ -218,7 +218,7 @@ func (s *Roster) Refuses(c Enrol) *entry.Error {
 			"If you did not add that witness, remove it with `witnessctl witness remove`", i.Used.Name, i.Used.From)
 	case s.Now >= i.Made.Add(i.TTL):
 		return entry.Refusedf("join.expired", "this invitation has expired. Create a new one with `witnessctl witness invite`")
-	case i.Used == nil && s.Access.Recheck(i.Principal, i.Credential, entry.Need{Permission: entry.PermissionAccess}) != nil:
+	case i.Used == nil && s.Access.Recheck(i.Principal, i.Credential, entry.RequiredPermission{Permission: entry.PermissionAccess}) != nil:
 		return entry.Refusedf("join.revoked", "this invitation is no longer valid. The user who created it has lost the permission "+
 			"to invite witnesses. Create a new invitation with `witnessctl witness invite`")
 	case i.Name != "" && i.Name != c.Name:
@@ -262,8 +262,8 @@ func (tx Tx) enrol(c Enrol) {
 	}
 	i.Used = &c
 	tx.State.invites = tx.State.invites.Set(c.Hash, &i)
-	tx.Event(entry.Event{
-		Kind: "enrolled", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "enrolled", Severity: entry.SeverityWarn,
 		Message: message.New("witness.enrolled", "witness", c.Name, "address", c.Peer, "by", i.By),
 	})
 }
@@ -274,7 +274,7 @@ func (tx Tx) enrolled(c Enrolled) {
 			done := *i
 			done.Done = true
 			tx.State.invites = tx.State.invites.Set(hash, &done)
-			tx.Event(entry.Event{
+			tx.Emit(entry.Event{
 				Kind:    "joined",
 				Message: message.New("witness.joined", "witness", c.Name, "address", i.Used.Peer),
 			})
@@ -312,18 +312,18 @@ func (tx Tx) certificate(c Certificate) {
 	until := time.Unix(c.Until, 0)
 	switch {
 	case known && c.Left != 0 && c.Left != old.Left, !known && c.Left != 0:
-		tx.Event(entry.Event{
-			Kind: "certificate-expiring", Level: entry.LevelWarn,
+		tx.Emit(entry.Event{
+			Kind: "certificate-expiring", Severity: entry.SeverityWarn,
 			Message: message.New("certificate.renewal-due", "expiry", c.Ends(), "kind", c.Kind, "name", c.Name),
 		})
 	case !known && c.By != "":
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind: "certificate",
 			Message: message.New("certificate.issued",
 				"kind", c.Kind, "name", c.Name, "expires_at", until, "by", c.By),
 		})
 	case !known:
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind:    "certificate",
 			Message: message.New("certificate.in-use", "kind", c.Kind, "name", c.Name, "expires_at", until),
 		})

@@ -34,17 +34,17 @@ type Tx struct {
 }
 
 // Commands are those about the witnesses.
-var Commands = []entry.Row[Tx]{
-	entry.On(Tx.nodeKey),
-	entry.On(Tx.member),
-	entry.On(Tx.attendance),
-	entry.On(Tx.authority),
-	entry.On(Tx.invite),
-	entry.On(Tx.enrol),
-	entry.On(Tx.enrolled),
-	entry.On(Tx.certificate),
-	entry.On(Tx.machineSettings),
-	entry.On(Tx.machineVersion),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(Tx.nodeKey),
+	entry.NewHandler(Tx.member),
+	entry.NewHandler(Tx.attendance),
+	entry.NewHandler(Tx.authority),
+	entry.NewHandler(Tx.invite),
+	entry.NewHandler(Tx.enrol),
+	entry.NewHandler(Tx.enrolled),
+	entry.NewHandler(Tx.certificate),
+	entry.NewHandler(Tx.machineSettings),
+	entry.NewHandler(Tx.machineVersion),
 }
 
 // View is what the witnesses themselves are judged from.
@@ -91,8 +91,8 @@ func (s *Roster) Load(keys []NodeKey, former []FormerAddress, removed []RemovedN
 		s.removed = s.removed.Set(r.Name, r.Index)
 	}
 	return cmp.Or(
-		entry.Fill(&s.invites, "invitation", invites, func(i *Invitation) string { return i.Hash }),
-		entry.Fill(&s.certificates, "certificate", certificates, func(c *Certificate) string { return c.Serial }),
+		entry.LoadMap(&s.invites, "invitation", invites, func(i *Invitation) string { return i.Hash }),
+		entry.LoadMap(&s.certificates, "certificate", certificates, func(c *Certificate) string { return c.Serial }),
 	)
 }
 
@@ -126,11 +126,11 @@ func (tx Tx) nodeKey(c NodeKey) {
 			"The key is stored on its disk. If that disk was lost, join the witness under a new name", c.Node)
 	default:
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.Public)
-		tx.Event(entry.Event{Kind: "node-key", Message: message.New("witness.key-published", "witness", c.Node)})
+		tx.Emit(entry.Event{Kind: "node-key", Message: message.New("witness.key-published", "witness", c.Node)})
 	}
 }
 
 // Permissions checks the author of an invitation again. Package access implements it.
 type Permissions interface {
-	Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error
+	Recheck(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
 }

@@ -55,7 +55,7 @@ func (tx Tx) member(c MemberCmd) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness name must have 1 to 63 bytes")
 		return
 	}
-	ev := entry.Event{Kind: "witness-" + c.Op, Level: entry.LevelWarn, Rule: c.Rule}
+	ev := entry.Event{Kind: "witness-" + c.Op, Severity: entry.SeverityWarn, Rule: c.Rule}
 	switch c.Op {
 	case MemberAdd:
 		if at := tx.State.Removed(c.Name); at != 0 {
@@ -78,14 +78,14 @@ func (tx Tx) member(c MemberCmd) {
 		tx.State.nodeKeys = tx.State.nodeKeys.Delete(c.Name) // nothing is sealed to it any more
 		ev.Message = message.New("witness.removed", "witness", c.Name)
 	case MemberLead:
-		ev.Level, ev.Message = entry.LevelInfo, message.New("witness.leader", "witness", c.Name)
+		ev.Severity, ev.Message = entry.SeverityInfo, message.New("witness.leader", "witness", c.Name)
 	default:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "unknown witness operation %q", c.Op)
 		return
 	}
 	ev.Message = message.New("witness.membership",
-		"change", ev.Message, "by", c.By, "reason", tx.Because(c.Reason))
-	tx.Event(ev)
+		"change", ev.Message, "by", c.By, "reason", tx.ReasonSuffix(c.Reason))
+	tx.Emit(ev)
 }
 
 // retire keeps the name of a removed witness from ever being used again.
@@ -104,7 +104,7 @@ func (tx Tx) retire(name string) {
 	}
 	tx.State.removed = tx.State.removed.Set(name, tx.Entry.Index)
 	tx.revokeAccess(name)
-	tx.Rooms.WitnessRemoved(name)
+	tx.Hooks.WitnessRemoved(name)
 }
 
 // HostOf returns the host of an address with or without a port, in one spelling, to be compared.
@@ -177,7 +177,7 @@ func (tx Tx) leaveAddress(name, from, to string) message.Message {
 		}
 	}
 	tx.State.former = append(list[max(0, len(list)+1-maxFormer):], left)
-	if zones := tx.Rooms.WitnessMoved(from, to); zones > 0 {
+	if zones := tx.Hooks.WitnessMoved(from, to); zones > 0 {
 		return message.New("witness.name-server-moved", "zones", zones, "version", tx.Entry.Index)
 	}
 	return message.None

@@ -70,7 +70,7 @@ func flag(b bool) float64 {
 	return 0
 }
 
-var slogLevels = map[string]slog.Level{entry.LevelInfo: slog.LevelInfo, entry.LevelWarn: slog.LevelWarn, entry.LevelAlert: slog.LevelError}
+var slogLevels = map[string]slog.Level{entry.SeverityInfo: slog.LevelInfo, entry.SeverityWarn: slog.LevelWarn, entry.SeverityAlert: slog.LevelError}
 
 // Events returns what logs and counts the events of an entry. Late ones say when they were, and raise no alarm by level, field or counter.
 func Events(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs []entry.Event, late bool) {
@@ -85,8 +85,8 @@ func Events(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs 
 				log.Info("earlier, at "+time.UnixMilli(ev.Wall).UTC().Format(time.RFC3339)+": "+ev.Text(), "past", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host)
 				continue
 			}
-			count.WithLabelValues(ev.Kind, ev.Level).Inc()
-			log.Log(context.Background(), slogLevels[ev.Level], ev.Text(),
+			count.WithLabelValues(ev.Kind, ev.Severity).Inc()
+			log.Log(context.Background(), slogLevels[ev.Severity], ev.Text(),
 				"event", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host, "epoch", ev.Epoch, "rule", ev.Rule)
 		}
 	}

@@ -23,8 +23,8 @@ func Audit(state func() *witness.State, archived func() (first, last uint64), wa
 		"warnings":            gauge("Number of problems with the audit archive of this witness or with the signatures of other witnesses."),
 	}, func(put sink) {
 		s := state()
-		put("last_sequence", float64(s.LastEvent()))
-		if head := s.Head(); len(head) > 12 {
+		put("last_sequence", float64(s.LastEventSeq()))
+		if head := s.HeadHash(); len(head) > 12 {
 			short, _ := strconv.ParseUint(head[:12], 16, 64) // it is hexadecimal
 			put("last_hash", float64(short))
 		}

@@ -57,7 +57,7 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 	}
 	t.Results[at] = ProbeResult{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: textutil.Short(item.Detail)}
 	p.Version = tx.Entry.Index
-	tx.Extra = fmt.Appendf(tx.Extra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
+	tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	tx.answersAgain(p.Spec.Target(t.Name), t.Results)
 }
@@ -77,7 +77,7 @@ func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
 	}
 	if 2*up > len(results) {
 		tx.PoweredOn(spec.Host)
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind: "host-returned", Host: spec.Host,
 			Message: message.New("host.returned-pool", "host", spec.Host),
 		})
@@ -111,7 +111,7 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 	}
 	for _, name := range c.Chosen {
 		if !tx.State.mayAnswer(old, name, c.Up) {
-			tx.Err = entry.Unsafe("target %s of pool %s is not healthy and cannot be included in DNS responses", name, c.Pool)
+			tx.Err = entry.Unsafef("target %s of pool %s is not healthy and cannot be included in DNS responses", name, c.Pool)
 			return
 		}
 	}
@@ -127,8 +127,8 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 		t.Up, t.Judged = up, true
 	}
 	p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool {
-		if f.Over(tx.State.Now) {
-			tx.Event(entry.Event{
+		if f.IsExpired(tx.State.Now) {
+			tx.Emit(entry.Event{
 				Kind: "pool-override",
 				Message: message.New("dns.pool-override-expired",
 					"pool", p.Name, "by", f.By, "state", f.State, "target", f.Target),
@@ -150,14 +150,14 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 	p.Low, p.Why, p.Index, p.Version = c.Low, c.Why, tx.Entry.Index, tx.Entry.Index
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	if moved || turned {
-		level := entry.LevelInfo
+		level := entry.SeverityInfo
 		if len(p.Chosen) == 0 || p.Spec.BelowMinUp == BelowAll && len(c.Up) < p.Spec.least() {
-			level = entry.LevelAlert
+			level = entry.SeverityAlert
 		} else if len(c.Up) < len(p.Targets) {
-			level = entry.LevelWarn
+			level = entry.SeverityWarn
 		}
-		tx.Event(entry.Event{
-			Kind: "pool", Level: level,
+		tx.Emit(entry.Event{
+			Kind: "pool", Severity: level,
 			Message: message.New("dns.pool-changed", "pool", p.Name, "reason", p.Why),
 		})
 	}
@@ -191,8 +191,8 @@ func (tx Tx) poolOrder(c PoolOrder) {
 	p.Version = tx.Entry.Index
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{
-		Kind: "pool-override", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "pool-override", Severity: entry.SeverityWarn,
 		Message: message.New("dns.pool-override",
 			"pool", p.Name, "state", c.State, "target", c.Target, "for_seconds", min(c.For, entry.Forever),
 			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)),

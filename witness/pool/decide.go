@@ -39,7 +39,7 @@ func settled(v View, p *Pool, next *PoolVerdict) bool {
 			return false
 		}
 	}
-	over := func(f entry.Override) bool { return f.Over(v.Now) }
+	over := func(f entry.Override) bool { return f.IsExpired(v.Now) }
 	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.Low == next.Low && !slices.ContainsFunc(p.Overrides, over)
 }
 
@@ -110,7 +110,7 @@ func choose(v View, p *Pool, up []string) (chosen []string, why string) {
 	}
 	for i := len(p.Overrides) - 1; i >= 0; i-- {
 		f := &p.Overrides[i]
-		if f.State == entry.OverridePrimary && !f.Over(v.Now) && slices.Contains(up, f.Target) {
+		if f.State == entry.OverridePrimary && !f.IsExpired(v.Now) && slices.Contains(up, f.Target) {
 			return []string{f.Target}, fmt.Sprintf("DNS returns %s because of an override by %s (comment: %s)", f.Target, f.By, f.Reason)
 		}
 	}
@@ -197,7 +197,7 @@ func (p *PoolSpec) least() int { return max(p.MinUp, 1) }
 // Overridden returns the order of a state for the pool as a whole that is not over, or nil.
 func (p *Pool) Overridden(state string, now entry.Time) *entry.Override {
 	for i := range p.Overrides {
-		if f := &p.Overrides[i]; f.State == state && !f.Over(now) {
+		if f := &p.Overrides[i]; f.State == state && !f.IsExpired(now) {
 			return f
 		}
 	}

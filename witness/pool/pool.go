@@ -27,9 +27,9 @@ type Tx struct {
 }
 
 // Commands are the leader's verdict and the word of a person. What witnesses saw comes with their other observations.
-var Commands = []entry.Row[Tx]{
-	entry.On(Tx.poolVerdict),
-	entry.On(Tx.poolOrder),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(Tx.poolVerdict),
+	entry.NewHandler(Tx.poolOrder),
 }
 
 // View is what pools are judged from.
@@ -97,7 +97,7 @@ var overrideStates = []string{entry.OverrideUp, entry.OverrideDown, entry.Overri
 // overrideOf returns the latest word about a target that is not over.
 func (p *Pool) overrideOf(target string, now entry.Time) *entry.Override {
 	for i := len(p.Overrides) - 1; i >= 0; i-- {
-		if f := &p.Overrides[i]; f.Target == target && !f.Over(now) {
+		if f := &p.Overrides[i]; f.Target == target && !f.IsExpired(now) {
 			return f
 		}
 	}

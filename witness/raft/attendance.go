@@ -54,15 +54,15 @@ type ownGap struct{ from, to time.Time }
 
 // lastGap says it to others. It is worked out anew each time: right after a start this
 // witness does not know yet how long it was off.
-func (n *Node) lastGap() *entry.Gap {
+func (n *Node) lastGap() *entry.QuorumGap {
 	g := n.gap.Load()
 	switch {
 	case g == nil:
 		return nil
 	case g.from.IsZero():
-		return &entry.Gap{To: n.ElapsedAt(g.to)}
+		return &entry.QuorumGap{To: n.ElapsedAt(g.to)}
 	}
-	return &entry.Gap{From: n.ElapsedAt(g.from), To: n.ElapsedAt(g.to)}
+	return &entry.QuorumGap{From: n.ElapsedAt(g.from), To: n.ElapsedAt(g.to)}
 }
 
 // longElection is longer than the witnesses need to elect another leader: a shorter time
@@ -109,7 +109,7 @@ func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 // withoutMajority returns the time in which no witness had a majority, if that is not
 // written down yet: what the gaps of all that answer have in common. One that was cut
 // off alone has a gap that the others do not have.
-func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member, voters int) *entry.Gap {
+func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member, voters int) *entry.QuorumGap {
 	own := n.lastGap()
 	if own == nil || own.To <= s.Majority || time.Since(l.began) < gapsKnown {
 		return nil
@@ -130,7 +130,7 @@ func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member
 		if b == nil || common.To.Sub(b.To).Abs() > n.longElection() {
 			return nil
 		}
-		common = b.Gap
+		common = b.QuorumGap
 		if voters > 1 { // that is news however short it was by their wall clocks
 			least = 0
 		}

@@ -89,7 +89,7 @@ func TestNoLeaderAnswersWithinTwoSeconds(t *testing.T) {
 		l.isolate(abc...)
 		time.Sleep(5 * time.Second) // nobody leads any more
 		start := time.Now()
-		_, err := f.Propose(t.Context(), entry.Touch{})
+		_, err := f.Propose(t.Context(), entry.Noop{})
 		if !errors.Is(err, entry.ErrNoQuorum) {
 			t.Errorf("proposal without a leader: %v", err)
 		}

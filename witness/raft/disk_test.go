@@ -57,7 +57,7 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 	if !says(err, "without its Raft log") {
 		t.Errorf("a witness with a wiped disk got through: %v, %v", conn, err)
 	}
-	if _, err := w.Propose(t.Context(), entry.Touch{}); !errors.Is(err, entry.ErrNoQuorum) {
+	if _, err := w.Propose(t.Context(), entry.Noop{}); !errors.Is(err, entry.ErrNoQuorum) {
 		t.Errorf("a witness with a wiped disk proposed: %v", err)
 	}
 	if w.State().Index != 0 {

@@ -78,7 +78,7 @@ func (l *lab) replace(t *testing.T, fault func(name string)) time.Duration {
 	fault(old.name)
 	began := time.Now()
 	for time.Since(began) < 20*time.Second {
-		if _, err := f.Propose(t.Context(), entry.Touch{}); err == nil {
+		if _, err := f.Propose(t.Context(), entry.Noop{}); err == nil {
 			return time.Since(began)
 		}
 	}

@@ -57,12 +57,12 @@ func (n *Node) ElapsedAt(t time.Time) entry.Time {
 // firstTouch is what a new leader knows of the time that has passed. If no witness
 // ran all the time that it could hear of, only the wall clock tells; one that was set
 // back tells nothing.
-func (n *Node) firstTouch(s *witness.State, now time.Time) entry.Touch {
+func (n *Node) firstTouch(s *witness.State, now time.Time) entry.Noop {
 	passed, sure := n.elapsed.at(now)
 	// Leaderless is a total since the cluster began, not the length of this one gap.
 	if s.Wall == 0 || sure {
-		return entry.Touch{Leaderless: max(passed.Sub(s.Now), 0)}
+		return entry.Noop{Leaderless: max(passed.Sub(s.Now), 0)}
 	}
 	passed = max(passed, s.Elapsed().Add(max(n.opts.wall().Sub(time.UnixMilli(s.Wall)), time.Millisecond)))
-	return entry.Touch{Leaderless: passed.Sub(s.Now), Blackout: true}
+	return entry.Noop{Leaderless: passed.Sub(s.Now), Blackout: true}
 }

@@ -129,7 +129,7 @@ func TestDiskLostForGoodStopsTheNode(t *testing.T) {
 		old := l.leader()
 		name := old.name
 		l.disks[name].log.stall()
-		go func() { _, _ = old.Propose(context.Background(), entry.Touch{}) }()
+		go func() { _, _ = old.Propose(context.Background(), entry.Noop{}) }()
 		err := <-old.done
 		delete(l.live, name)
 		if !errors.Is(err, errDiskStalled) {

@@ -251,7 +251,7 @@ func (l *lab) depose(old *running) {
 // upgraded waits until the cluster uses the newest feature level, and returns its leader.
 func (l *lab) upgraded() *running {
 	l.t.Helper()
-	until(l.t, "the feature level rises", func() bool { return l.leader().State().Level == entry.Level })
+	until(l.t, "the feature level rises", func() bool { return l.leader().State().FeatureLevel == entry.MaxFeatureLevel })
 	return l.leader()
 }
 

@@ -34,7 +34,7 @@ type helloMessage struct {
 
 	Elapsed entry.Time `json:"elapsed,omitempty"` // see elapsedClock; 0 = not sure
 
-	Gap *entry.Gap `json:"gap,omitempty"` // its last long time without a majority
+	Gap *entry.QuorumGap `json:"gap,omitempty"` // its last long time without a majority
 
 	RTT map[string]time.Duration `json:"rtt,omitempty"` // shortest round trips lately, by witness
 

@@ -22,7 +22,7 @@ func (n *Node) Settled() { n.trial.Store(false) }
 // not know them stops at the first one.
 func (n *Node) level() int {
 	if n.trial.Load() {
-		return min(n.State().Level, *n.opts.level)
+		return min(n.State().FeatureLevel, *n.opts.level)
 	}
 	return *n.opts.level
 }
@@ -30,7 +30,7 @@ func (n *Node) level() int {
 // raiseLevel lets the leader raise the feature level of the state when every
 // witness, with a vote or without, knows the next one.
 func (n *Node) raiseLevel(ctx context.Context) {
-	now := n.State().Level
+	now := n.State().FeatureLevel
 	if now >= n.level() || !n.IsLeader() {
 		return
 	}
@@ -45,7 +45,7 @@ func (n *Node) raiseLevel(ctx context.Context) {
 	if common <= now {
 		return
 	}
-	if _, err := n.ProposeLocal(ctx, entry.LevelCmd{Level: common}); err != nil {
+	if _, err := n.ProposeLocal(ctx, entry.FeatureLevelCmd{Level: common}); err != nil {
 		n.opts.Log.Info("all witnesses are upgraded, but the new features cannot be enabled yet. This will be retried", "level", common, "err", err)
 	}
 }

@@ -88,7 +88,7 @@ func leaves(c *member.MemberChange) bool {
 func (n *Node) askMember(ctx context.Context, req memberRequest, v *member.MemberVerdict) error {
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
-	req.Who = entry.AttributionOf(ctx)
+	req.Who = entry.AttributionFromContext(ctx)
 	raw, err := json.Marshal(req)
 	if err != nil {
 		return err
@@ -282,7 +282,7 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c m
 		h, err := n.hello(wait, c.Name)
 		// Its version is known only once it answers. It would stop at the first entry that
 		// it cannot read, so it is taken out again.
-		if now := n.State().Level; err == nil && h.Level < now {
+		if now := n.State().FeatureLevel; err == nil && h.Level < now {
 			return errors.Join(tooOld(c.Name, h.Level, now), memberError(n.await(ctx, r.RemoveServer(id, 0, 0))))
 		}
 		if err == nil && h.Index >= target {

@@ -190,15 +190,15 @@ func TestAddAndRemoveMembers(t *testing.T) {
 // and not before. An older version is not taken in afterwards.
 func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const old = entry.Level - 1
+		const old = entry.MaxFeatureLevel - 1
 		version := old
 		l := newLab(t, func(o *Options) { o.level = new(version) }, abc...)
 		l.leader()
 		put(t, l.live["a"].Node, "/k", "v")
-		version = entry.Level
+		version = entry.MaxFeatureLevel
 		for _, name := range abc {
 			time.Sleep(10 * time.Second) // hellos are exchanged
-			if got := l.leader().State().Level; got != old {
+			if got := l.leader().State().FeatureLevel; got != old {
 				t.Fatalf("level %d before %s is upgraded, want %d", got, name, old)
 			}
 			l.outage(0, name)
@@ -220,17 +220,17 @@ func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 // gatedCommand is a command of the newest feature level.
 type gatedCommand struct{ cluster.LeaseGrant }
 
-func (gatedCommand) RequiredLevel() int { return entry.Level }
+func (gatedCommand) RequiredLevel() int { return entry.MaxFeatureLevel }
 
 // A witness stops at a committed entry that it cannot decode. A new command must therefore stay out of
 // the Raft log until every witness has been upgraded.
 func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		version := entry.Level - 1
+		version := entry.MaxFeatureLevel - 1
 		l := newLab(t, func(o *Options) { o.level = new(version) }, abc...)
 		put(t, l.leader().Node, "/k", "v")
 		command := gatedCommand{cluster.LeaseGrant{ID: 7, TTL: 600}}
-		version = entry.Level
+		version = entry.MaxFeatureLevel
 		for _, name := range abc {
 			for _, form := range []entry.Command{command, witness.AttributedCommand{Cmd: command}} {
 				_, err := l.leader().Propose(t.Context(), form)
@@ -251,17 +251,17 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 // on the log of a higher level: it waits until it is kept.
 func TestLevelWaitsForATrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		version, trial := entry.Level-1, false
+		version, trial := entry.MaxFeatureLevel-1, false
 		l := newLab(t, func(o *Options) { o.level, o.Trial = new(version), trial }, abc...)
 		l.leader()
-		version = entry.Level
+		version = entry.MaxFeatureLevel
 		for _, name := range abc {
 			trial = name == "c"
 			l.outage(0, name)
 			l.leader()
 		}
 		time.Sleep(time.Minute)
-		if got := l.leader().State().Level; got != entry.Level-1 {
+		if got := l.leader().State().FeatureLevel; got != entry.MaxFeatureLevel-1 {
 			t.Errorf("level %d while c may go back", got)
 		}
 		l.live["c"].Settled()

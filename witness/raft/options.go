@@ -107,7 +107,7 @@ func (o *Options) complete() error {
 	o.SnapshotThreshold = cmp.Or(o.SnapshotThreshold, 8192)
 	o.TrailingLogs = cmp.Or(o.TrailingLogs, 10240)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	o.level = cmp.Or(o.level, new(entry.Level))
+	o.level = cmp.Or(o.level, new(entry.MaxFeatureLevel))
 	if o.crash == nil {
 		o.crash = func(message string) { panic(message) }
 	}

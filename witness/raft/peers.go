@@ -29,7 +29,7 @@ type peerInfo struct {
 	level int                      // feature level that its version knows, as of then
 	rtt   map[string]time.Duration // that it measured, as of then
 	alive bool                     // gossip says so: a hint
-	gap   *entry.Gap               // its last long time without a majority, as of then
+	gap   *entry.QuorumGap         // its last long time without a majority, as of then
 
 	impaired *health.Impairment // what it said of itself, as of then
 	addr     string             // where it says that the others reach it

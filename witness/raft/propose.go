@@ -213,12 +213,12 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 	}
 	// These are conclusions of one leader from its own clock or from whom it has heard.
 	switch cmd.(type) {
-	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.LevelCmd, witness.Restore,
+	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.FeatureLevelCmd, witness.Restore,
 		entry.Skipped:
 		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "another witness forwarded a command that only the Raft leader can propose: " + witness.CommandName(cmd)}
 	}
-	if _, ok := cmd.(entry.Touch); ok {
-		cmd = entry.Touch{} // only a new leader says how long nobody led
+	if _, ok := cmd.(entry.Noop); ok {
+		cmd = entry.Noop{} // only a new leader says how long nobody led
 	}
 	l, err := n.readyLead(ctx)
 	if err != nil {
@@ -238,7 +238,7 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entry.Command) (witness.Result, error) {
 	var none witness.Result
 	// Refused before the log: a witness that cannot decode a committed entry stops.
-	if need, now := witness.RequiredFeatureLevel(cmd), n.State().Level; need > now {
+	if need, now := witness.RequiredFeatureLevel(cmd), n.State().FeatureLevel; need > now {
 		return none, n.notYet(need, now)
 	}
 	if witness.IsAttributable(cmd) {

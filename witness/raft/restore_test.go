@@ -18,7 +18,7 @@ import (
 // begin is the change with which a survivor, or a backup, goes on.
 func begin(lost ...string) func(*witness.State) (entry.Entry, error) {
 	return func(s *witness.State) (entry.Entry, error) {
-		cmd := witness.Restore{ClusterID: 99, Level: entry.Level, Source: "a test", LostWitnesses: lost, Node: "x", PublicKey: "key"}
+		cmd := witness.Restore{ClusterID: 99, Level: entry.MaxFeatureLevel, Source: "a test", LostWitnesses: lost, Node: "x", PublicKey: "key"}
 		return entry.Entry{Index: s.Index + 1<<40, Term: s.Term, Cmd: cmd}, nil
 	}
 }

@@ -38,7 +38,7 @@ func newCrashingLab(t *testing.T) *crashingLab {
 	leader := c.leader()
 	c.request = SkipRequest{Index: leader.rt().LastIndex() + 1, Term: leader.rt().CurrentTerm()}
 	// Applying an unknown feature level panics.
-	_, _ = leader.ProposeLocal(t.Context(), entry.LevelCmd{Level: entry.Level + 1})
+	_, _ = leader.ProposeLocal(t.Context(), entry.FeatureLevelCmd{Level: entry.MaxFeatureLevel + 1})
 	want := fmt.Sprintf("witnessd skip-entry --index %d --term %d", c.request.Index, c.request.Term)
 	if message := <-c.crashes; !strings.Contains(message, want) {
 		t.Fatalf("the crash message lacks %q:\n%s", want, message)

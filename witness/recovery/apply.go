@@ -18,15 +18,15 @@ type Tx struct {
 }
 
 // Commands are those of this room.
-var Commands = []entry.Row[Tx]{
-	entry.On(func(tx Tx, c StartCmd) { tx.Start(c) }),
-	entry.On(Tx.begin),
-	entry.On(Tx.end),
-	entry.On(Tx.answer),
-	entry.On(Tx.askNext),
-	entry.On(Tx.Abort),
-	entry.On(Tx.pause),
-	entry.On(Tx.stop),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(func(tx Tx, c StartCmd) { tx.Start(c) }),
+	entry.NewHandler(Tx.begin),
+	entry.NewHandler(Tx.end),
+	entry.NewHandler(Tx.answer),
+	entry.NewHandler(Tx.askNext),
+	entry.NewHandler(Tx.Abort),
+	entry.NewHandler(Tx.pause),
+	entry.NewHandler(Tx.stop),
 }
 
 // keepExecutions bounds those that have ended. Their events stay in the archives.
@@ -66,7 +66,7 @@ func (tx Tx) Start(c StartCmd) uint64 {
 		e.Steps = append(e.Steps, &Step{StepSpec: s.StepSpec, State: Pending})
 	}
 	e.Expected = b.currentPrimaries(&e)
-	tx.event(&e, nil, "execution-started", entry.LevelInfo, "", message.New("execution.started",
+	tx.event(&e, nil, "execution-started", entry.SeverityInfo, "", message.New("execution.started",
 		"by", e.Who.String(), "plan", e.Plan, "mode", e.Mode, "target", e.To, "steps", len(e.Steps),
 		"reason", e.Who.Reason, "ticket", e.Who.Ticket))
 	e.FirstEvent = e.LastEvent
@@ -93,7 +93,7 @@ func (b *Book) mayStart(c *StartCmd) *entry.Error {
 	switch {
 	case e.Config != b.clusters.ConfigVersion:
 		return entry.Errorf(entry.CodeConflict, "the plan was not started, because the configuration changed in the meantime. Try again")
-	case c.Arrived > 0 && b.clusters.Elapsed().Sub(c.Arrived) > entry.MaxForsaken:
+	case c.Arrived > 0 && b.clusters.Elapsed().Sub(c.Arrived) > entry.MaxLeaderlessDelay:
 		return entry.Refusedf("request.late", "the plan was not started, because the request took too long to reach the Raft leader. Try again")
 	}
 	for _, a := range e.Aims {
@@ -150,7 +150,7 @@ func (tx Tx) begin(c BeginStep) {
 	if s.Kind == StepApprove {
 		tx.ask(e, s, textutil.Either(s.NextAfter > 0, 1, len(s.Approvers)))
 	} else {
-		tx.event(e, s, "step-started", entry.LevelInfo, "", message.New("step.started", "step", s.Describe()))
+		tx.event(e, s, "step-started", entry.SeverityInfo, "", message.New("step.started", "step", s.Describe()))
 	}
 	tx.overridden(e, s, s.Gates)
 	if err := tx.act(e, s, cl, c.Host); err != nil {
@@ -205,13 +205,13 @@ func (tx Tx) end(c EndStep) {
 
 // close ends a step, and draws the consequence of a failure.
 func (tx Tx) close(e *Execution, s *Step, o Outcome) {
-	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.Quoted(o.Text), textutil.Short(o.Rule), textutil.Short(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
+	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.TruncateClientText(o.Text), textutil.Short(o.Rule), textutil.Short(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
 	s.State, s.Began, s.Ended, s.Outcome = textutil.Either(o.OK, Done, Failed), textutil.Either(s.Begun, s.Began, tx.now()), tx.now(), o
 	if aim := e.Aim(s.Cluster); o.From != "" && s.Moves() && s.Agent != "" {
 		s.From, aim.From = o.From, cmp.Or(aim.From, o.From)
 	}
-	level := textutil.Either(o.Measured != nil, entry.LevelAlert, entry.LevelWarn) // measured, and failed: data is not as promised
-	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.LevelInfo, level), o.Rule, message.New("step.ended",
+	level := textutil.Either(o.Measured != nil, entry.SeverityAlert, entry.SeverityWarn) // measured, and failed: data is not as promised
+	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.SeverityInfo, level), o.Rule, message.New("step.ended",
 		"state", s.State, "took_seconds", s.Ended.Sub(s.Began), "result", o.Summary()))
 	if !o.OK {
 		tx.CancelRequest(s.Request, message.New("step.over", "step", s.ID, "execution", e.ID))

@@ -34,7 +34,7 @@ func (tx Tx) ask(e *Execution, s *Step, n int) {
 	if s.Asked = min(n, len(s.Approvers)); s.ID == AlarmGate { // its alert asks
 		return
 	}
-	tx.event(e, s, "approval-required", entry.LevelWarn, "approval.step", message.New("step.needs-approval",
+	tx.event(e, s, "approval-required", entry.SeverityWarn, "approval.step", message.New("step.needs-approval",
 		"count", max(s.Count, 1)-len(s.Approvals), "approvers", message.First(s.Approvers[:s.Asked], 10),
 		"text", s.Text, "execution", e.ID, "left_seconds", s.Began.Add(s.Limit()).Sub(tx.now())))
 }
@@ -60,14 +60,14 @@ func (tx Tx) answer(c Answer) {
 		return
 	}
 	a := c.Approval
-	a.Who, a.For, a.At, a.Hash = a.Who.Clipped(), textutil.Short(a.For), tx.now(), e.Hash
+	a.Who, a.For, a.At, a.Hash = a.Who.Truncated(), textutil.Short(a.For), tx.now(), e.Hash
 	s.Approvals = append(slices.Clip(s.Approvals), a)
 	text := message.New("step.approval",
 		"by", a.Who.String(), "denied", a.Deny, "reason", a.Who.Reason, "ticket", a.Who.Ticket)
 	if a.Deny || len(s.Approvals) >= s.Count {
 		tx.close(e, s, Outcome{OK: !a.Deny, Rule: textutil.Either(a.Deny, "approval.denied", ""), Cause: text})
 	} else {
-		tx.event(e, s, "approved", entry.LevelInfo, "approval.step", message.New("step.approved",
+		tx.event(e, s, "approved", entry.SeverityInfo, "approval.step", message.New("step.approved",
 			"approvals", len(s.Approvals), "required", s.Count, "approval", text))
 	}
 	tx.settle(e)
@@ -135,7 +135,7 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 	people, open := b.approvers.MayApprove(b.AffectedBy(e))
 	person, could := b.clusters.AccessChecker.UserOf, map[string]bool{}
 	for name, roles := range people {
-		author := entry.Actor{Principal: e.Who.Principal, For: e.For, Accounts: e.Who.Accounts}
+		author := entry.Actor{Principal: e.Who.Principal, OnBehalfOf: e.For, Accounts: e.Who.Accounts}
 		same, _ := b.clusters.AccessChecker.MayBeSameUser(author, entry.Actor{Principal: name})
 		if asks(s.Approvers, name, roles) && !same {
 			could[person(name)] = true

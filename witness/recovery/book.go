@@ -109,7 +109,7 @@ func (b *Book) Load(all []*Execution, followed map[string]uint64) error {
 	for name, epoch := range followed {
 		b.followed = b.followed.Set(name, epoch)
 	}
-	if err := entry.Fill(&b.executions, "execution", all, func(e *Execution) uint64 { return e.ID }); err != nil {
+	if err := entry.LoadMap(&b.executions, "execution", all, func(e *Execution) uint64 { return e.ID }); err != nil {
 		return err
 	}
 	for _, e := range all {

@@ -25,7 +25,7 @@ func (v View) Due() (out []entry.Command) {
 	var beginning []*Step
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
-			late := v.Elapsed.Sub(e.Deadline) > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
+			late := v.Elapsed.Sub(e.Deadline) > patience+entry.MaxLeaderlessDelay // no witness led: by now a move may meet a blocked time
 			out = append(out, Abort{
 				Execution: e.ID, Rollback: !e.Aftercare() && !late,
 				TimedOut: true, By: DeadMan, Reason: "the execution did not finish within " + textutil.Span(e.Deadline.Sub(e.Began)),
@@ -35,7 +35,7 @@ func (v View) Due() (out []entry.Command) {
 		if why := v.Book.lapsed(e, v.Elapsed); why != "" { // a drill puts things back, unless a cluster has failed or no witness led
 			over := v.Elapsed.Sub(e.Paused.Until)
 			out = append(out, Abort{
-				Execution: e.ID, Rollback: e.Drill != "" && !e.Aftercare() && over > 0 && over <= patience+entry.MaxForsaken,
+				Execution: e.ID, Rollback: e.Drill != "" && !e.Aftercare() && over > 0 && over <= patience+entry.MaxLeaderlessDelay,
 				TimedOut: true, By: DeadMan, Reason: why,
 			})
 			continue
@@ -94,7 +94,7 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 	switch {
 	case s.Cluster != "" && c == nil:
 		return fail(Outcome{Text: s.Cluster + " is no longer configured"})
-	case s.Undoes == "" && waited > patience+entry.MaxForsaken && (s.Disrupts() || s.is(StepDrain, DrainBegin) || s.Kind == StepHook):
+	case s.Undoes == "" && waited > patience+entry.MaxLeaderlessDelay && (s.Disrupts() || s.is(StepDrain, DrainBegin) || s.Kind == StepHook):
 		return fail(Outcome{Rule: "step.late", Text: fmt.Sprintf("the step was not started, because it is %s overdue. "+
 			"The witnesses had no Raft leader for a long time, and the cluster may have changed since then", textutil.Span(waited))})
 	case c != nil:

@@ -37,7 +37,7 @@ func TestEndsAtEveryMoment(t *testing.T) {
 	for name, cut := range map[string]func(r *rig, id uint64){
 		"abort":     func(r *rig, id uint64) { r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no"}) },
 		"rollback":  func(r *rig, id uint64) { r.Do(recovery.Abort{Execution: id, By: "bob", Reason: "no", Rollback: true}) },
-		"no leader": func(r *rig, _ uint64) { r.Must(entry.Touch{Leaderless: time.Hour}) },
+		"no leader": func(r *rig, _ uint64) { r.Must(entry.Noop{Leaderless: time.Hour}) },
 	} {
 		for turns, open := 0, true; open; turns++ {
 			r := newRig(t, site)

@@ -61,7 +61,7 @@ func TestFreeze(t *testing.T) {
 	r := newRig(t, freeze)
 	r.refused(recovery.Wish{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC. ", "Reason for the freeze: nobody is there")
 	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
-	r.Must(entry.Touch{})
+	r.Must(entry.Noop{})
 	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
 	verdict, _ := witness.PreviewRequest(witness.View{State: r.State()}, direct)
 	must.Equal(t, verdict.DecisiveRule, "freeze.holidays")

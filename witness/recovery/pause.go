@@ -54,9 +54,9 @@ func (tx Tx) pause(c PauseCmd) {
 	case e.State != Running:
 		tx.Err = entry.Errorf(entry.CodeConflict, "cannot pause or resume execution %d, because its state is %s", e.ID, e.State)
 	case c.Resume:
-		tx.resume(e.copy(), c.Who.Clipped())
+		tx.resume(e.copy(), c.Who.Truncated())
 	default:
-		tx.hold(e.copy(), c.Who.Clipped())
+		tx.hold(e.copy(), c.Who.Truncated())
 	}
 }
 
@@ -85,7 +85,7 @@ func (tx Tx) hold(e *Execution, who entry.Attribution) {
 	case len(e.Pauses) >= maxPauses:
 		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has reached the limit of %d pauses. %s", e.ID, maxPauses, abort)
 	default:
-		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", message.New("execution.paused",
+		tx.event(e, nil, "execution-paused", entry.SeverityWarn, "", message.New("execution.paused",
 			"by", who.String(), "reason", who.Reason, "left_seconds", left, "execution", e.ID))
 		tx.put(e)
 		tx.ID = e.ID
@@ -101,7 +101,7 @@ func (tx Tx) resume(e *Execution, who entry.Attribution) {
 		tx.Err = entry.Refusedf("pause.expired", "cannot resume execution %d. It is about to be aborted, because %s", e.ID, why)
 	default:
 		if tx.Err = cmp.Or(people.CheckPrincipalExists(who.Principal), people.CheckPrincipalExists(e.Who.Principal)); tx.Err == nil {
-			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", message.New("execution.resumed",
+			tx.event(e, nil, "execution-resumed", entry.SeverityInfo, "", message.New("execution.resumed",
 				"by", who.String(), "paused_seconds", tx.now().Sub(e.Paused.Began), "reason", who.Reason))
 			e.unpause(tx.now(), who.String())
 			tx.put(e)

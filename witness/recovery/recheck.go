@@ -88,9 +88,9 @@ func (b *Book) recheckPermissions(e *Execution) *entry.Error {
 		if len(s.Approvals) == 0 || s.ID == AlarmGate {
 			continue
 		}
-		var needs []entry.Need
+		var needs []entry.RequiredPermission
 		for _, name := range b.AffectedBy(e) {
-			needs = append(needs, entry.Need{Permission: entry.PermissionApprove, Cluster: name})
+			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: name})
 		}
 		for _, a := range s.Approvals {
 			if err := people.Recheck(a.Who.Principal, a.Credential, needs...); err != nil {
@@ -103,21 +103,21 @@ func (b *Book) recheckPermissions(e *Execution) *entry.Error {
 
 // Needs returns the permissions that the author of an execution must have: each step requires what
 // its request would require alone. An execution without clusters requires a role without a scope.
-func (b *Book) Needs(e *Execution) (needs []entry.Need) {
+func (b *Book) Needs(e *Execution) (needs []entry.RequiredPermission) {
 	if len(e.Aims) == 0 {
-		needs = append(needs, entry.Need{Permission: entry.PermissionSwitchover})
+		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionSwitchover})
 	}
 	for _, a := range e.Aims {
-		needs = append(needs, entry.Need{Permission: entry.PermissionSwitchover, Cluster: a.Cluster})
+		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionSwitchover, Cluster: a.Cluster})
 		if slices.Contains(e.Override, cluster.RuleBehind) {
-			needs = append(needs, entry.Need{Permission: entry.PermissionConfirmOff, Cluster: a.Cluster})
+			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionConfirmOff, Cluster: a.Cluster})
 		}
 	}
 	for _, name := range b.RuleClusters(e.Override) {
-		needs = append(needs, entry.Need{Permission: entry.PermissionSwitchover, Cluster: name})
+		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionSwitchover, Cluster: name})
 	}
 	for _, host := range b.poweredHosts(e) {
-		needs = append(needs, entry.Need{Permission: entry.PermissionFence, Host: host})
+		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionFence, Host: host})
 	}
 	return needs
 }

@@ -60,7 +60,7 @@ func (tx Tx) isMinor(e *Execution) bool {
 // event records something about an execution, or about one of its steps.
 func (tx Tx) event(e *Execution, s *Step, kind, level, rule string, text message.Message) {
 	ev := entry.Event{
-		Kind: kind, Level: level, Rule: rule, Execution: e.ID,
+		Kind: kind, Severity: level, Rule: rule, Execution: e.ID,
 		Message: message.New("execution.event", "execution", e.ID, "event", text),
 	}
 	if len(e.Aims) == 1 {
@@ -70,8 +70,8 @@ func (tx Tx) event(e *Execution, s *Step, kind, level, rule string, text message
 		ev.Message = message.New("step.event", "execution", e.ID, "step", s.ID, "event", text)
 		ev.Cluster, ev.Epoch = textutil.OrName(s.Cluster, ev.Cluster), s.Epoch
 	}
-	tx.Event(ev)
-	e.LastEvent = tx.State.clusters.LastEvent()
+	tx.Emit(ev)
+	e.LastEvent = tx.State.clusters.LastEventSeq()
 }
 
 // overridden records each rule that said no and did not count, once.
@@ -79,7 +79,7 @@ func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
 	for _, f := range findings {
 		told := s != nil && slices.ContainsFunc(e.Gates, func(g health.Finding) bool { return g.Rule == f.Rule && g.Verdict == f.Verdict })
 		if f.Verdict == health.Overridden && !told {
-			tx.event(e, nil, "rule-overridden", entry.LevelWarn, textutil.Short(f.Rule), message.Text(tx.Quoted(f.Text)))
+			tx.event(e, nil, "rule-overridden", entry.SeverityWarn, textutil.Short(f.Rule), message.Text(tx.TruncateClientText(f.Text)))
 		}
 	}
 }

@@ -15,11 +15,11 @@ import (
 // halt begins the end of an execution that does not complete. Steps that have not begun never will, and those that run are ended,
 // but for what cannot be taken back: that is waited for, so that clients are led to whoever holds afterwards.
 func (tx Tx) halt(e *Execution, ending string, why message.Message) {
-	e.State, e.Ending, e.Why, e.Tidied = Undoing, ending, why.Truncate(entry.MaxQuoted), false
+	e.State, e.Ending, e.Why, e.Tidied = Undoing, ending, why.Truncate(entry.MaxClientText), false
 	if ending == RolledBack { // The way back starts from wherever the clusters are now.
 		e.Expected = tx.State.currentPrimaries(e)
 	}
-	tx.event(e, nil, "execution-halted", entry.LevelWarn, "", e.Why)
+	tx.event(e, nil, "execution-halted", entry.SeverityWarn, "", e.Why)
 	for _, s := range e.Steps {
 		if s.State == Running {
 			tx.CancelRequest(s.Request, message.New("execution.halted", "execution", e.ID))
@@ -66,9 +66,9 @@ func (tx Tx) settle(e *Execution) {
 	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Aims, func(a Aim) bool { return tx.State.moved(e, a.Cluster) }) {
 		e.State = Stopped
 	}
-	e.Why = cmp.Or(e.Why, message.Join(append(failed, left...))).Truncate(entry.MaxQuoted)
-	e.WayOut = tx.wayOut(e, left).Truncate(entry.MaxQuoted)
-	level := textutil.Either(e.State == Stopped || len(failed) > 0, entry.LevelAlert, textutil.Either(e.State == Completed, entry.LevelInfo, entry.LevelWarn))
+	e.Why = cmp.Or(e.Why, message.Join(append(failed, left...))).Truncate(entry.MaxClientText)
+	e.WayOut = tx.wayOut(e, left).Truncate(entry.MaxClientText)
+	level := textutil.Either(e.State == Stopped || len(failed) > 0, entry.SeverityAlert, textutil.Either(e.State == Completed, entry.SeverityInfo, entry.SeverityWarn))
 	tx.event(e, nil, "execution-"+e.State, level, "", message.New("execution.ended",
 		"state", e.State, "took_seconds", e.Ended.Sub(e.Began), "cause", e.Why, "next_steps", e.WayOut))
 }

@@ -27,9 +27,9 @@ type Tx struct {
 }
 
 // Commands are those about data keys. A [Reseal] changes the configuration, and is applied with that.
-var Commands = []entry.Row[Tx]{
-	entry.On(Tx.dataKey),
-	entry.On(Tx.sealKey),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(Tx.dataKey),
+	entry.NewHandler(Tx.sealKey),
 }
 
 // Load replaces all keys: by those of a snapshot, or of a restore.
@@ -131,8 +131,8 @@ func (tx Tx) dataKey(c DataKey) {
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
 	tx.ID = c.Version
-	tx.Event(entry.Event{
-		Kind: "data-key", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "data-key", Severity: entry.SeverityWarn,
 		Message: message.New("config.data-key", "key", c.Version, "witnesses", len(c.Wrapped), "by", c.By),
 	})
 }
@@ -154,7 +154,7 @@ func (tx Tx) sealKey(c SealKey) {
 		k.Wrapped = append(slices.Clone(k.Wrapped), WrappedKey{c.Node, c.Key})
 		tx.State.dataKeys = slices.Clone(tx.State.dataKeys)
 		tx.State.dataKeys[i] = k
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind:    "seal-key",
 			Message: message.New("config.data-key-shared", "witness", c.Node, "key", c.Version),
 		})

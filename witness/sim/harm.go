@@ -61,7 +61,7 @@ func (h *Harm) Check(prev, next *witness.State, cmd entry.Command) string {
 			return fmt.Sprintf("%s has changed cluster %s", h.Cluster, name)
 		}
 	}
-	for _, ev := range next.Events(prev.LastEvent() + 1) {
+	for _, ev := range next.Events(prev.LastEventSeq() + 1) {
 		if h.events++; len(ev.Text()) > 2100 {
 			return fmt.Sprintf("%s has caused an event of %d bytes", h.Cluster, len(ev.Text()))
 		}

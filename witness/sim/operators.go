@@ -233,9 +233,9 @@ func (w *world) execute(o *operator, wish recovery.Wish) {
 }
 
 // isAuthorized checks the permissions that the HTTP API checks before it proposes anything.
-func (o *operator) isAuthorized(s *witness.State, needs []entry.Need) bool {
+func (o *operator) isAuthorized(s *witness.State, needs []entry.RequiredPermission) bool {
 	who := access.Who{Name: o.name, Kind: access.Person}
-	return !slices.ContainsFunc(needs, func(need entry.Need) bool {
+	return !slices.ContainsFunc(needs, func(need entry.RequiredPermission) bool {
 		return !s.Authorize(who, access.Permission(need.Permission), access.TargetOf(need)).OK
 	})
 }

@@ -149,7 +149,7 @@ func (n *node) elect() bool {
 	n.leads, n.pending = true, map[*logEntry]func(witness.Result){}
 	n.w.report.Elections++
 	n.w.trace("%s leads term %d", n.name, n.term)
-	n.append(entry.Touch{}, entry.Stamp{}, func(witness.Result) { n.becomeReady() })
+	n.append(entry.Noop{}, entry.Stamp{}, func(witness.Result) { n.becomeReady() })
 	return true
 }
 

@@ -137,7 +137,7 @@ func (w *world) declare() witness.Config {
 
 // bootstrap gives every witness the same first entries, as a new installation has.
 func (w *world) bootstrap(cfg witness.Config) {
-	first := []entry.Command{entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: cfg, By: "anna"}}
+	first := []entry.Command{entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg, By: "anna"}}
 	for _, c := range w.clusters { // by which the leader knows when a renewal is late
 		settings := fmt.Appendf(nil, `{"loop_wait":%d}`, loopWait/time.Second)
 		if c.sites != nil {

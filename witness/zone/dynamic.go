@@ -96,15 +96,15 @@ func (tx Tx) writeRecords(c WriteRecords) {
 	for _, w := range c.Others {
 		w.Zone = c.Zone
 		tx.State.setWritten(w)
-		tx.Extra = append(tx.Extra, w.Records...)
+		tx.DigestExtra = append(tx.DigestExtra, w.Records...)
 	}
 	if before := tx.State.setWritten(c.Written); before.Warning() == message.None && c.Warning() != message.None {
-		tx.Event(entry.Event{Kind: "records-quota", Level: entry.LevelWarn, Message: c.Warning()})
+		tx.Emit(entry.Event{Kind: "records-quota", Severity: entry.SeverityWarn, Message: c.Warning()})
 	}
 	tx.State.DNSIndex = tx.Entry.Index
 	tx.ID = tx.Entry.Index
-	tx.Extra = append(tx.Extra, c.Records...)
-	tx.Event(entry.Event{
+	tx.DigestExtra = append(tx.DigestExtra, c.Records...)
+	tx.Emit(entry.Event{
 		Kind: "records",
 		Message: message.New("dns.records-changed",
 			"zone", c.Zone, "change", textutil.Short(c.What), "by", textutil.Short(c.By)),

@@ -157,14 +157,14 @@ func (tx Tx) planExternal(c ExternalPlan) {
 		return
 	}
 	if !slices.Equal(c.Values, named(c.Values, tx.State.OffAddresses())) {
-		tx.Err = entry.Unsafe("external record %s cannot be set to an invalid address or to the address of a fenced host", c.Name)
+		tx.Err = entry.Unsafef("external record %s cannot be set to an invalid address or to the address of a fenced host", c.Name)
 		return
 	}
 	f := *old
 	f.Ours, f.Index, f.Values, f.Done, f.Reason = true, tx.Entry.Index, c.Values, false, ""
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "external-record-planned", Cluster: f.Spec.Cluster,
 		Message: message.New("dns.external-planned", "name", f.Name, "values", c.Values),
 	})
@@ -185,14 +185,14 @@ func (tx Tx) externalDone(c ExternalDone) {
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	switch {
 	case c.OK:
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind: "external-record-written", Cluster: f.Spec.Cluster,
 			Message: message.New("dns.external-written",
 				"name", f.Name, "values", f.Values, "witness", c.By),
 		})
 	case f.Reason != old.Reason:
-		tx.Event(entry.Event{
-			Kind: "external-record-failed", Level: entry.LevelAlert, Cluster: f.Spec.Cluster,
+		tx.Emit(entry.Event{
+			Kind: "external-record-failed", Severity: entry.SeverityAlert, Cluster: f.Spec.Cluster,
 			Message: message.New("dns.external-failed", "name", f.Name, "witness", c.By, "error", f.Reason),
 		})
 	}
@@ -252,7 +252,7 @@ func (p *Provider) openly() map[string]string {
 	if p != nil {
 		out[""] = p.Driver
 		for k, v := range p.Settings {
-			if !entry.SecretSetting(k) {
+			if !entry.IsSecretSetting(k) {
 				out[k] = v
 			}
 		}

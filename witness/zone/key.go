@@ -128,7 +128,7 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	switch {
 	case at < 0 && !tx.State.Config.HasZone(k.Zone):
 		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", k.Zone)
-	case k.ID == "" || k.DS == "" || !entry.Sealed(k.Private) || len(k.ID)+len(k.DS)+len(k.Private) > 4*entry.MaxKeyText:
+	case k.ID == "" || k.DS == "" || !entry.IsSealed(k.Private) || len(k.ID)+len(k.DS)+len(k.Private) > 4*entry.MaxKeyText:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot add the DNSSEC key. It requires an ID, a DS record and an encrypted private key")
 	case at >= 0 && tx.State.zoneKeys[at].DS != k.DS:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s already has a different DNSSEC key with the ID %s. Run the command again to generate a key with another ID", k.Zone, k.ID)
@@ -142,8 +142,8 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	case at >= 0:
 		tx.State.zoneKeys = slices.Clone(tx.State.zoneKeys)
 		tx.State.zoneKeys[at].Private = k.Private
-		tx.Rooms.Resealed()
-		tx.Extra = fmt.Appendf(tx.Extra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
+		tx.Hooks.SecretsResealed()
+		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
 	default:
 		if k.Unsigned = tx.State.unsigned(k.Zone); tx.State.keysOf(k.Zone, false) == 0 {
 			k.Unsigned = tx.State.Now.Add(min(c.Keep, zoneKeep))
@@ -152,14 +152,14 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		k.Stage, k.Since, k.Until, k.Idle = KeyIncoming, tx.State.Now, tx.State.Now.Add(settle), 0
 		tx.State.zoneKeys, tx.State.DNSIndex = append(slices.Clone(tx.State.zoneKeys), k), tx.Entry.Index
 		tx.ID = tx.Entry.Index
-		tx.Extra = fmt.Appendf(tx.Extra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
+		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
 		text := message.New("dnssec.ksk-added",
 			"zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By), "wait_seconds", settle)
 		if k.ZSK {
 			text = message.New("dnssec.zsk-added",
 				"zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By), "wait_seconds", settle)
 		}
-		tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Message: text})
+		tx.Emit(entry.Event{Kind: "zone-key", Severity: entry.SeverityWarn, Message: text})
 	}
 }
 
@@ -208,7 +208,7 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 	}
 	tx.State.zoneKeys, tx.State.DNSIndex = keys, tx.Entry.Index
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Message: text})
+	tx.Emit(entry.Event{Kind: "zone-key", Severity: entry.SeverityWarn, Message: text})
 }
 
 // retire lets the keys that next replaces leave after a time. One that signed everything until

@@ -30,8 +30,8 @@ func (tx Tx) restZoneKeys() {
 		case !declared && k.Idle == 0:
 			k.Idle = max(tx.State.Now, 1)
 			if i == slices.IndexFunc(tx.State.zoneKeys, func(o ZoneKey) bool { return o.Zone == k.Zone }) {
-				tx.Event(entry.Event{
-					Kind: "zone-key", Level: entry.LevelWarn,
+				tx.Emit(entry.Event{
+					Kind: "zone-key", Severity: entry.SeverityWarn,
 					Message: message.New("dnssec.keys-idle", "zone", k.Zone, "kept_seconds", IdleKeyTime),
 				})
 			}
@@ -48,8 +48,8 @@ func (tx Tx) forgetZoneKeys(c MoveZoneKey) {
 	}
 	tx.State.zoneKeys = slices.DeleteFunc(slices.Clone(tx.State.zoneKeys), func(k ZoneKey) bool { return k.Zone == c.Zone })
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{
-		Kind: "zone-key", Level: entry.LevelWarn,
+	tx.Emit(entry.Event{
+		Kind: "zone-key", Severity: entry.SeverityWarn,
 		Message: message.New("dnssec.keys-deleted", "zone", c.Zone),
 	})
 }

@@ -90,7 +90,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 	}
 	tx.State.zoneKeys, tx.State.DNSIndex = keys, tx.Entry.Index
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Message: text})
+	tx.Emit(entry.Event{Kind: "zone-key", Severity: entry.SeverityWarn, Message: text})
 }
 
 // dsTime is how long a DS record may be remembered, as somebody says.

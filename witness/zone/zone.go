@@ -66,13 +66,13 @@ type Tx struct {
 }
 
 // Commands are those about zones.
-var Commands = []entry.Row[Tx]{
-	entry.On(func(a Tx, _ RefreshDNS) { a.State.DNSIndex = a.Entry.Index }),
-	entry.On(Tx.writeRecords),
-	entry.On(Tx.planExternal),
-	entry.On(Tx.externalDone),
-	entry.On(Tx.addZoneKey),
-	entry.On(Tx.moveZoneKey),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(func(a Tx, _ RefreshDNS) { a.State.DNSIndex = a.Entry.Index }),
+	entry.NewHandler(Tx.writeRecords),
+	entry.NewHandler(Tx.planExternal),
+	entry.NewHandler(Tx.externalDone),
+	entry.NewHandler(Tx.addZoneKey),
+	entry.NewHandler(Tx.moveZoneKey),
 }
 
 // Configure follows a new configuration, which has these external records.

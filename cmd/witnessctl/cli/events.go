@@ -58,7 +58,7 @@ func writeEvents(w io.Writer, events []*api.Event) {
 
 func eventLine(ev *api.Event) string {
 	level := ""
-	if ev.Level != entry.LevelInfo {
+	if ev.Level != entry.SeverityInfo {
 		level = strings.ToUpper(ev.Level) + " "
 	}
 	return fmt.Sprintf("%6d  %s  %s%s: %s%s", ev.Seq, when(ev.Time), level, ev.Kind, ev.Text, told(ev))

@@ -180,7 +180,7 @@ func (b *Backend) Declare(t testing.TB, file string) {
 	if cfg == nil {
 		t.Fatal(faults)
 	}
-	b.Must(t, entry.Bootstrap{ClusterID: 0xabcdef, Level: entry.Level}, witness.Configure{Config: *cfg, By: "anna"})
+	b.Must(t, entry.Bootstrap{ClusterID: 0xabcdef, Level: entry.MaxFeatureLevel}, witness.Configure{Config: *cfg, By: "anna"})
 }
 
 // Configure edits a copy of the configuration and applies it, confirming any loss of protection.

@@ -67,7 +67,7 @@ func (l *Log) Principal(name, kind string, roles ...string) access.SetPrincipal 
 
 // Restore returns the command with which this witness goes on alone from a backup of the present state.
 func (l *Log) Restore(node string) witness.Restore {
-	return witness.Restore{ClusterID: l.State().ClusterID + 1, Level: entry.Level, Source: "a backup", Node: node, PublicKey: "key"}
+	return witness.Restore{ClusterID: l.State().ClusterID + 1, Level: entry.MaxFeatureLevel, Source: "a backup", Node: node, PublicKey: "key"}
 }
 
 // Write puts a key.

@@ -34,7 +34,7 @@ func Empty(t testing.TB) *Log {
 // Start returns a log that has begun with the newest feature level.
 func Start(t testing.TB) *Log {
 	l := Empty(t)
-	l.Must(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	l.Must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return l
 }
 
@@ -86,7 +86,7 @@ func (l *Log) DoAt(index uint64, cmd entry.Command) (res witness.Result) {
 func (l *Log) Must(cmds ...entry.Command) {
 	l.T.Helper()
 	for _, cmd := range cmds {
-		if need, has := witness.RequiredFeatureLevel(cmd), l.State().Level; has > 0 && need > has {
+		if need, has := witness.RequiredFeatureLevel(cmd), l.State().FeatureLevel; has > 0 && need > has {
 			l.T.Fatalf("%s needs level %d", cmd.CommandName(), need)
 		}
 		if err := l.Do(cmd).Err; err != nil {

@@ -23,7 +23,7 @@ var inputs = map[string]func(*Scenario, input){
 	"wait":         func(sc *Scenario, in input) { sc.Advance(sc.duration(in.at(0))) },
 	// a new leader says how long nobody led
 	"unled": func(sc *Scenario, in input) {
-		sc.apply(entry.Touch{Leaderless: sc.duration(in.at(0)), Blackout: in.at(1) == "blackout"})
+		sc.apply(entry.Noop{Leaderless: sc.duration(in.at(0)), Blackout: in.at(1) == "blackout"})
 	},
 	"moot": func(sc *Scenario, in input) {
 		for _, a := range sc.State().PendingActions() {
@@ -159,7 +159,7 @@ func (sc *Scenario) duration(v string) time.Duration {
 // `reborn lost=w2,w3` for a survivor.
 func inRestore(sc *Scenario, in input) {
 	if sc.State().ClusterID == 0 {
-		sc.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		sc.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	}
 	before, cmd := sc.State(), sc.Restore("n1")
 	cmd.By, cmd.LostWitnesses = "anna", in.list("lost")

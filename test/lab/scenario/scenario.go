@@ -107,7 +107,7 @@ func (sc *Scenario) sayResult(res witness.Result) witness.Result {
 		sc.say("compare failed")
 	}
 	for _, ev := range sc.Last {
-		sc.say("%s %s: %s", strings.ToUpper(ev.Level), ev.Kind, ev.Text())
+		sc.say("%s %s: %s", strings.ToUpper(ev.Severity), ev.Kind, ev.Text())
 	}
 	sc.sayState()
 	return res

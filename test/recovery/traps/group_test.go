@@ -115,7 +115,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{s.IP()}})
 		cfg.Clusters[0].Members = append(cfg.Clusters[0].Members, cluster.MemberSpec{Name: name, Host: name})
 	}
-	g.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: cfg}, cluster.LeaseGrant{ID: 1, TTL: 3600}, memlog.Create("/service/demo/leader", "pg1", 1))
+	g.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg}, cluster.LeaseGrant{ID: 1, TTL: 3600}, memlog.Create("/service/demo/leader", "pg1", 1))
 	g.run = recovery.Execution{ID: 1, State: recovery.Running, Aims: []recovery.Aim{{Cluster: "demo", From: "pg1", Epoch: 1}}}
 	g.publish()
 	g.driver = must.Get(g.driverWith(settings))(t)

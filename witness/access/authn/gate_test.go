@@ -32,7 +32,7 @@ func newRig(t *testing.T, opts authn.Options) *rig {
 	r := &rig{t: t, node: memlog.New()}
 	opts.Node, opts.Log, opts.Cluster = r.node, slog.New(slog.DiscardHandler), "lab"
 	r.gate = authn.New(opts)
-	r.node.Must(r.t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	r.node.Must(r.t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return r
 }
 

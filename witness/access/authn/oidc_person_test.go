@@ -32,7 +32,7 @@ func (is *issuer) with(extra claims) string {
 func (r *rig) actor(req *http.Request) entry.Actor {
 	r.t.Helper()
 	who := must.Get(r.gate.Identify(req))(r.t)
-	return entry.Actor{Principal: who.Name, For: who.For, Accounts: r.node.State().WithLinked(who.Accounts, who.Name)}
+	return entry.Actor{Principal: who.Name, OnBehalfOf: who.For, Accounts: r.node.State().WithLinked(who.Accounts, who.Name)}
 }
 
 func (r *rig) bearer(token string) entry.Actor { return r.actor(from("10.0.0.1", token, nil)) }

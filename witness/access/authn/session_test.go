@@ -30,7 +30,7 @@ type pair struct {
 func newPair(t *testing.T, opts authn.Options) *pair {
 	log, p := slog.New(slog.DiscardHandler), &pair{}
 	node := memlog.New("w1", "w2")
-	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	start := func(n *memlog.Node) *rig {
 		p.keys = must.Get(seal.Open(t.TempDir(), n, log))(t)
 		opts.Node, opts.Log, opts.Cluster, opts.Sealer = n, log, "lab", p.keys
@@ -85,7 +85,7 @@ func TestSessionEnds(t *testing.T) {
 		"too old":       func(*pair, *http.Request) { time.Sleep(access.SessionLife) },
 		"new data key":  func(p *pair, _ *http.Request) { must.Get(p.keys.Rotate(p.t.Context(), "root"))(p.t) },
 		"restored": func(p *pair, _ *http.Request) {
-			p.node.Must(p.t, witness.Restore{ClusterID: 2, Level: entry.Level, LostWitnesses: []string{}})
+			p.node.Must(p.t, witness.Restore{ClusterID: 2, Level: entry.MaxFeatureLevel, LostWitnesses: []string{}})
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -44,7 +44,7 @@ func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 			w.machines[i], spec.Members = m, append(spec.Members, cluster.MemberSpec{Name: name, Host: name})
 		}
 		cfg.Clusters = []cluster.ClusterSpec{spec}
-		w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: cfg})
+		w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg})
 		w.api = httpapi.New(httpapi.Options{Backend: w.Backend})
 		story(w, w.machines[0], w.machines[1])
 		time.Sleep(time.Second) // for the API's last batch of positions

@@ -121,7 +121,7 @@ func TestConfirmationReleasesPacemaker(t *testing.T) {
 			p.loseNode1()
 			p.confirmOff("n1")
 			p.mem.Advance(time.Hour)
-			p.mem.Do(t, entry.Touch{})
+			p.mem.Do(t, entry.Noop{})
 			check(t, p, p.startAgent(input)())
 			if p.countRequests(cluster.RequestFenceOff) > 0 {
 				t.Error("the agent requested a power-off that was not needed")
@@ -156,8 +156,8 @@ func TestStaleConfirmationDoesNotCount(t *testing.T) {
 // Nothing tells the witnesses when a host outside a corosync cluster returns.
 func TestConfirmationExpiresWithoutQuorumDevice(t *testing.T) {
 	for name, passTime := range map[string]func(*fixture){
-		"with a leader":    func(w *fixture) { w.mem.Advance(time.Minute); w.mem.Do(t, entry.Touch{}) },
-		"without a leader": func(w *fixture) { w.mem.Do(t, entry.Touch{Leaderless: time.Minute}) },
+		"with a leader":    func(w *fixture) { w.mem.Advance(time.Minute); w.mem.Do(t, entry.Noop{}) },
+		"without a leader": func(w *fixture) { w.mem.Do(t, entry.Noop{Leaderless: time.Minute}) },
 	} {
 		w := newFixture(t)
 		w.confirmOff("db3")

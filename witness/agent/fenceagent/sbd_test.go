@@ -114,7 +114,7 @@ func TestSelfFencingReleasesPacemaker(t *testing.T) {
 			wait := p.startAgent("action=reboot\nplug=n1")
 			p.await("a request", func() bool { return p.mem.State().Index > before })
 			p.mem.Advance(time.Minute)
-			p.mem.Do(t, entry.Touch{})
+			p.mem.Do(t, entry.Noop{})
 			must.Contain(t, wait(), "exit 0", "n1 is already fenced (evidence: self-fenced)")
 			if p.mem.State().Host("n1").Fenced || p.countRequests(cluster.RequestFenceOn) > 0 {
 				t.Error("a reset by SBD was treated as a power-off")

@@ -180,7 +180,7 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 		r.Text = strings.NewReplacer(context.DeadlineExceeded.Error(), late, os.ErrDeadlineExceeded.Error(), late).Replace(err.Error())
 	}
 	for name, value := range given { // a server may repeat what it was told
-		if entry.SecretSetting(name) && value != "" && !r.OK {
+		if entry.IsSecretSetting(name) && value != "" && !r.OK {
 			r.Text = strings.ReplaceAll(r.Text, value, "********")
 		}
 	}

@@ -50,7 +50,7 @@ func newWorld(t testing.TB, clusters int) *world {
 		}
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}
-	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: cfg})
+	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg})
 	for i := range clusters {
 		w.put(i, "config", `{"ttl":30,"loop_wait":10,"retry_timeout":10,"maximum_lag_on_failover":1048576,"postgresql":{"use_pg_rewind":true}}`, 0)
 		for m := 1; m <= 3; m++ {

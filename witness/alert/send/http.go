@@ -87,7 +87,7 @@ type pagerDuty struct {
 func openPagerDuty(o *opening) []target {
 	p, address := &pagerDuty{}, "https://events.pagerduty.com/v2/enqueue"
 	o.read(options.Fields{"url": &address, "token": &p.routingKey})
-	if len(p.routingKey) != 32 && !entry.Sealed(p.routingKey) {
+	if len(p.routingKey) != 32 && !entry.IsSealed(p.routingKey) {
 		o.Add("token: must be the 32-character integration key for the PagerDuty Events API v2")
 	}
 	p.poster = o.poster(o.address("url", address), func(m *message) (out []webhook.Request) {

@@ -57,7 +57,7 @@ func open(driver string, settings map[string]string, dial Dial) ([]target, error
 func Check(r *alert.Receiver, mask string) error {
 	settings := options.WithoutFiles(r.Settings)
 	for name, value := range settings {
-		if entry.SecretSetting(name) && value == mask {
+		if entry.IsSecretSetting(name) && value == mask {
 			settings[name] = entry.SealedPrefix
 		}
 	}
@@ -78,7 +78,7 @@ func (o *opening) readLogin(fields options.Fields) {
 }
 
 func (o *opening) address(setting, text string) *url.URL {
-	if entry.Sealed(text) && entry.SecretSetting(setting) {
+	if entry.IsSealed(text) && entry.IsSecretSetting(setting) {
 		return &url.URL{}
 	}
 	return webhook.Address(&o.Errors, setting, text)

@@ -28,7 +28,7 @@ type history struct {
 
 func newHistory(t testing.TB, signers ...string) *history {
 	h := &history{t: t, s: witness.New()}
-	h.apply(entry.Bootstrap{ClusterID: 0xabc, Level: entry.Level})
+	h.apply(entry.Bootstrap{ClusterID: 0xabc, Level: entry.MaxFeatureLevel})
 	for _, name := range signers {
 		h.apply(audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(private(name).Public().(ed25519.PublicKey))})
 	}
@@ -75,7 +75,7 @@ func signFor(name string) func(*audit.Checkpoint) error {
 // sign lets a witness sign the newest event.
 func (h *history) sign(name string) {
 	h.t.Helper()
-	c := audit.Checkpoint{Cluster: fmt.Sprintf("%016x", h.s.ClusterID), Seq: h.s.LastEvent(), Head: h.s.Head(), Index: h.s.Index}
+	c := audit.Checkpoint{Cluster: fmt.Sprintf("%016x", h.s.ClusterID), Seq: h.s.LastEventSeq(), Head: h.s.HeadHash(), Index: h.s.Index}
 	_ = signFor(name)(&c)
 	h.apply(c)
 }
@@ -118,7 +118,7 @@ func verify(t testing.TB, raw []byte, keys []Key) *Report {
 // proven wants the export of an archive to prove all events from one to the newest.
 func (h *history) proven(a *Archive, from uint64) {
 	h.t.Helper()
-	if r := verify(h.t, export(h.t, a, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != from || r.To != h.s.LastEvent() {
+	if r := verify(h.t, export(h.t, a, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != from || r.To != h.s.LastEventSeq() {
 		h.t.Errorf("%+v, bad %+v", r, r.Bad)
 	}
 }
@@ -132,7 +132,7 @@ func TestExportProvesItself(t *testing.T) {
 	take(t, a, h.s)
 	h.archive(a, 20)
 	r := verify(t, export(t, a, h.s, Range{}), Keys(h.s))
-	if !r.Complete() || r.From != 1 || r.To != h.s.LastEvent() || r.Head != h.s.Head() || len(r.Proofs) != 2 || !r.Trusted {
+	if !r.Complete() || r.From != 1 || r.To != h.s.LastEventSeq() || r.Head != h.s.HeadHash() || len(r.Proofs) != 2 || !r.Trusted {
 		t.Errorf("%+v, bad %+v", r, r.Bad)
 	}
 	if r := verify(t, export(t, a, h.s, Range{}), nil); !r.Complete() || r.Trusted {
@@ -178,7 +178,7 @@ func TestTampering(t *testing.T) {
 			if i == at(seq) {
 				l.Event = bytes.Replace(l.Event, []byte("note"), []byte("lie"), 1)
 			}
-			c.head = entry.Link(c.head, l.Event)
+			c.head = entry.ChainHash(c.head, l.Event)
 			lines[i] = eventLine(l.Event, c.head)
 		}
 		return lines
@@ -295,7 +295,7 @@ func TestGap(t *testing.T) {
 	}
 	take(t, a, h.s)
 	r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)[:0])
-	if r.Bad != nil || len(r.Gaps) != 1 || r.Complete() || r.To != h.s.LastEvent() {
+	if r.Bad != nil || len(r.Gaps) != 1 || r.Complete() || r.To != h.s.LastEventSeq() {
 		t.Errorf("%+v, bad %+v", r, r.Bad)
 	}
 }

@@ -58,7 +58,7 @@ func (c *chain) event(l *Line) (*entry.Event, error) {
 		return nil, fmt.Errorf("event %d appears twice", ev.Seq)
 	case ev.Seq != c.seq+1:
 		return nil, fmt.Errorf("event %d follows event %d, so events were removed, added or reordered", ev.Seq, c.seq)
-	case entry.Link(c.head, l.Event) != l.Hash:
+	case entry.ChainHash(c.head, l.Event) != l.Hash:
 		return nil, fmt.Errorf("the hash of event %d does not match. The event or the hash of the previous event was changed", ev.Seq)
 	case ev.Hash != "" || bytes.ContainsAny(l.Event, "\n\r"):
 		return nil, fmt.Errorf("event %d was modified. Its line is not in the exact format that witnesses write", ev.Seq)

@@ -28,14 +28,14 @@ const facility = 13
 
 // severities of RFC 5424, table 2, and of CEF (0 to 10).
 var severities = map[string]struct{ syslog, cef int }{
-	entry.LevelInfo:  {6, 3},
-	entry.LevelWarn:  {4, 6},
-	entry.LevelAlert: {1, 9},
+	entry.SeverityInfo:  {6, 3},
+	entry.SeverityWarn:  {4, 6},
+	entry.SeverityAlert: {1, 9},
 }
 
 // Message returns an event as a message of RFC 5424, without any framing.
 func (s Source) Message(ev *entry.Event, format string) string {
-	sev := severities[ev.Level].syslog
+	sev := severities[ev.Severity].syslog
 	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, time.UnixMilli(ev.Wall).UTC().Format("2006-01-02T15:04:05.000Z07:00"), escape.SyslogHeader(s.Host, 255), escape.SyslogHeader(ev.Kind, 32))
 	if format == FormatCEF {
 		return head + "- " + s.CEF(ev)
@@ -74,7 +74,7 @@ func (s Source) CEF(ev *entry.Event) string {
 	var b strings.Builder
 	name := strings.ReplaceAll(ev.Kind, "-", " ")
 	fmt.Fprintf(&b, "CEF:0|Quorate|witness|%s|%s|%s|%d|rt=%d externalId=%d dvchost=%s", escape.CEFHeader(s.Version), escape.CEFHeader(ev.Kind), escape.CEFHeader(name),
-		severities[ev.Level].cef, ev.Wall, ev.Seq, escape.CEFValue(s.Host))
+		severities[ev.Severity].cef, ev.Wall, ev.Seq, escape.CEFValue(s.Host))
 	for _, f := range fields(ev) {
 		if f.value == "" {
 			continue

@@ -19,7 +19,7 @@ import (
 type Line struct {
 	Start      *Start            `json:"start,omitempty"`
 	Keys       []Key             `json:"keys,omitempty"`
-	Event      json.RawMessage   `json:"event,omitempty"` // witness.Event as witness.Event.Record has it
+	Event      json.RawMessage   `json:"event,omitempty"` // witness.Event as witness.Event.HashInput has it
 	Hash       string            `json:"hash,omitempty"`
 	Checkpoint *audit.Checkpoint `json:"checkpoint,omitempty"`
 	Gap        *Gap              `json:"gap,omitempty"`

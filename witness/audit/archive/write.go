@@ -28,7 +28,7 @@ const maxBatch = 1000
 func (a *Archive) Take(s *witness.State) (*Gap, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if s.Head() == "" || s.LastEvent() == 0 {
+	if s.HeadHash() == "" || s.LastEventSeq() == 0 {
 		return nil, nil
 	}
 	if err := a.agrees(s); err != nil {
@@ -50,7 +50,7 @@ func (a *Archive) agrees(s *witness.State) error {
 	if a.chain.start.Cluster != fmt.Sprintf("%016x", s.ClusterID) {
 		return errElse
 	}
-	if head, ok := s.Before(a.chain.seq + 1); ok && a.chain.seq <= s.LastEvent() && head != a.chain.head {
+	if head, ok := s.HashBefore(a.chain.seq + 1); ok && a.chain.seq <= s.LastEventSeq() && head != a.chain.head {
 		return errElse
 	}
 	return nil
@@ -66,20 +66,20 @@ func (a *Archive) batch(s *witness.State) (gap *Gap, more bool, err error) {
 			break
 		}
 		if next.start == nil {
-			before, ok := s.Before(seq)
+			before, ok := s.HashBefore(seq)
 			if !ok {
 				return nil, false, errors.New("cannot start the audit archive, because the hash of the event before its first event is unknown")
 			}
 			next.start = &Start{Cluster: fmt.Sprintf("%016x", s.ClusterID), Witness: a.opts.Witness, From: seq, Before: before}
 			next.seq, next.head = seq-1, before
 		} else if seq != next.seq+1 {
-			before, _ := s.Before(seq)
+			before, _ := s.HashBefore(seq)
 			gap = &Gap{From: next.seq + 1, To: seq - 1, Before: before, Why: "the witness cluster discarded these old events before this witness could archive them"}
 			lines = append(lines, encode(Line{Gap: gap})...)
 			next.seq, next.head = gap.To, gap.Before
 		}
-		record := ev.Record()
-		if entry.Link(next.head, record) != ev.Hash {
+		record := ev.HashInput()
+		if entry.ChainHash(next.head, record) != ev.Hash {
 			return nil, false, fmt.Errorf("%w: the hash of event %d does not match", errElse, seq)
 		}
 		lines = append(lines, eventLine(record, ev.Hash)...)

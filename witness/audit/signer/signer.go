@@ -147,7 +147,7 @@ func (n *Signer) next(s *witness.State, now time.Time) (entry.Command, error) {
 // anything at all for a day. Without new events there is none.
 func (n *Signer) due(s *witness.State, own *audit.Signer, now time.Time) *audit.Checkpoint {
 	seq, head, index := n.opts.Archived()
-	if seq == 0 || seq > s.LastEvent() {
+	if seq == 0 || seq > s.LastEventSeq() {
 		return nil // the state is still read from the log
 	}
 	if last := own.Last; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.Every && now.Sub(time.UnixMilli(last.Wall)) < daily) {
@@ -193,7 +193,7 @@ func (n *Signer) compare(s *witness.State) entry.Command {
 			continue
 		}
 		n.compared[g.Node] = c.Seq
-		own, known := s.Before(c.Seq + 1)
+		own, known := s.HashBefore(c.Seq + 1)
 		if !known {
 			continue
 		}

@@ -22,7 +22,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, members ...string) *cluster {
 	c := &cluster{memlog.New(members...), t}
-	c.Must(t, entry.Bootstrap{ClusterID: 7, Level: entry.Level})
+	c.Must(t, entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel})
 	return c
 }
 
@@ -38,7 +38,7 @@ func (c *cluster) start(name, dir string) (*Signer, func()) {
 	at := c.Witness(name)
 	n, err := Open(Options{Dir: dir, Node: at, Archived: func() (uint64, string, uint64) {
 		s := at.State()
-		return s.LastEvent(), s.Head(), s.Index
+		return s.LastEventSeq(), s.HeadHash(), s.Index
 	}})
 	must.NoError(c.t, err)
 	return n, must.Run(c.t, n.Run)
@@ -73,7 +73,7 @@ func TestCheckpoints(t *testing.T) {
 		}
 		c.notes(1)
 		time.Sleep(25 * time.Hour)
-		if c.State().LastEvent() != at("w1") {
+		if c.State().LastEventSeq() != at("w1") {
 			t.Error("a day passes without a signature")
 		}
 		before := c.State().Index
@@ -131,7 +131,7 @@ func TestContradiction(t *testing.T) {
 		time.Sleep(time.Minute)
 		alarms := 0
 		for _, ev := range c.State().Events(0) {
-			if ev.Kind == audit.NoteMismatch && ev.Level == entry.LevelAlert {
+			if ev.Kind == audit.NoteMismatch && ev.Severity == entry.SeverityAlert {
 				alarms++
 			}
 		}

@@ -121,7 +121,7 @@ func (c *collector) count() int {
 func setup(t *testing.T, c *collector) (*memlog.Node, *archive.Archive) {
 	t.Helper()
 	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 7, Level: entry.Level})
+	l.Must(t, entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel})
 	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	a := must.Get(archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*audit.Checkpoint) error { return nil }}))(t)
@@ -171,7 +171,7 @@ func TestForwarding(t *testing.T) {
 	taken := func() bool {
 		s := l.State()
 		f := s.Forward("siem")
-		return f.Seq == s.LastEvent() && f.Stage == audit.ForwardFine
+		return f.Seq == s.LastEventSeq() && f.Stage == audit.ForwardFine
 	}
 	write(t, l, 100)
 	lab.WaitFor(t, time.Minute, "a hundred events are taken", taken)
@@ -191,7 +191,7 @@ func TestForwarding(t *testing.T) {
 	c.up()
 	start(t, l, a)
 	lab.WaitFor(t, time.Minute, "what waited in the archive is taken", taken)
-	if err := c.complete(2, l.State().LastEvent()); err != nil {
+	if err := c.complete(2, l.State().LastEventSeq()); err != nil {
 		t.Error(err)
 	}
 }
@@ -226,7 +226,7 @@ type gapped struct{ from uint64 }
 
 func (g gapped) Each(first uint64, f func(*entry.Event) error) error {
 	for seq := max(first, g.from); seq < 600; seq++ {
-		if err := f(&entry.Event{Seq: seq, Level: entry.LevelInfo, Kind: "x"}); err != nil {
+		if err := f(&entry.Event{Seq: seq, Severity: entry.SeverityInfo, Kind: "x"}); err != nil {
 			return err
 		}
 	}

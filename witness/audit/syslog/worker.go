@@ -43,7 +43,7 @@ func (w *worker) run(ctx context.Context) {
 // complain gets a failure that lasts into the log, once for each stage.
 func (w *worker) complain(ctx context.Context, err error) {
 	at := w.Node.State().Forward(w.spec.Name)
-	if at == nil || time.Since(w.since) < w.timing.stall || w.Node.State().LastEvent() == at.Seq {
+	if at == nil || time.Since(w.since) < w.timing.stall || w.Node.State().LastEventSeq() == at.Seq {
 		return
 	}
 	stage := audit.ForwardStalled
@@ -144,7 +144,7 @@ func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string
 	one := func(ev *entry.Event) error {
 		if ev.Seq > after+1 && n == 0 {
 			lost = fmt.Sprintf("events %d to %d were deleted from the audit archive before the collector received them", after+1, ev.Seq-1)
-			gap := entry.Event{Kind: audit.NoteGap, Level: entry.LevelAlert, Wall: ev.Wall, Message: message.Text(lost)}
+			gap := entry.Event{Kind: audit.NoteGap, Severity: entry.SeverityAlert, Wall: ev.Wall, Message: message.Text(lost)}
 			if err := conn.Write(source.Message(&gap, w.spec.Format)); err != nil {
 				return err
 			}
@@ -166,7 +166,7 @@ func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string
 // archive for each new one would be slow.
 func (w *worker) each(seq uint64, f func(*entry.Event) error) error {
 	s := w.Node.State()
-	if _, kept := s.Before(seq); !kept && seq <= s.LastEvent() {
+	if _, kept := s.HashBefore(seq); !kept && seq <= s.LastEventSeq() {
 		return w.Archive.Each(seq, f)
 	}
 	for _, ev := range s.Events(seq) {

@@ -207,8 +207,8 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 		text := message.New("corosync.vote-released", "cluster", c.Name)
 		tx.AddPhase(c, "released", text)
 		tx.EndTransition(c, cluster.TransitionFailed, "")
-		tx.Event(entry.Event{
-			Kind: "released", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch,
+		tx.Emit(entry.Event{
+			Kind: "released", Severity: entry.SeverityWarn, Cluster: c.Name, Epoch: c.Epoch,
 			Message: text,
 		})
 		return
@@ -220,7 +220,7 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 		"nodes", c.Primary, "cluster", c.Name, "epoch", c.Epoch, "losers", losers)
 	tx.AddPhase(c, "promoted", text)
 	tx.EndTransition(c, cluster.TransitionCompleted, c.Primary)
-	tx.Event(entry.Event{Kind: "promoted", Cluster: c.Name, Epoch: c.Epoch, Message: text})
+	tx.Emit(entry.Event{Kind: "promoted", Cluster: c.Name, Epoch: c.Epoch, Message: text})
 }
 
 // markLosers marks the nodes that had the vote and have it no more, and names them.

@@ -58,12 +58,12 @@ func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
 }
 
 // Commands are what clients said, and what the leader concludes from their silence.
-func (Kind) Commands() []entry.Row[cluster.Tx] {
-	return []entry.Row[cluster.Tx]{
-		entry.On(applyMessages),
-		entry.On(qnetdExpire),
-		entry.On(qnetdAlert),
-		entry.On(applySBDReport),
+func (Kind) Commands() []entry.Handler[cluster.Tx] {
+	return []entry.Handler[cluster.Tx]{
+		entry.NewHandler(applyMessages),
+		entry.NewHandler(qnetdExpire),
+		entry.NewHandler(qnetdAlert),
+		entry.NewHandler(applySBDReport),
 	}
 }
 

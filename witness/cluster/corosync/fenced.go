@@ -197,14 +197,14 @@ func judgeSelfFencing(j *cluster.Evaluator) {
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || !QuorumOf(c).awaitsSelfFencing(n) {
-		return entry.Unsafe("%s does not count as self-fenced. It has not dropped out of %s with SBD armed", member, c.Name)
+		return entry.Unsafef("%s does not count as self-fenced. It has not dropped out of %s with SBD armed", member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)
 	switch {
 	case err != nil:
-		return entry.Unsafe("%s", err)
+		return entry.Unsafef("%s", err)
 	case left > 0:
-		return entry.Unsafe("the watchdog of %s may need another %s to reset the node", member, left)
+		return entry.Unsafef("the watchdog of %s may need another %s to reset the node", member, left)
 	}
 	return nil
 }
@@ -217,8 +217,8 @@ func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p
 	n.SelfFencedIndex = tx.Entry.Index
 	n.SBD = nil
 	n.Quorate = false // what the node last reported is from before its reset
-	tx.Event(entry.Event{
-		Kind: "self-fenced", Level: entry.LevelWarn, Cluster: c.Name, Host: spec.Host, Epoch: c.Epoch,
+	tx.Emit(entry.Event{
+		Kind: "self-fenced", Severity: entry.SeverityWarn, Cluster: c.Name, Host: spec.Host, Epoch: c.Epoch,
 		Rule:    p.Rule,
 		Message: message.New("cluster.decision", "reason", p.Reason),
 	})

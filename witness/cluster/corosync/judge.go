@@ -291,15 +291,15 @@ func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces str
 // again by whoever does it: see Obsolete.
 func (k Kind) CheckFence(s *cluster.Registry, c *cluster.Cluster, _ *cluster.Decision, item *cluster.PlannedAction) *entry.Error {
 	if item.RevokeLease {
-		return entry.Unsafe("%s is a corosync cluster and has no lease to revoke", c.Name)
+		return entry.Unsafef("%s is a corosync cluster and has no lease to revoke", c.Name)
 	}
 	old := s.Action(item.Replaces)
 	again := old != nil && old.Outcome == cluster.OutcomePending && old.Kind == item.Kind && old.Host == item.Host
 	if why := k.ObsoleteReason(c, item.Host); why != "" && !again {
-		return entry.Unsafe("%s", why)
+		return entry.Unsafef("%s", why)
 	}
 	if ok, f := ruleQuorumBlast(s, c, item.Host, item.Replaces); !ok {
-		return entry.Unsafe("%s", f.Text)
+		return entry.Unsafef("%s", f.Text)
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func applyMessages(tx cluster.Tx, cmd QnetdCmd) {
 		op := &cmd.Ops[i]
 		reply := qnetdOp(tx, &cmd, op)
 		replies = append(replies, reply)
-		tx.Extra = fmt.Appendf(tx.Extra, "%s %s %d %d %d %d %t;", op.Kind, op.Cluster, op.Node, op.Number, reply.Code, reply.Vote, reply.SessionGone)
+		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "%s %s %d %d %d %d %t;", op.Kind, op.Cluster, op.Node, op.Number, reply.Code, reply.Vote, reply.SessionGone)
 	}
 	tx.Reply = replies
 }

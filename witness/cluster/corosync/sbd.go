@@ -143,12 +143,12 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 		event.Kind = "sbd-armed"
 		event.Message = message.New("corosync.sbd-armed",
 			"node", name, "watchdog_seconds", milliseconds(status.WatchdogMS))
-		tx.Event(event)
+		tx.Emit(event)
 	case wasArmed && !armed:
 		event.Kind = "sbd-disarmed"
-		event.Level = entry.LevelWarn
+		event.Severity = entry.SeverityWarn
 		event.Message = message.New("corosync.sbd-disarmed", "node", name, "problem", problem)
-		tx.Event(event)
+		tx.Emit(event)
 	}
 	if (Kind{}).Evidence(tx.State, c)[0].Available {
 		c.ExpectEvidence(host.GradeSelf)

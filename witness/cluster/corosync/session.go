@@ -25,8 +25,8 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 		return QnetdReply{Code: vote.CodeUnsupportedAlgorithm}
 	}
 	if err := checkNodeAddress(tx.State, c, op); err != nil {
-		tx.Event(entry.Event{
-			Kind: "member-conflict", Level: entry.LevelAlert, Rule: err.Rule, Cluster: c.Name,
+		tx.Emit(entry.Event{
+			Kind: "member-conflict", Severity: entry.SeverityAlert, Rule: err.Rule, Cluster: c.Name,
 			Host:    NodeHost(c.Spec, op.Node),
 			Message: err.Cause(),
 		})
@@ -82,12 +82,12 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	// The proof has ended its old session, so only a machine that is on again can begin one.
 	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
 		tx.PoweredOn(host)
-		tx.Event(entry.Event{
+		tx.Emit(entry.Event{
 			Kind: "host-returned", Host: host, Cluster: c.Name,
 			Message: message.New("host.returned-qdevice", "host", host),
 		})
 	}
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "qnetd-connected", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
 		Message: message.New("corosync.connected",
 			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "witness", cmd.Owner, "address", op.Addr,
@@ -131,8 +131,8 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 	if moved {
 		n.TakeoverTimes = slices.DeleteFunc(slices.Clone(n.TakeoverTimes), func(t entry.Time) bool { return tx.State.Now.Sub(t) > swapWindow })
 		if len(n.TakeoverTimes) >= maxSwaps {
-			tx.Event(entry.Event{
-				Kind: "qnetd-duplicate", Level: entry.LevelAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
+			tx.Emit(entry.Event{
+				Kind: "qnetd-duplicate", Severity: entry.SeverityAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
 				Rule: "qnetd.duplicate",
 				Message: message.New("corosync.duplicate-node",
 					"node_id", n.ID, "cluster", c.Name, "first_address", addressOf(n.Session.Addr),
@@ -142,7 +142,7 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 		}
 		n.TakeoverTimes = append(n.TakeoverTimes, tx.State.Now)
 	}
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "qnetd-superseded", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
 		Message: message.New("corosync.reconnected",
 			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "witness", n.Session.Owner),
@@ -182,12 +182,12 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) 
 	default:
 		n.MayCountACK, n.SessionEnd = false, nil
 	}
-	level := entry.LevelWarn
+	level := entry.SeverityWarn
 	if n.Left {
-		level = entry.LevelInfo
+		level = entry.SeverityInfo
 	}
-	tx.Event(entry.Event{
-		Kind: "qnetd-disconnected", Level: level, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
+	tx.Emit(entry.Event{
+		Kind: "qnetd-disconnected", Severity: level, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
 		Epoch: c.Epoch,
 		Message: message.New("corosync.disconnected",
 			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "cause", goneText(cause)),
@@ -273,7 +273,7 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 		default:
 			continue
 		}
-		tx.Extra = fmt.Appendf(tx.Extra, "expire %s %d;", ref.Cluster, ref.Node)
+		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "expire %s %d;", ref.Cluster, ref.Node)
 		tx.Put(c, true)
 	}
 }
@@ -290,13 +290,13 @@ func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 		c = copyOf(tx, item.Cluster)
 		QuorumOf(c).NoVoteReason = why
 		if why == "" {
-			tx.Event(entry.Event{
+			tx.Emit(entry.Event{
 				Kind: "qnetd-voting", Cluster: c.Name, Epoch: c.Epoch,
 				Message: message.New("corosync.voting", "cluster", c.Name),
 			})
 		} else {
-			tx.Event(entry.Event{
-				Kind: "qnetd-not-voting", Level: entry.LevelAlert, Cluster: c.Name, Epoch: c.Epoch,
+			tx.Emit(entry.Event{
+				Kind: "qnetd-not-voting", Severity: entry.SeverityAlert, Cluster: c.Name, Epoch: c.Epoch,
 				Rule:    "qnetd.voting",
 				Message: message.New("corosync.not-voting", "cluster", c.Name, "reason", why),
 			})

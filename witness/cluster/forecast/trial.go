@@ -165,7 +165,7 @@ func (t *trial) apply(cmd entry.Command) bool {
 func (t *trial) wait(d time.Duration) {
 	s, then := t.State, t.Now
 	t.Now = t.Now.Add(max(d, 0))
-	t.apply(entry.Touch{})
+	t.apply(entry.Noop{})
 	for _, m := range t.was.Spec.Members {
 		for _, sig := range s.Host(m.Host).Signals {
 			if sig.Counts(s.Term, then, 0) && !slices.Contains(t.failure.Witnesses, sig.Witness) {

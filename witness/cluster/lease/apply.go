@@ -48,8 +48,8 @@ func (MemberUpdate) CommandName() string  { return "lease-said" }
 func (PositionBatch) CommandName() string { return "lease-positions" }
 
 // Commands returns the commands that lease clusters add to the Raft log.
-func (Kind) Commands() []entry.Row[cluster.Tx] {
-	return []entry.Row[cluster.Tx]{entry.On(said), entry.On(positions), entry.On(setMaintenance)}
+func (Kind) Commands() []entry.Handler[cluster.Tx] {
+	return []entry.Handler[cluster.Tx]{entry.NewHandler(said), entry.NewHandler(positions), entry.NewHandler(setMaintenance)}
 }
 
 // SessionID returns the id of a session's lease in the key space. Who reads it there does not learn the session from it.
@@ -217,8 +217,8 @@ func report(tx cluster.Tx, m *MemberUpdate) {
 		r.Latest.FinalPosition, r.Latest.Graceful = now.Position, r.Latest.Graceful || m.Release
 	}
 	if now.LostWrites != "" && now.LostWrites != was.LostWrites {
-		tx.Event(entry.Event{
-			Kind: "data-lost", Level: entry.LevelAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
+		tx.Emit(entry.Event{
+			Kind: "data-lost", Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
 			Epoch:   c.Epoch,
 			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", now.LostWrites),
 		})
@@ -239,9 +239,9 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 		r.Latest.Mode, r.Latest.ModeReported = now.Mode, now.Mode != ""
 	}
 	if r.Latest.Mode != mode && r.Latest.Mode != "" {
-		tx.Event(entry.Event{
-			Kind:  "lease-" + string(now.Mode),
-			Level: textutil.Either(now.Mode == api.ModeAlone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name,
+		tx.Emit(entry.Event{
+			Kind:     "lease-" + string(now.Mode),
+			Severity: textutil.Either(now.Mode == api.ModeAlone, entry.SeverityWarn, entry.SeverityInfo), Cluster: c.Name,
 			Host: c.PrimaryHost, Epoch: c.Epoch,
 			Message: message.New("lease.replication-mode",
 				"member", c.Primary, "synchronous", now.Mode != api.ModeAlone),
@@ -277,8 +277,8 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 		return
 	}
 	if r.Latest.Unreplicated == "" {
-		tx.Event(entry.Event{
-			Kind: "replication-broken", Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost,
+		tx.Emit(entry.Event{
+			Kind: "replication-broken", Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.PrimaryHost,
 			Epoch:   c.Epoch,
 			Message: message.New("lease.replication-broken", "member", c.Primary, "reason", reason),
 		})

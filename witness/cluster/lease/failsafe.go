@@ -89,8 +89,8 @@ func trackFailsafe(tx cluster.Tx, c *cluster.Cluster) {
 		}
 	}
 	if f.Active && !r.Failsafe.Active {
-		tx.Event(entry.Event{
-			Kind: "failsafe-used", Level: entry.LevelWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
+		tx.Emit(entry.Event{
+			Kind: "failsafe-used", Severity: entry.SeverityWarn, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 			Message: message.New("lease.failsafe-used", "member", c.Primary, "cluster", c.Name),
 		})
 	}

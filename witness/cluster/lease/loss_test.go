@@ -96,11 +96,11 @@ func TestAStandbyThatWasWronglyConfirmedOff(t *testing.T) {
 func TestLossesHaveABudget(t *testing.T) {
 	w := single(t)
 	w.Restarts = false
-	before := w.State().LastEvent()
+	before := w.State().LastEventSeq()
 	for i := range 2000 {
 		w.Must(w.said("job/b", lease.MemberReport{Ready: true, LostWrites: time.Duration(i).String()}))
 	}
-	if n := w.State().LastEvent() - before; n > 1000 {
+	if n := w.State().LastEventSeq() - before; n > 1000 {
 		t.Errorf("%d events", n)
 	}
 }

@@ -69,7 +69,7 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 	c := tx.CopyCluster(m.Cluster)
 	r := edit(c)
 	by, reason := textutil.Short(m.By), textutil.Short(m.Reason)
-	event := entry.Event{Kind: "maintenance", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch}
+	event := entry.Event{Kind: "maintenance", Severity: entry.SeverityWarn, Cluster: c.Name, Epoch: c.Epoch}
 	c.Settings.Pause = m.Enabled
 	if m.Enabled {
 		r.Maintenance = &Maintenance{By: by, Reason: reason}
@@ -77,10 +77,10 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 	} else {
 		r.Maintenance = nil
 		r.ResumedAt = max(tx.State.Now, 1)
-		event.Level = entry.LevelInfo
+		event.Severity = entry.SeverityInfo
 		event.Message = message.New("lease.resumed", "by", by, "cluster", c.Name, "reason", reason)
 	}
-	tx.Event(event)
+	tx.Emit(event)
 	tx.Put(c, true)
 }
 

@@ -293,8 +293,8 @@ func recordConflict(tx cluster.Tx, c *cluster.Cluster, member string, text messa
 	continues := own.Conflict.Text == text && own.Conflict.IsCurrent(tx.State.Now)
 	own.Conflict = Conflict{At: tx.State.Now, Text: text}
 	if !continues {
-		tx.Event(entry.Event{
-			Kind: "member-conflict", Level: entry.LevelAlert, Rule: api.RuleAddress, Cluster: c.Name,
+		tx.Emit(entry.Event{
+			Kind: "member-conflict", Severity: entry.SeverityAlert, Rule: api.RuleAddress, Cluster: c.Name,
 			Host: c.Spec.Member(member).Host, Epoch: c.Epoch,
 			Message: text,
 		})
@@ -313,8 +313,8 @@ func bindSession(tx cluster.Tx, m *MemberUpdate) {
 	name := c.Spec.Member(m.Member).Host
 	isOtherMachine := own.Origin.Machine != "" && own.Origin.Machine != m.Origin.Machine
 	if isOtherMachine && tx.State.SourceOf(name, m.Origin.Address) != host.SourceOwn {
-		tx.Event(entry.Event{
-			Kind: "member-machine-changed", Level: entry.LevelWarn, Cluster: c.Name, Host: name, Epoch: c.Epoch,
+		tx.Emit(entry.Event{
+			Kind: "member-machine-changed", Severity: entry.SeverityWarn, Cluster: c.Name, Host: name, Epoch: c.Epoch,
 			Message: message.New("identity.machine-changed",
 				"member", m.Member, "cluster", c.Name, "address", m.Origin.Address, "host", name),
 		})

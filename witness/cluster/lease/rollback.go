@@ -41,7 +41,7 @@ func (m *MemberUpdate) acceptedNoWrite(c *cluster.Cluster) bool {
 // recordFailure puts a release that was not planned into the history and the events.
 func recordFailure(tx cluster.Tx, m *MemberUpdate) {
 	c := tx.CopyCluster(m.Lease)
-	event := entry.Event{Level: entry.LevelAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch}
+	event := entry.Event{Severity: entry.SeverityAlert, Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch}
 	if StateOf(c).Latest.Promoted {
 		event.Kind = "primary-failed"
 		event.Message = message.New("lease.primary-failed",
@@ -53,9 +53,9 @@ func recordFailure(tx cluster.Tx, m *MemberUpdate) {
 		tx.FailPromotion(c, event.Message)
 	}
 	if c.CurrentTransition() == nil {
-		tx.StartTransition(c, cluster.Transition{Kind: cluster.TransitionFailover, From: m.Member, Reason: tx.Quoted(m.Report.Failure)})
+		tx.StartTransition(c, cluster.Transition{Kind: cluster.TransitionFailover, From: m.Member, Reason: tx.TruncateClientText(m.Report.Failure)})
 	}
 	tx.AddPhase(c, event.Kind, event.Message)
-	tx.Event(event)
+	tx.Emit(event)
 	tx.Put(c, true)
 }

@@ -42,8 +42,8 @@ func (Kind) Traits() cluster.Traits {
 }
 
 // Commands implements [cluster.Lifecycle].
-func (Kind) Commands() []entry.Row[cluster.Tx] {
-	return []entry.Row[cluster.Tx]{entry.On(confirmWatchdogs)}
+func (Kind) Commands() []entry.Handler[cluster.Tx] {
+	return []entry.Handler[cluster.Tx]{entry.NewHandler(confirmWatchdogs)}
 }
 
 // Validate checks the policies of fencing, and that the keys are those of no other cluster.

@@ -228,7 +228,7 @@ func clearStaleSync(tx cluster.Tx, name string) {
 	}
 	value, _ := json.Marshal(map[string]any{"leader": c.Primary, "sync_standby": nil}) // These values always encode.
 	tx.PutKey(c, "sync", value)
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "sync-reset", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
 		Message: message.New("patroni.sync-reset", "member", c.Primary),
 	})

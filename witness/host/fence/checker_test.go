@@ -161,7 +161,7 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 		}
 		alerts := 0
 		for _, ev := range n.State().Events(0) {
-			if ev.Kind == "unfenceable" && ev.Level == entry.LevelAlert && strings.Contains(ev.Text(), "401") {
+			if ev.Kind == "unfenceable" && ev.Severity == entry.SeverityAlert && strings.Contains(ev.Text(), "401") {
 				alerts++
 			}
 		}

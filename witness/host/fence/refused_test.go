@@ -16,7 +16,7 @@ import (
 // others look for themselves without waiting for their turn.
 func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
 		for _, name := range []string{"w1", "w2", "w3"} {
 			check(t, c.Witness(name), fencer(b))
@@ -50,7 +50,7 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 // the checks say afterwards.
 func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn, refuses: true}
 		checker, _ := check(t, c, fencer(b))
 		run(t, c, fencer(b))
@@ -83,7 +83,7 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 // not only when the next turn has come.
 func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
 		checker := &Checker{Node: c, Fencer: fencer(b), Timing: CheckTiming{Interval: time.Hour}, Log: slog.New(slog.DiscardHandler)}
 		memlog.Go(t, checker.Run)

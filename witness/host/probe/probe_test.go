@@ -134,7 +134,7 @@ func TestReachNeedsAllServicesSilent(t *testing.T) {
 
 func TestFencedHostThatAnswersIsRunning(t *testing.T) {
 	watch(t, func(l *log, w *world) {
-		l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		w.set(func() { w.open = map[string]bool{} })
 		l.after(5*time.Second, host.SignalReach, true, "the host is not reported as unreachable")
 		s := l.State()

@@ -65,7 +65,7 @@ func first(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 	t.Helper()
 	n := &single{Node: memlog.New(), there: map[string]bool{}}
 	n.Must(t,
-		entry.Bootstrap{ClusterID: 1, Level: entry.Level},
+		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
 		member.NodeKey{Node: "w1", Public: "p"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}},
 	)

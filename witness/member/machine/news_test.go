@@ -18,8 +18,8 @@ import (
 // Each step that it can name is one that the log knows.
 func TestVersionNews(t *testing.T) {
 	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
-	before := l.State().LastEvent()
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
+	before := l.State().LastEventSeq()
 	l.Lead("")
 	v := &News{l, t.TempDir(), slog.New(slog.DiscardHandler)}
 	steps := []string{update.Installed, update.Kept, update.Returned, update.Lost, update.Refused, update.Found}
@@ -32,7 +32,7 @@ func TestVersionNews(t *testing.T) {
 		t.Errorf("without a leader %d news are left of %d", left(), len(steps))
 	}
 	l.Lead("w1")
-	if !v.tell(t.Context()) || left() != 0 || int(l.State().LastEvent()-before) != len(steps) {
+	if !v.tell(t.Context()) || left() != 0 || int(l.State().LastEventSeq()-before) != len(steps) {
 		t.Errorf("%d news left, in the log: %+v", left(), l.State().Events(0))
 	}
 }

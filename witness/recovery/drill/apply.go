@@ -20,13 +20,13 @@ type Tx struct {
 }
 
 // Commands are those of this room.
-var Commands = []entry.Row[Tx]{
-	entry.On(Tx.schedule),
-	entry.On(Tx.announce),
-	entry.On(Tx.begin),
-	entry.On(Tx.close),
-	entry.On(Tx.skip),
-	entry.On(Tx.note),
+var Commands = []entry.Handler[Tx]{
+	entry.NewHandler(Tx.schedule),
+	entry.NewHandler(Tx.announce),
+	entry.NewHandler(Tx.begin),
+	entry.NewHandler(Tx.close),
+	entry.NewHandler(Tx.skip),
+	entry.NewHandler(Tx.note),
 }
 
 // The kinds of event that are no verdict; those of a verdict are "drill-" and it.
@@ -54,13 +54,13 @@ func (tx Tx) put(t *Date) {
 
 func (tx Tx) say(drill, kind, level string, text message.Message) {
 	ev := entry.Event{
-		Kind: kind, Level: level,
+		Kind: kind, Severity: level,
 		Message: message.New("drill.event", "drill", drill, "event", text),
 	}
 	if spec := tx.State.config.Drill(drill); spec != nil {
 		ev.Cluster = spec.Cluster
 	}
-	tx.Event(ev)
+	tx.Emit(ev)
 }
 
 func (tx Tx) schedule(c Schedule) {
@@ -73,7 +73,7 @@ func (tx Tx) schedule(c Schedule) {
 		return
 	}
 	if c.Jump != 0 {
-		tx.say(spec.Name, EventClock, entry.LevelAlert, message.New("drill.clock-jumped", "jump_seconds", c.Jump))
+		tx.say(spec.Name, EventClock, entry.SeverityAlert, message.New("drill.clock-jumped", "jump_seconds", c.Jump))
 	}
 	if c.Verdict != "" {
 		tx.record(tx.unheld(spec, old, c.Verdict, message.Text(c.Why)))
@@ -85,10 +85,10 @@ func (tx Tx) schedule(c Schedule) {
 		t.Warned, t.Held = old.Warned, old.Held
 	case t.From == 0:
 	case late > max(spec.Period(), 7*day):
-		tx.say(spec.Name, EventPlanned, entry.LevelWarn, message.New("drill.no-window",
+		tx.say(spec.Name, EventPlanned, entry.SeverityWarn, message.New("drill.no-window",
 			"due_at", time.UnixMilli(t.Due), "start_at", time.UnixMilli(t.From)))
 	case spec.Kind != DryRun:
-		tx.say(spec.Name, EventPlanned, entry.LevelInfo, message.New("drill.scheduled", "start_at", time.UnixMilli(t.From)))
+		tx.say(spec.Name, EventPlanned, entry.SeverityInfo, message.New("drill.scheduled", "start_at", time.UnixMilli(t.From)))
 	}
 	tx.put(&t)
 }
@@ -100,10 +100,10 @@ func (tx Tx) announce(c Announce) {
 		return
 	case c.Held != "":
 		t.Held = clip(c.Held)
-		tx.say(spec.Name, EventHeld, entry.LevelWarn, message.New("drill.waiting", "deadline_at", time.UnixMilli(t.Until), "reason", t.Held))
+		tx.say(spec.Name, EventHeld, entry.SeverityWarn, message.New("drill.waiting", "deadline_at", time.UnixMilli(t.Until), "reason", t.Held))
 	default:
 		t.Warned = max(tx.State.clusters.Elapsed(), 1)
-		tx.say(spec.Name, EventWarning, entry.LevelWarn, message.New("drill.announced",
+		tx.say(spec.Name, EventWarning, entry.SeverityWarn, message.New("drill.announced",
 			"kind", spec.Kind, "notice_seconds", spec.Notice(), "deadline_at", time.UnixMilli(t.Until),
 			"drill", spec.Name))
 	}
@@ -226,7 +226,7 @@ func (tx Tx) skip(c Skip) {
 	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Verdict == Skipped && r.Planned > tx.State.clusters.Wall }):
 		tx.Err = entry.Errorf(entry.CodeConflict, "an upcoming run of drill %s has already been skipped. To suspend the drill for longer, set its `blackout_windows`", c.Drill)
 	default:
-		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.Short(c.By), "reason", tx.Because(c.Reason))))
+		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.Short(c.By), "reason", tx.ReasonSuffix(c.Reason))))
 		tx.pass(spec, t, t.From)
 		tx.ID = tx.Entry.Index
 	}

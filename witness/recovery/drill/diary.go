@@ -231,7 +231,7 @@ func (d *Diary) Load(s *Stored) error {
 	s = cmp.Or(s, &Stored{})
 	d.Running, d.notes = s.Running, s.Notes
 	return cmp.Or(
-		entry.Fill(&d.dates, "drill schedule", s.Dates, func(t *Date) string { return t.Drill }),
-		entry.Fill(&d.results, "drill result", s.Results, func(r *Result) uint64 { return r.ID }),
+		entry.LoadMap(&d.dates, "drill schedule", s.Dates, func(t *Date) string { return t.Drill }),
+		entry.LoadMap(&d.results, "drill result", s.Results, func(r *Result) uint64 { return r.ID }),
 	)
 }

@@ -46,7 +46,7 @@ func (tx Tx) record(r *Result) {
 		d.results = d.results.Delete(d.Results(most)[0].ID)
 	}
 	tx.forgetNotes()
-	level := cmp.Or(map[string]string{Passed: entry.LevelInfo, NotMeasured: entry.LevelWarn, Skipped: entry.LevelWarn}[r.Verdict], entry.LevelAlert)
+	level := cmp.Or(map[string]string{Passed: entry.SeverityInfo, NotMeasured: entry.SeverityWarn, Skipped: entry.SeverityWarn}[r.Verdict], entry.SeverityAlert)
 	tx.say(r.Drill, "drill-"+r.Verdict, level, r.Sentence())
 }
 
@@ -123,10 +123,10 @@ func (tx Tx) note(c AddNote) {
 	if tx.Err != nil {
 		return
 	}
-	n.Who, n.Wall, n.Fixed = n.Who.Clipped(), d.clusters.Wall, false
+	n.Who, n.Wall, n.Fixed = n.Who.Truncated(), d.clusters.Wall, false
 	tx.forgetNotes()
 	d.notes, tx.ID = append(d.notes, n), tx.Entry.Index
-	tx.Event(entry.Event{
+	tx.Emit(entry.Event{
 		Kind: "report-note",
 		Message: message.New("drill.report-note",
 			"by", n.Who.String(), "report", n.Of, "kind", n.Kind, "text", text, "owner", n.Owner,

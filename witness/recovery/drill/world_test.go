@@ -60,7 +60,7 @@ type world struct {
 
 func newWorld(t *testing.T, more string) *world {
 	w := &world{t: t, s: witness.New(), now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), led: entry.Time(time.Hour), leases: map[string]int64{}, outage: time.Second}
-	w.must(entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: config(t, more)})
+	w.must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: config(t, more)})
 	for _, name := range voters {
 		w.must(host.Observe{Witness: name, Items: []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc"}, {Kind: host.SignalFence, Host: "s", Device: "bmc"}}})
 	}
@@ -101,7 +101,7 @@ func (w *world) view() (witness.View, drill.View) {
 // leaderless lets time pass in which nothing is decided.
 func (w *world) leaderless(d time.Duration) {
 	w.now = w.now.Add(d)
-	w.must(entry.Touch{Leaderless: w.s.Leaderless + d})
+	w.must(entry.Noop{Leaderless: w.s.Leaderless + d})
 }
 
 // turn lets time pass, and everybody do one thing.

@@ -114,7 +114,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 			j.skipped[spec.Name] = time.UnixMilli(j.s.Drills.Result(ev.Index).Planned).Add(-j.skew)
 			fallthrough
 		default:
-			must.Equal(j.t, ev.Level == entry.LevelAlert, what != drill.Passed && what != drill.Skipped, ev.Text())
+			must.Equal(j.t, ev.Severity == entry.SeverityAlert, what != drill.Passed && what != drill.Skipped, ev.Text())
 			if skipped := j.skipped[spec.Name].Add(j.skew); skipped.After(from) {
 				from = skipped
 			}

@@ -74,7 +74,7 @@ func (n *Notary) Issue(ctx context.Context, w Wish) (out *Signed, err error) {
 			return nil, err
 		}
 		v := n.Node.View()
-		w.Head = v.State.LastEvent()
+		w.Head = v.State.LastEventSeq()
 		report, digest, failed := n.make(v.State, w)
 		if failed != nil {
 			return nil, failed

@@ -107,7 +107,7 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 
 // facts returns a report without its map and its HTML hash.
 func facts(s *witness.State, w Wish) (*Report, error) {
-	r := &Report{Format: Format, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.Level, Year: w.Year}
+	r := &Report{Format: Format, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.FeatureLevel, Year: w.Year}
 	for _, ev := range s.Events(w.Head) {
 		r.Head = Head{ev.Seq, ev.Index, ev.Hash, ev.Wall}
 		break

@@ -43,7 +43,7 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	r := &rig{Node: memlog.New("w1", "w2", "w3"), trusted: map[string]report.Key{}}
 	r.Freeze(time.Date(2027, 3, 2, 9, 0, 0, 0, time.UTC))
-	r.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	r.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	r.Patroni(t, "off")
 	for _, name := range []string{"w1", "w2", "w3"} {
 		key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte(name), 16))
@@ -171,7 +171,7 @@ func TestStrangersAndRetiredKeys(t *testing.T) {
 
 func TestNoReportIsDatedBack(t *testing.T) {
 	r := newRig(t)
-	w := report.Wish{Year: 2027, Head: r.State().LastEvent() - 1}
+	w := report.Wish{Year: 2027, Head: r.State().LastEventSeq() - 1}
 	digest := sha256.Sum256(must.Get(json.Marshal(must.Get(report.Make(r.State(), w))(t)))(t))
 	_, err := r.notaries[0].Answer(t.Context(), "", must.Get(json.Marshal(map[string]any{"wish": w, "sha256": fmt.Sprintf("%x", digest)}))(t))
 	must.Contain(t, fmt.Sprint(err), "audit log has newer entries than event")

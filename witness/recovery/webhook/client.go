@@ -45,7 +45,7 @@ func (c *Client) Read(faults *options.Errors, dial drain.Dial, settings map[stri
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
 		faults.Add("token: contains a line break or another character that is not allowed in an HTTP header")
 	}
-	if c.Secret != "" && !entry.Sealed(c.Secret) {
+	if c.Secret != "" && !entry.IsSealed(c.Secret) {
 		var err error
 		if c.signer, err = standardwebhooks.NewWebhook(c.Secret); err != nil {
 			faults.Add("secret: must be whsec_ followed by a key in base64. Create one with: echo whsec_$(openssl rand -base64 32)")

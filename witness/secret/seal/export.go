@@ -58,7 +58,7 @@ func Check(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 	for place, settings := range cfg.Settings() {
 		for _, name := range secretsOf(settings) {
 			n++
-			if !entry.Sealed(settings[name]) {
+			if !entry.IsSealed(settings[name]) {
 				continue
 			}
 			data, err := asKey(keys, entry.SealedVersion(settings[name]))

@@ -195,7 +195,7 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 		c.Must(t, witness.Configure{Config: *cfg})
 		for range 20 {
 			time.Sleep(time.Second)
-			c.Must(t, entry.Touch{})
+			c.Must(t, entry.Noop{})
 		}
 		stop()
 		// Once for the configuration as it was applied, once for that in which the other secret is sealed.
@@ -214,7 +214,7 @@ func TestOldClearSecretsAreSealed(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, d := range w1.node.State().Config.Devices {
 			for name, v := range d.Settings {
-				if entry.SecretSetting(name) && !entry.Sealed(v) {
+				if entry.IsSecretSetting(name) && !entry.IsSealed(v) {
 					t.Errorf("%s of %s is still in clear", name, d.Name)
 				}
 			}
@@ -264,7 +264,7 @@ func TestManySecretsAreSealedInSeveralEntries(t *testing.T) {
 		c.Must(t, witness.Configure{Config: *cfg})
 		k := c.start(t, "w1")
 		time.Sleep(time.Minute)
-		if n := strings.Count(c.stored(t), `"k":"reseal"`); n != 3 || !entry.Sealed(k.node.State().Config.Providers[0].Settings["token"]) {
+		if n := strings.Count(c.stored(t), `"k":"reseal"`); n != 3 || !entry.IsSealed(k.node.State().Config.Providers[0].Settings["token"]) {
 			t.Errorf("%d entries, or the last secret is in clear", n)
 		}
 	})

@@ -16,7 +16,7 @@ import (
 func secretsOf(settings map[string]string) []string {
 	var out []string
 	for name, value := range settings {
-		if entry.SecretSetting(name) && value != "" {
+		if entry.IsSecretSetting(name) && value != "" {
 			out = append(out, name)
 		}
 	}
@@ -25,7 +25,7 @@ func secretsOf(settings map[string]string) []string {
 }
 
 func (k *Keeper) reveal(s *witness.State, device, setting, value string) (string, error) {
-	if !entry.Sealed(value) {
+	if !entry.IsSealed(value) {
 		return value, nil
 	}
 	data, err := k.dataKey(s, entry.SealedVersion(value))
@@ -101,7 +101,7 @@ func (k *Keeper) seal(s *witness.State, cfg *witness.Config) (*witness.Config, e
 // sealed returns the sealed form of a value: the present one, if it says the
 // same.
 func (k *Keeper) sealed(s *witness.State, present, place, setting, value string) (string, error) {
-	if entry.Sealed(value) {
+	if entry.IsSealed(value) {
 		return value, nil // taken over from the present configuration
 	}
 	data, err := k.dataKey(s, s.KeyVersion())

@@ -45,7 +45,7 @@ func newZone(t *testing.T) *signedZone {
 	z := &signedZone{Node: memlog.New(), t: t}
 	z.Freeze(time.Now())
 	z.keys = &Keys{Node: z, Sealer: clearSeal{}, Log: slog.New(slog.NewTextHandler(&z.told, nil)), Parent: parent.Asker{Dial: new(net.Dialer).DialContext}}
-	z.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level}, declare("a.test", ""))
+	z.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, declare("a.test", ""))
 	return z
 }
 

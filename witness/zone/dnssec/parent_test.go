@@ -18,7 +18,7 @@ func parentWith(t *testing.T, ttl int, ds ...string) string {
 		records += fmt.Sprintf("a %d DS %s\n", ttl, strings.SplitN(text, " DS ", 2)[1])
 	}
 	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.Level}, declare("test", records))
+	l.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.MaxFeatureLevel}, declare("test", records))
 	return serve(t, l.State())
 }
 
@@ -68,7 +68,7 @@ func TestParentIsAsked(t *testing.T) {
 		t.Errorf("the old key goes after %s", k.Until.Sub(k.Since))
 	}
 	text := ""
-	for _, e := range z.State().Events(z.State().LastEvent()) {
+	for _, e := range z.State().Events(z.State().LastEventSeq()) {
 		text = e.Text()
 	}
 	if !strings.Contains(text, "w1 (queried "+both+", ") {

@@ -98,7 +98,7 @@ func (k *keyModel) restore() {
 		return
 	}
 	k.s, k.now = k.backup, k.when
-	k.apply(witness.Restore{ClusterID: k.s.ClusterID + 1, Level: entry.Level, Source: "a backup", Node: "w9", PublicKey: "key"})
+	k.apply(witness.Restore{ClusterID: k.s.ClusterID + 1, Level: entry.MaxFeatureLevel, Source: "a backup", Node: "w9", PublicKey: "key"})
 	k.asked = append(k.asked, fmt.Sprintf("restored to %s in hour %d", k.now, len(k.history)))
 	for i := range k.history { // what lost zone signing keys have signed, nobody can validate again
 		k.history[i].recordBy = k.history[i].keysBy
@@ -202,7 +202,7 @@ func (k *keyModel) check(seed uint64) {
 func TestZoneKeysAtRandom(t *testing.T) {
 	for seed := range uint64(200) {
 		k := &keyModel{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, s: witness.New(), cds: seed%2 == 0}
-		k.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		k.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		k.configure(true)
 		busy := 5 + k.IntN(100)
 		for range 1500 {

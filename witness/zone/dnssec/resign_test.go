@@ -41,7 +41,7 @@ func TestZonesAreSignedAnew(t *testing.T) {
 func TestSigningTimeSurvivesASnapshot(t *testing.T) {
 	n, began := memlog.New(), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	n.Freeze(began)
-	for _, cmd := range []entry.Command{zone.RefreshDNS{}, entry.Touch{}} {
+	for _, cmd := range []entry.Command{zone.RefreshDNS{}, entry.Noop{}} {
 		n.Must(t, cmd)
 		if s := n.State(); s.DNSWall != began.UnixMilli() || s.DNSIndex != 1 {
 			t.Errorf("after %T: wall %d, index %d", cmd, s.DNSWall, s.DNSIndex)

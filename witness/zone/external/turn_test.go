@@ -27,7 +27,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 		cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{Name: name, Zone: "corp.test", Record: name, Provider: "p", Pool: "web"})
 	}
 	cfg.ExternalRecords[4].Provider = "q"
-	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	l.Must(t, witness.Configure{Config: cfg})
 	for _, plan := range l.State().DueExternal() {
 		l.Must(t, plan)

@@ -36,7 +36,7 @@ const secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
 func followPool(t *testing.T, driver string, settings map[string]string) {
 	t.Helper()
 	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	l.Must(t, witness.Configure{Config: witness.Config{
 		Zones: []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
 		Pools: []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
@@ -143,7 +143,7 @@ func TestExternalRecordIsLookedAtAgain(t *testing.T) {
 // Another installation of Quorate is the other name server.
 func TestExternalRecord(t *testing.T) {
 	other := memlog.New("x")
-	other.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.Level},
+	other.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.MaxFeatureLevel},
 		witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "corp.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})
 	source := &view.Source{Node: other, Silence: func() time.Duration { return 0 }, Builder: new(view.Builder), Log: slog.New(slog.DiscardHandler)}
 	writer := &view.Writer{Node: other}

@@ -69,7 +69,7 @@ func fleetConfig(n int) witness.Config {
 
 func newFleet(t testing.TB, n int) *fleet {
 	f := &fleet{witness.New()}
-	f.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	f.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	f.apply(witness.Configure{Config: fleetConfig(n)})
 	for i := range n {
 		for m := range 3 {

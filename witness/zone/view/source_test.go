@@ -18,7 +18,7 @@ import (
 func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	st := memlog.New()
 	st.Must(t,
-		entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: testConfig()},
+		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: testConfig()},
 		member.NodeKey{Node: "w1", Public: "one"}, member.NodeKey{Node: "w2", Public: "two"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}},
 	)
@@ -32,7 +32,7 @@ func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 		},
 	}}
 	for range 5 {
-		st.Must(t, entry.Touch{})
+		st.Must(t, entry.Noop{})
 		d.View()
 	}
 	if tries != 1 {
@@ -40,7 +40,7 @@ func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	}
 	st.Must(t, secret.SealKey{Version: 1, Node: "w2", Public: "two", Key: "box"})
 	for range 5 {
-		st.Must(t, entry.Touch{})
+		st.Must(t, entry.Noop{})
 		d.View()
 	}
 	if tries != 2 {

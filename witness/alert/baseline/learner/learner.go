@@ -140,7 +140,7 @@ func (l *Learner) sample(v witness.View, now time.Time) {
 // setupOf changes with what a check does, and not with its secrets.
 func setupOf(c alert.Check) uint32 {
 	c.Settings, c.Every = maps.Clone(c.Settings), 0
-	maps.DeleteFunc(c.Settings, func(name, _ string) bool { return entry.SecretSetting(name) })
+	maps.DeleteFunc(c.Settings, func(name, _ string) bool { return entry.IsSecretSetting(name) })
 	raw, _ := json.Marshal(c) // of texts
 	return crc32.ChecksumIEEE(raw)
 }

@@ -187,7 +187,7 @@ func (w *Tracker) expireReports(s *witness.State, now time.Time) entry.Command {
 	}
 	for _, c := range corosync.Clusters(&s.Registry) {
 		if corosync.HasExpiredSBDReport(&s.Registry, c, s.Now.Add(now.Sub(w.indexSeen))) {
-			return entry.Touch{}
+			return entry.Noop{}
 		}
 	}
 	return nil

@@ -63,7 +63,7 @@ func (n *soleNode) lead(on bool) {
 		return
 	}
 	n.Lead("w1")
-	_, _ = n.Apply(entry.Touch{})
+	_, _ = n.Apply(entry.Noop{})
 }
 
 // serve runs a server on loopback.
