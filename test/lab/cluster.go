@@ -15,15 +15,15 @@ type ClusterStatus struct {
 
 // IsServing reports whether the cluster has a primary, and is neither down nor failing over.
 func (c ClusterStatus) IsServing() bool {
-	return c.Holder != "" && c.Health.Word != health.Down && c.Health.Word != health.Failover
+	return c.Holder != "" && c.Health.Status != health.Down && c.Health.Status != health.Failover
 }
 
 // IsBlocked reports whether the primary has failed and the failover cannot proceed.
-func (c ClusterStatus) IsBlocked() bool { return c.Holder != "" && c.Health.Word == health.Down }
+func (c ClusterStatus) IsBlocked() bool { return c.Holder != "" && c.Health.Status == health.Down }
 
 // SurvivesHostFailure reports whether nothing is known that would block a failover after the failure of
 // the primary's host.
 func (c ClusterStatus) SurvivesHostFailure() bool {
-	ready := slices.Contains([]string{health.CauseReady, health.CauseSwitchover, health.CauseUnchecked}, c.Health.Cause)
-	return c.IsServing() && (ready || c.Health.Word == health.Partial)
+	ready := slices.Contains([]string{health.CauseReady, health.CauseSwitchover, health.CauseDeviceUnchecked}, c.Health.Cause)
+	return c.IsServing() && (ready || c.Health.Status == health.Partial)
 }

@@ -114,8 +114,8 @@ func TestRestoreCluster(t *testing.T) {
 	}
 	restore()
 	again, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.Witnesses.Word == health.Protected {
+	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.Witnesses.Status == health.Protected {
 		t.Errorf("the second restore: %+v, %v; the first one came to entry %d", again, err, after.Index)
 	}
-	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.Witnesses.Why)
+	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.Witnesses.Reason)
 }

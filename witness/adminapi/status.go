@@ -66,16 +66,16 @@ type Overview struct {
 
 // Service is a cluster on one line.
 type Service struct {
-	Name    string         `json:"name"`
-	Kind    string         `json:"kind"`
-	Tier    string         `json:"tier,omitempty"`
-	Holder  string         `json:"primary,omitempty"`
-	Word    health.Word    `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
-	Why     string         `json:"reason" doc:"the reason for the health status, in one sentence"`
-	Outlook health.Outlook `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic in each failure scenario"`
-	RTO     float64        `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
-	RPO     *float64       `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
-	Drill   *api.LastDrill `json:"drill,omitempty" doc:"the last drill that ran; a drill that passed without measuring anything does not replace one with measurements"`
+	Name    string                  `json:"name"`
+	Kind    string                  `json:"kind"`
+	Tier    string                  `json:"tier,omitempty"`
+	Holder  string                  `json:"primary,omitempty"`
+	Word    health.Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
+	Why     string                  `json:"reason" doc:"the reason for the health status, in one sentence"`
+	Outlook health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic in each failure scenario"`
+	RTO     float64                 `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
+	RPO     *float64                `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
+	Drill   *api.LastDrill          `json:"drill,omitempty" doc:"the last drill that ran; a drill that passed without measuring anything does not replace one with measurements"`
 }
 
 // ClusterScenarios is the forecast of one cluster for the three failure scenarios.

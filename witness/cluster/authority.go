@@ -29,7 +29,7 @@ func (s *Registry) RequesterHost(name, target string) (string, bool) {
 // be overridden by the side that it is about.
 func ruleVote(s *Registry, r *Request) (bool, health.Finding) {
 	ok, text := judgeVote(s, r)
-	return ok, health.Finding{Rule: "fence.vote", Verdict: health.YesOrNo(ok), Inputs: "requester=" + r.Requester, Text: text}
+	return ok, health.Finding{Rule: "fence.vote", Verdict: health.VerdictOf(ok), Inputs: "requester=" + r.Requester, Text: text}
 }
 
 // judgeVote says whether the requester of an order is on the side that holds the vote of the target's cluster. Two halves

@@ -16,7 +16,7 @@ import (
 func (v View) Health(cluster string) health.Health {
 	c := v.State.Cluster(cluster)
 	if c == nil {
-		return health.Of(cluster, health.CauseNeverHeld, "", "cluster %q does not exist", cluster)
+		return health.New(cluster, health.CauseNoPrimaryYet, "", "cluster %q does not exist", cluster)
 	}
 	if v.Lost > 0 { // as it was: who lives is not known any more
 		v.Alive = append(slices.Clone(v.Alive), v.Voters...)
@@ -26,24 +26,24 @@ func (v View) Health(cluster string) health.Health {
 		h = c.kind.Health(v, c)
 	}
 	if v.Lost > 0 {
-		return health.Of(cluster, health.CauseCutOff, "query another witness",
+		return health.New(cluster, health.CauseWitnessIsolated, "query another witness",
 			"the status may be outdated, because %s has had no quorum for %s. The last known status was %s: %s",
-			v.Self(), textutil.Span(v.Lost), h.Word, h.Why)
+			v.Self(), textutil.Span(v.Lost), h.Status, h.Reason)
 	}
-	if h.Outlook == (health.Outlook{}) {
-		h.Outlook = v.defaultOutlook(c, &h)
+	if h.Scenarios == (health.ScenarioOutcomes{}) {
+		h.Scenarios = v.defaultOutlook(c, &h)
 	}
 	if site := v.lostSite(c); site != "" {
-		h.Why = fmt.Sprintf("site %s is unreachable. Failover status: %s", site, h.Why)
+		h.Reason = fmt.Sprintf("site %s is unreachable. Failover status: %s", site, h.Reason)
 	}
-	if h.Word == health.Down || h.Word == health.Unprotected {
-		h.Do = append(h.Do, v.Remediation(cluster).NextSteps...)
+	if h.Status == health.Down || h.Status == health.Unprotected {
+		h.NextSteps = append(h.NextSteps, v.Remediation(cluster).NextSteps...)
 	}
-	if h.Word == health.Down {
+	if h.Status == health.Down {
 		for id := range v.State.openRequests.All() {
 			if r := v.State.Request(id); r.Status == StatusAwaitingApproval && (r.Cluster == cluster || c.Spec.MemberOn(r.Host) != nil) {
-				h.Do = health.SecondPerson(id)
-				h.Why += fmt.Sprintf(". Request %d by %s (%s of %s) needs approval from a second user",
+				h.NextSteps = health.ApprovalSteps(id)
+				h.Reason += fmt.Sprintf(". Request %d by %s (%s of %s) needs approval from a second user",
 					id, r.By, message.ActionName(r.Kind), r.Host+r.Cluster)
 				break
 			}
@@ -75,7 +75,7 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 	rightHost, wrongHost := s.CheckPrimaryAddress(name)
 	unavailable := func(cause, do, format string, args ...any) health.Health {
 		reason := fmt.Sprintf(format, args...)
-		return health.Of(c.Name, cause, do, "automatic failover is unavailable. %s", reason)
+		return health.New(c.Name, cause, do, "automatic failover is unavailable. %s", reason)
 	}
 	switch {
 	case !rightHost:
@@ -85,15 +85,15 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrName(name, c.Primary),
 			"The primary's host %s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:
-		return health.Of(c.Name, health.CauseUnchecked, "witnessctl fence test "+name,
+		return health.New(c.Name, health.CauseDeviceUnchecked, "witnessctl fence test "+name,
 			"no witness has yet checked the fence devices of the primary's host %s", name)
 	case len(v.Hosts().AbleToFence(name)) == 0 && len(s.Misled(name)) > 0:
 		h := unavailable(health.CauseWrongDevice, "", "The primary's host %s cannot be fenced, because %s",
 			name, v.Hosts().BrokenPaths(name))
-		h.Do = host.RightDevice(name, s.Misled(name)...)
+		h.NextSteps = host.RightDevice(name, s.Misled(name)...)
 		return h
 	case len(v.Hosts().AbleToFence(name)) == 0:
-		return unavailable(health.CauseNoPath, "witnessctl fence test "+name, "No witness can fence the primary's host %s%s",
+		return unavailable(health.CauseDeviceUnreachable, "witnessctl fence test "+name, "No witness can fence the primary's host %s%s",
 			name, textutil.Because(v.Hosts().BrokenPaths(name)))
 	case !blast:
 		return unavailable(health.CauseFenceLimit, "", "A safety limit blocks the next power-off: %s", tooMany.Text)
@@ -101,7 +101,7 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 		return unavailable(health.CauseFenceLimit, "wait until `fence_window` has passed, or raise `fence_limit`",
 			"A safety limit blocks the next power-off: %s", tooOften.Text)
 	}
-	return health.Of(c.Name, health.CauseReady, "",
+	return health.New(c.Name, health.CauseReady, "",
 		"%s is the primary of %s. If it fails, %s is fenced and a replica is promoted", c.Primary, c.Name, name)
 }
 

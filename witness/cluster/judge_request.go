@@ -200,7 +200,7 @@ func ruleUnfence(s *Registry, host string) (bool, health.Finding) {
 		text = fmt.Sprintf("the failover of %s is waiting for confirmation that %s is off. Power the host on after the failover",
 			c.Name, host)
 	}
-	return c == nil, health.Finding{Rule: "unfence.failover-in-progress", Verdict: health.YesOrNo(c == nil), Text: text}
+	return c == nil, health.Finding{Rule: "unfence.failover-in-progress", Verdict: health.VerdictOf(c == nil), Text: text}
 }
 
 func (q *RequestEvaluator) switchover() {

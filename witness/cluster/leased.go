@@ -97,7 +97,7 @@ func (LeaseBase) ObsoleteReason(*Cluster, string) string { return "" }
 func (LeaseBase) EvaluatePowerOff(q *RequestEvaluator, c *Cluster, member string) bool {
 	host, live := q.Request.Host, c.Primary == member && c.PendingFence == nil
 	return q.Require(!live, health.Finding{
-		Rule: "fence.primary", Verdict: health.YesOrNo(!live),
+		Rule: "fence.primary", Verdict: health.VerdictOf(!live),
 		Text: textutil.Either(live,
 			fmt.Sprintf("powering off %[1]s would cause an outage. It runs %[2]s, the primary of %[3]s, whose lease is valid", host, member, c.Name),
 			fmt.Sprintf("%s runs %s, which is not an active primary of %s", host, member, c.Name)),

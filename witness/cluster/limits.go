@@ -44,7 +44,7 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, asked bool) (bool,
 	}
 	ok := n < limit
 	return ok, health.Finding{
-		Rule: "fence.rate", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("offs=%d limit=%d window=%s", n, limit, window),
+		Rule: "fence.rate", Verdict: health.VerdictOf(ok), Inputs: fmt.Sprintf("offs=%d limit=%d window=%s", n, limit, window),
 		Text: fmt.Sprintf("%s was powered off %s in the last %s, and the limit is %d (`fence_limit`)",
 			host, textutil.Count(n, "time"), window, limit),
 	}
@@ -69,7 +69,7 @@ func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, hea
 	n := len(c.Spec.Members)
 	ok := hit <= max(n/2, 2)
 	return ok, health.Finding{
-		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("hosts=%d members=%d window=%s", hit, n, window),
+		Rule: "fence.blast-radius", Verdict: health.VerdictOf(ok), Inputs: fmt.Sprintf("hosts=%d members=%d window=%s", hit, n, window),
 		Text: fmt.Sprintf("if %s were powered off too, %d of the %d hosts of %s would have been powered off within %s. The limit is %d",
 			host, hit, n, c.Name, window, max(n/2, 2)),
 	}
@@ -129,7 +129,7 @@ func CheckBlastRadius(s *Registry, c *Cluster, host string) (bool, health.Findin
 	n := len(c.Spec.Members)
 	ok := fenced+1 <= max(n/2, 1)
 	return ok, health.Finding{
-		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
+		Rule: "fence.blast-radius", Verdict: health.VerdictOf(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", fenced, n),
 		Text:   FormatBlastRadius(ok, c, host, fenced),
 	}

@@ -33,9 +33,9 @@ type Assessment struct {
 
 // partialCauses orders the causes of a partial health status by which is reported first.
 var partialCauses = []string{
-	health.CauseEvidenceLost, health.CauseWitnessMajority, health.CauseManualFailover, health.CauseAssumed,
-	health.CauseFenceUnavailable, health.CauseUnknownFencing, health.CauseUnreachedStandby,
-	health.CauseUntested, health.CauseUnknownSite,
+	health.CauseEvidenceLost, health.CauseQuorumAtOneSite, health.CauseManualFailover, health.CauseAssumed,
+	health.CauseFenceUnavailable, health.CauseUnknownFencing, health.CauseReplicaAPIUnreachable,
+	health.CauseUntestedDevice, health.CauseUnknownSite,
 }
 
 // rank is lower for a more important cause, and highest if there is none.
@@ -52,21 +52,21 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	evidence := v.State.Evidence(c)
 	if c.Traits().SinglePrimary && !slices.ContainsFunc(evidence, func(e EvidenceStatus) bool { return e.Available }) {
 		if !c.Spec.usesFenceDevices() {
-			h := health.Of(c.Name, health.CauseNoDevice, "",
+			h := health.New(c.Name, health.CauseNoDevice, "",
 				"automatic failover is unavailable. The cluster uses no fence devices, "+
 					"and the witnesses have no other way to confirm that %s has stopped after a failure",
 				c.PrimaryHost)
-			h.Do = EvidenceNextSteps(evidence)
+			h.NextSteps = EvidenceNextSteps(evidence)
 			return h
 		}
-		if h := v.PowerOffHealth(c); h.Word != health.Protected {
+		if h := v.PowerOffHealth(c); h.Status != health.Protected {
 			return h
 		}
 	}
 	outlook, assessments := v.assessAll(c, evidence)
 	if first := &assessments[0]; first.Outcome == health.OutcomeManual {
-		h := health.Of(c.Name, health.CauseNoPath, "", "%s", first.Reason)
-		h.Do = first.NextSteps
+		h := health.New(c.Name, health.CauseDeviceUnreachable, "", "%s", first.Reason)
+		h.NextSteps = first.NextSteps
 		return h
 	}
 	for _, e := range evidence {
@@ -83,38 +83,38 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 		worst.Reason += ". A site failure would also need a manual failover"
 	}
 	conjunction := "and"
-	h := health.Of(c.Name, health.CauseReady, "", "failover is automatic if a host, its BMC or its site fails")
+	h := health.New(c.Name, health.CauseReady, "", "failover is automatic if a host, its BMC or its site fails")
 	if worst.Cause != "" {
 		conjunction = "but"
-		h = health.Of(c.Name, worst.Cause, "", "%s", worst.Reason)
-		h.Do = worst.NextSteps
+		h = health.New(c.Name, worst.Cause, "", "%s", worst.Reason)
+		h.NextSteps = worst.NextSteps
 	}
 	if c.Traits().SinglePrimary {
-		h.Why = fmt.Sprintf("%s is primary, %s %s", c.Primary, conjunction, h.Why)
+		h.Reason = fmt.Sprintf("%s is primary, %s %s", c.Primary, conjunction, h.Reason)
 	} else {
-		h.Why += ". The quorum device votes for " + c.Primary
+		h.Reason += ". The quorum device votes for " + c.Primary
 	}
-	h.Outlook = outlook
+	h.Scenarios = outlook
 	return h
 }
 
 // defaultOutlook returns the outlook for a health status that [View.NextFailureHealth] did not produce.
-func (v View) defaultOutlook(c *Cluster, h *health.Health) (outlook health.Outlook) {
+func (v View) defaultOutlook(c *Cluster, h *health.Health) (outlook health.ScenarioOutcomes) {
 	all := health.OutcomeManual
 	switch {
-	case h.Word == health.Unfenced:
+	case h.Status == health.Unfenced:
 		outlook, _ = v.assessAll(c, nil)
 		return outlook
-	case h.Word != health.Unprotected:
+	case h.Status != health.Unprotected:
 		return outlook
-	case h.Cause == health.CauseUnchecked, h.Cause == health.CauseNoVote:
+	case h.Cause == health.CauseDeviceUnchecked, h.Cause == health.CauseNoVote:
 		all = health.OutcomeUnknown
 	}
-	return health.Outlook{Host: all, HostAndBMC: all, Site: all}
+	return health.ScenarioOutcomes{Host: all, HostAndBMC: all, Site: all}
 }
 
 // assessAll returns the worst assessment of each scenario over the hosts that serve the cluster.
-func (v View) assessAll(c *Cluster, evidence []EvidenceStatus) (health.Outlook, []Assessment) {
+func (v View) assessAll(c *Cluster, evidence []EvidenceStatus) (health.ScenarioOutcomes, []Assessment) {
 	out := make([]Assessment, len(Scenarios))
 	for _, name := range v.State.servingHosts(c) {
 		for i, scenario := range Scenarios {
@@ -125,7 +125,7 @@ func (v View) assessAll(c *Cluster, evidence []EvidenceStatus) (health.Outlook, 
 			}
 		}
 	}
-	return health.Outlook{Host: out[0].Outcome, HostAndBMC: out[1].Outcome, Site: out[2].Outcome}, out
+	return health.ScenarioOutcomes{Host: out[0].Outcome, HostAndBMC: out[1].Outcome, Site: out[2].Outcome}, out
 }
 
 // servingHosts returns the host of the primary, or the hosts of all connected nodes with the vote.
@@ -151,7 +151,7 @@ func (v View) AssessFailure(c *Cluster, f *Failure, evidence []EvidenceStatus) A
 	if f.LosesQuorum(v.Presence) {
 		return Assessment{
 			Outcome:   health.OutcomeManual,
-			Cause:     health.CauseWitnessMajority,
+			Cause:     health.CauseQuorumAtOneSite,
 			Reason:    fmt.Sprintf("%s would need a manual failover. Reason: %s", f, f.DescribeQuorumLoss(v.Presence)),
 			NextSteps: []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + ". A small third site is enough"}},
 		}
@@ -224,7 +224,7 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []EvidenceStatus) 
 		return a
 	case !canPowerOff && len(unreached) > 0:
 		a.Outcome = health.OutcomeUnknown
-		a.Cause = health.CauseUnreachedStandby
+		a.Cause = health.CauseReplicaAPIUnreachable
 		a.Reason = "a failover may not complete. With quorum commit, the witnesses need Patroni's REST API to fail over. " +
 			"No witness has reached that API on " + strings.Join(unreached, ", ")
 		a.NextSteps = []api.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
@@ -249,7 +249,7 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []EvidenceStatus) 
 	}
 	switch {
 	case canPowerOff && !off.Tested:
-		a.Cause = health.CauseUntested
+		a.Cause = health.CauseUntestedDevice
 		a.Reason = fmt.Sprintf("a fence device of %s is untested. It may be connected to the wrong machine", f.Host)
 		_, a.NextSteps = v.State.untestedDevices(c)
 	case !canPowerOff && hasDevice && f.Scenario == ScenarioHost:

@@ -50,7 +50,7 @@ func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
 	if !ok {
 		text = gradeNotAccepted(spec, g).String()
 	}
-	return ok, health.Finding{Rule: "unlock.grade", Verdict: health.YesOrNo(ok), Inputs: "accepted_evidence=" + strings.Join(names, ","), Text: text}
+	return ok, health.Finding{Rule: "unlock.grade", Verdict: health.VerdictOf(ok), Inputs: "accepted_evidence=" + strings.Join(names, ","), Text: text}
 }
 
 // pendingFenceOf returns the cluster whose dead holder a host has to be proven off
@@ -126,7 +126,7 @@ func (s *Registry) CheckDevicesTested(host string) (bool, health.Finding) {
 			"Test the device in a maintenance window with `%[3]s`",
 			host, s.leads(host), proveBy(s.Cluster(s.Placed[host].Cluster), host))
 	}
-	return ok, health.Finding{Rule: provenRule, Verdict: health.YesOrNo(ok), Text: text}
+	return ok, health.Finding{Rule: provenRule, Verdict: health.VerdictOf(ok), Text: text}
 }
 
 // proveBy returns the command that tests the fence device of a host. c is its cluster, or nil.

@@ -29,7 +29,7 @@ func (q *RequestEvaluator) reboot() {
 	}
 	held := q.State.Host(name).Fenced
 	if !q.mayAsk() || q.joinReboot() || !q.Require(!held, health.Finding{
-		Rule: "reboot.kept-off", Verdict: health.YesOrNo(!held),
+		Rule: "reboot.kept-off", Verdict: health.VerdictOf(!held),
 		Text: textutil.Either(held,
 			name+" is fenced and is meant to stay off, so it cannot be rebooted. Use `witnessctl fence on` to power it on",
 			name+" is not fenced, so it may be rebooted"),

@@ -47,7 +47,7 @@ func (v View) checkFailoverTarget(target FailoverTarget, hostName string) error 
 	if c.Settings.Pause || status.Cause == health.CausePaused {
 		return fmt.Errorf("%s is in maintenance mode, so no replica would be promoted", c.Name)
 	}
-	if status.Word == health.Switchover {
+	if status.Status == health.Switchover {
 		return fmt.Errorf("a switchover of %s is in progress", c.Name)
 	}
 	model, ok := c.kind.(FailureModel)

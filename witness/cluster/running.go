@@ -221,9 +221,9 @@ func (v View) blockedHealth(c *Cluster) (h health.Health, blocked bool) {
 	}
 	cause := health.CauseNoCandidate
 	if c.LacksLivePrimary() {
-		cause = health.CauseHeld
+		cause = health.CauseFailoverBlocked
 	}
-	return health.Of(c.Name, cause, "", "%s", err.Msg), true
+	return health.New(c.Name, cause, "", "%s", err.Msg), true
 }
 
 // adviseRunning adds the steps that end the block, and reports whether there is one.

@@ -96,8 +96,8 @@ func TestRunningHostBlocksPromotion(t *testing.T) {
 					showLife(d)
 					d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 					h := d.View().Health("demo")
-					explains := strings.Contains(h.Why, "h1 was reported off but is running")
-					if h.Word != health.Down || !explains || !strings.Contains(fmt.Sprint(h.Do), "confirm-off h1") {
+					explains := strings.Contains(h.Reason, "h1 was reported off but is running")
+					if h.Status != health.Down || !explains || !strings.Contains(fmt.Sprint(h.NextSteps), "confirm-off h1") {
 						t.Errorf("the status does not explain the block: %+v", h)
 					}
 					end(d)
@@ -167,7 +167,7 @@ func TestRunningHostAfterThePromotion(t *testing.T) {
 	d.execute("bmc")
 	d.Must(promoteStandby)
 	d.answerProbe("h1")
-	if h := d.View().Health("demo"); h.Word != health.Unprotected || !strings.Contains(h.Why, "pg1 may still accept") {
+	if h := d.View().Health("demo"); h.Status != health.Unprotected || !strings.Contains(h.Reason, "pg1 may still accept") {
 		t.Errorf("health: %+v", h)
 	}
 	d.Must(cluster.RequestCmd{Request: cluster.Request{

@@ -112,7 +112,7 @@ func TestAdviceForAnAppliance(t *testing.T) {
 	c := startTrio(t)
 	waitFor(t, "w3 has greeted", func() bool { return c.nodes[0].node.Members()[2].Meta != nil })
 	c.stop[2]()
-	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].node.View().WitnessHealth().Word.OK() })
+	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].node.View().WitnessHealth().Status.OK() })
 	for _, path := range []string{"/v1/drift", "/v1/status"} {
 		if got := answerOf(t, "GET", c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"host":"w3"`) || !strings.Contains(got, "power button") {
 			t.Errorf("%s: %s", path, got)

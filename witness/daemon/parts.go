@@ -122,7 +122,7 @@ func (p *parts) openTrust() (err error) {
 		trustPublic()
 	}
 	p.gate = authn.New(authn.Options{
-		Node: node, Behind: node.Behind, Waits: func() string { return node.View().WitnessHealth().Why },
+		Node: node, Behind: node.Behind, Waits: func() string { return node.View().WitnessHealth().Reason },
 		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
 		Sealer: p.secrets, Advertise: cfg.HTTP.Advertise,
 	})

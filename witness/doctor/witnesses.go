@@ -67,7 +67,7 @@ func checkMember(_ context.Context, c *Witnesses) []api.Condition {
 				steps = append(steps, api.Remedy{Text: "if it is a new witness that was never added, add it:", Run: "witnessctl witness add " + name + " " + m.Peer})
 			}
 		}
-		steps = health.ForAppliances(steps, member.Appliances(c.Status[server].Members))
+		steps = health.AdaptForAppliances(steps, member.Appliances(c.Status[server].Members))
 		out = append(out, api.Condition{Grave: true, Text: name + " is running, but does not belong to the witness cluster of the other witnesses", Do: steps})
 	}
 	return out

@@ -14,7 +14,7 @@ import (
 // What the transcripts cannot show, since their witnesses are one.
 func TestClusterChecks(t *testing.T) {
 	m := func(names ...string) *adminapi.StatusBody {
-		s := &adminapi.StatusBody{Witnesses: health.Health{Word: health.Protected}}
+		s := &adminapi.StatusBody{Witnesses: health.Health{Status: health.Protected}}
 		for _, n := range names {
 			s.Members = append(s.Members, adminapi.NodeMember{Name: n, Voter: true, Alive: true})
 		}

@@ -95,7 +95,7 @@ func (d *Detector) Look(ctx context.Context) ([]Self, []Difference) {
 	wg.Wait()
 	found := Compare(heard, time.Now())
 	for i := range found {
-		found[i].Do = health.ForAppliances(found[i].Do, appliances)
+		found[i].Do = health.AdaptForAppliances(found[i].Do, appliances)
 	}
 	var reports []Self
 	for i := range heard {

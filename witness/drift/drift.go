@@ -84,7 +84,7 @@ func Compare(all []Heard, now time.Time) []Difference {
 	var heard []Heard
 	for _, h := range all {
 		if h.Err != "" {
-			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("cannot compare %s with the other witnesses, because it did not report its settings: %s", h.Node, h.Err), append(health.Awaken(h.Node), api.Remedy{Text: "upgrade the witness if it runs an older version than the others"})})
+			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("cannot compare %s with the other witnesses, because it did not report its settings: %s", h.Node, h.Err), append(health.UnreachableWitnessSteps(h.Node), api.Remedy{Text: "upgrade the witness if it runs an older version than the others"})})
 			continue
 		}
 		heard = append(heard, h)

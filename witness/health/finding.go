@@ -18,8 +18,8 @@ const (
 	Overridden = "overridden" // no, and the order names the rule
 )
 
-// YesOrNo returns the verdict of a rule that does not wait.
-func YesOrNo(ok bool) string {
+// VerdictOf returns the verdict of a rule that does not wait.
+func VerdictOf(ok bool) string {
 	if ok {
 		return Yes
 	}

@@ -11,95 +11,95 @@ import (
 // sentence why, and what ends it. [View.Health] and [View.WitnessHealth] are the only
 // places that judge it; status, lists, metrics, DNS and exit codes repeat the word.
 type Health struct {
-	Word    Word         `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status, which says how well the cluster is protected now"`
-	Cause   string       `json:"cause" doc:"the stable ID of the cause; witnessctl explain describes it"`
-	Cluster string       `json:"cluster,omitempty" doc:"the name of the cluster; absent for the health of the witnesses"`
-	Why     string       `json:"reason" doc:"a short explanation of the status"`
-	Do      []api.Remedy `json:"next_steps,omitempty" doc:"the steps that resolve the problem; absent if no action is required"`
-	Outlook Outlook      `json:"scenarios,omitzero" doc:"whether failover would be automatic in each failure scenario; only for a running cluster"`
+	Status    Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status, which says how well the cluster is protected now"`
+	Cause     string           `json:"cause" doc:"the stable ID of the cause; witnessctl explain describes it"`
+	Cluster   string           `json:"cluster,omitempty" doc:"the name of the cluster; absent for the health of the witnesses"`
+	Reason    string           `json:"reason" doc:"a short explanation of the status"`
+	NextSteps []api.Remedy     `json:"next_steps,omitempty" doc:"the steps that resolve the problem; absent if no action is required"`
+	Scenarios ScenarioOutcomes `json:"scenarios,omitzero" doc:"whether failover would be automatic in each failure scenario; only for a running cluster"`
 }
 
-// Word is how protected something is.
-type Word string
+// Status is how protected something is.
+type Status string
 
 // The words, the best first.
 const (
-	Protected   Word = "protected"   // all three failure scenarios are automatic, on verified evidence
-	Partial     Word = "partial"     // it survives a host failure, but is not protected
-	Unfenced    Word = "unfenced"    // it runs and fails over by its lease alone, as declared
-	Unprotected Word = "unprotected" // it runs, and the next failure needs a person
-	Switchover  Word = "switchover"  // it moves to another member in good order
-	Suspect     Word = "suspect"     // there is a sign that it is lost, and nothing is decided yet
-	Failover    Word = "failover"    // it is lost, and the witnesses replace it
-	Down        Word = "down"        // it is lost, and needs a person
+	Protected   Status = "protected"   // all three failure scenarios are automatic, on verified evidence
+	Partial     Status = "partial"     // it survives a host failure, but is not protected
+	Unfenced    Status = "unfenced"    // it runs and fails over by its lease alone, as declared
+	Unprotected Status = "unprotected" // it runs, and the next failure needs a person
+	Switchover  Status = "switchover"  // it moves to another member in good order
+	Suspect     Status = "suspect"     // there is a sign that it is lost, and nothing is decided yet
+	Failover    Status = "failover"    // it is lost, and the witnesses replace it
+	Down        Status = "down"        // it is lost, and needs a person
 )
 
-var ranked = []Word{Protected, Partial, Unfenced, Unprotected, Switchover, Suspect, Failover, Down}
+var ranked = []Status{Protected, Partial, Unfenced, Unprotected, Switchover, Suspect, Failover, Down}
 
 // Rank orders the words: 0 is protected, the highest is down.
-func (w Word) Rank() int { return slices.Index(ranked, w) }
+func (w Status) Rank() int { return slices.Index(ranked, w) }
 
 // OK reports whether the service runs and would survive a host failure without an operator.
 // Drills and plans go ahead in such a state, and nobody is paged for it.
-func (w Word) OK() bool { return w == Protected || w == Partial || w == Unfenced }
+func (w Status) OK() bool { return w == Protected || w == Partial || w == Unfenced }
 
 // The causes of a partial health status.
 const (
-	CauseEvidenceLost     = "evidence-lost"
-	CauseWitnessMajority  = "quorum-at-one-site"
-	CauseManualFailover   = "manual-failover"
-	CauseAssumed          = "assumed"
-	CauseFenceUnavailable = "fence-unavailable"
-	CauseUnknownFencing   = "unknown-fencing"
-	CauseUnreachedStandby = "replica-api-unreachable"
-	CauseUntested         = "untested-device"
-	CauseUnknownSite      = "unknown-site"
-	CauseApplyLag         = "apply-lag"
+	CauseEvidenceLost          = "evidence-lost"
+	CauseQuorumAtOneSite       = "quorum-at-one-site"
+	CauseManualFailover        = "manual-failover"
+	CauseAssumed               = "assumed"
+	CauseFenceUnavailable      = "fence-unavailable"
+	CauseUnknownFencing        = "unknown-fencing"
+	CauseReplicaAPIUnreachable = "replica-api-unreachable"
+	CauseUntestedDevice        = "untested-device"
+	CauseUnknownSite           = "unknown-site"
+	CauseApplyLag              = "apply-lag"
 )
 
 // The causes of a word.
 const (
-	CauseReady       = "ready"
-	CauseUnfenced    = "unfenced"
-	CauseNoSpare     = "quorum-at-risk"
-	CausePaused      = "paused"
-	CauseNoCandidate = "no-candidate"
-	CauseNoDevice    = "no-device"
-	CauseNoPath      = "device-unreachable"
-	CauseWrongDevice = "wrong-device"
-	CauseWrongHost   = "wrong-host"
-	CauseUnchecked   = "device-unchecked"
-	CauseFenceLimit  = "fence-limit"
-	CauseNoVote      = "no-vote"
-	CauseKeepsVote   = "vote-not-transferable"
-	CauseSwitchover  = "switchover"
-	CauseCutOff      = "witness-isolated"
-	CauseSilent      = "primary-unresponsive"
-	CauseUnwell      = "primary-unhealthy"
-	CauseUnstable    = "membership-unstable"
-	CauseFencing     = "fencing"
-	CauseSelfFencing = "self-fencing"
-	CauseElecting    = "electing"
-	CauseMoving      = "vote-moving"
-	CauseNeverHeld   = "no-primary-yet"
-	CauseNoSuccessor = "no-successor"
-	CauseUnproven    = "fencing-unconfirmed"
-	CauseHeld        = "failover-blocked"
-	CauseNoQuorum    = "no-quorum"
+	CauseReady               = "ready"
+	CauseUnfenced            = "unfenced"
+	CauseQuorumAtRisk        = "quorum-at-risk"
+	CausePaused              = "paused"
+	CauseNoCandidate         = "no-candidate"
+	CauseNoDevice            = "no-device"
+	CauseDeviceUnreachable   = "device-unreachable"
+	CauseWrongDevice         = "wrong-device"
+	CauseWrongHost           = "wrong-host"
+	CauseDeviceUnchecked     = "device-unchecked"
+	CauseFenceLimit          = "fence-limit"
+	CauseNoVote              = "no-vote"
+	CauseVoteNotTransferable = "vote-not-transferable"
+	CauseSwitchover          = "switchover"
+	CauseWitnessIsolated     = "witness-isolated"
+	CausePrimaryUnresponsive = "primary-unresponsive"
+	CausePrimaryUnhealthy    = "primary-unhealthy"
+	CauseMembershipUnstable  = "membership-unstable"
+	CauseFencing             = "fencing"
+	CauseSelfFencing         = "self-fencing"
+	CauseElecting            = "electing"
+	CauseVoteMoving          = "vote-moving"
+	CauseNoPrimaryYet        = "no-primary-yet"
+	CauseNoSuccessor         = "no-successor"
+	CauseFencingUnconfirmed  = "fencing-unconfirmed"
+	CauseFailoverBlocked     = "failover-blocked"
+	CauseNoQuorum            = "no-quorum"
 
 	CauseUnconfiguredNode = "unconfigured-node"
 )
 
-// HealthCause describes a cause for people.
-type HealthCause struct {
-	ID   string
-	Word Word
-	What string // what it means
-	Do   string // what ends it, if somebody has to do something
+// CauseInfo describes a cause for people.
+type CauseInfo struct {
+	ID          string
+	Status      Status
+	Description string // what it means
+	NextStep    string // what ends it, if somebody has to do something
 }
 
-// HealthCauses is the table of all causes, the best first; each has one word.
-var HealthCauses = []HealthCause{
+// Causes is the table of all causes, the best first; each has one word.
+var Causes = []CauseInfo{
 	{
 		CauseReady, Protected,
 		"failover is automatic and safe if the primary's host fails, even together with its BMC or its whole site. " +
@@ -112,7 +112,7 @@ var HealthCauses = []HealthCause{
 		"restore synchronous replication or the watchdog, or remove it from `accepted_evidence`",
 	},
 	{
-		CauseWitnessMajority, Partial, "a failure of the primary's site would leave the witnesses without quorum",
+		CauseQuorumAtOneSite, Partial, "a failure of the primary's site would leave the witnesses without quorum",
 		"restart any witness that is down, or move a witness to a third site",
 	},
 	{
@@ -135,12 +135,12 @@ var HealthCauses = []HealthCause{
 		"configure a fence device or SBD",
 	},
 	{
-		CauseUnreachedStandby, Partial,
+		CauseReplicaAPIUnreachable, Partial,
 		"no witness has reached Patroni's REST API on the standbys. With quorum commit, a failover needs that API",
 		"open Patroni's REST port to the witnesses",
 	},
 	{
-		CauseUntested, Partial, "a fence device is untested, so it may be connected to the wrong machine",
+		CauseUntestedDevice, Partial, "a fence device is untested, so it may be connected to the wrong machine",
 		"in a maintenance window, run `witnessctl cluster test-fencing CLUSTER` (Pacemaker: `witnessctl fence reboot HOST`)",
 	},
 	{CauseUnknownSite, Partial, "a host or a witness has no site, so the effect of a site failure is unknown", "set `site` for all hosts and witnesses"},
@@ -151,7 +151,7 @@ var HealthCauses = []HealthCause{
 		"",
 	},
 	{
-		CauseNoSpare, Unprotected, "if one more witness fails, the witnesses lose quorum and no failover is possible",
+		CauseQuorumAtRisk, Unprotected, "if one more witness fails, the witnesses lose quorum and no failover is possible",
 		"restart the witness that is down, or replace it with `witnessctl witness replace`",
 	},
 	{
@@ -167,7 +167,7 @@ var HealthCauses = []HealthCause{
 		"configure a fence device",
 	},
 	{
-		CauseNoPath, Unprotected,
+		CauseDeviceUnreachable, Unprotected,
 		"no witness can fence the primary's host, because its fence devices are unreachable, reject the witnesses, or failed the last attempt",
 		"run `witnessctl fence test HOST` to find the cause",
 	},
@@ -182,7 +182,7 @@ var HealthCauses = []HealthCause{
 		"correct the member's name, its `host`, or the `addresses` of the hosts",
 	},
 	{
-		CauseUnchecked, Unprotected, "no witness has checked the fence devices of the primary's host yet",
+		CauseDeviceUnchecked, Unprotected, "no witness has checked the fence devices of the primary's host yet",
 		"wait a moment, or run `witnessctl fence test HOST`",
 	},
 	{
@@ -196,7 +196,7 @@ var HealthCauses = []HealthCause{
 		"start the missing node and its corosync-qdevice",
 	},
 	{
-		CauseKeepsVote, Unprotected,
+		CauseVoteNotTransferable, Unprotected,
 		"a failed corosync node would keep the quorum device's vote until an operator fences the node. " +
 			"This affects the algorithm `2nodelms`, and `lms` with `wait_for_all`",
 		"use `fencing: proactive` with tested fence devices, or switch to the `ffsplit` algorithm. " +
@@ -209,22 +209,22 @@ var HealthCauses = []HealthCause{
 	},
 	{CauseSwitchover, Switchover, "a switchover to another member is in progress", ""},
 	{
-		CauseCutOff, Suspect,
+		CauseWitnessIsolated, Suspect,
 		"the witness that responded has no contact with a quorum, so its information may be outdated",
 		"query another witness",
 	},
-	{CauseSilent, Suspect, "the primary is late in renewing its lease, or is unreachable", ""},
+	{CausePrimaryUnresponsive, Suspect, "the primary is late in renewing its lease, or is unreachable", ""},
 	{
-		CauseUnwell, Suspect, "the primary reports that its database is not running or not healthy",
+		CausePrimaryUnhealthy, Suspect, "the primary reports that its database is not running or not healthy",
 		"if this persists, check the log of the primary",
 	},
-	{CauseUnstable, Suspect, "the nodes of a corosync cluster do not agree on their membership yet", ""},
+	{CauseMembershipUnstable, Suspect, "the nodes of a corosync cluster do not agree on their membership yet", ""},
 	{CauseFencing, Failover, "the primary has lost its lease, and its host is being fenced", ""},
 	{CauseSelfFencing, Failover, "a corosync node has lost quorum, and Pacemaker waits until it is powered off or SBD has reset it", ""},
 	{CauseElecting, Failover, "the old primary has lost its role, and a replica is being promoted", ""},
-	{CauseMoving, Failover, "the quorum device is moving its vote to another partition of a corosync cluster", ""},
+	{CauseVoteMoving, Failover, "the quorum device is moving its vote to another partition of a corosync cluster", ""},
 	{
-		CauseNeverHeld, Down, "the cluster is configured, but no member has tried to become primary yet",
+		CauseNoPrimaryYet, Down, "the cluster is configured, but no member has tried to become primary yet",
 		"list the witnesses in Patroni's `etcd3.hosts` and start Patroni, or start witness-agent",
 	},
 	{
@@ -232,37 +232,37 @@ var HealthCauses = []HealthCause{
 		"start a member, or power its host on with `witnessctl fence on HOST`",
 	},
 	{
-		CauseUnproven, Down,
+		CauseFencingUnconfirmed, Down,
 		"failover is blocked, because the old primary could not be fenced and may still accept writes",
 		"fix the fence device, or verify that the host is off and run `witnessctl fence confirm-off HOST`",
 	},
-	{CauseHeld, Down, "a safety rule blocks the failover", "run `witnessctl cluster explain CLUSTER` to see which rule"},
+	{CauseFailoverBlocked, Down, "a safety rule blocks the failover", "run `witnessctl cluster explain CLUSTER` to see which rule"},
 	{CauseNoQuorum, Down, "the witnesses have no quorum, so no failover is possible", "restart the witnesses that are down"},
 }
 
-// Of makes the health of a cluster, or with "" that of the witnesses, from a cause of [HealthCauses]. do is a command of
+// New makes the health of a cluster, or with "" that of the witnesses, from a cause of [Causes]. do is a command of
 // witnessctl, a deed, or "".
-func Of(cluster, cause, do, format string, args ...any) Health {
-	i := slices.IndexFunc(HealthCauses, func(c HealthCause) bool { return c.ID == cause })
-	return Health{Word: HealthCauses[i].Word, Cause: cause, Cluster: cluster, Do: remedy(do), Why: fmt.Sprintf(format, args...)}
+func New(cluster, cause, do, format string, args ...any) Health {
+	i := slices.IndexFunc(Causes, func(c CauseInfo) bool { return c.ID == cause })
+	return Health{Status: Causes[i].Status, Cause: cause, Cluster: cluster, NextSteps: remedy(do), Reason: fmt.Sprintf(format, args...)}
 }
 
-// Headline is the worst of the witnesses and the clusters.
-func Headline(witnesses Health, clusters []Health) Health {
+// Overall is the worst of the witnesses and the clusters.
+func Overall(witnesses Health, clusters []Health) Health {
 	worst, more := witnesses, 0
 	for _, h := range clusters {
 		switch {
-		case h.Word.Rank() > worst.Word.Rank():
+		case h.Status.Rank() > worst.Status.Rank():
 			worst, more = h, 0
-		case h.Word == worst.Word:
+		case h.Status == worst.Status:
 			more++
 		}
 	}
 	switch {
-	case worst.Word == Protected && len(clusters) > 0:
-		worst.Why += ". Every cluster is protected"
-	case more > 0 && worst.Word != Protected:
-		worst.Why += fmt.Sprintf(". Other clusters with this status: %d (see `witnessctl cluster list`)", more)
+	case worst.Status == Protected && len(clusters) > 0:
+		worst.Reason += ". Every cluster is protected"
+	case more > 0 && worst.Status != Protected:
+		worst.Reason += fmt.Sprintf(". Other clusters with this status: %d (see `witnessctl cluster list`)", more)
 	}
 	return worst
 }

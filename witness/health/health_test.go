@@ -19,12 +19,12 @@ func TestHealthPageHasEveryCause(t *testing.T) {
 	}
 	var table strings.Builder
 	table.WriteString("| Status | Cause | Meaning | What to do |\n|---|---|---|---|\n")
-	for _, c := range HealthCauses {
-		do := c.Do
+	for _, c := range Causes {
+		do := c.NextStep
 		if do == "" {
 			do = "-"
 		}
-		fmt.Fprintf(&table, "| `%s` | `%s` | %s | %s |\n", c.Word, c.ID, c.What, do)
+		fmt.Fprintf(&table, "| `%s` | `%s` | %s | %s |\n", c.Status, c.ID, c.Description, do)
 	}
 	before, rest, ok := strings.Cut(string(raw), "| Status | Cause |")
 	_, after, end := strings.Cut(rest, "|\n\n")

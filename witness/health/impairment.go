@@ -8,45 +8,45 @@ import "github.com/quorate/quorate/witness/api"
 type Impairment struct {
 	Witness string `json:"witness"`
 	Cause   string `json:"cause"`            // stable id, one of those below
-	Why     string `json:"reason"`           // completes a sentence that begins with the name of the witness
-	Peer    string `json:"peer,omitempty"`   // ImpairedAddress, ImpairedMove: where it is now, host:port; "" if nobody knows
+	Reason  string `json:"reason"`           // completes a sentence that begins with the name of the witness
+	Peer    string `json:"peer,omitempty"`   // ImpairedAddressMismatch, ImpairedAddressRejected: where it is now, host:port; "" if nobody knows
 	Detail  string `json:"detail,omitempty"` // the error, as the witness has it that met it
 }
 
 // Causes of an impairment.
 const (
-	ImpairedDiskFull    = "disk-full"        // a write failed for want of room, or the next one soon will
-	ImpairedDisk        = "disk-error"       // a write failed, or the file system takes none
-	ImpairedMove        = "address-rejected" // it was started at another address, and is refused there
-	ImpairedAddress     = "address-mismatch" // it is not where the others look for it
-	ImpairedUnreachable = "unreachable"      // it reaches the others, and they do not reach it
-	ImpairedCertificate = "certificate"      // its certificate has ended, or is another authority's
-	ImpairedRefused     = "refused"          // another witness refuses to talk to it
-	ImpairedWiped       = "wiped"            // it has come back with an empty or another data directory
-	ImpairedStopped     = "stopped"          // its machine answers, and no witness runs there
-	ImpairedRolledBack  = "rolled-back"      // it was put back to an earlier state, and asks before it votes
-	ImpairedBehind      = "behind"           // it answers, and has not stored what was decided
+	ImpairedDiskFull        = "disk-full"        // a write failed for want of room, or the next one soon will
+	ImpairedDiskError       = "disk-error"       // a write failed, or the file system takes none
+	ImpairedAddressRejected = "address-rejected" // it was started at another address, and is refused there
+	ImpairedAddressMismatch = "address-mismatch" // it is not where the others look for it
+	ImpairedUnreachable     = "unreachable"      // it reaches the others, and they do not reach it
+	ImpairedCertificate     = "certificate"      // its certificate has ended, or is another authority's
+	ImpairedRefused         = "refused"          // another witness refuses to talk to it
+	ImpairedWiped           = "wiped"            // it has come back with an empty or another data directory
+	ImpairedStopped         = "stopped"          // its machine answers, and no witness runs there
+	ImpairedRolledBack      = "rolled-back"      // it was put back to an earlier state, and asks before it votes
+	ImpairedBehind          = "behind"           // it answers, and has not stored what was decided
 
-	ImpairedMachine  = "moved-or-copied" // it was moved or copied, and needs an operator's confirmation
-	ImpairedDiverged = "diverged"        // its state differs from that of a majority
-	ImpairedDisputed = "disputed"        // its state differs from another one, and no majority decides
-	ImpairedSkipping = "skipping-entry"  // it waits for the others in order to skip a log entry
+	ImpairedMovedOrCopied = "moved-or-copied" // it was moved or copied, and needs an operator's confirmation
+	ImpairedDiverged      = "diverged"        // its state differs from that of a majority
+	ImpairedDisputed      = "disputed"        // its state differs from another one, and no majority decides
+	ImpairedSkippingEntry = "skipping-entry"  // it waits for the others in order to skip a log entry
 )
 
 // Text is the impairment in one sentence.
-func (i *Impairment) Text() string { return i.Witness + " " + i.Why }
+func (i *Impairment) Text() string { return i.Witness + " " + i.Reason }
 
 // IsDeliberate reports whether the witness runs and has itself stopped taking part, for safety.
 func (i *Impairment) IsDeliberate() bool {
 	switch i.Cause {
-	case ImpairedRolledBack, ImpairedMachine, ImpairedDiverged, ImpairedDisputed, ImpairedSkipping:
+	case ImpairedRolledBack, ImpairedMovedOrCopied, ImpairedDiverged, ImpairedDisputed, ImpairedSkippingEntry:
 		return true
 	}
 	return false
 }
 
-// Do is the way back, step by step.
-func (i *Impairment) Do() []api.Remedy {
+// NextSteps is the way back, step by step.
+func (i *Impairment) NextSteps() []api.Remedy {
 	name := i.Witness
 	doctor := api.Remedy{Text: "for more details, run:", On: name, Run: "witnessctl doctor"}
 	switch i.Cause {
@@ -55,18 +55,18 @@ func (i *Impairment) Do() []api.Remedy {
 			{Text: "free up disk space. To find the largest directories, run:", On: name, Run: "du -xh / | sort -h | tail -20"},
 			{Text: "if the full disk has stopped the witness, restart it:", On: name, Run: "systemctl restart witnessd"},
 		}
-	case ImpairedDisk:
+	case ImpairedDiskError:
 		return []api.Remedy{{
 			Text: "replace the disk. To see the kernel's error messages, run:", On: name,
 			Run: "dmesg --level=err,warn",
 		}}
-	case ImpairedMove:
+	case ImpairedAddressRejected:
 		return []api.Remedy{{
 			Text: "give " + name + " its old address again, or an unused address that the other witnesses can reach. " +
 				"The witnesses start using the address automatically. To verify, run:",
 			Run: "witnessctl witness list",
 		}}
-	case ImpairedAddress:
+	case ImpairedAddressMismatch:
 		to := i.Peer
 		if to == "" {
 			to = "HOST:PORT"
@@ -111,7 +111,7 @@ func (i *Impairment) Do() []api.Remedy {
 				Run: "witnessctl witness invite",
 			},
 		}
-	case ImpairedMachine:
+	case ImpairedMovedOrCopied:
 		return []api.Remedy{
 			{Text: "if this machine is an unwanted copy of " + name + ", shut it down"},
 			{
@@ -137,11 +137,11 @@ func (i *Impairment) Do() []api.Remedy {
 			{Text: "if those witnesses are permanently lost, choose the witness whose data you trust, " +
 				"and recover from it (docs/guides/replace-witness.md)"},
 		}
-	case ImpairedSkipping:
+	case ImpairedSkippingEntry:
 		return []api.Remedy{{Text: "skip the same Raft log entry on the other witnesses with `witnessd skip-entry`. " +
 			"Then start those witnesses (docs/guides/replace-witness.md)"}}
 	case ImpairedRefused:
 		return []api.Remedy{{Text: "follow the advice of this command:", On: name, Run: "witnessctl doctor"}}
 	}
-	return Awaken(name)
+	return UnreachableWitnessSteps(name)
 }

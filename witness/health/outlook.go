@@ -19,16 +19,16 @@ func (o Outcome) IsAutomatic() bool {
 	return o == OutcomeAutomatic || o == OutcomeUntested || o == OutcomeAssumed
 }
 
-// Outlook holds the outcome of each failure scenario. It is cheap enough to compute for every
+// ScenarioOutcomes holds the outcome of each failure scenario. It is cheap enough to compute for every
 // cluster. Package forecast adds the expected time and data loss.
-type Outlook struct {
+type ScenarioOutcomes struct {
 	Host       Outcome `json:"host" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host fails. untested and assumed are automatic too, but rely on an untested fence device or on an assumption"`
 	HostAndBMC Outcome `json:"host_and_bmc" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host and its BMC fail together"`
 	Site       Outcome `json:"site" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's site fails"`
 }
 
 // Outcomes returns the outcomes in the order host, host and BMC, site.
-func (o Outlook) Outcomes() []Outcome { return []Outcome{o.Host, o.HostAndBMC, o.Site} }
+func (o ScenarioOutcomes) Outcomes() []Outcome { return []Outcome{o.Host, o.HostAndBMC, o.Site} }
 
 // WorseThan reports whether o is a worse outcome than other.
 func (o Outcome) WorseThan(other Outcome) bool {

@@ -19,8 +19,8 @@ func remedy(do string) []api.Remedy {
 	return []api.Remedy{{Text: do}}
 }
 
-// Awaken is the way back of witnesses that do not answer.
-func Awaken(silent ...string) []api.Remedy {
+// UnreachableWitnessSteps is the way back of witnesses that do not answer.
+func UnreachableWitnessSteps(silent ...string) []api.Remedy {
 	var out []api.Remedy
 	for _, name := range silent {
 		out = append(out,
@@ -30,24 +30,24 @@ func Awaken(silent ...string) []api.Remedy {
 	return out
 }
 
-// Promotion gives a witness its vote.
-func Promotion(name string) api.Remedy {
+// PromoteWitnessStep gives a witness its vote.
+func PromoteWitnessStep(name string) api.Remedy {
 	return api.Remedy{
 		Text: "when " + name + " has caught up with the Raft log, make it a voter:",
 		Run:  "witnessctl witness promote " + name,
 	}
 }
 
-// SecondPerson is for a request that waits for a second person.
-func SecondPerson(request uint64) []api.Remedy {
+// ApprovalSteps is for a request that waits for a second person.
+func ApprovalSteps(request uint64) []api.Remedy {
 	return []api.Remedy{{
 		Text: "a second user must approve or deny the request:",
 		Run:  fmt.Sprintf("witnessctl fence approve %d --reason 'verified independently'", request),
 	}}
 }
 
-// Told words the steps on one line, for alerts and for programs.
-func Told(steps []api.Remedy) string {
+// FormatSteps words the steps on one line, for alerts and for programs.
+func FormatSteps(steps []api.Remedy) string {
 	var out []string
 	for i := range steps[:min(len(steps), maxTold)] {
 		text := steps[i].Text
@@ -110,8 +110,8 @@ var shellless = []struct{ words, text, run string }{
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 
-// ForAppliances returns steps in which nobody is sent to a shell on one of these witnesses: they have none.
-func ForAppliances(steps []api.Remedy, appliances []string) []api.Remedy {
+// AdaptForAppliances returns steps in which nobody is sent to a shell on one of these witnesses: they have none.
+func AdaptForAppliances(steps []api.Remedy, appliances []string) []api.Remedy {
 	out := slices.Clone(steps)
 	for i, step := range steps {
 		if step.Run == "" || !slices.Contains(appliances, step.On) {

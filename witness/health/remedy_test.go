@@ -10,15 +10,15 @@ import (
 
 func TestNoShellOnAnAppliance(t *testing.T) {
 	for cause, want := range map[string]string{
-		ImpairedDiskFull: "fewer backups", ImpairedDisk: "replace the disk of w2", ImpairedUnreachable: "to reach the peer port of w2",
+		ImpairedDiskFull: "fewer backups", ImpairedDiskError: "replace the disk of w2", ImpairedUnreachable: "to reach the peer port of w2",
 		ImpairedCertificate: "its console", ImpairedRolledBack: "recover.yaml", ImpairedStopped: "power button", ImpairedRefused: "its console",
 	} {
-		steps := (&Impairment{Witness: "w2", Cause: cause}).Do()
-		got := ForAppliances(steps, []string{"w2"})
-		if slices.ContainsFunc(got, func(r api.Remedy) bool { return r.On != "" }) || !strings.Contains(Told(got), want) {
+		steps := (&Impairment{Witness: "w2", Cause: cause}).NextSteps()
+		got := AdaptForAppliances(steps, []string{"w2"})
+		if slices.ContainsFunc(got, func(r api.Remedy) bool { return r.On != "" }) || !strings.Contains(FormatSteps(got), want) {
 			t.Errorf("%s: %+v", cause, got)
 		}
-		if got := ForAppliances(steps, []string{"w1"}); !slices.Equal(got, steps) {
+		if got := AdaptForAppliances(steps, []string{"w1"}); !slices.Equal(got, steps) {
 			t.Errorf("%s, of one that has a shell: %+v", cause, got)
 		}
 	}

@@ -134,7 +134,7 @@ func (s *Inventory) RuleDevice(host string) (bool, health.Finding) {
 	if !ok {
 		text = host + " cannot be fenced, because it has no fence device"
 	}
-	return ok, health.Finding{Rule: "fence.device", Verdict: health.YesOrNo(ok), Text: text}
+	return ok, health.Finding{Rule: "fence.device", Verdict: health.VerdictOf(ok), Text: text}
 }
 
 // AbleToFence returns the living witnesses that could power a host off now, as far as is
@@ -158,7 +158,7 @@ func (v View) BrokenPaths(host string) string {
 	could := s.Fencers(host)
 	for _, w := range could {
 		if i := v.impairment(w); i != nil {
-			return fmt.Sprintf("witness %s can reach the fence device, but %s", w, i.Why)
+			return fmt.Sprintf("witness %s can reach the fence device, but %s", w, i.Reason)
 		}
 	}
 	if len(could) > 0 {

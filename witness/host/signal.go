@@ -166,7 +166,7 @@ func RuleReach(v View, host string, since entry.Time) (ok, all bool, f health.Fi
 		all = all && (slices.Contains(down, w) || !slices.Contains(v.Voters, w))
 	}
 	return ok, ok && all, health.Finding{
-		Rule: "signal.reach", Verdict: health.YesOrNo(ok),
+		Rule: "signal.reach", Verdict: health.VerdictOf(ok),
 		Inputs: fmt.Sprintf("unreachable_from=%d of=%d witnesses=%s", len(down), voters, strings.Join(down, ",")),
 		Text: fmt.Sprintf("%d of %d witnesses cannot reach %s (a majority is required to consider it down)",
 			len(down), voters, host),
@@ -196,7 +196,7 @@ func RuleSession(v View, host string) (bool, health.Finding) {
 			textutil.Either(up == 0, "connected to no other witness", "still connected to "+textutil.Count(up, "witness")))
 	}
 	return ok, health.Finding{
-		Rule: "signal.session", Verdict: health.YesOrNo(ok),
+		Rule: "signal.session", Verdict: health.VerdictOf(ok),
 		Inputs: fmt.Sprintf("disconnected_from=%d connected_to=%d", down, up),
 		Text:   text,
 	}
@@ -244,7 +244,7 @@ func RuleHeard(v View, host string) (bool, health.Finding) {
 	}
 	f := health.Finding{Rule: HeardRule, Inputs: fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(refused), len(listening), len(v.Voters))}
 	ok := len(refused) == 0 && (len(deaf) == 0 || len(listening) > len(v.Voters)/2)
-	f.Verdict = health.YesOrNo(ok)
+	f.Verdict = health.VerdictOf(ok)
 	f.Text = textutil.Either(ok, "there is no sign that "+host+" only appears to be down because a witness is overloaded",
 		fmt.Sprintf("%s may still be healthy and only appear to be down: %s", host, strings.Join(append(refused, deaf...), ", ")))
 	return ok, f

@@ -216,7 +216,7 @@ func TestOrdersWaitInPlacesOfTheirOwn(t *testing.T) {
 
 func TestRoleCheckTellsStrangersNoReason(t *testing.T) {
 	d, _ := guarded(t)
-	why := d.mem.View().Health("demo").Why
+	why := d.mem.View().Health("demo").Reason
 	for who, told := range map[string]bool{"": false, "half": false, "viewer": true} {
 		if _, raw := d.call("GET", "/v1/clusters/demo/role/primary", "", "Who", who); strings.Contains(raw, why) != told {
 			t.Errorf("%q: %s", who, raw)

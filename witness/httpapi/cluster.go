@@ -49,7 +49,7 @@ func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersIn
 			return true
 		}
 		h := v.Health(c.Name)
-		return among(in.Health, h.Word)
+		return among(in.Health, h.Status)
 	}
 	var all []*cluster.Cluster
 	for name, c := range s.Clusters() {
@@ -79,8 +79,8 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 	}
 	v := a.view(s)
 	ver, way, h := witness.Evaluate(v, in.Cluster), witness.Remediation(v, in.Cluster), v.Health(in.Cluster)
-	if !h.Word.OK() {
-		way = cluster.Remediation{NextSteps: h.Do}
+	if !h.Status.OK() {
+		way = cluster.Remediation{NextSteps: h.NextSteps}
 	}
 	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Summary, Decisive: ver.DecisiveRule, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.IneligibleMembers, Do: way.NextSteps}
 	out.Sentence += describeLastFailover(s.Cluster(in.Cluster))

@@ -78,7 +78,7 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	}
 	out := adminapi.RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
 	if !a.sees(ctx, s)(c.Name, "") { // the reason names hosts and fence devices, and what is wrong with them
-		out.Health = health.Health{Word: out.Health.Word, Cluster: c.Name, Why: "for details, run `witnessctl cluster explain " + c.Name + "`"}
+		out.Health = health.Health{Status: out.Health.Status, Cluster: c.Name, Reason: "for details, run `witnessctl cluster explain " + c.Name + "`"}
 	}
 	has := hasRole(s, c, in, &out.Health)
 	for _, m := range members(s, c) {
@@ -106,7 +106,7 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 		return in.Lag == 0 || m.Lag != nil && (m.Name == c.Primary || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
 	}
 	if !c.Traits().SinglePrimary {
-		lost := h.Word == health.Failover || h.Word == health.Down
+		lost := h.Status == health.Failover || h.Status == health.Down
 		return func(m *api.MemberView) bool {
 			return m.Role == in.Role && !m.Fenced && (in.Role == api.RolePrimary && !lost || in.Role == api.RoleReplica && m.Ready && near(m))
 		}
@@ -114,7 +114,7 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 	leads, answers := s.CurrentPrimary(c), s.HealthCheckFilter(c, in.Role)
 	return func(m *api.MemberView) bool {
 		if m.Name == leads {
-			return h.Word != health.Failover && answers(m.Name)
+			return h.Status != health.Failover && answers(m.Name)
 		}
 		return answers(m.Name) && near(m)
 	}
@@ -127,7 +127,7 @@ func roleText(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleAnswer) strin
 	case out.Yes:
 		return fmt.Sprintf("%s has a member with the role %s", c.Name, in.Role)
 	case in.Role == api.RolePrimary && len(out.Members) == 0:
-		return fmt.Sprintf("%s: %s", out.Health.Word, out.Health.Why)
+		return fmt.Sprintf("%s: %s", out.Health.Status, out.Health.Reason)
 	case in.member != "":
 		return fmt.Sprintf("%s is unavailable or does not have the role %s in %s", in.member, in.Role, c.Name)
 	}

@@ -17,7 +17,7 @@ import (
 func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 	s, h := v.State, v.Health(c.Name)
 	out := adminapi.ClusterView{
-		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Why, Epoch: c.Epoch,
+		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Reason, Epoch: c.Epoch,
 		Holder: c.Primary, HolderHost: c.PrimaryHost, Last: c.LastPrimary, Zone: c.Spec.Zone, Members: members(s, c),
 		PendingFence: apiconv.PendingFence(c.PendingFence), Release: apiconv.Release(c.LastRelease), Run: apiconv.Run(c.CurrentTransition()), Policy: *c.Spec,
 	}

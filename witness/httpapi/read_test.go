@@ -75,19 +75,19 @@ func TestHeadersTellTheAge(t *testing.T) {
 
 func TestProtectionLadder(t *testing.T) {
 	d := newDemo(t)
-	for alive, want := range []health.Word{health.Down, health.Down, health.Unprotected, health.Protected} {
+	for alive, want := range []health.Status{health.Down, health.Down, health.Unprotected, health.Protected} {
 		d.mem.Describe(func(n *httpapi.NodeInfo) {
 			for i := range n.Members {
 				n.Members[i].Alive = i < alive
 			}
 		})
 		got := call[adminapi.StatusBody](d, "/v1/status")
-		if got.Witnesses.Word != want {
-			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.Witnesses.Word, got.Witnesses.Why, want)
+		if got.Witnesses.Status != want {
+			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.Witnesses.Status, got.Witnesses.Reason, want)
 		}
 	}
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Quorum = false })
-	if got := call[adminapi.StatusBody](d, "/v1/status"); got.Witnesses.Word != health.Down || !got.ReadOnly {
+	if got := call[adminapi.StatusBody](d, "/v1/status"); got.Witnesses.Status != health.Down || !got.ReadOnly {
 		t.Errorf("without quorum: %+v", got)
 	}
 }

@@ -28,7 +28,7 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 	}
 	v := a.view(s)
 	out.Witnesses = v.WitnessHealth()
-	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, member.Appliances(n.Members))
+	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Members))
 	if sees("", "") {
 		out.Former = apiconv.Each(s.FormerAddresses(member.Peers(n.Members)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
@@ -43,10 +43,10 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 		}
 		h := judged[name]
 		clusters = append(clusters, h)
-		out.Words[string(h.Word)]++
+		out.Words[string(h.Status)]++
 	}
-	out.Health = health.Headline(out.Witnesses, clusters)
-	clusters = highestFirst(clusters, func(h *health.Health) int { return h.Word.Rank() })
+	out.Health = health.Overall(out.Witnesses, clusters)
+	clusters = highestFirst(clusters, func(h *health.Health) int { return h.Status.Rank() })
 	out.Forecasts = a.scenarios(ctx, v, clusters, maxForecasts)
 	out.Room = a.room(ctx, sees)
 	listed := map[bool]int{}

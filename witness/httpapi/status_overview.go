@@ -32,7 +32,7 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 	n, sees, all := a.b.Node(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
 	v := a.view(all.state)
 	out := adminapi.Overview{Meta: a.meta(v.State), Witnesses: v.WitnessHealth(), Words: map[string]int{}, Leader: n.Leader, Members: list(n.Members), Trips: []api.Trip{}}
-	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, member.Appliances(n.Members))
+	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Members))
 	healths, conditions := all.healths, all.conditions
 	if sees("", "") {
 		out.Trips = trips(n.Members)
@@ -41,7 +41,7 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 		conditions = only(conditions, func(c *alert.Condition) bool { return visible(c, sees) })
 		conditions = worstFirst(conditions, condition.Room(n.Name, a.room(ctx, sees)))
 	}
-	out.Health = health.Headline(out.Witnesses, healths)
+	out.Health = health.Overall(out.Witnesses, healths)
 	out.Attention, out.AttentionTotal = []api.Condition{}, len(conditions)
 	for _, c := range conditions[:min(len(conditions), maxListed)] {
 		out.Attention = append(out.Attention, apiconv.Condition(*c))
@@ -53,14 +53,14 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 	out.Services = []adminapi.Service{}
 	part, limit := strings.ToLower(in.Q), cmp.Or(in.Limit, 50)
 	for _, h := range healths {
-		out.Words[string(h.Word)]++
-		if !among(in.Word, h.Word) || part != "" && !strings.Contains(strings.ToLower(h.Cluster), part) {
+		out.Words[string(h.Status)]++
+		if !among(in.Word, h.Status) || part != "" && !strings.Contains(strings.ToLower(h.Cluster), part) {
 			continue
 		}
 		if out.Total++; out.Total <= in.Offset || len(out.Services) == limit {
 			continue
 		}
-		if h.Cause == health.CauseCutOff {
+		if h.Cause == health.CauseWitnessIsolated {
 			h = v.Health(h.Cluster)
 		}
 		out.Services = append(out.Services, service(v.State, h, all.drills[h.Cluster], sees))
@@ -82,11 +82,11 @@ func only[T any](all []T, wanted func(T) bool) []T {
 func service(s *witness.State, h health.Health, last *drill.Result, sees func(cluster, host string) bool) adminapi.Service {
 	c := s.Cluster(h.Cluster)
 	aim := s.Config.Objectives(c.Spec)
-	out := adminapi.Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Primary, Word: h.Word, Why: h.Why, RTO: seconds(aim.RTO)}
+	out := adminapi.Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Primary, Word: h.Status, Why: h.Reason, RTO: seconds(aim.RTO)}
 	if aim.RPO != nil {
 		out.RPO = new(seconds(*aim.RPO))
 	}
-	out.Outlook = h.Outlook
+	out.Outlook = h.Scenarios
 	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
 		return out
 	}

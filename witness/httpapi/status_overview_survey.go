@@ -56,7 +56,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 	} else {
 		out.healths, conditions = a.ownSurvey(ctx, v)
 	}
-	cutOff := health.Of("", health.CauseCutOff, "", "")
+	cutOff := health.New("", health.CauseWitnessIsolated, "", "")
 	for name, c := range v.State.Clusters() {
 		if c.CurrentTransition() != nil {
 			out.changing = append(out.changing, c)
@@ -65,7 +65,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 			out.healths = append(out.healths, cutOff)
 		}
 	}
-	out.healths = highestFirst(out.healths, func(h *health.Health) int { return h.Word.Rank() })
+	out.healths = highestFirst(out.healths, func(h *health.Health) int { return h.Status.Rank() })
 	out.conditions = worstFirst(nil, conditions)
 	for _, r := range v.State.Drills.Results("") {
 		for _, name := range r.Clusters {

@@ -26,7 +26,7 @@ func (a *API) scenarios(ctx context.Context, v witness.View, healths []health.He
 		if len(out) == limit || ctx.Err() != nil {
 			break
 		}
-		if h.Outlook != (health.Outlook{}) {
+		if h.Scenarios != (health.ScenarioOutcomes{}) {
 			out = append(out, adminapi.ClusterScenarios{Cluster: h.Cluster, Scenarios: a.cachedScenarios(v, h)})
 		}
 	}

@@ -19,26 +19,26 @@ func (v View) Witnesses() health.Health {
 	case v.Lost > 0:
 		// One that was put back runs and is reached: nobody would guess why it makes no majority.
 		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
-		h := health.Of("", health.CauseNoQuorum, "check the status on the other witnesses. "+
+		h := health.New("", health.CauseNoQuorum, "check the status on the other witnesses. "+
 			"If none has a quorum, start the witnesses that are down and check the network between them",
 			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters, textutil.Span(v.Lost), reasons(back))
 		if len(back) > 0 {
-			h.Do = back[0].Do()
+			h.NextSteps = back[0].NextSteps()
 		}
 		return h
 	case spare < 0:
-		h := health.Of("", health.CauseNoQuorum, "", "there is no quorum, because only %s%s", reliable(alive, voters, impaired), reasons(impaired))
-		h.Do = wayBack(silent, impaired)
+		h := health.New("", health.CauseNoQuorum, "", "there is no quorum, because only %s%s", reliable(alive, voters, impaired), reasons(impaired))
+		h.NextSteps = wayBack(silent, impaired)
 		return h
 	case spare == 0:
-		h := health.Of("", health.CauseNoSpare, "", "%s: %s%s", "one more witness failure would cause a loss of quorum", reliable(alive, voters, impaired), reasons(impaired))
-		h.Do = append(wayBack(silent, impaired), v.promotions()...)
-		if len(h.Do) == 0 {
-			h.Do = []api.Remedy{{Text: "add another witness. This command prints the steps:", Run: "witnessctl witness invite"}}
+		h := health.New("", health.CauseQuorumAtRisk, "", "%s: %s%s", "one more witness failure would cause a loss of quorum", reliable(alive, voters, impaired), reasons(impaired))
+		h.NextSteps = append(wayBack(silent, impaired), v.promotions()...)
+		if len(h.NextSteps) == 0 {
+			h.NextSteps = []api.Remedy{{Text: "add another witness. This command prints the steps:", Run: "witnessctl witness invite"}}
 		}
 		return h
 	}
-	return health.Of("", health.CauseReady, "", "%s, and %d more can fail without a loss of quorum%s", reliable(alive, voters, impaired), spare, reasons(impaired))
+	return health.New("", health.CauseReady, "", "%s, and %d more can fail without a loss of quorum%s", reliable(alive, voters, impaired), spare, reasons(impaired))
 }
 
 // promotions gives those a vote that are members and have none.
@@ -46,7 +46,7 @@ func (v View) promotions() []api.Remedy {
 	var out []api.Remedy
 	for _, w := range v.Guests {
 		if v.State.Removed(w) == 0 {
-			out = append(out, health.Promotion(w))
+			out = append(out, health.PromoteWitnessStep(w))
 		}
 	}
 	return out
@@ -73,7 +73,7 @@ func reasons(impaired []health.Impairment) string {
 func wayBack(silent []string, impaired []health.Impairment) []api.Remedy {
 	var out []api.Remedy
 	for i := range impaired {
-		out = append(out, impaired[i].Do()...)
+		out = append(out, impaired[i].NextSteps()...)
 	}
-	return append(out, health.Awaken(silent...)...)
+	return append(out, health.UnreachableWitnessSteps(silent...)...)
 }

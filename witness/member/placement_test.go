@@ -71,14 +71,14 @@ func TestImpairments(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, cause := range []string{
-		health.ImpairedDiskFull, health.ImpairedDisk, health.ImpairedAddress, health.ImpairedMove, health.ImpairedUnreachable,
+		health.ImpairedDiskFull, health.ImpairedDiskError, health.ImpairedAddressMismatch, health.ImpairedAddressRejected, health.ImpairedUnreachable,
 		health.ImpairedCertificate, health.ImpairedRefused, health.ImpairedStopped, health.ImpairedBehind, health.ImpairedRolledBack,
 	} {
 		if !strings.Contains(string(page), "| `"+cause+"` |") {
 			t.Errorf("docs/reference/health.md does not have %s", cause)
 		}
 		i := health.Impairment{Witness: "w7", Cause: cause}
-		if do := health.Told(i.Do()); !strings.Contains(do, "w7") || !strings.Contains(do, "`") {
+		if do := health.FormatSteps(i.NextSteps()); !strings.Contains(do, "w7") || !strings.Contains(do, "`") {
 			t.Errorf("%s: no command for w7 in %q", cause, do)
 		}
 	}
@@ -86,9 +86,9 @@ func TestImpairments(t *testing.T) {
 
 func TestNoMajorityNamesWhoWasPutBack(t *testing.T) {
 	h := witness.View{State: witness.New(), Presence: host.Presence{Lost: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []health.Impairment{
-		{Witness: "w1", Cause: health.ImpairedRolledBack, Why: "waits for w2"},
+		{Witness: "w1", Cause: health.ImpairedRolledBack, Reason: "waits for w2"},
 	}}}.WitnessHealth()
-	if !strings.Contains(h.Why, "w1 waits for w2") || !strings.Contains(health.Told(h.Do), "ignore_vm_generation_id") {
+	if !strings.Contains(h.Reason, "w1 waits for w2") || !strings.Contains(health.FormatSteps(h.NextSteps), "ignore_vm_generation_id") {
 		t.Errorf("%+v", h)
 	}
 }

@@ -31,7 +31,7 @@ type clusterForecast struct {
 
 // putOutlook reports what is cheap to know for every cluster.
 func putOutlook(put sink, v witness.View, c *cluster.Cluster, h *health.Health) {
-	for i, outcome := range h.Outlook.Outcomes() {
+	for i, outcome := range h.Scenarios.Outcomes() {
 		if outcome != "" {
 			put("cluster_failover_automatic", flag(outcome.IsAutomatic()), c.Name, cluster.Scenarios[i], string(outcome))
 		}

@@ -62,7 +62,7 @@ func State(view func() witness.View) prometheus.Collector {
 func putState(put sink, v witness.View, cache *forecast.Cache) {
 	s := v.State
 	health := func(name string, h health.Health, labels ...string) {
-		put(name, float64(h.Word.Rank()), append(labels, string(h.Word), h.Cause)...)
+		put(name, float64(h.Status.Rank()), append(labels, string(h.Status), h.Cause)...)
 	}
 	health("witness_cluster_health", v.WitnessHealth())
 	for _, name := range v.Voters {
@@ -78,7 +78,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		h := v.Health(name)
 		health("cluster_health", h, name)
 		putOutlook(put, v, c, &h)
-		if h.Outlook.Host.IsAutomatic() {
+		if h.Scenarios.Host.IsAutomatic() {
 			forecasts = append(forecasts, clusterForecast{cluster: c, health: h})
 		}
 		_, used := s.QuotaUsage(c)

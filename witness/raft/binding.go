@@ -172,7 +172,7 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 		n.guard.settled = false
 		m.note(&rollback{Has: last, Moved: true, Sign: "confirmed by " + textutil.OrUnknown(given.By)})
 	case needed:
-		n.halt(health.ImpairedMachine, why)
+		n.halt(health.ImpairedMovedOrCopied, why)
 		return false, nil
 	case m.Machine == nil:
 		m.Machine = current
@@ -226,7 +226,7 @@ func (n *Node) checkOwnBinding(preferred binding) error {
 	}
 	m.SupersededBy = max(m.SupersededBy, preferred.Count)
 	why, _ := m.needsConfirmation(nil)
-	n.halt(health.ImpairedMachine, why)
+	n.halt(health.ImpairedMovedOrCopied, why)
 	n.guard.end(errSuperseded)
 	return errors.Join(errSuperseded, m.save())
 }

@@ -104,7 +104,7 @@ func TestMovedWitnessVotesOnlyAfterConfirmation(t *testing.T) {
 				t.Fatal("the original has voted after the confirmation")
 			}
 		}
-		must.Equal(t, c.live["c"].impairedBy(), health.ImpairedMachine)
+		must.Equal(t, c.live["c"].impairedBy(), health.ImpairedMovedOrCopied)
 	})
 }
 
@@ -137,7 +137,7 @@ func TestOthersReportAnUnconfirmedMove(t *testing.T) {
 		c.start("c")
 		until(t, "the leader knows why c does not vote", func() bool {
 			i := c.leader().impairment("c", "c")
-			return i != nil && i.Cause == health.ImpairedMachine
+			return i != nil && i.Cause == health.ImpairedMovedOrCopied
 		})
 	})
 }
@@ -152,7 +152,7 @@ func TestIndistinguishableCopyIsFoundThroughThePeers(t *testing.T) {
 		until(t, "one of the two is displaced", func() bool { return len(original.done)+len(duplicate.done) > 0 })
 
 		c.net.Heal()
-		halted := func(r *running) bool { return r.impairedBy() == health.ImpairedMachine }
+		halted := func(r *running) bool { return r.impairedBy() == health.ImpairedMovedOrCopied }
 		until(t, "one of the two halts", func() bool {
 			c.restartEnded("c", func() { c.start("c") })
 			c.restartEnded("copy", func() { c.startCopy("c") })

@@ -29,21 +29,21 @@ func (n *Node) selfImpaired() *health.Impairment {
 	if o := n.service.outage.Load(); o != nil {
 		return new(o.reason)
 	}
-	i := &health.Impairment{Witness: n.opts.Name, Cause: health.ImpairedDisk}
+	i := &health.Impairment{Witness: n.opts.Name, Cause: health.ImpairedDiskError}
 	err := n.stores.log.failed.Load()
 	free, known := freeSpace(n.opts.DataDir)
 	back := n.rollbackStatus()
 	switch {
 	case back != "":
-		i.Cause, i.Why = health.ImpairedRolledBack, back
+		i.Cause, i.Reason = health.ImpairedRolledBack, back
 	case err != nil && (errors.Is(*err, syscall.ENOSPC) || errors.Is(*err, syscall.EDQUOT) || errors.Is(*err, raftlog.ErrStuck)):
-		i.Cause, i.Why, i.Detail = health.ImpairedDiskFull, "cannot write to its Raft log, because its disk is full", (*err).Error()
+		i.Cause, i.Reason, i.Detail = health.ImpairedDiskFull, "cannot write to its Raft log, because its disk is full", (*err).Error()
 	case err != nil:
-		i.Why, i.Detail = "cannot write to its Raft log: "+(*err).Error(), (*err).Error()
+		i.Reason, i.Detail = "cannot write to its Raft log: "+(*err).Error(), (*err).Error()
 	case known && free < raftlog.NeedFree:
-		i.Cause, i.Why = health.ImpairedDiskFull, fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB", free>>20, raftlog.NeedFree>>20)
+		i.Cause, i.Reason = health.ImpairedDiskFull, fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB", free>>20, raftlog.NeedFree>>20)
 	case n.rt() != nil && n.Contact() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
-		i.Cause, i.Why = health.ImpairedUnreachable, "is not receiving the Raft log, because no Raft leader can reach it"
+		i.Cause, i.Reason = health.ImpairedUnreachable, "is not receiving the Raft log, because no Raft leader can reach it"
 	default:
 		return nil
 	}
@@ -90,7 +90,7 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	p, now := n.peers.get(name), time.Now()
 	i := &health.Impairment{Witness: name}
 	if halted, ok := errors.AsType[haltedError](p.err); ok {
-		i.Cause, i.Why = textutil.Clip(halted.reason.Cause), textutil.Clip(halted.reason.Why)
+		i.Cause, i.Reason = textutil.Clip(halted.reason.Cause), textutil.Clip(halted.reason.Reason)
 		return i
 	}
 	if now.Sub(p.heard) > impairedAfter {
@@ -103,9 +103,9 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	// Of its own disk a witness knows best; why it is not reached is seen better from
 	// here.
 	case p.impaired != nil && p.impaired.Cause != health.ImpairedUnreachable:
-		i.Cause, i.Why, i.Detail = p.impaired.Cause, textutil.Clip(p.impaired.Why), textutil.Clip(p.impaired.Detail)
+		i.Cause, i.Reason, i.Detail = p.impaired.Cause, textutil.Clip(p.impaired.Reason), textutil.Clip(p.impaired.Detail)
 	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
-		i.Cause, i.Why = health.ImpairedBehind, "responds, but is not storing new Raft log entries"
+		i.Cause, i.Reason = health.ImpairedBehind, "responds, but is not storing new Raft log entries"
 		if p.err != nil {
 			whyUnreachable(i, &p, addr)
 		}
@@ -124,12 +124,12 @@ func whyUnreachable(i *health.Impairment, p *peerInfo, addr string) {
 		at = net.JoinHostPort(p.from, port) // it has not noticed itself
 	}
 	if at != "" && at != addr {
-		i.Cause, i.Peer = health.ImpairedAddress, at
-		i.Why = fmt.Sprintf("is not receiving the Raft log, because it is at %s and the other witnesses connect to %s", at, addr)
+		i.Cause, i.Peer = health.ImpairedAddressMismatch, at
+		i.Reason = fmt.Sprintf("is not receiving the Raft log, because it is at %s and the other witnesses connect to %s", at, addr)
 		return
 	}
 	if whySilent(i, p, addr) == nil || i.Cause == health.ImpairedStopped {
-		i.Cause, i.Why = health.ImpairedUnreachable, "is not receiving the Raft log, because the other witnesses cannot connect to "+addr
+		i.Cause, i.Reason = health.ImpairedUnreachable, "is not receiving the Raft log, because the other witnesses cannot connect to "+addr
 	}
 }
 
@@ -146,19 +146,19 @@ func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairmen
 	var refused refusedError
 	switch {
 	case p.impaired != nil && p.impaired.Cause == health.ImpairedDiskFull: // and then it stopped
-		i.Cause, i.Why = health.ImpairedDiskFull, "is unreachable, and last reported that its disk is full"
+		i.Cause, i.Reason = health.ImpairedDiskFull, "is unreachable, and last reported that its disk is full"
 	case errors.Is(p.err, errWithoutLog):
-		i.Cause, i.Why = health.ImpairedWiped, "is rejected by the other witnesses, because it restarted without its Raft log"
+		i.Cause, i.Reason = health.ImpairedWiped, "is rejected by the other witnesses, because it restarted without its Raft log"
 	case errors.As(p.err, &refused):
-		i.Cause, i.Why = health.ImpairedRefused, "rejects connections from the other witnesses: "+textutil.Clip(string(refused))
+		i.Cause, i.Reason = health.ImpairedRefused, "rejects connections from the other witnesses: "+textutil.Clip(string(refused))
 	case reason == "expired certificate":
-		i.Cause, i.Why = health.ImpairedCertificate, "is not trusted, because its certificate has expired or the clocks differ"
+		i.Cause, i.Reason = health.ImpairedCertificate, "is not trusted, because its certificate has expired or the clocks differ"
 	case reason == "unknown CA" || reason == "name mismatch" || reason == "invalid certificate":
-		i.Cause, i.Why = health.ImpairedCertificate, "is not trusted, because its certificate has the wrong CA, name or type"
+		i.Cause, i.Reason = health.ImpairedCertificate, "is not trusted, because its certificate has the wrong CA, name or type"
 	case reason == "rejected by peer":
-		i.Cause, i.Why = health.ImpairedCertificate, "rejects the certificates of the other witnesses (the certificates may have expired, or its clock may be wrong)"
+		i.Cause, i.Reason = health.ImpairedCertificate, "rejects the certificates of the other witnesses (the certificates may have expired, or its clock may be wrong)"
 	case errors.Is(p.err, syscall.ECONNREFUSED):
-		i.Cause, i.Why = health.ImpairedStopped, "is not running (nothing is listening on "+addr+")"
+		i.Cause, i.Reason = health.ImpairedStopped, "is not running (nothing is listening on "+addr+")"
 	default:
 		return nil
 	}

@@ -41,7 +41,7 @@ func TestAliveIsNotAble(t *testing.T) {
 				l.tune = func(o *Options) { o.Advertise = "0.0.0.0:7400" }
 				l.startAt(name, "elsewhere")
 				l.tune = nil
-			}, health.ImpairedAddress,
+			}, health.ImpairedAddressMismatch,
 			func(l *lab, name string) {
 				for _, peer := range []string{"nowhere", "elsewhere"} {
 					_, err := l.leader().ChangeMember(l.t.Context(), member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: peer})

@@ -26,7 +26,7 @@ func (n *Node) followMoves(ctx context.Context) {
 			if l != nil {
 				err = n.followMove(ctx, l, name, string(s.Address))
 			} else if i := n.ownMoveRefused(); i != nil && name == i.Witness {
-				err = errors.New(i.Why)
+				err = errors.New(i.Reason)
 			}
 			if err != nil && ctx.Err() == nil && said[name] != err.Error() {
 				said[name] = err.Error()

@@ -138,10 +138,10 @@ func TestAMoveIsRefused(t *testing.T) {
 					mover = clone
 					l.crash(name) // nor does it take over at the next restart
 					time.Sleep(20 * time.Second)
-				} else if i := lead.impairment(name, name); i == nil || !strings.Contains(i.Why, why) {
+				} else if i := lead.impairment(name, name); i == nil || !strings.Contains(i.Reason, why) {
 					t.Errorf("the leader why %+v", i)
 				}
-				if i := mover.impairment(name, name); i == nil || !strings.Contains(i.Why, why) {
+				if i := mover.impairment(name, name); i == nil || !strings.Contains(i.Reason, why) {
 					t.Errorf("it why of itself %+v", i)
 				}
 				if !lead.knows(name, name) || !others[2].knows(name, name) || lead.rt().CurrentTerm() != term {

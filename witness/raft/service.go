@@ -55,11 +55,11 @@ func (n *Node) haltReason() *health.Impairment {
 }
 
 func (n *Node) suspend(cause, why string) {
-	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Why: why}}, false)
+	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Reason: why}}, false)
 }
 
 func (n *Node) halt(cause, why string) {
-	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Why: why}, halted: true}, true)
+	n.setOutage(&outage{reason: health.Impairment{Witness: n.opts.Name, Cause: cause, Reason: why}, halted: true}, true)
 	// A connection that is opened after this line sees the outage in its handshake.
 	n.transport.cut(func(string) bool { return true })
 }
@@ -89,7 +89,7 @@ func (n *Node) setOutage(next *outage, replaceHalt bool) {
 		if previous != nil { // The old context still has the old reason.
 			s.serving, s.cancel = context.WithCancelCause(context.Background())
 		}
-		steps := health.Told(next.reason.Do())
+		steps := health.FormatSteps(next.reason.NextSteps())
 		s.cancel(errors.New(next.reason.Text() + ". Next steps: " + steps))
 		n.opts.Log.Error(next.reason.Text(), "do", steps)
 	}

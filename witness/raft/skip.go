@@ -251,7 +251,7 @@ func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 		case len(missing) == 0:
 			err = n.agreeToSkip(request.position())
 		default:
-			n.suspend(health.ImpairedSkipping, fmt.Sprintf("is waiting to skip Raft log entry %d (term %d), because %s must also agree to skip it",
+			n.suspend(health.ImpairedSkippingEntry, fmt.Sprintf("is waiting to skip Raft log entry %d (term %d), because %s must also agree to skip it",
 				request.Index, request.Term, strings.Join(missing, " and ")))
 			if !retry.Sleep(ctx, askAgain) {
 				err = ctx.Err()

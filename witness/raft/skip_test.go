@@ -65,7 +65,7 @@ func TestEntryThatCrashesEveryWitnessIsSkipped(t *testing.T) {
 		c.startAll(abc...)
 		time.Sleep(time.Minute)
 		for _, name := range []string{"a", "b"} {
-			if r := c.live[name]; r.rt() != nil || r.impairedBy() != health.ImpairedSkipping {
+			if r := c.live[name]; r.rt() != nil || r.impairedBy() != health.ImpairedSkippingEntry {
 				t.Fatalf("%s has not waited for c", name)
 			}
 		}

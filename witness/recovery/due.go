@@ -283,7 +283,7 @@ func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
 		return true, from + " has rejoined as a replica"
 	}
 	h := v.clusters().Health(c.Name)
-	return h.Word.OK(), fmt.Sprintf("the health status of %s is %s: %s", c.Name, h.Word, h.Why)
+	return h.Status.OK(), fmt.Sprintf("the health status of %s is %s: %s", c.Name, h.Status, h.Reason)
 }
 
 // waitsForWritesAfter reports whether a later step confirms that the new primary accepts writes. A

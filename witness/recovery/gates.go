@@ -57,7 +57,7 @@ func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
 		HasLowLag:     "have a replication lag of at most " + lagText(r.LagBytes, time.Duration(r.Lag), r.LagBytes > 0, r.Lag > 0),
 	}[r.Always+r.First]
 	return health.Finding{
-		Rule: "rule." + r.Name, Verdict: health.YesOrNo(met >= want), Inputs: fmt.Sprintf("met=%d at_least=%d", met, want),
+		Rule: "rule." + r.Name, Verdict: health.VerdictOf(met >= want), Inputs: fmt.Sprintf("met=%d at_least=%d", met, want),
 		Text: fmt.Sprintf("rule %s requires %d of %s to %s %s step %s. Clusters that meet this requirement: %d. Currently, %s", r.Name, want, textutil.Count(len(figures), "cluster"), what,
 			textutil.Either(r.First != "", "before", "after"), s.ID, met, textutil.Some(figures, 5)),
 	}
@@ -91,7 +91,7 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 	switch is {
 	case IsProtected:
 		h := w.clusters().Health(c.Name)
-		return h.Word.OK() || h.Word == health.Switchover && r.Always != "", "is " + string(h.Word)
+		return h.Status.OK() || h.Status == health.Switchover && r.Always != "", "is " + string(h.Status)
 	case HasStandby:
 		return true, "has " + textutil.Count(len(standbys), "replica")
 	}

@@ -156,7 +156,7 @@ func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := memberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
 		return fmt.Errorf("%s has not reported its replication position. Current state: %s",
-			replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
+			replica.Name, cmp.Or(replica.Unfit, view.Health.Reason))
 	}
 	return nil
 }
@@ -167,11 +167,11 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	primary, replica := p.primary.report.Name, memberView(view, p.replica.report.Name)
 	switch {
 	case view.Holder != primary || view.Epoch != 1:
-		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s", primary, view.Health.Why)
+		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s", primary, view.Health.Reason)
 	case !replica.Ready:
-		return fmt.Errorf("replica %s could not take over if the primary failed: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
+		return fmt.Errorf("replica %s could not take over if the primary failed: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Reason))
 	case !isSteady(view.Health):
-		return fmt.Errorf("the cluster's health status is %s: %s", view.Health.Word, view.Health.Why)
+		return fmt.Errorf("the cluster's health status is %s: %s", view.Health.Status, view.Health.Reason)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
 		return fmt.Errorf("%s does not replicate synchronously, although the replication mode is sync", primary)
 	}
@@ -181,5 +181,5 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 
 // isSteady reports whether the primary serves, and a failover lacks nothing but fencing.
 func isSteady(h health.Health) bool {
-	return h.Word == health.Protected || h.Word == health.Partial
+	return h.Status == health.Protected || h.Status == health.Partial
 }

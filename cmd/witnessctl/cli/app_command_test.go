@@ -63,13 +63,13 @@ func TestARequestSaysWhoAsks(t *testing.T) {
 
 // Each word has an exit code of its own, beyond those of errors, or is as declared.
 func TestExitCodeOfEveryWord(t *testing.T) {
-	seen := map[int]health.Word{}
-	for _, c := range health.HealthCauses {
-		code, known := wordCodes[c.Word]
-		if other := seen[code]; !known || (code == ExitOK) != c.Word.OK() || code != ExitOK && (code < 10 || other != "" && other != c.Word) {
-			t.Errorf("%s ends with %d, as %q", c.Word, code, other)
+	seen := map[int]health.Status{}
+	for _, c := range health.Causes {
+		code, known := wordCodes[c.Status]
+		if other := seen[code]; !known || (code == ExitOK) != c.Status.OK() || code != ExitOK && (code < 10 || other != "" && other != c.Status) {
+			t.Errorf("%s ends with %d, as %q", c.Status, code, other)
 		}
-		seen[code] = c.Word
+		seen[code] = c.Status
 	}
 	tr := newTrio(t)
 	for _, happens := range []string{"", "w2 dies", "w2 and w3 die"} {
@@ -79,10 +79,10 @@ func TestExitCodeOfEveryWord(t *testing.T) {
 		out := tr.command("status --exit-code --server $UP")
 		word, _, _ := strings.Cut(out, ":")
 		want := ""
-		if code := wordCodes[health.Word(word)]; code != ExitOK {
+		if code := wordCodes[health.Status(word)]; code != ExitOK {
 			want = fmt.Sprintf("[exit %d]\n", code)
 		}
-		if _, known := wordCodes[health.Word(word)]; !known || !strings.HasSuffix(out, want) || want == "" && strings.Contains(out, "[exit") {
+		if _, known := wordCodes[health.Status(word)]; !known || !strings.HasSuffix(out, want) || want == "" && strings.Contains(out, "[exit") {
 			t.Errorf("want %q at the end of\n%s", want, out)
 		}
 		t.Log(word, want)

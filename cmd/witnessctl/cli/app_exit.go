@@ -23,7 +23,7 @@ const (
 )
 
 // wordCodes are the exit codes of status --exit-code, beyond those of errors.
-var wordCodes = map[health.Word]int{
+var wordCodes = map[health.Status]int{
 	health.Protected: ExitOK, health.Partial: ExitOK, health.Unfenced: ExitOK,
 	health.Unprotected: 10, health.Switchover: 11, health.Suspect: 12, health.Failover: 13, health.Down: 14,
 }

@@ -137,8 +137,8 @@ func writeClusters(w io.Writer, clusters []adminapi.ClusterView) {
 	for i := range clusters {
 		c := &clusters[i]
 		members := each(c.Members, func(m api.MemberView) string { return brief(c, m) })
-		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Word), strings.Join(members, ", "),
-			outlookLabel(c.Health.Outlook))
+		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Status), strings.Join(members, ", "),
+			outlookLabel(c.Health.Scenarios))
 	}
 	t.write(w)
 }
@@ -247,7 +247,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)
 	}
 	if f := &body.Forecast; f.Outcome != forecast.InProgress && f.Outcome != forecast.AlreadyDown { // or it would repeat the first line
-		writeClusterForecast(w, c.Name, f, c.Health.Do)
+		writeClusterForecast(w, c.Name, f, c.Health.NextSteps)
 	}
 }
 

@@ -137,13 +137,13 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	c := &view.Cluster
 	f.report.PreviousPrimary, f.report.Epoch = cmp.Or(c.Holder, c.Last), c.Epoch
 	hasOnePrimary := witness.Traits(&c.Policy).SinglePrimary
-	if hasOnePrimary && !hasActivePrimary(c) && c.Health.Word != health.Failover {
+	if hasOnePrimary && !hasActivePrimary(c) && c.Health.Status != health.Failover {
 		return f.blocked(c)
 	}
-	f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Why) })
+	f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Reason) })
 	switch {
 	case !hasOnePrimary:
-		f.report.NextSteps = append(slices.Clone(c.Health.Do), api.Remedy{
+		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
 			Text: "to preview a failover that powers off the active node and moves its resources to TARGET (a member or a site):",
 			Run:  "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
@@ -160,14 +160,14 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 
 // hasActivePrimary reports whether a primary has a valid lease and is not being fenced already.
 func hasActivePrimary(c *adminapi.ClusterView) bool {
-	return c.Holder != "" && c.PendingFence == nil && c.Health.Word != health.Failover
+	return c.Holder != "" && c.PendingFence == nil && c.Health.Status != health.Failover
 }
 
 // isPrimaryFailing reports whether the primary itself is unresponsive or unhealthy. A cluster can also
 // be suspect for other reasons, such as an unreachable replica.
 func isPrimaryFailing(c *adminapi.ClusterView) bool {
 	isUnhealthy := func(m api.MemberView) bool { return m.Name == c.Holder && !m.Ready }
-	return c.Health.Cause == health.CauseSilent || slices.ContainsFunc(c.Members, isUnhealthy)
+	return c.Health.Cause == health.CausePrimaryUnresponsive || slices.ContainsFunc(c.Members, isUnhealthy)
 }
 
 func failoverRefusal(format string, args ...any) error {
@@ -176,10 +176,10 @@ func failoverRefusal(format string, args ...any) error {
 
 // blocked returns the error for a failover that cannot continue without an operator.
 func (f *failoverRun) blocked(c *adminapi.ClusterView) error {
-	f.report.NextSteps = append(slices.Clone(c.Health.Do), explainStep(c.Name))
+	f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), explainStep(c.Name))
 	f.report.Result = "blocked"
-	code := textutil.Either(c.Health.Cause == health.CauseUnproven, ExitUnproven, ExitRefused)
-	return &exitError{code, fmt.Errorf("cannot fail over %s without an operator's action. Current state: %s", c.Name, c.Health.Why)}
+	code := textutil.Either(c.Health.Cause == health.CauseFencingUnconfirmed, ExitUnproven, ExitRefused)
+	return &exitError{code, fmt.Errorf("cannot fail over %s without an operator's action. Current state: %s", c.Name, c.Health.Reason)}
 }
 
 func explainStep(name string) api.Remedy {
@@ -200,8 +200,8 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 	canFence := len(paths) == 0 || slices.ContainsFunc(paths, isUsable)
 	switch {
 	case c.Maintenance != nil || c.Health.Cause == health.CausePaused:
-		return c.Health.Do, failoverRefusal("cannot fail over %s in maintenance mode. No replica would be promoted", c.Name)
-	case c.Health.Word == health.Switchover:
+		return c.Health.NextSteps, failoverRefusal("cannot fail over %s in maintenance mode. No replica would be promoted", c.Name)
+	case c.Health.Status == health.Switchover:
 		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended", c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
 		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's host. "+
@@ -213,14 +213,14 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 		return append(switchover, check),
 			failoverRefusal("cannot fail over %s. The primary's host %s has no working fence device", c.Name, c.HolderHost)
 	case view.Forecast.Outcome != forecast.Failover:
-		return append(slices.Clone(c.Health.Do), explainStep(c.Name)),
+		return append(slices.Clone(c.Health.NextSteps), explainStep(c.Name)),
 			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
 				c.Name, strings.TrimSuffix(view.Forecast.Summary, "."))
-	case c.Health.Word == health.Suspect && !isPrimaryFailing(c) && !force:
+	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. "+
 			"The cluster is suspect for this reason: %s. Pass --force to power off %s anyway",
-			c.Holder, c.Health.Why, c.HolderHost)
-	case c.Health.Word != health.Suspect && !force:
+			c.Holder, c.Health.Reason, c.HolderHost)
+	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
 			"Use a switchover, or pass --force to power off %s anyway", c.Holder, c.Name, c.HolderHost)
 	}
@@ -374,23 +374,23 @@ func (f *failoverRun) awaitPromotion(ctx context.Context) error {
 				return err
 			}
 			if last.Cause != "" && last.Cause != c.Health.Cause {
-				f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Why) })
+				f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Reason) })
 			}
 			last = c.Health
 		}
 		if time.Now().Before(deadline) && retry.Sleep(ctx, failoverPoll) {
 			continue
 		}
-		r.NextSteps = append(slices.Clone(last.Do), explainStep(r.Cluster))
+		r.NextSteps = append(slices.Clone(last.NextSteps), explainStep(r.Cluster))
 		if err != nil && ctx.Err() == nil {
 			return err
 		}
 		if !f.leaseDeadline.IsZero() {
 			return f.unconfirmed("The command stopped waiting, but the failover can still complete. Last state: " +
-				cmp.Or(last.Why, "unknown"))
+				cmp.Or(last.Reason, "unknown"))
 		}
 		return fmt.Errorf("the command stopped waiting before %s had a new primary. The failover was not canceled. Last state: %s",
-			r.Cluster, cmp.Or(last.Why, "unknown"))
+			r.Cluster, cmp.Or(last.Reason, "unknown"))
 	}
 }
 
@@ -402,7 +402,7 @@ func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) 
 		f.leaseDeadline = time.Time{} // The old epoch has ended, so the power-off is no longer in question.
 	}
 	switch {
-	case c.PendingFence != nil && c.Health.Word != health.Failover:
+	case c.PendingFence != nil && c.Health.Status != health.Failover:
 		return true, f.blocked(c)
 	case hasActivePrimary(c) && !f.leaseDeadline.IsZero():
 		if time.Now().Before(f.leaseDeadline) {

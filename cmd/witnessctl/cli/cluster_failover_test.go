@@ -136,8 +136,8 @@ func TestFailoverNeedsForceIfOnlyAReplicaIsSuspect(t *testing.T) {
 	view := must.Get((&failoverRun{
 		app: &app{servers: []string{tr.urls["UP"]}}, report: failoverReport{Cluster: "demo"},
 	}).overview(t.Context()))(t)
-	view.Cluster.Health.Word = "suspect"
-	view.Cluster.Health.Why = "pg2 is unreachable"
+	view.Cluster.Health.Status = "suspect"
+	view.Cluster.Health.Reason = "pg2 is unreachable"
 	_, err := failoverObstacle(view, false)
 	if err == nil {
 		t.Fatal("a working primary would be powered off without --force")

@@ -67,7 +67,7 @@ func (a *app) status(c *cobra.Command) action {
 		if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil {
 			return err
 		}
-		switch word := s.Health.Word; {
+		switch word := s.Health.Status; {
 		case strict && word.OK() && word != health.Protected:
 			return &exitError{code: exitNotProtected}
 		case strict || byWord:
@@ -79,7 +79,7 @@ func (a *app) status(c *cobra.Command) action {
 
 // exitByWord ends the program with the code of a word; one of a later version, which
 // this one does not know, is no good news.
-func exitByWord(word health.Word) error {
+func exitByWord(word health.Status) error {
 	code, known := wordCodes[word]
 	switch {
 	case !known:
@@ -102,15 +102,15 @@ const wordsHelp = `  protected     failover is automatic and safe if the primary
 
 // writeHealth prints a health status with its impact, followed by the details and the next steps.
 func writeHealth(w io.Writer, h *health.Health) {
-	writeMessage(w, healthLabel(h), h.Why)
-	doctor.WriteSteps(w, h.Do)
+	writeMessage(w, healthLabel(h), h.Reason)
+	doctor.WriteSteps(w, h.NextSteps)
 }
 
 func healthLabel(h *health.Health) string {
-	if h.Cluster == "" || strings.HasPrefix(h.Why, h.Cluster+" is ") {
-		return string(h.Word) + ": "
+	if h.Cluster == "" || strings.HasPrefix(h.Reason, h.Cluster+" is ") {
+		return string(h.Status) + ": "
 	}
-	return string(h.Word) + ": " + h.Cluster + ": "
+	return string(h.Status) + ": " + h.Cluster + ": "
 }
 
 func writeStatus(w io.Writer, s *adminapi.StatusBody) {
@@ -177,9 +177,9 @@ func writeNeeds(w io.Writer, s *adminapi.StatusBody) {
 // headline says whether the headline has told of something already.
 func headline(h *health.Health, at *api.Condition) bool {
 	if at.Kind == alert.Partial {
-		return at.Cluster == h.Cluster && h.Word == health.Partial
+		return at.Cluster == h.Cluster && h.Status == health.Partial
 	}
-	return at.Grave && at.Cluster == h.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(h.Word)+": ")
+	return at.Grave && at.Cluster == h.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(h.Status)+": ")
 }
 
 // writeAttention prints what needs a person: "!" if it is grave, "?" if it can wait.
@@ -216,15 +216,15 @@ explain".`,
 
 func (a *app) explainWord(_ context.Context, args []string) error {
 	if len(args) == 0 {
-		return a.print(health.HealthCauses, func(w io.Writer) { fmt.Fprintln(w, wordsHelp) })
+		return a.print(health.Causes, func(w io.Writer) { fmt.Fprintln(w, wordsHelp) })
 	}
-	var found []health.HealthCause
+	var found []health.CauseInfo
 	var known []string
-	for _, c := range health.HealthCauses {
-		if string(c.Word) == args[0] || c.ID == args[0] {
+	for _, c := range health.Causes {
+		if string(c.Status) == args[0] || c.ID == args[0] {
 			found = append(found, c)
 		}
-		known = append(known, string(c.Word))
+		known = append(known, string(c.Status))
 	}
 	kind := alert.KindOf(args[0])
 	switch {
@@ -236,9 +236,9 @@ func (a *app) explainWord(_ context.Context, args []string) error {
 	}
 	return a.print(found, func(w io.Writer) {
 		for _, c := range found {
-			fmt.Fprintf(w, "%s (%s): %s\n", c.Word, c.ID, c.What)
-			if c.Do != "" {
-				fmt.Fprintf(w, "    %s\n", c.Do)
+			fmt.Fprintf(w, "%s (%s): %s\n", c.Status, c.ID, c.Description)
+			if c.NextStep != "" {
+				fmt.Fprintf(w, "    %s\n", c.NextStep)
 			}
 		}
 		if kind.Means != "" {

@@ -30,8 +30,8 @@ func writeScenarios(w io.Writer, clusters []adminapi.ClusterScenarios) {
 }
 
 // outlookLabel puts the outcomes of the three scenarios into one table cell.
-func outlookLabel(o health.Outlook) string {
-	if o == (health.Outlook{}) {
+func outlookLabel(o health.ScenarioOutcomes) string {
+	if o == (health.ScenarioOutcomes{}) {
 		return "-"
 	}
 	return fmt.Sprintf("%s / %s / %s", o.Host, o.HostAndBMC, o.Site)

@@ -117,7 +117,7 @@ func writeMore(w io.Writer, n int, where string) {
 
 // same is what has to differ for a change. Ages always move on, also in what is said of a cluster, or without a quorum.
 func (v picture) same() string {
-	v.Meta, v.Trips, v.Health.Why = api.Meta{ReadOnly: v.ReadOnly}, nil, ""
+	v.Meta, v.Trips, v.Health.Reason = api.Meta{ReadOnly: v.ReadOnly}, nil, ""
 	v.Attention, v.Gates = slices.Clone(v.Attention), slices.Clone(v.Gates)
 	for i := range v.Attention {
 		at := &v.Attention[i]

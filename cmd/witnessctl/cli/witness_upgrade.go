@@ -155,7 +155,7 @@ func (u *upgrade) outcome(s *adminapi.StatusBody, name string, ago time.Duration
 		return false, fmt.Errorf("witness %s runs version %s instead of %s. The installation failed or was rolled back. "+
 			"Check the witness's console for the cause. The remaining witnesses were not upgraded", name, m.Version, u.version)
 	}
-	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Witnesses.Word == health.Protected), nil
+	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Witnesses.Status == health.Protected), nil
 }
 
 // unanswered says that no witness has said no.
@@ -219,8 +219,8 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*a
 			turn = &m
 		}
 	}
-	if turn != nil && len(s.Members) > 1 && s.Witnesses.Word != health.Protected {
-		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s", turn.Name, s.Witnesses.Why)
+	if turn != nil && len(s.Members) > 1 && s.Witnesses.Status != health.Protected {
+		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s", turn.Name, s.Witnesses.Reason)
 	}
 	return turn, nil
 }

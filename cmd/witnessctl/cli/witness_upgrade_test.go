@@ -138,8 +138,8 @@ func TestUpgradeAgain(t *testing.T) {
 // old version, and not after the longest time that an upgrade may take.
 func TestUpgradeGoneBack(t *testing.T) {
 	u := &upgrade{version: "0.3.0"}
-	status := func(version string, alive bool, protection health.Word) *adminapi.StatusBody {
-		s := &adminapi.StatusBody{Witnesses: health.Health{Word: protection}}
+	status := func(version string, alive bool, protection health.Status) *adminapi.StatusBody {
+		s := &adminapi.StatusBody{Witnesses: health.Health{Status: protection}}
 		s.Members = []adminapi.NodeMember{{Name: "w1", Version: "v0.2.0", Alive: true, Voter: true}, {Name: "w2", Version: version, Alive: alive, Voter: true}}
 		return s
 	}

@@ -152,13 +152,13 @@ func inHeadline(sc *Scenario, _ input) {
 	for name := range sc.State().Clusters() {
 		all = append(all, v.Health(name))
 	}
-	sc.sayHealth(health.Headline(v.WitnessHealth(), all))
+	sc.sayHealth(health.Overall(v.WitnessHealth(), all))
 }
 
 func (sc *Scenario) sayHealth(h health.Health) {
-	sc.say("%s (%s): %s", strings.ToUpper(string(h.Word)), h.Cause, h.Why)
-	for i := range h.Do {
-		sc.say("  do: %s", strings.TrimSpace(h.Do[i].Text+" "+h.Do[i].Prompt()))
+	sc.say("%s (%s): %s", strings.ToUpper(string(h.Status)), h.Cause, h.Reason)
+	for i := range h.NextSteps {
+		sc.say("  do: %s", strings.TrimSpace(h.NextSteps[i].Text+" "+h.NextSteps[i].Prompt()))
 	}
 }
 

@@ -37,7 +37,7 @@ var inputs = map[string]func(*Scenario, input){
 	"impaired": func(sc *Scenario, in input) { // `impaired w2 disk-full why=...`, or none
 		sc.presence.Impaired = nil
 		if in.at(0) != "" {
-			sc.presence.Impaired = []health.Impairment{{Witness: in.at(0), Cause: in.at(1), Why: in.get("why", ""), Peer: in.get("peer", "")}}
+			sc.presence.Impaired = []health.Impairment{{Witness: in.at(0), Cause: in.at(1), Reason: in.get("why", ""), Peer: in.get("peer", "")}}
 		}
 	},
 	"lease": func(sc *Scenario, in input) {

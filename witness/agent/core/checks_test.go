@@ -13,10 +13,10 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-func (w *world) wantsHealth(word health.Word, text string) {
+func (w *world) wantsHealth(word health.Status, text string) {
 	w.Helper()
-	if h := w.View().Health("db"); h.Word != word || !strings.Contains(h.Why, text) {
-		w.Fatalf("want %s with %q, got %s: %s", word, text, h.Word, h.Why)
+	if h := w.View().Health("db"); h.Status != word || !strings.Contains(h.Reason, text) {
+		w.Fatalf("want %s with %q, got %s: %s", word, text, h.Status, h.Reason)
 	}
 }
 

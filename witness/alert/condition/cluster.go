@@ -22,7 +22,7 @@ const (
 	nearlyFull = 0.75
 )
 
-var kindOfWord = map[health.Word]string{
+var kindOfWord = map[health.Status]string{
 	health.Unprotected: alert.Unprotected, health.Switchover: alert.Switchover, health.Suspect: alert.Suspect,
 	health.Failover: alert.Failover, health.Down: alert.ClusterDown,
 }
@@ -66,29 +66,29 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 // ofService turns the health of a cluster into conditions.
 func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []alert.Condition) {
 	s := v.State
-	kind, name := kindOfWord[h.Word], c.Name
+	kind, name := kindOfWord[h.Status], c.Name
 	switch {
-	case h.Cause == health.CauseNeverHeld, h.Cause == health.CauseNoVote && c.Epoch == 0:
+	case h.Cause == health.CauseNoPrimaryYet, h.Cause == health.CauseNoVote && c.Epoch == 0:
 		kind = alert.NeverHeld
 	case h.Cause == health.CauseWrongDevice: // it stays one alert when another member takes over
 		kind, name = alert.WrongDevice, c.PrimaryHost
-	case h.Cause == health.CauseNoPath && s.NobodyCan(c.PrimaryHost):
+	case h.Cause == health.CauseDeviceUnreachable && s.NobodyCan(c.PrimaryHost):
 		kind, name = alert.Unfenceable, c.PrimaryHost
 	}
-	if !h.Word.OK() {
+	if !h.Status.OK() {
 		o := ofHealth(kind, name, h)
 		o.Host = c.PrimaryHost
 		if kind == alert.Unfenceable {
 			o.Causes = deviceCauses(v, c.PrimaryHost)
-		} else if h.Cause == health.CauseNoPath { // those that could are away
+		} else if h.Cause == health.CauseDeviceUnreachable { // those that could are away
 			o.Causes, o.Held = []string{theWitnesses}, practised(v)
 		}
 		out = append(out, o)
 	}
-	if h.Word.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
+	if h.Status.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
 		if way := witness.Remediation(v, c.Name); len(way.IneligibleMembers) > 0 {
 			o := alert.New(alert.Degraded, c.Name, "%s", strings.Join(way.IneligibleMembers, ", "))
-			if h.Word.OK() { // else the health has these steps
+			if h.Status.OK() { // else the health has these steps
 				o.Do = way.NextSteps
 			}
 			out = append(out, o)
@@ -97,7 +97,7 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s is unreachable and has no connection to the witnesses", m.Name), api.Remedy{Text: "check host " + m.Host + " and its network connection"}))
 		}
 	}
-	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Word.Rank() < health.Failover.Rank() {
+	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Status.Rank() < health.Failover.Rank() {
 		o := alert.New(alert.Failover, c.Name, "%s has replaced %s as primary", run.To, run.From)
 		o.Host, o.Next = c.PrimaryHost, run.To+" remains the primary"
 		out = append(out, o)

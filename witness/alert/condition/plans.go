@@ -26,7 +26,7 @@ func ofRequests(s *witness.State) (out []alert.Condition) {
 			name, _, _ = s.MemberOn(r.Host)
 		}
 		c := about(s, name, alert.New(alert.Approval, fmt.Sprint("request/", id), "request %d by %s (%s of %s) is waiting for approval from a second user. The requester's reason: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
-		if c.Host, c.Do = r.Host, health.SecondPerson(id); name != "" && s.Cluster(name) != nil && s.Cluster(name).LacksLivePrimary() {
+		if c.Host, c.Do = r.Host, health.ApprovalSteps(id); name != "" && s.Cluster(name) != nil && s.Cluster(name).LacksLivePrimary() {
 			c.Causes = []string{alert.Subject(alert.ClusterDown, name)}
 		}
 		out = append(out, c)

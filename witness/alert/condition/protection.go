@@ -13,7 +13,7 @@ import (
 // ofProtection returns the conditions about the failure scenarios of a running cluster. known are
 // its other conditions.
 func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known []alert.Condition) (out []alert.Condition) {
-	if !h.Word.OK() && h.Word != health.Unprotected {
+	if !h.Status.OK() && h.Status != health.Unprotected {
 		return nil
 	}
 	// Evidence can be lost only if the cluster was set up for some.
@@ -34,9 +34,9 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous. For instructions, run:", Run: "witnessctl explain " + alert.SyncAtOneSite}))
 	}
 	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.Unproven })
-	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntested && untested
-	if h.Word == health.Partial && !reported {
-		out = append(out, with(alert.New(alert.Partial, c.Name, "%s", h.Why), h.Do...))
+	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntestedDevice && untested
+	if h.Status == health.Partial && !reported {
+		out = append(out, with(alert.New(alert.Partial, c.Name, "%s", h.Reason), h.NextSteps...))
 	}
 	return out
 }

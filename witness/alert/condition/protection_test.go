@@ -15,7 +15,7 @@ const synchronousMode = `{"ttl":30,"synchronous_mode":true}`
 
 func TestPartialProtectionNotifiesNobody(t *testing.T) {
 	w := newWorld(t, 1)
-	must.Equal(t, w.View().Health("c0").Word, health.Partial)
+	must.Equal(t, w.View().Health("c0").Status, health.Partial)
 	must.Equal(t, w.pass(5*time.Minute), "")
 	listed := slices.ContainsFunc(w.table.Last(), func(c alert.Condition) bool { return c.Kind == alert.Partial && len(c.Do) > 0 })
 	must.Equal(t, listed, true, w.table.Last())

@@ -154,7 +154,7 @@ func changesWithTime(c alert.Condition) bool {
 // dependsOnWitnesses reports whether the outcome of a site failure can change when a witness is
 // lost, returns, or reports its site.
 func dependsOnWitnesses(h *health.Health) bool {
-	return h.Outlook.Site.IsAutomatic() || h.Cause == health.CauseWitnessMajority || h.Cause == health.CauseUnknownSite
+	return h.Scenarios.Site.IsAutomatic() || h.Cause == health.CauseQuorumAtOneSite || h.Cause == health.CauseUnknownSite
 }
 
 func (r *rota) enqueue(j *judged) {

@@ -116,7 +116,7 @@ func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex
 	}
 	for i, appliances := first, member.Appliances(o.Members); i < len(out) && len(appliances) > 0; i++ {
 		if c := &out[i]; c.Cluster == "" && c.Host == "" { // a host may have the name of a witness
-			c.Do = health.ForAppliances(c.Do, appliances)
+			c.Do = health.AdaptForAppliances(c.Do, appliances)
 		}
 	}
 	return out
@@ -127,8 +127,8 @@ func elapsed(v witness.View) entry.Time { return max(v.Now, v.State.Now).Add(v.S
 
 // ofHealth words a health as the status does.
 func ofHealth(kind, name string, h *health.Health) alert.Condition {
-	c := alert.New(kind, name, "%s: %s", h.Word, h.Why)
-	c.Grave, c.Do = true, h.Do
+	c := alert.New(kind, name, "%s: %s", h.Status, h.Reason)
+	c.Grave, c.Do = true, h.NextSteps
 	return c
 }
 

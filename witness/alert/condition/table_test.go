@@ -53,7 +53,7 @@ func (w *world) handOver(c int) {
 }
 
 func impair(cause string) func(*world) {
-	return func(w *world) { w.impaired = []health.Impairment{{Witness: "w1", Cause: cause, Why: "ails"}} }
+	return func(w *world) { w.impaired = []health.Impairment{{Witness: "w1", Cause: cause, Reason: "ails"}} }
 }
 
 func heal(w *world) { w.impaired, w.said = nil, map[string][]alert.Condition{}; w.SetAlive(trio...) }
@@ -257,7 +257,7 @@ func TestASurveyIsAsFresh(t *testing.T) {
 			w.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "c2-1", By: "anna", Reason: "smoke", Override: []string{"fence.primary"}}})
 		},
 		func() { w.Must(t, cluster.DecisionCmd{Decision: *witness.Decide(w.View())}) },
-		func() { must.Equal(t, w.View().Health("c2").Word, health.Failover); w.lost = time.Second },
+		func() { must.Equal(t, w.View().Health("c2").Status, health.Failover); w.lost = time.Second },
 	} {
 		change()
 		v, want := w.View(), map[string]health.Health{}

@@ -19,10 +19,10 @@ import (
 var theWitnesses = alert.Subject(alert.WitnessLost, "")
 
 var kindOfImpairment = map[string]string{
-	health.ImpairedDiskFull: alert.WitnessDisk, health.ImpairedDisk: alert.WitnessDisk,
+	health.ImpairedDiskFull: alert.WitnessDisk, health.ImpairedDiskError: alert.WitnessDisk,
 	health.ImpairedRolledBack: alert.WitnessRolledBack, health.ImpairedWiped: alert.WitnessWiped,
-	health.ImpairedMachine:  alert.WitnessMoved,
-	health.ImpairedDiverged: alert.WitnessDiverged, health.ImpairedDisputed: alert.WitnessDiverged,
+	health.ImpairedMovedOrCopied: alert.WitnessMoved,
+	health.ImpairedDiverged:      alert.WitnessDiverged, health.ImpairedDisputed: alert.WitnessDiverged,
 }
 
 // ofWitnesses has what a person should know of the witnesses together.
@@ -36,19 +36,19 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 			c = with(alert.New(alert.Membership, m.Name, "the removal of this witness has not finished"),
 				api.Remedy{Text: "finish the removal:", Run: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
 		case !m.Able():
-			c = with(alert.New(alert.WitnessLost, "", "this witness is unreachable from the other witnesses"), health.Awaken(m.Name)...)
+			c = with(alert.New(alert.WitnessLost, "", "this witness is unreachable from the other witnesses"), health.UnreachableWitnessSteps(m.Name)...)
 			if i := m.Impaired; i != nil {
-				c = with(alert.New(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessLost), "", "%s", i.Why), i.Do()...)
+				c = with(alert.New(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessLost), "", "%s", i.Reason), i.NextSteps()...)
 			}
 			c.Site, c.Held = m.SiteBy(s.Config.Witnesses), practised(v)
-			if c.Causes = lostSite(c.Site); !h.Word.OK() { // it is told of as the reason
+			if c.Causes = lostSite(c.Site); !h.Status.OK() { // it is told of as the reason
 				if m.Voter {
 					kind, causes = textutil.Either(c.Kind == alert.WitnessLost, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
 				}
 				continue
 			}
-		case !m.Voter && h.Word.OK():
-			c = with(alert.New(alert.Membership, m.Name, "this witness has joined but is not a voter, so it does not count toward the quorum"), health.Promotion(m.Name))
+		case !m.Voter && h.Status.OK():
+			c = with(alert.New(alert.Membership, m.Name, "this witness has joined but is not a voter, so it does not count toward the quorum"), health.PromoteWitnessStep(m.Name))
 		default:
 			continue
 		}
@@ -60,10 +60,10 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		c := ofHealth(alert.NoQuorum, "", &h)
 		c.Held = practised(v)
 		out = slices.Insert(out, 0, c)
-	case !h.Word.OK():
+	case !h.Status.OK():
 		c := ofHealth(cmp.Or(kind, alert.Voters), "", &h)
 		c.Causes, c.Held = causes, practised(v)
-		if h.Word == health.Down && kind != "" { // a leader is left to say so, but hardly for long
+		if h.Status == health.Down && kind != "" { // a leader is left to say so, but hardly for long
 			c.Severity = alert.Critical
 		}
 		out = slices.Insert(out, 0, c)

@@ -27,48 +27,48 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	lost, awaitsFencing := lostNodesHealth(v, c)
 	switch {
 	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members): // the one case in which it surely runs nowhere
-		return health.Of(c.Name, health.CauseNoSuccessor, "", "%s is down. All its nodes are unreachable or fenced", c.Name)
+		return health.New(c.Name, health.CauseNoSuccessor, "", "%s is down. All its nodes are unreachable or fenced", c.Name)
 	case c.IsVoteMoving():
 		return movingHealth(v, c)
 	case awaitsFencing:
 		return lost
 	case len(q.ConnectedNodes()) == 0 || c.Primary == "":
-		return health.Of(c.Name, health.CauseNoVote, "", "the quorum device is not voting for %s: %s", c.Name, why)
+		return health.New(c.Name, health.CauseNoVote, "", "the quorum device is not voting for %s: %s", c.Name, why)
 	case q.Phase == PhaseWaiting:
-		return health.Of(c.Name, health.CauseUnstable, "", "%s", v.Evaluate(c.Name).Summary)
+		return health.New(c.Name, health.CauseMembershipUnstable, "", "%s", v.Evaluate(c.Name).Summary)
 	case len(unconfigured) > 0:
 		return unconfiguredHealth(c, unconfigured)
 	case !sparesNode(c):
-		return health.Of(c.Name, health.CauseNoVote, "",
+		return health.New(c.Name, health.CauseNoVote, "",
 			"%[2]s would lose quorum if one more node failed. The quorum device votes for %[1]s", c.Primary, c.Name)
 	case fit < 2 && len(unfit) > 0:
-		h := health.Of(c.Name, health.CauseNoCandidate, "",
+		h := health.New(c.Name, health.CauseNoCandidate, "",
 			"no node of %[2]s could take over, because the qdevice heuristics fail on %[3]s. "+
 				"The quorum device votes for %[1]s",
 			c.Primary, c.Name, nodeNames(c.Spec, unfit))
-		h.Do = []api.Remedy{{
+		h.NextSteps = []api.Remedy{{
 			Text: "in Pacemaker, take the node out of standby or maintenance mode, and clear any ban. " +
 				"To see the heuristics commands, run:",
 			On: NodeHost(c.Spec, unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf",
 		}}
 		return h
 	case keepsVote(v, c):
-		h := health.Of(c.Name, health.CauseKeepsVote, "",
+		h := health.New(c.Name, health.CauseVoteNotTransferable, "",
 			"a node failure in %[2]s would need a manual failover. The failed node would keep "+
 				"the quorum device's vote until an operator fences the node. The quorum device now votes for %[1]s",
 			c.Primary, c.Name)
-		h.Do = []api.Remedy{{Text: "set `fencing: proactive` and test the fence devices, or use the ffsplit algorithm. " +
+		h.NextSteps = []api.Remedy{{Text: "set `fencing: proactive` and test the fence devices, or use the ffsplit algorithm. " +
 			"If corosync.conf uses the lms algorithm and turns wait_for_all off, " +
 			"it is enough to set `wait_for_all: no` in Quorate"}}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
-		return health.Of(c.Name, health.CauseUnfenced, "",
+		return health.New(c.Name, health.CauseUnfenced, "",
 			"the witnesses never power a node of %[2]s off (`fencing: off`). The quorum device votes for %[1]s",
 			c.Primary, c.Name)
 	}
 	h := v.NextFailureHealth(c)
 	if why != "" {
-		h.Why += ". Also, " + why
+		h.Reason += ". Also, " + why
 	}
 	return h
 }
@@ -109,9 +109,9 @@ func movingHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		if fit, _ := QuorumOf(c).fit(); fit > 0 && n.FenceAttempts == 0 && offUnasked(v, c, NodeHost(c.Spec, n.ID)) {
 			break // it is powered off without anybody
 		}
-		return health.Of(c.Name, health.CauseUnproven, "", "%s", v.Evaluate(c.Name).Summary)
+		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s", v.Evaluate(c.Name).Summary)
 	}
-	return health.Of(c.Name, health.CauseMoving, "", "%s", v.Evaluate(c.Name).Summary)
+	return health.New(c.Name, health.CauseVoteMoving, "", "%s", v.Evaluate(c.Name).Summary)
 }
 
 // NoVoteReason says why the quorum device of a cluster gives no full vote, or "".

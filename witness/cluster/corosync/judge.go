@@ -59,7 +59,7 @@ func (Kind) Evaluate(j *cluster.Evaluator) {
 	res := vote.Decide(q.Ballot()) // once more, for its reasons: the state keeps the result only
 	if q.Phase != PhaseIdle {
 		for _, st := range res.Steps {
-			j.AddFinding(st.Rule, health.YesOrNo(st.Passed), "", st.Text)
+			j.AddFinding(st.Rule, health.VerdictOf(st.Passed), "", st.Text)
 		}
 	}
 	switch q.Phase {
@@ -126,7 +126,7 @@ func connections(j *cluster.Evaluator) {
 	if len(off) > 0 {
 		text += "; not connected: " + strings.Join(off, ", ")
 	}
-	j.AddFinding("vote.connected", health.YesOrNo(len(off) == 0), fmt.Sprintf("algorithm=%q tie_breaker=%q", QuorumOf(j.Cluster).Algorithm, QuorumOf(j.Cluster).TieBreaker), text)
+	j.AddFinding("vote.connected", health.VerdictOf(len(off) == 0), fmt.Sprintf("algorithm=%q tie_breaker=%q", QuorumOf(j.Cluster).Algorithm, QuorumOf(j.Cluster).TieBreaker), text)
 }
 
 // withdrawing says what the winners wait for.
@@ -281,7 +281,7 @@ func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces str
 	n := len(c.Spec.Members)
 	ok := off+1 <= max(n/2, 1)
 	return ok, health.Finding{
-		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
+		Rule: "fence.blast-radius", Verdict: health.VerdictOf(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", off, n),
 		Text:   cluster.FormatBlastRadius(ok, c, host, off),
 	}
@@ -321,7 +321,7 @@ func (Kind) EvaluatePowerOff(q *cluster.RequestEvaluator, c *cluster.Cluster, me
 	host, target := q.Request.Host, c.Spec.Member(member)
 	allowed := fencingPolicy(c.Spec) != cluster.FencingOff
 	if !q.Require(allowed, health.Finding{
-		Rule: "fence.policy", Verdict: health.YesOrNo(allowed), Inputs: "fencing=" + fencingPolicy(c.Spec),
+		Rule: "fence.policy", Verdict: health.VerdictOf(allowed), Inputs: "fencing=" + fencingPolicy(c.Spec),
 		Text: textutil.Either(allowed, "the fencing policy of "+c.Name+" allows a power-off",
 			fmt.Sprintf("%s has `fencing: off`, so the witnesses do not power its nodes off", c.Name)),
 	}) {
@@ -341,7 +341,7 @@ func (Kind) EvaluatePowerOff(q *cluster.RequestEvaluator, c *cluster.Cluster, me
 			text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. That node is about to receive the quorum device's vote",
 				member, c.Name)
 		}
-		if !q.Require(!holds, health.Finding{Rule: "fence.primary", Verdict: health.YesOrNo(!holds), Text: text}) {
+		if !q.Require(!holds, health.Finding{Rule: "fence.primary", Verdict: health.VerdictOf(!holds), Text: text}) {
 			return false
 		}
 	}

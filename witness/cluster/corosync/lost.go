@@ -42,7 +42,7 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 	if n := QuorumOf(c).Node(m.NodeID); n != nil && QuorumOf(c).awaitsSelfFencing(n) {
 		left, err := selfFencingLeft(v.State, c, n, v.Now)
 		if err == nil {
-			return health.Of(c.Name, health.CauseSelfFencing, "",
+			return health.New(c.Name, health.CauseSelfFencing, "",
 				"%s has lost quorum. SBD will have reset it in %s, and Pacemaker then recovers its resources. "+
 					"A confirmed power-off ends the wait earlier",
 				m.Name, textutil.Span(max(left, 0))), true
@@ -51,11 +51,11 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 	}
 	switch {
 	case failed:
-		return health.Of(c.Name, health.CauseUnproven, "",
+		return health.New(c.Name, health.CauseFencingUnconfirmed, "",
 			"failover of %s is blocked. Node %s could not be fenced, "+
 				"and the witnesses cannot assume that its watchdog (SBD) has reset it. Details: %s", c.Name, m.Name, noSBD), true
 	case awaited:
-		return health.Of(c.Name, health.CauseFencing, "",
+		return health.New(c.Name, health.CauseFencing, "",
 			"%s has lost the quorum device's vote and is being fenced. Pacemaker recovers its resources after that", m.Name), true
 	}
 	return health.Health{}, false
@@ -65,7 +65,7 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 func lostNodesHealth(v cluster.View, c *cluster.Cluster) (worst health.Health, found bool) {
 	for i := range c.Spec.Members {
 		h, ok := unfencedHealth(v, c, &c.Spec.Members[i])
-		if ok && h.Word.Rank() > worst.Word.Rank() {
+		if ok && h.Status.Rank() > worst.Status.Rank() {
 			worst, found = h, true
 		}
 	}
@@ -79,7 +79,7 @@ func adviseOnLostNode(v cluster.View, w *cluster.RemediationBuilder, m *cluster.
 	h, unfenced := unfencedHealth(v, w.Cluster, m)
 	_, absent := QuorumOf(w.Cluster).ringWithout(m.NodeID)
 	switch {
-	case unfenced && h.Word == health.Down:
+	case unfenced && h.Status == health.Down:
 		w.AddIneligible(m, "is not fenced")
 		w.AddStep(fmt.Sprintf("%s may still run its resources behind a network partition. Make sure that it is off, "+
 			"for example by asking someone at its site, and then confirm it:", m.Host),

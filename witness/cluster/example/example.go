@@ -45,7 +45,7 @@ func (Kind) IsIdle(v cluster.View, c *cluster.Cluster) bool {
 // Evaluate powers a holder off whose lease is dead, again and again until that is proven.
 func (k Kind) Evaluate(j *cluster.Evaluator) {
 	c := j.Cluster
-	j.Conclude("lease.alive", "%s", k.Health(j.View, c).Why)
+	j.Conclude("lease.alive", "%s", k.Health(j.View, c).Reason)
 	if !k.IsIdle(j.View, c) && j.Require(cluster.CheckBlastRadius(j.View.State, c, c.PrimaryHost)) {
 		executor := cluster.ExecutorFor(j.View, c.PrimaryHost, c.PendingFence.Attempts)
 		j.Propose("failover.fence", j.Verdict.Summary, cluster.PlannedAction{Kind: cluster.ActionFenceOff, Host: c.PrimaryHost, Executor: executor})
@@ -61,12 +61,12 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 func (Kind) Health(_ cluster.View, c *cluster.Cluster) health.Health {
 	switch {
 	case c.Primary == "":
-		return health.Of(c.Name, health.CauseNoSuccessor, "start a member", "%s has no primary", c.Name)
+		return health.New(c.Name, health.CauseNoSuccessor, "start a member", "%s has no primary", c.Name)
 	case c.PendingFence != nil:
-		return health.Of(c.Name, health.CauseFencing, "",
+		return health.New(c.Name, health.CauseFencing, "",
 			"primary %s has lost its lease, and its host %s is being fenced", c.Primary, c.PrimaryHost)
 	}
-	return health.Of(c.Name, health.CauseReady, "", "%s is the primary of %s", c.Primary, c.Name)
+	return health.New(c.Name, health.CauseReady, "", "%s is the primary of %s", c.Primary, c.Name)
 }
 
 // Remediate has members powered on that are off.

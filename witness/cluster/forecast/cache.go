@@ -29,11 +29,11 @@ type cached struct {
 type cacheKey struct {
 	version uint64
 	cause   string
-	outlook health.Outlook
+	outlook health.ScenarioOutcomes
 }
 
 func keyOf(c *cluster.Cluster, h *health.Health) cacheKey {
-	return cacheKey{c.Version, h.Cause, h.Outlook}
+	return cacheKey{c.Version, h.Cause, h.Scenarios}
 }
 
 // Lookup returns the cached scenarios of a cluster and their age. It reports false if there are

@@ -74,24 +74,24 @@ func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Fo
 func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.Standby) (Forecast, *trial) {
 	var t *trial
 	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []api.Finding{}, NextSteps: []api.Remedy{}}
-	if now.Word != health.Partial { // Those steps belong to one scenario, which lists them itself.
-		f.NextSteps = append(f.NextSteps, now.Do...)
+	if now.Status != health.Partial { // Those steps belong to one scenario, which lists them itself.
+		f.NextSteps = append(f.NextSteps, now.NextSteps...)
 	}
 	switch {
 	case v.Lost > 0:
 		f.Summary = fmt.Sprintf("No forecast is available, because %s has no contact with a quorum of the witnesses. "+
 			"Without a quorum, no failover is possible.",
 			v.Self())
-	case now.Word == health.Down:
-		f.Outcome, f.Summary = AlreadyDown, "The cluster is already down. Status: "+strings.TrimSuffix(now.Why, ".")+"."
-	case now.Word == health.Failover || now.Word == health.Switchover || now.Cause == health.CauseUnstable:
-		f.Outcome, f.Summary = InProgress, "A failover or switchover is in progress. Status: "+now.Why+"."
+	case now.Status == health.Down:
+		f.Outcome, f.Summary = AlreadyDown, "The cluster is already down. Status: "+strings.TrimSuffix(now.Reason, ".")+"."
+	case now.Status == health.Failover || now.Status == health.Switchover || now.Cause == health.CauseMembershipUnstable:
+		f.Outcome, f.Summary = InProgress, "A failover or switchover is in progress. Status: "+now.Reason+"."
 	case c.IsPrimaryDown():
-		f.Outcome, f.Summary = Down, "No replica would be promoted. Status: "+now.Why+"."
+		f.Outcome, f.Summary = Down, "No replica would be promoted. Status: "+now.Reason+"."
 	case c.Traits().SinglePrimary:
 		t = play(v, c, scenario, c.Primary)
 	case len(voters(c)) == 0:
-		f.Summary = "After a failure, the cluster would depend on the votes of its own nodes. Status: " + now.Why + "."
+		f.Summary = "After a failure, the cluster would depend on the votes of its own nodes. Status: " + now.Reason + "."
 	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
 		f.Outcome, f.Summary = Down, "If one more node failed now, the service might stop. "+
 			textutil.Either(now.Cause == health.CauseNoVote, "The remaining nodes would have no quorum.",

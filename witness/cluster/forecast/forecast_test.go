@@ -133,7 +133,7 @@ func TestANodeWithoutASession(t *testing.T) {
 		sc.Run(input)
 	}
 	v := sc.View()
-	must.Contain(t, v.Health("lab").Why, "The quorum device votes for n1,n2,n3,n4", "n4 is not connected")
+	must.Contain(t, v.Health("lab").Reason, "The quorum device votes for n1,n2,n3,n4", "n4 is not connected")
 	must.Contain(t, forecast.Compute(v, v.State.Cluster("lab"), nil).Summary, "would have the quorum device's vote")
 }
 
@@ -187,11 +187,11 @@ func TestInEveryState(t *testing.T) {
 			before := sum(v)
 			for name, c := range v.State.Clusters() {
 				f, h := forecast.Compute(v, c, nil), v.Health(name)
-				judged := h.Word.OK() || h.Word == health.Unprotected && h.Cause != health.CauseUnchecked
-				if judged && h.Word.OK() != (f.Outcome == forecast.Failover) && !further.MatchString(h.Why+f.Summary) || f.FailedMember != "" && f.Outcome == forecast.Unknown {
-					t.Errorf("%s after %s%s\n%s", file, input, h.Why, f.Summary)
+				judged := h.Status.OK() || h.Status == health.Unprotected && h.Cause != health.CauseDeviceUnchecked
+				if judged && h.Status.OK() != (f.Outcome == forecast.Failover) && !further.MatchString(h.Reason+f.Summary) || f.FailedMember != "" && f.Outcome == forecast.Unknown {
+					t.Errorf("%s after %s%s\n%s", file, input, h.Reason, f.Summary)
 				}
-				if err := compareOutlook(h, f); err != nil && h.Word.OK() && f.Outcome == forecast.Failover {
+				if err := compareOutlook(h, f); err != nil && h.Status.OK() && f.Outcome == forecast.Failover {
 					t.Errorf("%s after %s%v", file, input, err)
 				}
 			}

@@ -76,8 +76,8 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := c.log.View().Health("demo")
-			must.Equal(t, fmt.Sprint(h.Word, " ", h.Cause), c.health, h.Why)
-			must.Equal(t, len(h.Do) == 0, h.Word == health.Protected, "advice:", h.Do)
+			must.Equal(t, fmt.Sprint(h.Status, " ", h.Cause), c.health, h.Reason)
+			must.Equal(t, len(h.NextSteps) == 0, h.Status == health.Protected, "advice:", h.NextSteps)
 			must.Contain(t, outcomes(c.log.View()), c.want)
 		})
 	}
@@ -95,16 +95,16 @@ func TestWarningAboutSynchronousStandbys(t *testing.T) {
 
 // compareOutlook returns an error if the outlook in a health status contradicts the trials.
 func compareOutlook(h health.Health, f forecast.Forecast) error {
-	for i, outcome := range h.Outlook.Outcomes() {
+	for i, outcome := range h.Scenarios.Outcomes() {
 		s, want := f.Scenarios[i], string(outcome)
 		if outcome.IsAutomatic() {
 			want = forecast.Automatic
 		}
 		// Verified evidence may hold although an untested device is faster.
 		unlabelled := s.Assumption && outcome != health.OutcomeAssumed
-		overstated := h.Word == health.Protected && (s.Assumption || s.Untested)
+		overstated := h.Status == health.Protected && (s.Assumption || s.Untested)
 		if s.Outcome != want || unlabelled || overstated {
-			return fmt.Errorf("%s is %s in the health status (%s: %s), but the trial says %+v", s.ID, outcome, h.Word, h.Why, s)
+			return fmt.Errorf("%s is %s in the health status (%s: %s), but the trial says %+v", s.ID, outcome, h.Status, h.Reason, s)
 		}
 	}
 	return nil
@@ -182,20 +182,20 @@ func TestOutlookEqualsTrial(t *testing.T) {
 		v := l.View()
 		c := v.State.Cluster(v.State.Config.Clusters[0].Name)
 		h := v.Health(c.Name)
-		if h.Outlook == (health.Outlook{}) {
+		if h.Scenarios == (health.ScenarioOutcomes{}) {
 			continue
 		}
 		if err := compareOutlook(h, forecast.Compute(v, c, nil)); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
 		}
-		allVerified := !slices.ContainsFunc(h.Outlook.Outcomes(), func(o health.Outcome) bool { return o != health.OutcomeAutomatic })
-		if h.Word == health.Protected && !allVerified {
-			t.Errorf("seed %d: protected with %v", seed, h.Outlook)
+		allVerified := !slices.ContainsFunc(h.Scenarios.Outcomes(), func(o health.Outcome) bool { return o != health.OutcomeAutomatic })
+		if h.Status == health.Protected && !allVerified {
+			t.Errorf("seed %d: protected with %v", seed, h.Scenarios)
 		}
 		seen[c.Spec.Kind+" "+h.Cause]++
 	}
 	for _, kind := range []string{"patroni", "lease"} {
-		for _, cause := range []string{health.CauseReady, health.CauseManualFailover, health.CauseAssumed, health.CauseWitnessMajority} {
+		for _, cause := range []string{health.CauseReady, health.CauseManualFailover, health.CauseAssumed, health.CauseQuorumAtOneSite} {
 			must.Equal(t, seen[kind+" "+cause] > 0, true, "no case of", kind, cause, seen)
 		}
 	}

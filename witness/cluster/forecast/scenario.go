@@ -55,11 +55,11 @@ func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) S
 		return s
 	}
 	assessment := t.assess()
-	if t.before.Health(t.was.Name).Word.OK() {
+	if t.before.Health(t.was.Name).Status.OK() {
 		s.NextSteps = t.improvements(&assessment, f.NextSteps)
 	}
 	switch {
-	case assessment.Cause == health.CauseUnreachedStandby:
+	case assessment.Cause == health.CauseReplicaAPIUnreachable:
 		s.Outcome = Unknown
 		s.Summary = "The outcome is unknown: " + assessment.Reason + "."
 		return s

@@ -85,7 +85,7 @@ func TestScenariosWithFenceDevices(t *testing.T) {
 func TestHealthNamesTheLostSite(t *testing.T) {
 	l := place(demo(t, nil), "abc", "cba")
 	l.Expire(t, 1)
-	must.Equal(t, strings.Contains(l.View().Health("demo").Why, "site"), false, "the witness at the site still answers")
+	must.Equal(t, strings.Contains(l.View().Health("demo").Reason, "site"), false, "the witness at the site still answers")
 	l.SetAlive("w1", "w2")
-	must.Contain(t, l.View().Health("demo").Why, "site a is unreachable")
+	must.Contain(t, l.View().Health("demo").Reason, "site a is unreachable")
 }

@@ -119,7 +119,7 @@ func (t *trial) advance() bool {
 			}
 		}
 	}
-	inProgress := t.Health(t.was.Name).Word == health.Failover
+	inProgress := t.Health(t.was.Name).Status == health.Failover
 	isBlocked := !inProgress && t.cluster().IsPrimaryDown()
 	if isBlocked && len(t.signs) == 0 {
 		return false

@@ -17,7 +17,7 @@ import (
 func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	s, r := v.State, StateOf(c)
 	of := func(cause, format string, args ...any) health.Health {
-		return health.Of(c.Name, cause, "", format, args...)
+		return health.New(c.Name, cause, "", format, args...)
 	}
 	if c.Primary == "" {
 		return vacantHealth(v, c)
@@ -27,8 +27,8 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		h := of(heldCause(v, c, ver.DecisiveRule), "%s", ver.Summary)
 		// These rules either state the impact already, or say that the next fencing attempt is in progress.
 		isFencing := ver.DecisiveRule == "fence.unconfirmed" || ver.DecisiveRule == "fence.pending" || ver.DecisiveRule == "failover.fence"
-		if h.Word == health.Down && !isFencing {
-			h.Why = cluster.FormatBlocked(c, h.Why)
+		if h.Status == health.Down && !isFencing {
+			h.Reason = cluster.FormatBlocked(c, h.Reason)
 		}
 		return h
 	}
@@ -40,19 +40,19 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case to != "":
 		return of(health.CauseSwitchover, "%s is switching over from %s to %s", c.Name, c.PrimaryHost, to)
 	case c.OverdueRenewal != nil:
-		return of(health.CauseSilent,
+		return of(health.CausePrimaryUnresponsive,
 			"primary %s may be down. Its lease is still valid, but its lease renewal is overdue (%s)", c.Primary,
 			c.OverdueRenewal.Detail)
 	case c.Settings.Pause && own.Primary && own.Ready:
 		return of(health.CausePaused, "%s", describeMaintenance(c))
 	case own.Unchecked != "" && own.Ready:
-		return of(health.CauseUnwell, "primary %s is running, but its agent cannot check it: %s", c.Primary,
+		return of(health.CausePrimaryUnhealthy, "primary %s is running, but its agent cannot check it: %s", c.Primary,
 			own.Unchecked)
 	case !own.Primary || !own.Ready:
-		return of(health.CauseUnwell, "%s has the lease of %s, but is not a healthy primary: %s", c.Primary, c.Name,
+		return of(health.CausePrimaryUnhealthy, "%s has the lease of %s, but is not a healthy primary: %s", c.Primary, c.Name,
 			textutil.OrName(own.Reason, "it does not accept writes yet"))
 	case own.WritesBlocked != "":
-		return of(health.CauseUnwell, "primary %s does not accept writes: %s", c.Primary, own.WritesBlocked)
+		return of(health.CausePrimaryUnhealthy, "primary %s does not accept writes: %s", c.Primary, own.WritesBlocked)
 	case !candidate:
 		return of(health.CauseNoCandidate, "%s", nobody.Text)
 	case !c.ProtectsLeaderKey():
@@ -66,7 +66,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	}
 	fit, _ := candidates(s, c)
 	if !slices.ContainsFunc(fit, func(member string) bool { return unreachableReason(c, member) == "" }) {
-		return of(health.CauseUnwell, "a failover may not restore service: %s", unreachableReason(c, fit[0]))
+		return of(health.CausePrimaryUnhealthy, "a failover may not restore service: %s", unreachableReason(c, fit[0]))
 	}
 	return withApplyLag(s, c, v.NextFailureHealth(c))
 }
@@ -76,19 +76,19 @@ func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) heal
 	fit, _ := candidates(s, c)
 	best := slices.MinFunc(fit, func(a, b string) int { return cmp.Compare(ApplyLag(c, a), ApplyLag(c, b)) })
 	lag := ApplyLag(c, best)
-	if lag == 0 || h.Word != health.Protected && h.Word != health.Partial {
+	if lag == 0 || h.Status != health.Protected && h.Status != health.Partial {
 		return h
 	}
-	lagging := health.Of(c.Name, health.CauseApplyLag, "find out what slows down or blocks replication on "+best,
+	lagging := health.New(c.Name, health.CauseApplyLag, "find out what slows down or blocks replication on "+best,
 		"%s is primary, but a failover would be delayed. Replica %s applies changes at least %s after receiving them", c.Primary, best, lag)
-	lagging.Do = append(lagging.Do, h.Do...)
-	lagging.Outlook = h.Outlook
+	lagging.NextSteps = append(lagging.NextSteps, h.NextSteps...)
+	lagging.Scenarios = h.Scenarios
 	return lagging
 }
 
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	if !StateOf(c).hasHadSession() && c.Epoch == 0 {
-		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on the members",
+		return health.New(c.Name, health.CauseNoPrimaryYet, "start witness-agent on the members",
 			"%s has no primary, because no agent has connected yet", c.Name)
 	}
 	var may, not []string
@@ -100,15 +100,15 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		}
 	}
 	if c.Settings.Pause && len(may) == 0 {
-		return health.Of(c.Name, health.CauseNoSuccessor, "",
+		return health.New(c.Name, health.CauseNoSuccessor, "",
 			"there is no primary, and no member can be promoted. Cluster %s. %s", describeMaintenance(c), cluster.FormatIneligibleList(not))
 	}
 	fit, _ := candidates(v.State, c)
 	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*TTL(c.Spec) {
-		return health.Of(c.Name, health.CauseElecting, "", "%s has no primary yet, but %s can be promoted", c.Name,
+		return health.New(c.Name, health.CauseElecting, "", "%s has no primary yet, but %s can be promoted", c.Name,
 			strings.Join(textutil.Either(len(may) > 0, may, fit), " or "))
 	}
-	return health.Of(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
+	return health.New(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
 		c.Name, cluster.FormatIneligibleList(not))
 }
 
@@ -119,21 +119,21 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	}
 	switch rule {
 	case "fence.pending", "failover.fence", "fence.unconfirmed":
-		return textutil.Either(attempts(v.State, c.PrimaryHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
+		return textutil.Either(attempts(v.State, c.PrimaryHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseFencingUnconfirmed)
 	case cluster.RuleSettle, cluster.RuleReturned, api.RuleDeferred, "lease.grace", "fence.confirmed":
 		return health.CauseFencing
 	case "fence.device", "lease.self-fencing":
-		return health.CauseUnproven
+		return health.CauseFencingUnconfirmed
 	case "candidate.exists":
 		return health.CauseNoSuccessor
 	}
-	return health.CauseHeld
+	return health.CauseFailoverBlocked
 }
 
 // Remediate has the members back that are missing, and says how a person ends a hold.
 func (k Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
 	s, c := v.State, w.Cluster
-	stuck := c.LacksLivePrimary() && k.Health(v, c).Word == health.Down
+	stuck := c.LacksLivePrimary() && k.Health(v, c).Status == health.Down
 	if name := c.PrimaryHost; stuck && c.PendingFence != nil {
 		w.AddStep(fmt.Sprintf("if %s is running, restart its agent. The agent stops the service and reports that to the witnesses:", name),
 			name, restartAgent)

@@ -55,7 +55,7 @@ func (k Kind) Evaluate(j *cluster.Evaluator) {
 				j.AddFinding("lease.turn", health.Yes, inputs, m.Name+" is allowed to acquire the lease")
 			}
 		}
-		j.Conclude("primary.present", "%s", k.Health(j.View, c).Why)
+		j.Conclude("primary.present", "%s", k.Health(j.View, c).Reason)
 	}
 }
 
@@ -90,7 +90,7 @@ func byPower(j *cluster.Evaluator) {
 	}
 	if s.PendingPowerOff(g.Host) != nil {
 		failed := attempts(s, g.Host).Attempts
-		if failed > 0 && heldCause(j.View, c, "fence.pending") == health.CauseUnproven {
+		if failed > 0 && heldCause(j.View, c, "fence.pending") == health.CauseFencingUnconfirmed {
 			wait("fence.pending", "%s", cluster.RetryingText(c, failed))
 			return
 		}
@@ -195,7 +195,7 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 		text = fmt.Sprintf("no replica of %s can take over from primary %s. %s", c.Name, c.Primary,
 			cluster.FormatIneligibleList(others))
 	}
-	return len(fit) > 0, health.Finding{Rule: "candidate.exists", Verdict: health.YesOrNo(len(fit) > 0), Text: text}
+	return len(fit) > 0, health.Finding{Rule: "candidate.exists", Verdict: health.VerdictOf(len(fit) > 0), Text: text}
 }
 
 // ruleBlast: would that be too many hosts for any lease on it?
@@ -277,7 +277,7 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 		if c.Primary == "" {
 			why = cmp.Or(why, unheard(s, c, to), unsettled(s, c, to, q.View.Now))
 		}
-		if q.Require(why == "", health.Finding{Rule: cluster.RuleBehind, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data that is required for a promotion", "promoting "+to+" could lose writes: "+why)}) && q.RequireApproval() {
+		if q.Require(why == "", health.Finding{Rule: cluster.RuleBehind, Verdict: health.VerdictOf(why == ""), Text: textutil.Either(why == "", to+" has the data that is required for a promotion", "promoting "+to+" could lose writes: "+why)}) && q.RequireApproval() {
 			q.Decide("switchover.request",
 				fmt.Sprintf("%s requested a switchover of %s to %s%s", q.Request.By, c.Name, to, message.Comment(q.Request.Reason)),
 				cluster.PlannedAction{Kind: cluster.ActionSwitchover, Member: c.Primary, To: to})

@@ -57,7 +57,7 @@ func (w *world) wantPowerOff(want bool) {
 	w.T.Helper()
 	w.decide("")
 	if got := w.State().PendingPowerOff("a") != nil; got != want {
-		w.T.Fatalf("power-off of a: %t, want %t: %s", got, want, w.View().Health("job").Why)
+		w.T.Fatalf("power-off of a: %t, want %t: %s", got, want, w.View().Health("job").Reason)
 	}
 }
 

@@ -90,7 +90,7 @@ func TestSchedules(t *testing.T) {
 		for _, name := range []string{"one", "two"} {
 			c := s.State().Cluster(name)
 			if moves += c.Epoch; s.State().CurrentPrimary(c) == "" && s.spec.ColocationGroup == "" { // the newest data of a group may be in two places
-				t.Errorf("seed %d ends with %s", seed, s.View().Health(name).Why)
+				t.Errorf("seed %d ends with %s", seed, s.View().Health(name).Reason)
 			}
 		}
 		forecasts[s.failsAsForecast(seed)]++
@@ -120,7 +120,7 @@ func (s *schedule) failsAsForecast(seed uint64) (outcome string) {
 		steps(100)
 		c := s.State().Cluster("one")
 		if (f.Outcome == forecast.Down) != c.LacksLivePrimary() && !strings.Contains(f.Summary, "one host that has the newest data") || !c.LacksLivePrimary() && !slices.Contains(f.Candidates, c.Primary) {
-			s.T.Errorf("seed %d: %s Then %s", seed, f.Summary, s.View().Health("one").Why)
+			s.T.Errorf("seed %d: %s Then %s", seed, f.Summary, s.View().Health("one").Reason)
 		}
 	}
 	return f.Outcome

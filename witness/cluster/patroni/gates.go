@@ -16,7 +16,7 @@ func rulePaused(c *cluster.Cluster) (bool, health.Finding) {
 	if c.Settings.Pause {
 		text = c.Name + " is in maintenance mode (Patroni is paused), which disables failover and fencing"
 	}
-	return !c.Settings.Pause, health.Finding{Rule: "patroni.managed", Verdict: health.YesOrNo(!c.Settings.Pause), Text: text}
+	return !c.Settings.Pause, health.Finding{Rule: "patroni.managed", Verdict: health.VerdictOf(!c.Settings.Pause), Text: text}
 }
 
 // ruleRenewal: is the renewal of the holder's lease late?
@@ -26,7 +26,7 @@ func ruleRenewal(c *cluster.Cluster) (bool, health.Finding) {
 	if ok {
 		text = "the lease renewal of " + c.Primary + " is overdue: " + c.OverdueRenewal.Detail
 	}
-	return ok, health.Finding{Rule: "signal.renewal", Verdict: health.YesOrNo(ok), Text: text}
+	return ok, health.Finding{Rule: "signal.renewal", Verdict: health.VerdictOf(ok), Text: text}
 }
 
 // ruleCandidate: is there a member that can take over?
@@ -51,7 +51,7 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 		text = fmt.Sprintf("no replica of %s can take over from %s, so fencing the primary would not help", c.Name, c.Primary)
 	}
 	return ok, health.Finding{
-		Rule: "candidate.exists", Verdict: health.YesOrNo(ok), Text: text,
+		Rule: "candidate.exists", Verdict: health.VerdictOf(ok), Text: text,
 		Inputs: fmt.Sprintf("eligible=%s ineligible=%s", strings.Join(good, ","), strings.Join(bad, "; ")),
 	}
 }
@@ -85,7 +85,7 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster, leaseDead bool) (bool, heal
 		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. Their own network may have failed",
 			c.Name)
 	}
-	return ok, health.Finding{Rule: "candidate.connected", Verdict: health.YesOrNo(ok), Inputs: "reachable=" + strings.Join(seen, ","), Text: text}
+	return ok, health.Finding{Rule: "candidate.connected", Verdict: health.VerdictOf(ok), Inputs: "reachable=" + strings.Join(seen, ","), Text: text}
 }
 
 const grantableRule = "candidate.promotable"

@@ -28,7 +28,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 // vacantHealth is for a cluster that nobody holds.
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	if c.LastPrimary == "" && c.Epoch == 0 {
-		return health.Of(c.Name, health.CauseNeverHeld,
+		return health.New(c.Name, health.CauseNoPrimaryYet,
 			"list the witnesses in Patroni's `etcd3.hosts`, and start Patroni",
 			"%s is configured, but no member has tried to become primary yet", c.Name)
 	}
@@ -39,14 +39,14 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	}
 	switch {
 	case len(fit) == 0:
-		return health.Of(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
+		return health.New(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
 			c.Name, unfit)
 	case v.Now.Sub(since) > electTime(c):
-		return health.Of(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
+		return health.New(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
 			"%s has had no primary for %s, although %s could be promoted", c.Name, textutil.Span(v.Now.Sub(since)),
 			strings.Join(fit, " and "))
 	}
-	return health.Of(c.Name, health.CauseElecting, "",
+	return health.New(c.Name, health.CauseElecting, "",
 		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s. "+
 			"It no longer has that role (%[2]s)",
 		textutil.OrName(c.LastPrimary, "unknown"), how, strings.Join(fit, " or "), c.Name)
@@ -79,26 +79,26 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 				why = fmt.Sprintf("fencing of %s is unconfirmed after %s, and another witness will try next. Last error: %s", g.Host,
 					textutil.Count(g.Attempts, "attempt"), g.LastError)
 			}
-			return health.Of(c.Name, health.CauseFencing, "", "%s", why)
+			return health.New(c.Name, health.CauseFencing, "", "%s", why)
 		}
-		return health.Of(c.Name, health.CauseUnproven, "", "%s. Last error: %s", cluster.FormatUnconfirmed(c, g.Attempts), g.LastError)
+		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s. Last error: %s", cluster.FormatUnconfirmed(c, g.Attempts), g.LastError)
 	case cluster.EvidenceRule(host.GradeSync), cluster.EvidenceRule(host.GradeSelf), cluster.EvidenceRule(host.GradeAssumed),
 		"fence.confirmed", cluster.RuleSettle, cluster.RuleReturned:
-		return health.Of(c.Name, health.CauseFencing, "", "%s", why)
+		return health.New(c.Name, health.CauseFencing, "", "%s", why)
 	case "fence.device":
-		return health.Of(c.Name, health.CauseUnproven, "", "%s", why)
+		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s", why)
 	case "patroni.managed":
 		if silent, _, _ := host.RuleReach(v.Hosts(), g.Host, 0); v.State.CurrentPrimary(c) == c.Primary && !silent {
-			return health.Of(c.Name, health.CausePaused,
+			return health.New(c.Name, health.CausePaused,
 				"if Patroni is not running on the primary, start it with `systemctl restart patroni`",
 				"%s is in maintenance mode (Patroni is paused). The lease of primary %s has expired. "+
 					"Its PostgreSQL is probably still running, and no replica will be promoted", c.Name, c.Primary)
 		}
-		return health.Of(c.Name, health.CauseHeld, "", "%s", why)
+		return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", why)
 	case "candidate.exists", grantableRule, "fence.blast-radius":
-		return health.Of(c.Name, health.CauseNoSuccessor, "", "%s", why)
+		return health.New(c.Name, health.CauseNoSuccessor, "", "%s", why)
 	}
-	return health.Of(c.Name, health.CauseHeld, "", "%s", why)
+	return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", why)
 }
 
 // signsOfLoss looks for signs that a holder with a live lease is lost, and for whoever
@@ -106,7 +106,7 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 	name := c.PrimaryHost
 	if a := v.State.PendingPowerOff(name); a != nil && name != "" {
-		return health.Of(c.Name, health.CauseFencing, "",
+		return health.New(c.Name, health.CauseFencing, "",
 			"%s, the host of primary %s, is being powered off: %s", name, c.Primary, a.DecisionReason), true
 	}
 	var signs []string
@@ -127,12 +127,12 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 		if run != nil && run.To != "" {
 			to = run.To
 		}
-		return health.Of(c.Name, health.CauseSwitchover, "", "%s is switching over from %s to %s", c.Name, c.Primary, to), true
+		return health.New(c.Name, health.CauseSwitchover, "", "%s is switching over from %s to %s", c.Name, c.Primary, to), true
 	case len(signs) > 0:
-		return health.Of(c.Name, health.CauseSilent, "",
+		return health.New(c.Name, health.CausePrimaryUnresponsive, "",
 			"primary %s may be down. Its lease is still valid, but %s", c.Primary, strings.Join(signs, ", and ")), true
 	case m != nil && !m.Healthy():
-		return health.Of(c.Name, health.CauseUnwell, "check the Patroni log on "+textutil.OrName(m.Host, m.Name),
+		return health.New(c.Name, health.CausePrimaryUnhealthy, "check the Patroni log on "+textutil.OrName(m.Host, m.Name),
 			"primary %s reports that PostgreSQL is in the state %q", c.Primary, m.State), true
 	}
 	return health.Health{}, false
@@ -144,13 +144,13 @@ func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
 	candidate, _ := ruleCandidate(v.State, c)
 	switch {
 	case c.Settings.Pause:
-		return health.Of(c.Name, health.CausePaused, "",
+		return health.New(c.Name, health.CausePaused, "",
 			"%s is in maintenance mode (Patroni is paused) and does not fail over", c.Name)
 	case !candidate:
-		return health.Of(c.Name, health.CauseNoCandidate, "", "no replica could take over if primary %s failed. %s",
+		return health.New(c.Name, health.CauseNoCandidate, "", "no replica could take over if primary %s failed. %s",
 			c.Primary, whyUnfit(v, c))
 	case !c.ProtectsLeaderKey():
-		return health.Of(c.Name, health.CauseUnfenced, "",
+		return health.New(c.Name, health.CauseUnfenced, "",
 			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
 			c.Primary, c.Name)
 	}

@@ -78,7 +78,7 @@ func judgeVacant(j *cluster.Evaluator) {
 			"Patroni could promote "+strings.Join(fit, " or ")+", so check the Patroni log there", unfit))
 	if c.DryRunEntry == 0 { // recorded once, not at each look
 		why := j.Verdict.Summary
-		if do := health.Told(j.View.Remediation(c.Name).NextSteps); do != "" {
+		if do := health.FormatSteps(j.View.Remediation(c.Name).NextSteps); do != "" {
 			why += ". Next steps: " + do
 		}
 		j.Propose("race.won", why)
@@ -349,7 +349,7 @@ func recordHold(j *cluster.Evaluator, rule string) {
 	w := &cluster.RemediationBuilder{State: j.View.State, Cluster: j.Cluster}
 	outOfHold(w, rule)
 	why := j.Verdict.Summary
-	if do := health.Told(w.NextSteps); do != "" {
+	if do := health.FormatSteps(w.NextSteps); do != "" {
 		why += ". Next steps: " + do
 	}
 	j.Propose(rule, why)

@@ -16,7 +16,7 @@ import (
 // EvaluateSwitchover lets a living holder hand over to a member that Patroni would accept.
 func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) {
 	held := c.Primary != "" && c.PendingFence == nil
-	if !q.Require(held, health.Finding{Rule: "switchover.primary", Verdict: health.YesOrNo(held), Text: textutil.Either(held, c.Primary+" is the primary of "+c.Name+", and its lease is valid",
+	if !q.Require(held, health.Finding{Rule: "switchover.primary", Verdict: health.VerdictOf(held), Text: textutil.Either(held, c.Primary+" is the primary of "+c.Name+", and its lease is valid",
 		fmt.Sprintf("cannot switch over %s, because it has no running primary. Run `witnessctl cluster explain %s` to see the state of the failover",
 			c.Name, c.Name))}) {
 		return
@@ -26,7 +26,7 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 		return
 	}
 	idle := c.CurrentTransition() == nil && StateOf(c).FailoverKey == ""
-	if !q.Require(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other failover or switchover of "+c.Name+" is in progress",
+	if !q.Require(idle, health.Finding{Rule: "switchover.idle", Verdict: health.VerdictOf(idle), Text: textutil.Either(idle, "no other failover or switchover of "+c.Name+" is in progress",
 		"another failover or switchover of "+c.Name+" is in progress. Wait until it has finished, and follow it with `witnessctl cluster history "+c.Name+"`")}) ||
 		!q.Require(rulePaused(c)) || !q.Require(ruleHandover(q.State, c, q.Request.To)) {
 		return
@@ -82,7 +82,7 @@ func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, hea
 	if why != "" {
 		text = fmt.Sprintf("%s cannot take over: %s", to, why)
 	}
-	return why == "", health.Finding{Rule: "switchover.target", Verdict: health.YesOrNo(why == ""), Text: text}
+	return why == "", health.Finding{Rule: "switchover.target", Verdict: health.VerdictOf(why == ""), Text: text}
 }
 
 // bestCandidate returns the member that a switchover goes to: the one that Patroni's tags

@@ -22,12 +22,12 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 			check(t, c.Witness(name), fencer(b))
 		}
 		time.Sleep(10 * time.Minute)
-		if word := c.View().Health("demo"); word.Word != health.Partial {
+		if word := c.View().Health("demo"); word.Status != health.Partial {
 			t.Fatalf("%+v", word)
 		}
 		b.set(func(b *bmc) { b.fault, b.permanent = "401 the password was changed", true })
 		first := time.Duration(0)
-		for began := time.Now(); c.View().Health("demo").Cause != health.CauseNoPath; time.Sleep(100 * time.Millisecond) {
+		for began := time.Now(); c.View().Health("demo").Cause != health.CauseDeviceUnreachable; time.Sleep(100 * time.Millisecond) {
 			if time.Since(began) > 10*time.Minute {
 				t.Fatalf("nobody tells: %+v", c.State().Host("h1").Paths)
 			}
@@ -40,7 +40,7 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 		}
 		b.set(func(b *bmc) { b.fault = "" })
 		time.Sleep(6 * time.Minute)
-		if h := c.View().Health("demo"); h.Word != health.Partial {
+		if h := c.View().Health("demo"); h.Status != health.Partial {
 			t.Errorf("after the password is right again: %+v", h)
 		}
 	})
@@ -55,13 +55,13 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		checker, _ := check(t, c, fencer(b))
 		run(t, c, fencer(b))
 		time.Sleep(10 * time.Minute)
-		if h := c.View().Health("demo"); h.Word != health.Partial {
+		if h := c.View().Health("demo"); h.Status != health.Partial {
 			t.Fatalf("%+v", h)
 		}
 		c.Expire(t, 1)
 		time.Sleep(5 * time.Minute)
 		h := c.View().Health("demo")
-		if h.Word != health.Down || len(h.Do) == 0 || len(c.State().Fencers("h1")) != 0 {
+		if h.Status != health.Down || len(h.NextSteps) == 0 || len(c.State().Fencers("h1")) != 0 {
 			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.Demo().PendingFence.Attempts, h, c.State().Fencers("h1"))
 		}
 		index := c.State().Index

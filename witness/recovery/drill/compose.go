@@ -69,12 +69,12 @@ func (v View) hindrance(spec *Spec) *entry.Error {
 	if busy := v.Diary.busy(); busy != "" {
 		return entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busy)
 	}
-	if h := v.Witnesses(); !h.Word.OK() || len(v.Able()) < len(v.Voters) {
-		return entry.Refusedf(RuleWrong, "a drill requires all witnesses to be healthy. Current status: %s", h.Why)
+	if h := v.Witnesses(); !h.Status.OK() || len(v.Able()) < len(v.Voters) {
+		return entry.Refusedf(RuleWrong, "a drill requires all witnesses to be healthy. Current status: %s", h.Reason)
 	}
 	for name, c := range v.Diary.clusters.Clusters() {
-		if h := v.Health(name); !h.Word.OK() {
-			return entry.Refusedf(RuleWrong, "a drill requires all clusters to be healthy, but %s is %s. Cause: %s", name, h.Word, h.Why)
+		if h := v.Health(name); !h.Status.OK() {
+			return entry.Refusedf(RuleWrong, "a drill requires all clusters to be healthy, but %s is %s. Cause: %s", name, h.Status, h.Reason)
 		}
 		for _, m := range c.Spec.Members {
 			if v.Diary.clusters.Host(m.Host).Fenced {

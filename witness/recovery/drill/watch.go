@@ -63,7 +63,7 @@ func (v View) watch() entry.Command {
 	case s.ID == StepServe:
 		return v.served(e, s, end)
 	case s.ID == stepReturn && slices.Contains(v.Able(), run.Subject):
-		return end(s, true, "witness %s is back online. Witness cluster status: %s", run.Subject, v.Witnesses().Why)
+		return end(s, true, "witness %s is back online. Witness cluster status: %s", run.Subject, v.Witnesses().Reason)
 	}
 	return nil
 }
@@ -74,8 +74,8 @@ const settles = 30 * time.Second
 // unwell says which cluster lacks more than the witness that is away, or "".
 func (v View) unwell() string {
 	for name := range v.Diary.clusters.Clusters() {
-		if h := v.Health(name); !h.Word.OK() && h.Cause != health.CauseNoSpare {
-			return fmt.Sprintf("the health status of %s became %s: %s", name, h.Word, h.Why)
+		if h := v.Health(name); !h.Status.OK() && h.Cause != health.CauseQuorumAtRisk {
+			return fmt.Sprintf("the health status of %s became %s: %s", name, h.Status, h.Reason)
 		}
 	}
 	return ""
@@ -99,8 +99,8 @@ func (v View) failure(run *Run, e *recovery.Execution) string {
 		if run.Kind == Switchover && e.Aim(name) != nil { // they are meant to move
 			continue
 		}
-		if h := v.Health(name); h.Word.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {
-			return fmt.Sprintf("the health status of %s became %s: %s", name, h.Word, h.Why)
+		if h := v.Health(name); h.Status.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {
+			return fmt.Sprintf("the health status of %s became %s: %s", name, h.Status, h.Reason)
 		}
 		if c.Traits().SinglePrimary && c.PrimarySince > run.Since {
 			return fmt.Sprintf("the primary of %s changed to %s", name, c.Primary)

@@ -67,7 +67,7 @@ func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
 	add := func(rule, measured string, objective time.Duration, isMissed, isMet bool) {
 		f := health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf("%s (the objective is %s)", measured, objective)}
 		if isMissed || isMet {
-			f.Verdict = health.YesOrNo(!isMissed)
+			f.Verdict = health.VerdictOf(!isMissed)
 		}
 		out = append(out, f)
 	}

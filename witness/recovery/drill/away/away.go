@@ -76,7 +76,7 @@ func (l *Leaver) Run(ctx context.Context) error {
 			case step == drill.StepServe:
 				done = run.Execution
 				l.giveUp(run, "the witness was restarted")
-			case l.Node.View().WitnessHealth().Word.OK(): // it too finds that it can be spared
+			case l.Node.View().WitnessHealth().Status.OK(): // it too finds that it can be spared
 				done = run.Execution
 				l.leave(ctx, run)
 			}
