@@ -141,7 +141,7 @@ func (s *State) requestSubject(r *cluster.Request) string {
 	if r == nil {
 		return ""
 	}
-	return s.clusterSubject(cmp.Or(r.Cluster, s.Placed[r.Host].Cluster))
+	return s.clusterSubject(cmp.Or(r.Cluster, s.Placements[r.Host].Cluster))
 }
 
 func (s *State) executionSubject(e *recovery.Execution) string {

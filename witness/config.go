@@ -236,13 +236,13 @@ func (c Config) Redacted() Config {
 // Validate returns every fault of the configuration, in the order of the
 // document, or nothing when it can be applied. drivers are the fence drivers
 // that this program has; nil accepts any.
-func (c *Config) Validate(drivers map[string]bool) []host.Fault {
+func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	c = c.Indexed()
 	v := &host.Validator{Config: c, Drivers: drivers}
-	v.Sites(c.Sites)
-	v.Devices(c.Devices)
-	v.Hosts(c.Hosts)
-	v.Outlets(c.Hosts)
+	v.CheckSites(c.Sites)
+	v.CheckDevices(c.Devices)
+	v.CheckHosts(c.Hosts)
+	v.CheckOutlets(c.Hosts)
 	member.Validate(v, c.Witnesses)
 	validateBackup(v, &c.Backup)
 	zone.Validate(v, c.Zones)
@@ -255,7 +255,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.Fault {
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)
 	zone.ValidateExternal(v, c.ExternalRecords)
-	return v.Faults
+	return v.Errors
 }
 
 // WitnessSite returns the configured site of a witness, or "".
@@ -280,12 +280,12 @@ func (c *Config) FencingRisks() map[string][]host.Risk {
 }
 
 // Warnings returns the risks as places in the document.
-func (c *Config) Warnings() []host.Fault {
+func (c *Config) Warnings() []host.ValidationError {
 	risks := c.FencingRisks()
-	out := append(host.OpenDoors(c.Devices), member.PlacementWarnings(c.Witnesses)...)
+	out := append(host.InsecureDeviceWarnings(c.Devices), member.PlacementWarnings(c.Witnesses)...)
 	for i := range c.Hosts {
 		for _, r := range risks[c.Hosts[i].Name] {
-			out = append(out, host.Fault{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: r.Text})
+			out = append(out, host.ValidationError{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: r.Text})
 		}
 	}
 	return out

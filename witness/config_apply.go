@@ -68,7 +68,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		tx.Err = err
 		return
 	}
-	if names := host.Unconfirmed(tx.State.ConfigLosses(cfg), cmd.ConfirmedLosses); len(names) > 0 {
+	if names := host.UnconfirmedLosses(tx.State.ConfigLosses(cfg), cmd.ConfirmedLosses); len(names) > 0 {
 		tx.Err = entry.Refusedf(api.RuleConfirm,
 			"the configuration was not applied. It would disrupt these services or weaken their protection: %s. "+
 				"To apply it anyway, confirm each service by name",
@@ -96,13 +96,13 @@ func (tx *applier) replaceConfig(cmd Configure) {
 // ConfigLosses returns what services that run now would lose by a configuration, clusters first. It
 // looks at nothing else that changes, nor at what [State.Apply] would refuse in any case.
 func (s *State) ConfigLosses(next *Config) []host.Loss {
-	var l host.Losses
+	var l host.LossCollector
 	next = next.Indexed()
 	s.Registry.Losses(&l, next, next.Clusters)
 	s.ZoneLosses(&l, s.Config.Zones, next.Zones)
 	s.Table.Losses(&l, next.Pools)
 	s.ExternalLosses(&l, next.ExternalRecords)
-	return l.Found
+	return l.Losses
 }
 
 // setConfig makes a new version of a copy of the configuration whose hosts and clusters are where they were.

@@ -83,11 +83,11 @@ func (s *State) TierAllows(name, role string, p access.Permission) bool {
 }
 
 func validateTiers(v *host.Validator, cfg *Config) {
-	seen := v.Declared("tier")
+	seen := v.DefinedNames("tier")
 	for i := range cfg.Tiers {
 		t := &cfg.Tiers[i]
 		p := fmt.Sprintf("tiers[%d]", i)
-		v.Name(seen, p+".name", t.Name, "tier")
+		v.CheckName(seen, p+".name", t.Name, "tier")
 		v.OneOf(p+".approval", t.Approval, "", cluster.ApprovalNone, cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
 		for _, d := range [...]struct {
 			name string
@@ -113,7 +113,7 @@ func validateTiers(v *host.Validator, cfg *Config) {
 	}
 	for i := range cfg.Clusters {
 		if c := &cfg.Clusters[i]; c.Tier != "" && !seen[c.Tier] {
-			v.Missing("tier", c.Tier, fmt.Sprintf("clusters[%d].tier", i),
+			v.AddMissing("tier", c.Tier, fmt.Sprintf("clusters[%d].tier", i),
 				"cluster %q refers to tier %q, which is not configured", c.Name, c.Tier)
 		}
 	}

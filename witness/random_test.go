@@ -182,7 +182,7 @@ func (g *nonsense) plan() cluster.Decision {
 func (g *nonsense) finished() cluster.ActionResult {
 	f := cluster.ActionResult{
 		Action: "nosuch", Executor: "w1", Outcome: pick(g, cluster.OutcomeConfirmed, cluster.OutcomeConfirmed, cluster.OutcomeRefused, cluster.OutcomeUnknown),
-		EvidenceKind: pick(g, host.GradeObserved, host.GradeObserved, host.GradeUnknown, host.GradeFeeds, host.GradeSelf, host.GradePerson), Evidence: json.RawMessage(`{"power": "Off"}`),
+		EvidenceKind: pick(g, host.EvidenceObservedOff, host.EvidenceObservedOff, host.EvidenceUnknown, host.EvidenceFeedsOff, host.EvidenceSelfFenced, host.EvidenceOperator), Evidence: json.RawMessage(`{"power": "Off"}`),
 	}
 	if pending := g.s.PendingActions(); len(pending) > 0 {
 		f.Action = pick(g, pending...).ID

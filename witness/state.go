@@ -71,7 +71,7 @@ func (s *State) wire() {
 func (s *State) declare(cfg *Config) {
 	s.Config = cfg.Indexed()
 	s.wire()
-	s.Inventory.Declare(s.Config.Hosts)
+	s.Inventory.IndexHosts(s.Config.Hosts)
 	s.Registry.IndexClusters(s.Config.Clusters)
 }
 

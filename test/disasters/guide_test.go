@@ -116,7 +116,7 @@ func (d *deployment) waitForecast(t *testing.T, id, outcome string) forecast.Sce
 		s := o.Forecast.Scenarios[i]
 		// Patroni writes /sync a moment after a standby has become synchronous. Until then, the
 		// forecast relies on the watchdog.
-		if d.synchronous != "" && id == cluster.ScenarioSite && s.Evidence != host.GradeSync {
+		if d.synchronous != "" && id == cluster.ScenarioSite && s.Evidence != host.EvidenceSyncReplication {
 			return s, errors.New(s.Summary)
 		}
 		return s, lab.Unless(s.Outcome == outcome, s.Summary)

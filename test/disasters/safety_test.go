@@ -22,14 +22,14 @@ import (
 )
 
 // onlyEvidence has one configuration for each kind of evidence that needs no fence device.
-var onlyEvidence = map[host.Grade]configuration{host.GradeSync: withSyncOnly, host.GradeSelf: withWatchdog}
+var onlyEvidence = map[host.Evidence]configuration{host.EvidenceSyncReplication: withSyncOnly, host.EvidenceSelfFenced: withWatchdog}
 
 // TestWANCutsWithHungPatroni cuts off a primary whose Patroni cannot step down. The cuts are divided
 // between four clusters, two for each kind of evidence.
 func TestWANCutsWithHungPatroni(t *testing.T) {
 	requireFull(t)
 	cuts := readCount(t, "QUORATE_ROUNDS", 50)
-	grades := []host.Grade{host.GradeSync, host.GradeSelf, host.GradeSync, host.GradeSelf}
+	grades := []host.Evidence{host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceSyncReplication, host.EvidenceSelfFenced}
 	tests := newParallelTests(t)
 	for first, grade := range grades[:min(cuts, len(grades))] {
 		tests.start(fmt.Sprint(grade, "-", first+1), func(t *testing.T) {
@@ -58,14 +58,14 @@ func (d *deployment) prepareFailure(t *testing.T) (*patroni.Member, *clients) {
 
 // cutOffHungPrimary stops Patroni on the primary, cuts its site off until a successor has accepted
 // writes for a loop, and then checks that the old primary is reset or fenced.
-func (d *deployment) cutOffHungPrimary(t *testing.T, old *patroni.Member, evidence host.Grade) {
+func (d *deployment) cutOffHungPrimary(t *testing.T, old *patroni.Member, evidence host.Evidence) {
 	t.Helper()
 	cutAt := time.Now()
 	old.Signal(syscall.SIGSTOP)
 	d.wan.Cut(t, d.siteOf[old.Host])
 	first := d.waitSuccessor(t, old)
 	t.Logf("%s was cut off, outage %.1f s", old.Name, first.At.Sub(cutAt).Seconds())
-	must.Equal(t, host.Grade(d.view(t).Release.Grade), evidence, "as the evidence")
+	must.Equal(t, host.Evidence(d.view(t).Release.Grade), evidence, "as the evidence")
 	lab.Sleep(t, loopWait) // Clients at both sites now try to commit at the same time.
 
 	if d.watchdog {
@@ -194,7 +194,7 @@ func TestQuorumCommit(t *testing.T) {
 	d.liftRateLimits(t)
 
 	old, clients := d.prepareFailure(t)
-	d.cutOffHungPrimary(t, old, host.GradeSync)
+	d.cutOffHungPrimary(t, old, host.EvidenceSyncReplication)
 	d.waitRedundant(t)
 	clients.stopAndVerify(t)
 
@@ -206,7 +206,7 @@ func TestQuorumCommit(t *testing.T) {
 	old.Signal(syscall.SIGSTOP)
 	d.lab.Split(t, []*lab.Host{old.Host, bmc}, append(d.store.Hosts(), d.cluster.Replica(old).Host))
 	t.Logf("%s kept one standby, outage %.1f s", old.Name, d.waitSuccessor(t, old).At.Sub(cutAt).Seconds())
-	must.Equal(t, host.Grade(d.view(t).Release.Grade), host.GradeSync, "as the evidence")
+	must.Equal(t, host.Evidence(d.view(t).Release.Grade), host.EvidenceSyncReplication, "as the evidence")
 	lab.Sleep(t, loopWait)
 	requireNotInRecovery(t, old)
 	d.reconnect(t, old)

@@ -72,8 +72,8 @@ type scenario struct {
 	name     string
 	failure  failure
 	config   configuration
-	evidence host.Grade // that must end the epoch of the old primary
-	target   float64    // the highest acceptable ratio of the outage to that with etcd
+	evidence host.Evidence // that must end the epoch of the old primary
+	target   float64       // the highest acceptable ratio of the outage to that with etcd
 	options  option
 }
 
@@ -89,20 +89,20 @@ const (
 )
 
 var (
-	siteLostSync = scenario{"site-lost-sync", siteLoss, withSync, host.GradeSync, 0.33, plain}
+	siteLostSync = scenario{"site-lost-sync", siteLoss, withSync, host.EvidenceSyncReplication, 0.33, plain}
 
 	scenarios = []scenario{
-		{"second-failure", kernelPanic, withWatchdog, host.GradeObserved, 0.3, afterReboot},
-		{"kernel-panic", kernelPanic, withWatchdog, host.GradeObserved, 0.3, plain},
-		{"power-loss-bmc-off", powerLoss, withWatchdog, host.GradeObserved, 0.3, plain},
-		{"bmc-dead-watchdog", powerLossWithBMC, withWatchdog, host.GradeSelf, 1.15, plain},
-		{"site-lost-watchdog", siteLoss, withWatchdog, host.GradeSelf, 1.15, plain},
-		{"wan-cut-watchdog", wanCut, withWatchdog, host.GradeSelf, 1.15, plain},
-		{"leader-site-lost-watchdog", siteLoss, withWatchdog, host.GradeSelf, 1.15, withStoreLeader},
-		{"bmc-dead-sync", powerLossWithBMC, withSync, host.GradeSync, 0.33, plain},
+		{"second-failure", kernelPanic, withWatchdog, host.EvidenceObservedOff, 0.3, afterReboot},
+		{"kernel-panic", kernelPanic, withWatchdog, host.EvidenceObservedOff, 0.3, plain},
+		{"power-loss-bmc-off", powerLoss, withWatchdog, host.EvidenceObservedOff, 0.3, plain},
+		{"bmc-dead-watchdog", powerLossWithBMC, withWatchdog, host.EvidenceSelfFenced, 1.15, plain},
+		{"site-lost-watchdog", siteLoss, withWatchdog, host.EvidenceSelfFenced, 1.15, plain},
+		{"wan-cut-watchdog", wanCut, withWatchdog, host.EvidenceSelfFenced, 1.15, plain},
+		{"leader-site-lost-watchdog", siteLoss, withWatchdog, host.EvidenceSelfFenced, 1.15, withStoreLeader},
+		{"bmc-dead-sync", powerLossWithBMC, withSync, host.EvidenceSyncReplication, 0.33, plain},
 		siteLostSync,
-		{"wan-cut-sync", wanCut, withSync, host.GradeSync, 0.33, plain},
-		{"leader-site-lost-sync", siteLoss, withSync, host.GradeSync, 0.4, withStoreLeader},
+		{"wan-cut-sync", wanCut, withSync, host.EvidenceSyncReplication, 0.33, plain},
+		{"leader-site-lost-sync", siteLoss, withSync, host.EvidenceSyncReplication, 0.4, withStoreLeader},
 	}
 )
 
@@ -180,7 +180,7 @@ type series struct {
 
 	outages   []float64 // seconds from the failure to the first commit on the successor
 	forecasts []float64
-	evidences []host.Grade
+	evidences []host.Evidence
 	lostRows  []int
 
 	clients *clients // of the run that is still recovering
@@ -239,10 +239,10 @@ func (s *series) verifyRelease(t *testing.T, old *patroni.Member, expected forec
 	if release == nil || release.Member != old.Name {
 		t.Fatalf("%s has failed, but the last release is %+v", old.Name, release)
 	}
-	s.evidences = append(s.evidences, host.Grade(release.Grade))
+	s.evidences = append(s.evidences, host.Evidence(release.Grade))
 	s.forecasts = append(s.forecasts, expected.Seconds)
-	must.Equal(t, host.Grade(release.Grade), s.evidence, "as the evidence")
-	must.Equal(t, expected.Evidence, host.Grade(release.Grade), "as the evidence in the forecast")
+	must.Equal(t, host.Evidence(release.Grade), s.evidence, "as the evidence")
+	must.Equal(t, expected.Evidence, host.Evidence(release.Grade), "as the evidence in the forecast")
 	// With a synchronous standby, stopAndVerify checks that no row is lost.
 	if s.d.synchronous != "" && (expected.Loss == nil || *expected.Loss != 0) {
 		t.Errorf("the forecast does not promise that no data is lost: %s", expected.Summary)

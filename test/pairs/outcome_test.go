@@ -57,7 +57,7 @@ func TestViolations(t *testing.T) {
 			fault:   Fault{Effect: LosesHost, Scenario: cluster.ScenarioHost},
 			fencing: cluster.FencingRequired, primary: "a", victim: "a", epoch: 7,
 			forecast: forecast.Scenario{
-				Outcome: forecast.Automatic, Candidates: []string{"b"}, Evidence: host.GradeObserved, Loss: new(0.0),
+				Outcome: forecast.Automatic, Candidates: []string{"b"}, Evidence: host.EvidenceObservedOff, Loss: new(0.0),
 			},
 			successor: "b", resumed: true, poweredOff: []string{"a"}, victimOff: true,
 			release: &api.Release{Epoch: 7, Grade: api.GradeObserved},

@@ -184,7 +184,7 @@ func (s *Directory) coversHost(g Grant, p Permission, host string) bool {
 			return true
 		}
 	}
-	_, clustered := s.Placed[host]
+	_, clustered := s.Placements[host]
 	return !clustered && s.covers(g, p, Target{Host: host})
 }
 
@@ -201,7 +201,7 @@ func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
 				"Set the requester to the cluster member that asks for the fencing", t.Requester)
 		}
 	}
-	_, clustered := s.Placed[t.Host]
+	_, clustered := s.Placements[t.Host]
 	fits := func(g Grant) bool {
 		switch {
 		case !g.Allows(MayFence) || !s.covers(g, MayFence, t):

@@ -13,7 +13,7 @@ type HostView struct {
 	Cluster   string           `json:"cluster,omitempty"`
 	Member    string           `json:"member,omitempty"`
 	Fenced    bool             `json:"fenced" doc:"a fence device or an operator has confirmed that the host is off, and it has not been seen running since"`
-	Grade     host.Grade       `json:"grade,omitempty" doc:"the kind of evidence that the host is off"`
+	Grade     host.Evidence    `json:"grade,omitempty" doc:"the kind of evidence that the host is off"`
 	FencedFor float64          `json:"fenced_for,omitempty" doc:"seconds since the host was confirmed off, by the clock of the Raft log"`
 	Devices   []api.DeviceView `json:"devices"`
 	Signals   []api.Signal     `json:"signals" doc:"the latest observations of the host by each witness"`
@@ -26,7 +26,7 @@ type HostView struct {
 	Warnings  []string          `json:"warnings" doc:"single points of failure for fencing this host, and warnings from this witness's latest device check"`
 	Pending   *api.Action       `json:"pending,omitempty" doc:"the power action in progress"`
 
-	Evidence    host.Grade       `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
+	Evidence    host.Evidence    `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
 	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
 }
 

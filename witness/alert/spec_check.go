@@ -55,7 +55,7 @@ func validateChecks(v *host.Validator, checks []Check) {
 	limits := map[string]string{} // the check of lag, by cluster
 	for i, c := range checks {
 		at := fmt.Sprintf("checks[%d]", i)
-		v.Name(v.Declared("check"), at+".name", c.Name, "check")
+		v.CheckName(v.DefinedNames("check"), at+".name", c.Name, "check")
 		oneOf(v, at+".driver", c.Driver, CheckDrivers)
 		if every := c.Period(); every < time.Second || every > 24*time.Hour {
 			v.Add(at+".interval", "the interval must be between 1s and 24h, but is %s", every)
@@ -63,8 +63,8 @@ func validateChecks(v *host.Validator, checks []Check) {
 		switch {
 		case c.Cluster == "" && (c.Driver == CheckLag || c.Driver == CheckBackup):
 			v.Add(at+".cluster", "check %q must set `cluster`, because the %s driver monitors a cluster", c.Name, c.Driver)
-		case c.Cluster != "" && !v.Declared("cluster")[c.Cluster]:
-			v.Missing("cluster", c.Cluster, at+".cluster", "cluster %q is not configured", c.Cluster)
+		case c.Cluster != "" && !v.DefinedNames("cluster")[c.Cluster]:
+			v.AddMissing("cluster", c.Cluster, at+".cluster", "cluster %q is not configured", c.Cluster)
 		case c.Driver == CheckLag && limits[c.Cluster] != "":
 			v.Add(at+".cluster", "check %q already sets the lag limits for cluster %q. A cluster can have only one lag check", limits[c.Cluster], c.Cluster)
 		case c.Driver == CheckLag:

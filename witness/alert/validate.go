@@ -33,7 +33,7 @@ func Validate(v *host.Validator, d Declared) {
 	atMost(v, "alerts.maintenance_windows", len(p.Windows), maxRules)
 	for i, w := range p.Windows {
 		at := fmt.Sprintf("alerts.maintenance_windows[%d]", i)
-		v.Name(v.Declared("window"), at+".name", w.Name, "window")
+		v.CheckName(v.DefinedNames("window"), at+".name", w.Name, "window")
 		if len(w.During) == 0 {
 			v.Add(at+".during", "maintenance window %q has no times. Set `during`, for example to [\"Sat 22:00-04:00 Europe/Dublin\"]", w.Name)
 		}
@@ -42,7 +42,7 @@ func Validate(v *host.Validator, d Declared) {
 	atMost(v, "receivers", len(d.Receivers), maxReceivers)
 	for i, r := range d.Receivers {
 		at := fmt.Sprintf("receivers[%d]", i)
-		v.Name(v.Declared("receiver"), at+".name", r.Name, "receiver")
+		v.CheckName(v.DefinedNames("receiver"), at+".name", r.Name, "receiver")
 		oneOf(v, at+".driver", r.Driver, Drivers)
 		if r.Severity != "" {
 			oneOf(v, at+".min_severity", r.Severity, Severities)
@@ -55,11 +55,11 @@ func Validate(v *host.Validator, d Declared) {
 
 // Unknown returns the alert kinds that this version does not know. [Validate] cannot check them,
 // because its result is part of the state and later versions add kinds.
-func Unknown(d Declared) (out []host.Fault) {
+func Unknown(d Declared) (out []host.ValidationError) {
 	look := func(at string, kinds []string) {
 		for j, id := range kinds {
 			if kindsByID[id] == nil {
-				out = append(out, host.Fault{Path: fmt.Sprintf("%s.kinds[%d]", at, j), Msg: fmt.Sprintf("unknown alert kind %q. Run `witnessctl alert kinds` to list the valid kinds", id)})
+				out = append(out, host.ValidationError{Path: fmt.Sprintf("%s.kinds[%d]", at, j), Msg: fmt.Sprintf("unknown alert kind %q. Run `witnessctl alert kinds` to list the valid kinds", id)})
 			}
 		}
 	}
@@ -84,8 +84,8 @@ func matcher(v *host.Validator, at string, tiers, clusters, times []string) {
 
 func declared(v *host.Validator, at, sort string, names []string) {
 	for j, name := range names {
-		if !v.Declared(sort)[name] {
-			v.Missing(sort, name, fmt.Sprintf("%s[%d]", at, j), "%s %q is not configured", sort, name)
+		if !v.DefinedNames(sort)[name] {
+			v.AddMissing(sort, name, fmt.Sprintf("%s[%d]", at, j), "%s %q is not configured", sort, name)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func FencePath(in host.FencePath) api.FencePath {
 		Ready:   in.Ready,
 		Index:   in.Index,
 		Detail:  in.Detail,
-		Tried:   in.Tried,
+		Tried:   in.FromAttempt,
 	}
 }
 
@@ -32,9 +32,9 @@ func FencePath(in host.FencePath) api.FencePath {
 func DeviceTrust(in host.DeviceTrust) api.DeviceTrust {
 	return api.DeviceTrust{
 		Device:  in.Device,
-		Alive:   in.Alive,
-		Follows: in.Follows,
-		Wrong:   in.Wrong,
+		Alive:   in.ReportedOn,
+		Follows: in.FollowsHost,
+		Wrong:   in.WrongReason,
 		Witness: in.Witness,
 		Index:   in.Index,
 	}

@@ -36,7 +36,7 @@ func Validate(v *host.Validator, list []Collector) {
 	seen := map[string]bool{}
 	for i := range list {
 		c, path := &list[i], fmt.Sprintf("collectors[%d]", i)
-		v.Name(seen, path+".name", c.Name, "collector")
+		v.CheckName(seen, path+".name", c.Name, "collector")
 		if host, port, err := net.SplitHostPort(c.Address); err != nil || host == "" || port == "" {
 			v.Add(path+".address", "%q must have the form host:port. Syslog over TLS usually uses port 6514", c.Address)
 		}

@@ -38,7 +38,7 @@ func newWitnesses(t *testing.T, outcome cluster.Outcome) *witnesses {
 	t.Cleanup(w.Beside(func() {
 		w.Settle(t, func(a *cluster.Action) cluster.ActionResult {
 			w.powerOffs.Add(1)
-			return cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.GradeObserved}
+			return cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.EvidenceObservedOff}
 		})
 	}))
 	return w

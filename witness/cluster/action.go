@@ -42,7 +42,7 @@ type Action struct {
 	Executor       string          `json:"executor,omitempty"` // a witness; "" = whoever leads
 	Request        uint64          `json:"request,omitempty"`  // the first that asked for it; 0 = the witnesses decided it themselves
 	Outcome        Outcome         `json:"outcome"`
-	EvidenceKind   host.Grade      `json:"grade,omitempty"`
+	EvidenceKind   host.Evidence   `json:"grade,omitempty"`
 	Reason         message.Message `json:"reason,omitzero"`
 	Evidence       json.RawMessage `json:"evidence,omitempty"` // what the devices said; kept for people, and read by no rule
 	PlannedAt      entry.Time      `json:"planned"`
@@ -90,7 +90,7 @@ type PlannedAction struct {
 	Replaces    string `json:"replaces,omitempty"` // pending action that this one takes over
 
 	// Evidence is the evidence on which an ActionRelease rests.
-	Evidence host.Grade `json:"grade,omitempty"`
+	Evidence host.Evidence `json:"grade,omitempty"`
 	// DeferIf names a condition under which a power-off ends without a command to the device:
 	// DeferIfHostAnswers, DeferIfDeviceAnswers, or "" for none.
 	DeferIf string `json:"defer_if,omitempty"`
@@ -109,7 +109,7 @@ type ActionResult struct {
 	Action       string          `json:"action"`
 	Executor     string          `json:"executor"`
 	Outcome      Outcome         `json:"outcome"`
-	EvidenceKind host.Grade      `json:"grade,omitempty"`
+	EvidenceKind host.Evidence   `json:"grade,omitempty"`
 	Reason       string          `json:"reason"`
 	Evidence     json.RawMessage `json:"evidence,omitempty"`
 	// Paths says which devices did their part in a power-off, and which did not.

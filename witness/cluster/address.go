@@ -19,11 +19,11 @@ import (
 // It returns "" if the address is that of the host called name, or is unknown.
 func (s *Registry) OtherHostAt(c *Cluster, name, address string) string {
 	switch s.SourceOf(name, address) {
-	case host.SourceForeign:
-		return s.HostAddr[address]
+	case host.SourceOtherHost:
+		return s.HostsByAddress[address]
 	case host.SourceUnknown:
 		for _, m := range c.Spec.Members {
-			if s.SourceOf(m.Host, address) == host.SourceVia {
+			if s.SourceOf(m.Host, address) == host.SourceNAT {
 				return m.Host
 			}
 		}
@@ -89,7 +89,7 @@ func (s *Registry) runningActualHost(c *Cluster) string {
 	if actual == "" {
 		return ""
 	}
-	if h := s.Host(actual); h.IsOff() && h.ProofIdx > c.PendingFence.Index {
+	if h := s.Host(actual); h.IsOff() && h.FencedIndex > c.PendingFence.Index {
 		return ""
 	}
 	return actual

@@ -74,7 +74,7 @@ func (s *Registry) about(r *Request) (host.Placement, bool) {
 	if c := s.Cluster(r.Cluster); c != nil && r.acceptsLoss(c) {
 		return host.Placement{Cluster: c.Name}, true
 	}
-	ref, ok := s.Placed[r.Host]
+	ref, ok := s.Placements[r.Host]
 	return ref, ok
 }
 

@@ -14,7 +14,7 @@ func (s *Registry) RequesterHost(name, target string) (string, bool) {
 	if s.HostSpec(name) != nil {
 		return name, true
 	}
-	if h, ok := s.HostAddr[name]; ok {
+	if h, ok := s.HostsByAddress[name]; ok {
 		return h, true
 	}
 	for c := range s.MembersOnHost(target) {
@@ -45,7 +45,7 @@ func judgeVote(s *Registry, r *Request) (bool, string) {
 		return false, fmt.Sprintf("%s is fenced, so it is not allowed to request a power action", host)
 	}
 	about := r.Host // each cluster that the power-off would hit; without any, those of whoever asks
-	if _, aims := s.Placed[about]; !aims {
+	if _, aims := s.Placements[about]; !aims {
 		about = host
 	}
 	text := fmt.Sprintf("%[1]s is allowed to make this request. Neither %[1]s nor %[2]s belongs to a cluster", host, r.Host)

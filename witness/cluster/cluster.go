@@ -58,7 +58,7 @@ type Cluster struct {
 	// and that have not been seen as standbys since.
 	FencedPrimaries []FencedPrimary `json:"fenced_primaries,omitempty"`
 	// ExpectedEvidence lists the kinds of evidence that the cluster has been set up for. See Evidence.Lost.
-	ExpectedEvidence []host.Grade `json:"expected,omitempty"`
+	ExpectedEvidence []host.Evidence `json:"expected,omitempty"`
 }
 
 // Member is what a member reports about itself.
@@ -142,7 +142,7 @@ const causeExpired = "lease-expired"
 type Release struct {
 	Epoch    uint64          `json:"epoch"`
 	Member   string          `json:"member"`
-	Evidence host.Grade      `json:"grade"` // why it was safe to end
+	Evidence host.Evidence   `json:"grade"` // why it was safe to end
 	Index    uint64          `json:"index"`
 	At       entry.Time      `json:"at"`
 	By       string          `json:"by,omitempty"`

@@ -14,7 +14,7 @@ import (
 // IndexClusters makes the look-up tables for the clusters of a configuration.
 // They are plain maps, made anew each time: configurations are rare, and each key that is written is looked up.
 func (s *Registry) IndexClusters(specs []ClusterSpec) {
-	s.Placed, s.bind = make(map[string]host.Placement, 2*len(specs)), make(map[string]string, len(specs))
+	s.Placements, s.bind = make(map[string]host.Placement, 2*len(specs)), make(map[string]string, len(specs))
 	s.above, s.qnetd = map[string]bool{}, map[string]string{}
 	s.shared, s.groups = map[string][]host.Placement{}, map[string][]string{}
 	for i := range specs {
@@ -175,7 +175,7 @@ func (tx Tx) adopt(spec *ClusterSpec) {
 	if old := tx.State.RemovedCluster(spec.Name); old != nil {
 		// Somebody may still hold a token of the earlier life, and must not find it valid again.
 		c.Epoch, c.Transitions = old.Epoch, old.Transitions
-		c.LastRelease = &Release{Epoch: old.Epoch, Evidence: host.GradeUnguarded, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.unmanaged")}
+		c.LastRelease = &Release{Epoch: old.Epoch, Evidence: host.EvidenceUnfenced, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.unmanaged")}
 		tx.State.retired = tx.State.retired.Delete(spec.Name)
 	}
 	c.kind.Adopt(tx, c)

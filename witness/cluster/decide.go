@@ -197,7 +197,7 @@ func (j *Evaluator) Propose(rule, why string, items ...PlannedAction) {
 // those that have tried least often. "" is the leader, whoever that is.
 // So attempts go round: the device may be well, and one witness's way to it broken.
 func ExecutorFor(v View, name string, n int) string {
-	list := host.Executors(v.Hosts(), name)
+	list := host.RankExecutors(v.Hosts(), name)
 	if len(list) == 0 {
 		return ""
 	}
@@ -237,7 +237,7 @@ func reassign(v View, a *Action) *Decision {
 	}
 	next := host.BestExecutor(v.Hosts(), a.Host, a.Executor)
 	if a.Kind == ActionFenceOn {
-		next = host.OnExecutor(v.Hosts(), a.Host, a.Executor)
+		next = host.PowerOnExecutor(v.Hosts(), a.Host, a.Executor)
 	}
 	p.Reason = fmt.Sprintf("%s did not report a result in time. The %s of %s is reassigned to %s",
 		orLeader(a.Executor), message.ActionName(a.Kind), a.Host, orTheLeader(next))
@@ -253,7 +253,7 @@ func reassign(v View, a *Action) *Decision {
 // executorGone says whether an action need not wait for its executor: a witness that gets nothing of the log never learns of it.
 // Off may be done twice. On may not come after a later off: nobody else begins before the time of the first executor is surely over.
 func (v View) executorGone(a *Action) bool {
-	return a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Able(), a.Executor)
+	return a.Executor != "" && a.Kind != ActionFenceOn && !slices.Contains(v.Available(), a.Executor)
 }
 
 // AbandonedActions returns the actions that are overdue and were given to nobody else, because Check does not let them be

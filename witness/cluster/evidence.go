@@ -14,8 +14,8 @@ import (
 // EvidenceStatus describes one way, other than a confirmed power-off, to know that the current primary
 // can no longer commit once it has lost its lease. docs/concepts/site-failures.md explains each kind.
 type EvidenceStatus struct {
-	// Kind is host.GradeSync, host.GradeSelf or host.GradeAssumed.
-	Kind host.Grade
+	// Kind is host.EvidenceSyncReplication, host.EvidenceSelfFenced or host.EvidenceAssumed.
+	Kind host.Evidence
 	// Available reports whether this evidence would allow a failover if the primary were lost now.
 	Available bool
 	// Lost reports that the cluster was set up for this evidence earlier and no longer is. A
@@ -47,7 +47,7 @@ type EvidenceTracker interface {
 }
 
 // EvidenceRule returns the ID of the rule that releases a primary on evidence of this grade.
-func EvidenceRule(g host.Grade) string { return "evidence." + string(g) }
+func EvidenceRule(g host.Evidence) string { return "evidence." + string(g) }
 
 // Evidence returns the kinds of evidence of a cluster, the strongest first. It returns nil if the
 // cluster has no primary or does not use fencing.
@@ -63,9 +63,9 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 	var watchdogAt entry.Time
 	for i := range all {
 		e := &all[i]
-		if e.Kind != host.GradeAssumed && !c.Spec.AcceptsEvidence(e.Kind) {
+		if e.Kind != host.EvidenceAssumed && !c.Spec.AcceptsEvidence(e.Kind) {
 			safeguard := "synchronous replication"
-			if e.Kind == host.GradeSelf {
+			if e.Kind == host.EvidenceSelfFenced {
 				safeguard = "a hardware watchdog"
 			}
 			fix := fmt.Sprintf("to rely on %s, make sure that it is set up, "+
@@ -76,11 +76,11 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 				NextSteps: []api.Remedy{{Text: fix}},
 			}
 		}
-		if e.Kind == host.GradeSelf && e.Available {
+		if e.Kind == host.EvidenceSelfFenced && e.Available {
 			watchdogAt = e.ReadyAt
 		}
 		// An assumption must not cut short the wait for a watchdog that is known to be armed.
-		if e.Kind == host.GradeAssumed {
+		if e.Kind == host.EvidenceAssumed {
 			e.ReadyAt = max(e.ReadyAt, watchdogAt)
 		}
 	}
@@ -88,7 +88,7 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 }
 
 // EvidenceOf returns the evidence of one grade, and whether it holds.
-func (s *Registry) EvidenceOf(c *Cluster, g host.Grade) (EvidenceStatus, bool) {
+func (s *Registry) EvidenceOf(c *Cluster, g host.Evidence) (EvidenceStatus, bool) {
 	for _, e := range s.Evidence(c) {
 		if e.Kind == g {
 			return e, e.Available
@@ -103,7 +103,7 @@ func (s *Registry) HasEvidence(c *Cluster) bool {
 }
 
 // ExpectEvidence records, in a copied cluster, that it is set up for a kind of evidence.
-func (c *Cluster) ExpectEvidence(g host.Grade) {
+func (c *Cluster) ExpectEvidence(g host.Evidence) {
 	if !c.ExpectsEvidence(g) && c.Spec.AcceptsEvidence(g) {
 		c.ExpectedEvidence = append(slices.Clone(c.ExpectedEvidence), g)
 	}
@@ -111,7 +111,9 @@ func (c *Cluster) ExpectEvidence(g host.Grade) {
 
 // ExpectsEvidence reports whether the cluster has been set up for a kind of evidence at any time since its
 // unlock policy last excluded that kind.
-func (c *Cluster) ExpectsEvidence(g host.Grade) bool { return slices.Contains(c.ExpectedEvidence, g) }
+func (c *Cluster) ExpectsEvidence(g host.Evidence) bool {
+	return slices.Contains(c.ExpectedEvidence, g)
+}
 
 // UsesFastFailover reports whether a primary may lose its lease before the lease expires. That is the
 // default for clusters that use fencing.
@@ -172,7 +174,7 @@ func (j *Evaluator) ExplainEvidence() (ready *EvidenceStatus) {
 	for _, e := range j.View.State.Evidence(j.Cluster) {
 		left := e.ReadyAt.Sub(j.View.Now)
 		firstAttemptRuns := pending.Attempts == 0 && j.View.State.PendingPowerOff(pending.Host) != nil
-		if e.Kind == host.GradeAssumed && firstAttemptRuns {
+		if e.Kind == host.EvidenceAssumed && firstAttemptRuns {
 			left += powerOffHeadStart
 		}
 		switch {
@@ -229,7 +231,7 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 	if !suspected(s, c) {
 		return entry.Unsafef("fast failover requires two independent signals that %s is down", c.PrimaryHost)
 	}
-	if _, holds := s.EvidenceOf(c, host.GradeSync); !holds {
+	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby", c.Name)
 	}
 	return nil
@@ -239,7 +241,7 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 // running cluster rule out. An unchanged policy passes, so that it does not block other changes.
 func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Error {
 	rules, ok := c.kind.(interface {
-		CheckEvidenceSettings(s *Registry, c *Cluster, g host.Grade) error
+		CheckEvidenceSettings(s *Registry, c *Cluster, g host.Evidence) error
 	})
 	if !ok || next == nil {
 		return nil

@@ -92,7 +92,7 @@ func (f *Failure) losesDevice(h *host.Host, d *host.Device) bool {
 
 // SurvivingWitnesses returns the witnesses that can still be relied on after the failure.
 func (f *Failure) SurvivingWitnesses(p host.Presence) []string {
-	return slices.DeleteFunc(p.Able(), func(name string) bool { return slices.Contains(f.Witnesses, name) })
+	return slices.DeleteFunc(p.Available(), func(name string) bool { return slices.Contains(f.Witnesses, name) })
 }
 
 // LosesQuorum reports whether a site failure leaves too few witnesses to decide anything. It
@@ -132,7 +132,7 @@ func (c *ClusterSpec) usesFenceDevices() bool {
 
 // SurvivingFenceLevel describes the fencing level that would power a lost host off.
 type SurvivingLevel struct {
-	Evidence          host.Grade
+	Evidence          host.Evidence
 	Tested            bool // a test has shown that each device of the level switches this host
 	UnreachableLevels int  // earlier levels that are lost, each of which has to time out first
 }
@@ -145,18 +145,18 @@ func (v View) SurvivingFenceLevel(c *Cluster, f *Failure, name string) (off Surv
 		return off, false
 	}
 	survivors := f.SurvivingWitnesses(v.Presence)
-	for _, level := range spec.Levels() {
+	for _, level := range spec.FenceLevels() {
 		lost, passive := false, false
-		off.Evidence = host.GradeObserved
+		off.Evidence = host.EvidenceObservedOff
 		for _, step := range spec.Fence {
 			if step.Level != level {
 				continue
 			}
 			d := s.Config.Device(step.Device)
-			passive = passive || d.Passive()
+			passive = passive || d.IsPassive()
 			lost = lost || f.losesDevice(spec, d)
 			if d.SwitchesOutlet() {
-				off.Evidence = host.GradeFeeds
+				off.Evidence = host.EvidenceFeedsOff
 			}
 		}
 		switch {
@@ -164,7 +164,7 @@ func (v View) SurvivingFenceLevel(c *Cluster, f *Failure, name string) (off Surv
 		case lost:
 			off.UnreachableLevels++
 		case c.Spec.AcceptsEvidence(off.Evidence) && s.LevelWorks(spec, level, survivors):
-			off.Tested = s.ProvenLevel(spec, level)
+			off.Tested = s.IsLevelTested(spec, level)
 			return off, true
 		}
 	}

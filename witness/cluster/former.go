@@ -18,7 +18,7 @@ type FormerPrimary struct {
 	// Epoch is the last epoch in which the member was primary.
 	Epoch uint64 `json:"epoch"`
 	// Evidence is the evidence on which the member was released.
-	Evidence host.Grade `json:"grade"`
+	Evidence host.Evidence `json:"grade"`
 	// LeaseEnd is the cluster time until which the member may have believed in its lease.
 	LeaseEnd entry.Time `json:"lease_end"`
 	// WatchdogArmed reports that the member's watchdog was known to be armed.
@@ -60,7 +60,7 @@ type SuccessionKind interface {
 	// Succession returns the evidence about a primary that is being released.
 	Succession(s *Registry, c *Cluster) *Succession
 	// SuccessorEvidence returns the evidence that allows a member to succeed the former primary.
-	SuccessorEvidence(s *Registry, c *Cluster, former *FormerPrimary, member string) (host.Grade, *entry.Error)
+	SuccessorEvidence(s *Registry, c *Cluster, former *FormerPrimary, member string) (host.Evidence, *entry.Error)
 	// CheckKeyChange refuses a change to a key that the evidence depends on. A nil value is a deletion.
 	CheckKeyChange(c *Cluster, key string, value []byte) *entry.Error
 	// PrimaryLeaseChanged is called after a client has put the leader key with another lease.
@@ -112,7 +112,7 @@ func (c *Cluster) forgetFormerPrimary(host string) {
 // releaseOnEvidence ends the epoch of a primary whose host is not confirmed off.
 func (tx Tx) releaseOnEvidence(p *Decision, item *PlannedAction) {
 	c := tx.CopyCluster(p.Cluster)
-	_, watchdog := tx.State.EvidenceOf(c, host.GradeSelf)
+	_, watchdog := tx.State.EvidenceOf(c, host.EvidenceSelfFenced)
 	former := FormerPrimary{
 		Member:        c.Primary,
 		Host:          c.PrimaryHost,
@@ -289,5 +289,5 @@ func (c *Cluster) redeclareEvidence() {
 		isUnguarded := c.Traits().SinglePrimary && !c.ProtectsLeaderKey()
 		return isUnguarded || hostOf(c.Spec, f.Member) != f.Host
 	})
-	c.ExpectedEvidence = slices.DeleteFunc(slices.Clone(c.ExpectedEvidence), func(g host.Grade) bool { return !c.Spec.AcceptsEvidence(g) })
+	c.ExpectedEvidence = slices.DeleteFunc(slices.Clone(c.ExpectedEvidence), func(g host.Evidence) bool { return !c.Spec.AcceptsEvidence(g) })
 }

@@ -127,7 +127,7 @@ func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlannedAction, 
 	case f.WatchdogArmed:
 		return nil, subject + " is expected to be stopped by its watchdog. " +
 			"It will be fenced only if it is found to accept writes"
-	case f.Evidence == host.GradeAssumed && (f.Attempts == 0 || bootGraceEnded):
+	case f.Evidence == host.EvidenceAssumed && (f.Attempts == 0 || bootGraceEnded):
 		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
 		return item, subject + " is being fenced. The failover assumed that it had stopped, but this is unconfirmed"
 	case f.Attempts == 0:
@@ -148,7 +148,7 @@ func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlannedAction, 
 // formerFenceObstacle describes what prevents a power-off of a former primary now, or returns "".
 func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
 	s := v.State
-	hasDevice, _ := s.RuleDevice(f.Host)
+	hasDevice, _ := s.CheckHasDevice(f.Host)
 	canSucceed := func(m Member) bool { return m.Name != f.Member && s.IneligibleReason(c, &m) == "" }
 	servesOther := func(o *Cluster, member string) bool { return o.Primary == member && !o.LacksLivePrimary() }
 	switch {
@@ -162,7 +162,7 @@ func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
 		return "no other member can be promoted"
 	case s.firstOn(f.Host, servesOther) != nil:
 		return "its host runs the primary of another cluster"
-	case v.Now < f.LeaseEnd && !s.Proven(f.Host):
+	case v.Now < f.LeaseEnd && !s.IsFencingTested(f.Host):
 		return "its fence device is untested, so the witnesses first wait for the former primary's lease to expire"
 	case v.Now < f.RetryAt:
 		return fmt.Sprintf("the next attempt is in %s", f.RetryAt.Sub(v.Now).Round(time.Second))
@@ -175,7 +175,7 @@ func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
 	if ok, finding := CheckFenceRate(s, v.Now, f.Host, false); !ok && f.Attempts == 0 {
 		return finding.Text
 	}
-	if ok, finding := host.RuleHeard(v.Hosts(), f.Host); !ok {
+	if ok, finding := host.CheckNotRejected(v.Hosts(), f.Host); !ok {
 		return finding.Text
 	}
 	return ""

@@ -18,17 +18,17 @@ func (v View) Health(cluster string) health.Health {
 	if c == nil {
 		return health.New(cluster, health.CauseNoPrimaryYet, "", "cluster %q does not exist", cluster)
 	}
-	if v.Lost > 0 { // as it was: who lives is not known any more
+	if v.NoQuorumFor > 0 { // as it was: who lives is not known any more
 		v.Alive = append(slices.Clone(v.Alive), v.Voters...)
 	}
 	h, blocked := v.blockedHealth(c)
 	if !blocked {
 		h = c.kind.Health(v, c)
 	}
-	if v.Lost > 0 {
+	if v.NoQuorumFor > 0 {
 		return health.New(cluster, health.CauseWitnessIsolated, "query another witness",
 			"the status may be outdated, because %s has had no quorum for %s. The last known status was %s: %s",
-			v.Self(), textutil.Span(v.Lost), h.Status, h.Reason)
+			v.Self(), textutil.Span(v.NoQuorumFor), h.Status, h.Reason)
 	}
 	if h.Scenarios == (health.ScenarioOutcomes{}) {
 		h.Scenarios = v.defaultOutlook(c, &h)
@@ -69,7 +69,7 @@ func (v View) lostSite(c *Cluster) string {
 // PowerOffHealth asks the gates of an automatic power-off beforehand, for a holder that is well and has a successor.
 func (v View) PowerOffHealth(c *Cluster) health.Health {
 	s, name := v.State, c.PrimaryHost
-	device, noDevice := s.RuleDevice(name)
+	device, noDevice := s.CheckHasDevice(name)
 	blast, tooMany := CheckBlastRadius(s, c, name)
 	rate, tooOften := CheckFenceRate(s, v.Now, name, false)
 	rightHost, wrongHost := s.CheckPrimaryAddress(name)
@@ -87,14 +87,14 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 	case len(s.PathWitnesses(name)) == 0:
 		return health.New(c.Name, health.CauseDeviceUnchecked, "witnessctl fence test "+name,
 			"no witness has yet checked the fence devices of the primary's host %s", name)
-	case len(v.Hosts().AbleToFence(name)) == 0 && len(s.Misled(name)) > 0:
+	case len(v.Hosts().AvailableFencers(name)) == 0 && len(s.WrongDevices(name)) > 0:
 		h := unavailable(health.CauseWrongDevice, "", "The primary's host %s cannot be fenced, because %s",
-			name, v.Hosts().BrokenPaths(name))
-		h.NextSteps = host.RightDevice(name, s.Misled(name)...)
+			name, v.Hosts().DescribeBrokenPaths(name))
+		h.NextSteps = host.WrongDeviceSteps(name, s.WrongDevices(name)...)
 		return h
-	case len(v.Hosts().AbleToFence(name)) == 0:
+	case len(v.Hosts().AvailableFencers(name)) == 0:
 		return unavailable(health.CauseDeviceUnreachable, "witnessctl fence test "+name, "No witness can fence the primary's host %s%s",
-			name, textutil.Because(v.Hosts().BrokenPaths(name)))
+			name, textutil.Because(v.Hosts().DescribeBrokenPaths(name)))
 	case !blast:
 		return unavailable(health.CauseFenceLimit, "", "A safety limit blocks the next power-off: %s", tooMany.Text)
 	case !rate:
@@ -170,7 +170,7 @@ func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 	if w.advisePowerOn(spec.Host) {
 		return true
 	}
-	if ok, _ := w.State.RuleDevice(spec.Host); ok {
+	if ok, _ := w.State.CheckHasDevice(spec.Host); ok {
 		w.AddStep(fmt.Sprintf("when you know why %s failed, power it on:", spec.Host), "",
 			"witnessctl fence on "+spec.Host+" --reason 'back in service'")
 	} else {

@@ -41,7 +41,7 @@ func (tx Tx) endLease(lease *kv.Lease, cause string) {
 		panic(fmt.Sprintf("witness: cannot revoke the valid lease %d: %v", lease.ID, err))
 	}
 	tx.forgetLease(lease.ID)
-	tx.commit(next, evs, Release{Evidence: host.GradeUnguarded, Reason: message.Text(cause)})
+	tx.commit(next, evs, Release{Evidence: host.EvidenceUnfenced, Reason: message.Text(cause)})
 }
 
 // guardedBy returns the guarded cluster whose holder lives by this lease.
@@ -93,9 +93,9 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 // The mark stays until the host shows that it is on. So long DNS leaves it out, and no member on it is granted.
 func (tx Tx) provenOff(host string, how Release) {
 	h := *tx.State.Host(host)
-	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Evidence
-	h.Running = message.None
-	h.RunningIndex = 0
+	h.Fenced, h.FencedAt, h.FencedIndex, h.Evidence = true, tx.State.Now, tx.Entry.Index, how.Evidence
+	h.SignOfLife = message.None
+	h.SignOfLifeIndex = 0
 	tx.SetHost(&h)
 	tx.trackFenced(host)
 	tx.State.DNSIndex = tx.Entry.Index
@@ -177,7 +177,7 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 		c.OverdueRenewal = nil
 		tx.Put(c, true)
 	default: // only without guard: see guardKey
-		tx.endEpoch(c, Release{Evidence: host.GradeUnguarded, Reason: message.New("release.key-overwritten")})
+		tx.endEpoch(c, Release{Evidence: host.EvidenceUnfenced, Reason: message.New("release.key-overwritten")})
 		tx.Put(c, true)
 		tx.grant(tx.CopyCluster(name), member, lease)
 	}
@@ -248,7 +248,7 @@ func (tx Tx) RecordHostRunning(host string, lease int64) {
 // off. Only a program that runs on it can know and use such a lease.
 func (tx Tx) youngerThanProof(host string, lease int64) bool {
 	born, ok := tx.State.grantedAt.Get(lease)
-	return ok && born > tx.State.Host(host).ProofIdx
+	return ok && born > tx.State.Host(host).FencedIndex
 }
 
 // IsFencingPrimary says whether a lease is that of a guarded holder whose host is

@@ -45,15 +45,15 @@ func stepFault(old, next *Cluster) string {
 	if granted && old.Primary != "" {
 		return fmt.Sprintf("%[2]s is promoted in %[1]s while %[3]s is still the primary", next.Name, next.Primary, old.Primary)
 	}
-	if granted && old.Epoch > 0 && (next.LastRelease == nil || next.LastRelease.Epoch != old.Epoch || next.LastRelease.Evidence == host.GradeUnknown || next.LastRelease.Evidence == "") {
+	if granted && old.Epoch > 0 && (next.LastRelease == nil || next.LastRelease.Epoch != old.Epoch || next.LastRelease.Evidence == host.EvidenceUnknown || next.LastRelease.Evidence == "") {
 		return fmt.Sprintf("%s starts epoch %d without a record of how epoch %d ended", next.Name, next.Epoch, old.Epoch)
 	}
 	if old.Primary != "" && next.Primary == "" && (next.LastRelease == nil || next.LastRelease.Epoch != old.Epoch) {
 		return fmt.Sprintf("%s loses its primary %s without a recorded release", next.Name, old.Primary)
 	}
 	// Anybody can delete a key, but only the holder knows its session: see Tx.StepDown.
-	stoodDown := next.LastRelease != nil && next.LastRelease.Evidence == host.GradeClean && next.LastRelease.By == old.Primary
-	if old.PendingFence != nil && next.Primary == "" && next.LastRelease.Evidence == host.GradeClean && !stoodDown {
+	stoodDown := next.LastRelease != nil && next.LastRelease.Evidence == host.EvidenceClean && next.LastRelease.By == old.Primary
+	if old.PendingFence != nil && next.Primary == "" && next.LastRelease.Evidence == host.EvidenceClean && !stoodDown {
 		return fmt.Sprintf("%s is recorded as having stepped down from %s while it waits to be fenced", old.Primary, next.Name)
 	}
 	if old.PendingFence != nil && next.Primary == "" && !stoodDown && !next.Spec.AcceptsEvidence(next.LastRelease.Evidence) {

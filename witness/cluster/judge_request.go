@@ -93,7 +93,7 @@ func (q *RequestEvaluator) Decide(rule, why string, items ...PlannedAction) *Dec
 	}
 	p := &Decision{Rule: rule, Reason: why, Findings: q.Verdict.Findings, Actions: items, Request: q.Request.ID, Cluster: q.Request.Cluster}
 	if p.Cluster == "" {
-		if ref, ok := q.State.Placed[q.Request.Host]; ok {
+		if ref, ok := q.State.Placements[q.Request.Host]; ok {
 			p.Cluster = ref.Cluster
 		}
 	}
@@ -152,7 +152,7 @@ func (q *RequestEvaluator) mayAsk() bool {
 
 // mayOff are the rules that every power-off that somebody asks for must pass.
 func (q *RequestEvaluator) mayOff(host string) bool {
-	if !q.Require(q.State.RuleDevice(host)) {
+	if !q.Require(q.State.CheckHasDevice(host)) {
 		return false
 	}
 	own := len(q.Verdict.Findings)
@@ -182,18 +182,18 @@ func (q *RequestEvaluator) RequireApproval() bool {
 // fenceOn has no limits and needs no second person, but waits while somebody needs the proof that the host is off.
 func (q *RequestEvaluator) fenceOn() {
 	name := q.Request.Host
-	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Require(q.State.RuleDevice(name)) || !q.Require(ruleUnfence(q.State, name)) {
+	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Require(q.State.CheckHasDevice(name)) || !q.Require(ruleUnfence(q.State, name)) {
 		return
 	}
 	q.Decide("unfence.request", fmt.Sprintf("%s requested a power-on of %s%s", q.Request.By, name, message.Comment(q.Request.Reason)),
-		PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
+		PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(q.View.Hosts(), name, "")})
 }
 
 // ruleUnfence: does a cluster wait for the proof that this host is off?
 func ruleUnfence(s *Registry, host string) (bool, health.Finding) {
 	c := s.pendingFenceOf(host)
 	text := "no failover is waiting for confirmation that " + host + " is off"
-	if ref, ok := s.Placed[host]; ok {
+	if ref, ok := s.Placements[host]; ok {
 		text = ref.Cluster + " is not waiting for confirmation that " + host + " is off"
 	}
 	if c != nil {
@@ -218,7 +218,7 @@ func (q *RequestEvaluator) switchover() {
 // request waits for it, since either side may get it.
 func (q *RequestEvaluator) voteMoves() bool {
 	host, known := q.State.RequesterHost(q.Request.Requester, q.Request.Host)
-	ref, isMember := q.State.Placed[host]
+	ref, isMember := q.State.Placements[host]
 	if !known || !isMember {
 		return false
 	}

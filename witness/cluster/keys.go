@@ -55,7 +55,7 @@ func (tx Tx) txn(c Txn) {
 		return
 	}
 	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // all that commit writes to: only afterwards is it known whether it can be paid for
-	tx.commit(next, evs, Release{Evidence: host.GradeClean})
+	tx.commit(next, evs, Release{Evidence: host.EvidenceClean})
 	if tx.State.DNSIndex != log.DNSIndex { // most writes change no answer, and are free
 		if tx.Err = tx.payAnswers(evs); tx.Err != nil {
 			*tx.State.Log, *tx.State.Inventory, *tx.State, tx.Events = log, hosts, before, nil
@@ -102,7 +102,7 @@ func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 	case ev.Type != kv.Put:
 		tx.leaderGone(name, how)
 	case len(ev.KV.Value) == 0:
-		tx.leaderGone(name, Release{Evidence: host.GradeUnguarded, Reason: message.New("release.key-emptied")})
+		tx.leaderGone(name, Release{Evidence: host.EvidenceUnfenced, Reason: message.New("release.key-emptied")})
 	default:
 		before := tx.State.Cluster(name)
 		tx.leaderPut(name, textutil.Text(ev.KV.Value), ev.KV.Lease)

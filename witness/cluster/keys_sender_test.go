@@ -131,7 +131,7 @@ func TestACorosyncSessionIsProtectedOnceItsAddressIsConfigured(t *testing.T) {
 	}
 	connect(1, original)
 	cfg := sc.Config()
-	cfg.Hosts[0].Via = []string{original}
+	cfg.Hosts[0].NATAddresses = []string{original}
 	sc.Must(witness.Configure{Config: cfg})
 	if reply := connect(2, copyAt); reply.Code == 0 {
 		t.Error("the copy has replaced the session of the original")

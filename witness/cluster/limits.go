@@ -27,7 +27,7 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, asked bool) (bool,
 	if asked {
 		limit = askedLimit
 	}
-	if ref, ok := s.Placed[host]; ok {
+	if ref, ok := s.Placements[host]; ok {
 		spec := s.Cluster(ref.Cluster).Spec
 		if spec.FenceLimit > 0 {
 			limit = spec.FenceLimit
@@ -37,7 +37,7 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, asked bool) (bool,
 		}
 	}
 	n := 0
-	for _, at := range s.Host(host).Offs {
+	for _, at := range s.Host(host).PowerOffTimes {
 		if now.Sub(at) < window {
 			n++
 		}
@@ -61,7 +61,7 @@ func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, hea
 	}
 	hit := 1
 	for _, m := range c.Spec.Members {
-		offs := s.Host(m.Host).Offs
+		offs := s.Host(m.Host).PowerOffTimes
 		if n := len(offs); m.Host != host && n > 0 && now.Sub(offs[n-1]) < window {
 			hit++
 		}
@@ -87,8 +87,8 @@ func (tx Tx) countOff(item *PlannedAction) {
 		return
 	}
 	h := *tx.State.Host(item.Host)
-	offs := append([]entry.Time(nil), h.Offs...)
-	h.Offs = append(offs[max(0, len(offs)-keepOffs+1):], tx.State.Now)
+	offs := append([]entry.Time(nil), h.PowerOffTimes...)
+	h.PowerOffTimes = append(offs[max(0, len(offs)-keepOffs+1):], tx.State.Now)
 	tx.SetHost(&h)
 }
 
@@ -96,11 +96,11 @@ func (tx Tx) countOff(item *PlannedAction) {
 // lets nobody in for a minute would use up all orders of the next ten.
 func (tx Tx) uncountOff(act *Action) {
 	h := *tx.State.Host(act.Host)
-	i := slices.Index(h.Offs, act.PlannedAt)
+	i := slices.Index(h.PowerOffTimes, act.PlannedAt)
 	if act.Outcome != OutcomeRefused || i < 0 {
 		return
 	}
-	h.Offs = slices.Delete(slices.Clone(h.Offs), i, i+1)
+	h.PowerOffTimes = slices.Delete(slices.Clone(h.PowerOffTimes), i, i+1)
 	tx.SetHost(&h)
 }
 

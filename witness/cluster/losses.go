@@ -7,13 +7,13 @@ import (
 )
 
 // Losses adds what clusters that are in use would lose by the next configuration, which has these clusters.
-func (s *Registry) Losses(to *host.Losses, next Config, specs []ClusterSpec) {
+func (s *Registry) Losses(to *host.LossCollector, next Config, specs []ClusterSpec) {
 	l := clusterLosses{to, s, next}
 	for name, c := range s.clusters.All() {
 		if !c.kind.Status(c).InUse {
 			continue
 		}
-		l.Kind, l.Name, l.Now = "cluster", name, c.briefly().String()
+		l.Kind, l.Name, l.CurrentState = "cluster", name, c.briefly().String()
 		if spec := next.Cluster(name); spec == nil {
 			l.removed(c)
 		} else {
@@ -24,7 +24,7 @@ func (s *Registry) Losses(to *host.Losses, next Config, specs []ClusterSpec) {
 }
 
 type clusterLosses struct {
-	*host.Losses
+	*host.LossCollector
 	s    *Registry
 	next Config
 }
@@ -48,7 +48,7 @@ func levels(h *host.Host) int {
 	if h == nil {
 		return 0
 	}
-	return len(h.Levels())
+	return len(h.FenceLevels())
 }
 
 // removed says what the members meet when their cluster is declared no more.
@@ -70,7 +70,7 @@ func (l clusterLosses) renamed(specs []ClusterSpec) {
 			if c.Name == u.Scope || c.Scope != u.Scope || l.s.Kinds.Prefix(c) != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.AccessChecker.RenameLosesAccess(u.Scope, c.Name) {
 				continue
 			}
-			l.Kind, l.Name, l.Now = "cluster", c.Name, u.Leader+" is primary, and the cluster is not configured yet"
+			l.Kind, l.Name, l.CurrentState = "cluster", c.Name, u.Leader+" is primary, and the cluster is not configured yet"
 			l.Add(host.LossVote,
 				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
 					"Patroni's credential has only the role cluster:%[1]s, but the new cluster requires the role cluster:%[2]s. "+

@@ -204,8 +204,8 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []EvidenceStatus) 
 	var unreached []string
 	for _, e := range evidence {
 		unreached = append(unreached, e.UnreachedStandbys...)
-		verified = verified || e.Available && e.Kind != host.GradeAssumed && len(e.UnreachedStandbys) == 0
-		assumed = assumed || e.Available && e.Kind == host.GradeAssumed
+		verified = verified || e.Available && e.Kind != host.EvidenceAssumed && len(e.UnreachedStandbys) == 0
+		assumed = assumed || e.Available && e.Kind == host.EvidenceAssumed
 	}
 	off, canPowerOff := v.fenceLostHosts(c, f)
 	hasDevice := v.State.hasSwitchingDevice(c, f.Host)
@@ -291,7 +291,7 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 	if spec == nil || !c.Spec.usesFenceDevices() {
 		return false
 	}
-	return slices.ContainsFunc(spec.Fence, func(step host.FenceStep) bool { return !s.Config.Device(step.Device).Passive() })
+	return slices.ContainsFunc(spec.Fence, func(step host.FenceStep) bool { return !s.Config.Device(step.Device).IsPassive() })
 }
 
 // fencingFix lists what would make a failover automatic when the fence devices are lost.
@@ -315,7 +315,7 @@ func (f *Failure) fencingFix(c *Cluster, evidence []EvidenceStatus) []api.Remedy
 func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 	for _, e := range evidence {
 		switch {
-		case e.Available || e.Kind == host.GradeAssumed:
+		case e.Available || e.Kind == host.EvidenceAssumed:
 		case len(e.NextSteps) == 0:
 			fix = append(fix, api.Remedy{Text: fmt.Sprintf("a failover cannot rely on %s evidence at the moment: %s", e.Kind, e.Reason)})
 		default:

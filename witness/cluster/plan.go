@@ -102,7 +102,7 @@ func (tx Tx) planFence(p *Decision, item *PlannedAction, id string) {
 	if old := tx.State.Action(item.Replaces); old != nil && old.Outcome == OutcomePending {
 		revocable = old.Cancelable
 		tx.followAction(old.ID, id) // before it is closed, or the requests would end with it
-		tx.closeAction(old, ActionResult{Action: old.ID, Outcome: OutcomeUnknown, EvidenceKind: host.GradeUnknown}, message.Text(p.Reason))
+		tx.closeAction(old, ActionResult{Action: old.ID, Outcome: OutcomeUnknown, EvidenceKind: host.EvidenceUnknown}, message.Text(p.Reason))
 	}
 	act := &Action{
 		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
@@ -164,7 +164,7 @@ func (tx Tx) planSwitchover(p *Decision, item *PlannedAction) {
 	if err != nil {
 		panic(fmt.Sprintf("witness: cannot encode the failover key: %v", err))
 	}
-	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Evidence: host.GradeClean})
+	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Evidence: host.EvidenceClean})
 	if kind, ok := c.kind.(ExternalSwitchovers); ok {
 		kind.WakePrimary(tx, c)
 	}
@@ -175,7 +175,7 @@ func (tx Tx) planSwitchover(p *Decision, item *PlannedAction) {
 func (tx Tx) ReplaceValue(key, value []byte) {
 	next, _, events, err := tx.State.KV.Txn(kv.PutTxn(kv.PutRequest{Key: key, Value: value, IgnoreLease: true}))
 	if err == nil && tx.State.fits(next, events) {
-		tx.commit(next, events, Release{Evidence: host.GradeClean})
+		tx.commit(next, events, Release{Evidence: host.EvidenceClean})
 	}
 }
 
@@ -199,12 +199,12 @@ func (tx Tx) finished(f ActionResult) {
 		case doubt != message.None: // The policy does not accept this grade.
 		case tx.seenSince(act):
 			doubt = message.New("fencing.new-lease", "host", act.Host)
-		case tx.State.Host(act.Host).RunningIndex > act.Index:
+		case tx.State.Host(act.Host).SignOfLifeIndex > act.Index:
 			doubt = message.New("fencing.found-running", "host", act.Host)
 		default:
-			doubt = cmp.Or(tx.State.WhyMisled(act.Host, f.Paths), tx.State.early(act.Host, &f))
+			doubt = cmp.Or(tx.State.WrongDeviceReason(act.Host, f.Paths), tx.State.early(act.Host, &f))
 			if doubt != message.None {
-				f.EvidenceKind = host.GradeUnknown
+				f.EvidenceKind = host.EvidenceUnknown
 			}
 		}
 		if doubt != message.None {
@@ -214,7 +214,7 @@ func (tx Tx) finished(f ActionResult) {
 	}
 	if act.Kind == ActionFenceOff {
 		// Only now: what this attempt says of a device must not count for the attempt itself.
-		tx.TriedPaths(act.Host, f.Executor, f.Paths)
+		tx.RecordFenceAttempt(act.Host, f.Executor, f.Paths)
 		tx.RefuteIfDeviceWrong(act.Host)
 	}
 	tx.closeAction(act, f, reason)
@@ -274,7 +274,7 @@ func (tx Tx) closeAction(old *Action, f ActionResult, reason message.Message) {
 	}
 	switch {
 	case act.Kind == ActionFenceOff && act.Outcome == OutcomeConfirmed:
-		tx.TookTime(act.Host, act.EndedAt.Sub(act.PlannedAt))
+		tx.RecordPowerOffDuration(act.Host, act.EndedAt.Sub(act.PlannedAt))
 		tx.provenOff(act.Host, Release{Evidence: act.EvidenceKind, Reason: act.Reason, By: act.ExecutedBy})
 		tx.schedulePowerOn(act)
 	case act.Kind == ActionFenceOff:
@@ -285,7 +285,7 @@ func (tx Tx) closeAction(old *Action, f ActionResult, reason message.Message) {
 			c.kind.OnFenceUnconfirmed(tx, c, member)
 		}
 	case act.Outcome == OutcomeConfirmed:
-		tx.PoweredOn(act.Host)
+		tx.MarkPoweredOn(act.Host)
 		tx.voidConfirmations(act.Host, message.New("host.powered-on"))
 	}
 	if act.Kind == ActionFenceOn {

@@ -59,7 +59,7 @@ type BootChecker interface {
 
 // CheckStartsReadOnly returns nil if no service on the host can start writable after a boot.
 func (s *Registry) CheckStartsReadOnly(name string) error {
-	if _, placed := s.Placed[name]; !placed {
+	if _, placed := s.Placements[name]; !placed {
 		return errors.New(name + " belongs to no cluster, so the witnesses do not know which services start on it")
 	}
 	for c, member := range s.MembersOnHost(name) {
@@ -152,12 +152,12 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	}
 	state := s.Host(name).PowerOn
 	window := rateWindow
-	if spec := s.Cluster(s.Placed[name].Cluster).Spec; spec.FenceWindow > 0 {
+	if spec := s.Cluster(s.Placements[name].Cluster).Spec; spec.FenceWindow > 0 {
 		window = min(time.Duration(spec.FenceWindow), entry.Forever)
 	}
 	blocker := &powerOnBlocker{rule: rulePowerOnBackoff, temporary: true}
 	switch {
-	case state.Last != 0 && now.Sub(state.Last) < window:
+	case state.LastSuccess != 0 && now.Sub(state.LastSuccess) < window:
 		blocker.rule = rulePowerOnRate
 		blocker.why = fmt.Sprintf("a host is powered on automatically at most once in %s (`fence_window`)", window)
 	case now >= state.NotBefore:
@@ -205,7 +205,7 @@ func (v View) planPowerOn(name string) *Decision {
 	if v.Now < s.Host(name).PowerOn.NotBefore || s.checkPowerOnDue(name, v.Now) != nil {
 		return nil
 	}
-	c := s.Cluster(s.Placed[name].Cluster)
+	c := s.Cluster(s.Placements[name].Cluster)
 	finding := s.explainPowerOn(name, v.Now)
 	return &Decision{
 		Cluster:        c.Name,
@@ -214,7 +214,7 @@ func (v View) planPowerOn(name string) *Decision {
 		Rule:           RulePowerOn,
 		Reason:         finding.Text,
 		Findings:       []health.Finding{finding},
-		Actions:        []PlannedAction{{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(v.Hosts(), name, "")}},
+		Actions:        []PlannedAction{{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(v.Hosts(), name, "")}},
 	}
 }
 
@@ -273,9 +273,9 @@ func (tx Tx) schedulePowerOn(act *Action) {
 	automatic := act.Request == 0 && !s.Host(act.Host).PowerOn.KeepOff
 	allowed := automatic && s.checkPowerOnPolicy(act.Host) == nil && s.mayStartReadOnlyLater(act.Host)
 	tx.editPowerOn(act.Host, func(state *host.AutoPowerOn) {
-		*state = host.AutoPowerOn{Last: state.Last, KeepOff: state.KeepOff}
+		*state = host.AutoPowerOn{LastSuccess: state.LastSuccess, KeepOff: state.KeepOff}
 		if allowed {
-			state.Proof = tx.Entry.Index
+			state.FencedIndex = tx.Entry.Index
 			state.NotBefore = s.Now.Add(minOffTime)
 		}
 	})
@@ -284,7 +284,7 @@ func (tx Tx) schedulePowerOn(act *Action) {
 // mayStartReadOnlyLater reports whether a power-on is worth scheduling. Patroni's pause can end
 // while the host is off. The report of an agent cannot change while its host is off.
 func (s *Registry) mayStartReadOnlyLater(name string) bool {
-	c := s.Cluster(s.Placed[name].Cluster)
+	c := s.Cluster(s.Placements[name].Cluster)
 	return c != nil && (c.Settings.Pause || s.CheckStartsReadOnly(name) == nil)
 }
 
@@ -295,14 +295,14 @@ func (tx Tx) recordPowerOn(act *Action) {
 	}
 	tx.editPowerOn(act.Host, func(state *host.AutoPowerOn) {
 		if act.Outcome == OutcomeConfirmed {
-			*state = host.AutoPowerOn{Last: max(tx.State.Now, 1), KeepOff: state.KeepOff}
+			*state = host.AutoPowerOn{LastSuccess: max(tx.State.Now, 1), KeepOff: state.KeepOff}
 			return
 		}
 		state.LastError = act.Reason.Truncate(textutil.MaxNote)
 		state.NotBefore = tx.State.Now.Add(min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff))
 		state.Attempts++
 		if state.Attempts >= maxPowerOnAttempts {
-			state.Proof = 0
+			state.FencedIndex = 0
 		}
 	})
 }
@@ -317,7 +317,7 @@ func (tx Tx) recordPowerRequest(r *Request) {
 		}
 		tx.editPowerOn(r.Host, func(state *host.AutoPowerOn) {
 			state.KeepOff = true
-			state.Proof = 0
+			state.FencedIndex = 0
 		})
 	case RequestFenceOn:
 		tx.clearKeepOff(r.Host)
@@ -330,7 +330,7 @@ func (s *Registry) protectsPrimaryFrom(r *Request) bool {
 	healthyPrimary := func(c *Cluster, member string) bool {
 		return c.Primary == member && !c.LacksLivePrimary() && c.OverdueRenewal == nil
 	}
-	if r.Overrides("fence.primary") || len(s.SilentTo(s.Now, r.Host, 0)) > 0 {
+	if r.Overrides("fence.primary") || len(s.UnreachableFrom(s.Now, r.Host, 0)) > 0 {
 		return false
 	}
 	return s.firstOn(r.Host, healthyPrimary) != nil

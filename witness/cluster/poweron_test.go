@@ -44,7 +44,7 @@ func (f *failover) execute(kind string, outcome cluster.Outcome) {
 	if a == nil || a.Kind != kind {
 		f.T.Fatalf("want %s, got %+v: %+v", kind, a, witness.Evaluate(f.View(), "demo"))
 	}
-	f.Must(cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.GradeObserved, Reason: "no power"})
+	f.Must(cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.EvidenceObservedOff, Reason: "no power"})
 }
 
 func (f *failover) report(member, role string) {

@@ -15,11 +15,11 @@ import (
 
 // unlockable lists the grades that the unlock policy may name. GradeAssumed is not among them,
 // because it is chosen with on_unconfirmed_fencing or guard.
-var unlockable = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson}
+var unlockable = []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceOperator}
 
 // EffectiveEvidence returns the grades of evidence that may end the epoch of a primary. The default is
 // every grade that rests on an observation.
-func (c *ClusterSpec) EffectiveEvidence() []host.Grade {
+func (c *ClusterSpec) EffectiveEvidence() []host.Evidence {
 	if len(c.AcceptedEvidence) > 0 {
 		return c.AcceptedEvidence
 	}
@@ -32,15 +32,15 @@ func (c *ClusterSpec) AllowsAssumption() bool {
 }
 
 // AcceptsEvidence reports whether evidence of this grade may end the epoch of a primary.
-func (c *ClusterSpec) AcceptsEvidence(g host.Grade) bool {
-	if g == host.GradeAssumed {
+func (c *ClusterSpec) AcceptsEvidence(g host.Evidence) bool {
+	if g == host.EvidenceAssumed {
 		return c.AllowsAssumption()
 	}
 	return slices.Contains(c.EffectiveEvidence(), g)
 }
 
 // ruleUnlock: does the policy of the cluster take evidence of this grade?
-func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
+func ruleUnlock(spec *ClusterSpec, g host.Evidence) (bool, health.Finding) {
 	ok := spec.AcceptsEvidence(g)
 	names := make([]string, 0, len(unlockable))
 	for _, u := range spec.EffectiveEvidence() {
@@ -66,8 +66,8 @@ func (c *Cluster) fences(host string) bool {
 
 // notProof says why the evidence of a finished power-off does not count, or "".
 // Only a power state that was read counts here. Other evidence is checked by checkRelease.
-func (s *Registry) notProof(name string, g host.Grade) message.Message {
-	if !g.Proves() {
+func (s *Registry) notProof(name string, g host.Evidence) message.Message {
+	if !g.ConfirmsPowerOff() {
 		return message.New("fencing.no-evidence", "grade", g)
 	}
 	if cause := s.primaryElsewhere(name); cause != message.None {
@@ -102,7 +102,7 @@ func (s *Registry) RemainingPrimaryTime(host string, now entry.Time) time.Durati
 // A proven device counts at once. Any other counts once the holder must have stepped down by itself.
 func (s *Registry) early(host string, f *ActionResult) message.Message {
 	spec := s.HostSpec(host)
-	if s.RemainingPrimaryTime(host, s.Now) == 0 || spec != nil && slices.ContainsFunc(s.Provers(spec, f.Paths), func(level int) bool { return s.ProvenLevel(spec, level) || spec.Followed(f.Paths, level) }) {
+	if s.RemainingPrimaryTime(host, s.Now) == 0 || spec != nil && slices.ContainsFunc(s.ConfirmingLevels(spec, f.Paths), func(level int) bool { return s.IsLevelTested(spec, level) || spec.LevelFollowedHost(f.Paths, level) }) {
 		return message.None
 	}
 	return message.New("fencing.device-untested", "host", host, "risk", s.leads(host))
@@ -110,7 +110,7 @@ func (s *Registry) early(host string, f *ActionResult) message.Message {
 
 // leads words what a host may do that no witness hears, and how long.
 func (s *Registry) leads(host string) message.Message {
-	if c := s.Cluster(s.Placed[host].Cluster); c != nil && !c.Traits().SinglePrimary {
+	if c := s.Cluster(s.Placements[host].Cluster); c != nil && !c.Traits().SinglePrimary {
 		return message.New("fencing.may-have-vote", "cluster", c.Name)
 	}
 	return message.New("fencing.may-be-primary")
@@ -118,13 +118,13 @@ func (s *Registry) leads(host string) message.Message {
 
 // CheckDevicesTested: are the devices that would power the host off surely its own?
 func (s *Registry) CheckDevicesTested(host string) (bool, health.Finding) {
-	ok := s.Proven(host)
+	ok := s.IsFencingTested(host)
 	text := "the fence device of " + host + " has been tested"
 	if !ok {
 		text = fmt.Sprintf("the fence device of %[1]s is untested and might control another machine. "+
 			"Its power-off report is not trusted while %[1]s may %[2]s. "+
 			"Test the device in a maintenance window with `%[3]s`",
-			host, s.leads(host), proveBy(s.Cluster(s.Placed[host].Cluster), host))
+			host, s.leads(host), proveBy(s.Cluster(s.Placements[host].Cluster), host))
 	}
 	return ok, health.Finding{Rule: provenRule, Verdict: health.VerdictOf(ok), Text: text}
 }
@@ -161,7 +161,7 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy)
 	var next *MemberSpec // a replica first
 	for i := range c.Spec.Members {
 		m := &c.Spec.Members[i]
-		if ok, _ := s.RuleDevice(m.Host); !ok || s.Proven(m.Host) || len(s.Misled(m.Host)) > 0 || s.Host(m.Host).Fenced {
+		if ok, _ := s.CheckHasDevice(m.Host); !ok || s.IsFencingTested(m.Host) || len(s.WrongDevices(m.Host)) > 0 || s.Host(m.Host).Fenced {
 			continue
 		}
 		hosts = append(hosts, m.Host)
@@ -189,7 +189,7 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy)
 	return hosts, []api.Remedy{r}
 }
 
-func gradeNotAccepted(spec *ClusterSpec, g host.Grade) message.Message {
+func gradeNotAccepted(spec *ClusterSpec, g host.Evidence) message.Message {
 	return message.New("fencing.grade-not-accepted",
 		"grade", g, "cluster", spec.Name, "accepted", spec.EffectiveEvidence())
 }

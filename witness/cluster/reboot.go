@@ -24,7 +24,7 @@ func (q *RequestEvaluator) reboot() {
 		}
 		q.Decide("reboot.on",
 			fmt.Sprintf("%[1]s is being powered on to complete the reboot that %[3]s requested. Its power-off (action %[2]s) is confirmed", name, q.Request.PowerOffAction, q.Request.By),
-			PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
+			PlannedAction{Kind: ActionFenceOn, Host: name, Executor: host.PowerOnExecutor(q.View.Hosts(), name, "")})
 		return
 	}
 	held := q.State.Host(name).Fenced

@@ -212,8 +212,8 @@ func (r *Request) validate(s *Registry) *entry.Error {
 // refuseContradicted refuses a confirmation that the state contradicts or that a cluster's policy
 // does not accept, and reports whether it did. The operator may have looked at the wrong machine.
 func (tx Tx) refuseContradicted(r *Request) bool {
-	if h := tx.State.Host(r.Host); h.RunningIndex > r.ID {
-		tx.endRequest(r.ID, StatusRefused, RuleHostRunning, message.New("confirm.found-running", "host", r.Host, "sign", h.Running))
+	if h := tx.State.Host(r.Host); h.SignOfLifeIndex > r.ID {
+		tx.endRequest(r.ID, StatusRefused, RuleHostRunning, message.New("confirm.found-running", "host", r.Host, "sign", h.SignOfLife))
 		return true
 	}
 	for c, member := range tx.State.MembersOnHost(r.Host) {
@@ -235,8 +235,8 @@ func checkConfirmation(c *Cluster, member, name string) *entry.Error {
 	if c.ProtectsLeaderKey() && c.PendingFence == nil {
 		return entry.Refuse("confirm.live-lease", message.New("confirm.live-lease", "host", name, "member", c.Primary, "cluster", c.Name))
 	}
-	if accepted, f := ruleUnlock(c.Spec, host.GradePerson); c.PendingFence != nil && !accepted {
-		return entry.Refuse(f.Rule, message.New("confirm.not-accepted", "cause", gradeNotAccepted(c.Spec, host.GradePerson)))
+	if accepted, f := ruleUnlock(c.Spec, host.EvidenceOperator); c.PendingFence != nil && !accepted {
+		return entry.Refuse(f.Rule, message.New("confirm.not-accepted", "cause", gradeNotAccepted(c.Spec, host.EvidenceOperator)))
 	}
 	return nil
 }
@@ -251,11 +251,11 @@ func (tx Tx) confirmOff(r *Request) {
 	for c := range tx.State.MembersOnHost(r.Host) {
 		if g := c.PendingFence; g != nil && g.Host == r.Host && g.Action != "" {
 			tx.closeAction(tx.State.Action(g.Action), ActionResult{
-				Action: g.Action, Outcome: OutcomeUnknown, EvidenceKind: host.GradeUnknown,
+				Action: g.Action, Outcome: OutcomeUnknown, EvidenceKind: host.EvidenceUnknown,
 			}, message.New("confirm.superseded-fencing", "by", r.By))
 		}
 	}
-	how := Release{Evidence: host.GradePerson, By: r.By, Reason: message.Text(r.Reason)}
+	how := Release{Evidence: host.EvidenceOperator, By: r.By, Reason: message.Text(r.Reason)}
 	tx.Emit(entry.Event{
 		Kind: "confirmed-off", Severity: entry.SeverityAlert, Host: r.Host,
 		Message: message.New("confirm.confirmed", "by", r.By, "host", r.Host, "reason", r.Reason),

@@ -194,7 +194,7 @@ func (tx Tx) withdraw(r *Request, rule string, why message.Message) {
 	for _, o := range joined { // Joining skips the rules and the approval, so these are judged again.
 		tx.editRequest(o.ID, func(o *Request) { o.Status, o.Action = StatusPending, "" })
 	}
-	ended := tx.recordOutcome(&act, ActionResult{Outcome: OutcomeRefused, EvidenceKind: host.GradeUnknown},
+	ended := tx.recordOutcome(&act, ActionResult{Outcome: OutcomeRefused, EvidenceKind: host.EvidenceUnknown},
 		message.New("fencing.withdrawn", "reason", why))
 	tx.uncountOff(ended)
 	// A failover that waited for it decides anew. Nothing was tried, so this counts as no attempt.

@@ -24,7 +24,7 @@ func (s *Registry) FindByIdempotencyKey(r *Request) *Request {
 	if r.IdempotencyKey == "" {
 		return nil
 	}
-	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.Placed[r.Host].Cluster) }
+	cluster := func(r *Request) string { return cmp.Or(r.Cluster, s.Placements[r.Host].Cluster) }
 	for _, old := range s.requests.All() {
 		switch {
 		case old.IdempotencyKey != r.IdempotencyKey || old.KeyPerPrincipal != r.KeyPerPrincipal:

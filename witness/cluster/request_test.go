@@ -36,7 +36,7 @@ func settle(l *memlog.Log) {
 		for _, a := range pending {
 			f := cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, Reason: "read back"}
 			if a.Kind == cluster.ActionFenceOff {
-				f.EvidenceKind = host.GradeObserved
+				f.EvidenceKind = host.EvidenceObservedOff
 			}
 			l.Must(f)
 		}

@@ -35,7 +35,7 @@ func (s *Registry) IsInClusterQuota(key []byte) bool {
 
 // ReservedLeases is how many leases an owner who might be any member gets although the shared quota is used up: a Patroni that
 // starts again takes a new one while the old ones run out.
-func (s *Registry) ReservedLeases() int { return 4 * len(s.Placed) }
+func (s *Registry) ReservedLeases() int { return 4 * len(s.Placements) }
 
 // QuotaUsage returns what is fullest of a cluster, from 0 to 1: one of Patroni's keys, or "" for all others together.
 func (s *Registry) QuotaUsage(c *Cluster) (key string, used float64) {

@@ -128,7 +128,7 @@ func (tx Tx) suspected(c *Cluster) {
 	}
 	var first *host.Signal
 	for _, sig := range []*host.Signal{tx.agreed(c, host.SignalSession), tx.agreed(c, host.SignalReach), c.OverdueRenewal} {
-		if sig != nil && sig.Since >= c.PrimarySince && (first == nil || sig.Seen < first.Seen) {
+		if sig != nil && sig.Since >= c.PrimarySince && (first == nil || sig.ObservedAt < first.ObservedAt) {
 			first = sig
 		}
 	}
@@ -139,7 +139,7 @@ func (tx Tx) suspected(c *Cluster) {
 		Name: "suspected", Index: first.Index,
 		Text: message.New("phase.suspected",
 			"host", c.PrimaryHost, "witness", first.Witness, "signal", first.Kind, "detail", first.Detail),
-	}, first.Seen, first.Seen)
+	}, first.ObservedAt, first.ObservedAt)
 }
 
 // agreed returns the signal with which the witnesses began to agree that the host of
@@ -158,7 +158,7 @@ func (tx Tx) agreed(c *Cluster, kind string) *host.Signal {
 			up++
 		}
 	}
-	slices.SortStableFunc(down, func(x, y *host.Signal) int { return cmp.Compare(x.Seen, y.Seen) })
+	slices.SortStableFunc(down, func(x, y *host.Signal) int { return cmp.Compare(x.ObservedAt, y.ObservedAt) })
 	switch {
 	case kind == host.SignalSession && up == 0 && len(down) > 0:
 		return down[len(down)-1]

@@ -73,7 +73,7 @@ func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
 // only evidence that a former primary on the host has stopped. That remains true after Quorate has
 // powered the host on.
 func (s *Registry) ReliesOnPowerOff(hostName string) bool {
-	if s.Host(hostName).Running != message.None {
+	if s.Host(hostName).SignOfLife != message.None {
 		return false
 	}
 	return s.firstOn(hostName, func(c *Cluster, member string) bool {
@@ -84,12 +84,12 @@ func (s *Registry) ReliesOnPowerOff(hostName string) bool {
 // RefuteIfDeviceWrong calls [Tx.RefutePowerOff] if the current entry has shown that one of the host's fence
 // devices reports Off while the host is running.
 func (tx Tx) RefuteIfDeviceWrong(hostName string) {
-	if tx.State.Host(hostName).Grade == host.GradePerson {
+	if tx.State.Host(hostName).Evidence == host.EvidenceOperator {
 		return // A wrong device does not contradict an operator's confirmation.
 	}
-	for _, device := range tx.State.Misled(hostName) {
+	for _, device := range tx.State.WrongDevices(hostName) {
 		if device.Index == tx.Entry.Index {
-			tx.RefutePowerOff(hostName, message.Text(device.Wrong))
+			tx.RefutePowerOff(hostName, message.Text(device.WrongReason))
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (s *Registry) isPoweringOn(hostName string) bool {
 // observeAnswer follows a probe that a host has answered after a silence. The probe counts only if
 // it started after the host was reported off. An older probe may be late, and proves nothing.
 func (tx Tx) observeAnswer(from string, item host.Observation) {
-	if item.AfterProof == 0 || item.AfterProof != tx.State.Host(item.Host).ProofIdx {
+	if item.AfterFencedIndex == 0 || item.AfterFencedIndex != tx.State.Host(item.Host).FencedIndex {
 		return
 	}
 	tx.reportRunning(item.Host, message.New("host.accepts-connections", "witness", from))
@@ -152,8 +152,8 @@ func (tx Tx) noteRunning(hostName string, sign message.Message) bool {
 
 func (tx Tx) setRunning(hostName string, sign message.Message) {
 	h := *tx.State.Host(hostName)
-	h.Running = sign
-	h.RunningIndex = tx.Entry.Index
+	h.SignOfLife = sign
+	h.SignOfLifeIndex = tx.Entry.Index
 	tx.SetHost(&h)
 }
 
@@ -181,7 +181,7 @@ func (tx Tx) reportBlock(hostName string) {
 // runningFenced returns a fenced primary other than the given member whose host is running, or nil.
 func (s *Registry) runningFenced(c *Cluster, except string) *FencedPrimary {
 	for i := range c.FencedPrimaries {
-		if f := &c.FencedPrimaries[i]; f.Member != except && s.Host(f.Host).Running != message.None {
+		if f := &c.FencedPrimaries[i]; f.Member != except && s.Host(f.Host).SignOfLife != message.None {
 			return f
 		}
 	}
@@ -196,7 +196,7 @@ func (s *Registry) CheckFencedHosts(c *Cluster, member string) *entry.Error {
 		return nil
 	}
 	return entry.Refuse(RuleHostRunning, message.New("promotion.fenced-host-running",
-		"cluster", c.Name, "host", f.Host, "sign", s.Host(f.Host).Running, "member", f.Member))
+		"cluster", c.Name, "host", f.Host, "sign", s.Host(f.Host).SignOfLife, "member", f.Member))
 }
 
 // explainRunning adds the finding of CheckFencedHosts to a verdict.
@@ -235,12 +235,12 @@ func (w *RemediationBuilder) adviseRunning() bool {
 	w.AddIneligible(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
 	w.AddStep(fmt.Sprintf("stop the service on %s, then let %s rejoin as a replica. The failover continues after that member has rejoined",
 		f.Host, f.Member), "", "")
-	if len(w.State.Fencers(f.Host)) > 0 {
+	if len(w.State.ReadyWitnesses(f.Host)) > 0 {
 		w.AddStep("or power the host off with a fence device that works:", "",
 			"witnessctl fence off "+f.Host+" --reason 'it is running after it was fenced'")
 	}
 	w.AddStep("or verify that the service is stopped and cannot start, and only then confirm this:", "",
 		"witnessctl fence confirm-off "+f.Host+" --reason 'verified that it is off'")
-	w.NextSteps = append(w.NextSteps, host.RightDevice(f.Host, w.State.Misled(f.Host)...)...)
+	w.NextSteps = append(w.NextSteps, host.WrongDeviceSteps(f.Host, w.State.WrongDevices(f.Host)...)...)
 	return true
 }

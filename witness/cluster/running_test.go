@@ -39,7 +39,7 @@ func (d fencedDemo) execute(device string) {
 	d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 	for _, a := range d.State().PendingActions() {
 		d.Must(cluster.ActionResult{
-			Action: a.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved,
+			Action: a.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff,
 			Paths: []host.Observation{{Host: a.Host, Kind: host.SignalFence, Device: device}},
 		})
 	}
@@ -52,7 +52,7 @@ func (d fencedDemo) request(kind, hostName, device string) {
 }
 
 func (d fencedDemo) answerProbe(name string) {
-	d.observe(host.Observation{Host: name, Kind: host.SignalReach, AfterProof: d.State().Host(name).ProofIdx})
+	d.observe(host.Observation{Host: name, Kind: host.SignalReach, AfterFencedIndex: d.State().Host(name).FencedIndex})
 }
 
 func (d fencedDemo) contradictDevice() {
@@ -148,7 +148,7 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 			d.answerProbe("h1")
 			late := d.State().PendingPowerOff("h1")
-			d.Must(cluster.ActionResult{Action: late.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+			d.Must(cluster.ActionResult{Action: late.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 		}
 		d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 	}
@@ -197,7 +197,7 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 			}})
 			d.Must(cluster.DecisionCmd{Decision: *witness.Decide(d.View())})
 			d.Must(cluster.ActionResult{
-				Action: d.State().PendingPowerOff("h1").ID, Executor: "w1", Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown,
+				Action: d.State().PendingPowerOff("h1").ID, Executor: "w1", Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown,
 				Paths: []host.Observation{{Host: "h1", Kind: host.SignalPower, Device: "bmc", Down: true, Detail: "it answers"}},
 			})
 		},

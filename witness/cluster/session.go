@@ -33,7 +33,7 @@ func (tx Tx) Promote(c *Cluster, member string, id int64) {
 // StepDown ends an epoch on the word of its holder, which is as good after the death of its lease as before.
 // failed says that the holder stepped down because of a failure, which why then describes.
 func (tx Tx) StepDown(c *Cluster, why string, failed bool) {
-	how := Release{Evidence: host.GradeClean, By: c.Primary, Reason: message.Text(why), Failed: failed}
+	how := Release{Evidence: host.EvidenceClean, By: c.Primary, Reason: message.Text(why), Failed: failed}
 	if c.PendingFence != nil {
 		tx.release(c.Name, how)
 	} else {

@@ -18,10 +18,10 @@ const maxShared = 500
 func (s *Registry) place(c *ClusterSpec) {
 	for _, m := range c.Members {
 		ref := host.Placement{Cluster: c.Name, Member: m.Name}
-		if _, taken := s.Placed[m.Host]; taken {
+		if _, taken := s.Placements[m.Host]; taken {
 			s.shared[m.Host] = append(s.shared[m.Host], ref)
 		} else {
-			s.Placed[m.Host] = ref
+			s.Placements[m.Host] = ref
 		}
 	}
 	if c.ColocationGroup != "" {
@@ -32,7 +32,7 @@ func (s *Registry) place(c *ClusterSpec) {
 // MembersOnHost returns each cluster that has a member on a host, as it is when its turn comes, and that member.
 func (s *Registry) MembersOnHost(name string) iter.Seq2[*Cluster, string] {
 	return func(yield func(*Cluster, string) bool) {
-		if first, ok := s.Placed[name]; !ok || !yield(s.Cluster(first.Cluster), first.Member) {
+		if first, ok := s.Placements[name]; !ok || !yield(s.Cluster(first.Cluster), first.Member) {
 			return
 		}
 		for _, ref := range s.shared[name] {
@@ -85,7 +85,7 @@ func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		c := &list[i]
 		for j, m := range c.Members {
 			before := on[m.Host]
-			if on[m.Host] = append(before, c); len(before) == 0 || !v.Declared("host")[m.Host] {
+			if on[m.Host] = append(before, c); len(before) == 0 || !v.DefinedNames("host")[m.Host] {
 				continue
 			}
 			at := fmt.Sprintf("clusters[%d].members[%d].host", i, j)

@@ -16,13 +16,13 @@ func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 	c = tx.CopyCluster(item.Cluster)
 	c.OverdueRenewal = nil
 	if item.Down {
-		c.OverdueRenewal = &host.Signal{Kind: host.SignalRenewal, Witness: from, Down: true, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, Seen: tx.Seen(item)}
+		c.OverdueRenewal = &host.Signal{Kind: host.SignalRenewal, Witness: from, Down: true, Since: tx.State.Now, Index: tx.Entry.Index, At: tx.State.Now, Term: tx.Entry.Term, Detail: item.Detail, ObservedAt: tx.ObservedAt(item)}
 	} else {
 		c.DryRunEntry = 0
 	}
 	tx.Emit(entry.Event{
 		Kind: "signal", Cluster: c.Name, Host: c.PrimaryHost, Epoch: c.Epoch,
-		Message: host.SignalText(from, item),
+		Message: host.SignalMessage(from, item),
 	})
 	tx.Put(c, true)
 }
@@ -34,25 +34,25 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 	if edge {
 		tx.observeAnswer(from, item)
 	}
-	if cameUp := edge && !item.Down; cameUp && !host.Excuses(item.Kind) {
+	if cameUp := edge && !item.Down; cameUp && !host.IsOverloadSignal(item.Kind) {
 		tx.voidConfirmations(item.Host, message.New("host.responded", "witness", from))
 	}
-	ref, ok := tx.State.Placed[item.Host]
+	ref, ok := tx.State.Placements[item.Host]
 	if !ok {
 		return
 	}
 	c := tx.CopyCluster(ref.Cluster)
-	if edge && item.Kind != host.SignalDeaf { // that is said of all hosts at once
+	if edge && item.Kind != host.SignalOverloaded { // that is said of all hosts at once
 		if !item.Down && c.Primary == ref.Member {
 			c.DryRunEntry = 0
 		}
 		tx.Emit(entry.Event{
 			Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch,
-			Message: host.SignalText(from, item),
+			Message: host.SignalMessage(from, item),
 		})
 	}
 	tx.Put(c, edge)
-	if !edge || item.Kind == host.SignalDeaf {
+	if !edge || item.Kind == host.SignalOverloaded {
 		return
 	}
 	// The other leases on a shared host can fail over fast too.
@@ -77,9 +77,9 @@ func suspected(s *Registry, c *Cluster) bool {
 	for i := range signals {
 		sig := &signals[i]
 		switch {
-		case sig.Kind == host.SignalReach && sig.Counts(s.Term, s.Now, c.PrimarySince):
+		case sig.Kind == host.SignalReach && sig.IsEvidence(s.Term, s.Now, c.PrimarySince):
 			reach++
-		case sig.Kind == host.SignalSession && sig.Counts(s.Term, s.Now, 0):
+		case sig.Kind == host.SignalSession && sig.IsEvidence(s.Term, s.Now, 0):
 			session = true
 		}
 	}

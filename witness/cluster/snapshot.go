@@ -103,7 +103,7 @@ func (tx Tx) forgetOrders() {
 	for _, act := range tx.State.PendingActions() {
 		next := *act
 		next.EndedWall = tx.State.Wall
-		next.Outcome, next.EvidenceKind, next.Reason, next.EndedAt, next.Cancelable = OutcomeUnknown, host.GradeUnknown, why, tx.State.Now, false
+		next.Outcome, next.EvidenceKind, next.Reason, next.EndedAt, next.Cancelable = OutcomeUnknown, host.EvidenceUnknown, why, tx.State.Now, false
 		tx.State.actions = tx.State.actions.Set(next.ID, &next)
 		tx.State.pendingActions = tx.State.pendingActions.Delete(next.ID)
 	}
@@ -128,7 +128,7 @@ func (tx Tx) vacate(c *Cluster, from string) {
 		tx.editRun(c, func(r *Transition) { r.State = TransitionFailed })
 	}
 	c.Epoch, c.Version = tx.Entry.Index, tx.Entry.Index
-	c.LastRelease = &Release{Epoch: c.Epoch, Member: c.Primary, Evidence: host.GradeRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.restored", "source", from)}
+	c.LastRelease = &Release{Epoch: c.Epoch, Member: c.Primary, Evidence: host.EvidenceRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.restored", "source", from)}
 	if c.Primary != "" {
 		c.LastPrimary = c.Primary
 	}

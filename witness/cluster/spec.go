@@ -34,25 +34,25 @@ type ClusterSpec struct {
 	Name                 string `json:"name" yaml:"name"`
 	Kind                 string `json:"kind" yaml:"kind"` // see Kind; it cannot be changed later
 	PatroniSpec          `yaml:",inline"`
-	Zone                 string         `json:"zone,omitempty" yaml:"zone,omitempty"`                                     // in which DNS names its roles; "" = none
-	Fencing              string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`                               // its values, and its default, depend on the kind
-	FastFailover         string         `json:"fast_failover,omitempty" yaml:"fast_failover,omitempty"`                   // whether a power-off waits for the end of the lease
-	OnUnconfirmedFencing string         `json:"on_unconfirmed_fencing,omitempty" yaml:"on_unconfirmed_fencing,omitempty"` // what happens when there is no evidence that the primary has stopped
-	SelfFencingMargin    entry.Duration `json:"self_fencing_margin,omitempty" yaml:"self_fencing_margin,omitempty"`       // extra delay before evidence that rests on time is accepted
-	DNSWhenNoPrimary     string         `json:"dns_when_no_primary,omitempty" yaml:"dns_when_no_primary,omitempty"`       // DNS: nodata, servfail, last-good
-	MaxStale             entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`                           // DNS: how old an answer may be
-	Tier                 string         `json:"tier,omitempty" yaml:"tier,omitempty"`                                     // how much it matters; see Tier
-	Approval             string         `json:"approval,omitempty" yaml:"approval,omitempty"`                             // by a second person: none, overrides, two-person
-	ApprovalTimeout      entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"`             // how long an order waits for it; default 15m
-	FenceLimit           int            `json:"fence_limit,omitempty" yaml:"fence_limit,omitempty"`                       // power-offs of one host within FenceWindow
-	FenceWindow          entry.Duration `json:"fence_window,omitempty" yaml:"fence_window,omitempty"`                     // default 10m
-	AcceptedEvidence     []host.Grade   `json:"accepted_evidence,omitempty" yaml:"accepted_evidence,omitempty"`           // grades of evidence that end an epoch; see Unlocking
+	Zone                 string          `json:"zone,omitempty" yaml:"zone,omitempty"`                                     // in which DNS names its roles; "" = none
+	Fencing              string          `json:"fencing,omitempty" yaml:"fencing,omitempty"`                               // its values, and its default, depend on the kind
+	FastFailover         string          `json:"fast_failover,omitempty" yaml:"fast_failover,omitempty"`                   // whether a power-off waits for the end of the lease
+	OnUnconfirmedFencing string          `json:"on_unconfirmed_fencing,omitempty" yaml:"on_unconfirmed_fencing,omitempty"` // what happens when there is no evidence that the primary has stopped
+	SelfFencingMargin    entry.Duration  `json:"self_fencing_margin,omitempty" yaml:"self_fencing_margin,omitempty"`       // extra delay before evidence that rests on time is accepted
+	DNSWhenNoPrimary     string          `json:"dns_when_no_primary,omitempty" yaml:"dns_when_no_primary,omitempty"`       // DNS: nodata, servfail, last-good
+	MaxStale             entry.Duration  `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`                           // DNS: how old an answer may be
+	Tier                 string          `json:"tier,omitempty" yaml:"tier,omitempty"`                                     // how much it matters; see Tier
+	Approval             string          `json:"approval,omitempty" yaml:"approval,omitempty"`                             // by a second person: none, overrides, two-person
+	ApprovalTimeout      entry.Duration  `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"`             // how long an order waits for it; default 15m
+	FenceLimit           int             `json:"fence_limit,omitempty" yaml:"fence_limit,omitempty"`                       // power-offs of one host within FenceWindow
+	FenceWindow          entry.Duration  `json:"fence_window,omitempty" yaml:"fence_window,omitempty"`                     // default 10m
+	AcceptedEvidence     []host.Evidence `json:"accepted_evidence,omitempty" yaml:"accepted_evidence,omitempty"`           // grades of evidence that end an epoch; see Unlocking
 	CorosyncSpec         `yaml:",inline"`
 	Members              []MemberSpec `json:"members" yaml:"members"`
 
 	// What its names answer on a bad day; what is not said follows DNSWhenNoPrimary and MaxStale.
-	PrimaryDNSPolicy host.AnswerPolicy `json:"primary_dns_policy,omitzero" yaml:"primary_dns_policy,omitempty"`
-	ReplicaDNSPolicy host.AnswerPolicy `json:"replica_dns_policy,omitzero" yaml:"replica_dns_policy,omitempty"`
+	PrimaryDNSPolicy host.DNSPolicy `json:"primary_dns_policy,omitzero" yaml:"primary_dns_policy,omitempty"`
+	ReplicaDNSPolicy host.DNSPolicy `json:"replica_dns_policy,omitzero" yaml:"replica_dns_policy,omitempty"`
 
 	LeaseSpec `yaml:",inline"`
 

@@ -19,15 +19,15 @@ const (
 
 // Validate checks what all clusters have, and lets the kind of each check the rest.
 func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
-	seen := v.Declared("cluster")
+	seen := v.DefinedNames("cluster")
 	if len(list) > maxClusters {
 		v.Add("clusters", "the configuration has %d clusters, but the limit is %d", len(list), maxClusters)
 	}
 	for i := range list {
 		c := &list[i]
 		p := fmt.Sprintf("clusters[%d]", i)
-		v.Name(seen, p+".name", c.Name, "cluster")
-		v.Answers(p+".primary_dns_policy", &c.PrimaryDNSPolicy, "last-good")
+		v.CheckName(seen, p+".name", c.Name, "cluster")
+		v.CheckDNSPolicy(p+".primary_dns_policy", &c.PrimaryDNSPolicy, "last-good")
 		replicas := c.ReplicaDNSPolicy
 		if replicas.WhenEmpty == "last-good" {
 			v.Add(p+".replica_dns_policy.when_empty",
@@ -35,7 +35,7 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 					"Use `fixed` instead, and list servers that clients may read from even if the data there is stale")
 			replicas.WhenEmpty = ""
 		}
-		v.Answers(p+".replica_dns_policy", &replicas)
+		v.CheckDNSPolicy(p+".replica_dns_policy", &replicas)
 		kind := kinds.Of(c)
 		if kind.Name() != c.Kind {
 			v.Add(p+".kind", "cluster %q has the unknown kind %q. Use one of %s", c.Name, c.Kind,
@@ -60,7 +60,7 @@ func ValidateRequestPolicy(v *host.Validator, p string, c *ClusterSpec) {
 // ValidatePrefix refuses clusters whose keys cannot be told apart: the same prefix, or
 // one below the other, where a leader key would belong to two clusters.
 func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
-	seen := v.Taken("prefix")
+	seen := v.Owners("prefix")
 	own := c.Prefix()
 	if above, group, ok := strings.Cut(strings.Trim(c.Scope, "/"), "/"); ok && above != "" && group != "" && !strings.Contains(group, "/") {
 		ns := strings.Trim(c.Namespace, "/")
@@ -110,8 +110,8 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 
 // ValidateMembers checks who is in a cluster, and the zone in which they are named. In a guarded one each needs a fence device.
 func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) {
-	if c.Zone != "" && !v.Declared("zone")[textutil.FQDN(c.Zone)] {
-		v.Missing("zone", textutil.FQDN(c.Zone), p+".zone", "cluster %q refers to zone %s, which is not configured",
+	if c.Zone != "" && !v.DefinedNames("zone")[textutil.FQDN(c.Zone)] {
+		v.AddMissing("zone", textutil.FQDN(c.Zone), p+".zone", "cluster %q refers to zone %s, which is not configured",
 			c.Name, textutil.FQDN(c.Zone))
 	}
 	if len(c.Members) == 0 {
@@ -123,9 +123,9 @@ func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) 
 	seen := map[string]bool{}
 	for j, m := range c.Members {
 		mp := fmt.Sprintf("%s.members[%d]", p, j)
-		v.Name(seen, mp+".name", m.Name, "member")
-		if !v.Declared("host")[m.Host] {
-			v.Missing("host", m.Host, mp+".host", "member %q refers to host %q, which is not configured", m.Name, m.Host)
+		v.CheckName(seen, mp+".name", m.Name, "member")
+		if !v.DefinedNames("host")[m.Host] {
+			v.AddMissing("host", m.Host, mp+".host", "member %q refers to host %q, which is not configured", m.Name, m.Host)
 			continue
 		}
 		if h := v.Config.Host(m.Host); guarded && len(h.Fence) == 0 {
@@ -145,15 +145,15 @@ func RejectInapplicable(v *host.Validator, p string, c *ClusterSpec, set map[str
 
 // ValidateAcceptedEvidence checks which evidence a cluster accepts.
 func ValidateAcceptedEvidence(v *host.Validator, p string, c *ClusterSpec, traits Traits) {
-	seen := map[host.Grade]bool{}
+	seen := map[host.Evidence]bool{}
 	for i, g := range c.AcceptedEvidence {
 		at := fmt.Sprintf("%s.accepted_evidence[%d]", p, i)
 		switch {
 		case !slices.Contains(unlockable, g):
-			v.Add(at, "in `accepted_evidence`, %q is not one of %s, %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson)
+			v.Add(at, "in `accepted_evidence`, %q is not one of %s, %s, %s, %s, %s", g, host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSyncReplication, host.EvidenceSelfFenced, host.EvidenceOperator)
 		case seen[g]:
 			v.Add(at, "%q is listed twice in `accepted_evidence`", g)
-		case g == host.GradeSync && !traits.SyncEvidence:
+		case g == host.EvidenceSyncReplication && !traits.SyncEvidence:
 			v.Add(at, "the evidence %s is supported only for Patroni clusters. Remove it", g)
 		}
 		seen[g] = true
@@ -164,20 +164,20 @@ func ValidateAcceptedEvidence(v *host.Validator, p string, c *ClusterSpec, trait
 	if c.Fencing == FencingNone {
 		v.Add(p+".accepted_evidence", "`accepted_evidence` has no effect, because cluster %q has `fencing: none`. Remove `accepted_evidence`", c.Name)
 	}
-	byPowerOff := seen[host.GradeObserved] || seen[host.GradeFeeds]
-	withoutPowerOff := seen[host.GradeSelf] || seen[host.GradeSync] || c.AllowsAssumption()
+	byPowerOff := seen[host.EvidenceObservedOff] || seen[host.EvidenceFeedsOff]
+	withoutPowerOff := seen[host.EvidenceSelfFenced] || seen[host.EvidenceSyncReplication] || c.AllowsAssumption()
 	switch {
 	case withoutPowerOff:
 	case c.Fencing == FencingSelf:
 		v.Add(p+".accepted_evidence",
 			"with these settings, cluster %q can never fail over. With `fencing: self`, no fence device confirms that the primary is off. "+
 				"Add %s to `accepted_evidence`",
-			c.Name, host.GradeSelf)
+			c.Name, host.EvidenceSelfFenced)
 	case !byPowerOff:
 		v.Add(p+".accepted_evidence",
 			"with these settings, every failover of cluster %q needs an operator's confirmation. "+
 				"To fail over automatically after a fence device powers the primary off, add %s or %s to `accepted_evidence`",
-			c.Name, host.GradeObserved, host.GradeFeeds)
+			c.Name, host.EvidenceObservedOff, host.EvidenceFeedsOff)
 	}
 }
 
@@ -195,7 +195,7 @@ func ValidateTimedEvidence(v *host.Validator, p string, c *ClusterSpec) {
 	if delay < 0 || delay > time.Hour {
 		v.Add(p+".self_fencing_margin", "self_fencing_margin of cluster %q must be between 0s and 1h", c.Name)
 	}
-	usesTime := c.AllowsAssumption() || c.AcceptsEvidence(host.GradeSelf)
+	usesTime := c.AllowsAssumption() || c.AcceptsEvidence(host.EvidenceSelfFenced)
 	switch {
 	case c.Fencing == FencingNone && (c.AllowsAssumption() || delay != 0):
 		v.Add(p+".fencing", "cluster %q has `fencing: none`, so it fails over as soon as its lease expires. "+
@@ -204,7 +204,7 @@ func ValidateTimedEvidence(v *host.Validator, p string, c *ClusterSpec) {
 		v.Add(p+".self_fencing_margin",
 			"`self_fencing_margin` has no effect, because cluster %q never waits for self-fencing. "+
 				"Remove the setting, or add %s to `accepted_evidence`",
-			c.Name, host.GradeSelf)
+			c.Name, host.EvidenceSelfFenced)
 	case c.OnUnconfirmedFencing == UnconfirmedLeaseExpiry:
 		if on, timeout := longestWatchdog(v.Config, c); delay < timeout {
 			v.Add(p+".self_fencing_margin",

@@ -115,12 +115,12 @@ func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Conte
 		out := api.FenceTest{Host: host, State: string(res.State), Devices: []api.DeviceTest{}}
 		for i := range res.Devices {
 			d := &res.Devices[i]
-			trust := b.State().Trust(host, d.Device)
+			trust := b.State().DeviceTrust(host, d.Device)
 			test := api.DeviceTest{
-				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Found: d.Found, Follows: trust.Follows,
+				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Found: d.Found, Follows: trust.FollowsHost,
 				Faults: append([]string{}, d.Faults...), Warnings: append([]string{}, d.Warnings...), Took: d.Took.Seconds(),
 			}
-			if wrong := cmp.Or(d.Wrong, trust.Wrong); wrong != "" {
+			if wrong := cmp.Or(d.Wrong, trust.WrongReason); wrong != "" {
 				test.Ready, test.Faults = false, append(test.Faults, wrong)
 			}
 			out.Devices = append(out.Devices, test)

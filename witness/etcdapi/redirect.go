@@ -63,7 +63,7 @@ func (e *Replica) CheckRedirect(prefix string, client netip.Addr) *Misplaced {
 		return nil
 	}
 	// Patroni chooses the next witness itself, and would lose time on one that is down.
-	allUsable := len(view.Able()) == len(view.Voters)
+	allUsable := len(view.Available()) == len(view.Voters)
 	return &Misplaced{
 		Reason:  RedirectReason{Epoch: c.Epoch, Lease: member.Lease},
 		CanMove: allUsable && view.Now.Sub(c.PrimarySince) >= settleTime,

@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// AnswerPolicy says what a name that follows the state answers on a bad day.
-type AnswerPolicy struct {
+// DNSPolicy says what a name that follows the state answers on a bad day.
+type DNSPolicy struct {
 	TTL         uint32         `json:"ttl,omitempty" yaml:"ttl,omitempty"`                   // seconds; default that of the zone
 	DegradedTTL uint32         `json:"degraded_ttl,omitempty" yaml:"degraded_ttl,omitempty"` // while something is wrong, or a change is prepared
 	WhenEmpty   string         `json:"when_empty,omitempty" yaml:"when_empty,omitempty"`     // no target is left: nodata, servfail, last-good, all, fixed
@@ -20,7 +20,7 @@ type AnswerPolicy struct {
 }
 
 // IsSet says whether anything is declared.
-func (p *AnswerPolicy) IsSet() bool {
+func (p *DNSPolicy) IsSet() bool {
 	return p.TTL != 0 || p.DegradedTTL != 0 || p.WhenEmpty != "" || p.WhenStale != "" || p.MaxStale != 0 || len(p.Fixed) > 0
 }
 
@@ -28,13 +28,13 @@ func (p *AnswerPolicy) IsSet() bool {
 const DefaultTTL = 5
 
 // TTLs returns the usual TTL in a zone that declares one, or 0, and that for bad days: short, unless the policy says something else.
-func (p *AnswerPolicy) TTLs(ofZone uint32) (usual, low uint32) {
+func (p *DNSPolicy) TTLs(ofZone uint32) (usual, low uint32) {
 	usual = cmp.Or(p.TTL, ofZone, DefaultTTL)
 	return usual, cmp.Or(p.DegradedTTL, min(usual, DefaultTTL))
 }
 
-// Answers checks a policy; more are further values of when_empty.
-func (v *Validator) Answers(at string, p *AnswerPolicy, more ...string) {
+// CheckDNSPolicy checks a policy; more are further values of when_empty.
+func (v *Validator) CheckDNSPolicy(at string, p *DNSPolicy, more ...string) {
 	v.OneOf(at+".when_empty", p.WhenEmpty, append([]string{"", "nodata", "servfail", "fixed"}, more...)...)
 	v.OneOf(at+".when_stale", p.WhenStale, "", "drop", "servfail", "nodata", "last-good", "fixed")
 	if (p.WhenEmpty == "fixed" || p.WhenStale == "fixed") && len(p.Fixed) == 0 {
@@ -53,11 +53,11 @@ func (v *Validator) Answers(at string, p *AnswerPolicy, more ...string) {
 // Loss is something that a configuration would take from what runs now. Whoever applies it
 // confirms that by Name, or nothing of it is applied; see Configure.ConfirmedLosses.
 type Loss struct {
-	Kind string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
-	Name string `json:"name" doc:"the name of the object; pass this name to confirm the change"`
-	What string `json:"what" enum:"vote,protection,names" doc:"what the change takes away: the ability to be primary or to vote, fencing, or DNS names"`
-	Now  string `json:"current_state" doc:"the current state of the object"`
-	Text string `json:"text" doc:"the effect of the change"`
+	Kind         string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
+	Name         string `json:"name" doc:"the name of the object; pass this name to confirm the change"`
+	What         string `json:"what" enum:"vote,protection,names" doc:"what the change takes away: the ability to be primary or to vote, fencing, or DNS names"`
+	CurrentState string `json:"current_state" doc:"the current state of the object"`
+	Text         string `json:"text" doc:"the effect of the change"`
 }
 
 // The kinds of what is lost.
@@ -67,19 +67,19 @@ const (
 	LossNames      = "names"      // DNS names end
 )
 
-// Losses collects what a configuration would take away. Whoever adds to it says first of what.
-type Losses struct {
-	Kind, Name, Now string // see Loss
-	Found           []Loss
+// LossCollector collects what a configuration would take away. Whoever adds to it says first of what.
+type LossCollector struct {
+	Kind, Name, CurrentState string // see Loss
+	Losses                   []Loss
 }
 
 // Add notes a loss; what is one of LossVote, LossProtection, LossNames.
-func (l *Losses) Add(what, format string, args ...any) {
-	l.Found = append(l.Found, Loss{Kind: l.Kind, Name: l.Name, What: what, Now: l.Now, Text: fmt.Sprintf(format, args...)})
+func (l *LossCollector) Add(what, format string, args ...any) {
+	l.Losses = append(l.Losses, Loss{Kind: l.Kind, Name: l.Name, What: what, CurrentState: l.CurrentState, Text: fmt.Sprintf(format, args...)})
 }
 
-// Unconfirmed returns the names, each once, of what loses something without a word that says so.
-func Unconfirmed(found []Loss, confirmed []string) []string {
+// UnconfirmedLosses returns the names, each once, of what loses something without a word that says so.
+func UnconfirmedLosses(found []Loss, confirmed []string) []string {
 	var out []string
 	said := make(map[string]bool, len(confirmed))
 	for _, word := range confirmed {

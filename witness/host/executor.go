@@ -13,13 +13,13 @@ import (
 // Presence is what one witness knows of the others at the moment at which it looks. It is no part of the state, and differs
 // between witnesses: decisions may rest on it, Apply never does.
 type Presence struct {
-	Now      entry.Time          // cluster time, which runs on between entries
-	Voters   []string            // all voting witnesses
-	Alive    []string            // those that the leader has heard from lately, itself first
-	Guests   []string            // members without a vote
-	Impaired []health.Impairment // why those cannot be relied on of which that is known, alive or not
-	Sites    map[string]string   // the site that each voter reports for itself, if any
-	Lost     time.Duration       // for how long whoever looks has had no contact with a quorum; 0 = it has
+	Now         entry.Time          // cluster time, which runs on between entries
+	Voters      []string            // all voting witnesses
+	Alive       []string            // those that the leader has heard from lately, itself first
+	NonVoters   []string            // members without a vote
+	Impaired    []health.Impairment // why those cannot be relied on of which that is known, alive or not
+	Sites       map[string]string   // the site that each voter reports for itself, if any
+	NoQuorumFor time.Duration       // for how long whoever looks has had no contact with a quorum; 0 = it has
 
 	// Unresponsive lists the voters that have not answered the leader for one Raft heartbeat timeout.
 	// They may still be in Alive. It is empty unless the witness that looks is the leader.
@@ -66,9 +66,9 @@ func (v Presence) impairment(name string) *health.Impairment {
 	return nil
 }
 
-// Able returns the living witnesses that can be relied on. Whoever looks is always one
+// Available returns the living witnesses that can be relied on. Whoever looks is always one
 // of them, and the first: it decides, or nobody does.
-func (v Presence) Able() []string {
+func (v Presence) Available() []string {
 	out := make([]string, 0, len(v.Alive))
 	for i, name := range v.Alive {
 		if i == 0 || v.impairment(name) == nil {
@@ -78,8 +78,8 @@ func (v Presence) Able() []string {
 	return out
 }
 
-// Ability says whether a witness can be relied on, and the cause if it cannot.
-func (v Presence) Ability(name string) (able bool, cause string) {
+// Availability says whether a witness can be relied on, and the cause if it cannot.
+func (v Presence) Availability(name string) (able bool, cause string) {
 	if i := v.impairment(name); i != nil {
 		return false, i.Cause
 	}
@@ -89,9 +89,9 @@ func (v Presence) Ability(name string) (able bool, cause string) {
 	return true, ""
 }
 
-// Lame returns the voters that cannot be relied on: those that are silent for a reason
+// Unavailable returns the voters that cannot be relied on: those that are silent for a reason
 // that nobody knows, and the impairments of the others.
-func (v Presence) Lame() (silent []string, impaired []health.Impairment) {
+func (v Presence) Unavailable() (silent []string, impaired []health.Impairment) {
 	for _, name := range v.Voters {
 		switch i := v.impairment(name); {
 		case i != nil:
@@ -103,15 +103,15 @@ func (v Presence) Lame() (silent []string, impaired []health.Impairment) {
 	return silent, impaired
 }
 
-// Executors returns the witnesses that can be relied on, the best to power a host off first:
+// RankExecutors returns the witnesses that can be relied on, the best to power a host off first:
 // who can do it by the lowest level, then who has not looked, then who could
 // not when it last looked. A failed check is no reason not to try, only to let
 // others try before. Among equals the leader is first: it needs no hand-over.
-func Executors(v View, host string) []string {
-	out := v.Able()
+func RankExecutors(v View, host string) []string {
+	out := v.Available()
 	rank := make(map[string]int, len(out))
 	for _, w := range out {
-		ready, level := v.State.Readiness(host, w)
+		ready, level := v.State.FenceReadiness(host, w)
 		switch ready {
 		case ReadyYes:
 			rank[w] = level
@@ -127,7 +127,7 @@ func Executors(v View, host string) []string {
 
 // BestExecutor returns the best executor but the one that has failed.
 func BestExecutor(v View, host, failed string) string {
-	for _, w := range Executors(v, host) {
+	for _, w := range RankExecutors(v, host) {
 		switch {
 		case w == v.Alive[0]:
 			return ""
@@ -138,10 +138,10 @@ func BestExecutor(v View, host, failed string) string {
 	return ""
 }
 
-// OnExecutor returns who powers a host on. It is always named, the leader too:
+// PowerOnExecutor returns who powers a host on. It is always named, the leader too:
 // if another one were elected it would begin at once, while the first goes on,
 // and an on that comes late must not come after a later off.
-func OnExecutor(v View, host, failed string) string {
+func PowerOnExecutor(v View, host, failed string) string {
 	best := BestExecutor(v, host, failed)
 	if best == "" && len(v.Alive) > 0 {
 		return v.Alive[0]

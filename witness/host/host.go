@@ -22,11 +22,11 @@ type Site struct {
 
 // Device is something that can switch a host's power: a BMC, an outlet.
 type Device struct {
-	Name     string            `json:"name" yaml:"name"`
-	Driver   string            `json:"driver" yaml:"driver"`
-	Feed     string            `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // that the device itself is powered by; for warnings
-	Site     string            `json:"site,omitempty" yaml:"site,omitempty"`             // through which it is reached; see SiteFor
-	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
+	Name      string            `json:"name" yaml:"name"`
+	Driver    string            `json:"driver" yaml:"driver"`
+	PowerFeed string            `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // that the device itself is powered by; for warnings
+	Site      string            `json:"site,omitempty" yaml:"site,omitempty"`             // through which it is reached; see SiteFor
+	Settings  map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
 // SiteFor returns the site whose loss makes the device unreachable when it is used to fence h.
@@ -46,13 +46,13 @@ type Host struct {
 	Addresses []string    `json:"addresses" yaml:"addresses"`
 	Fence     []FenceStep `json:"fence,omitempty" yaml:"fence,omitempty"`
 
-	// Via lists the NAT gateways and proxies through which the host calls the witnesses, as addresses
+	// NATAddresses lists the NAT gateways and proxies through which the host calls the witnesses, as addresses
 	// or networks. They are never probed or published in DNS, and several hosts may share them.
-	Via []string `json:"nat_addresses,omitempty" yaml:"nat_addresses,omitempty"`
+	NATAddresses []string `json:"nat_addresses,omitempty" yaml:"nat_addresses,omitempty"`
 
 	// For the map. One of each list is enough for the host.
-	Feeds   []string `json:"power_feeds,omitempty" yaml:"power_feeds,omitempty"` // of power
-	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"`         // switches, lines or providers through which it is reached
+	PowerFeeds []string `json:"power_feeds,omitempty" yaml:"power_feeds,omitempty"` // of power
+	Uplinks    []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"`         // switches, lines or providers through which it is reached
 }
 
 // FenceStep puts a device into a fencing level. Levels are tried in ascending
@@ -62,8 +62,8 @@ type FenceStep struct {
 	Device string `json:"device" yaml:"device"`
 }
 
-// Levels returns the numbers of the fencing levels of a host, ascending.
-func (h *Host) Levels() []int {
+// FenceLevels returns the numbers of the fencing levels of a host, ascending.
+func (h *Host) FenceLevels() []int {
 	var out []int
 	for _, f := range h.Fence {
 		if !slices.Contains(out, f.Level) {
@@ -76,66 +76,66 @@ func (h *Host) Levels() []int {
 
 // HostState is what the witnesses know of one host.
 type HostState struct {
-	Name     string       `json:"name"`
-	Fenced   bool         `json:"fenced,omitempty"`    // proven or confirmed off, and not seen on since
-	FencedAt entry.Time   `json:"fenced_at,omitempty"` // cluster time of the proof
-	ProofIdx uint64       `json:"proof,omitempty"`     // entry of the proof
-	Grade    Grade        `json:"grade,omitempty"`
-	Signals  []Signal     `json:"signals,omitempty"` // by kind and witness
-	Offs     []entry.Time `json:"offs,omitempty"`    // when power-offs of it began, the latest ones
+	Name          string       `json:"name"`
+	Fenced        bool         `json:"fenced,omitempty"`    // proven or confirmed off, and not seen on since
+	FencedAt      entry.Time   `json:"fenced_at,omitempty"` // cluster time of the proof
+	FencedIndex   uint64       `json:"proof,omitempty"`     // entry of the proof
+	Evidence      Evidence     `json:"grade,omitempty"`
+	Signals       []Signal     `json:"signals,omitempty"` // by kind and witness
+	PowerOffTimes []entry.Time `json:"offs,omitempty"`    // when power-offs of it began, the latest ones
 
-	Paths []FencePath     `json:"paths,omitempty"` // by device and witness
-	Took  []time.Duration `json:"took,omitempty"`  // how long the latest proven power-offs took
+	FencePaths        []FencePath     `json:"paths,omitempty"` // by device and witness
+	PowerOffDurations []time.Duration `json:"took,omitempty"`  // how long the latest proven power-offs took
 
 	Trust []DeviceTrust `json:"trust,omitempty"` // by device
 
-	// Running describes the first sign of life since the proof that a power-on by Quorate does
+	// SignOfLife describes the first sign of life since the proof that a power-on by Quorate does
 	// not explain. It outlasts Fenced, and only the next proof clears it.
-	Running message.Message `json:"running,omitzero"`
-	// RunningIndex is the entry that recorded Running. Evidence from before it is out of date.
-	RunningIndex uint64 `json:"running_index,omitempty"`
+	SignOfLife message.Message `json:"running,omitzero"`
+	// SignOfLifeIndex is the entry that recorded Running. Evidence from before it is out of date.
+	SignOfLifeIndex uint64 `json:"running_index,omitempty"`
 
 	PowerOn AutoPowerOn `json:"power_on,omitzero"`
 }
 
 // IsOff reports whether the host was reported off and nothing has contradicted that since.
-func (h *HostState) IsOff() bool { return h.Fenced && h.Running == message.None }
+func (h *HostState) IsOff() bool { return h.Fenced && h.SignOfLife == message.None }
 
-// Grade says how a holder is known to be gone.
-type Grade string
+// Evidence says how a holder is known to be gone.
+type Evidence string
 
-// The grades. All but GradeUnknown may end an epoch; which of the others do is
+// The grades. All but EvidenceUnknown may end an epoch; which of the others do is
 // policy.
 const (
-	GradeUnknown   Grade = "unknown"
-	GradeClean     Grade = "clean"                 // the holder gave the key up itself
-	GradeObserved  Grade = "observed-off"          // its power state was read back as off
-	GradeFeeds     Grade = "feeds-off"             // all its power feeds were read back as off
-	GradeSelf      Grade = "self-fenced"           // its watchdog was known to be armed and has had time to reset it
-	GradeSync      Grade = "sync-replication"      // it cannot acknowledge a commit without the standby that succeeds it
-	GradeAssumed   Grade = "assumed"               // it is assumed, not known, to have stopped when its lease expired
-	GradePerson    Grade = "confirmed-by-operator" // a named person said so
-	GradeUnguarded Grade = "unfenced"              // fencing: none, as in etcd
-	GradeRestored  Grade = "restored"              // the witnesses were restored: who held it is not known
-	GradeWithdrawn Grade = "withdrawn"             // a corosync vote: every loser has answered its NACK or is surely gone
+	EvidenceUnknown         Evidence = "unknown"
+	EvidenceClean           Evidence = "clean"                 // the holder gave the key up itself
+	EvidenceObservedOff     Evidence = "observed-off"          // its power state was read back as off
+	EvidenceFeedsOff        Evidence = "feeds-off"             // all its power feeds were read back as off
+	EvidenceSelfFenced      Evidence = "self-fenced"           // its watchdog was known to be armed and has had time to reset it
+	EvidenceSyncReplication Evidence = "sync-replication"      // it cannot acknowledge a commit without the standby that succeeds it
+	EvidenceAssumed         Evidence = "assumed"               // it is assumed, not known, to have stopped when its lease expired
+	EvidenceOperator        Evidence = "confirmed-by-operator" // a named person said so
+	EvidenceUnfenced        Evidence = "unfenced"              // fencing: none, as in etcd
+	EvidenceRestored        Evidence = "restored"              // the witnesses were restored: who held it is not known
+	EvidenceWithdrawn       Evidence = "withdrawn"             // a corosync vote: every loser has answered its NACK or is surely gone
 )
 
-// Proves says whether a fence result of this grade is a proof.
-func (g Grade) Proves() bool { return g == GradeObserved || g == GradeFeeds }
+// ConfirmsPowerOff says whether a fence result of this grade is a proof.
+func (g Evidence) ConfirmsPowerOff() bool { return g == EvidenceObservedOff || g == EvidenceFeedsOff }
 
 // Inventory is what the witnesses know of all hosts. Everything that is powered off, or named in DNS, stands on it.
 type Inventory struct {
 	*entry.Log
 	Config Config
 
-	// Placed has the member of a cluster that runs on each host: the first, where leases share it. Else a power-off for one cluster would hit
+	// Placements has the member of a cluster that runs on each host: the first, where leases share it. Else a power-off for one cluster would hit
 	// another. The room of the clusters replaces it with each configuration; it is never changed.
-	Placed map[string]Placement
+	Placements map[string]Placement
 
-	hosts    kv.Map[string, *HostState] // only those of which anything is known
-	declared []Host
-	hostSpec map[string]*Host  // replaced, never changed
-	HostAddr map[string]string // address → host; replaced, never changed
+	hosts          kv.Map[string, *HostState] // only those of which anything is known
+	declared       []Host
+	hostSpec       map[string]*Host  // replaced, never changed
+	HostsByAddress map[string]string // address → host; replaced, never changed
 
 	awaitingPowerOn kv.Map[string, struct{}] // index of hosts; not part of a snapshot
 }
@@ -155,16 +155,16 @@ type Tx struct {
 	State *Inventory
 }
 
-// Declare makes the look-up tables for the hosts of a configuration.
-func (s *Inventory) Declare(hosts []Host) {
-	s.declared, s.HostAddr, s.hostSpec = hosts, make(map[string]string, len(hosts)), make(map[string]*Host, len(hosts))
+// IndexHosts makes the look-up tables for the hosts of a configuration.
+func (s *Inventory) IndexHosts(hosts []Host) {
+	s.declared, s.HostsByAddress, s.hostSpec = hosts, make(map[string]string, len(hosts)), make(map[string]*Host, len(hosts))
 	for i := range hosts {
 		h := &hosts[i]
 		s.hostSpec[h.Name] = h
 		for _, addr := range h.Addresses {
-			s.HostAddr[addr] = h.Name
+			s.HostsByAddress[addr] = h.Name
 			if canonical := CanonicalAddress(addr); canonical != "" {
-				s.HostAddr[canonical] = h.Name
+				s.HostsByAddress[canonical] = h.Name
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func (tx Tx) Configure(before Config) {
 func (tx Tx) Restore() {
 	for _, h := range tx.State.hosts.All() {
 		next := *h
-		next.Signals, next.Paths, next.Trust = nil, nil, nil
+		next.Signals, next.FencePaths, next.Trust = nil, nil, nil
 		next.PowerOn = AutoPowerOn{} // An operator may have requested a power-off after the backup.
 		tx.SetHost(&next)
 	}
@@ -224,11 +224,14 @@ func (s *Inventory) Host(name string) *HostState {
 func (s *Inventory) HostSpec(name string) *Host { return s.hostSpec[name] }
 
 // HostByAddress returns the name of the declared host with this IP address.
-func (s *Inventory) HostByAddress(ip string) (string, bool) { h, ok := s.HostAddr[ip]; return h, ok }
+func (s *Inventory) HostByAddress(ip string) (string, bool) {
+	h, ok := s.HostsByAddress[ip]
+	return h, ok
+}
 
 // MemberOn returns the cluster and the member that run on a host.
 func (s *Inventory) MemberOn(host string) (cluster, member string, ok bool) {
-	m, ok := s.Placed[host]
+	m, ok := s.Placements[host]
 	return m.Cluster, m.Member, ok
 }
 
@@ -240,8 +243,8 @@ func (s *Inventory) HostAddresses(name string) []string {
 	return nil
 }
 
-// OffAddresses returns the addresses of all hosts that are proven off. DNS gives none of them.
-func (s *Inventory) OffAddresses() []netip.Addr {
+// FencedAddresses returns the addresses of all hosts that are proven off. DNS gives none of them.
+func (s *Inventory) FencedAddresses() []netip.Addr {
 	var out []netip.Addr
 	for i := range s.declared {
 		if h := &s.declared[i]; s.Host(h.Name).Fenced {
@@ -255,8 +258,8 @@ func (s *Inventory) OffAddresses() []netip.Addr {
 	return out
 }
 
-// PoweredOn ends the mark "fenced": the host may be named and granted again.
-func (tx Tx) PoweredOn(host string) {
+// MarkPoweredOn ends the mark "fenced": the host may be named and granted again.
+func (tx Tx) MarkPoweredOn(host string) {
 	h := *tx.State.Host(host)
 	if !h.Fenced {
 		return

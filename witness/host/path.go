@@ -14,13 +14,13 @@ import (
 // FencePath is what one witness last reported of one device of a host: could it
 // power the host off by it now?
 type FencePath struct {
-	Device  string     `json:"device"`
-	Witness string     `json:"witness"`
-	Ready   bool       `json:"ready"`
-	Since   entry.Time `json:"since"`
-	Index   uint64     `json:"index"` // of the entry that recorded the edge
-	Detail  string     `json:"detail,omitempty"`
-	Tried   bool       `json:"tried,omitempty"` // a power-off failed at what no check tries; see Observation
+	Device      string     `json:"device"`
+	Witness     string     `json:"witness"`
+	Ready       bool       `json:"ready"`
+	Since       entry.Time `json:"since"`
+	Index       uint64     `json:"index"` // of the entry that recorded the edge
+	Detail      string     `json:"detail,omitempty"`
+	FromAttempt bool       `json:"tried,omitempty"` // a power-off failed at what no check tries; see Observation
 }
 
 // SignalFence is the kind of observation by which a witness reports whether it
@@ -42,36 +42,36 @@ func (tx Tx) ObservePath(from string, item Observation) {
 		return
 	}
 	old := tx.State.Host(item.Host)
-	before := tx.State.Fencers(item.Host)
+	before := tx.State.ReadyWitnesses(item.Host)
 	h := *old
-	h.Paths = append([]FencePath(nil), old.Paths...)
-	i := sort.Search(len(h.Paths), func(i int) bool {
-		p := &h.Paths[i]
+	h.FencePaths = append([]FencePath(nil), old.FencePaths...)
+	i := sort.Search(len(h.FencePaths), func(i int) bool {
+		p := &h.FencePaths[i]
 		return p.Device > item.Device || p.Device == item.Device && p.Witness >= from
 	})
-	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: textutil.Clip(item.Detail), Tried: item.Tried && item.Down}
-	known := i < len(h.Paths) && h.Paths[i].Device == item.Device && h.Paths[i].Witness == from
+	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: textutil.Clip(item.Detail), FromAttempt: item.FromAttempt && item.Down}
+	known := i < len(h.FencePaths) && h.FencePaths[i].Device == item.Device && h.FencePaths[i].Witness == from
 	edge := item.Down
 	switch {
-	case known && h.Paths[i].Tried && p.Ready && !item.Tried:
+	case known && h.FencePaths[i].FromAttempt && p.Ready && !item.FromAttempt:
 		return // it answers as well as before it failed
-	case known && h.Paths[i].Ready == p.Ready && !p.Tried:
+	case known && h.FencePaths[i].Ready == p.Ready && !p.FromAttempt:
 		return
-	case known && h.Paths[i].Ready == p.Ready:
-		h.Paths[i] = p // why it failed the last time
+	case known && h.FencePaths[i].Ready == p.Ready:
+		h.FencePaths[i] = p // why it failed the last time
 		edge = false
 	case known:
-		h.Paths[i] = p
+		h.FencePaths[i] = p
 		edge = true
 	default:
-		h.Paths = slices.Insert(h.Paths, i, p)
+		h.FencePaths = slices.Insert(h.FencePaths, i, p)
 	}
 	tx.SetHost(&h)
 	tx.pathEvents(from, item, before, edge)
 }
 
-// TriedPaths takes what a power-off showed of the devices of its host.
-func (tx Tx) TriedPaths(host, executor string, paths []Observation) {
+// RecordFenceAttempt takes what a power-off showed of the devices of its host.
+func (tx Tx) RecordFenceAttempt(host, executor string, paths []Observation) {
 	for _, item := range paths {
 		switch {
 		case item.Host != host || tx.State.hostSpec[host] == nil:
@@ -84,11 +84,11 @@ func (tx Tx) TriedPaths(host, executor string, paths []Observation) {
 }
 
 func (tx Tx) pathEvents(from string, item Observation, before []string, edge bool) {
-	after := tx.State.Fencers(item.Host)
+	after := tx.State.ReadyWitnesses(item.Host)
 	cluster, _, _ := tx.State.MemberOn(item.Host)
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.path"}
 	switch {
-	case len(after) == 0 && tx.State.NobodyCan(item.Host) && (len(before) > 0 || edge):
+	case len(after) == 0 && tx.State.NoWitnessCanFence(item.Host) && (len(before) > 0 || edge):
 		ev.Kind, ev.Severity = "unfenceable", entry.SeverityAlert
 		ev.Message = message.New("fencing.unfenceable",
 			"host", item.Host, "witnesses", tx.State.PathWitnesses(item.Host), "device", item.Device,
@@ -114,22 +114,22 @@ func stillCan(fencers []string) message.Message {
 	return message.New("fencing.able-witnesses", "witnesses", fencers)
 }
 
-// Baseline returns how long a power-off of a host usually takes until it is
+// MedianPowerOffTime returns how long a power-off of a host usually takes until it is
 // proven: the median of the latest ones; 0 when none is known.
-func (h *HostState) Baseline() time.Duration {
-	if len(h.Took) == 0 {
+func (h *HostState) MedianPowerOffTime() time.Duration {
+	if len(h.PowerOffDurations) == 0 {
 		return 0
 	}
-	took := slices.Clone(h.Took)
+	took := slices.Clone(h.PowerOffDurations)
 	slices.Sort(took)
 	return took[len(took)/2]
 }
 
-// TookTime adds a proven power-off to the baseline of its host.
-func (tx Tx) TookTime(host string, took time.Duration) {
+// RecordPowerOffDuration adds a proven power-off to the baseline of its host.
+func (tx Tx) RecordPowerOffDuration(host string, took time.Duration) {
 	h := *tx.State.Host(host)
-	before := slices.Clone(h.Took)
-	h.Took = append(before[max(0, len(before)-keepTook+1):], took)
+	before := slices.Clone(h.PowerOffDurations)
+	h.PowerOffDurations = append(before[max(0, len(before)-keepTook+1):], took)
 	tx.SetHost(&h)
 }
 
@@ -142,17 +142,17 @@ func (tx Tx) dropPaths(before Config) {
 	}
 	for name, h := range tx.State.hosts.All() {
 		spec := tx.State.hostSpec[name]
-		if spec == nil || len(h.Paths) == 0 {
+		if spec == nil || len(h.FencePaths) == 0 {
 			continue
 		}
-		kept := slices.DeleteFunc(slices.Clone(h.Paths), func(p FencePath) bool {
+		kept := slices.DeleteFunc(slices.Clone(h.FencePaths), func(p FencePath) bool {
 			return !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == p.Device }) || !same(p.Device)
 		})
-		if len(kept) == len(h.Paths) {
+		if len(kept) == len(h.FencePaths) {
 			continue
 		}
 		next := *h
-		next.Paths = kept
+		next.FencePaths = kept
 		tx.SetHost(&next)
 	}
 }

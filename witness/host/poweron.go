@@ -9,9 +9,9 @@ import (
 
 // AutoPowerOn is the state of the automatic power-on of a host.
 type AutoPowerOn struct {
-	// Proof is the HostState.ProofIdx of the power-off that will be undone automatically, or 0.
+	// FencedIndex is the HostState.FencedIndex of the power-off that will be undone automatically, or 0.
 	// A later confirmation of a power-off has another index, so it cancels the power-on.
-	Proof uint64 `json:"proof,omitempty"`
+	FencedIndex uint64 `json:"proof,omitempty"`
 
 	// NotBefore is the earliest time of the next attempt.
 	NotBefore entry.Time `json:"not_before,omitempty"`
@@ -20,8 +20,8 @@ type AutoPowerOn struct {
 	Attempts  int             `json:"attempts,omitempty"`
 	LastError message.Message `json:"last_error,omitzero"`
 
-	// Last is the time of the last successful automatic power-on, or 0. The rate limit uses it.
-	Last entry.Time `json:"last,omitempty"`
+	// LastSuccess is the time of the last successful automatic power-on, or 0. The rate limit uses it.
+	LastSuccess entry.Time `json:"last,omitempty"`
 
 	// KeepOff is set when an operator or a client requests or confirms a power-off, whatever the
 	// result of the request. It is cleared by a power-on request, and when the host becomes primary.
@@ -30,7 +30,7 @@ type AutoPowerOn struct {
 
 // AwaitsPowerOn reports whether the host is fenced and an automatic power-on is scheduled.
 func (h *HostState) AwaitsPowerOn() bool {
-	return h.Fenced && h.PowerOn.Proof != 0 && h.PowerOn.Proof == h.ProofIdx
+	return h.Fenced && h.PowerOn.FencedIndex != 0 && h.PowerOn.FencedIndex == h.FencedIndex
 }
 
 // AwaitingPowerOn returns the names of the hosts for which an automatic power-on is scheduled.

@@ -12,8 +12,8 @@ import (
 
 // path returns what a witness reported of a device of a host.
 func (h *HostState) path(device, witness string) (FencePath, bool) {
-	for i := range h.Paths {
-		if p := &h.Paths[i]; p.Device == device && p.Witness == witness {
+	for i := range h.FencePaths {
+		if p := &h.FencePaths[i]; p.Device == device && p.Witness == witness {
 			return *p, true
 		}
 	}
@@ -27,16 +27,16 @@ const (
 	ReadyYes     = "yes"
 )
 
-// Readiness says whether a witness could power a host off now, as far as it has
+// FenceReadiness says whether a witness could power a host off now, as far as it has
 // reported, and by which level, counted from 1.
-func (s *Inventory) Readiness(host, witness string) (ready string, level int) {
+func (s *Inventory) FenceReadiness(host, witness string) (ready string, level int) {
 	spec := s.hostSpec[host]
 	if spec == nil || len(spec.Fence) == 0 {
 		return ReadyNo, 0
 	}
 	h := s.Host(host)
 	ready = ReadyNo
-	for i, n := range spec.Levels() {
+	for i, n := range spec.FenceLevels() {
 		all, known := true, true
 		for _, f := range spec.Fence {
 			if f.Level != n {
@@ -44,7 +44,7 @@ func (s *Inventory) Readiness(host, witness string) (ready string, level int) {
 			}
 			p, reported := h.path(f.Device, witness)
 			known = known && reported
-			all = all && (!reported || p.Ready) && h.trust(f.Device).Wrong == ""
+			all = all && (!reported || p.Ready) && h.trust(f.Device).WrongReason == ""
 		}
 		switch {
 		case all && known:
@@ -60,10 +60,10 @@ func (s *Inventory) Readiness(host, witness string) (ready string, level int) {
 // last check. It is also true if no witness has checked any device of the host yet.
 func (s *Inventory) LevelWorks(spec *Host, level int, witnesses []string) bool {
 	h := s.Host(spec.Name)
-	if s.Misleads(spec.Name, level) {
+	if s.LevelHasWrongDevice(spec.Name, level) {
 		return false
 	}
-	return len(h.Paths) == 0 || slices.ContainsFunc(witnesses, func(witness string) bool {
+	return len(h.FencePaths) == 0 || slices.ContainsFunc(witnesses, func(witness string) bool {
 		return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool {
 			p, _ := h.path(step.Device, witness)
 			return step.Level == level && !p.Ready
@@ -87,27 +87,27 @@ func (d *Device) SwitchesOutlet() bool {
 	case "pdu", "relay", "gpio", "redfish-outlet":
 		return true
 	}
-	return d.Settings["evidence"] == string(GradeFeeds)
+	return d.Settings["evidence"] == string(EvidenceFeedsOff)
 }
 
-// Fencers returns the witnesses that could power a host off now, as they have
+// ReadyWitnesses returns the witnesses that could power a host off now, as they have
 // reported.
-func (s *Inventory) Fencers(host string) []string {
+func (s *Inventory) ReadyWitnesses(host string) []string {
 	var out []string
 	for _, w := range s.PathWitnesses(host) {
-		if ready, _ := s.Readiness(host, w); ready == ReadyYes {
+		if ready, _ := s.FenceReadiness(host, w); ready == ReadyYes {
 			out = append(out, w)
 		}
 	}
 	return out
 }
 
-// NobodyCan says whether every witness that has looked found no level whose
+// NoWitnessCanFence says whether every witness that has looked found no level whose
 // devices are all ready.
-func (s *Inventory) NobodyCan(host string) bool {
+func (s *Inventory) NoWitnessCanFence(host string) bool {
 	seen := s.PathWitnesses(host)
 	for _, w := range seen {
-		if ready, _ := s.Readiness(host, w); ready != ReadyNo {
+		if ready, _ := s.FenceReadiness(host, w); ready != ReadyNo {
 			return false
 		}
 	}
@@ -117,7 +117,7 @@ func (s *Inventory) NobodyCan(host string) bool {
 // PathWitnesses returns, sorted, the witnesses that have looked at a device of a host.
 func (s *Inventory) PathWitnesses(host string) []string {
 	var out []string
-	for _, p := range s.Host(host).Paths {
+	for _, p := range s.Host(host).FencePaths {
 		if !slices.Contains(out, p.Witness) {
 			out = append(out, p.Witness)
 		}
@@ -126,8 +126,8 @@ func (s *Inventory) PathWitnesses(host string) []string {
 	return out
 }
 
-// RuleDevice: is there anything that can switch the host off?
-func (s *Inventory) RuleDevice(host string) (bool, health.Finding) {
+// CheckHasDevice: is there anything that can switch the host off?
+func (s *Inventory) CheckHasDevice(host string) (bool, health.Finding) {
 	spec := s.hostSpec[host]
 	ok := spec != nil && len(spec.Fence) > 0
 	text := host + " has a fence device"
@@ -137,25 +137,25 @@ func (s *Inventory) RuleDevice(host string) (bool, health.Finding) {
 	return ok, health.Finding{Rule: "fence.device", Verdict: health.VerdictOf(ok), Text: text}
 }
 
-// AbleToFence returns the living witnesses that could power a host off now, as far as is
+// AvailableFencers returns the living witnesses that could power a host off now, as far as is
 // known.
-func (v View) AbleToFence(host string) []string {
-	return slices.DeleteFunc(v.State.Fencers(host), func(w string) bool { return !slices.Contains(v.Able(), w) })
+func (v View) AvailableFencers(host string) []string {
+	return slices.DeleteFunc(v.State.ReadyWitnesses(host), func(w string) bool { return !slices.Contains(v.Available(), w) })
 }
 
-// BrokenPaths says why no living witness can use a device of a host.
-func (v View) BrokenPaths(host string) string {
+// DescribeBrokenPaths says why no living witness can use a device of a host.
+func (v View) DescribeBrokenPaths(host string) string {
 	s := v.State
 	var out []string
-	for _, t := range s.Misled(host) {
-		out = append(out, fmt.Sprintf("fence device %s seems to control another machine (%s)", t.Device, t.Wrong))
+	for _, t := range s.WrongDevices(host) {
+		out = append(out, fmt.Sprintf("fence device %s seems to control another machine (%s)", t.Device, t.WrongReason))
 	}
-	for _, p := range s.Host(host).Paths {
+	for _, p := range s.Host(host).FencePaths {
 		if !p.Ready {
 			out = append(out, fmt.Sprintf("witness %[2]s cannot use fence device %[1]s (%[3]s)", p.Device, p.Witness, p.Detail))
 		}
 	}
-	could := s.Fencers(host)
+	could := s.ReadyWitnesses(host)
 	for _, w := range could {
 		if i := v.impairment(w); i != nil {
 			return fmt.Sprintf("witness %s can reach the fence device, but %s", w, i.Reason)

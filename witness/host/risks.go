@@ -30,7 +30,7 @@ func Risks(declared []Device, hosts []Host, powers map[string][]string) map[stri
 		h := &hosts[i]
 		found := h.risks(devices, powers)
 		for _, f := range h.Fence {
-			if other, d := shared[f.Device].but(h.Name), devices[f.Device]; other != "" && d != nil && !d.Passive() {
+			if other, d := shared[f.Device].but(h.Name), devices[f.Device]; other != "" && d != nil && !d.IsPassive() {
 				found = append(found,
 					Risk{"device", f.Device, other, fmt.Sprintf("%s is also a fence device of %s. Fencing one host could be mistaken for fencing the other. Give each host its own device", f.Device, other)})
 			}
@@ -42,8 +42,8 @@ func Risks(declared []Device, hosts []Host, powers map[string][]string) map[stri
 	return out
 }
 
-// Passive says whether it is a device that switches and proves nothing. Such a one may be shared.
-func (d *Device) Passive() bool { return d.Driver == "manual" || d.Driver == "watchdog" }
+// IsPassive says whether it is a device that switches and proves nothing. Such a one may be shared.
+func (d *Device) IsPassive() bool { return d.Driver == "manual" || d.Driver == "watchdog" }
 
 // pair is the first two hosts of a device.
 type pair [2]string
@@ -84,7 +84,7 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 			out = append(out,
 				Risk{"device", d.Name, w, fmt.Sprintf("fencing %[2]s with device %[1]s would also power off witness %[3]s. Connect the witness to another power source", d.Name, h.Name, w)})
 		}
-		if d.Passive() { // A watchdog or an operator is not a fencing level.
+		if d.IsPassive() { // A watchdog or an operator is not a fencing level.
 			continue
 		}
 		if !slices.Contains(switching, d.Name) {
@@ -92,8 +92,8 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 		}
 		site := d.SiteFor(h)
 		all = all && site != ""
-		if d.Feed != "" && !slices.Contains(feeds, d.Feed) {
-			feeds = append(feeds, d.Feed)
+		if d.PowerFeed != "" && !slices.Contains(feeds, d.PowerFeed) {
+			feeds = append(feeds, d.PowerFeed)
 		}
 		if site != "" && !slices.Contains(sites, site) {
 			sites = append(sites, site)
@@ -126,10 +126,10 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 func (h *Host) fedDevices(devices map[string]*Device) []string {
 	var out []string
 	for _, f := range h.Fence {
-		if devices[f.Device].Passive() {
+		if devices[f.Device].IsPassive() {
 			continue
 		}
-		if devices[f.Device].Feed == "" {
+		if devices[f.Device].PowerFeed == "" {
 			return nil
 		}
 		out = append(out, f.Device)
@@ -137,18 +137,18 @@ func (h *Host) fedDevices(devices map[string]*Device) []string {
 	return out
 }
 
-// OpenDoors names the devices that somebody on the path could switch.
-func OpenDoors(devices []Device) []Fault {
-	var out []Fault
+// InsecureDeviceWarnings names the devices that somebody on the path could switch.
+func InsecureDeviceWarnings(devices []Device) []ValidationError {
+	var out []ValidationError
 	for i, d := range devices {
 		p := fmt.Sprintf("devices[%d].settings", i)
 		if d.Settings["community"] != "" {
 			out = append(out,
-				Fault{Path: p + ".community", Msg: fmt.Sprintf("device %s uses an SNMP community, which is sent unencrypted. An attacker on the network can switch the device and forge its responses. Use SNMPv3", d.Name)})
+				ValidationError{Path: p + ".community", Msg: fmt.Sprintf("device %s uses an SNMP community, which is sent unencrypted. An attacker on the network can switch the device and forge its responses. Use SNMPv3", d.Name)})
 		}
 		if insecure, err := strconv.ParseBool(d.Settings["insecure"]); err == nil && insecure {
 			out = append(out,
-				Fault{Path: p + ".insecure", Msg: fmt.Sprintf("the TLS certificate of device %s is not verified. An attacker on the network can read the device's password and forge its responses. Pin the device's certificate", d.Name)})
+				ValidationError{Path: p + ".insecure", Msg: fmt.Sprintf("the TLS certificate of device %s is not verified. An attacker on the network can read the device's password and forge its responses. Pin the device's certificate", d.Name)})
 		}
 	}
 	return out

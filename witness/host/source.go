@@ -14,14 +14,14 @@ const (
 	SourceUnknown Source = iota
 	// SourceOwn is one of the host's addresses.
 	SourceOwn
-	// SourceVia is a NAT gateway or a proxy in the host's via list. Other machines may use it too.
-	SourceVia
-	// SourceForeign is the address of another host.
-	SourceForeign
+	// SourceNAT is a NAT gateway or a proxy in the host's via list. Other machines may use it too.
+	SourceNAT
+	// SourceOtherHost is the address of another host.
+	SourceOtherHost
 )
 
 // IsConfigured reports whether the configuration expects calls of the host from this source.
-func (s Source) IsConfigured() bool { return s == SourceOwn || s == SourceVia }
+func (s Source) IsConfigured() bool { return s == SourceOwn || s == SourceNAT }
 
 const maxVia = 32
 
@@ -42,13 +42,13 @@ func CanonicalAddress(text string) string {
 // SourceOf classifies a canonical address for the host called name. A network in the via list never
 // covers the address of another host: only an exact entry does, for a proxy on that host.
 func (s *Inventory) SourceOf(name, address string) Source {
-	owner, isConfigured := s.HostAddr[address]
+	owner, isConfigured := s.HostsByAddress[address]
 	if isConfigured && owner == name {
 		return SourceOwn
 	}
 	var via []string
 	if spec := s.hostSpec[name]; spec != nil {
-		via = spec.Via
+		via = spec.NATAddresses
 	}
 	addr, _ := netip.ParseAddr(address) // No network contains the zero address.
 	covers := func(entry string) bool {
@@ -59,9 +59,9 @@ func (s *Inventory) SourceOf(name, address string) Source {
 	}
 	switch {
 	case slices.ContainsFunc(via, covers):
-		return SourceVia
+		return SourceNAT
 	case isConfigured:
-		return SourceForeign
+		return SourceOtherHost
 	}
 	return SourceUnknown
 }
@@ -74,13 +74,13 @@ func (s *Inventory) SameHost(name, a, b string) bool {
 
 // via checks the via list of a host.
 func (v *Validator) via(path string, h *Host) {
-	if len(h.Via) > maxVia {
+	if len(h.NATAddresses) > maxVia {
 		v.Add(path,
 			"host %q has %d entries in `nat_addresses`, but the limit is %d. Use networks instead of single addresses",
-			h.Name, len(h.Via), maxVia)
+			h.Name, len(h.NATAddresses), maxVia)
 		return
 	}
-	for i, entry := range h.Via {
+	for i, entry := range h.NATAddresses {
 		_, notAddress := netip.ParseAddr(entry)
 		_, notNetwork := netip.ParsePrefix(entry)
 		if notAddress != nil && notNetwork != nil {

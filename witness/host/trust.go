@@ -21,13 +21,13 @@ const SignalPower = "power"
 // host that it shall switch. It is forgotten when the device or the host is declared
 // in another way.
 type DeviceTrust struct {
-	Device  string     `json:"device"`
-	Alive   bool       `json:"alive,omitempty"`   // it has read on while the host was alive
-	Follows bool       `json:"follows,omitempty"` // its reading has followed the host: it is surely the right one
-	Wrong   string     `json:"wrong,omitempty"`   // why its off proves nothing: it said so while the host was alive
-	Witness string     `json:"witness,omitempty"` // that saw the latest of these
-	Since   entry.Time `json:"since"`
-	Index   uint64     `json:"index"` // of the entry that recorded it
+	Device      string     `json:"device"`
+	ReportedOn  bool       `json:"alive,omitempty"`   // it has read on while the host was alive
+	FollowsHost bool       `json:"follows,omitempty"` // its reading has followed the host: it is surely the right one
+	WrongReason string     `json:"wrong,omitempty"`   // why its off proves nothing: it said so while the host was alive
+	Witness     string     `json:"witness,omitempty"` // that saw the latest of these
+	Since       entry.Time `json:"since"`
+	Index       uint64     `json:"index"` // of the entry that recorded it
 }
 
 // trust returns what was seen of a device of a host; the zero value if nothing was.
@@ -40,30 +40,30 @@ func (h *HostState) trust(device string) DeviceTrust {
 	return DeviceTrust{Device: device}
 }
 
-// Misled returns the devices of a host whose off proves nothing, as they said it
+// WrongDevices returns the devices of a host whose off proves nothing, as they said it
 // while the host was alive, in the order of their levels.
-func (s *Inventory) Misled(host string) []DeviceTrust {
+func (s *Inventory) WrongDevices(host string) []DeviceTrust {
 	spec, h := s.hostSpec[host], s.Host(host)
 	if spec == nil || len(h.Trust) == 0 {
 		return nil
 	}
 	var out []DeviceTrust
 	for _, f := range spec.Fence {
-		if t := h.trust(f.Device); t.Wrong != "" && !slices.Contains(out, t) {
+		if t := h.trust(f.Device); t.WrongReason != "" && !slices.Contains(out, t) {
 			out = append(out, t)
 		}
 	}
 	return out
 }
 
-// Trust returns what was seen of one fence device beside its host.
-func (s *Inventory) Trust(host, device string) DeviceTrust { return s.Host(host).trust(device) }
+// DeviceTrust returns what was seen of one fence device beside its host.
+func (s *Inventory) DeviceTrust(host, device string) DeviceTrust { return s.Host(host).trust(device) }
 
-// Misleads says whether a level of a host has a device whose off proves nothing.
-func (s *Inventory) Misleads(host string, level int) bool {
+// LevelHasWrongDevice says whether a level of a host has a device whose off proves nothing.
+func (s *Inventory) LevelHasWrongDevice(host string, level int) bool {
 	spec := s.hostSpec[host]
 	return spec != nil && slices.ContainsFunc(spec.Fence, func(f FenceStep) bool {
-		return f.Level == level && s.Host(host).trust(f.Device).Wrong != ""
+		return f.Level == level && s.Host(host).trust(f.Device).WrongReason != ""
 	})
 }
 
@@ -77,42 +77,42 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	was := old.trust(item.Device)
 	now := was
 	switch {
-	case item.Follows:
-		now.Alive, now.Follows, now.Wrong = true, true, ""
+	case item.FollowsHost:
+		now.ReportedOn, now.FollowsHost, now.WrongReason = true, true, ""
 	case item.Down:
-		now.Alive, now.Follows, now.Wrong = false, false, textutil.Clip(item.Detail)
+		now.ReportedOn, now.FollowsHost, now.WrongReason = false, false, textutil.Clip(item.Detail)
 	default:
-		now.Alive, now.Wrong = true, ""
+		now.ReportedOn, now.WrongReason = true, ""
 	}
-	if now == was || was.Wrong != "" && now.Wrong != "" {
+	if now == was || was.WrongReason != "" && now.WrongReason != "" {
 		return
 	}
 	now.Witness, now.Since, now.Index = from, tx.State.Now, tx.Entry.Index
 	h := *old
 	h.Trust = slices.DeleteFunc(slices.Clone(old.Trust), func(t DeviceTrust) bool { return t.Device == item.Device })
 	h.Trust = append(h.Trust, now)
-	if now.Wrong != "" && h.IsOff() {
-		h.Running = message.Text(now.Wrong)
-		h.RunningIndex = tx.Entry.Index
+	if now.WrongReason != "" && h.IsOff() {
+		h.SignOfLife = message.Text(now.WrongReason)
+		h.SignOfLifeIndex = tx.Entry.Index
 	}
 	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
 	tx.SetHost(&h)
 	cluster, _, _ := tx.State.MemberOn(item.Host)
 	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.device-test"}
 	switch {
-	case now.Wrong != "" && old.Fenced: // what waited for the proof is released already
+	case now.WrongReason != "" && old.Fenced: // what waited for the proof is released already
 		ev.Kind, ev.Severity = "fenced-host-alive", entry.SeverityAlert
 		ev.Message = message.New("fencing.fenced-host-alive",
-			"host", item.Host, "device", item.Device, "detail", now.Wrong)
-	case now.Wrong != "":
+			"host", item.Host, "device", item.Device, "detail", now.WrongReason)
+	case now.WrongReason != "":
 		ev.Kind, ev.Severity = "fence-device-wrong", entry.SeverityAlert
 		ev.Message = message.New("fencing.device-wrong",
-			"device", item.Device, "host", item.Host, "detail", now.Wrong,
-			"has_other", len(tx.State.Fencers(item.Host)) > 0)
-	case was.Wrong != "":
+			"device", item.Device, "host", item.Host, "detail", now.WrongReason,
+			"has_other", len(tx.State.ReadyWitnesses(item.Host)) > 0)
+	case was.WrongReason != "":
 		ev.Kind = "fence-device-repaired"
 		ev.Message = message.New("fencing.device-repaired", "device", item.Device, "host", item.Host)
-	case now.Follows && !was.Follows:
+	case now.FollowsHost && !was.FollowsHost:
 		ev.Kind = "fence-device-tested"
 		ev.Message = message.New("fencing.device-verified", "device", item.Device, "host", item.Host)
 	default:
@@ -121,15 +121,15 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	tx.Emit(ev)
 }
 
-// Provers returns the levels of a host that may have proven it off, by what their devices did.
-func (s *Inventory) Provers(spec *Host, paths []Observation) []int {
+// ConfirmingLevels returns the levels of a host that may have proven it off, by what their devices did.
+func (s *Inventory) ConfirmingLevels(spec *Host, paths []Observation) []int {
 	said := map[string]bool{} // whether a device did its part
 	for _, item := range paths {
 		if item.Host == spec.Name && item.Kind == SignalFence {
 			said[item.Device] = !item.Down
 		}
 	}
-	return slices.DeleteFunc(spec.Levels(), func(level int) bool {
+	return slices.DeleteFunc(spec.FenceLevels(), func(level int) bool {
 		could := len(paths) == 0
 		for _, step := range spec.Fence {
 			if step.Level != level {
@@ -145,30 +145,32 @@ func (s *Inventory) Provers(spec *Host, paths []Observation) []int {
 	})
 }
 
-// Followed says whether a device of a level was seen to follow the host in this very
+// LevelFollowedHost says whether a device of a level was seen to follow the host in this very
 // power-off: the host hangs on it then, and has nothing else.
-func (spec *Host) Followed(paths []Observation, level int) bool {
+func (spec *Host) LevelFollowedHost(paths []Observation, level int) bool {
 	return slices.ContainsFunc(paths, func(o Observation) bool {
-		return o.Host == spec.Name && o.Kind == SignalPower && o.Follows && slices.Contains(spec.Fence, FenceStep{Level: level, Device: o.Device})
+		return o.Host == spec.Name && o.Kind == SignalPower && o.FollowsHost && slices.Contains(spec.Fence, FenceStep{Level: level, Device: o.Device})
 	})
 }
 
-// WhyMisled returns why the devices that said off prove nothing, or "". If one of a level
+// WrongDeviceReason returns why the devices that said off prove nothing, or "". If one of a level
 // has followed the host now, another one that said off before is a feed that was off.
-func (s *Inventory) WhyMisled(host string, paths []Observation) message.Message {
+func (s *Inventory) WrongDeviceReason(host string, paths []Observation) message.Message {
 	spec := s.hostSpec[host]
-	if spec == nil || len(s.Misled(host)) == 0 {
+	if spec == nil || len(s.WrongDevices(host)) == 0 {
 		return message.None
 	}
 	var why message.Message
-	for _, level := range s.Provers(spec, paths) {
-		i := slices.IndexFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && s.Host(host).trust(step.Device).Wrong != "" })
-		if i < 0 || spec.Followed(paths, level) {
+	for _, level := range s.ConfirmingLevels(spec, paths) {
+		i := slices.IndexFunc(spec.Fence, func(step FenceStep) bool {
+			return step.Level == level && s.Host(host).trust(step.Device).WrongReason != ""
+		})
+		if i < 0 || spec.LevelFollowedHost(paths, level) {
 			return message.None // this level may be the one, and nothing speaks against it
 		}
 		device := spec.Fence[i].Device
 		why = message.New("fencing.device-untrusted",
-			"device", device, "host", host, "detail", s.Host(host).trust(device).Wrong)
+			"device", device, "host", host, "detail", s.Host(host).trust(device).WrongReason)
 	}
 	return why
 }
@@ -193,28 +195,30 @@ func (tx Tx) dropTrust(before Config) {
 	}
 }
 
-// Proven says whether the level by which a host would be powered off now is proven: each
+// IsFencingTested says whether the level by which a host would be powered off now is proven: each
 // of its devices was seen to follow the host, so what they say, they say of no other machine.
-func (s *Inventory) Proven(host string) bool {
+func (s *Inventory) IsFencingTested(host string) bool {
 	spec := s.hostSpec[host]
 	if spec == nil {
 		return false
 	}
-	for _, level := range spec.Levels() {
-		if !s.Misleads(host, level) {
-			return s.ProvenLevel(spec, level)
+	for _, level := range spec.FenceLevels() {
+		if !s.LevelHasWrongDevice(host, level) {
+			return s.IsLevelTested(spec, level)
 		}
 	}
 	return false
 }
 
-// ProvenLevel says whether each device of a level was seen to follow the host.
-func (s *Inventory) ProvenLevel(spec *Host, level int) bool {
-	return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && !s.Host(spec.Name).trust(step.Device).Follows })
+// IsLevelTested says whether each device of a level was seen to follow the host.
+func (s *Inventory) IsLevelTested(spec *Host, level int) bool {
+	return !slices.ContainsFunc(spec.Fence, func(step FenceStep) bool {
+		return step.Level == level && !s.Host(spec.Name).trust(step.Device).FollowsHost
+	})
 }
 
-// RightDevice is the way out of fence devices that said off of a host that was alive.
-func RightDevice(host string, wrong ...DeviceTrust) []api.Remedy {
+// WrongDeviceSteps is the way out of fence devices that said off of a host that was alive.
+func WrongDeviceSteps(host string, wrong ...DeviceTrust) []api.Remedy {
 	var out []api.Remedy
 	for i := range wrong {
 		out = append(out, api.Remedy{

@@ -30,14 +30,14 @@ func TestFeedThatWasOffBefore(t *testing.T) {
 			paths = append(paths, host.Observation{Host: "h1", Kind: host.SignalFence, Device: step.Device})
 		}
 		for _, device := range follows {
-			paths = append(paths, host.Observation{Host: "h1", Kind: host.SignalPower, Device: device, Follows: true})
+			paths = append(paths, host.Observation{Host: "h1", Kind: host.SignalPower, Device: device, FollowsHost: true})
 		}
 		return paths
 	}
-	if s.WhyMisled("h1", ended()) == message.None {
+	if s.WrongDeviceReason("h1", ended()) == message.None {
 		t.Error("it counts although the host was not seen to fall silent")
 	}
-	if why := s.WhyMisled("h1", ended("feed-b")); why != message.None {
+	if why := s.WrongDeviceReason("h1", ended("feed-b")); why != message.None {
 		t.Error(why)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 )
 
-// Fault is one thing that is wrong with a configuration. Path names the place,
+// ValidationError is one thing that is wrong with a configuration. Path names the place,
 // as in "clusters[0].members[1].host"; a front end turns it into file and line.
-type Fault struct {
+type ValidationError struct {
 	Path string `json:"path"`
 	Line int    `json:"line,omitempty"` // within a value of several lines, from 1
 	Msg  string `json:"msg"`
@@ -23,27 +23,27 @@ type Fault struct {
 	Missing string `json:"missing,omitempty"`
 }
 
-func (f Fault) String() string { return f.Path + ": " + f.Msg }
+func (f ValidationError) String() string { return f.Path + ": " + f.Msg }
 
 const maxHosts = 50000
 
 // Validator collects the faults of one configuration. Each room checks its own part with it, in the order of the document,
 // so that what a part may name is known by then.
 type Validator struct {
-	Config  Config
-	Drivers map[string]bool // the fence drivers that there are; nil accepts any
-	Faults  []Fault
-	Located bool // some site says where its clients are
+	Config            Config
+	Drivers           map[string]bool // the fence drivers that there are; nil accepts any
+	Errors            []ValidationError
+	HasClientNetworks bool // some site says where its clients are
 
 	sets   map[string]map[string]bool
 	owners map[string]map[string]string
 }
 
-// Declared returns the set of what was declared so far of one sort, such as "host". Whoever checks that sort fills it.
-func (v *Validator) Declared(sort string) map[string]bool { return part(&v.sets, sort) }
+// DefinedNames returns the set of what was declared so far of one sort, such as "host". Whoever checks that sort fills it.
+func (v *Validator) DefinedNames(sort string) map[string]bool { return part(&v.sets, sort) }
 
-// Taken is the same for what only one may have, with who has it.
-func (v *Validator) Taken(sort string) map[string]string { return part(&v.owners, sort) }
+// Owners is the same for what only one may have, with who has it.
+func (v *Validator) Owners(sort string) map[string]string { return part(&v.owners, sort) }
 
 func part[V any](all *map[string]map[string]V, sort string) map[string]V {
 	if *all == nil {
@@ -57,19 +57,19 @@ func part[V any](all *map[string]map[string]V, sort string) map[string]V {
 
 // Add notes a fault at a path such as "hosts[2].site".
 func (v *Validator) Add(path, format string, args ...any) {
-	v.Faults = append(v.Faults, Fault{Path: path, Msg: fmt.Sprintf(format, args...)})
+	v.Errors = append(v.Errors, ValidationError{Path: path, Msg: fmt.Sprintf(format, args...)})
 }
 
-// Missing adds a fault about something that is named and not declared.
-func (v *Validator) Missing(kind, name, path, format string, args ...any) {
+// AddMissing adds a fault about something that is named and not declared.
+func (v *Validator) AddMissing(kind, name, path, format string, args ...any) {
 	v.Add(path, format, args...)
 	if name != "" && name != "." {
-		v.Faults[len(v.Faults)-1].Missing = kind + " " + name
+		v.Errors[len(v.Errors)-1].Missing = kind + " " + name
 	}
 }
 
-// Name checks a name and its uniqueness.
-func (v *Validator) Name(seen map[string]bool, path, name, what string) {
+// CheckName checks a name and its uniqueness.
+func (v *Validator) CheckName(seen map[string]bool, path, name, what string) {
 	switch {
 	case name == "":
 		v.Add(path, "%s has no name", what)
@@ -91,11 +91,11 @@ func (v *Validator) OneOf(path, got string, allowed ...string) {
 	v.Add(path, "%q is not one of %s", got, strings.Join(allowed[1:], ", "))
 }
 
-// Sites checks the sites. It comes first, then Devices, then Hosts.
-func (v *Validator) Sites(list []Site) {
+// CheckSites checks the sites. It comes first, then Devices, then Hosts.
+func (v *Validator) CheckSites(list []Site) {
 	for i, s := range list {
-		v.Name(v.Declared("site"), fmt.Sprintf("sites[%d].name", i), s.Name, "site")
-		v.Located = v.Located || len(s.Networks) > 0
+		v.CheckName(v.DefinedNames("site"), fmt.Sprintf("sites[%d].name", i), s.Name, "site")
+		v.HasClientNetworks = v.HasClientNetworks || len(s.Networks) > 0
 		for k, n := range s.Networks {
 			if _, err := netip.ParsePrefix(n); err != nil {
 				v.Add(fmt.Sprintf("sites[%d].networks[%d]", i, k), "%q is not a network such as 10.1.0.0/16", n)
@@ -104,13 +104,13 @@ func (v *Validator) Sites(list []Site) {
 	}
 }
 
-// Devices checks the fence devices, but not their settings: those are for their drivers.
-func (v *Validator) Devices(list []Device) {
+// CheckDevices checks the fence devices, but not their settings: those are for their drivers.
+func (v *Validator) CheckDevices(list []Device) {
 	for i, d := range list {
 		p := fmt.Sprintf("devices[%d]", i)
-		v.Name(v.Declared("device"), p+".name", d.Name, "device")
-		if d.Site != "" && !v.Declared("site")[d.Site] {
-			v.Missing("site", d.Site, p+".site", "device %q refers to site %q, which is not configured", d.Name, d.Site)
+		v.CheckName(v.DefinedNames("device"), p+".name", d.Name, "device")
+		if d.Site != "" && !v.DefinedNames("site")[d.Site] {
+			v.AddMissing("site", d.Site, p+".site", "device %q refers to site %q, which is not configured", d.Name, d.Site)
 		}
 		if d.Driver == "" {
 			v.Add(p+".driver", "device %q has no driver", d.Name)
@@ -121,17 +121,17 @@ func (v *Validator) Devices(list []Device) {
 	}
 }
 
-// Hosts checks the hosts. No two share an address, since a host is known by the address that it connects from.
-func (v *Validator) Hosts(list []Host) {
+// CheckHosts checks the hosts. No two share an address, since a host is known by the address that it connects from.
+func (v *Validator) CheckHosts(list []Host) {
 	addr := map[netip.Addr]string{}
 	if len(list) > maxHosts {
 		v.Add("hosts", "the configuration has %d hosts, but the limit is %d", len(list), maxHosts)
 	}
 	for i, h := range list {
 		p := fmt.Sprintf("hosts[%d]", i)
-		v.Name(v.Declared("host"), p+".name", h.Name, "host")
-		if h.Site != "" && !v.Declared("site")[h.Site] {
-			v.Missing("site", h.Site, p+".site", "host %q refers to site %q, which is not configured", h.Name, h.Site)
+		v.CheckName(v.DefinedNames("host"), p+".name", h.Name, "host")
+		if h.Site != "" && !v.DefinedNames("site")[h.Site] {
+			v.AddMissing("site", h.Site, p+".site", "host %q refers to site %q, which is not configured", h.Name, h.Site)
 		}
 		if len(h.Addresses) == 0 {
 			v.Add(p, "host %q has no addresses. DNS and health checks need at least one", h.Name)
@@ -153,17 +153,17 @@ func (v *Validator) Hosts(list []Host) {
 			if f.Level < 1 || f.Level > 9 {
 				v.Add(fp+".level", "fencing level %d is invalid. Use 1 to 9", f.Level)
 			}
-			if !v.Declared("device")[f.Device] {
-				v.Missing("device", f.Device, fp+".device",
+			if !v.DefinedNames("device")[f.Device] {
+				v.AddMissing("device", f.Device, fp+".device",
 					"host %q refers to fence device %q, which is not configured", h.Name, f.Device)
 			}
 		}
 	}
 }
 
-// Outlets refuses hosts that are powered off by the same outlet or BMC: one of them would be
+// CheckOutlets refuses hosts that are powered off by the same outlet or BMC: one of them would be
 // powered off for the other, which runs on and counts as off.
-func (v *Validator) Outlets(list []Host) {
+func (v *Validator) CheckOutlets(list []Host) {
 	taken := map[string]string{}
 	for i := range list {
 		h := &list[i]
@@ -172,7 +172,7 @@ func (v *Validator) Outlets(list []Host) {
 			if d == nil {
 				continue
 			}
-			for _, what := range d.Switches() {
+			for _, what := range d.PowerTargets() {
 				if other, used := taken[what]; used && other != h.Name {
 					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j),
 						"hosts %[1]q and %[3]q are both fenced through %[2]s. Check the cabling, and configure the correct outlet or BMC for each host",
@@ -185,9 +185,9 @@ func (v *Validator) Outlets(list []Host) {
 	}
 }
 
-// Switches names each outlet or machine that a device switches, as its settings tell: the
+// PowerTargets names each outlet or machine that a device switches, as its settings tell: the
 // same words mean the same one. It is empty where they do not tell.
-func (d *Device) Switches() []string {
+func (d *Device) PowerTargets() []string {
 	set := func(names ...string) string {
 		for _, name := range names {
 			if v := d.Settings[name]; v != "" {
@@ -231,8 +231,8 @@ func sameAim(old, now *Device) bool {
 	if old == nil || now == nil || old.Driver != now.Driver || old.Settings["model"] != now.Settings["model"] {
 		return false
 	}
-	if same := maps.Equal(old.Settings, now.Settings); same || len(old.Switches()) == 0 {
+	if same := maps.Equal(old.Settings, now.Settings); same || len(old.PowerTargets()) == 0 {
 		return same
 	}
-	return slices.Equal(old.Switches(), now.Switches())
+	return slices.Equal(old.PowerTargets(), now.PowerTargets())
 }

@@ -27,10 +27,10 @@ func agentTarget(s *witness.State, clusterName, hostName string) access.Target {
 // checkNotOtherHost refuses a call for the host called name that comes from another configured host.
 func checkNotOtherHost(ctx context.Context, s *witness.State, name string) error {
 	address := host.CanonicalAddress(callerOf(ctx).address)
-	if s.HostSpec(name) == nil || s.SourceOf(name, address) != host.SourceForeign {
+	if s.HostSpec(name) == nil || s.SourceOf(name, address) != host.SourceOtherHost {
 		return nil
 	}
-	return refuseOtherHost(name, s.HostAddr[address], address)
+	return refuseOtherHost(name, s.HostsByAddress[address], address)
 }
 
 // checkNotOtherMember refuses a call for the host called name that comes from another host of the

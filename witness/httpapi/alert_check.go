@@ -67,10 +67,10 @@ func (a *API) tryChecks(ctx context.Context, d *manifest.Declared, cfg, beside *
 		return !slices.ContainsFunc(d.Config.Checks, func(own alert.Check) bool { return own.Name == c.Name })
 	}))
 	tell := func(refused bool) api.ConfigErrors {
-		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
+		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
 			for i, c := range view.Checks {
 				if r, tried := found[c.Name]; tried && (!r.OK || r.Expiring) && r.Refused == refused {
-					out = append(out, host.Fault{Path: fmt.Sprintf("checks[%d].settings", i), Msg: fmt.Sprintf("check %q, run by witness %s: %s", c.Name, r.Witness, r.Text)})
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("checks[%d].settings", i), Msg: fmt.Sprintf("check %q, run by witness %s: %s", c.Name, r.Witness, r.Text)})
 				}
 			}
 			return out

@@ -58,10 +58,10 @@ func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, besid
 	}
 	all.Wait()
 	tell := func(texts map[string][]string) api.ConfigErrors {
-		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
+		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
 			for i, r := range view.Receivers {
 				for _, text := range texts[r.Name] {
-					out = append(out, host.Fault{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, tested from witness %s: %s", r.Name, a.b.Node().Name, text)})
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, tested from witness %s: %s", r.Name, a.b.Node().Name, text)})
 				}
 			}
 			return out

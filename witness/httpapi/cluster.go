@@ -126,7 +126,7 @@ func (a *API) view(s *witness.State) witness.View {
 	v.State = s
 	v.Now = max(v.Now, s.Now)
 	n := a.b.Node()
-	v.Lost = n.Lost()
+	v.NoQuorumFor = n.Lost()
 	// A follower's cluster time is that of the last entry, which can be minutes old in a quiet
 	// cluster. Without this, its forecast would wait for timers that have long expired.
 	if n.Quorum && n.Leader != n.Name {

@@ -31,7 +31,7 @@ func TestRepeatedOrder(t *testing.T) {
 	}
 	send("fencer", reboot, 202, "")
 	send("fencer", reboot, 202, "true")
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	send("fencer", reboot, 200, "true")
 	if got := want[adminapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != api.GradeObserved {
 		t.Errorf("a reboot without its proof: %+v", got)
@@ -39,7 +39,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs","key":"k"}`, 400, "")
 	send("admin", reboot, 202, "") // another one's key
-	d.settle(cluster.OutcomeUnknown, host.GradeUnknown, "no answer")
+	d.settle(cluster.OutcomeUnknown, host.EvidenceUnknown, "no answer")
 	send("admin", reboot, 424, "true")
 	if raw := d.expect(401, "POST", "/v1/fences", reboot, api.HeaderKey, "k"); strings.Contains(raw, "effect") {
 		t.Errorf("a repetition that is not let in speaks for the order: %s", raw)
@@ -114,6 +114,6 @@ func TestCancel(t *testing.T) {
 
 	path = order("admin", "/v1/clusters/demo/switchover", `{"reason":"x"}`)
 	cancel("fencer", path, 403)
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	cancel("operator", path, 409, `"effect":"started"`)
 }

@@ -58,7 +58,7 @@ func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) b
 		if spec == nil || !sees("", m.Host) {
 			continue
 		}
-		if ok, none := v.State.RuleDevice(m.Host); !ok {
+		if ok, none := v.State.CheckHasDevice(m.Host); !ok {
 			out = append(out, api.PathView{Host: m.Host, Word: "none", Text: none.Text})
 		}
 		for _, step := range spec.Fence {
@@ -69,29 +69,29 @@ func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) b
 }
 
 func viewPath(v witness.View, name string, step host.FenceStep) api.PathView {
-	trust := v.State.Trust(name, step.Device)
+	trust := v.State.DeviceTrust(name, step.Device)
 	var ready, faults []string
-	for _, p := range v.State.Host(name).Paths {
+	for _, p := range v.State.Host(name).FencePaths {
 		switch {
 		case p.Device != step.Device:
 		case !p.Ready:
 			faults = append(faults, p.Witness+": "+p.Detail)
-		case v.Lost > 0 || slices.Contains(v.Able(), p.Witness):
+		case v.NoQuorumFor > 0 || slices.Contains(v.Available(), p.Witness):
 			ready = append(ready, p.Witness)
 		default:
 			faults = append(faults, p.Witness+" is down or unhealthy, so its last check of the device is outdated")
 		}
 	}
 	checked := textutil.Either(len(ready) > 0, "reachable from "+strings.Join(ready, ", "), "no witness has checked the device")
-	out := api.PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.Follows}
+	out := api.PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.FollowsHost}
 	switch {
-	case trust.Wrong != "":
-		out.Word, out.Text = "wrong", trust.Wrong
-	case v.State.Config.Device(step.Device).Passive():
+	case trust.WrongReason != "":
+		out.Word, out.Text = "wrong", trust.WrongReason
+	case v.State.Config.Device(step.Device).IsPassive():
 		out.Word, out.Text = "passive", cmp.Or(append(faults, "the witnesses cannot control this device")...)
 	case len(ready) == 0 && len(faults) > 0:
 		out.Word, out.Text = "unreachable", textutil.Some(faults, 3)
-	case trust.Follows:
+	case trust.FollowsHost:
 		out.Word, out.Text = "tested", fmt.Sprintf("the device was seen to power off %s (%s)", name, checked)
 	default:
 		out.Word, out.Text = "untested", fmt.Sprintf("the device has never been seen to power off %s (%s)", name, checked)

@@ -24,7 +24,7 @@ func TestClusterOverview(t *testing.T) {
 	const path = "/v1/clusters/demo/overview"
 	d := newDemo(t)
 	d.apply(host.Observe{Witness: "w1", Items: []host.Observation{
-		{Kind: host.SignalPower, Host: "db1", Device: "bmc1", Follows: true},
+		{Kind: host.SignalPower, Host: "db1", Device: "bmc1", FollowsHost: true},
 		{Kind: host.SignalFence, Host: "db2", Device: "bmc2", Down: true, Detail: "no route"},
 		{Kind: host.SignalPower, Host: "db3", Device: "bmc3", Down: true, Detail: "off while it lived"},
 	}})

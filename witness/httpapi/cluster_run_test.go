@@ -25,13 +25,13 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	d := newDemo(t)
 	d.loseHolder()
 	id := d.mem.Demo().CurrentTransition().ID
-	d.settle(cluster.OutcomeUnknown, host.GradeUnknown, "no answer")
+	d.settle(cluster.OutcomeUnknown, host.EvidenceUnknown, "no answer")
 	held := d.run(id).Run
 	must.Equal(t, held.Phase("blocked").Rule, "fence.unconfirmed")
 	must.Equal(t, held.Events[len(held.Events)-1].Kind, "blocked")
 
 	d.mem.Advance(cluster.FenceBackoff(1))
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	d.mem.Grant(t, "pg2", 2)
 	d.apply(cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, By: "ann", Reason: "later"})
 	run := d.run(id).Run

@@ -128,7 +128,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)
 	out.Losses = append(out.Losses, s.ConfigLosses(cfg)...)
-	find := []func(*witness.Config) []host.Fault{(*witness.Config).Warnings, func(c *witness.Config) []host.Fault { return s.Unopenable(c) }}
+	find := []func(*witness.Config) []host.ValidationError{(*witness.Config).Warnings, func(c *witness.Config) []host.ValidationError { return s.Unopenable(c) }}
 	if a.opts.ZoneWarnings != nil {
 		find = append(find, a.opts.ZoneWarnings)
 	}
@@ -145,7 +145,7 @@ func (a *API) mayConfigure(ctx context.Context, s *witness.State) bool {
 // withoutFiles returns checks that skip the settings that name a file on the witness.
 func withoutFiles(checks manifest.Checks) manifest.Checks {
 	checkSettings := checks.Settings
-	checks.Settings = func(cfg *witness.Config) []host.Fault {
+	checks.Settings = func(cfg *witness.Config) []host.ValidationError {
 		stripped := cfg.WithSettings(func(_ string, settings map[string]string) map[string]string {
 			return options.WithoutFiles(settings)
 		})
@@ -164,11 +164,11 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside 
 	found := a.opts.DeclaredDevices(ctx, cfg, names)
 	node := a.b.Node().Name
 	tell := func(texts func(api.DeviceTest) []string) api.ConfigErrors {
-		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
+		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
 			for i := range view.Devices {
 				name := view.Devices[i].Name
 				for _, text := range texts(found[name]) {
-					out = append(out, host.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent error: "))})
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent error: "))})
 				}
 			}
 			return out

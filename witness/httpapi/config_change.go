@@ -78,7 +78,7 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	if stale || !sameLosses(**meant, out.Losses) {
 		return adminapi.Applied{}, unconfirmed(&out, "nothing was applied, because the configuration has changed since you reviewed the change. Affected services", nil)
 	}
-	if names := host.Unconfirmed(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
+	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return adminapi.Applied{}, unconfirmed(&out, "nothing was applied, because the change disrupts running services. Services that you must confirm by name", names)
 	}
 	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: sign(ctx, in.By, "").by}
@@ -102,7 +102,7 @@ func sameLosses(a, b []host.Loss) bool {
 // confirmed. Without names it means all of them.
 func unconfirmed(plan *adminapi.Applied, why string, names []string) error {
 	if len(names) == 0 {
-		names = host.Unconfirmed(plan.Losses, nil)
+		names = host.UnconfirmedLosses(plan.Losses, nil)
 	}
 	text := []string{why + ": " + cmp.Or(strings.Join(names, ", "), "none")}
 	for _, l := range plan.Losses {

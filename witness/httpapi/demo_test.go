@@ -41,11 +41,11 @@ func newDemo(t *testing.T) *demo {
 	d.mem.Declare(t, "testdata/demo.yaml")
 	d.mem.StartDemo(t, 50000, 100)
 	d.serve(httpapi.Options{
-		Checks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []host.Fault) {
+		Checks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []host.ValidationError) {
 			for i, dev := range cfg.Devices {
 				for _, key := range []string{"colour", "weight"} {
 					if _, ok := dev.Settings[key]; ok {
-						faults = append(faults, host.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s: no such setting", dev.Name, key)})
+						faults = append(faults, host.ValidationError{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s: no such setting", dev.Name, key)})
 					}
 				}
 			}
@@ -73,7 +73,7 @@ func (d *demo) apply(cmds ...entry.Command) {
 }
 
 // settle lets the leader work; every fence ends as told.
-func (d *demo) settle(outcome cluster.Outcome, grade host.Grade, reason string) {
+func (d *demo) settle(outcome cluster.Outcome, grade host.Evidence, reason string) {
 	d.mem.Settle(d.t, func(act *cluster.Action) cluster.ActionResult {
 		d.mem.Advance(1500 * time.Millisecond)
 		return cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: outcome, EvidenceKind: grade, Reason: reason}

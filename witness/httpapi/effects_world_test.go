@@ -86,7 +86,7 @@ func (w *sharedWorld) testDevices() {
 			device := h.Fence[0].Device
 			seen.Items = append(seen.Items,
 				host.Observation{Kind: host.SignalFence, Host: h.Name, Device: device},
-				host.Observation{Kind: host.SignalPower, Host: h.Name, Device: device, Follows: true})
+				host.Observation{Kind: host.SignalPower, Host: h.Name, Device: device, FollowsHost: true})
 		}
 		w.apply(seen)
 	}

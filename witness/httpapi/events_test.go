@@ -156,7 +156,7 @@ func TestGapsAreEvents(t *testing.T) {
 	d := newDemo(t)
 	url := d.listen()
 	order := want[adminapi.RequestBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	last, ofOrder := d.mem.State().LastEventSeq(), fmt.Sprint("/v1/fences/", order, "/events")
 	if rest := d.expect(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1)); strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {
 		t.Errorf("the rest of an order: %s", rest)

@@ -105,15 +105,15 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.IsOff() {
-			hv.Grade, hv.FencedFor = st.Grade, seconds(s.Now.Sub(st.FencedAt))
+			hv.Grade, hv.FencedFor = st.Evidence, seconds(s.Now.Sub(st.FencedAt))
 		}
 		hv.Evidence = corosync.FenceEvidence(&s.Registry, spec.Name, now)
 		if c, n := corosync.NodeOn(&s.Registry, spec.Name); n != nil {
 			hv.SelfFencing = new(corosync.NodeSelfFencing(&s.Registry, c, n.ID, now))
 		}
-		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.Fencers(spec.Name)), apiconv.Each(st.Paths, apiconv.FencePath)
+		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.ReadyWitnesses(spec.Name)), apiconv.Each(st.FencePaths, apiconv.FencePath)
 		hv.Trust = apiconv.Each(st.Trust, apiconv.DeviceTrust)
-		hv.TakesOff, hv.Warnings = seconds(st.Baseline()), []string{}
+		hv.TakesOff, hv.Warnings = seconds(st.MedianPowerOffTime()), []string{}
 		for _, r := range risks[spec.Name] {
 			hv.Warnings = append(hv.Warnings, r.Text)
 		}
@@ -133,9 +133,9 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 // no witness has found a level ready, and not all have found none.
 func fenceable(s *witness.State, h *host.Host) string {
 	switch {
-	case len(s.Fencers(h.Name)) > 0:
+	case len(s.ReadyWitnesses(h.Name)) > 0:
 		return host.ReadyYes
-	case s.NobodyCan(h.Name) || len(h.Fence) == 0:
+	case s.NoWitnessCanFence(h.Name) || len(h.Fence) == 0:
 		return host.ReadyNo
 	}
 	return host.ReadyUnknown

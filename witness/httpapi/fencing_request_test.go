@@ -64,7 +64,7 @@ func TestRequesterWithoutTheVote(t *testing.T) {
 				d.expect(status, "POST", "/v1/fences", fmt.Sprintf(`{"op":"off","host":"db3","by":"stonith","reason":"lost","requester":%q,"wait":"5s"}`, who))
 			})
 			synctest.Wait()
-			d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "the BMC says Off, twice")
+			d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
 			asking.Wait()
 		}
 		ask("pg2", http.StatusUnprocessableEntity)
@@ -78,7 +78,7 @@ func TestApproval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
-		settle := func() { d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "the BMC says Off, twice") }
+		settle := func() { d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice") }
 
 		first := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
 		settle()
@@ -123,7 +123,7 @@ func TestFollowOneFence(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "read twice")
+		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "read twice")
 		got := <-streams[mine.Request.ID] // it ends by itself
 		last := -1
 		for _, kind := range []string{"requested-reboot", "planned-fence-off", "fence-off-confirmed", "planned-fence-on", "fence-on-confirmed", "request-done"} {
@@ -156,7 +156,7 @@ func TestOrderThatComesTooLate(t *testing.T) {
 		d := newDemo(t)
 		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
 		d.mem.Advance(31 * time.Second)
-		d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "read twice")
+		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "read twice")
 		r := d.mem.State().Request(got.Request.ID)
 		if r.Status != cluster.StatusRefused || r.Rule != "request.timeout" || d.mem.State().Host("db3").Fenced {
 			t.Errorf("%+v", r)

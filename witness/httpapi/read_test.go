@@ -30,7 +30,7 @@ func TestGolden(t *testing.T) {
 
 	d.loseHolder()
 	get("explain-guarded", "/v1/clusters/demo/explain")
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "the BMC says Off, twice")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
 	get("cluster-vacant", "/v1/clusters/demo")
 	d.mem.Put(t, "leader", "pg2", 2)
 	get("history", "/v1/clusters/demo/history")
@@ -120,7 +120,7 @@ func TestRole(t *testing.T) {
 
 	d.loseHolder()
 	check(no, "primary", "primary/pg1") // its lease is dead
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	check(no, "primary", "replica/pg1") // fenced
 	d.mem.Put(t, "leader", "pg2", 2)
 	check(yes, "primary/pg2", "replica/pg3")

@@ -41,7 +41,7 @@ func (a *API) plans(s *witness.State) recovery.View {
 // checks are those of a configuration, and whether the people are there that its gates name.
 func (a *API) checks(s *witness.State) manifest.Checks {
 	out := a.opts.Checks
-	out.Settings = func(cfg *witness.Config) (faults []host.Fault) {
+	out.Settings = func(cfg *witness.Config) (faults []host.ValidationError) {
 		if a.opts.Checks.Settings != nil {
 			faults = a.opts.Checks.Settings(cfg)
 		}

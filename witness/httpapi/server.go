@@ -76,7 +76,7 @@ type Options struct {
 	// Qnetd describes the port for corosync; nil if there is none.
 	Qnetd func() api.QnetdInfo
 	// ZoneWarnings returns what deserves attention in the zones of a configuration without faults.
-	ZoneWarnings func(*witness.Config) []host.Fault
+	ZoneWarnings func(*witness.Config) []host.ValidationError
 	// Membership changes the set of witnesses; nil refuses to.
 	Membership Membership
 	// Drift compares the witnesses; nil compares nothing.

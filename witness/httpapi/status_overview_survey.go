@@ -41,7 +41,7 @@ func (a *API) survey(ctx context.Context, anew bool) *survey {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	v := a.view(a.b.State())
-	if anew || time.Since(k.at) > surveyTime || k.of.State.LastEventSeq() != v.State.LastEventSeq() || (k.of.Lost > 0) != (v.Lost > 0) || !slices.Equal(k.of.Able(), v.Able()) {
+	if anew || time.Since(k.at) > surveyTime || k.of.State.LastEventSeq() != v.State.LastEventSeq() || (k.of.NoQuorumFor > 0) != (v.NoQuorumFor > 0) || !slices.Equal(k.of.Available(), v.Available()) {
 		k.last = a.newSurvey(ctx, v)
 		k.of, k.at = v, time.Now()
 	}
@@ -61,7 +61,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 		if c.CurrentTransition() != nil {
 			out.changing = append(out.changing, c)
 		}
-		if cutOff.Cluster = name; v.Lost > 0 { // the sentence is made for those that are shown
+		if cutOff.Cluster = name; v.NoQuorumFor > 0 { // the sentence is made for those that are shown
 			out.healths = append(out.healths, cutOff)
 		}
 	}
@@ -81,7 +81,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 func (a *API) ownSurvey(ctx context.Context, v witness.View) (out []health.Health, _ []alert.Condition) {
 	judged := map[string]health.Health{}
 	for name := range v.State.Clusters() {
-		if v.Lost == 0 {
+		if v.NoQuorumFor == 0 {
 			judged[name] = v.Health(name)
 			out = append(out, judged[name])
 		}

@@ -58,7 +58,7 @@ func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
 	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Cluster: "c007"}}}, By: "test"})
 	alone := d.overview("other", "")
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","reason":"smoke"}`, "Who", "admin")
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	d.loseHolder()
 	c := alert.Condition{Kind: alert.Failover, Subject: "cluster/demo", Cluster: "demo", Severity: alert.Warning, Text: "it fails over"}
 	d.apply(alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Root: c.Subject, Severity: c.Severity, Worst: []alert.Condition{c}, Clusters: []string{"demo"}}})
@@ -80,7 +80,7 @@ func TestAnApprovalIsOfferedOnlyToWhomTheGateWouldTake(t *testing.T) {
 	})
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","reason":"smoke"}`, "Who", "fencer")
 	started, _ := d.call("POST", "/v1/plans/gated/executions", `{"reason":"patches"}`, "Who", "admin")
-	d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	d.apply(d.mem.View().Recovery(time.Now()).Due()...)
 	for who, offered := range map[string]string{"approver": "true true [ask]", "admin": "false true []", "viewer": "false false []"} {
 		gates, one := d.overview(who, "").Gates, want[api.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)

@@ -158,7 +158,7 @@ func sameClusters(old, now witness.View) bool {
 	for range now.State.ChangedHosts(old.State) {
 		return false
 	}
-	old.Now, old.Lost, now.Lost = now.Now, min(old.Lost, 1), min(now.Lost, 1)
+	old.Now, old.NoQuorumFor, now.NoQuorumFor = now.Now, min(old.NoQuorumFor, 1), min(now.NoQuorumFor, 1)
 	return old.State.Config == now.State.Config && old.State.LastEventSeq() == now.State.LastEventSeq() && reflect.DeepEqual(old.Presence, now.Presence)
 }
 

@@ -159,7 +159,7 @@ func TestFiltersAndPages(t *testing.T) {
 	d.crowd()
 	for _, order := range []string{`"op":"off","host":"db3"`, `"op":"on","host":"db3"`, `"op":"off","host":"c001"`} {
 		d.expect(202, "POST", "/v1/fences", `{"by":"a","reason":"b",`+order+`}`)
-		d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	}
 	second := time.UnixMilli(d.mem.State().Wall - 1500).UTC().Format(time.RFC3339Nano)
 	for path, n := range map[string]int{

@@ -30,7 +30,7 @@ func TestFenceAndWait(t *testing.T) {
 			done <- want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
 		}()
 		synctest.Wait()
-		d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "the BMC says Off, twice")
+		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
 		body := <-done
 		if body.Request.Status != cluster.StatusDone || body.Action == nil || body.Action.Outcome != api.OutcomeConfirmed {
 			t.Errorf("%+v", body)
@@ -141,12 +141,12 @@ func TestErrors(t *testing.T) {
 				go func() {
 					synctest.Wait() // until the request waits, or is over
 					if d.executor != nil {
-						d.settle(cluster.OutcomeConfirmed, host.GradeObserved, "off")
+						d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 						d.executor()
 						return
 					}
 					if d.mem.Node().Quorum {
-						d.settle(cluster.OutcomeUnknown, host.GradeUnknown, "the BMC does not answer")
+						d.settle(cluster.OutcomeUnknown, host.EvidenceUnknown, "the BMC does not answer")
 					}
 				}()
 				got := want[httpapi.Error](d, tc.status, tc.method, tc.path, tc.body)

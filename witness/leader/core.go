@@ -166,7 +166,7 @@ func (c *Core) abandon(v witness.View) (out []entry.Command) {
 }
 
 func (c *Core) undone(a *cluster.Action, why string) cluster.ActionResult {
-	return cluster.ActionResult{Action: a.ID, Executor: c.Name, Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: why}
+	return cluster.ActionResult{Action: a.ID, Executor: c.Name, Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: why}
 }
 
 // Start returns the pending actions that are this witness's own and not in its hands yet. They are

@@ -59,7 +59,7 @@ func (h *fakeExecutor) count() int {
 	return len(h.done)
 }
 
-var proven = cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved, Reason: "read Off twice"}
+var proven = cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff, Reason: "read Off twice"}
 
 func order(kind string) entry.Command {
 	return cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h3", By: "anna", Reason: "x"}}

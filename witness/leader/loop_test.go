@@ -31,7 +31,7 @@ func TestLeaderFencesBeforeRelease(t *testing.T) {
 		}
 		close(h.hold)
 		time.Sleep(time.Second)
-		if got := c.Demo(); got.Primary != "" || got.LastRelease.Evidence != host.GradeObserved {
+		if got := c.Demo(); got.Primary != "" || got.LastRelease.Evidence != host.EvidenceObservedOff {
 			t.Errorf("after the proof: holder %q, release %+v", got.Primary, got.LastRelease)
 		}
 	})
@@ -117,7 +117,7 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 
 func TestUnprovenIsTriedAgainLater(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		h := &fakeExecutor{answer: cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: "the BMC is silent"}}
+		h := &fakeExecutor{answer: cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "the BMC is silent"}}
 		run(t, c, h)
 		c.Expire(t, 1)
 		time.Sleep(time.Minute - time.Second) // the next attempt is due at the full minute, and would end the hold just now

@@ -14,10 +14,10 @@ import (
 
 // Checks are made by those who know more of a configuration than its form. Any may be nil.
 type Checks struct {
-	Drivers  map[string]bool                    // fence drivers that may be named
-	Settings func(*witness.Config) []host.Fault // of devices and providers, of a configuration that may have other faults
-	Records  func(*witness.Config) []host.Fault // of DNS zones, of a configuration that may have other faults
-	Zones    func(*witness.Config) []host.Fault // all about DNS, of a configuration that is valid in itself
+	Drivers  map[string]bool                              // fence drivers that may be named
+	Settings func(*witness.Config) []host.ValidationError // of devices and providers, of a configuration that may have other faults
+	Records  func(*witness.Config) []host.ValidationError // of DNS zones, of a configuration that may have other faults
+	Zones    func(*witness.Config) []host.ValidationError // all about DNS, of a configuration that is valid in itself
 }
 
 // already stands for the file of what no file declares.
@@ -40,7 +40,7 @@ func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witne
 	if d.lost {
 		return nil, d.sorted(slices.Clone(d.faults))
 	}
-	own, found := d.Config, []host.Fault(nil)
+	own, found := d.Config, []host.ValidationError(nil)
 	if secrets != nil {
 		own, found = KeepSecrets(own, secrets)
 	}
@@ -66,7 +66,7 @@ func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witne
 
 // Warnings returns what deserves attention in what is declared, as far as others find it in the
 // configuration that it becomes beside current.
-func (d *Declared) Warnings(current *witness.Config, find ...func(*witness.Config) []host.Fault) api.ConfigErrors {
+func (d *Declared) Warnings(current *witness.Config, find ...func(*witness.Config) []host.ValidationError) api.ConfigErrors {
 	_, view, stay := merge(current, d.Config)
 	out := api.ConfigErrors{}
 	for _, f := range find {
@@ -127,7 +127,7 @@ func merge(current, declared *witness.Config) (merged, view *witness.Config, sta
 
 // locate gives faults the places in the files. stay counts the things of each list that no file
 // declares and that come first.
-func (d *Declared) locate(found []host.Fault, stay map[string]int) api.ConfigErrors {
+func (d *Declared) locate(found []host.ValidationError, stay map[string]int) api.ConfigErrors {
 	out := api.ConfigErrors{}
 	for _, f := range found {
 		path, ours := shift(f.Path, stay)

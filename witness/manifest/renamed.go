@@ -28,7 +28,7 @@ func (d *Declared) renamed(beside *witness.Config, faults api.ConfigErrors) api.
 			hosts[m.Host] = c.Name
 		}
 	}
-	var asked []host.Fault
+	var asked []host.ValidationError
 	was := map[string]string{} // path of a cluster → how faults name the old one
 	for i := range d.Config.Clusters {
 		c := &d.Config.Clusters[i]
@@ -44,7 +44,7 @@ func (d *Declared) renamed(beside *witness.Config, faults api.ConfigErrors) api.
 		}
 		path := fmt.Sprintf("clusters[%d]", i)
 		was[path] = fmt.Sprintf("cluster %q", old)
-		asked = append(asked, host.Fault{Path: path + ".name", Msg: fmt.Sprintf(
+		asked = append(asked, host.ValidationError{Path: path + ".name", Msg: fmt.Sprintf(
 			"cluster %q has the same hosts or keys as the existing cluster %q. "+
 				"If you are renaming the cluster, apply the complete configuration with --prune. "+
 				"A rename deletes the old DNS names. Past failovers stay listed under the old cluster name", c.Name, old)})

@@ -19,12 +19,12 @@ const Mask = "********"
 // back by somebody who does not know the secrets. A mask is a fault on a
 // device or provider that is new, or whose driver or other settings change: the
 // old secret would go to a place that nobody chose for it.
-func KeepSecrets(next, current *witness.Config) (*witness.Config, []host.Fault) {
+func KeepSecrets(next, current *witness.Config) (*witness.Config, []host.ValidationError) {
 	known := map[string]secretive{}
 	for _, k := range secretives(current) {
 		known[k.place] = k
 	}
-	var faults []host.Fault
+	var faults []host.ValidationError
 	kept := map[string]map[string]string{}
 	for _, k := range secretives(next) {
 		settings, found := k.keep(known[k.place])
@@ -65,12 +65,12 @@ func secretives(cfg *witness.Config) (out []secretive) {
 }
 
 // keep returns the settings with the secrets of old for their masks.
-func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
+func (s secretive) keep(old secretive) (map[string]string, []host.ValidationError) {
 	settings := make(map[string]string, len(s.settings))
-	var faults []host.Fault
+	var faults []host.ValidationError
 	for k, v := range s.settings {
 		if entry.IsSealed(v) {
-			faults = append(faults, host.Fault{
+			faults = append(faults, host.ValidationError{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, k),
 				Msg: fmt.Sprintf("the value of `%s` looks like an encrypted secret from a witness. "+
 					"Enter the unencrypted secret, or %s to keep the current secret", k, Mask),
@@ -79,7 +79,7 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 		}
 		if v == Mask && entry.IsSecretSetting(k) {
 			if old.settings[k] == "" || !sameOpenly(old, s) {
-				faults = append(faults, host.Fault{
+				faults = append(faults, host.ValidationError{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
 					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its `%s` setting. "+
 						"The placeholder %s means the stored secret, which cannot be reused with new or changed settings", s.what, k, Mask),

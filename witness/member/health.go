@@ -12,16 +12,16 @@ import (
 
 // Witnesses says how protected the witnesses themselves are.
 func (v View) Witnesses() health.Health {
-	silent, impaired := v.Lame()
+	silent, impaired := v.Unavailable()
 	voters, alive := len(v.Voters), len(v.Voters)-len(silent)-len(impaired)
 	spare := alive - (voters/2 + 1)
 	switch {
-	case v.Lost > 0:
+	case v.NoQuorumFor > 0:
 		// One that was put back runs and is reached: nobody would guess why it makes no majority.
 		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
 		h := health.New("", health.CauseNoQuorum, "check the status on the other witnesses. "+
 			"If none has a quorum, start the witnesses that are down and check the network between them",
-			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters, textutil.Span(v.Lost), reasons(back))
+			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters, textutil.Span(v.NoQuorumFor), reasons(back))
 		if len(back) > 0 {
 			h.NextSteps = back[0].NextSteps()
 		}
@@ -44,7 +44,7 @@ func (v View) Witnesses() health.Health {
 // promotions gives those a vote that are members and have none.
 func (v View) promotions() []api.Remedy {
 	var out []api.Remedy
-	for _, w := range v.Guests {
+	for _, w := range v.NonVoters {
 		if v.State.Removed(w) == 0 {
 			out = append(out, health.PromoteWitnessStep(w))
 		}

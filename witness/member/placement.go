@@ -159,11 +159,11 @@ func orNowhere(site string) string {
 
 // PlacementWarnings returns the risks of the declared witnesses as places in the
 // document.
-func PlacementWarnings(all []WitnessSpec) []host.Fault {
-	var out []host.Fault
+func PlacementWarnings(all []WitnessSpec) []host.ValidationError {
+	var out []host.ValidationError
 	for _, r := range Placement(all, nil, 0) {
 		i := slices.IndexFunc(all, func(w WitnessSpec) bool { return w.Name == r.Witnesses[1] })
-		out = append(out, host.Fault{Path: fmt.Sprintf("witnesses[%d]", i), Msg: r.Text})
+		out = append(out, host.ValidationError{Path: fmt.Sprintf("witnesses[%d]", i), Msg: r.Text})
 	}
 	return out
 }
@@ -173,13 +173,13 @@ func Validate(v *host.Validator, list []WitnessSpec) {
 	seen := map[string]bool{}
 	for i, w := range list {
 		p := fmt.Sprintf("witnesses[%d]", i)
-		v.Name(seen, p+".name", w.Name, "witness")
-		if w.Site != "" && !v.Declared("site")[w.Site] {
-			v.Missing("site", w.Site, p+".site", "witness %q is at site %q, which is not configured", w.Name, w.Site)
+		v.CheckName(seen, p+".name", w.Name, "witness")
+		if w.Site != "" && !v.DefinedNames("site")[w.Site] {
+			v.AddMissing("site", w.Site, p+".site", "witness %q is at site %q, which is not configured", w.Name, w.Site)
 		}
 		for j, d := range w.PoweredBy {
-			if !v.Declared("device")[d] {
-				v.Missing("device", d, fmt.Sprintf("%s.powered_by[%d]", p, j), "witness %q is powered by device %q, which is not configured", w.Name, d)
+			if !v.DefinedNames("device")[d] {
+				v.AddMissing("device", d, fmt.Sprintf("%s.powered_by[%d]", p, j), "witness %q is powered by device %q, which is not configured", w.Name, d)
 			}
 		}
 		for j, d := range w.DependsOn {

@@ -85,7 +85,7 @@ func TestImpairments(t *testing.T) {
 }
 
 func TestNoMajorityNamesWhoWasPutBack(t *testing.T) {
-	h := witness.View{State: witness.New(), Presence: host.Presence{Lost: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []health.Impairment{
+	h := witness.View{State: witness.New(), Presence: host.Presence{NoQuorumFor: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []health.Impairment{
 		{Witness: "w1", Cause: health.ImpairedRolledBack, Reason: "waits for w2"},
 	}}}.WitnessHealth()
 	if !strings.Contains(h.Reason, "w1 waits for w2") || !strings.Contains(health.FormatSteps(h.NextSteps), "ignore_vm_generation_id") {

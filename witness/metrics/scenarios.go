@@ -37,7 +37,7 @@ func putOutlook(put sink, v witness.View, c *cluster.Cluster, h *health.Health) 
 		}
 	}
 	for _, e := range v.State.Evidence(c) {
-		if e.Kind != host.GradeAssumed {
+		if e.Kind != host.EvidenceAssumed {
 			put("cluster_evidence_lost", flag(e.Lost), c.Name, string(e.Kind))
 		}
 	}

@@ -66,7 +66,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	}
 	health("witness_cluster_health", v.WitnessHealth())
 	for _, name := range v.Voters {
-		able, cause := v.Ability(name)
+		able, cause := v.Availability(name)
 		put("witness_healthy", flag(able), name, cause)
 	}
 	for name, c := range corosync.Clusters(&s.Registry) {
@@ -101,19 +101,19 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		name := s.Config.Hosts[i].Name
 		h := s.Host(name)
 		put("host_fenced", flag(h.Fenced), name)
-		for _, p := range h.Paths {
+		for _, p := range h.FencePaths {
 			put("fence_device_ready", flag(p.Ready), name, p.Device, p.Witness)
 		}
 		for device := range switching(&s.Config.Hosts[i], h) {
-			trust := s.Trust(name, device)
-			put("fence_device_wrong", flag(trust.Wrong != ""), name, device)
-			put("fence_device_tested", flag(trust.Follows), name, device)
+			trust := s.DeviceTrust(name, device)
+			put("fence_device_wrong", flag(trust.WrongReason != ""), name, device)
+			put("fence_device_tested", flag(trust.FollowsHost), name, device)
 		}
-		if can, cannot := len(s.Fencers(name)) > 0, s.NobodyCan(name); can || cannot {
+		if can, cannot := len(s.ReadyWitnesses(name)) > 0, s.NoWitnessCanFence(name); can || cannot {
 			put("host_fenceable", flag(can), name)
 		}
-		if len(h.Took) > 0 {
-			put("host_fencing_duration_seconds", h.Baseline().Seconds(), name)
+		if len(h.PowerOffDurations) > 0 {
+			put("host_fencing_duration_seconds", h.MedianPowerOffTime().Seconds(), name)
 		}
 	}
 	ends := map[[2]string]int64{}
@@ -146,7 +146,7 @@ func switching(spec *host.Host, h *host.HostState) map[string]bool {
 	for _, step := range spec.Fence {
 		devices[step.Device] = true
 	}
-	for _, p := range h.Paths {
+	for _, p := range h.FencePaths {
 		if p.Detail == host.PathPassive {
 			delete(devices, p.Device)
 		}

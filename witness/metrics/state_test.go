@@ -21,7 +21,7 @@ func TestMetricsOfFenceDevices(t *testing.T) {
 	}
 	l := memlog.New()
 	l.Must(t, witness.Configure{Config: cfg}, host.Observe{Witness: "w1", Items: []host.Observation{
-		{Host: "db1", Kind: host.SignalPower, Device: "own", Follows: true},
+		{Host: "db1", Kind: host.SignalPower, Device: "own", FollowsHost: true},
 		{Host: "db1", Kind: host.SignalPower, Device: "other", Down: true, Detail: "it answers"},
 		{Host: "db1", Kind: host.SignalFence, Device: "person", Down: true, Detail: host.PathPassive},
 	}})

@@ -66,7 +66,7 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 // when most who look at it have seen it come up since the proof: somebody has switched it on by hand.
 func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
 	old := tx.State.Host(spec.Host)
-	if _, member := tx.State.Placed[spec.Host]; !old.Fenced || member || len(spec.Addresses) > 0 { // those may be elsewhere by now
+	if _, member := tx.State.Placements[spec.Host]; !old.Fenced || member || len(spec.Addresses) > 0 { // those may be elsewhere by now
 		return
 	}
 	up := 0
@@ -76,7 +76,7 @@ func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
 		}
 	}
 	if 2*up > len(results) {
-		tx.PoweredOn(spec.Host)
+		tx.MarkPoweredOn(spec.Host)
 		tx.Emit(entry.Event{
 			Kind: "host-returned", Host: spec.Host,
 			Message: message.New("host.returned-pool", "host", spec.Host),

@@ -55,7 +55,7 @@ func TestPoolFaults(t *testing.T) {
 	cfg := scenario.PoolConfig(func(p *pool.PoolSpec) {
 		p.BelowMinUp = "some"
 		p.Zone, p.Choice, p.Failback, p.MinUp, p.Check = "b.test", "best", "never", -1, pool.CheckSpec{Kind: "tcp", Path: "x", Interval: 1}
-		p.Answers = host.AnswerPolicy{WhenEmpty: "fixed", WhenStale: "all", Fixed: nil}
+		p.Answers = host.DNSPolicy{WhenEmpty: "fixed", WhenStale: "all", Fixed: nil}
 		p.Targets = append(p.Targets, pool.TargetSpec{Name: "a", Host: "h9"}, pool.TargetSpec{Name: "d"}, pool.TargetSpec{Name: "e", Addresses: []string{"x"}, Networks: []string{"10.0.0.0"}})
 	})
 	memlog.Faults(t, cfg,
@@ -63,7 +63,7 @@ func TestPoolFaults(t *testing.T) {
 		"dns_policy.when_stale", "dns_policy.fixed", `"a" is defined twice`, `"h9", which is not configured`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "which requires `routing_policy: network`",
 	)
 	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) {
-		p.Check, p.Answers = pool.CheckSpec{Kind: pool.CheckNone}, host.AnswerPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
+		p.Check, p.Answers = pool.CheckSpec{Kind: pool.CheckNone}, host.DNSPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
 		p.Targets = []pool.TargetSpec{{Name: "a", Data: map[string]string{"CNAME": "a.cdn.test."}}}
 	})
 	memlog.OneFault(t, cfg, "cannot fall back to fixed addresses")

@@ -202,7 +202,7 @@ func (s *Table) PoolAddresses(name string) (now, otherwise []string) {
 }
 
 // Losses adds the pools whose names would end with the next configuration.
-func (s *Table) Losses(l *host.Losses, next []PoolSpec) {
+func (s *Table) Losses(l *host.LossCollector, next []PoolSpec) {
 	owners := make(map[string]string, len(next))
 	for i := range next {
 		owners[next[i].Name] = next[i].owner()
@@ -211,7 +211,7 @@ func (s *Table) Losses(l *host.Losses, next []PoolSpec) {
 		if len(p.Chosen) == 0 || owners[name] == p.Spec.owner() {
 			continue
 		}
-		l.Kind, l.Name, l.Now = "pool", name, "DNS returns "+strings.Join(p.Chosen, ", ")
+		l.Kind, l.Name, l.CurrentState = "pool", name, "DNS returns "+strings.Join(p.Chosen, ", ")
 		l.Add(host.LossNames, "the DNS name %s will be removed, so clients can no longer resolve it", p.Spec.owner())
 	}
 }

@@ -27,9 +27,9 @@ type PoolSpec struct {
 	MinUp         int            `json:"min_up,omitempty" yaml:"min_up,omitempty"`                 // targets that people must leave on; default 1
 	BelowMinUp    string         `json:"below_min_up,omitempty" yaml:"below_min_up,omitempty"`     // what is answered when checks leave fewer: healthy (default), all
 
-	Check   CheckSpec         `json:"check,omitzero" yaml:"check,omitempty"`
-	Answers host.AnswerPolicy `json:"dns_policy,omitzero" yaml:"dns_policy,omitempty"`
-	Targets []TargetSpec      `json:"targets" yaml:"targets"`
+	Check   CheckSpec      `json:"check,omitzero" yaml:"check,omitempty"`
+	Answers host.DNSPolicy `json:"dns_policy,omitzero" yaml:"dns_policy,omitempty"`
+	Targets []TargetSpec   `json:"targets" yaml:"targets"`
 }
 
 // The values of PoolSpec.
@@ -106,13 +106,13 @@ func Validate(v *host.Validator, list []PoolSpec) {
 	if len(list) > maxPools {
 		v.Add("pools", "%d pools are configured, but the limit is %d", len(list), maxPools)
 	}
-	seen := v.Declared("pool")
+	seen := v.DefinedNames("pool")
 	for i := range list {
 		p := &list[i]
 		at := fmt.Sprintf("pools[%d]", i)
-		v.Name(seen, at+".name", p.Name, "pool")
-		if !v.Declared("zone")[textutil.FQDN(p.Zone)] {
-			v.Missing("zone", textutil.FQDN(p.Zone), at+".zone", "pool %q refers to zone %s, which is not configured", p.Name, textutil.FQDN(p.Zone))
+		v.CheckName(seen, at+".name", p.Name, "pool")
+		if !v.DefinedNames("zone")[textutil.FQDN(p.Zone)] {
+			v.AddMissing("zone", textutil.FQDN(p.Zone), at+".zone", "pool %q refers to zone %s, which is not configured", p.Name, textutil.FQDN(p.Zone))
 		}
 		v.OneOf(at+".routing_policy", p.Choice, "", ChoiceOrdered, ChoiceAll, ChoiceWeighted, ChoiceNetwork)
 		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
@@ -131,7 +131,7 @@ func Validate(v *host.Validator, list []PoolSpec) {
 			v.Add(at+".min_up", "`min_up` of pool %q is %d, but the pool has only %d targets", p.Name, p.MinUp, len(p.Targets))
 		}
 		validateCheck(v, at+".check", p)
-		v.Answers(at+".dns_policy", &p.Answers, "last-good", "all")
+		v.CheckDNSPolicy(at+".dns_policy", &p.Answers, "last-good", "all")
 		validateTargets(v, at, p)
 	}
 }
@@ -167,9 +167,9 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	for j := range p.Targets {
 		t := &p.Targets[j]
 		tp := fmt.Sprintf("%s.targets[%d]", at, j)
-		v.Name(seen, tp+".name", t.Name, "target")
-		if t.Host != "" && !v.Declared("host")[t.Host] {
-			v.Missing("host", t.Host, tp+".host", "target %q refers to host %q, which is not configured", t.Name, t.Host)
+		v.CheckName(seen, tp+".name", t.Name, "target")
+		if t.Host != "" && !v.DefinedNames("host")[t.Host] {
+			v.AddMissing("host", t.Host, tp+".host", "target %q refers to host %q, which is not configured", t.Name, t.Host)
 		}
 		if t.Host == "" && len(t.Addresses) == 0 && (len(t.Data) == 0 || p.Check.Kind != CheckNone) {
 			v.Add(tp, "target %q has no addresses and no host. Set `addresses` or `host`", t.Name)
@@ -194,7 +194,7 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	}
 	named := func(t TargetSpec) bool { return len(t.Networks) > 0 }
 	placed := func(t TargetSpec) bool { h := v.Config.Host(t.Host); return h != nil && h.Site != "" }
-	near := p.Choice == ChoiceNetwork && v.Located && slices.ContainsFunc(p.Targets, placed)
+	near := p.Choice == ChoiceNetwork && v.HasClientNetworks && slices.ContainsFunc(p.Targets, placed)
 	switch hasNetworks := near || slices.ContainsFunc(p.Targets, named); {
 	case p.Choice == ChoiceNetwork && !hasNetworks:
 		v.Add(at+".routing_policy", "pool %q has `routing_policy: network`, but no client networks. "+

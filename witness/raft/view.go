@@ -24,12 +24,12 @@ func (n *Node) View() witness.View {
 	v := witness.View{State: n.State(), Presence: host.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
 	if leader, _ := n.Leader(); leader == "" || n.Behind() {
 		// At least 1 ns, as 0 means that nothing is lost.
-		v.Lost = max(n.Contact(), 1)
+		v.NoQuorumFor = max(n.Contact(), 1)
 	}
 	v.Sites = map[string]string{}
 	for _, m := range n.Members() {
 		if !m.Voter {
-			v.Guests = append(v.Guests, m.Name)
+			v.NonVoters = append(v.NonVoters, m.Name)
 			continue
 		}
 		v.Voters = append(v.Voters, m.Name)

@@ -152,13 +152,13 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 }
 
 // Strangers returns the approvers in plans who are neither a role, nor a person that is declared, nor a login of an identity provider.
-func (b *Book) Strangers(plans []PlanSpec) (out []host.Fault) {
+func (b *Book) Strangers(plans []PlanSpec) (out []host.ValidationError) {
 	people, open := b.approvers.MayApprove(nil)
 	for i, p := range plans {
 		for j, s := range p.Steps {
 			for k, name := range s.Approvers {
 				if !open && people[name] == nil && name != roleApprover && name != roleAdmin && !strings.Contains(name, ":") {
-					out = append(out, host.Fault{Path: fmt.Sprintf("plans[%d].steps[%d].approvers[%d]", i, j, k), Msg: fmt.Sprintf("approver %q of step %q is not a known user. Create the user with `witnessctl access grant %[1]s approver`", name, s.ID)})
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("plans[%d].steps[%d].approvers[%d]", i, j, k), Msg: fmt.Sprintf("approver %q of step %q is not a known user. Create the user with `witnessctl access grant %[1]s approver`", name, s.ID)})
 				}
 			}
 		}
@@ -167,7 +167,7 @@ func (b *Book) Strangers(plans []PlanSpec) (out []host.Fault) {
 }
 
 // Unopenable returns the gates of declared plans that nobody could open with the principals that there are.
-func (b *Book) Unopenable(cfg Config) (out []host.Fault) {
+func (b *Book) Unopenable(cfg Config) (out []host.ValidationError) {
 	for i, p := range cfg.RecoveryConfig().Plans {
 		e := &Execution{}
 		for _, name := range p.Clusters {
@@ -176,7 +176,7 @@ func (b *Book) Unopenable(cfg Config) (out []host.Fault) {
 		for j := range p.Steps {
 			if s := &p.Steps[j]; s.Kind == StepApprove {
 				for _, f := range b.openable(s, e) {
-					out = append(out, host.Fault{Path: fmt.Sprintf("plans[%d].steps[%d]", i, j), Msg: f.Text})
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("plans[%d].steps[%d]", i, j), Msg: f.Text})
 				}
 			}
 		}

@@ -121,7 +121,7 @@ func (r *rig) turn() bool {
 		r.Must(cluster.DecisionCmd{Decision: *p})
 	}
 	for _, a := range r.State().PendingActions() {
-		r.Must(cluster.StartAction{Action: a.ID}, cluster.ActionResult{Action: a.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+		r.Must(cluster.StartAction{Action: a.ID}, cluster.ActionResult{Action: a.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 		name, at, _ := strings.Cut(a.Host, "-")
 		r.Do(cluster.LeaseExpire{IDs: []int64{lease(name, at)}, Term: r.Term()})
 	}

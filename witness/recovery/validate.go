@@ -59,7 +59,7 @@ func dependencies(cfg Config, name string) map[string]bool {
 func (c checker) cluster(at, name string) *cluster.ClusterSpec {
 	spec := c.config.Cluster(name)
 	if spec == nil {
-		c.Missing("cluster", name, at, "cluster %q is not configured", name)
+		c.AddMissing("cluster", name, at, "cluster %q is not configured", name)
 	}
 	return spec
 }
@@ -80,7 +80,7 @@ func (c checker) choice(at, got string, allowed ...string) {
 }
 
 func (c checker) endpoint(at string, e *EndpointSpec) {
-	c.Name(c.Declared("endpoint"), at+".name", e.Name, "endpoint")
+	c.CheckName(c.DefinedNames("endpoint"), at+".name", e.Name, "endpoint")
 	c.choice(at+".driver", e.Driver, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverWebhook, DriverBackup)...)
 	switch {
 	case e.Cluster != "":
@@ -95,18 +95,18 @@ func (c checker) endpoint(at string, e *EndpointSpec) {
 		job = "backup"
 	}
 	if job != "" && e.Cluster != "" {
-		if other, ok := c.Taken(job)[e.Cluster]; ok {
+		if other, ok := c.Owners(job)[e.Cluster]; ok {
 			c.Add(at+".cluster", "cluster %q already has a %s endpoint (%q), and only one is allowed", e.Cluster, job, other)
 		}
-		c.Taken(job)[e.Cluster] = e.Name
+		c.Owners(job)[e.Cluster] = e.Name
 	}
 	if name := e.Settings["host"]; e.Driver == DriverBackup && name != "" && c.config.Host(name) == nil {
-		c.Missing("host", name, at+".settings.host", "host %q is not configured", name)
+		c.AddMissing("host", name, at+".settings.host", "host %q is not configured", name)
 	}
 }
 
 func (c checker) freeze(at string, f *FreezeSpec) {
-	c.Name(c.Declared("freeze"), at+".name", f.Name, "freeze")
+	c.CheckName(c.DefinedNames("freeze"), at+".name", f.Name, "freeze")
 	c.clusters(at+".clusters", f.Clusters)
 	if len(f.During) == 0 {
 		c.Add(at, "freeze %q has no times. Set `during`, for example to [\"2027-12-20..2028-01-05\"]", f.Name)
@@ -119,7 +119,7 @@ func (c checker) freeze(at string, f *FreezeSpec) {
 }
 
 func (c checker) rule(at string, r *RuleSpec) {
-	c.Name(c.Declared("rule"), at+".name", r.Name, "rule")
+	c.CheckName(c.DefinedNames("rule"), at+".name", r.Name, "rule")
 	c.clusters(at+".clusters", r.Clusters)
 	c.clusters(at+".condition_clusters", r.Of)
 	if len(r.Clusters) == 0 {
@@ -137,8 +137,8 @@ func (c checker) rule(at string, r *RuleSpec) {
 	switch {
 	case r.Site != "" && is != IsAtSite:
 		c.Add(at+".site", "`site` cannot be used with the condition %s. It applies only to `at-site`", is)
-	case r.Site != "" && !c.Declared("site")[r.Site]:
-		c.Missing("site", r.Site, at+".site", "site %q is not configured", r.Site)
+	case r.Site != "" && !c.DefinedNames("site")[r.Site]:
+		c.AddMissing("site", r.Site, at+".site", "site %q is not configured", r.Site)
 	case r.Site == "" && r.Always == IsAtSite:
 		c.Add(at, "rule %q requires `site`, because its invariant is `at-site`. Name the site where the primary must stay", r.Name)
 	}

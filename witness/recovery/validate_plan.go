@@ -19,7 +19,7 @@ const (
 )
 
 func (c checker) plan(at string, p *PlanSpec) {
-	c.Name(c.Declared("plan"), at+".name", p.Name, "plan")
+	c.CheckName(c.DefinedNames("plan"), at+".name", p.Name, "plan")
 	if c.config.Cluster(p.Name) != nil {
 		c.Add(at+".name", "the name %q is already used by a cluster. "+
 			"Quorate generates a default plan with each cluster's name. Choose another name", p.Name)
@@ -43,7 +43,7 @@ func (c checker) plan(at string, p *PlanSpec) {
 		if s.ID == Start {
 			c.Add(here+".id", "the ID %q is reserved for the start of the plan. Choose another ID", Start)
 		} else {
-			c.Name(seen, here+".id", s.ID, "step")
+			c.CheckName(seen, here+".id", s.ID, "step")
 		}
 		c.step(here, p, s)
 	}
@@ -103,14 +103,14 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 	switch e := c.config.RecoveryConfig().Endpoint(s.Endpoint); {
 	case s.Endpoint == "" || k.drivers == nil:
 	case e == nil:
-		c.Missing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not configured", s.Endpoint)
+		c.AddMissing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not configured", s.Endpoint)
 	case !slices.Contains(k.drivers, e.Driver):
 		c.Add(at+".endpoint", "endpoint %q uses the driver %s, but a step of kind %s requires one of these drivers: %s", e.Name, e.Driver, s.Kind, textutil.Some(k.drivers, 5))
 	case e.Driver != DriverWebhook && s.Cluster != "" && e.Cluster != s.Cluster:
 		c.Add(at+".endpoint", "endpoint %q belongs to cluster %q, not to %q", e.Name, e.Cluster, s.Cluster)
 	}
 	if s.Host != "" && c.config.Host(s.Host) == nil {
-		c.Missing("host", s.Host, at+".host", "host %q is not configured", s.Host)
+		c.AddMissing("host", s.Host, at+".host", "host %q is not configured", s.Host)
 	}
 	if spec != nil && s.To != "" && s.To != Origin && len(MembersAt(c.config, spec, s.To)) == 0 {
 		c.Add(at+".to", "target %q must be a member of cluster %q, a site with such a member, or %q (the original primary)", s.To, spec.Name, Origin)

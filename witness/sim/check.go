@@ -137,10 +137,10 @@ func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 
 // checkReleased: whoever is released does not write any more.
 func (w *world) checkReleased(c *database, r *cluster.Release) {
-	if r.Evidence == host.GradeObserved || r.Evidence == host.GradeFeeds {
+	if r.Evidence == host.EvidenceObservedOff || r.Evidence == host.EvidenceFeedsOff {
 		w.report.Fences++
 	}
-	if r.Evidence == host.GradeFeeds {
+	if r.Evidence == host.EvidenceFeedsOff {
 		w.report.ByFeeds++
 	}
 	for _, m := range c.members {

@@ -62,7 +62,7 @@ func RunCut(seed uint64, opt Options) Cut {
 	healed := w.now
 	w.runWhile(settleTime, func() bool { return !w.settled() || c.writer() == nil })
 	out.Without = w.now - healed
-	out.Off = !m.host.on || w.nodes[0].st.Host(m.host.name).ProofIdx != 0 // It may have been powered on again automatically.
+	out.Off = !m.host.on || w.nodes[0].st.Host(m.host.name).FencedIndex != 0 // It may have been powered on again automatically.
 	switch {
 	case out.Off && out.Followers == 0:
 		w.violation("%s was powered off, and nobody may follow %s", m.host.name, m.name)

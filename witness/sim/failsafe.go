@@ -293,11 +293,11 @@ func (w *world) checkFailsafe(prev, next *witness.State) {
 		return
 	}
 	switch c.LastRelease.Evidence {
-	case host.GradeObserved:
+	case host.EvidenceObservedOff:
 		w.report.Fences++
-	case host.GradeSelf:
+	case host.EvidenceSelfFenced:
 		w.report.ByWatchdog++
-	case host.GradeAssumed:
+	case host.EvidenceAssumed:
 		w.report.Assumed++
 	default:
 		return

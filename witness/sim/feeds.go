@@ -83,10 +83,10 @@ func (h *machine) powerFeeds(n *node, report func(cluster.ActionResult)) {
 			all, any = all && off, any || off
 		}
 		if all || any && w.opt.Break.BelieveOneFeed {
-			report(cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeFeeds, Reason: "both outlets read back"})
+			report(cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceFeedsOff, Reason: "both outlets read back"})
 			return
 		}
-		report(cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: "an outlet is not proven off"})
+		report(cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "an outlet is not proven off"})
 	})
 }
 
@@ -104,7 +104,7 @@ func (h *machine) fence(n *node, on bool, report func(cluster.ActionResult)) {
 		h.w.after(3*time.Second, &n.actor, func() { h.power(n, true, report) })
 		return
 	}
-	if n.st.Misleads(h.name, 1) {
+	if n.st.LevelHasWrongDevice(h.name, 1) {
 		h.powerFeeds(n, report)
 		return
 	}
@@ -124,7 +124,7 @@ func (n *node) checkPaths(items []host.Observation) []host.Observation {
 		if n.w.hasWrongDevices() {
 			items = n.comparePower(h, items)
 		}
-		paths := n.st.Host(h.name).Paths
+		paths := n.st.Host(h.name).FencePaths
 		check := func(device string, mode bmcMode, reached bool) {
 			ready := mode != bmcDead && mode != bmcRefuses && reached
 			if !slices.ContainsFunc(paths, func(p host.FencePath) bool { return p.Witness == n.name && p.Device == device && p.Ready == ready }) {

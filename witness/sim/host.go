@@ -124,9 +124,9 @@ func (h *machine) hurry() {
 // power switches a host by its BMC and reports, on witness n, what came of it.
 func (h *machine) power(n *node, on bool, report func(cluster.ActionResult)) {
 	w := h.w
-	unknown := cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: "no answer"}
+	unknown := cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "no answer"}
 	if w.opt.Break.BelieveTimeouts {
-		unknown.Outcome, unknown.EvidenceKind = cluster.OutcomeConfirmed, host.GradeObserved
+		unknown.Outcome, unknown.EvidenceKind = cluster.OutcomeConfirmed, host.EvidenceObservedOff
 	}
 	mode := h.bmc
 	if w.net.cutBMC[n.id][h.place] || !h.fed() { // it lives on the machine's own power
@@ -142,7 +142,7 @@ func (h *machine) power(n *node, on bool, report func(cluster.ActionResult)) {
 		return
 	case bmcRefuses:
 		w.after(time.Second, &n.actor, func() {
-			report(cluster.ActionResult{Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown, Reason: "401"})
+			report(cluster.ActionResult{Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown, Reason: "401"})
 		})
 		return
 	case bmcVanishes:
@@ -161,7 +161,7 @@ func (h *machine) power(n *node, on bool, report func(cluster.ActionResult)) {
 			report(unknown)
 			return
 		}
-		proof := cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved, Reason: "read back"}
+		proof := cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff, Reason: "read back"}
 		late := w.delay()
 		if !w.calm && w.chance(6) {
 			late = w.between(time.Second, 100*time.Second) // an old proof

@@ -106,7 +106,7 @@ func (n *node) execute(a *cluster.Action) {
 			return
 		}
 		if n.defers(a, h) {
-			n.finish(cluster.ActionResult{Action: a.ID, Executor: n.name, Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown, Deferred: true})
+			n.finish(cluster.ActionResult{Action: a.ID, Executor: n.name, Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown, Deferred: true})
 			return
 		}
 		n.w.told[a.Request] = a.ID

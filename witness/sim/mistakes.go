@@ -199,8 +199,8 @@ func (w *world) noteSignOfLife(prev *witness.State, report host.Observe) {
 		return
 	}
 	for _, item := range report.Items {
-		answersAgain := item.AfterProof == state.ProofIdx && isReportedDown(state, host.SignalReach, report.Witness)
-		contradictsDevice := item.Kind == host.SignalPower && item.Down && len(prev.Misled(state.Name)) == 0
+		answersAgain := item.AfterFencedIndex == state.FencedIndex && isReportedDown(state, host.SignalReach, report.Witness)
+		contradictsDevice := item.Kind == host.SignalPower && item.Down && len(prev.WrongDevices(state.Name)) == 0
 		if item.Host == state.Name && (answersAgain || contradictsDevice) {
 			w.report.FoundRunning++
 			w.endFakedOff()

@@ -63,7 +63,7 @@ func (w *world) checkNeighbours(prev, next *witness.State, e *logEntry) {
 func (n *node) excuse(items []host.Observation, h *machine) []host.Observation {
 	down := n.w.now < h.excused && h.on && !n.w.opt.Break.HideRefusals
 	if down || n.excusing[h.place] {
-		items = append(items, host.Observation{Host: h.name, Kind: host.SignalTurnedAway, Down: down})
+		items = append(items, host.Observation{Host: h.name, Kind: host.SignalRejected, Down: down})
 	}
 	n.excusing[h.place] = down
 	return items

@@ -33,7 +33,7 @@ func isReportedDown(state *host.HostState, kind, witness string) bool {
 
 // isProbing reports whether the witnesses probe a host, which its first cluster decides.
 func (n *node) isProbing(h *machine) bool {
-	c := n.st.Cluster(n.st.Placed[h.name].Cluster)
+	c := n.st.Cluster(n.st.Placements[h.name].Cluster)
 	return c != nil && c.Spec.FastFailover != cluster.FastFailoverOff
 }
 
@@ -52,14 +52,14 @@ func (n *node) probe() {
 		look := func(s *sign, kind string, down bool) {
 			// As in probe.Reporter, an edge is repeated until the state has it.
 			isNews := down != isReportedDown(state, kind, n.name)
-			isDue := down && n.w.now-s.said >= host.SignalRefresh
+			isDue := down && n.w.now-s.said >= host.SignalRefreshInterval
 			if !isNews && !isDue {
 				return
 			}
 			s.said = n.w.now
 			item := host.Observation{Host: h.name, Kind: kind, Down: down}
 			if kind == host.SignalReach && !down && state.Fenced {
-				item.AfterProof = state.ProofIdx
+				item.AfterFencedIndex = state.FencedIndex
 			}
 			items = append(items, item)
 		}

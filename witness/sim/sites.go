@@ -158,14 +158,14 @@ func (w *world) countEvidence(old, next *cluster.Cluster) {
 		return
 	}
 	switch next.LastRelease.Evidence {
-	case host.GradeSync:
+	case host.EvidenceSyncReplication:
 		w.report.BySync++
 		if former := old.FormerPrimaryAwaitingSuccessor(); former != nil && former.Succession.Quorum > 0 {
 			w.report.ByQuorum++
 		}
-	case host.GradeSelf:
+	case host.EvidenceSelfFenced:
 		w.report.ByWatchdog++
-	case host.GradeAssumed:
+	case host.EvidenceAssumed:
 		w.report.Assumed++
 	}
 }

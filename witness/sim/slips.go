@@ -69,9 +69,9 @@ func (w *world) makeSlip() {
 func (w *world) runWell() {
 	for w.now < wellTime && !w.broken() && w.step() {
 	}
-	trust := w.prev.Trust(w.slipped.name, "bmc-"+w.slipped.name)
+	trust := w.prev.DeviceTrust(w.slipped.name, "bmc-"+w.slipped.name)
 	shows := w.slip == slipUnused || w.slip == slipSpareBMC
-	if (shows && trust.Wrong == "" || trust.Follows) && !w.opt.Break.IgnoreLife {
+	if (shows && trust.WrongReason == "" || trust.FollowsHost) && !w.opt.Break.IgnoreLife {
 		w.violation("%s of %s is not found while all is well: %+v", w.slip, w.slipped.name, trust)
 	}
 	if w.opt.Break.ProveAnything {
@@ -93,16 +93,16 @@ func (n *node) believe(h *machine, f cluster.ActionResult, heard bool) cluster.A
 	case f.Outcome != cluster.OutcomeConfirmed || n.w.opt.Break.IgnoreLife:
 		return f
 	case !n.heard(h):
-		if heard && f.EvidenceKind == host.GradeObserved {
+		if heard && f.EvidenceKind == host.EvidenceObservedOff {
 			f.Paths = []host.Observation{
-				{Host: h.name, Kind: host.SignalFence, Device: "bmc-" + h.name, Tried: true},
-				{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Follows: true},
+				{Host: h.name, Kind: host.SignalFence, Device: "bmc-" + h.name, FromAttempt: true},
+				{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, FollowsHost: true},
 			}
 		}
 		return f
 	}
 	return cluster.ActionResult{
-		Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown, Reason: "it still answers",
+		Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "it still answers",
 		Paths: []host.Observation{{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Down: true, Detail: "it still answers"}},
 	}
 }
@@ -112,8 +112,8 @@ func (n *node) comparePower(h *machine, items []host.Observation) []host.Observa
 	if n.st.Config.Host(h.name) == nil || !n.heard(h) || n.w.opt.Break.IgnoreLife {
 		return items
 	}
-	t := n.st.Trust(h.name, "bmc-"+h.name)
-	if on := h.socket.reads(); !on && t.Wrong == "" || on && (!t.Alive || t.Wrong != "") {
+	t := n.st.DeviceTrust(h.name, "bmc-"+h.name)
+	if on := h.socket.reads(); !on && t.WrongReason == "" || on && (!t.ReportedOn || t.WrongReason != "") {
 		items = append(items, host.Observation{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Down: !on, Detail: "it answers"})
 	}
 	return items
@@ -140,7 +140,7 @@ func (w *world) proveDevices() {
 	var items []host.Observation
 	for _, h := range w.hosts {
 		if h.socket.host == h || w.opt.Break.ProveAnything && w.now >= wellTime {
-			items = append(items, host.Observation{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, Follows: true})
+			items = append(items, host.Observation{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, FollowsHost: true})
 		}
 	}
 	if l := w.leader(); l != nil && len(items) > 0 {

@@ -100,7 +100,7 @@ func (w *world) declare() witness.Config {
 		}
 		spec.Approval = pick(w, "", "", cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
 		if c.unproven == cluster.UnconfirmedBlock && c.guarded {
-			spec.AcceptedEvidence = pick(w, nil, nil, []host.Grade{host.GradeObserved, host.GradeFeeds}, []host.Grade{host.GradeFeeds, host.GradeObserved, host.GradePerson})
+			spec.AcceptedEvidence = pick(w, nil, nil, []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff}, []host.Evidence{host.EvidenceFeedsOff, host.EvidenceObservedOff, host.EvidenceOperator})
 		}
 		if !c.guarded || w.opt.Break.NoGuard {
 			spec.AcceptedEvidence = nil

@@ -126,7 +126,7 @@ func (sc *scene) host(title, name string) *card {
 		return k
 	}
 	k.lines[0].text += ", " + h.Addresses[0]
-	k.lines[0].hangs = append(things("feed", h.Feeds...), things("uplink", h.Uplinks...)...)
+	k.lines[0].hangs = append(things("feed", h.PowerFeeds...), things("uplink", h.Uplinks...)...)
 	for i, f := range h.Fence {
 		if i == maxDevices {
 			k.lines = append(k.lines, line{text: "and " + textutil.Count(len(h.Fence)-i, "more device")})
@@ -134,7 +134,7 @@ func (sc *scene) host(title, name string) *card {
 		}
 		d := sc.Config.Device(f.Device)
 		via := textutil.Either(d.Site == "" || d.Site == h.Site, "", " via "+d.Site)
-		k.lines = append(k.lines, line{fmt.Sprintf("fence %d: %s%s", f.Level, d.Name, via), thing{"device", d.Name}, things("feed", d.Feed)})
+		k.lines = append(k.lines, line{fmt.Sprintf("fence %d: %s%s", f.Level, d.Name, via), thing{"device", d.Name}, things("feed", d.PowerFeed)})
 	}
 	return k
 }

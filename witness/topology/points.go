@@ -70,7 +70,7 @@ func NewSurvey(cfg *witness.Config) *Survey {
 func (v *Survey) shared(members []cluster.MemberSpec) (all []thing) {
 	for i, m := range members {
 		h := v.Config.Host(m.Host)
-		own := []thing{{"host", h.Name}, {"site", h.Site}, {"feed", only(h.Feeds)}, {"uplink", only(h.Uplinks)}}
+		own := []thing{{"host", h.Name}, {"site", h.Site}, {"feed", only(h.PowerFeeds)}, {"uplink", only(h.Uplinks)}}
 		if i == 0 {
 			all = own
 		}

@@ -133,7 +133,7 @@ func TestHostileNames(t *testing.T) {
 	c := cluster.ClusterSpec{Name: long, Kind: "patroni", Fencing: "none", DependsOn: []string{"shop", "orders"}}
 	for i := range 8 {
 		name := fmt.Sprint(long, i)
-		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: long, Addresses: []string{fmt.Sprint("2001:db8:ffff:ffff:ffff:ffff:ffff:", i)}, Feeds: []string{hostile}, Uplinks: []string{name}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: long, Addresses: []string{fmt.Sprint("2001:db8:ffff:ffff:ffff:ffff:ffff:", i)}, PowerFeeds: []string{hostile}, Uplinks: []string{name}})
 		c.Members = append(c.Members, cluster.MemberSpec{Name: name, Host: name})
 	}
 	cfg.Clusters = append(cfg.Clusters, c)

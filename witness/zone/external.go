@@ -71,7 +71,7 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 	seen, written := map[string]bool{}, map[string]string{}
 	for i, f := range list {
 		p := fmt.Sprintf("external_records[%d]", i)
-		v.Name(seen, p+".name", f.Name, "external record")
+		v.CheckName(seen, p+".name", f.Name, "external record")
 		if !dnsName(f.Zone) {
 			v.Add(p, "external record %q requires a valid `zone`, such as example.com", f.Name)
 		} else if f.Record != "@" && !dnsName(f.Record) {
@@ -82,20 +82,20 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 			v.Add(p+".record", "external record %q is the same record as %q, so they would overwrite each other", f.Name, other)
 		}
 		written[whole] = f.Name
-		if v.Declared("zone")[textutil.FQDN(f.Zone)] {
+		if v.DefinedNames("zone")[textutil.FQDN(f.Zone)] {
 			v.Add(p+".zone", "zone %s is served by the witnesses. External records are only for zones at other DNS providers. "+
 				"Use a static CNAME record in the zone instead", textutil.FQDN(f.Zone))
 		}
-		if !v.Declared("provider")[f.Provider] {
-			v.Missing("provider", f.Provider, p+".provider", "external record %q refers to provider %q, which is not configured", f.Name, f.Provider)
+		if !v.DefinedNames("provider")[f.Provider] {
+			v.AddMissing("provider", f.Provider, p+".provider", "external record %q refers to provider %q, which is not configured", f.Name, f.Provider)
 		}
 		switch {
 		case (f.Cluster == "") == (f.Pool == ""):
 			v.Add(p, "external record %q must set exactly one of `cluster` and `pool`, to define whose addresses the record gets", f.Name)
-		case f.Cluster != "" && !v.Declared("cluster")[f.Cluster]:
-			v.Missing("cluster", f.Cluster, p+".cluster", "cluster %q is not configured", f.Cluster)
-		case f.Pool != "" && !v.Declared("pool")[f.Pool]:
-			v.Missing("pool", f.Pool, p+".pool", "pool %q is not configured", f.Pool)
+		case f.Cluster != "" && !v.DefinedNames("cluster")[f.Cluster]:
+			v.AddMissing("cluster", f.Cluster, p+".cluster", "cluster %q is not configured", f.Cluster)
+		case f.Pool != "" && !v.DefinedNames("pool")[f.Pool]:
+			v.AddMissing("pool", f.Pool, p+".pool", "pool %q is not configured", f.Pool)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (s *Zones) DueExternal() []ExternalPlan {
 		return nil
 	}
 	var out []ExternalPlan
-	off := s.OffAddresses()
+	off := s.FencedAddresses()
 	for _, f := range s.ExternalRecords() {
 		want := s.addressesFor(f.Spec, off)
 		if f.Index == 0 && (f.Ours || len(want) > 0) || f.Index != 0 && !slices.Equal(want, f.Values) {
@@ -156,7 +156,7 @@ func (tx Tx) planExternal(c ExternalPlan) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the planned update of external record %s was discarded. The record has changed in the meantime", c.Name)
 		return
 	}
-	if !slices.Equal(c.Values, named(c.Values, tx.State.OffAddresses())) {
+	if !slices.Equal(c.Values, named(c.Values, tx.State.FencedAddresses())) {
 		tx.Err = entry.Unsafef("external record %s cannot be set to an invalid address or to the address of a fenced host", c.Name)
 		return
 	}
@@ -236,10 +236,10 @@ func (p *Provider) Place() string { return "provider " + p.Name }
 
 // ValidateProviders checks the providers, but not their settings: those are for their drivers.
 func ValidateProviders(v *host.Validator, list []Provider) {
-	seen := v.Declared("provider")
+	seen := v.DefinedNames("provider")
 	for i, p := range list {
 		path := fmt.Sprintf("providers[%d]", i)
-		v.Name(seen, path+".name", p.Name, "provider")
+		v.CheckName(seen, path+".name", p.Name, "provider")
 		if p.Driver == "" {
 			v.Add(path+".driver", "provider %q has no driver", p.Name)
 		}

@@ -9,19 +9,19 @@ import (
 )
 
 // ZoneLosses adds the zones and records that would end with the next configuration.
-func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
+func (s *Zones) ZoneLosses(l *host.LossCollector, now, next []ZoneSpec) {
 	for i := range now {
 		z := &now[i]
 		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return textutil.FQDN(n.Name) == textutil.FQDN(z.Name) })
 		n := recordLines(z.Records)
-		l.Kind, l.Name, l.Now = "zone", strings.TrimSuffix(z.Name, "."), "the zone has "+textutil.Count(n, "line")+" of static records"
+		l.Kind, l.Name, l.CurrentState = "zone", strings.TrimSuffix(z.Name, "."), "the zone has "+textutil.Count(n, "line")+" of static records"
 		written := s.Written(z.Name) != ""
 		if written {
-			l.Now += ", has records from dynamic updates"
+			l.CurrentState += ", has records from dynamic updates"
 		}
 		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == textutil.FQDN(z.Name) })
 		if signed {
-			l.Now += ", and is signed"
+			l.CurrentState += ", and is signed"
 		}
 		switch {
 		case at < 0 && (n > 0 || written || signed):
@@ -85,12 +85,12 @@ func recordLines(records string) int {
 }
 
 // ExternalLosses adds the external records that nobody would look after any more.
-func (s *Zones) ExternalLosses(l *host.Losses, next []ExternalSpec) {
+func (s *Zones) ExternalLosses(l *host.LossCollector, next []ExternalSpec) {
 	for name, f := range s.external.All() {
 		if len(f.Values) == 0 || slices.ContainsFunc(next, func(n ExternalSpec) bool { return n.Name == name }) {
 			continue
 		}
-		l.Kind, l.Name, l.Now = "external_record", name, "the record points to "+strings.Join(f.Values, ", ")
+		l.Kind, l.Name, l.CurrentState = "external_record", name, "the record points to "+strings.Join(f.Values, ", ")
 		l.Add(host.LossNames, "the record will keep its current value and will no longer be updated when %s fails over", f.Spec.Cluster+f.Spec.Pool)
 	}
 }

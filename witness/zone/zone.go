@@ -132,14 +132,14 @@ func Validate(v *host.Validator, list []ZoneSpec) {
 			v.Add(p+".name", "zone has no name")
 			continue
 		}
-		for _, other := range textutil.SortedKeys(v.Declared("zone")) {
+		for _, other := range textutil.SortedKeys(v.DefinedNames("zone")) {
 			if other == name {
 				v.Add(p+".name", "zone %s is defined twice", name)
 			} else if strings.HasSuffix(name, "."+other) || strings.HasSuffix(other, "."+name) {
 				v.Add(p+".name", "zone %s overlaps zone %s, but one zone cannot be inside another", name, other)
 			}
 		}
-		v.Declared("zone")[name] = true
+		v.DefinedNames("zone")[name] = true
 		if len(z.NS) == 0 {
 			v.Add(p+".ns", "zone %s has no name servers. List the witnesses that serve the zone in `ns: [{name: …, address: …}]`", name)
 		}

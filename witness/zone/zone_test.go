@@ -41,7 +41,7 @@ func TestRecordsThatEnd(t *testing.T) {
 func TestAnswersAndParents(t *testing.T) {
 	cfg := witness.Config{
 		Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.1"}}, Parent: []string{"10.0.0.2", "[2001:db8::1]:53", "ns.test"}}},
-		Clusters: []cluster.ClusterSpec{{Name: "a", Kind: patroni.Name, ReplicaDNSPolicy: host.AnswerPolicy{WhenEmpty: "last-good", WhenStale: "never"}}},
+		Clusters: []cluster.ClusterSpec{{Name: "a", Kind: patroni.Name, ReplicaDNSPolicy: host.DNSPolicy{WhenEmpty: "last-good", WhenStale: "never"}}},
 	}
 	got := map[string]string{}
 	for _, f := range cfg.Validate(nil) {

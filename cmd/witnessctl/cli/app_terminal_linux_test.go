@@ -74,7 +74,7 @@ func TestFailoverAsksForTheName(t *testing.T) {
 			tr.promoteWhenReleased()
 			must.Get(io.WriteString(keys, c.typed))(t)
 			must.Equal(t, <-got, c.code, out.String())
-			must.Equal(t, len(tr.mem.State().Host("db1").Offs) > 0, c.code == ExitOK, "db1 was powered off")
+			must.Equal(t, len(tr.mem.State().Host("db1").PowerOffTimes) > 0, c.code == ExitOK, "db1 was powered off")
 		})
 	}
 }

@@ -220,7 +220,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		fmt.Fprintf(w, "failsafe    unavailable: %s\n", f.Reason)
 	}
 	if witness.AllKinds.Of(&p).ProtectsLeaderKey(&p) {
-		grades := each(p.EffectiveEvidence(), func(g host.Grade) string { return string(g) })
+		grades := each(p.EffectiveEvidence(), func(g host.Evidence) string { return string(g) })
 		fmt.Fprintf(w, "evidence    %s (a failover accepts any of these as proof that the old primary has stopped)\napproval    %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}
 	if l := body.Lease; l != nil {

@@ -28,7 +28,7 @@ func (tr *trio) promoteWhenReleased() {
 
 // markDeviceTested records that the BMC of the primary was seen to power off its host.
 func (tr *trio) markDeviceTested() {
-	seen := host.Observation{Kind: host.SignalPower, Host: "db1", Device: "bmc1", Follows: true}
+	seen := host.Observation{Kind: host.SignalPower, Host: "db1", Device: "bmc1", FollowsHost: true}
 	tr.apply(host.Observe{Witness: "w1", Items: []host.Observation{seen}})
 }
 
@@ -159,7 +159,7 @@ func TestFailoverOfAHealthyPrimary(t *testing.T) {
 	}
 	must.Equal(t, r.Host, "db1")
 	must.Equal(t, r.Primary, "pg2")
-	must.Equal(t, len(tr.mem.State().Host("db1").Offs), 1, "power-offs of db1")
+	must.Equal(t, len(tr.mem.State().Host("db1").PowerOffTimes), 1, "power-offs of db1")
 	must.Equal(t, strings.Contains(out, "untested"), false, out)
 }
 
@@ -254,7 +254,7 @@ func TestFailoverWaitsForApproval(t *testing.T) {
 	tr := newTrio(t)
 	tr.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
 	wantParts(t, tr.command(forcedFailover+" --by anna"), "witnessctl fence approve", "[exit 3]")
-	must.Equal(t, len(tr.mem.State().Host("db1").Offs), 0, "power-offs of db1")
+	must.Equal(t, len(tr.mem.State().Host("db1").PowerOffTimes), 0, "power-offs of db1")
 }
 
 func TestFailoverInProgressIsOnlyAwaited(t *testing.T) {

@@ -32,7 +32,7 @@ func TestFencingTestStopsAtAnUnconfirmedDevice(t *testing.T) {
 	if !strings.Contains(out, `"result": "failed"`) || !strings.HasSuffix(out, "[exit 5]\n") {
 		t.Error(out)
 	}
-	if len(tr.mem.State().Host("db2").Offs) != 1 || len(tr.mem.State().Host("db3").Offs) != 0 {
+	if len(tr.mem.State().Host("db2").PowerOffTimes) != 1 || len(tr.mem.State().Host("db3").PowerOffTimes) != 0 {
 		t.Errorf("only db2 may have been powered off:\n%s", out)
 	}
 }

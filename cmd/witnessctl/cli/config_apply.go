@@ -64,7 +64,7 @@ func (ch *change) carriedOut(plan *adminapi.Applied) string {
 			}
 		}
 	})
-	for _, name := range host.Unconfirmed(plan.Losses, nil) {
+	for _, name := range host.UnconfirmedLosses(plan.Losses, nil) {
 		words = append(words, "--yes", name)
 	}
 	words = append(words, "--base-version", strconv.FormatUint(plan.Version, 10))
@@ -160,7 +160,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		}
 		writePlan(shown(a.out), plan)
 		told = true
-		for _, name := range host.Unconfirmed(plan.Losses, ch.yes) {
+		for _, name := range host.UnconfirmedLosses(plan.Losses, ch.yes) {
 			if !a.askFor(name) {
 				return fmt.Errorf("the change was not confirmed, so nothing was applied. To confirm without a prompt, pass --yes %s", name)
 			}
@@ -215,7 +215,7 @@ func writePlan(w io.Writer, plan *adminapi.Applied) {
 	last := ""
 	for _, l := range plan.Losses {
 		if l.Name != last {
-			fmt.Fprintf(w, "! %s %s is in use: %s. With this change, it would lose:\n", l.Kind, l.Name, l.Now)
+			fmt.Fprintf(w, "! %s %s is in use: %s. With this change, it would lose:\n", l.Kind, l.Name, l.CurrentState)
 			last = l.Name
 		}
 		fmt.Fprintf(w, "    %-11s %s\n", l.What, l.Text)

@@ -141,7 +141,7 @@ func (a *app) validate(c *cobra.Command) action {
 			for _, f := range checked.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", f)
 			}
-			for _, name := range host.Unconfirmed(checked.Losses, nil) {
+			for _, name := range host.UnconfirmedLosses(checked.Losses, nil) {
 				fmt.Fprintf(w, "warning: this change is disruptive for %s, which is in use. To see the effects, run `witnessctl apply --dry-run`\n", name)
 			}
 		})

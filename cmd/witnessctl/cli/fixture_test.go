@@ -71,7 +71,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 				return api.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
 			}
 			d := api.DeviceTest{Device: "bmc1", Level: 1, Ready: true, State: "on", Found: "https://10.0.9.1/redfish/v1/Systems/1 serial=CZ1 HPE ProLiant DL360", Faults: []string{}, Warnings: []string{"its certificate expires in 9 days"}, Took: 0.12}
-			if tr.mem.State().NobodyCan(host) {
+			if tr.mem.State().NoWitnessCanFence(host) {
 				d.Ready, d.State, d.Found, d.Faults = false, "unknown", "", []string{"401: rejects user quorate"}
 			}
 			return api.FenceTest{Host: host, State: d.State, Devices: []api.DeviceTest{d}}, nil
@@ -229,12 +229,12 @@ func (tr *trio) work() {
 	}
 	tr.mem.Settle(tr.t, func(act *cluster.Action) cluster.ActionResult {
 		tr.mem.Advance(1500 * time.Millisecond)
-		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved, Reason: "the BMC says so, twice"}
+		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff, Reason: "the BMC says so, twice"}
 		if act.Kind == cluster.ActionFenceOn {
 			f.EvidenceKind = ""
 		}
 		if tr.silent {
-			f.Outcome, f.EvidenceKind, f.Reason = cluster.OutcomeUnknown, host.GradeUnknown, "the BMC does not answer"
+			f.Outcome, f.EvidenceKind, f.Reason = cluster.OutcomeUnknown, host.EvidenceUnknown, "the BMC does not answer"
 		}
 		return f
 	})

@@ -49,7 +49,7 @@ func failureLabel(s *forecast.Scenario) string {
 
 func evidenceLabel(s *forecast.Scenario) string {
 	switch {
-	case s.Assumption && s.Evidence != host.GradeAssumed:
+	case s.Assumption && s.Evidence != host.EvidenceAssumed:
 		return string(s.Evidence) + " (assumed)"
 	case s.Untested:
 		return string(s.Evidence) + " (untested device)"

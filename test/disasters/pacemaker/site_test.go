@@ -139,7 +139,7 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 	d := deploy(t, true)
 	d.witnesses.WaitSays(t, lab.Bound, "SBD is armed on n1", "events")
 	site := d.awaitSiteForecast(t, forecast.Automatic)
-	if site.Evidence != host.GradeSelf {
+	if site.Evidence != host.EvidenceSelfFenced {
 		t.Errorf("the forecast rests on %q", site.Evidence)
 	}
 	failure := time.Now()

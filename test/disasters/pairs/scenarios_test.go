@@ -32,8 +32,8 @@ type scenario struct {
 	note     string
 	deploy   func(*testing.T) *deployment
 	inject   func(t *testing.T, d *deployment, primary *pairs.Member)
-	forecast string     // the scenario of the forecast that describes the failure
-	evidence host.Grade // that must end the epoch of the old primary
+	forecast string        // the scenario of the forecast that describes the failure
+	evidence host.Evidence // that must end the epoch of the old primary
 	peer     func(*testing.T) (outage float64)
 	target   float64 // the highest acceptable ratio of the outage to that with the peer
 }
@@ -45,7 +45,7 @@ func TestBenchRedisSiteLoss(t *testing.T) {
 		deploy:   deployRedis,
 		inject:   func(t *testing.T, d *deployment, m *pairs.Member) { d.wan.Lose(t, d.siteOf(m)) },
 		forecast: cluster.ScenarioSite,
-		evidence: host.GradeSelf,
+		evidence: host.EvidenceSelfFenced,
 		peer:     measureSentinel,
 		target:   0.7,
 	}.measure(t)
@@ -59,7 +59,7 @@ func TestBenchMariaDBPowerLoss(t *testing.T) {
 		deploy:   deployMariaDB,
 		inject:   func(t *testing.T, _ *deployment, m *pairs.Member) { m.BMC.CutPower(t) },
 		forecast: cluster.ScenarioHost,
-		evidence: host.GradeObserved,
+		evidence: host.EvidenceObservedOff,
 		target:   0.6,
 	}
 	if program != "" {
@@ -125,13 +125,13 @@ func (s scenario) failPrimary(t *testing.T) (outage, expected float64) {
 	return outage, forecast.Seconds
 }
 
-func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence host.Grade) {
+func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence host.Evidence) {
 	t.Helper()
 	release := lab.Await(t, lab.Bound, "the release", func(ctx context.Context) (*api.Release, error) {
 		o, err := d.queryOverview(ctx)
 		return o.Cluster.Release, err
 	})
-	if release == nil || release.Member != old.Name || host.Grade(release.Grade) != evidence {
+	if release == nil || release.Member != old.Name || host.Evidence(release.Grade) != evidence {
 		t.Fatalf("want %s released as %s, but the last release is %+v", old.Name, evidence, release)
 	}
 }
@@ -151,7 +151,7 @@ func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
 		killedAt = time.Now()
 	})
 	must.NoError(t, d.client.AckedSince(killedAt, old.Name))
-	d.requireRelease(t, old, host.GradeSelf)
+	d.requireRelease(t, old, host.EvidenceSelfFenced)
 	d.requireOnePrimary(t, old, since)
 	if resets := d.watchdogs[old].Resets(); len(resets) == 0 || resets[0].After(d.waitWrite(t, old.Peer, since)) {
 		t.Errorf("the watchdog did not reset the old primary before the failover; resets: %v", resets)

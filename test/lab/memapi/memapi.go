@@ -101,7 +101,7 @@ func (b *Backend) View() witness.View {
 	v.Voters, v.Alive = nil, nil
 	for _, m := range b.Node().Members {
 		if !m.Voter {
-			v.Guests = append(v.Guests, m.Name)
+			v.NonVoters = append(v.NonVoters, m.Name)
 			continue
 		}
 		v.Voters = append(v.Voters, m.Name)

@@ -189,7 +189,7 @@ func DevicesTested(s *witness.State) host.Observe {
 	cmd := host.Observe{Witness: "w1"}
 	for _, h := range s.Config.Hosts {
 		for _, step := range h.Fence {
-			tested := host.Observation{Kind: host.SignalPower, Host: h.Name, Device: step.Device, Follows: true}
+			tested := host.Observation{Kind: host.SignalPower, Host: h.Name, Device: step.Device, FollowsHost: true}
 			cmd.Items = append(cmd.Items, tested)
 		}
 	}

@@ -45,7 +45,7 @@ func (sc *Scenario) declare(in input, kind string, member func(i int, text strin
 		cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.0.1"}}}}
 	}
 	for _, g := range in.list("accepted_evidence") {
-		spec.AcceptedEvidence = append(spec.AcceptedEvidence, host.Grade(g))
+		spec.AcceptedEvidence = append(spec.AcceptedEvidence, host.Evidence(g))
 	}
 	for _, a := range in.args {
 		name, list, _ := strings.Cut(a, "=")
@@ -63,7 +63,7 @@ func (sc *Scenario) declare(in input, kind string, member func(i int, text strin
 	losses := sc.State().ConfigLosses(&cfg)
 	if res := sc.apply(witness.Configure{Config: cfg, By: in.get("by", "anna"), ConfirmedLosses: in.list("confirm")}); res.Err != nil && res.Err.Rule == api.RuleConfirm {
 		for _, l := range losses {
-			sc.say("  %s %s, %s: now %s; then %s", l.Kind, l.Name, l.What, l.Now, l.Text)
+			sc.say("  %s %s, %s: now %s; then %s", l.Kind, l.Name, l.What, l.CurrentState, l.Text)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func (sc *Scenario) View() witness.View {
 
 // inObserve: `observe w1 reach h1 down`.
 func inObserve(sc *Scenario, in input) {
-	o := host.Observation{Kind: in.at(1), Host: in.at(2), Down: in.at(3) == "down", Detail: in.get("detail", "timeout"), Device: in.get("device", ""), Follows: in.at(3) == "follows", Seen: entry.Time(sc.duration(in.get("seen", "0s")))}
+	o := host.Observation{Kind: in.at(1), Host: in.at(2), Down: in.at(3) == "down", Detail: in.get("detail", "timeout"), Device: in.get("device", ""), FollowsHost: in.at(3) == "follows", ObservedAt: entry.Time(sc.duration(in.get("seen", "0s")))}
 	if o.Kind == host.SignalRenewal {
 		o.Cluster, o.Host = o.Host, ""
 	}
@@ -99,10 +99,10 @@ func inPreview(sc *Scenario, in input) {
 // inReady shows who could power a host off, and how long that usually takes.
 func inReady(sc *Scenario, in input) {
 	for _, name := range sc.presence.Voters {
-		ready, level := sc.State().Readiness(in.at(0), name)
+		ready, level := sc.State().FenceReadiness(in.at(0), name)
 		sc.say("%s: %s, level %d", name, ready, level)
 	}
-	sc.say("takes %s", sc.State().Host(in.at(0)).Baseline())
+	sc.say("takes %s", sc.State().Host(in.at(0)).MedianPowerOffTime())
 }
 
 // inDecide shows what the leader decides now and puts it into the log; with
@@ -179,10 +179,10 @@ func inFinished(sc *Scenario, in input) {
 	var paths []host.Observation
 	if d := in.get("path", ""); d != "" {
 		down := in.at(1) != string(cluster.OutcomeConfirmed)
-		paths = []host.Observation{{Host: in.at(0), Kind: host.SignalFence, Device: d, Down: down, Tried: true, Detail: in.get("reason", "")}}
+		paths = []host.Observation{{Host: in.at(0), Kind: host.SignalFence, Device: d, Down: down, FromAttempt: true, Detail: in.get("reason", "")}}
 	}
 	sc.apply(cluster.ActionResult{
-		Paths: paths, Action: id, Executor: in.get("by", "w1"), Outcome: cluster.Outcome(in.at(1)), EvidenceKind: host.Grade(in.at(2)), Reason: in.get("reason", "the BMC says so"),
+		Paths: paths, Action: id, Executor: in.get("by", "w1"), Outcome: cluster.Outcome(in.at(1)), EvidenceKind: host.Evidence(in.at(2)), Reason: in.get("reason", "the BMC says so"),
 		Deferred: in.get("deferred", "") != "",
 	})
 }

@@ -76,7 +76,7 @@ var inputs = map[string]func(*Scenario, input){
 	"explain":  func(sc *Scenario, in input) { sc.sayVerdict(witness.Evaluate(sc.View(), in.at(0))) },
 	"health":   inHealth,
 	"headline": inHeadline,
-	"lost":     func(sc *Scenario, in input) { sc.presence.Lost = sc.duration(in.at(0)) },
+	"lost":     func(sc *Scenario, in input) { sc.presence.NoQuorumFor = sc.duration(in.at(0)) },
 	"finished": inFinished,
 	"plan":     inPlan,
 	"run":      inRun,

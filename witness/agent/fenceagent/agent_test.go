@@ -58,10 +58,10 @@ func (w *fixture) work() {
 		return
 	}
 	w.mem.Settle(w.t, func(act *cluster.Action) cluster.ActionResult {
-		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved, Reason: "the BMC says so, twice"}
+		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff, Reason: "the BMC says so, twice"}
 		switch {
 		case w.silent.Add(-1) >= 0:
-			f.Outcome, f.EvidenceKind, f.Reason = cluster.OutcomeUnknown, host.GradeUnknown, "the BMC does not answer"
+			f.Outcome, f.EvidenceKind, f.Reason = cluster.OutcomeUnknown, host.EvidenceUnknown, "the BMC does not answer"
 		case act.Kind == cluster.ActionFenceOn:
 			f.EvidenceKind = ""
 		default:

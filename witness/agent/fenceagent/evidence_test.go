@@ -76,7 +76,7 @@ func (w *fixture) confirmOff(name string) {
 	w.t.Helper()
 	request := cluster.Request{Kind: cluster.RequestConfirmOff, Host: name, By: "anna", Reason: "the site is dark"}
 	w.mem.Do(w.t, cluster.RequestCmd{Request: request})
-	w.await("the confirmation", func() bool { return w.mem.State().Host(name).Grade == host.GradePerson })
+	w.await("the confirmation", func() bool { return w.mem.State().Host(name).Evidence == host.EvidenceOperator })
 }
 
 func (w *fixture) await(what string, holds func() bool) {

@@ -250,7 +250,7 @@ type withoutQuorum struct{ *memlog.Node }
 
 func (n withoutQuorum) View() witness.View {
 	v := n.Node.View()
-	v.Lost = time.Minute
+	v.NoQuorumFor = time.Minute
 	return v
 }
 

@@ -104,7 +104,7 @@ func (s *standby) judge(l lagLimits) (kind, text string) {
 func (c *Checker) lookAtLag(v witness.View) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v.Lost > 0 { // the positions stand still for this witness only
+	if v.NoQuorumFor > 0 { // the positions stand still for this witness only
 		c.lags = nil
 		return
 	}

@@ -227,7 +227,7 @@ func databaseProbe[D database](
 		}
 	}
 	return func(ctx context.Context, r *alert.CheckResult) error {
-		if own["address"] == "" && c.Node.View().Lost > 0 { // the holder that it knows may be one no more
+		if own["address"] == "" && c.Node.View().NoQuorumFor > 0 { // the holder that it knows may be one no more
 			return errNoVerdict
 		}
 		through, err := db.WriteAndRead(ctx, c.Node.Name()+"/"+s.spec.Name)

@@ -40,7 +40,7 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 	}
 	for _, m := range c.Spec.Members {
 		told := func(o alert.Condition) bool { return o.Subject == alert.Subject(alert.Unfenceable, m.Host) }
-		if s.Placed[m.Host].Cluster == c.Name && !slices.ContainsFunc(out, told) {
+		if s.Placements[m.Host].Cluster == c.Name && !slices.ContainsFunc(out, told) {
 			out = append(out, ofHost(v, m.Host)...)
 		}
 	}
@@ -72,7 +72,7 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 		kind = alert.NeverHeld
 	case h.Cause == health.CauseWrongDevice: // it stays one alert when another member takes over
 		kind, name = alert.WrongDevice, c.PrimaryHost
-	case h.Cause == health.CauseDeviceUnreachable && s.NobodyCan(c.PrimaryHost):
+	case h.Cause == health.CauseDeviceUnreachable && s.NoWitnessCanFence(c.PrimaryHost):
 		kind, name = alert.Unfenceable, c.PrimaryHost
 	}
 	if !h.Status.OK() {
@@ -126,7 +126,7 @@ func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.T
 // inGoodOrder says whether a run has lost nobody. A switchover by patronictl is known only as a handover by a member that stays.
 func inGoodOrder(c *cluster.Cluster, run *cluster.Transition) bool {
 	return run.Kind == cluster.TransitionSwitchover ||
-		run.Kind == cluster.TransitionHandover && (!c.Traits().SinglePrimary || run.Reason == string(host.GradeClean) && c.MemberNamed(run.From) != nil)
+		run.Kind == cluster.TransitionHandover && (!c.Traits().SinglePrimary || run.Reason == string(host.EvidenceClean) && c.MemberNamed(run.From) != nil)
 }
 
 // expected says which plan or switchover causes a condition of a cluster, or "". None expects it to be down, or to lose a holder
@@ -178,13 +178,13 @@ func ofUndeclared(s *witness.State) (out []alert.Condition) {
 func ofHost(v witness.View, name string) []alert.Condition {
 	s := v.State
 	var c alert.Condition
-	switch wrong := s.Misled(name); {
+	switch wrong := s.WrongDevices(name); {
 	case len(wrong) > 0:
-		c = with(alert.New(alert.WrongDevice, name, "fence device %s reports %s as off, but the host is running: %s", wrong[0].Device, name, wrong[0].Wrong), host.RightDevice(name, wrong...)...)
-		c.Grave = len(s.Fencers(name)) == 0
-	case s.NobodyCan(name):
+		c = with(alert.New(alert.WrongDevice, name, "fence device %s reports %s as off, but the host is running: %s", wrong[0].Device, name, wrong[0].WrongReason), host.WrongDeviceSteps(name, wrong...)...)
+		c.Grave = len(s.ReadyWitnesses(name)) == 0
+	case s.NoWitnessCanFence(name):
 		var faults []string
-		for _, p := range s.Host(name).Paths {
+		for _, p := range s.Host(name).FencePaths {
 			if text := "device " + p.Device + ": " + p.Detail; !p.Ready && !slices.Contains(faults, text) {
 				faults = append(faults, text)
 			}

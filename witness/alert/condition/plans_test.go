@@ -23,7 +23,7 @@ func (w *world) drive() {
 			_, _ = w.Apply(cmd) // one of them may end the execution
 		}
 		if witness.Decide(w.View()) != nil {
-			w.off(cluster.OutcomeConfirmed, host.GradeObserved)
+			w.off(cluster.OutcomeConfirmed, host.EvidenceObservedOff)
 		}
 	}
 }

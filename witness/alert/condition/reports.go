@@ -50,7 +50,7 @@ func (r *Reports) Run(ctx context.Context) error {
 	for {
 		var wg panics.Jobs
 		v := r.Node.View()
-		for _, names := range [][]string{v.Voters, v.Guests} {
+		for _, names := range [][]string{v.Voters, v.NonVoters} {
 			for _, name := range names {
 				wg.Go(func() { r.Ask(ctx, name) })
 			}

@@ -120,10 +120,10 @@ func (r *rota) follow(old witness.View) {
 		}
 		return true
 	})
-	if able := v.Able(); !slices.Equal(able, old.Able()) || !maps.Equal(v.Sites, old.Sites) {
+	if able := v.Available(); !slices.Equal(able, old.Available()) || !maps.Equal(v.Sites, old.Sites) {
 		for name, c := range s.Clusters() {
 			j := r.byName[name]
-			if could := s.Fencers(c.PrimaryHost); len(could) > 0 && !slices.ContainsFunc(could, func(w string) bool { return slices.Contains(able, w) }) {
+			if could := s.ReadyWitnesses(c.PrimaryHost); len(could) > 0 && !slices.ContainsFunc(could, func(w string) bool { return slices.Contains(able, w) }) {
 				r.judge(j)
 			} else if s.SiteOf(c.Spec.Members[0].Host) != "" && dependsOnWitnesses(&j.health) {
 				r.enqueue(j) // It may be every cluster, and the alert about the witness must not wait.

@@ -50,7 +50,7 @@ func lostSite(site string) []string {
 func unreached(v witness.View, name string) (most, connected bool) {
 	n := 0
 	for _, sig := range v.State.Host(name).Signals {
-		if sig.Kind == host.SignalReach && sig.Counts(sig.Term, v.Now, 0) {
+		if sig.Kind == host.SignalReach && sig.IsEvidence(sig.Term, v.Now, 0) {
 			n++
 		}
 		connected = connected || sig.Kind == host.SignalSession && !sig.Down

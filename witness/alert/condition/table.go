@@ -50,11 +50,11 @@ func (t *Table) Conditions(v witness.View) []alert.Condition {
 	if t.began.IsZero() {
 		t.began = time.Now()
 	}
-	if v.Lost > 0 && min(v.Lost, time.Since(t.began)) < election {
+	if v.NoQuorumFor > 0 && min(v.NoQuorumFor, time.Since(t.began)) < election {
 		return t.last
 	}
 	out := t.last[:0]
-	if v.Lost == 0 {
+	if v.NoQuorumFor == 0 {
 		out = t.rota.look(out, v)
 	}
 	t.last = t.complete(out, v, &t.rota.hosts)
@@ -71,7 +71,7 @@ func (t *Table) Last() []alert.Condition {
 // Survey returns the health of all clusters, by name, and all conditions, at a small part of the cost of [Table.Fresh]: it judges
 // only what has changed. What time or lag alone changes is as [Table.Conditions] has last found it. Without a quorum it has no healths.
 func (t *Table) Survey(v witness.View) ([]health.Health, []alert.Condition) {
-	if v.Lost > 0 {
+	if v.NoQuorumFor > 0 {
 		return nil, t.complete(nil, v, nil)
 	}
 	t.mu.Lock()
@@ -89,7 +89,7 @@ func (t *Table) Survey(v witness.View) ([]health.Health, []alert.Condition) {
 // Fresh returns all that hold in this very view; of the clusters, about those whose health is given.
 func (t *Table) Fresh(v witness.View, healths map[string]health.Health) []alert.Condition {
 	var out []alert.Condition
-	if v.Lost == 0 {
+	if v.NoQuorumFor == 0 {
 		for name, c := range v.State.Clusters() {
 			if h, wanted := healths[name]; wanted {
 				out = append(out, ofCluster(v, c, h)...)
@@ -104,7 +104,7 @@ func (t *Table) Fresh(v witness.View, healths map[string]health.Health) []alert.
 // the reason: a certificate, or an address.
 func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex) []alert.Condition {
 	s, o, wall, first := v.State, t.Observe(), time.Now(), len(out)
-	if v.Lost == 0 {
+	if v.NoQuorumFor == 0 {
 		for _, name := range hosts.alone {
 			out = append(out, ofHost(v, name)...)
 		}

@@ -19,7 +19,7 @@ import (
 )
 
 // off lets the leader decide, and its power-offs end so.
-func (w *world) off(outcome cluster.Outcome, grade host.Grade) {
+func (w *world) off(outcome cluster.Outcome, grade host.Evidence) {
 	w.t.Helper()
 	w.Must(w.t, cluster.DecisionCmd{Decision: *witness.Decide(w.View())})
 	for _, a := range w.State().PendingActions() {
@@ -38,7 +38,7 @@ func (w *world) back(c, m int) {
 func (w *world) failOver(c int) {
 	w.t.Helper()
 	w.Expire(w.t, leaseID(c, 1))
-	w.off(cluster.OutcomeConfirmed, host.GradeObserved)
+	w.off(cluster.OutcomeConfirmed, host.EvidenceObservedOff)
 	w.put(c, "leader", "m2", leaseID(c, 2))
 }
 
@@ -77,7 +77,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 		{"the BMC goes with its machine", alert.ClusterDown, func(w *world) {
 			w.Expire(w.t, leaseID(1, 1))
 			password("c1-1", true)(w)
-			w.off(cluster.OutcomeUnknown, host.GradeUnknown)
+			w.off(cluster.OutcomeUnknown, host.EvidenceUnknown)
 		}, func(w *world) {
 			w.Must(w.t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "c1-1", By: "anna", Reason: "seen"}})
 			w.off(cluster.OutcomeConfirmed, "")
@@ -110,7 +110,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 			w.handOver(6)
 		}, password("c6-1", false)},
 		{"a wrong device", alert.WrongDevice, func(w *world) { w.signal(host.SignalPower, "c8-1", true, "w1") }, func(w *world) {
-			w.Must(w.t, host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: "c8-1", Device: "c8-1", Follows: true}}})
+			w.Must(w.t, host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: "c8-1", Device: "c8-1", FollowsHost: true}}})
 		}},
 		{"a witness, the only one that reaches a BMC", alert.WitnessLost, func(w *world) {
 			w.signal(host.SignalFence, "c7-1", true, "w2", "w3")
@@ -250,7 +250,7 @@ func TestASurveyIsAsFresh(t *testing.T) {
 	for i, change := range []func(){
 		func() {},
 		func() { w.Expire(t, leaseID(0, 1)) },
-		func() { w.off(cluster.OutcomeConfirmed, host.GradeObserved) },
+		func() { w.off(cluster.OutcomeConfirmed, host.EvidenceObservedOff) },
 		func() { w.put(0, "leader", "m2", leaseID(0, 2)) },
 		func() { w.handOver(1) },
 		func() {

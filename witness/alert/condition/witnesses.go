@@ -56,7 +56,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		out = append(out, c)
 	}
 	switch n := len(v.Voters); {
-	case v.Lost > 0:
+	case v.NoQuorumFor > 0:
 		c := ofHealth(alert.NoQuorum, "", &h)
 		c.Held = practised(v)
 		out = slices.Insert(out, 0, c)
@@ -84,10 +84,10 @@ func practised(v witness.View) string {
 	if run == nil || run.Kind != drill.WitnessLoss {
 		return ""
 	}
-	other := slices.ContainsFunc(v.Voters, func(w string) bool { able, _ := v.Ability(w); return !able && w != run.Subject })
-	if v.Lost > 0 { // whoever stays away does not learn that the drill is over
+	other := slices.ContainsFunc(v.Voters, func(w string) bool { able, _ := v.Availability(w); return !able && w != run.Subject })
+	if v.NoQuorumFor > 0 { // whoever stays away does not learn that the drill is over
 		spec := v.State.Config.Drill(run.Drill)
-		other = v.Self() != run.Subject || spec == nil || v.Lost > spec.Limit()
+		other = v.Self() != run.Subject || spec == nil || v.NoQuorumFor > spec.Limit()
 	}
 	return textutil.Either(other, "", "drill "+run.Drill+" is running")
 }

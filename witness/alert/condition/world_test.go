@@ -91,7 +91,7 @@ func (w *world) signal(kind, name string, down bool, from ...string) {
 
 func (w *world) View() witness.View {
 	v := w.Node.View()
-	v.Impaired, v.Lost = w.impaired, w.lost
+	v.Impaired, v.NoQuorumFor = w.impaired, w.lost
 	return v
 }
 

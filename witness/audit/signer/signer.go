@@ -161,7 +161,7 @@ func (n *Signer) due(s *witness.State, own *audit.Signer, now time.Time) *audit.
 // retire returns the end of the key of a witness that was taken out.
 func (n *Signer) retire(s *witness.State, now time.Time) entry.Command {
 	v := n.opts.Node.View()
-	members := slices.Concat(v.Voters, v.Guests)
+	members := slices.Concat(v.Voters, v.NonVoters)
 	if !slices.Contains(members, n.opts.Node.Name()) {
 		return nil
 	}

@@ -25,7 +25,7 @@ const (
 var SiteFailovers = []SiteFailover{FailoverSync, FailoverWatchdog, FailoverLeaseExpiry, FailoverManual}
 
 // powerOffGrades is the evidence that a cluster with manual site failover accepts.
-var powerOffGrades = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradePerson}
+var powerOffGrades = []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceOperator}
 
 // Apply sets the policy of a cluster, and takes back the policy of any earlier choice.
 func (f SiteFailover) Apply(spec *cluster.ClusterSpec) {

@@ -197,7 +197,7 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 	}
 	from := q.Partition
 	if c.Primary != "" {
-		how := cluster.Release{Evidence: host.GradeWithdrawn, Reason: message.New("release.vote-withdrawn")}
+		how := cluster.Release{Evidence: host.EvidenceWithdrawn, Reason: message.New("release.vote-withdrawn")}
 		how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Primary, tx.Entry.Index, tx.State.Now
 		c.LastRelease = &how
 		c.LastPrimary = c.Primary

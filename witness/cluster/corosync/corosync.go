@@ -185,7 +185,7 @@ func (k Kind) UntestedDeviceEffect(c *cluster.Cluster) string {
 
 // Validate checks the policies, and that nodes and clusters can be told apart on the wire.
 func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
-	names := v.Taken("cluster_name")
+	names := v.Owners("cluster_name")
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingOff, cluster.FencingOnRequest, cluster.FencingProactive)
 	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
 	v.OneOf(p+".wait_for_all", c.WaitForAll, "", "yes", "no")

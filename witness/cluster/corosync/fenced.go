@@ -74,26 +74,26 @@ func (n *QuorumNode) isSelfFenced() bool { return n.SelfFencedIndex > 0 && !n.cl
 
 // FenceEvidence returns the evidence by which Pacemaker may treat a host as fenced at the cluster
 // time now, or "" if there is none.
-func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Grade {
+func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Evidence {
 	h := s.Host(hostName)
 	c, n := NodeOn(s, hostName)
 	if c != nil {
 		ring, absent := QuorumOf(c).ringWithout(c.Spec.MemberOn(hostName).NodeID)
 		switch {
 		case !absent:
-		case h.IsOff() && h.ProofIdx > ring.Index && c.Spec.AcceptsEvidence(h.Grade):
-			return h.Grade
+		case h.IsOff() && h.FencedIndex > ring.Index && c.Spec.AcceptsEvidence(h.Evidence):
+			return h.Evidence
 		case n != nil && n.isSelfFenced() && n.SelfFencedIndex > ring.Index:
-			return host.GradeSelf
+			return host.EvidenceSelfFenced
 		default:
 			return ""
 		}
-		if !c.Spec.AcceptsEvidence(host.GradePerson) {
+		if !c.Spec.AcceptsEvidence(host.EvidenceOperator) {
 			return ""
 		}
 	}
 	if isRecentlyConfirmed(s, h, now) && !isRingMember(c, hostName) {
-		return host.GradePerson
+		return host.EvidenceOperator
 	}
 	return ""
 }
@@ -106,7 +106,7 @@ func isRingMember(c *cluster.Cluster, hostName string) bool {
 }
 
 func isRecentlyConfirmed(s *cluster.Registry, h *host.HostState, now entry.Time) bool {
-	if !h.IsOff() || h.Grade != host.GradePerson || now.Sub(h.FencedAt) >= recentConfirmation {
+	if !h.IsOff() || h.Evidence != host.EvidenceOperator || now.Sub(h.FencedAt) >= recentConfirmation {
 		return false
 	}
 	for _, r := range s.Requests() {

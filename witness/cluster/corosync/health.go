@@ -17,7 +17,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	q := QuorumOf(c)
 	silent := 0
 	for _, m := range c.Spec.Members {
-		if gone, _, _ := host.RuleReach(v.Hosts(), m.Host, 0); gone || v.State.Host(m.Host).Fenced {
+		if gone, _, _ := host.CheckUnreachable(v.Hosts(), m.Host, 0); gone || v.State.Host(m.Host).Fenced {
 			silent++
 		}
 	}
@@ -79,13 +79,13 @@ func keepsVote(v cluster.View, c *cluster.Cluster) bool {
 	q := QuorumOf(c)
 	return ackWithoutExpiry(c.Spec, q.Algorithm) && slices.ContainsFunc(q.Partition, func(id uint32) bool {
 		name := NodeHost(c.Spec, id)
-		return !offUnasked(v, c, name) || len(v.State.PathWitnesses(name)) > 0 && len(v.Hosts().AbleToFence(name)) == 0
+		return !offUnasked(v, c, name) || len(v.State.PathWitnesses(name)) > 0 && len(v.Hosts().AvailableFencers(name)) == 0
 	})
 }
 
 // offUnasked says whether policy and proof let the witnesses power off a node that keeps its ACK.
 func offUnasked(v cluster.View, c *cluster.Cluster, host string) bool {
-	return fencingPolicy(c.Spec) == cluster.FencingProactive && host != "" && v.State.Proven(host)
+	return fencingPolicy(c.Spec) == cluster.FencingProactive && host != "" && v.State.IsFencingTested(host)
 }
 
 // sparesNode reports whether the partition with the vote is quorate with one node less.
@@ -139,7 +139,7 @@ func NoVoteReason(c *cluster.Cluster) string {
 // a node that was fenced and lives, and leaves there what it had started.
 func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) bool {
 	q := QuorumOf(c)
-	if n := q.Node(m.NodeID); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(s.SilentTo(s.Now, m.Host, 0)) > 0 {
+	if n := q.Node(m.NodeID); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(s.UnreachableFrom(s.Now, m.Host, 0)) > 0 {
 		return false
 	}
 	if n := q.Node(m.NodeID); n.Unreachable || n.isSelfFenced() {
@@ -183,7 +183,7 @@ func (Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
 		case n != nil && QuorumOf(w.Cluster).stuck(n):
 			w.AddIneligible(spec, "is disconnected but keeps the quorum device's vote")
 			w.AddStep("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
-			if !w.State.Proven(spec.Host) {
+			if !w.State.IsFencingTested(spec.Host) {
 				w.AddStep(fmt.Sprintf("the fence device of %s is untested, so verify that the host is off, and then confirm it:", spec.Host), "",
 					"witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			}

@@ -214,7 +214,7 @@ func judgeLoser(j *cluster.Evaluator, n *QuorumNode) {
 		return
 	}
 	for _, gate := range []func() (bool, health.Finding){
-		func() (bool, health.Finding) { return s.RuleDevice(hostName) },
+		func() (bool, health.Finding) { return s.CheckHasDevice(hostName) },
 		func() (bool, health.Finding) { return ruleQuorumBlast(s, c, hostName, "") },
 	} {
 		ok, f := gate()
@@ -224,7 +224,7 @@ func judgeLoser(j *cluster.Evaluator, n *QuorumNode) {
 		}
 	}
 	// One that is connected has lost by the vote, not by a silence, so it does not matter who could have heard it.
-	if n.Session == nil && !j.RequireQuietly(host.RuleHeard(j.View.Hosts(), hostName)) {
+	if n.Session == nil && !j.RequireQuietly(host.CheckNotRejected(j.View.Hosts(), hostName)) {
 		return
 	}
 	// The proof will end its ACK and hand the vote over, so it has to be about this very machine.
@@ -350,7 +350,7 @@ func (Kind) EvaluatePowerOff(q *cluster.RequestEvaluator, c *cluster.Cluster, me
 
 // Votes: the vote is with the nodes of the partition that has it.
 func (Kind) HasVote(s *cluster.Registry, c *cluster.Cluster, host string) (bool, string) {
-	member := c.Spec.Member(s.Placed[host].Member)
+	member := c.Spec.Member(s.Placements[host].Member)
 	switch {
 	case member != nil && slices.Contains(QuorumOf(c).Partition, member.NodeID):
 		return true, fmt.Sprintf("%s is in the partition of %s that has the quorum device's vote (epoch %d)", member.Name, c.Name, c.Epoch)

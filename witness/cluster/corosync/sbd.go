@@ -151,7 +151,7 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 		tx.Emit(event)
 	}
 	if (Kind{}).Evidence(tx.State, c)[0].Available {
-		c.ExpectEvidence(host.GradeSelf)
+		c.ExpectEvidence(host.EvidenceSelfFenced)
 	}
 	tx.Put(c, false)
 }
@@ -162,8 +162,8 @@ func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Problem =
 func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
 	n, name := QuorumOf(c).Node(id), NodeName(c.Spec, id)
 	switch {
-	case !c.Spec.AcceptsEvidence(host.GradeSelf):
-		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped. See `accepted_evidence`", c.Name, host.GradeSelf)
+	case !c.Spec.AcceptsEvidence(host.EvidenceSelfFenced):
+		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped. See `accepted_evidence`", c.Name, host.EvidenceSelfFenced)
 	case n != nil && n.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
 	case n == nil || n.SBD == nil:
@@ -204,7 +204,7 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 // [NodeSelfFencing] says how long that takes.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
 	q := QuorumOf(c)
-	e := cluster.EvidenceStatus{Kind: host.GradeSelf, Available: len(q.Partition) > 0, Reason: "SBD is armed on " + c.Primary}
+	e := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced, Available: len(q.Partition) > 0, Reason: "SBD is armed on " + c.Primary}
 	if !e.Available {
 		e.Reason = "no partition has the quorum device's vote"
 	}
@@ -219,7 +219,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 			e.Reason = err.Error()
 		}
 		e.Available = false
-		e.Lost = e.Lost || hasReport && c.ExpectsEvidence(host.GradeSelf)
+		e.Lost = e.Lost || hasReport && c.ExpectsEvidence(host.EvidenceSelfFenced)
 		e.NextSteps = []api.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/guides/pacemaker.md"}}
 	}
 	return []cluster.EvidenceStatus{e}

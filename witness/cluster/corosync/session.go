@@ -81,7 +81,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	}
 	// The proof has ended its old session, so only a machine that is on again can begin one.
 	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
-		tx.PoweredOn(host)
+		tx.MarkPoweredOn(host)
 		tx.Emit(entry.Event{
 			Kind: "host-returned", Host: host, Cluster: c.Name,
 			Message: message.New("host.returned-qdevice", "host", host),

@@ -27,7 +27,7 @@ type bmc chan struct{}
 
 func (b bmc) Execute(context.Context, *witness.State, *cluster.Action, func() error) cluster.ActionResult {
 	<-b
-	return cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved}
+	return cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff}
 }
 
 type backend struct{ witness.Node }

@@ -37,7 +37,7 @@ func (f *Forecast) time(t *trial) (duration, basis string) {
 		promotion := t.model.promotionTime(t)
 		took += promotion
 		f.note("forecast.time", fmt.Sprintf("detected=%s released=%s promotion=%s", textutil.Span(t.noticed()), textutil.Span(t.spent()), promotion),
-			"no failover of this kind has been recorded, so the time is an estimate. A power-off is assumed to take %s", textutil.Span(cmp.Or(t.before.State.Host(t.host).Baseline(),
+			"no failover of this kind has been recorded, so the time is an estimate. A power-off is assumed to take %s", textutil.Span(cmp.Or(t.before.State.Host(t.host).MedianPowerOffTime(),
 				powerOffTime)))
 	default:
 		f.note("forecast.time", "",
@@ -83,7 +83,7 @@ func (t *trial) past() (out []time.Duration) {
 // like says whether a run was decided by the rule of a trial, and waited for nothing that the trial did not.
 func (t *trial) like(run *cluster.Transition) bool {
 	if t.rule == "" {
-		return run.Kind == cluster.TransitionHandover && run.Reason == string(host.GradeUnguarded) && run.Phase(cluster.PhaseWritable) != nil
+		return run.Kind == cluster.TransitionHandover && run.Reason == string(host.EvidenceUnfenced) && run.Phase(cluster.PhaseWritable) != nil
 	}
 	last := cmp.Or(run.Phase(cluster.PhaseEvidence), run.Phase("decided"))
 	if run.Kind != cluster.TransitionFailover || run.To == run.From {
@@ -96,7 +96,7 @@ func (t *trial) like(run *cluster.Transition) bool {
 	if wasFast := decided != nil && decided.Rule == ruleFast; wasFast != t.fast {
 		return false
 	}
-	if !t.grade().Proves() {
+	if !t.grade().ConfirmsPowerOff() {
 		return true // Failed power-offs do not delay other evidence.
 	}
 	off, _ := t.powerOff(t.host)
@@ -106,7 +106,7 @@ func (t *trial) like(run *cluster.Transition) bool {
 
 // endsAtOnce reports whether the failover of the trial waits for neither the lease nor a watchdog.
 func (t *trial) endsAtOnce() bool {
-	return t.fast && (t.grade().Proves() || t.grade() == host.GradeSync)
+	return t.fast && (t.grade().ConfirmsPowerOff() || t.grade() == host.EvidenceSyncReplication)
 }
 
 // about rounds a time to what can be known of it.

@@ -78,7 +78,7 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 		f.NextSteps = append(f.NextSteps, now.NextSteps...)
 	}
 	switch {
-	case v.Lost > 0:
+	case v.NoQuorumFor > 0:
 		f.Summary = fmt.Sprintf("No forecast is available, because %s has no contact with a quorum of the witnesses. "+
 			"Without a quorum, no failover is possible.",
 			v.Self())
@@ -202,13 +202,13 @@ func (t *trial) way() string {
 		return "The failover would wait for the quorum device session of " + t.member + " to time out"
 	case t.rule == "":
 		return "The failover would wait for " + lease + " to expire, and no host would be fenced"
-	case t.grade() == host.GradeSync && t.fast:
+	case t.grade() == host.EvidenceSyncReplication && t.fast:
 		return "The failover would not wait for fencing, because " + t.member + " cannot commit without its synchronous standby"
-	case t.grade() == host.GradeSync:
+	case t.grade() == host.EvidenceSyncReplication:
 		return "Primary " + t.member + " cannot commit without its synchronous standby, but " + lease + " would have to expire first"
-	case t.grade() == host.GradeSelf:
+	case t.grade() == host.EvidenceSelfFenced:
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"
-	case t.grade() == host.GradeAssumed:
+	case t.grade() == host.EvidenceAssumed:
 		return "Primary " + t.member + " would be assumed to have stopped when " + lease + " has expired"
 	case t.rule == ruleFast:
 		return "Host " + t.host + " would be fenced as soon as its failure is detected" + unchecked
@@ -222,5 +222,5 @@ func (t *trial) way() string {
 
 // waitsForProof says whether fast fencing is declared, and only the lack of a proven device keeps it from acting.
 func (t *trial) waitsForProof() bool {
-	return t.before.State.UsesFastFailover(t.was.Spec) && !t.fast && !t.before.State.Proven(t.host)
+	return t.before.State.UsesFastFailover(t.was.Spec) && !t.fast && !t.before.State.IsFencingTested(t.host)
 }

@@ -54,7 +54,7 @@ func says(by string, o host.Observation) entry.Command {
 func fast(c *cluster.ClusterSpec) { c.FastFailover = cluster.FastFailoverOn }
 
 var (
-	proven = says("w1", host.Observation{Kind: host.SignalPower, Device: "bmc", Follows: true})
+	proven = says("w1", host.Observation{Kind: host.SignalPower, Device: "bmc", FollowsHost: true})
 	broken = says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc", Down: true})
 )
 
@@ -104,7 +104,7 @@ func TestSentences(t *testing.T) {
 	l := demo(t, nil)
 	must.Contain(t, sentence(l, recovery.Standby{Member: "pg2", Timed: true, Lag: 200 * time.Millisecond}), "About 0.2 s of writes would be lost.")
 	v := l.View()
-	v.Lost = time.Second
+	v.NoQuorumFor = time.Second
 	must.Equal(t, forecast.Compute(v, l.Demo(), nil).Outcome, forecast.Unknown)
 }
 
@@ -114,12 +114,12 @@ func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
 	l.Expire(t, 1)
 	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	l.Advance(9 * time.Second)
-	l.Must(cluster.ActionResult{Action: l.State().PendingActions()[0].ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+	l.Must(cluster.ActionResult{Action: l.State().PendingActions()[0].ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 	l.Advance(6 * time.Second)
 	l.Must(memlog.Put("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.Put("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
 	l.Advance(time.Minute)
 	must.Contain(t, sentence(l), "pg1 would take over in about 40 s.", "The time was measured", "is untested")
-	l.Must(says("w1", host.Observation{Host: "h2", Kind: host.SignalPower, Device: "bmc", Follows: true}))
+	l.Must(says("w1", host.Observation{Host: "h2", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}))
 	must.Contain(t, sentence(l), "pg1 would take over in about 12 s.", "The time is estimated from the settings", "no witness has checked its fence device")
 }
 

@@ -76,8 +76,8 @@ func (defaultModel) successors(t *trial) (out []string) {
 	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
 	for i := range c.Members {
 		m := &c.Members[i]
-		silent, _, _ := host.RuleReach(hosts, m.Host, 0)
-		cut, _ := host.RuleSession(hosts, m.Host)
+		silent, _, _ := host.CheckUnreachable(hosts, m.Host, 0)
+		cut, _ := host.CheckSessionsLost(hosts, m.Host)
 		isDown := t.loses(m.Name) || silent && cut
 		if isDown || t.State.IneligibleReason(c, m) != "" {
 			continue

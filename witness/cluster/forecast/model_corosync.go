@@ -98,5 +98,5 @@ func (t *trial) awaitsSBD() bool {
 
 // endedBySBD reports whether the trial of a corosync cluster has waited for self-fencing.
 func (t *trial) endedBySBD() bool {
-	return !t.was.Traits().SinglePrimary && t.rule == cluster.EvidenceRule(host.GradeSelf)
+	return !t.was.Traits().SinglePrimary && t.rule == cluster.EvidenceRule(host.EvidenceSelfFenced)
 }

@@ -14,20 +14,20 @@ import (
 
 // Scenario is the forecast for one kind of failure.
 type Scenario struct {
-	ID                string       `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
-	Outcome           string       `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover"`
-	Summary           string       `json:"summary"`
-	Site              string       `json:"site,omitempty" doc:"the site that is assumed to fail"`
-	Evidence          host.Grade   `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
-	Assumption        bool         `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
-	Untested          bool         `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
-	Candidates        []string     `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
-	Seconds           float64      `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
-	MeasuredFailovers int          `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
-	Loss              *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
-	Lag               *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
-	LossText          string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
-	NextSteps         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
+	ID                string        `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
+	Outcome           string        `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover"`
+	Summary           string        `json:"summary"`
+	Site              string        `json:"site,omitempty" doc:"the site that is assumed to fail"`
+	Evidence          host.Evidence `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
+	Assumption        bool          `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
+	Untested          bool          `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
+	Candidates        []string      `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
+	Seconds           float64       `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
+	MeasuredFailovers int           `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
+	Loss              *float64      `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
+	Lag               *int64        `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
+	LossText          string        `json:"loss_text,omitempty" doc:"the expected data loss in words"`
+	NextSteps         []api.Remedy  `json:"next_steps" doc:"how to improve this scenario"`
 }
 
 // The outcomes of a scenario, beside [Unknown].
@@ -79,14 +79,14 @@ func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) S
 	return s
 }
 
-func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Grade) {
+func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Evidence) {
 	s.Outcome = Automatic
 	s.Candidates = f.Candidates
 	s.Seconds = f.Seconds
 	s.MeasuredFailovers = f.MeasuredFailovers
 	s.Evidence = evidence
-	s.Assumption = evidence == host.GradeUnguarded || evidence == host.GradeAssumed
-	if off, _ := t.powerOff(t.host); evidence.Proves() {
+	s.Assumption = evidence == host.EvidenceUnfenced || evidence == host.EvidenceAssumed
+	if off, _ := t.powerOff(t.host); evidence.ConfirmsPowerOff() {
 		s.Untested = !off.Tested
 	}
 }
@@ -101,7 +101,7 @@ func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
 	}
 	off, possible := t.powerOff(t.host)
 	if !possible {
-		s.setAutomatic(f, t, host.GradeSelf)
+		s.setAutomatic(f, t, host.EvidenceSelfFenced)
 		return
 	}
 	s.setAutomatic(f, t, off.Evidence)
@@ -120,7 +120,7 @@ func (t *trial) assess() cluster.Assessment {
 // improvements returns the steps that would make a scenario automatic, verified, faster or free of
 // data loss.
 func (t *trial) improvements(a *cluster.Assessment, faster []api.Remedy) []api.Remedy {
-	sync, holds := t.before.State.EvidenceOf(t.was, host.GradeSync)
+	sync, holds := t.before.State.EvidenceOf(t.was, host.EvidenceSyncReplication)
 	if holds {
 		sync.NextSteps = nil
 	}

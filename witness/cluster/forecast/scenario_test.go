@@ -34,7 +34,7 @@ func addPDU(l *memlog.Log, site string) *memlog.Log {
 	l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}},
 		says("w1", host.Observation{Kind: host.SignalFence, Device: "pdu"}),
 		says("w2", host.Observation{Kind: host.SignalFence, Device: "pdu"}),
-		says("w1", host.Observation{Kind: host.SignalPower, Device: "pdu", Follows: true}))
+		says("w1", host.Observation{Kind: host.SignalPower, Device: "pdu", FollowsHost: true}))
 	return l
 }
 

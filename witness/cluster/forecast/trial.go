@@ -168,7 +168,7 @@ func (t *trial) wait(d time.Duration) {
 	t.apply(entry.Noop{})
 	for _, m := range t.was.Spec.Members {
 		for _, sig := range s.Host(m.Host).Signals {
-			if sig.Counts(s.Term, then, 0) && !slices.Contains(t.failure.Witnesses, sig.Witness) {
+			if sig.IsEvidence(s.Term, then, 0) && !slices.Contains(t.failure.Witnesses, sig.Witness) {
 				t.observe(sig.Witness, host.Observation{Host: m.Host, Kind: sig.Kind, Detail: sig.Detail})
 			}
 		}
@@ -192,14 +192,14 @@ func (t *trial) endOf(act *cluster.Action) sign {
 	end := cluster.ActionResult{Action: act.ID, Executor: t.Self(), Outcome: cluster.OutcomeConfirmed, EvidenceKind: off.Evidence}
 	after := act.PlannedAt.Sub(t.before.Now) + time.Duration(off.UnreachableLevels)*deviceTimeout
 	if possible {
-		after += cmp.Or(t.before.State.Host(act.Host).Baseline(), powerOffTime)
+		after += cmp.Or(t.before.State.Host(act.Host).MedianPowerOffTime(), powerOffTime)
 	} else {
 		end.Outcome = cluster.OutcomeUnknown
-		end.EvidenceKind = host.GradeUnknown
+		end.EvidenceKind = host.EvidenceUnknown
 		end.Reason = "no fence device is reachable"
 		after += time.Second
 	}
-	if possible && off.Evidence == host.GradeObserved && !off.Tested {
+	if possible && off.Evidence == host.EvidenceObservedOff && !off.Tested {
 		after = max(after, t.DetectionTime(act.Host)+lingerTime)
 	}
 	return sign{after, func() {
@@ -209,7 +209,7 @@ func (t *trial) endOf(act *cluster.Action) sign {
 }
 
 // grade returns the evidence on which the primary was released in the trial, or "".
-func (t *trial) grade() host.Grade {
+func (t *trial) grade() host.Evidence {
 	if c := t.cluster(); c.Traits().SinglePrimary && c.Primary == "" && c.LastRelease != nil {
 		return c.LastRelease.Evidence
 	}

@@ -115,7 +115,7 @@ const (
 
 // standbyPause returns the longest pause between two calls of a standby while all is well.
 func standbyPause(s *cluster.Registry, c *cluster.Cluster) time.Duration {
-	if !watchesHosts(s, c.Spec) || !s.Proven(c.PrimaryHost) {
+	if !watchesHosts(s, c.Spec) || !s.IsFencingTested(c.PrimaryHost) {
 		return TTL(c.Spec)
 	}
 	return max(minStandbyPause, time.Duration(s.ClusterCount())*pausePerCluster)

@@ -20,16 +20,16 @@ func needsGuard(spec *cluster.ClusterSpec) bool {
 // operator has chosen. It uses the weakest guard that the primary has reported in its epoch.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
 	r := StateOf(c)
-	watchdog := cluster.EvidenceStatus{Kind: host.GradeSelf, Available: r.SelfFencing == api.GuardWatchdog}
+	watchdog := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced, Available: r.SelfFencing == api.GuardWatchdog}
 	if watchdog.Available {
 		watchdog.Reason = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires", c.Primary, r.SelfFencingTimeout)
 	} else {
 		watchdog.Reason = fmt.Sprintf("the agent of %s does not report a hardware watchdog", c.Primary)
-		watchdog.Lost = c.ExpectsEvidence(host.GradeSelf)
+		watchdog.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
 		watchdog.NextSteps = []api.Remedy{{Text: "set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml on every member, then restart the agents one at a time"}}
 	}
 
-	assumed := cluster.EvidenceStatus{Kind: host.GradeAssumed}
+	assumed := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
 	case c.Spec.SelfFencing == string(api.GuardSoftware) && r.SelfFencing != "":
 		assumed.Available = true
@@ -62,6 +62,6 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	trackFailsafe(tx, c)
 	if c.Primary != "" && StateOf(c).SelfFencing == api.GuardWatchdog {
-		c.ExpectEvidence(host.GradeSelf)
+		c.ExpectEvidence(host.EvidenceSelfFenced)
 	}
 }

@@ -174,7 +174,7 @@ func awaitsPromises(c *cluster.Cluster) bool {
 		return true
 	}
 	// Every other end of an epoch has already waited for the promises, or does not rest on time.
-	return f.ReleasedAfterReboot || c.LastRelease != nil && c.LastRelease.Evidence == host.GradeUnguarded
+	return f.ReleasedAfterReboot || c.LastRelease != nil && c.LastRelease.Evidence == host.EvidenceUnfenced
 }
 
 // promisesEnd returns the cluster time from which no promise keeps the primary running. It returns
@@ -269,7 +269,7 @@ func (m *MemberUpdate) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now
 	if promisesEnd(c) != entry.Never || hasReportingStandby(c) {
 		return false
 	}
-	isBehindNAT := s.SourceOf(c.PrimaryHost, m.Origin.Address) == host.SourceVia
+	isBehindNAT := s.SourceOf(c.PrimaryHost, m.Origin.Address) == host.SourceNAT
 	return !isBehindNAT && now >= leaseGuardDeadline(s, c)
 }
 

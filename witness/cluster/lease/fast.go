@@ -42,11 +42,11 @@ func unreachableSignal(s *cluster.Registry, c *cluster.Cluster) (latest *host.Si
 // say that its host is gone. It leaves the verdict alone while a majority can reach the host.
 func judgeFast(j *cluster.Evaluator) {
 	s, c, name := j.View.State, j.Cluster, j.Cluster.PrimaryHost
-	majority, all, reach := host.RuleReach(j.View.Hosts(), name, c.PrimarySince)
+	majority, all, reach := host.CheckUnreachable(j.View.Hosts(), name, c.PrimarySince)
 	if !majority || !watchesHosts(s, c.Spec) {
 		return
 	}
-	sessionLost, session := host.RuleSession(j.View.Hosts(), name)
+	sessionLost, session := host.CheckSessionsLost(j.View.Hosts(), name)
 	j.Verdict.Findings = append(j.Verdict.Findings, reach, session)
 	// While one witness still reaches the host, its agent can move there.
 	sessionLost = sessionLost && all
@@ -88,7 +88,7 @@ func passesFastGates(j *cluster.Evaluator) bool {
 	s, c, name := j.View.State, j.Cluster, j.Cluster.PrimaryHost
 	for _, rule := range []func() (bool, health.Finding){
 		func() (bool, health.Finding) { return ruleNotPoweringOff(s, name) },
-		func() (bool, health.Finding) { return s.RuleDevice(name) },
+		func() (bool, health.Finding) { return s.CheckHasDevice(name) },
 		func() (bool, health.Finding) { return s.CheckPrimaryAddress(name) },
 		func() (bool, health.Finding) { return s.CheckDevicesTested(name) },
 		func() (bool, health.Finding) { return ruleFastAllowed(s, c) },
@@ -97,7 +97,7 @@ func passesFastGates(j *cluster.Evaluator) bool {
 		func() (bool, health.Finding) { return ruleNeighbours(s, c) },
 		func() (bool, health.Finding) { return ruleBlast(s, name) },
 		func() (bool, health.Finding) { return cluster.CheckFenceRate(s, j.View.Now, name, false) },
-		func() (bool, health.Finding) { return host.RuleHeard(j.View.Hosts(), name) },
+		func() (bool, health.Finding) { return host.CheckNotRejected(j.View.Hosts(), name) },
 	} {
 		if !j.RequireQuietly(rule()) {
 			return false
@@ -142,7 +142,7 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 	for _, member := range fit {
 		name := c.Spec.Member(member).Host
 		_, late := s.RemainingTTL(StateOf(c).Replica(member).Session)
-		if !late && !s.JustBack(v.Now, name) && !slices.ContainsFunc(s.Host(name).Signals, isUnreachable) {
+		if !late && !s.WasRecentlyUnreachable(v.Now, name) && !slices.ContainsFunc(s.Host(name).Signals, isUnreachable) {
 			return true, health.Finding{}
 		}
 	}

@@ -26,7 +26,7 @@ func (w *world) fallSilent(name string) {
 }
 
 func (w *world) testDevice(name string) {
-	w.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: name, Device: "bmc", Follows: true}}})
+	w.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: name, Device: "bmc", FollowsHost: true}}})
 }
 
 // explains requires that no power-off is planned, for a reason that contains why.
@@ -93,7 +93,7 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 		"a grace period":     {why: "grace period", events: silent, edit: func(c *cluster.ClusterSpec) { c.GracePeriod = entry.Duration(time.Second) }},
 		"no candidate":       {why: "no replica of db can take over", events: with(func(w *world) { w.silent("db/b") })},
 		"the host was turned away": {why: "may still be healthy", events: with(func(w *world) {
-			w.reportDown("a", host.SignalTurnedAway, "w2")
+			w.reportDown("a", host.SignalRejected, "w2")
 		})},
 		"the standby is unreachable too": {why: "network of the witnesses", events: with(func(w *world) {
 			w.reportDown("b", host.SignalReach, "w2")
@@ -129,7 +129,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		w.decide(cluster.OutcomeConfirmed)
 		w.asks("one/b", ready, "holds")
 		w.asks("two/b", ready, "holds")
-		if offs := w.State().Host("a").Offs; len(offs) != 1 {
+		if offs := w.State().Host("a").PowerOffTimes; len(offs) != 1 {
 			t.Errorf("power-offs: %v", offs)
 		}
 	})

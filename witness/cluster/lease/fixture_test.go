@@ -29,7 +29,7 @@ func spec(name, members string, edits ...func(*cluster.ClusterSpec)) cluster.Clu
 		c.Members = append(c.Members, cluster.MemberSpec{Name: m, Host: m})
 	}
 	// Members report a watchdog. Most tests are about the power-off, so it is not accepted here.
-	c.AcceptedEvidence = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradePerson}
+	c.AcceptedEvidence = []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceOperator}
 	for _, edit := range edits {
 		edit(&c)
 	}
@@ -111,7 +111,7 @@ func (w *world) decide(outcome cluster.Outcome) {
 		if plan := witness.Decide(w.View()); plan != nil {
 			w.Must(cluster.DecisionCmd{Decision: *plan})
 		} else if pending := w.State().PendingActions(); len(pending) > 0 && outcome != "" {
-			w.Must(cluster.ActionResult{Action: pending[0].ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.GradeObserved})
+			w.Must(cluster.ActionResult{Action: pending[0].ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.EvidenceObservedOff})
 		} else {
 			return
 		}

@@ -212,7 +212,7 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 // surelyOff does not believe a proof that came with a restore: the host may have been back for months.
 func surelyOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
 	h := s.Host(host)
-	return h.Fenced && (c.SettleUntil == 0 || h.ProofIdx > c.LastRelease.Index)
+	return h.Fenced && (c.SettleUntil == 0 || h.FencedIndex > c.LastRelease.Index)
 }
 
 // sameHistories is all that can be asked of a primary that writes on: the report of its replica may be the later one.

@@ -137,8 +137,8 @@ func (k Kind) Remediate(v cluster.View, w *cluster.RemediationBuilder) {
 	if name := c.PrimaryHost; stuck && c.PendingFence != nil {
 		w.AddStep(fmt.Sprintf("if %s is running, restart its agent. The agent stops the service and reports that to the witnesses:", name),
 			name, restartAgent)
-		w.NextSteps = append(w.NextSteps, host.RightDevice(name, s.Misled(name)...)...)
-		if c.Spec.AcceptsEvidence(host.GradePerson) {
+		w.NextSteps = append(w.NextSteps, host.WrongDeviceSteps(name, s.WrongDevices(name)...)...)
+		if c.Spec.AcceptsEvidence(host.EvidenceOperator) {
 			w.AddConfirmOffStep(name)
 		}
 	}

@@ -24,7 +24,7 @@ func (Kind) NeedsEvaluation(s *cluster.Registry, c *cluster.Cluster) bool {
 // lease, or only a power-off that is in progress can change anything.
 func (Kind) IsIdle(v cluster.View, c *cluster.Cluster) bool {
 	if c.PendingFence == nil {
-		return len(v.State.SilentTo(v.Now, c.PrimaryHost, c.PrimarySince)) <= len(v.Voters)/2
+		return len(v.State.UnreachableFrom(v.Now, c.PrimaryHost, c.PrimarySince)) <= len(v.Voters)/2
 	}
 	return v.State.PendingPowerOff(c.PrimaryHost) != nil && !v.State.HasEvidence(c)
 }
@@ -107,8 +107,8 @@ func byPower(j *cluster.Evaluator) {
 		hold(j)
 		return
 	}
-	if !j.Require(s.RuleDevice(g.Host)) || !j.Require(ruleCandidate(s, c)) || !j.RequireQuietly(ruleNeighbours(s, c)) || !j.Require(ruleBlast(s, g.Host)) ||
-		g.Attempts == 0 && !j.Require(cluster.CheckFenceRate(s, now, g.Host, false)) || !j.RequireQuietly(host.RuleHeard(j.View.Hosts(), g.Host)) {
+	if !j.Require(s.CheckHasDevice(g.Host)) || !j.Require(ruleCandidate(s, c)) || !j.RequireQuietly(ruleNeighbours(s, c)) || !j.Require(ruleBlast(s, g.Host)) ||
+		g.Attempts == 0 && !j.Require(cluster.CheckFenceRate(s, now, g.Host, false)) || !j.RequireQuietly(host.CheckNotRejected(j.View.Hosts(), g.Host)) {
 		hold(j)
 		return
 	}

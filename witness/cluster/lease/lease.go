@@ -75,7 +75,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 		v.Add(p+".fencing", "cluster %q has `fencing: %s`, so no host is powered off. Remove `grace_period`, which has no effect", c.Name, c.Fencing)
 	}
 	if c.SRVService != "" {
-		v.Name(map[string]bool{}, p+".srv_service", c.SRVService, "service")
+		v.CheckName(map[string]bool{}, p+".srv_service", c.SRVService, "service")
 		if c.Zone == "" || slices.ContainsFunc(c.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 }) {
 			v.Add(p+".srv_service", "`srv_service` of cluster %q requires a `zone` for the SRV record, and a `port` for each member", c.Name)
 		}
@@ -100,9 +100,9 @@ func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	if c.ColocationGroup == "" {
 		return
 	}
-	v.Name(map[string]bool{}, p+".colocation_group", c.ColocationGroup, "group")
+	v.CheckName(map[string]bool{}, p+".colocation_group", c.ColocationGroup, "group")
 	slices.Sort(hosts)
-	places, size, own := v.Taken("group places"), v.Taken("group size"), textutil.Some(hosts, len(hosts))+" preferred_site: "+c.PreferredSite
+	places, size, own := v.Owners("group places"), v.Owners("group size"), textutil.Some(hosts, len(hosts))+" preferred_site: "+c.PreferredSite
 	if other, ok := places[c.ColocationGroup]; ok && other != own {
 		v.Add(p+".colocation_group",
 			"the clusters in colocation group %q must have the same hosts and the same preferred_site", c.ColocationGroup)

@@ -88,7 +88,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 			w.silent("job/a")
 			w.wait(5*time.Second - time.Millisecond)
 			w.decide("")
-			release := []cluster.PlannedAction{{Kind: cluster.ActionRelease, Evidence: host.GradeSelf}}
+			release := []cluster.PlannedAction{{Kind: cluster.ActionRelease, Evidence: host.EvidenceSelfFenced}}
 			plan := cluster.Decision{Cluster: "job", ClusterVersion: w.State().Cluster("job").Version, Epoch: 1, Actions: release}
 			w.Refused(cluster.DecisionCmd{Decision: plan}, "has to wait another 1ms")
 			w.wait(time.Millisecond)
@@ -123,7 +123,7 @@ func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
 			w.asks("job/b", ready, "not confirmed to have stopped yet")
 			continue
 		}
-		if release := w.State().Cluster("job").LastRelease; release == nil || release.Evidence != host.GradeAssumed {
+		if release := w.State().Cluster("job").LastRelease; release == nil || release.Evidence != host.EvidenceAssumed {
 			t.Errorf("the release is %+v, want the grade assumed", release)
 		}
 		w.asks("job/b", ready, "holds")

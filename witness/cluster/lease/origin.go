@@ -62,7 +62,7 @@ func (m *MemberUpdate) SetAddress(s *cluster.Registry, source string, local []st
 		return
 	}
 	name := c.Spec.Member(m.Member).Host
-	if kind := s.SourceOf(name, source); kind == host.SourceOwn || kind == host.SourceForeign {
+	if kind := s.SourceOf(name, source); kind == host.SourceOwn || kind == host.SourceOtherHost {
 		return
 	}
 	parsed, _ := netip.ParseAddr(source)
@@ -70,8 +70,8 @@ func (m *MemberUpdate) SetAddress(s *cluster.Registry, source string, local []st
 	last := StateOf(c).Replica(m.Member).Origin
 	known := last.Address
 	isOtherMachine := last.Machine != "" && last.Machine != m.Origin.Machine
-	own := slices.IndexFunc(local, func(address string) bool { return s.HostAddr[address] == name })
-	other := slices.IndexFunc(local, func(address string) bool { return c.Spec.MemberOn(s.HostAddr[address]) != nil })
+	own := slices.IndexFunc(local, func(address string) bool { return s.HostsByAddress[address] == name })
+	other := slices.IndexFunc(local, func(address string) bool { return c.Spec.MemberOn(s.HostsByAddress[address]) != nil })
 	switch {
 	case own < 0 && other >= 0:
 		m.Origin.Address = local[other]

@@ -134,8 +134,8 @@ func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
 	w := open(t, spec("job", "ab"))
 	cfg := w.Config()
-	cfg.Hosts[0].Via = []string{"10.0.0.0/24"} // A network does not cover the addresses of other hosts.
-	cfg.Hosts[1].Via = []string{gateway}
+	cfg.Hosts[0].NATAddresses = []string{"10.0.0.0/24"} // A network does not cover the addresses of other hosts.
+	cfg.Hosts[1].NATAddresses = []string{gateway}
 	w.Must(witness.Configure{Config: cfg})
 	for _, address := range []string{addressB, addressC, gateway} {
 		w.RefusedAs(entry.CodeForbidden, api.RuleAddress, w.acquireFrom("job/a", originAt(address), ready))
@@ -151,7 +151,7 @@ func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {
 	w.RefusedAs(entry.CodeForbidden, api.RuleAddress, moved)
 
 	cfg := w.Config()
-	cfg.Hosts[0].Via = []string{"192.0.2.0/24"}
+	cfg.Hosts[0].NATAddresses = []string{"192.0.2.0/24"}
 	w.Must(witness.Configure{Config: cfg}, moved)
 	for _, address := range []string{addressA, gateway} { // The session may now use all of these.
 		w.Must(w.acquireFrom("job/a", originAt(address), serving))
@@ -271,7 +271,7 @@ func TestACallFromTheSameBootRefutesAConfirmation(t *testing.T) {
 	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
 	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
 	must.Equal(t, w.State().Host("a").Fenced, false)
-	must.Equal(t, w.State().Host("a").Grade, host.GradePerson)
+	must.Equal(t, w.State().Host("a").Evidence, host.EvidenceOperator)
 
 	w.wait(5 * time.Second)
 	w.Refused(call)

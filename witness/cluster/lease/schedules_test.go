@@ -169,11 +169,11 @@ func (s *schedule) step(hostile bool) {
 		if outcome == cluster.OutcomeConfirmed {
 			s.down[a.Host] = "off"
 		}
-		s.Must(cluster.ActionResult{Action: a.ID, Outcome: outcome, EvidenceKind: host.GradeObserved})
+		s.Must(cluster.ActionResult{Action: a.ID, Outcome: outcome, EvidenceKind: host.EvidenceObservedOff})
 	}
 	for _, m := range s.servers {
 		steppedDown := !m.hung && s.Now() >= m.until
-		watchdogFired := s.spec.AcceptsEvidence(host.GradeSelf) && s.Now() >= m.until.Add(4*time.Second)
+		watchdogFired := s.spec.AcceptsEvidence(host.EvidenceSelfFenced) && s.Now() >= m.until.Add(4*time.Second)
 		if s.down[m.host] == "off" || steppedDown || watchdogFired {
 			m.writes, m.spent = false, m.epoch
 		}

@@ -35,8 +35,8 @@ func TestOneProofForAllShards(t *testing.T) {
 	w.wait(ttl)
 	w.decide("")
 	w.Must(cluster.ActionResult{
-		Action: w.State().PendingActions()[0].ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved,
-		Paths: []host.Observation{{Kind: host.SignalFence, Host: "a", Device: "bmc"}, {Kind: host.SignalPower, Host: "a", Device: "bmc", Follows: true}},
+		Action: w.State().PendingActions()[0].ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff,
+		Paths: []host.Observation{{Kind: host.SignalFence, Host: "a", Device: "bmc"}, {Kind: host.SignalPower, Host: "a", Device: "bmc", FollowsHost: true}},
 	})
 	w.stands("two", "", "")
 	w.asks("one/b", ready, "holds")
@@ -47,7 +47,7 @@ func TestShardsShareTheirAttempts(t *testing.T) {
 	w := shards(t)
 	w.silent("one/a", "two/a")
 	w.decide(cluster.OutcomeUnknown)
-	if offs, one, two := w.State().Host("a").Offs, w.State().Cluster("one").PendingFence, w.State().Cluster("two").PendingFence; len(offs) != 1 || one.Attempts+two.Attempts != 1 {
+	if offs, one, two := w.State().Host("a").PowerOffTimes, w.State().Cluster("one").PendingFence, w.State().Cluster("two").PendingFence; len(offs) != 1 || one.Attempts+two.Attempts != 1 {
 		t.Errorf("%v, %+v, %+v", offs, one, two)
 	}
 }

@@ -23,7 +23,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 
 // assumedEvidence is the guarantee that etcd gives: Patroni steps down before its lease expires.
 func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
-	e := cluster.EvidenceStatus{Kind: host.GradeAssumed}
+	e := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
 	case c.Spec.OnUnconfirmedFencing != cluster.UnconfirmedLeaseExpiry:
 		e.Reason = "lease expiry alone does not count as evidence that the primary has stopped (`on_unconfirmed_fencing: block`)"
@@ -43,16 +43,16 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 
 // CheckEvidenceSettings returns an error, with the fix, if the settings of a running cluster rule out a kind of
 // evidence. It returns nil while the settings are not known.
-func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, g host.Grade) error {
+func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, g host.Evidence) error {
 	switch g {
-	case host.GradeSync:
+	case host.EvidenceSyncReplication:
 		if s.KV.Get(c.Spec.Prefix()+"config") == nil {
 			return nil
 		}
 		if err := checkSyncSettings(readKeys(s, c, "config").Settings); err != nil {
 			return fmt.Errorf("%w. Change that with `%s`", err, patronictl(c, "edit-config"))
 		}
-	case host.GradeSelf:
+	case host.EvidenceSelfFenced:
 		hasWatchdog := func(m cluster.Member) bool { return StateOf(c).Members[m.Name].WatchdogMargin != 0 }
 		if len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
 			return errors.New("no member reports a watchdog with `mode: required`. Set one up as described in docs/concepts/site-failures.md")
@@ -64,7 +64,7 @@ func (Kind) CheckEvidenceSettings(s *cluster.Registry, c *cluster.Cluster, g hos
 // Succession fixes the evidence about a primary at the moment of its release.
 func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Succession {
 	out := &cluster.Succession{}
-	if _, holds := s.EvidenceOf(c, host.GradeSync); holds {
+	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); holds {
 		frozen := readKeys(s, c, "sync").Sync
 		out.Standbys = frozen.Standbys
 		out.Quorum = frozen.Quorum
@@ -78,30 +78,30 @@ func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Success
 		}
 		return max(e.ReadyAt, 1)
 	}
-	if e, holds := s.EvidenceOf(c, host.GradeSelf); holds {
+	if e, holds := s.EvidenceOf(c, host.EvidenceSelfFenced); holds {
 		out.WatchdogAt = readyAt(e)
 	}
-	if e, holds := s.EvidenceOf(c, host.GradeAssumed); holds {
+	if e, holds := s.EvidenceOf(c, host.EvidenceAssumed); holds {
 		out.AssumedAt = readyAt(e)
 	}
 	return out
 }
 
 // SuccessorEvidence returns the strongest evidence that allows a member to succeed a former primary.
-func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string) (host.Grade, *entry.Error) {
+func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string) (host.Evidence, *entry.Error) {
 	frozen := former.Succession
 	var refusals []*entry.Error
 	if len(frozen.Standbys) > 0 {
 		err := checkSyncSuccessor(former, member)
 		if err == nil {
-			return host.GradeSync, nil
+			return host.EvidenceSyncReplication, nil
 		}
 		refusals = append(refusals, err)
 	}
 	for _, timed := range []struct {
-		grade   host.Grade
+		grade   host.Evidence
 		readyAt entry.Time
-	}{{host.GradeSelf, frozen.WatchdogAt}, {host.GradeAssumed, frozen.AssumedAt}} {
+	}{{host.EvidenceSelfFenced, frozen.WatchdogAt}, {host.EvidenceAssumed, frozen.AssumedAt}} {
 		if timed.readyAt == 0 {
 			continue
 		}
@@ -132,7 +132,7 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 	if checkSyncSettings(next.Settings) != nil {
 		return
 	}
-	c.ExpectEvidence(host.GradeSync)
+	c.ExpectEvidence(host.EvidenceSyncReplication)
 	// A primary that is cut off has not seen this change, and still commits without waiting.
 	if ev.Prev != nil && checkSyncSettings(old.Settings) != nil {
 		edit(c).StaleSyncRevision = tx.State.KV.Revision()

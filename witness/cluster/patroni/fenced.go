@@ -28,7 +28,7 @@ const maxMarkerSize = 2048
 // OnFenceConfirmed ends the epoch if the member was the primary, and lets the standbys skip their query to it.
 func (k Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string, how cluster.Release) {
 	wasPrimary := c.Primary == member && c.ProtectsLeaderKey()
-	isCertain := how.Evidence.Proves() && hasOnlyTestedDevices(tx.State, c.PrimaryHost)
+	isCertain := how.Evidence.ConfirmsPowerOff() && hasOnlyTestedDevices(tx.State, c.PrimaryHost)
 	// With quorum commit, Patroni queries every member named in /sync, whatever its tags are.
 	if wasPrimary && isCertain && !StateOf(c).QuorumCommit {
 		// This must precede the deletion of the leader key, which wakes the standbys.
@@ -41,10 +41,10 @@ func (k Kind) OnFenceConfirmed(tx cluster.Tx, c *cluster.Cluster, member string,
 // confirmed a power-off.
 func hasOnlyTestedDevices(s *cluster.Registry, name string) bool {
 	spec := s.HostSpec(name)
-	if spec == nil || len(spec.Levels()) == 0 {
+	if spec == nil || len(spec.FenceLevels()) == 0 {
 		return false
 	}
-	return !slices.ContainsFunc(spec.Levels(), func(level int) bool { return !s.ProvenLevel(spec, level) })
+	return !slices.ContainsFunc(spec.FenceLevels(), func(level int) bool { return !s.IsLevelTested(spec, level) })
 }
 
 // markFenced replaces a member key. The addresses stay, because templates for load balancers

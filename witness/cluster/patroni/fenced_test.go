@@ -16,13 +16,13 @@ func fencePrimary(t *testing.T, deviceIsTested bool) *memlog.Log {
 	l := memlog.Start(t)
 	l.Patroni(t, "")
 	if deviceIsTested {
-		tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", Follows: true}
+		tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}
 		l.Must(host.Observe{Witness: "w1", Items: []host.Observation{tested}})
 	}
 	l.Expire(t, 1)
 	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	action := l.State().PendingActions()[0].ID
-	l.Must(cluster.ActionResult{Action: action, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+	l.Must(cluster.ActionResult{Action: action, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 	must.Equal(t, l.Demo().Primary, "", "as the primary")
 	return l
 }

@@ -72,10 +72,10 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster, leaseDead bool) (bool, heal
 		if m.Name == c.Primary || race.unfit(m) != "" {
 			continue
 		}
-		silent, _, _ := host.RuleReach(v.Hosts(), m.Host, 0)
-		lost, _ := host.RuleSession(v.Hosts(), m.Host)
+		silent, _, _ := host.CheckUnreachable(v.Hosts(), m.Host, 0)
+		lost, _ := host.CheckSessionsLost(v.Hosts(), m.Host)
 		switch {
-		case leaseDead && !(silent && lost), !leaseDead && !silent && !v.State.JustBack(v.Now, m.Host):
+		case leaseDead && !(silent && lost), !leaseDead && !silent && !v.State.WasRecentlyUnreachable(v.Now, m.Host):
 			seen = append(seen, m.Name)
 		}
 	}

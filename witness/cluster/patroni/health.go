@@ -64,7 +64,7 @@ func tries(v cluster.View, c *cluster.Cluster) bool {
 	if c.PendingFence.Attempts == 0 || v.State.HasEvidence(c) {
 		return true
 	}
-	return c.PendingFence.Attempts < len(v.Alive) && len(v.Hosts().AbleToFence(c.PendingFence.Host)) > 0
+	return c.PendingFence.Attempts < len(v.Alive) && len(v.Hosts().AvailableFencers(c.PendingFence.Host)) > 0
 }
 
 // guardHealth is for a holder whose lease is dead.
@@ -82,13 +82,13 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 			return health.New(c.Name, health.CauseFencing, "", "%s", why)
 		}
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s. Last error: %s", cluster.FormatUnconfirmed(c, g.Attempts), g.LastError)
-	case cluster.EvidenceRule(host.GradeSync), cluster.EvidenceRule(host.GradeSelf), cluster.EvidenceRule(host.GradeAssumed),
+	case cluster.EvidenceRule(host.EvidenceSyncReplication), cluster.EvidenceRule(host.EvidenceSelfFenced), cluster.EvidenceRule(host.EvidenceAssumed),
 		"fence.confirmed", cluster.RuleSettle, cluster.RuleReturned:
 		return health.New(c.Name, health.CauseFencing, "", "%s", why)
 	case "fence.device":
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s", why)
 	case "patroni.managed":
-		if silent, _, _ := host.RuleReach(v.Hosts(), g.Host, 0); v.State.CurrentPrimary(c) == c.Primary && !silent {
+		if silent, _, _ := host.CheckUnreachable(v.Hosts(), g.Host, 0); v.State.CurrentPrimary(c) == c.Primary && !silent {
 			return health.New(c.Name, health.CausePaused,
 				"if Patroni is not running on the primary, start it with `systemctl restart patroni`",
 				"%s is in maintenance mode (Patroni is paused). The lease of primary %s has expired. "+
@@ -113,10 +113,10 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 	if c.OverdueRenewal != nil {
 		signs = append(signs, fmt.Sprintf("its lease renewal is overdue (%s)", c.OverdueRenewal.Detail))
 	}
-	if silent, _, _ := host.RuleReach(v.Hosts(), name, c.PrimarySince); silent && name != "" {
-		signs = append(signs, strings.Join(v.State.SilentTo(v.Now, name, c.PrimarySince), " and ")+" cannot reach "+name)
+	if silent, _, _ := host.CheckUnreachable(v.Hosts(), name, c.PrimarySince); silent && name != "" {
+		signs = append(signs, strings.Join(v.State.UnreachableFrom(v.Now, name, c.PrimarySince), " and ")+" cannot reach "+name)
 	}
-	if lost, _ := host.RuleSession(v.Hosts(), name); lost && name != "" {
+	if lost, _ := host.CheckSessionsLost(v.Hosts(), name); lost && name != "" {
 		signs = append(signs, name+" has lost its connections to the witnesses")
 	}
 	m := c.MemberNamed(c.Primary)

@@ -44,7 +44,7 @@ func (Kind) IsIdle(v cluster.View, c *cluster.Cluster) bool {
 	case c.PendingFence != nil:
 		return c.PendingFence.Action != "" && !v.State.HasEvidence(c)
 	}
-	return !watchesSignals(v.State, c) || len(v.State.SilentTo(v.Now, c.PrimaryHost, c.PrimarySince)) == 0
+	return !watchesSignals(v.State, c) || len(v.State.UnreachableFrom(v.Now, c.PrimaryHost, c.PrimarySince)) == 0
 }
 
 // watchesSignals reports whether signs of a failure are evaluated before the lease expires.
@@ -91,9 +91,9 @@ func judgeLiving(j *cluster.Evaluator) {
 	j.AddFinding("lease.alive", health.Yes, fmt.Sprintf("primary=%s epoch=%d", c.Primary, c.Epoch),
 		c.Primary+" is the primary of "+c.Name+", and its lease is valid")
 	// All three are evaluated before any decides, so that explain shows each.
-	reach, all, f := host.RuleReach(j.View.Hosts(), name, c.PrimarySince)
+	reach, all, f := host.CheckUnreachable(j.View.Hosts(), name, c.PrimarySince)
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
-	session, f := host.RuleSession(j.View.Hosts(), name)
+	session, f := host.CheckSessionsLost(j.View.Hosts(), name)
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
 	renewal, f := ruleRenewal(c)
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
@@ -121,10 +121,10 @@ func judgeLiving(j *cluster.Evaluator) {
 		return
 	}
 	// Observe mode passes the same rules, or it would promise more than "on" does.
-	if !failoverHelps(j, false) || !j.RequireQuietly(host.RuleHeard(j.View.Hosts(), name)) {
+	if !failoverHelps(j, false) || !j.RequireQuietly(host.CheckNotRejected(j.View.Hosts(), name)) {
 		return
 	}
-	_, synchronous := j.View.State.EvidenceOf(c, host.GradeSync)
+	_, synchronous := j.View.State.EvidenceOf(c, host.EvidenceSyncReplication)
 	powerOff := mayPowerOff(j, name)
 	if !powerOff && !synchronous {
 		return
@@ -195,7 +195,7 @@ func mayPowerOff(j *cluster.Evaluator, host string) bool {
 	if !j.RequireQuietly(s.CheckPrimaryAddress(host)) {
 		return false
 	}
-	if !j.Require(s.RuleDevice(host)) || !j.Require(cluster.CheckBlastRadius(s, c, host)) {
+	if !j.Require(s.CheckHasDevice(host)) || !j.Require(cluster.CheckBlastRadius(s, c, host)) {
 		return false
 	}
 	// A retry is not a new power-off for the rate limit.
@@ -234,7 +234,7 @@ func judgePendingFence(j *cluster.Evaluator) {
 	if settling(j) {
 		return
 	}
-	if !j.RequireQuietly(host.RuleHeard(j.View.Hosts(), pending.Host)) {
+	if !j.RequireQuietly(host.CheckNotRejected(j.View.Hosts(), pending.Host)) {
 		hold(j)
 		return
 	}

@@ -20,7 +20,7 @@ func WatchesFromOtherSite(s *cluster.Registry, c *cluster.Cluster, client netip.
 	}
 	name, _ := s.HostByAddress(client.String())
 	site := s.SiteOf(name)
-	return s.Placed[name].Cluster == c.Name && site != "" && site != witnessSite
+	return s.Placements[name].Cluster == c.Name && site != "" && site != witnessSite
 }
 
 // isStable reports whether a cluster has a primary, and no failover or switchover is in progress.

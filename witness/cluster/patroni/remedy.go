@@ -33,8 +33,8 @@ func outOfHold(w *cluster.RemediationBuilder, rule string) {
 	c, name := w.Cluster, w.Cluster.PendingFence.Host
 	switch rule {
 	case "fence.unconfirmed", "fence.device":
-		w.NextSteps = append(w.NextSteps, host.RightDevice(name, w.State.Misled(name)...)...)
-		if c.Spec.AcceptsEvidence(host.GradePerson) {
+		w.NextSteps = append(w.NextSteps, host.WrongDeviceSteps(name, w.State.WrongDevices(name)...)...)
+		if c.Spec.AcceptsEvidence(host.EvidenceOperator) {
 			w.AddConfirmOffStep(name)
 			return
 		}
@@ -44,7 +44,7 @@ func outOfHold(w *cluster.RemediationBuilder, rule string) {
 	case "fence.rate":
 		w.AddStep(fmt.Sprintf("%s was fenced repeatedly. Find the cause, and then override the limit to power it off:", name), "",
 			"witnessctl fence off "+name+" --override fence.rate --reason 'keep it off after repeated failures'")
-	case host.HeardRule:
+	case host.RuleHeard:
 		w.AddStep("remove the cause of the overload on the witnesses. "+
 			"They are rejecting requests from "+name+", so a healthy primary could look down. "+
 			"The failover continues automatically after one Patroni loop without a rejected request. "+

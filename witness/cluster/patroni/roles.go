@@ -88,7 +88,7 @@ func (Kind) CurrentPrimary(s *cluster.Registry, c *cluster.Cluster) string {
 	case !c.Settings.Pause:
 	case c.Primary != "" && !s.Host(c.PrimaryHost).Fenced:
 		return c.Primary
-	case c.Primary == "" && c.LastRelease != nil && c.LastRelease.Evidence == host.GradeUnguarded:
+	case c.Primary == "" && c.LastRelease != nil && c.LastRelease.Evidence == host.EvidenceUnfenced:
 		if spec := c.Spec.Member(c.LastPrimary); spec != nil && !s.Host(spec.Host).Fenced {
 			return c.LastPrimary
 		}

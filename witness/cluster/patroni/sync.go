@@ -49,11 +49,11 @@ func checkSyncSettings(settings eligibility.Settings) error {
 
 // syncEvidence reports whether the primary needs standbys that the witnesses know to commit.
 func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
-	e := cluster.EvidenceStatus{Kind: host.GradeSync}
+	e := cluster.EvidenceStatus{Kind: host.EvidenceSyncReplication}
 	keys := readKeys(s, c, "config", "sync")
 	if err := checkSyncSettings(keys.Settings); err != nil {
 		e.Reason = err.Error()
-		e.Lost = c.ExpectsEvidence(host.GradeSync)
+		e.Lost = c.ExpectsEvidence(host.EvidenceSyncReplication)
 		e.NextSteps = syncFix(c, keys.Settings)
 		return e
 	}

@@ -38,7 +38,7 @@ func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	if known == nil || known.Lease != c.PrimaryLease || known.Margin != primary.WatchdogMargin {
 		edit(c).Watchdog = &Watchdog{Lease: c.PrimaryLease, Margin: primary.WatchdogMargin, Index: tx.Entry.Index, Since: tx.State.Now}
 	}
-	c.ExpectEvidence(host.GradeSelf)
+	c.ExpectEvidence(host.EvidenceSelfFenced)
 }
 
 // runsWithWatchdog reports whether the member key of the primary shows a state in which Patroni
@@ -81,7 +81,7 @@ func leaseTTL(s *cluster.Registry, id int64) time.Duration {
 
 // watchdogEvidence reports whether the primary's host resets itself if it loses the witnesses.
 func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
-	e := cluster.EvidenceStatus{Kind: host.GradeSelf}
+	e := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced}
 	keys := readKeys(s, c, "config", "failsafe", "members/"+c.Primary)
 	primary := keys.Member(c.Primary)
 	if primary == nil {
@@ -90,7 +90,7 @@ func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceS
 	}
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
 		e.Reason = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Primary, err)
-		e.Lost = c.ExpectsEvidence(host.GradeSelf)
+		e.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
 		e.NextSteps = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
 			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, then restart Patroni"}}
 		return e

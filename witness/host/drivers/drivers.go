@@ -58,7 +58,7 @@ func Checks(device func(host.Device) error) manifest.Checks {
 	}
 	return manifest.Checks{
 		Drivers: known, Records: view.CheckRecords, Zones: view.Check,
-		Settings: func(cfg *witness.Config) (out []host.Fault) {
+		Settings: func(cfg *witness.Config) (out []host.ValidationError) {
 			for i, d := range cfg.Devices {
 				out = append(out, faults("devices", "device", i, d.Name, device(d))...)
 			}
@@ -97,11 +97,11 @@ func sealMasked(settings map[string]string) map[string]string {
 
 // unknownZones returns an error for each window whose time zone this process does not know. The
 // state machine cannot check that, because witnesses can have different time zone data.
-func unknownZones(cfg *witness.Config) (out []host.Fault) {
+func unknownZones(cfg *witness.Config) (out []host.ValidationError) {
 	check := func(pathFormat string, index int, windows []string) {
 		for i, text := range windows {
 			if err := calendar.CheckZone(text); err != nil {
-				out = append(out, host.Fault{Path: fmt.Sprintf(pathFormat+"[%d]", index, i), Msg: err.Error()})
+				out = append(out, host.ValidationError{Path: fmt.Sprintf(pathFormat+"[%d]", index, i), Msg: err.Error()})
 			}
 		}
 	}
@@ -132,13 +132,13 @@ func Offline(d host.Device) error {
 }
 
 // faults makes one of each line of an error: see errors.Join.
-func faults(list, what string, i int, name string, err error) (out []host.Fault) {
+func faults(list, what string, i int, name string, err error) (out []host.ValidationError) {
 	if err == nil {
 		return nil
 	}
 	for text := range strings.SplitSeq(err.Error(), "\n") {
 		path := fmt.Sprintf("%s[%d].settings", list, i)
-		out = append(out, host.Fault{Path: path, Msg: fmt.Sprintf("%s %q: %s", what, name, text)})
+		out = append(out, host.ValidationError{Path: path, Msg: fmt.Sprintf("%s %q: %s", what, name, text)})
 	}
 	return out
 }

@@ -95,10 +95,10 @@ func (c *Checker) Tested(ctx context.Context, res *HostCheck) {
 		if d.Passive || !d.Ready && !d.Certain {
 			continue
 		}
-		for _, p := range c.Node.State().Host(res.Host).Paths {
+		for _, p := range c.Node.State().Host(res.Host).FencePaths {
 			if p.Device == d.Device && p.Witness == c.Node.Name() && p.Ready != d.Ready {
 				items = append(items, host.Observation{
-					Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, Tried: p.Tried, Detail: strings.Join(d.Faults, "; "),
+					Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, FromAttempt: p.FromAttempt, Detail: strings.Join(d.Faults, "; "),
 				})
 			}
 		}
@@ -179,9 +179,9 @@ func (c *Checker) Warnings(host string) []string {
 // says that a failure has to be seen once more before it counts.
 func (c *Checker) edges(res *HostCheck) (items []host.Observation, again bool) {
 	known, tried := map[string]bool{}, map[string]bool{}
-	for _, p := range c.Node.State().Host(res.Host).Paths {
+	for _, p := range c.Node.State().Host(res.Host).FencePaths {
 		if p.Witness == c.Node.Name() {
-			known[p.Device], tried[p.Device] = p.Ready, p.Tried
+			known[p.Device], tried[p.Device] = p.Ready, p.FromAttempt
 		}
 	}
 	c.mu.Lock()

@@ -137,8 +137,8 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 		n := c.Witness("w2")
 		check(t, n, fencer(b))
 		time.Sleep(10 * time.Minute)
-		if ready, _ := n.State().Readiness("h1", "w2"); ready != host.ReadyYes {
-			t.Fatalf("h1 from w2: %s, paths %+v", ready, n.State().Host("h1").Paths)
+		if ready, _ := n.State().FenceReadiness("h1", "w2"); ready != host.ReadyYes {
+			t.Fatalf("h1 from w2: %s, paths %+v", ready, n.State().Host("h1").FencePaths)
 		}
 		index, checks := n.State().Index, b.count()
 		time.Sleep(2 * time.Hour)
@@ -153,11 +153,11 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 		b.set(func(b *bmc) { b.fault = "401 the password was changed" })
 		time.Sleep(20 * time.Minute)
 		h := n.State().Host("h1")
-		if len(h.Paths) != 1 || h.Paths[0].Ready || !strings.Contains(h.Paths[0].Detail, "401") {
-			t.Errorf("paths %+v", h.Paths)
+		if len(h.FencePaths) != 1 || h.FencePaths[0].Ready || !strings.Contains(h.FencePaths[0].Detail, "401") {
+			t.Errorf("paths %+v", h.FencePaths)
 		}
-		if !n.State().NobodyCan("h1") || n.State().Index != index+3 {
-			t.Errorf("unfenceable %v, %d entries for three hosts", n.State().NobodyCan("h1"), n.State().Index-index)
+		if !n.State().NoWitnessCanFence("h1") || n.State().Index != index+3 {
+			t.Errorf("unfenceable %v, %d entries for three hosts", n.State().NoWitnessCanFence("h1"), n.State().Index-index)
 		}
 		alerts := 0
 		for _, ev := range n.State().Events(0) {
@@ -255,7 +255,7 @@ func TestAPersonIsNoPath(t *testing.T) {
 		}
 		check(t, c, f)
 		time.Sleep(20 * time.Minute)
-		if ready, level := c.State().Readiness("h1", "w1"); ready != host.ReadyYes || level != 1 {
+		if ready, level := c.State().FenceReadiness("h1", "w1"); ready != host.ReadyYes || level != 1 {
 			t.Errorf("%s, level %d", ready, level)
 		}
 		for _, ev := range c.State().Events(0) {
@@ -265,7 +265,7 @@ func TestAPersonIsNoPath(t *testing.T) {
 		}
 		b.set(func(b *bmc) { b.fault = "no route to host" })
 		time.Sleep(20 * time.Minute)
-		if !c.State().NobodyCan("h1") {
+		if !c.State().NoWitnessCanFence("h1") {
 			t.Error("a host that only a person can power off counts as fenceable")
 		}
 	})

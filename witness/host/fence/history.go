@@ -79,7 +79,7 @@ func (f *Fencer) histories(ctx context.Context, s *witness.State, spec *host.Hos
 		d := f.readings.get(keyOf(s.Config, spec.Name, step.Device))
 		history := fencing.History{OffSince: d.offSince, OffUntil: d.offUntil}
 		wasOn := !d.bootTime.IsZero() && time.Since(d.onAt) <= recentOn
-		if bootIsHarmless && wasOn && s.Trust(spec.Name, step.Device).Follows {
+		if bootIsHarmless && wasOn && s.DeviceTrust(spec.Name, step.Device).FollowsHost {
 			if hostSilent == nil {
 				hostSilent = f.listen(ctx, spec.Name)
 			}

@@ -74,7 +74,7 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
 				p := newPowerLoss(t, node)
-				tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", Follows: true}
+				tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}
 				node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{tested}})
 				must.Get(p.fencer.Check(t.Context(), node.State(), "h1"))(t)
 				spoil(t, p)

@@ -56,8 +56,8 @@ func renewsAfterOff(ctx context.Context, life Life, host string, off time.Time) 
 // stillOff reads the devices again and reports whether those that said off still do.
 func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck, stillOff func() bool) {
 	news := func(d *DeviceCheck) bool {
-		t := s.Trust(res.Host, d.Device)
-		return d.State == fencing.PowerOff || d.State == fencing.PowerOn && (!t.Alive || t.Wrong != "")
+		t := s.DeviceTrust(res.Host, d.Device)
+		return d.State == fencing.PowerOff || d.State == fencing.PowerOn && (!t.ReportedOn || t.WrongReason != "")
 	}
 	if f.Life == nil || !slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool { return news(&d) }) {
 		return
@@ -73,7 +73,7 @@ func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck, 
 		if renewal := renewsAfterOff(ctx, f.Life, res.Host, read); renewal != "" && stillOff() {
 			sign, alive = renewal, true
 		}
-	} else if !alive && len(s.Misled(res.Host)) > 0 {
+	} else if !alive && len(s.WrongDevices(res.Host)) > 0 {
 		alive = f.Life.AwaitRenewal(ctx, res.Host, read) != ""
 	}
 	for i := range res.Devices {
@@ -93,11 +93,11 @@ func (c *Checker) power(res *HostCheck) (items []host.Observation, wrong bool) {
 	s := c.Node.State()
 	for i := range res.Devices {
 		d := &res.Devices[i]
-		t := s.Trust(res.Host, d.Device)
+		t := s.DeviceTrust(res.Host, d.Device)
 		o := host.Observation{Host: res.Host, Kind: host.SignalPower, Device: d.Device, Down: d.Wrong != "", Detail: d.Wrong}
 		switch {
 		case d.Passive:
-		case o.Down && t.Wrong == "", d.Alive && (t.Wrong != "" || !t.Alive):
+		case o.Down && t.WrongReason == "", d.Alive && (t.WrongReason != "" || !t.ReportedOn):
 			items = append(items, o)
 		}
 		wrong = wrong || o.Down
@@ -119,8 +119,8 @@ func wrong(cfg *witness.Config, devices []string) string {
 
 // describeDevice returns the name of a device with the outlets or the machine that it switches.
 func describeDevice(cfg *witness.Config, name string) string {
-	if d := cfg.Device(name); d != nil && len(d.Switches()) > 0 {
-		return name + " (" + strings.Join(d.Switches(), ", ") + ")"
+	if d := cfg.Device(name); d != nil && len(d.PowerTargets()) > 0 {
+		return name + " (" + strings.Join(d.PowerTargets(), ", ") + ")"
 	}
 	return name
 }

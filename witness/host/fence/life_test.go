@@ -58,10 +58,10 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		f.Life = h
 		_, stop := check(t, c, f)
 		time.Sleep(time.Minute)
-		if got := c.State().Misled("h1"); len(got) != 1 || !strings.Contains(got[0].Wrong, "still responds to w2") {
+		if got := c.State().WrongDevices("h1"); len(got) != 1 || !strings.Contains(got[0].WrongReason, "still responds to w2") {
 			t.Fatalf("while all is well: %+v", got)
 		}
-		if can := c.State().Fencers("h1"); len(can) != 0 {
+		if can := c.State().ReadyWitnesses("h1"); len(can) != 0 {
 			t.Errorf("%v count as able to power it off", can)
 		}
 		if got := powerOff(t, f, c.State()); got.Outcome != cluster.OutcomeUnknown || !strings.Contains(got.Reason, "h1 still responds to w2") || !strings.Contains(got.Reason, "must control another machine") {
@@ -70,13 +70,13 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		h.set(b.runs)
 		b.set(func(b *bmc) { b.state = fencing.PowerOn })
 		time.Sleep(time.Minute)
-		if got := c.State().Misled("h1"); len(got) != 0 || len(c.State().Fencers("h1")) != 1 {
+		if got := c.State().WrongDevices("h1"); len(got) != 0 || len(c.State().ReadyWitnesses("h1")) != 1 {
 			t.Fatalf("after it said on: %+v", got)
 		}
 		stop()
 		got := powerOff(t, f, c.State())
 		c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
-		if got.Outcome != cluster.OutcomeConfirmed || !c.State().Trust("h1", "bmc").Follows {
+		if got.Outcome != cluster.OutcomeConfirmed || !c.State().DeviceTrust("h1", "bmc").FollowsHost {
 			t.Errorf("a power-off by the right device: %s, %s, %+v", got.Outcome, got.Reason, got.Paths)
 		}
 	})
@@ -117,7 +117,7 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 				}}
 				got := powerOff(t, f, c.State())
 				c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
-				if got.Outcome != cluster.OutcomeConfirmed || len(c.State().Misled("h1")) != 0 || !c.State().Trust("h1", "bmc").Follows {
+				if got.Outcome != cluster.OutcomeConfirmed || len(c.State().WrongDevices("h1")) != 0 || !c.State().DeviceTrust("h1", "bmc").FollowsHost {
 					t.Errorf("%s: %s; %+v", got.Outcome, got.Reason, got.Paths)
 				}
 			})
@@ -146,7 +146,7 @@ func TestOneFeedFollows(t *testing.T) {
 			got := powerOff(t, f, c.State())
 			follow := ""
 			for _, item := range got.Paths {
-				if item.Follows {
+				if item.FollowsHost {
 					follow += item.Device
 				}
 			}
@@ -175,7 +175,7 @@ func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 				b.set(func(b *bmc) { b.state = fencing.PowerOff })
 			}
 			time.Sleep(20 * time.Minute)
-			if got := c.State().Proven("h3"); got || b.runs() {
+			if got := c.State().IsFencingTested("h3"); got || b.runs() {
 				t.Errorf("ordered: %t, proven: %t, on: %t", ordered, got, b.runs())
 			}
 		})
@@ -221,7 +221,7 @@ func TestOnlyTheRightDeviceOfADistantHostPassesItsTest(t *testing.T) {
 			got := powerOff(t, f, c.State())
 			c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
 			isConfirmed := got.Outcome == cluster.OutcomeConfirmed
-			if isConfirmed != isRight || c.State().Trust("h1", "bmc").Follows != isRight {
+			if isConfirmed != isRight || c.State().DeviceTrust("h1", "bmc").FollowsHost != isRight {
 				t.Errorf("right device %v: %s, %s, %+v", isRight, got.Outcome, got.Reason, got.Paths)
 			}
 		})

@@ -42,7 +42,7 @@ func misnamed(cfg *witness.Config, device string, d *fencing.DeviceState) string
 // spareOthers keeps orders from the devices of a host that a check found to be another host's. Only these are asked again
 // first, as the cables may have been put right since; all others lose no time.
 func (f *Fencer) spareOthers(ctx context.Context, s *witness.State, spec *host.Host, h fencing.Host) {
-	steps, paths := stepsOf(spec), s.Host(spec.Name).Paths
+	steps, paths := stepsOf(spec), s.Host(spec.Name).FencePaths
 	for _, level := range h.Levels {
 		for i := range level {
 			name := steps[0].Device

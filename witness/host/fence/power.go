@@ -50,7 +50,7 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	spec := s.Config.Host(a.Host)
 	if spec == nil {
 		return cluster.ActionResult{
-			Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown,
+			Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown,
 			Reason: "host " + a.Host + " is no longer configured",
 		}
 	}
@@ -76,22 +76,22 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 		res = fencing.On(ctx, h, f.Timing)
 	default:
 		return cluster.ActionResult{
-			Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown,
+			Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown,
 			Reason: "this witness does not support the action " + a.Kind,
 		}
 	}
 	if deferral != nil && deferral.reason != "" {
-		return cluster.ActionResult{Outcome: cluster.OutcomeRefused, EvidenceKind: host.GradeUnknown, Reason: deferral.reason, Deferred: true}
+		return cluster.ActionResult{Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown, Reason: deferral.reason, Deferred: true}
 	}
 	evidence, err := json.Marshal(res.Evidence)
 	if err != nil {
 		return cluster.ActionResult{
-			Outcome: cluster.OutcomeUnknown, EvidenceKind: host.GradeUnknown,
+			Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown,
 			Reason: fmt.Sprintf("cannot encode the fencing evidence: %v", err),
 		}
 	}
 	out := cluster.ActionResult{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
-	if grade := host.Grade(res.Evidence.Grade); slices.Contains(byDevices, grade) {
+	if grade := host.Evidence(res.Evidence.Grade); slices.Contains(byDevices, grade) {
 		out.EvidenceKind = grade
 	}
 	if a.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
@@ -120,7 +120,7 @@ func showed(spec *host.Host, h *fencing.Host, devices []fencing.DeviceEvidence) 
 			}
 			ordered := slices.ContainsFunc(d.Steps, func(s fencing.Step) bool { return s.What == fencing.StepOff })
 			out = append(out, host.Observation{
-				Host: spec.Name, Kind: host.SignalFence, Device: step.Device, Down: d.Error != "", Tried: ordered || d.Error == "", Detail: d.Error,
+				Host: spec.Name, Kind: host.SignalFence, Device: step.Device, Down: d.Error != "", FromAttempt: ordered || d.Error == "", Detail: d.Error,
 			})
 		}
 	}
@@ -129,13 +129,13 @@ func showed(spec *host.Host, h *fencing.Host, devices []fencing.DeviceEvidence) 
 
 // byDevices are the grades that a device can earn. Outcomes and grades are the same words in package
 // fencing and in the log; any other grade, such as a person's word, proves nothing here.
-var byDevices = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSelf, host.GradeUnknown}
+var byDevices = []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff, host.EvidenceSelfFenced, host.EvidenceUnknown}
 
 // believed leaves out the levels of a host with a device whose off proves nothing, if
 // another level is left. Whatever such a device switches, it is not this host.
 func believed(s *witness.State, spec *host.Host) *host.Host {
 	out := *spec
-	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(f host.FenceStep) bool { return s.Misleads(spec.Name, f.Level) })
+	out.Fence = slices.DeleteFunc(slices.Clone(spec.Fence), func(f host.FenceStep) bool { return s.LevelHasWrongDevice(spec.Name, f.Level) })
 	if len(out.Fence) == 0 {
 		return spec // its off counts only if it follows the host this time
 	}
@@ -162,7 +162,7 @@ const delayMargin = 3
 // whose off then comes with silence is surely the right one.
 func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *host.Host) *alive {
 	a := &alive{life: f.Life, short: f.Short}
-	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f host.FenceStep) bool { return !s.Trust(spec.Name, f.Device).Follows }) {
+	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f host.FenceStep) bool { return !s.DeviceTrust(spec.Name, f.Device).FollowsHost }) {
 		return a
 	}
 	a.before = make(chan response, 1)
@@ -197,12 +197,12 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	began := time.Now()
 	sign := outlasts(ctx, a.life, spec.Name, a.life.Since(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
 	// A tested device does not wait for the next renewal, or fast failover would gain nothing.
-	isUntested := slices.ContainsFunc(proved, func(device string) bool { return !s.Trust(spec.Name, device).Follows })
+	isUntested := slices.ContainsFunc(proved, func(device string) bool { return !s.DeviceTrust(spec.Name, device).FollowsHost })
 	if sign == "" && isUntested {
 		sign = renewsAfterOff(ctx, a.life, spec.Name, res.Evidence.Since)
 	}
 	if sign == "" && a.short != nil && a.short(began) != "" {
-		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.GradeUnknown
+		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.EvidenceUnknown
 		out.Reason = fmt.Sprintf("%s may still be running, although its fence device reports Off. "+
 			"This witness could not verify that the host has stopped responding (%s). Treat the host as running",
 			spec.Name, a.short(began))
@@ -210,7 +210,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	}
 	follows := sign == "" && before.isAlive
 	if sign != "" {
-		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.GradeUnknown
+		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.EvidenceUnknown
 		out.Reason = fmt.Sprintf("%s. %s. Treat %s as running", sign, wrong(s.Config, proved), spec.Name)
 	}
 	if sign == "" && !follows {
@@ -221,7 +221,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	}
 	for _, device := range proved {
 		out.Paths = append(out.Paths, host.Observation{
-			Host: spec.Name, Kind: host.SignalPower, Device: device, Down: sign != "", Follows: follows, Detail: sign,
+			Host: spec.Name, Kind: host.SignalPower, Device: device, Down: sign != "", FollowsHost: follows, Detail: sign,
 		})
 	}
 }

@@ -29,9 +29,9 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 		first := time.Duration(0)
 		for began := time.Now(); c.View().Health("demo").Cause != health.CauseDeviceUnreachable; time.Sleep(100 * time.Millisecond) {
 			if time.Since(began) > 10*time.Minute {
-				t.Fatalf("nobody tells: %+v", c.State().Host("h1").Paths)
+				t.Fatalf("nobody tells: %+v", c.State().Host("h1").FencePaths)
 			}
-			if first == 0 && len(c.State().Fencers("h1")) < 3 {
+			if first == 0 && len(c.State().ReadyWitnesses("h1")) < 3 {
 				first = time.Since(began)
 			}
 			if first != 0 && time.Since(began) > first+5*time.Second {
@@ -61,16 +61,16 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		c.Expire(t, 1)
 		time.Sleep(5 * time.Minute)
 		h := c.View().Health("demo")
-		if h.Status != health.Down || len(h.NextSteps) == 0 || len(c.State().Fencers("h1")) != 0 {
-			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.Demo().PendingFence.Attempts, h, c.State().Fencers("h1"))
+		if h.Status != health.Down || len(h.NextSteps) == 0 || len(c.State().ReadyWitnesses("h1")) != 0 {
+			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.Demo().PendingFence.Attempts, h, c.State().ReadyWitnesses("h1"))
 		}
 		index := c.State().Index
 		// A person has mended it, and lets it be tested.
 		b.set(func(b *bmc) { b.refuses = false })
 		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
 		checker.Tested(t.Context(), &res)
-		if len(c.State().Fencers("h1")) != 1 || c.State().Index == index {
-			t.Errorf("after a good test: %+v", c.State().Host("h1").Paths)
+		if len(c.State().ReadyWitnesses("h1")) != 1 || c.State().Index == index {
+			t.Errorf("after a good test: %+v", c.State().Host("h1").FencePaths)
 		}
 		time.Sleep(time.Minute)
 		if c.Demo().Primary != "" {
@@ -90,13 +90,13 @@ func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		b.set(func(b *bmc) { b.fault = "no answer" })
 		time.Sleep(time.Minute)
-		if len(c.State().Fencers("h1")) != 1 {
+		if len(c.State().ReadyWitnesses("h1")) != 1 {
 			t.Fatal("known before anybody looked")
 		}
 		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
 		checker.Tested(t.Context(), &res)
 		time.Sleep(20 * time.Second)
-		if who := c.State().Fencers("h1"); len(who) != 0 {
+		if who := c.State().ReadyWitnesses("h1"); len(who) != 0 {
 			t.Errorf("after a test that met silence it could still be fenced by %v", who)
 		}
 	})

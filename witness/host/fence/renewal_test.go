@@ -41,12 +41,12 @@ func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
 		f.Life = renewer{alwaysRuns}
 		check(t, c, f)
 		time.Sleep(time.Minute)
-		if got := c.State().Misled("h1"); len(got) != 1 || !strings.Contains(got[0].Wrong, "still renews") {
+		if got := c.State().WrongDevices("h1"); len(got) != 1 || !strings.Contains(got[0].WrongReason, "still renews") {
 			t.Fatalf("the device is not marked as wrong: %+v", got)
 		}
 		b.set(func(b *bmc) { b.state = fencing.PowerOn })
 		time.Sleep(time.Minute)
-		if got := c.State().Misled("h1"); len(got) != 0 {
+		if got := c.State().WrongDevices("h1"); len(got) != 0 {
 			t.Errorf("the device reports On and is still marked as wrong: %+v", got)
 		}
 	})
@@ -75,7 +75,7 @@ func TestAMemberThatJoinsBringsTheCheckOfAnOffDeviceForward(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.Must(t, cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Put("members/pg2", "{}", 9))
 		time.Sleep(time.Minute) // The regular check would come minutes later.
-		if len(c.State().Misled("h2")) != 1 {
+		if len(c.State().WrongDevices("h2")) != 1 {
 			t.Error("the device is not marked as wrong")
 		}
 	})
@@ -95,7 +95,7 @@ func TestARenewalAfterAPowerOffVoidsIt(t *testing.T) {
 			f.Life = renewer{func() bool { return c.runs }}
 			got := powerOff(t, f, node.State())
 			node.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
-			if isWrong := len(node.State().Misled("h1")) > 0; got.Outcome != c.outcome || isWrong != c.runs {
+			if isWrong := len(node.State().WrongDevices("h1")) > 0; got.Outcome != c.outcome || isWrong != c.runs {
 				t.Errorf("%s: %s, marked as wrong: %t; %s", c.name, got.Outcome, isWrong, got.Reason)
 			}
 		})

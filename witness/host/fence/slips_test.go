@@ -104,11 +104,11 @@ func (s *slipped) find() string {
 	s.checker.check(s.Context(), "h3")
 	state := s.c.State()
 	switch unproven, _, _ := state.UntestedHosts("demo"); {
-	case len(state.Fencers("h3")) == 0:
+	case len(state.ReadyWitnesses("h3")) == 0:
 		s.Fatalf("a right device does not count: %+v", state.Host("h3"))
-	case len(state.Misled("h1")) > 0:
+	case len(state.WrongDevices("h1")) > 0:
 		return "wrong"
-	case state.NobodyCan("h1"):
+	case state.NoWitnessCanFence("h1"):
 		return "refused by the check"
 	case s.dark || !slices.Contains(unproven, "h1"):
 		s.Errorf("the slip is not found: %+v", state.Host("h1"))
@@ -130,8 +130,8 @@ func (s *slipped) fail(cutOff bool) string {
 	s.c.Advance(30 * time.Second)
 	s.c.Expire(s.T, 1)
 	s.turn(!cutOff)
-	if tried := len(maps.Collect(s.c.State().Actions())); tried == 0 || s.c.State().Proven("h1") {
-		s.Errorf("want the wrong device tried, and not proven: %d power-offs, %+v", tried, s.c.State().Trust("h1", "d1"))
+	if tried := len(maps.Collect(s.c.State().Actions())); tried == 0 || s.c.State().IsFencingTested("h1") {
+		s.Errorf("want the wrong device tried, and not proven: %d power-offs, %+v", tried, s.c.State().DeviceTrust("h1", "d1"))
 	}
 	return fmt.Sprintf("cut off %t, released %t, neighbour off %t", cutOff, s.c.Demo().Primary == "", !s.on(1))
 }

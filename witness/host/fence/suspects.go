@@ -98,7 +98,7 @@ func (w *suspects) isLikelyExecutor(s *witness.State, name string) bool {
 	others := slices.DeleteFunc(slices.Clone(view.Alive), func(alive string) bool { return alive == leader })
 	slices.Sort(others)
 	view.Alive = append([]string{leader}, others...)
-	return host.Executors(view, name)[0] == w.node.Name()
+	return host.RankExecutors(view, name)[0] == w.node.Name()
 }
 
 // needsWatch reports whether the host runs a primary that seems to be down and is not being fenced.
@@ -116,7 +116,7 @@ func needsWatch(s *witness.State, name string) bool {
 		if c.Primary != member {
 			continue
 		}
-		unreachable := len(s.SilentTo(s.Now, name, c.PrimarySince)) > 1
+		unreachable := len(s.UnreachableFrom(s.Now, name, c.PrimarySince)) > 1
 		if c.PendingFence != nil || c.OverdueRenewal != nil || unreachable {
 			return s.PendingPowerOff(name) == nil
 		}

@@ -33,7 +33,7 @@ func (c *Checker) pick(s *witness.State) []string {
 		c.redeclare(s, now)
 	}
 	for name := range s.ChangedHosts(c.seen) {
-		for _, p := range s.Host(name).Paths {
+		for _, p := range s.Host(name).FencePaths {
 			if heard, fenced := c.heard[name]; fenced && p.Index > heard && p.Witness != c.Node.Name() && p.Detail != host.PathPassive {
 				c.heard[name] = p.Index
 				c.hurry(name, now.Add(rand.N(soon)))

@@ -176,8 +176,8 @@ var declarations = map[string]func(*testing.T, *memlog.Node){
 func (w *wan) agree() bool {
 	v := w.log.View()
 	hosts := host.View{State: &v.State.Inventory, Presence: v.Presence}
-	_, all, _ := host.RuleReach(hosts, "h1", 0)
-	lost, _ := host.RuleSession(hosts, "h1")
+	_, all, _ := host.CheckUnreachable(hosts, "h1", 0)
+	lost, _ := host.CheckSessionsLost(hosts, "h1")
 	return all && lost
 }
 
@@ -252,7 +252,7 @@ func TestStandbyIsNotReportedLaterThanPrimary(t *testing.T) {
 		time.Sleep(time.Second)
 		w.kill(standbyIP)
 		w.awaitAgreement(time.Minute)
-		if v := w.log.View(); !w.agree() || len(v.State.SilentTo(v.Now, "h2", 0)) < 2 {
+		if v := w.log.View(); !w.agree() || len(v.State.UnreachableFrom(v.Now, "h2", 0)) < 2 {
 			t.Errorf("reports: %+v", w.downReports())
 		}
 	})
@@ -299,7 +299,7 @@ func TestFencedRebootIsNoGap(t *testing.T) {
 			w.log.Must(t, cluster.RequestCmd{Request: request})
 			w.log.Must(t, cluster.DecisionCmd{Decision: *witness.Decide(w.log.View())})
 			action := w.log.State().PendingActions()[0].ID
-			w.log.Must(t, cluster.ActionResult{Action: action, Executor: "w2", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+			w.log.Must(t, cluster.ActionResult{Action: action, Executor: "w2", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 		})
 		if unexplained := reboot(func() {}); afterFencing > detectionBudget || unexplained < 2*detectionBudget {
 			t.Errorf("detection takes %s after a fenced reboot, and %s after an unexplained silence", afterFencing, unexplained)

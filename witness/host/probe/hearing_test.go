@@ -37,7 +37,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 			expect := func(want string) {
 				var down []string
 				for _, sig := range l.State().Host("h1").Signals {
-					if sig.Down || sig.Kind == host.SignalTurnedAway || sig.Kind == host.SignalDeaf {
+					if sig.Down || sig.Kind == host.SignalRejected || sig.Kind == host.SignalOverloaded {
 						down = append(down, sig.Kind)
 					}
 				}

@@ -138,7 +138,7 @@ func TestFencedHostThatAnswersIsRunning(t *testing.T) {
 		w.set(func() { w.open = map[string]bool{} })
 		l.after(5*time.Second, host.SignalReach, true, "the host is not reported as unreachable")
 		s := l.State()
-		if c := s.Cluster(s.Placed["h1"].Cluster); c.Primary != "" {
+		if c := s.Cluster(s.Placements["h1"].Cluster); c.Primary != "" {
 			l.Expire(t, c.PrimaryLease)
 		}
 		confirm := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "a test"}
@@ -159,7 +159,7 @@ func TestDownIsAssertedAgain(t *testing.T) {
 		w.set(func() { w.open = map[string]bool{} })
 		time.Sleep(3 * time.Second)
 		before := l.count()
-		time.Sleep(10 * host.SignalRefresh)
+		time.Sleep(10 * host.SignalRefreshInterval)
 		if again := l.count() - before; again < 8 || again > 12 {
 			t.Errorf("asserted again %d times in ten intervals", again)
 		}

@@ -41,7 +41,7 @@ type finding struct {
 	since  time.Time // when a "down" began
 	at     time.Time // when a probe last found it so
 	detail string
-	// afterProof is the value for host.Observation.AfterProof.
+	// afterProof is the value for host.Observation.AfterFencedIndex.
 	afterProof uint64
 }
 
@@ -53,7 +53,7 @@ type reach struct {
 	fails  int       // failed rounds; a silence for the whole timeout counts as Timing.Fall of them
 	since  time.Time // when the first of these rounds began
 	silent bool      // the latest of these rounds got no answer, not even a refusal
-	proof  uint64    // HostState.ProofIdx at the latest answer
+	proof  uint64    // HostState.FencedIndex at the latest answer
 	link   link
 }
 
@@ -63,7 +63,7 @@ func isProbed(s *witness.State, c *cluster.Cluster) bool {
 	if !usesAgent(c) {
 		return c.Traits().PatroniAPI
 	}
-	owns := func(m cluster.MemberSpec) bool { return s.Placed[m.Host].Cluster == c.Name }
+	owns := func(m cluster.MemberSpec) bool { return s.Placements[m.Host].Cluster == c.Name }
 	return isFast(s, c) && slices.ContainsFunc(c.Spec.Members, owns)
 }
 
@@ -72,7 +72,7 @@ func usesAgent(c *cluster.Cluster) bool { return c != nil && c.Traits().AgentSes
 
 // runsAgent reports whether a host is a member of a lease cluster.
 func runsAgent(s *witness.State, host string) bool {
-	return usesAgent(s.Cluster(s.Placed[host].Cluster))
+	return usesAgent(s.Cluster(s.Placements[host].Cluster))
 }
 
 func isFast(s *witness.State, c *cluster.Cluster) bool { return s.UsesFastFailover(c.Spec) }
@@ -85,7 +85,7 @@ func (r *Reporter) visitor() visit {
 		fast := isFast(s, c)
 		var hosts []*reach
 		for _, m := range c.Spec.Members {
-			if s.Placed[m.Host].Cluster == c.Name {
+			if s.Placements[m.Host].Cluster == c.Name {
 				known[m.Host] = cmp.Or(known[m.Host], &reach{host: m.Host})
 				hosts = append(hosts, known[m.Host])
 			}
@@ -189,7 +189,7 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 			res.gap = now.Sub(p.since)
 		}
 		// The silence of a host that was fenced meanwhile says nothing about the link.
-		if proof := r.Node.State().Host(p.host).ProofIdx; proof != p.proof {
+		if proof := r.Node.State().Host(p.host).FencedIndex; proof != p.proof {
 			p.proof = proof
 			res.gap = 0
 		}
@@ -203,7 +203,7 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 		up := finding{known: true}
 		// A refusal is not a sign of life here, because a firewall may refuse for a host that is off.
 		if h := s.Host(p.host); h.Fenced && res.accepted {
-			up.afterProof = h.ProofIdx
+			up.afterProof = h.FencedIndex
 		}
 		return up
 	case res.err == nil:

@@ -156,7 +156,7 @@ func (r *Reporter) report(ctx context.Context) {
 		return
 	}
 	for _, item := range items {
-		item.Detail, item.Seen, item.AfterProof = "", 0, 0
+		item.Detail, item.ObservedAt, item.AfterFencedIndex = "", 0, 0
 		r.downAt[item] = now
 	}
 }
@@ -167,7 +167,7 @@ func (r *Reporter) about(items []host.Observation, s *witness.State, hostName st
 	reach := r.reach[hostName]
 	// Among many troubled clusters the next probe may be far away. An old "down" must not speak against a holder; against a
 	// successor it may, which holds a power-off back.
-	if name, _, ok := s.MemberOn(hostName); ok && reach.down && s.Cluster(name).PrimaryHost == hostName && now.Sub(reach.at) > host.SignalRefresh+r.Timing.Interval+r.Timing.Timeout {
+	if name, _, ok := s.MemberOn(hostName); ok && reach.down && s.Cluster(name).PrimaryHost == hostName && now.Sub(reach.at) > host.SignalRefreshInterval+r.Timing.Interval+r.Timing.Timeout {
 		reach = finding{}
 	}
 	var turnedAway, deaf string
@@ -180,8 +180,8 @@ func (r *Reporter) about(items []host.Observation, s *witness.State, hostName st
 	}
 	items = r.edge(items, s, hostName, host.SignalReach, reach, now)
 	items = r.edge(items, s, hostName, host.SignalSession, session, now)
-	items = r.edge(items, s, hostName, host.SignalTurnedAway, finding{known: true, down: turnedAway != "", detail: turnedAway}, now)
-	return r.edge(items, s, hostName, host.SignalDeaf, finding{known: true, down: deaf != "", detail: deaf}, now)
+	items = r.edge(items, s, hostName, host.SignalRejected, finding{known: true, down: turnedAway != "", detail: turnedAway}, now)
+	return r.edge(items, s, hostName, host.SignalOverloaded, finding{known: true, down: deaf != "", detail: deaf}, now)
 }
 
 // edge adds an observation if the state knows otherwise, or if a "down" has to
@@ -196,20 +196,20 @@ func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind s
 	obs := host.Observation{Host: name, Kind: kind, Down: f.down}
 	// A new leader believes only what was asserted under its own term.
 	repeats := f.down && !f.once && !h.Fenced
-	again := repeats && (old || now.Sub(r.downAt[obs]) > host.SignalRefresh)
-	if f.down && (kind == host.SignalTurnedAway || kind == host.SignalDeaf) {
+	again := repeats && (old || now.Sub(r.downAt[obs]) > host.SignalRefreshInterval)
+	if f.down && (kind == host.SignalRejected || kind == host.SignalOverloaded) {
 		r.due.By(name, now) // it ends by time
 	} else if repeats {
-		r.due.By(name, r.downAt[obs].Add(host.SignalRefresh))
+		r.due.By(name, r.downAt[obs].Add(host.SignalRefreshInterval))
 	}
 	// An "up" that was never down needs no entry, except for sessions: that one
 	// witness still has them is what contradicts the others.
 	news := known && down != f.down || !known && (f.down || kind == host.SignalSession)
 	if news || again {
 		obs.Detail = f.detail
-		obs.AfterProof = f.afterProof
+		obs.AfterFencedIndex = f.afterProof
 		if news && f.down && !f.since.IsZero() {
-			obs.Seen = r.Node.ElapsedAt(f.since)
+			obs.ObservedAt = r.Node.ElapsedAt(f.since)
 		}
 		items = append(items, obs)
 	}

@@ -67,8 +67,8 @@ func unreachableSince(s *witness.State, c *cluster.Cluster, member string) (sinc
 	}
 	var times []entry.Time
 	for _, sig := range s.Host(spec.Host).Signals {
-		if sig.Kind == host.SignalReach && sig.Counts(s.Term, s.Now, c.PrimarySince) {
-			times = append(times, sig.Seen)
+		if sig.Kind == host.SignalReach && sig.IsEvidence(s.Term, s.Now, c.PrimarySince) {
+			times = append(times, sig.ObservedAt)
 		}
 	}
 	if len(times) < 2 {

@@ -260,7 +260,7 @@ func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
 		}
 	}
 	t.yes, t.ended, t.refused, t.told = sent, time.Time{}, 0, false
-	t.isolated = r.w.Node.View().Lost > 0
+	t.isolated = r.w.Node.View().NoQuorumFor > 0
 }
 
 // errNoLease is a primary that answers again after an outage, but has lost its lease meanwhile.

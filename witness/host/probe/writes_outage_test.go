@@ -44,7 +44,7 @@ func (w rigWitness) View() witness.View {
 	v := w.Node.View()
 	w.rig.change(func() {
 		if w.rig.isolated == w.Name() {
-			v.Lost = time.Second
+			v.NoQuorumFor = time.Second
 		}
 	})
 	return v
@@ -111,7 +111,7 @@ func (r *outageRig) dialer(name string) func(context.Context, string, string) (n
 func (r *outageRig) failOver() entry.Time {
 	r.node.Must(r.t, cluster.DecisionCmd{Decision: *witness.Decide(r.node.View())})
 	off := r.node.State().PendingActions()[0]
-	r.node.Must(r.t, cluster.ActionResult{Action: off.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+	r.node.Must(r.t, cluster.ActionResult{Action: off.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 	time.Sleep(2100 * time.Millisecond)
 	r.node.Must(r.t, memlog.Put("leader", "pg2", 2))
 	return r.node.View().Now
@@ -202,7 +202,7 @@ func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
 		from := r.node.View().Now
 		time.Sleep(2 * time.Second)
 		for _, name := range []string{"w1", "w2"} {
-			down := host.Observation{Host: "h2", Kind: host.SignalReach, Down: true, Seen: from}
+			down := host.Observation{Host: "h2", Kind: host.SignalReach, Down: true, ObservedAt: from}
 			r.node.Must(t, host.Observe{Witness: name, Items: []host.Observation{down}})
 		}
 		time.Sleep(12 * time.Second)

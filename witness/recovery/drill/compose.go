@@ -69,7 +69,7 @@ func (v View) hindrance(spec *Spec) *entry.Error {
 	if busy := v.Diary.busy(); busy != "" {
 		return entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busy)
 	}
-	if h := v.Witnesses(); !h.Status.OK() || len(v.Able()) < len(v.Voters) {
+	if h := v.Witnesses(); !h.Status.OK() || len(v.Available()) < len(v.Voters) {
 		return entry.Refusedf(RuleWrong, "a drill requires all witnesses to be healthy. Current status: %s", h.Reason)
 	}
 	for name, c := range v.Diary.clusters.Clusters() {
@@ -94,7 +94,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 			"and that can be powered off. The primary's host is never tested",
 			textutil.OrName(spec.Host, "any host of "+spec.Cluster))
 		for _, m := range s.Cluster(spec.Cluster).Spec.Members {
-			if (spec.Host == "" || spec.Host == m.Host) && s.NotSpareReason(m.Host) == message.None && len(s.Fencers(m.Host)) > 0 {
+			if (spec.Host == "" || spec.Host == m.Host) && s.NotSpareReason(m.Host) == message.None && len(s.ReadyWitnesses(m.Host)) > 0 {
 				fit = append(fit, m.Host)
 			}
 		}
@@ -126,7 +126,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 // onlyFencer returns a host that no other witness could power off, or "".
 func (v View) onlyFencer(witness string) string {
 	for name := range v.Diary.clusters.HostStates().All() {
-		if can := v.Diary.clusters.Fencers(name); slices.Contains(can, witness) && !slices.ContainsFunc(can, func(w string) bool { return w != witness && slices.Contains(v.Voters, w) }) {
+		if can := v.Diary.clusters.ReadyWitnesses(name); slices.Contains(can, witness) && !slices.ContainsFunc(can, func(w string) bool { return w != witness && slices.Contains(v.Voters, w) }) {
 			return name
 		}
 	}

@@ -28,7 +28,7 @@ func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster str
 	}
 	for i := range all {
 		s, at := &all[i], fmt.Sprintf("drills[%d]", i)
-		v.Name(v.Declared("drill"), at+".name", s.Name, "drill")
+		v.CheckName(v.DefinedNames("drill"), at+".name", s.Name, "drill")
 		s.validateTimes(v, at)
 		if k := KindOf(s.Kind); k.Name == "" {
 			v.Add(at+".kind", "unknown drill kind %q. Use %s, %s, %s, %s, %s or %s", s.Kind, DryRun, Switchover, FenceTest, WitnessLoss, Restore, Alert)
@@ -96,7 +96,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	}
 	declared := func(kind, name string, is bool) {
 		if name != "" && !is {
-			v.Missing(kind, name, at+"."+kind, "%s %q is not configured", kind, name)
+			v.AddMissing(kind, name, at+"."+kind, "%s %q is not configured", kind, name)
 		}
 	}
 	d, spec := cfg.RecoveryConfig(), cfg.Cluster(s.Cluster)

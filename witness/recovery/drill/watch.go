@@ -62,7 +62,7 @@ func (v View) watch() entry.Command {
 		return end(s, false, "witness %s came back before the drill could confirm that the other witnesses work without it", run.Subject)
 	case s.ID == StepServe:
 		return v.served(e, s, end)
-	case s.ID == stepReturn && slices.Contains(v.Able(), run.Subject):
+	case s.ID == stepReturn && slices.Contains(v.Available(), run.Subject):
 		return end(s, true, "witness %s is back online. Witness cluster status: %s", run.Subject, v.Witnesses().Reason)
 	}
 	return nil

@@ -120,7 +120,7 @@ func (w *world) turn(d time.Duration) {
 		if a.Kind == cluster.ActionFenceOff && a.Request != 0 && w.s.Cluster("db").Primary == a.Host {
 			w.t.Fatal(w.now, "a drill powers the holder off")
 		}
-		if w.must(cluster.ActionResult{Action: a.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved}); a.Kind == cluster.ActionFenceOff {
+		if w.must(cluster.ActionResult{Action: a.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff}); a.Kind == cluster.ActionFenceOff {
 			w.stop(a.Host)
 		}
 	}

@@ -66,7 +66,7 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 
 // hostNames returns the name of the configured host that has an IP address.
 func (d *Driver) hostNames(address string) []string {
-	if name, ok := d.client.Node.State().HostAddr[address]; ok {
+	if name, ok := d.client.Node.State().HostsByAddress[address]; ok {
 		return []string{name}
 	}
 	return nil

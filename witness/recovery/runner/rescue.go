@@ -73,14 +73,14 @@ func (r *Runner) carryAborts(ctx context.Context, s *witness.State) bool {
 
 // rescue ends, once, the drains of executions that are aborted here, or whose leader has been gone for too long.
 func (r *Runner) rescue(ctx context.Context, v witness.View) {
-	if v.Lost == 0 {
+	if v.NoQuorumFor == 0 {
 		r.rescued = nil
 		return
 	}
 	for _, e := range v.State.OpenExecutions() {
 		for _, s := range e.Outstanding(recovery.StepDrain, recovery.DrainBegin) {
 			at := step{e.ID, s.ID}
-			if r.rescued[at] || v.Lost < leaderless && !r.Aborted(e.ID) {
+			if r.rescued[at] || v.NoQuorumFor < leaderless && !r.Aborted(e.ID) {
 				continue
 			}
 			if r.rescued == nil {

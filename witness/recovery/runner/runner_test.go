@@ -49,7 +49,7 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 			for ; ctx.Err() == nil; time.Sleep(Every) {
 				v := node.View()
 				if leader, _ := node.Leader(); leader == "" {
-					v.Lost = 1
+					v.NoQuorumFor = 1
 				}
 				r.Look(ctx, v, func(cmd entry.Command) { _, _ = node.ProposeLocal(ctx, cmd) })
 			}

@@ -14,12 +14,12 @@ import (
 
 // Check returns every fault of all zones, and in the records of zones and pools. The
 // configuration must be valid in itself.
-func Check(cfg *witness.Config) []host.Fault {
-	var faults []host.Fault
+func Check(cfg *witness.Config) []host.ValidationError {
+	var faults []host.ValidationError
 	for i := range cfg.Zones {
 		z := &cfg.Zones[i]
 		for _, err := range dnsfailover.CheckZone(spec(z)) {
-			faults = append(faults, host.Fault{Path: fmt.Sprintf("zones[%d]", i), Msg: err.Error()})
+			faults = append(faults, host.ValidationError{Path: fmt.Sprintf("zones[%d]", i), Msg: err.Error()})
 		}
 		if z.Records == "" {
 			continue
@@ -28,7 +28,7 @@ func Check(cfg *witness.Config) []host.Fault {
 		records, found := readRecords(i, z)
 		faults = append(faults, found...)
 		for _, msg := range taken(cfg, z, records) {
-			faults = append(faults, host.Fault{Path: path, Msg: msg})
+			faults = append(faults, host.ValidationError{Path: path, Msg: msg})
 		}
 	}
 	return append(append(faults, checkMembers(cfg)...), checkPools(cfg)...)
@@ -36,8 +36,8 @@ func Check(cfg *witness.Config) []host.Fault {
 
 // CheckRecords returns the faults in the static records alone, of a configuration that may have
 // others.
-func CheckRecords(cfg *witness.Config) []host.Fault {
-	var faults []host.Fault
+func CheckRecords(cfg *witness.Config) []host.ValidationError {
+	var faults []host.ValidationError
 	for i := range cfg.Zones {
 		if z := &cfg.Zones[i]; z.Name != "" && z.Records != "" {
 			_, found := readRecords(i, z)
@@ -47,18 +47,18 @@ func CheckRecords(cfg *witness.Config) []host.Fault {
 	return faults
 }
 
-func readRecords(i int, z *zone.ZoneSpec) ([]dnsfailover.RRset, []host.Fault) {
+func readRecords(i int, z *zone.ZoneSpec) ([]dnsfailover.RRset, []host.ValidationError) {
 	records, found := dnsfailover.ParseRecords(spec(z), z.Records)
-	var faults []host.Fault
+	var faults []host.ValidationError
 	for _, f := range found {
-		faults = append(faults, host.Fault{Path: fmt.Sprintf("zones[%d].records", i), Line: f.Line, Msg: f.Msg})
+		faults = append(faults, host.ValidationError{Path: fmt.Sprintf("zones[%d].records", i), Line: f.Line, Msg: f.Msg})
 	}
 	return records, faults
 }
 
 // checkMembers returns every fault in the records that members of clusters have of their own.
-func checkMembers(cfg *witness.Config) []host.Fault {
-	var faults []host.Fault
+func checkMembers(cfg *witness.Config) []host.ValidationError {
+	var faults []host.ValidationError
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
 		view := dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone, NoService: witness.AllKinds.Prefix(c) == ""}
@@ -72,11 +72,11 @@ func checkMembers(cfg *witness.Config) []host.Fault {
 		}
 		path := fmt.Sprintf("clusters[%d]", i)
 		if c.Zone == "" {
-			faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("members of cluster %q have `dns_records`, but the cluster has no DNS zone. Set `zone` for the cluster", c.Name)})
+			faults = append(faults, host.ValidationError{Path: path, Msg: fmt.Sprintf("members of cluster %q have `dns_records`, but the cluster has no DNS zone. Set `zone` for the cluster", c.Name)})
 			continue
 		}
 		for _, err := range dnsfailover.CheckCluster(view) {
-			faults = append(faults, host.Fault{Path: path, Msg: err.Error()})
+			faults = append(faults, host.ValidationError{Path: path, Msg: err.Error()})
 		}
 	}
 	return faults

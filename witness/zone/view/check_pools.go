@@ -12,8 +12,8 @@ import (
 
 // checkPools returns every fault in the records of pools, and names that two things claim. Thousands of pools
 // may stand beside thousands of records: each zone is read once.
-func checkPools(cfg *witness.Config) []host.Fault {
-	var faults []host.Fault
+func checkPools(cfg *witness.Config) []host.ValidationError {
+	var faults []host.ValidationError
 	clusters, owners := map[string]string{}, map[string]string{}
 	for i := range cfg.Zones {
 		z := &cfg.Zones[i]
@@ -32,12 +32,12 @@ func checkPools(cfg *witness.Config) []host.Fault {
 		path := fmt.Sprintf("pools[%d].record", i)
 		for _, name := range view.Names() {
 			if other, taken := owners[name]; taken {
-				faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("pools %s and %s use the same DNS name %s", other, p.Name, name)})
+				faults = append(faults, host.ValidationError{Path: path, Msg: fmt.Sprintf("pools %s and %s use the same DNS name %s", other, p.Name, name)})
 			}
 			owners[name] = p.Name
 			for _, above, ok := strings.Cut(name, "."); ok; _, above, ok = strings.Cut(above, ".") {
 				if c, taken := clusters[above]; taken {
-					faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s. Use a different name for the pool", name, above, c)})
+					faults = append(faults, host.ValidationError{Path: path, Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s. Use a different name for the pool", name, above, c)})
 				}
 			}
 			path = fmt.Sprintf("pools[%d]", i) // the others are in the data of targets
@@ -47,12 +47,12 @@ func checkPools(cfg *witness.Config) []host.Fault {
 }
 
 // poolFaults returns the faults in the records of the pools of one zone, which is given with its static records.
-func poolFaults(cfg *witness.Config, z *zone.ZoneSpec, zone dnsfailover.ZoneSpec) []host.Fault {
+func poolFaults(cfg *witness.Config, z *zone.ZoneSpec, zone dnsfailover.ZoneSpec) []host.ValidationError {
 	pools, at := poolsIn(cfg, z)
-	var faults []host.Fault
+	var faults []host.ValidationError
 	for i, found := range dnsfailover.CheckPools(zone, pools) {
 		for _, err := range found {
-			faults = append(faults, host.Fault{Path: fmt.Sprintf("pools[%d]", at[i]), Msg: err.Error()})
+			faults = append(faults, host.ValidationError{Path: fmt.Sprintf("pools[%d]", at[i]), Msg: err.Error()})
 		}
 	}
 	return faults

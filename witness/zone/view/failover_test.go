@@ -56,7 +56,7 @@ func TestNamesFollowTheState(t *testing.T) {
 	}
 	st.Must(t, cluster.DecisionCmd{Decision: *plan})
 	action := st.State().PendingActions()[0].ID
-	st.Must(t, cluster.ActionResult{Action: action, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.GradeObserved})
+	st.Must(t, cluster.ActionResult{Action: action, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 	has("fenced", "no \t10.0.1.1\n", "no "+primary("10.0.1.2"))
 
 	st.Must(t, memlog.Put("leader", "pg2", 2))

@@ -21,7 +21,7 @@ type follower struct {
 }
 
 func newFollower(s *witness.State, zones []dnsfailover.ZoneSpec) *follower {
-	f := &follower{last: s.DNSCheckpoint(), off: s.OffAddresses()}
+	f := &follower{last: s.DNSCheckpoint(), off: s.FencedAddresses()}
 	var clusters []dnsfailover.ClusterView
 	for name, c := range s.Clusters() {
 		if c.Spec.Zone != "" {

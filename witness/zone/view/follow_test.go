@@ -137,7 +137,7 @@ func TestFollowingEqualsBuilding(t *testing.T) {
 		if got.Len() == 0 || got.String() != want.String() {
 			t.Fatalf("step %d:\n%s\nwant\n%s", step, &got, &want)
 		}
-		for _, addr := range f.s.OffAddresses() {
+		for _, addr := range f.s.FencedAddresses() {
 			if fenced++; strings.Contains(got.String(), addr.String()+"\n") {
 				t.Fatalf("step %d: %s is off:\n%s", step, addr, &got)
 			}

@@ -72,7 +72,7 @@ func addrs(texts []string) (out []netip.Addr) {
 }
 
 // policy is what a declared policy says for good days.
-func policy(p *host.AnswerPolicy) dnsfailover.RolePolicy {
+func policy(p *host.DNSPolicy) dnsfailover.RolePolicy {
 	return dnsfailover.RolePolicy{
 		TTL: p.TTL, WhenEmpty: dnsfailover.Policy(p.WhenEmpty), WhenStale: dnsfailover.Policy(p.WhenStale),
 		MaxStale: time.Duration(p.MaxStale), Fallback: addrs(p.Fixed),
@@ -80,7 +80,7 @@ func policy(p *host.AnswerPolicy) dnsfailover.RolePolicy {
 }
 
 // lowTTL is the TTL for bad days: short, unless the policy says something else.
-func lowTTL(p *host.AnswerPolicy, cfg *witness.Config, zone string) uint32 {
+func lowTTL(p *host.DNSPolicy, cfg *witness.Config, zone string) uint32 {
 	var ofZone uint32
 	if z := Declared(cfg, zone); z != nil {
 		ofZone = z.TTL
@@ -90,7 +90,7 @@ func lowTTL(p *host.AnswerPolicy, cfg *witness.Config, zone string) uint32 {
 }
 
 // rolePolicy is the policy of the names of a role: its own, or else that of the cluster.
-func rolePolicy(s *witness.State, c *cluster.Cluster, own *host.AnswerPolicy, empty string) dnsfailover.RolePolicy {
+func rolePolicy(s *witness.State, c *cluster.Cluster, own *host.DNSPolicy, empty string) dnsfailover.RolePolicy {
 	p := policy(own)
 	p.WhenEmpty = cmp.Or(p.WhenEmpty, dnsfailover.Policy(empty))
 	p.MaxStale = cmp.Or(p.MaxStale, time.Duration(c.Spec.MaxStale))

@@ -18,14 +18,14 @@ import (
 func TestCheck(t *testing.T) {
 	for _, tt := range []struct {
 		records string
-		want    []host.Fault
+		want    []host.ValidationError
 	}{
 		{"", nil},
 		{"www A 192.0.2.1\ndemo TXT x\nother.demo2 A 192.0.2.1", nil},
-		{"\nwww A x\n  MX y", []host.Fault{{Line: 2, Msg: `"x" is not an IPv4 address`}, {Line: 3, Msg: `"y" is not valid for the field Pref of this MX record`}}},
-		{"x.demo A 192.0.2.1", []host.Fault{{Msg: "belong to cluster demo"}}},
-		{"demo DNAME x", []host.Fault{{Msg: "would hide the DNS names of cluster"}}},
-		{"@ DNAME x.test.", []host.Fault{{Msg: "would hide the DNS names of cluster"}}},
+		{"\nwww A x\n  MX y", []host.ValidationError{{Line: 2, Msg: `"x" is not an IPv4 address`}, {Line: 3, Msg: `"y" is not valid for the field Pref of this MX record`}}},
+		{"x.demo A 192.0.2.1", []host.ValidationError{{Msg: "belong to cluster demo"}}},
+		{"demo DNAME x", []host.ValidationError{{Msg: "would hide the DNS names of cluster"}}},
+		{"@ DNAME x.test.", []host.ValidationError{{Msg: "would hide the DNS names of cluster"}}},
 	} {
 		cfg := config(tt.records)
 		got := Check(&cfg)
@@ -124,7 +124,7 @@ func TestCheckOfManyPools(t *testing.T) {
 		cfg.Pools = append(cfg.Pools, pool.PoolSpec{Name: fmt.Sprint("p", i), Zone: "db.test", Targets: []pool.TargetSpec{{Name: "x", Addresses: []string{"192.0.2.7"}}}})
 	}
 	cfg.Pools[7].Record, cfg.Pools[8].Record, cfg.Pools[9].Record = "r7", "p6.db.test.", "x.demo"
-	var faults []host.Fault
+	var faults []host.ValidationError
 	if per := testing.AllocsPerRun(1, func() { faults = Check(&cfg) }) / n; per > 500 {
 		t.Errorf("%.0f allocations for each pool", per)
 	}

@@ -169,7 +169,7 @@ func (l *Learner) forget(v witness.View) {
 	for measure, all := range l.series {
 		maps.DeleteFunc(all, func(name string, _ *baseline.Series) bool {
 			_, declared := clusterOf(cfg, measure, name)
-			return !declared || measure == baseline.RoundTrip && !slices.Contains(v.Voters, name) && !slices.Contains(v.Guests, name)
+			return !declared || measure == baseline.RoundTrip && !slices.Contains(v.Voters, name) && !slices.Contains(v.NonVoters, name)
 		})
 	}
 	maps.DeleteFunc(l.silences, func(name string, _ *baseline.Silences) bool { return cfg.Cluster(name) == nil })

@@ -26,7 +26,7 @@ func TestIdleWitnessesNoticeAnExpiredSBDReport(t *testing.T) {
 		t.Error("an entry was proposed while the reports were fresh")
 	}
 	alertAfter(corosync.SBDReportLifetime)
-	if e, holds := sc.State().EvidenceOf(sc.State().Cluster("lab"), host.GradeSelf); holds || !e.Lost {
+	if e, holds := sc.State().EvidenceOf(sc.State().Cluster("lab"), host.EvidenceSelfFenced); holds || !e.Lost {
 		t.Errorf("after the reports have expired: %+v", e)
 	}
 	if alertAfter(time.Minute) || alertAfter(time.Hour) {

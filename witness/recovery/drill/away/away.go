@@ -58,7 +58,7 @@ func (l *Leaver) Answer(_ context.Context, _ string, req []byte) ([]byte, error)
 	switch e := v.State.Book.Execution(id); {
 	case l.Aborts.Aborted(id), v.State.Index >= id && (e == nil || e.State != recovery.Running):
 		return []byte(unwanted), nil
-	case v.Lost > 0:
+	case v.NoQuorumFor > 0:
 		return []byte(leaderless), nil
 	}
 	return []byte(wanted), nil
