@@ -34,7 +34,7 @@ type driverList struct {
 }
 
 var driverLists = map[string]driverList{
-	"devices":   {"Fence driver", slices.Sorted(maps.Keys(drivers.Fence("", nil))), openDevice},
+	"devices":   {"Fence driver", slices.Sorted(maps.Keys(drivers.All("", nil))), openDevice},
 	"providers": {"DNS provider driver", providerNames(), openProvider},
 	"receivers": {"Receiver driver", alert.Drivers, openReceiver},
 	"checks":    {"Health check driver", alert.CheckDrivers, openCheck},
@@ -42,7 +42,7 @@ var driverLists = map[string]driverList{
 }
 
 func openDevice(driver string, settings map[string]string) (any, error) {
-	return drivers.Fence("", nil)[driver](settings)
+	return drivers.All("", nil)[driver](settings)
 }
 
 func openProvider(driver string, settings map[string]string) (any, error) {

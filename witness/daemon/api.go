@@ -35,7 +35,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		Conditions: p.conditions, Survey: p.survey, Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
 		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
 
-		Checker: p.checks, Baselines: p.learner.Report, Checks: drivers.Checks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
+		Checker: p.checks, Baselines: p.learner.Report, Checks: drivers.ManifestChecks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
 		FenceTest: fenceTest(p.node, p.fencer, p.checker), DeclaredDevices: declaredDevices(p.cfg.Node, p.fencer),
 
 		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,

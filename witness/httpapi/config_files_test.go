@@ -15,8 +15,8 @@ import (
 // The error about a missing file shows whether the witness tried to open it.
 func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
 	d, door := guarded(t)
-	fencer := &fence.Fencer{Drivers: drivers.Fence("w1", nil)}
-	d.serve(httpapi.Options{Access: door, Checks: drivers.Checks(fencer.CheckSettings)})
+	fencer := &fence.Fencer{Drivers: drivers.All("w1", nil)}
+	d.serve(httpapi.Options{Access: door, Checks: drivers.ManifestChecks(fencer.CheckSettings)})
 	missing := filepath.Join(t.TempDir(), "missing.pem")
 	for _, kind := range []string{"devices/redfish", "devices/redfish-outlet", "devices/relay", "endpoints/webhook"} {
 		list, driver, _ := strings.Cut(kind, "/")

@@ -93,7 +93,7 @@ func inFolder(folder string) ([]string, error) {
 }
 
 // offline are the checks that need no witness.
-func offline() manifest.Checks { return drivers.Checks(drivers.Offline) }
+func offline() manifest.Checks { return drivers.ManifestChecks(drivers.ValidateOffline) }
 
 func (a *app) validateCommand() command {
 	return command{

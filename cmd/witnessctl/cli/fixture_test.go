@@ -65,7 +65,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	tr := &trio{t: t, patroni: true, mem: memapi.Trio(7400)}
 	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
-		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{}, Checker: checker{}, Baselines: baselines, Receivers: receivers{},
+		Backend: tr.mem, Checks: drivers.ManifestChecks(drivers.ValidateOffline), Membership: members{}, Checker: checker{}, Baselines: baselines, Receivers: receivers{},
 		FenceTest: func(_ context.Context, host string) (api.FenceTest, error) {
 			if host == "db9" {
 				return api.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}

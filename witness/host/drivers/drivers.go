@@ -32,9 +32,9 @@ import (
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
-// Fence returns the fence drivers as the witness of a name has them. A relay on a board belongs
+// All returns the fence drivers as the witness of a name has them. A relay on a board belongs
 // to one witness, whose lines these are.
-func Fence(node string, lines gpio.Lines) map[string]fence.Driver {
+func All(node string, lines gpio.Lines) map[string]fence.Driver {
 	return map[string]fence.Driver{
 		"agent":    func(settings map[string]string) (fencing.Device, error) { return agent.Open(settings) },
 		"gpio":     func(settings map[string]string) (fencing.Device, error) { return gpio.Open(settings, node, lines) },
@@ -49,11 +49,11 @@ func Fence(node string, lines gpio.Lines) map[string]fence.Driver {
 	}
 }
 
-// Checks are all checks that a configuration has to pass. device returns every fault in the settings
+// ManifestChecks are all checks that a configuration has to pass. device returns every fault in the settings
 // of a device: see [Offline] for one that needs no witness.
-func Checks(device func(host.Device) error) manifest.Checks {
+func ManifestChecks(device func(host.Device) error) manifest.Checks {
 	known := map[string]bool{}
-	for name := range Fence("", nil) {
+	for name := range All("", nil) {
 		known[name] = true
 	}
 	return manifest.Checks{
@@ -124,11 +124,11 @@ func unknownZones(cfg *witness.Config) (out []host.ValidationError) {
 	return out
 }
 
-// Offline returns every fault in the settings of a device that can be found without a witness. Files
+// ValidateOffline returns every fault in the settings of a device that can be found without a witness. Files
 // that a driver reads are there, and whether devices may be at a witness itself is its own setting.
-func Offline(d host.Device) error {
+func ValidateOffline(d host.Device) error {
 	d.Settings = options.WithoutFiles(d.Settings)
-	return (&fence.Fencer{Drivers: Fence("", nil), AllowLocal: true}).CheckSettings(d)
+	return (&fence.Fencer{Drivers: All("", nil), AllowLocal: true}).CheckSettings(d)
 }
 
 // faults makes one of each line of an error: see errors.Join.
