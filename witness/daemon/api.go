@@ -111,16 +111,16 @@ func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Conte
 		if err != nil {
 			return api.FenceTest{}, err
 		}
-		c.Tested(ctx, &res)
+		c.ReportTest(ctx, &res)
 		out := api.FenceTest{Host: host, State: string(res.State), Devices: []api.DeviceTest{}}
 		for i := range res.Devices {
 			d := &res.Devices[i]
 			trust := b.State().DeviceTrust(host, d.Device)
 			test := api.DeviceTest{
-				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Found: d.Found, Follows: trust.FollowsHost,
-				Faults: append([]string{}, d.Faults...), Warnings: append([]string{}, d.Warnings...), Took: d.Took.Seconds(),
+				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Found: d.Identity, Follows: trust.FollowsHost,
+				Faults: append([]string{}, d.Errors...), Warnings: append([]string{}, d.Warnings...), Took: d.Duration.Seconds(),
 			}
-			if wrong := cmp.Or(d.Wrong, trust.WrongReason); wrong != "" {
+			if wrong := cmp.Or(d.WrongReason, trust.WrongReason); wrong != "" {
 				test.Ready, test.Faults = false, append(test.Faults, wrong)
 			}
 			out.Devices = append(out.Devices, test)
@@ -143,8 +143,8 @@ func declaredDevices(node string, f *fence.Fencer) func(context.Context, *witnes
 			return d == nil || d.Driver == "gpio" && d.Settings["witness"] != node
 		})
 		out := map[string]api.DeviceTest{}
-		for name, d := range f.CheckDeclared(ctx, cfg, names) {
-			out[name] = api.DeviceTest{Device: name, Ready: d.Ready, Certain: d.Certain, State: string(d.State), Found: d.Found, Faults: d.Faults, Warnings: d.Warnings}
+		for name, d := range f.CheckDevices(ctx, cfg, names) {
+			out[name] = api.DeviceTest{Device: name, Ready: d.Ready, Certain: d.Definitive, State: string(d.State), Found: d.Identity, Faults: d.Errors, Warnings: d.Warnings}
 		}
 		return out
 	}

@@ -183,7 +183,7 @@ func (p *parts) openFencing() error {
 	p.life.Renewals = &probe.Renewals{}
 	node.Handle(probe.LifeMethod, p.life.Answer)
 	node.Handle(probe.RenewalMethod, p.life.AnswerRenewal)
-	p.fencer = &fence.Fencer{Life: p.life, Short: p.life.Hearing.Short, Drivers: drivers.All(cfg.Node, lines), Reveal: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
+	p.fencer = &fence.Fencer{Liveness: p.life, ShortageSince: p.life.Hearing.Short, Drivers: drivers.All(cfg.Node, lines), DecryptSettings: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
 	p.checker = &fence.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: fence.CheckTiming{Interval: cfg.Fencing.Check}}
 	return nil
 }

@@ -23,20 +23,20 @@ type HostCheck struct {
 
 // DeviceCheck is one device's part of it.
 type DeviceCheck struct {
-	Device   string // as declared
-	Level    int
-	Ready    bool
-	Passive  bool // switches nothing by itself: a person, or a watchdog in the machine
-	State    fencing.PowerState
-	Raw      string
-	Found    string   // what answered: its model, serial number and the like, as far as it tells
-	Faults   []string // each keeps it from being ready
-	Certain  bool     // the device itself says so: to look again would be for nothing
-	Warnings []string
-	Took     time.Duration // of the whole host: devices are asked at the same time
+	Device     string // as declared
+	Level      int
+	Ready      bool
+	Passive    bool // switches nothing by itself: a person, or a watchdog in the machine
+	State      fencing.PowerState
+	Raw        string
+	Identity   string   // what answered: its model, serial number and the like, as far as it tells
+	Errors     []string // each keeps it from being ready
+	Definitive bool     // the device itself says so: to look again would be for nothing
+	Warnings   []string
+	Duration   time.Duration // of the whole host: devices are asked at the same time
 
-	Alive bool   // it says on, and so does the host itself
-	Wrong string // it says off, and the host is alive: why it does not count, whatever Ready says
+	ConfirmedOn bool   // it says on, and so does the host itself
+	WrongReason string // it says off, and the host is alive: why it does not count, whatever Ready says
 }
 
 // Check asks every fence device of a host whether it could power it off now:
@@ -64,7 +64,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 	for i := range res.Devices {
 		out.Devices[i] = judged(s.Config, steps[i], &res.Devices[i])
 		f.readings.recordCheck(keyOf(s.Config, name, steps[i].Device), res.Devices[i].Reading)
-		out.Devices[i].Took = time.Since(began)
+		out.Devices[i].Duration = time.Since(began)
 		if passive[i] {
 			out.Devices[i].Passive, out.Devices[i].Ready = true, false
 		}
@@ -87,30 +87,30 @@ func (c *HostCheck) hasOff() bool {
 }
 
 func judged(cfg *witness.Config, step host.FenceStep, d *fencing.DeviceState) DeviceCheck {
-	out := DeviceCheck{Device: step.Device, Level: step.Level, State: d.Reading.State, Raw: d.Reading.Raw, Found: d.Reading.Identity}
+	out := DeviceCheck{Device: step.Device, Level: step.Level, State: d.Reading.State, Raw: d.Reading.Raw, Identity: d.Reading.Identity}
 	if d.Readiness != nil {
-		out.Faults = append(out.Faults, d.Readiness.Faults...)
+		out.Errors = append(out.Errors, d.Readiness.Faults...)
 		out.Warnings = append(out.Warnings, d.Readiness.Warnings...)
 	}
 	if fault := misnamed(cfg, step.Device, d); fault != "" {
-		out.Faults = append(out.Faults, fault)
+		out.Errors = append(out.Errors, fault)
 	}
-	out.Certain = d.Permanent || d.Error == "" && len(out.Faults) > 0
+	out.Definitive = d.Permanent || d.Error == "" && len(out.Errors) > 0
 	switch {
-	case len(out.Faults) > 0:
+	case len(out.Errors) > 0:
 	case d.Error != "":
-		out.Faults = append(out.Faults, d.Error)
+		out.Errors = append(out.Errors, d.Error)
 	case d.Reading.State == fencing.PowerUnknown || d.Reading.State == "":
-		out.Faults = append(out.Faults,
+		out.Errors = append(out.Errors,
 			fmt.Sprintf("the device reports the unknown power state %q, so a power-off could not be confirmed", d.Reading.Raw))
 	}
-	out.Ready = len(out.Faults) == 0
+	out.Ready = len(out.Errors) == 0
 	return out
 }
 
-// CheckDeclared asks fence devices as a configuration declares them, whether it holds or not. It changes nothing on them.
+// CheckDevices asks fence devices as a configuration declares them, whether it holds or not. It changes nothing on them.
 // Those that switch nothing by themselves are absent.
-func (f *Fencer) CheckDeclared(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceCheck {
+func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceCheck {
 	cfg = cfg.Indexed()
 	found := map[string]DeviceCheck{}
 	var mu sync.Mutex

@@ -18,9 +18,9 @@ import (
 
 // CheckTiming says how often devices are looked at.
 type CheckTiming struct {
-	Interval time.Duration // between two checks of a host, give or take a fifth; default 5 min
-	Again    time.Duration // after a failed one, and after a power action; default 15 s
-	Limit    time.Duration // for one host; default 15 s
+	Interval      time.Duration // between two checks of a host, give or take a fifth; default 5 min
+	RetryInterval time.Duration // after a failed one, and after a power action; default 15 s
+	Timeout       time.Duration // for one host; default 15 s
 }
 
 const (
@@ -55,8 +55,8 @@ type Checker struct {
 
 func (c *Checker) defaults() {
 	c.Timing.Interval = cmp.Or(max(c.Timing.Interval, 0), 5*time.Minute)
-	c.Timing.Again = cmp.Or(max(c.Timing.Again, 0), min(15*time.Second, c.Timing.Interval))
-	c.Timing.Limit = cmp.Or(max(c.Timing.Limit, 0), 15*time.Second)
+	c.Timing.RetryInterval = cmp.Or(max(c.Timing.RetryInterval, 0), min(15*time.Second, c.Timing.Interval))
+	c.Timing.Timeout = cmp.Or(max(c.Timing.Timeout, 0), 15*time.Second)
 	c.failed, c.heard, c.busy = map[string]bool{}, map[string]uint64{}, map[string]bool{}
 	c.seemsOff = map[string]bool{}
 	c.seen = witness.New()
@@ -67,7 +67,7 @@ func (c *Checker) Run(ctx context.Context) error {
 	c.defaults()
 	defer c.wg.Wait()
 	c.wg.Go(func() { (&suspects{node: c.Node, fencer: c.Fencer}).run(ctx) })
-	ticker := time.NewTicker(min(time.Second, c.Timing.Again))
+	ticker := time.NewTicker(min(time.Second, c.Timing.RetryInterval))
 	defer ticker.Stop()
 	return panics.Restart(ctx, func() error {
 		for {
@@ -83,22 +83,22 @@ func (c *Checker) Run(ctx context.Context) error {
 	})
 }
 
-// Tested reports what a test found that a person asked for: it outweighs an older
+// ReportTest reports what a test found that a person asked for: it outweighs an older
 // power-off that failed, since they may have mended the device.
-func (c *Checker) Tested(ctx context.Context, res *HostCheck) {
+func (c *Checker) ReportTest(ctx context.Context, res *HostCheck) {
 	var items []host.Observation
 	for i := range res.Devices {
 		d := &res.Devices[i]
-		if !d.Passive && !d.Ready && !d.Certain {
+		if !d.Passive && !d.Ready && !d.Definitive {
 			c.lookAgain(res.Host, d.Device)
 		}
-		if d.Passive || !d.Ready && !d.Certain {
+		if d.Passive || !d.Ready && !d.Definitive {
 			continue
 		}
 		for _, p := range c.Node.State().Host(res.Host).FencePaths {
 			if p.Device == d.Device && p.Witness == c.Node.Name() && p.Ready != d.Ready {
 				items = append(items, host.Observation{
-					Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, FromAttempt: p.FromAttempt, Detail: strings.Join(d.Faults, "; "),
+					Host: res.Host, Kind: host.SignalFence, Device: d.Device, Down: !d.Ready, FromAttempt: p.FromAttempt, Detail: strings.Join(d.Errors, "; "),
 				})
 			}
 		}
@@ -111,7 +111,7 @@ func (c *Checker) Tested(ctx context.Context, res *HostCheck) {
 func (c *Checker) lookAgain(host, device string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	again := time.Now().Add(c.Timing.Again)
+	again := time.Now().Add(c.Timing.RetryInterval)
 	if _, known := c.heard[host]; known {
 		c.failed[host+"\x00"+device] = true
 		c.hurry(host, again)
@@ -119,7 +119,7 @@ func (c *Checker) lookAgain(host, device string) {
 }
 
 func (c *Checker) check(ctx context.Context, host string) {
-	cctx, cancel := context.WithTimeout(ctx, c.Timing.Limit)
+	cctx, cancel := context.WithTimeout(ctx, c.Timing.Timeout)
 	wasInTouch := hasMemberInTouch(c.Node.State(), host)
 	res, err := c.Fencer.Check(cctx, c.Node.State(), host)
 	cancel()
@@ -129,7 +129,7 @@ func (c *Checker) check(ctx context.Context, host string) {
 		items, again := c.edges(&res)
 		seen, wrong := c.power(&res)
 		if !c.report(ctx, append(items, seen...)) || again || wrong {
-			next = c.Timing.Again
+			next = c.Timing.RetryInterval
 		}
 	}
 	c.mu.Lock()
@@ -189,7 +189,7 @@ func (c *Checker) edges(res *HostCheck) (items []host.Observation, again bool) {
 	for i := range res.Devices {
 		d := &res.Devices[i]
 		key := res.Host + "\x00" + d.Device
-		detail := strings.Join(d.Faults, "; ")
+		detail := strings.Join(d.Errors, "; ")
 		if d.Passive {
 			detail = host.PathPassive
 			c.failed[key] = true // it is not expected to become ready: no second look
@@ -199,7 +199,7 @@ func (c *Checker) edges(res *HostCheck) (items []host.Observation, again bool) {
 		c.failed[key] = !d.Ready
 		switch {
 		case reported && (before == d.Ready || tried[d.Device]):
-		case !d.Ready && !twice && !d.Certain:
+		case !d.Ready && !twice && !d.Definitive:
 			again = true
 		default:
 			items = append(items, host.Observation{

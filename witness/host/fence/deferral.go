@@ -30,7 +30,7 @@ func (f *Fencer) deferralFor(ctx context.Context, a *cluster.Action, begin func(
 		switch {
 		case a.DeferIf == cluster.DeferIfDeviceAnswers:
 			d.reason = "the power-off was postponed. The fence device is reachable again, so " + a.Host + " is given time to rejoin"
-		case f.Life != nil && f.Life.Since(ctx, a.Host, time.Now(), lookAtLeisure) != "":
+		case f.Liveness != nil && f.Liveness.SignOfLifeSince(ctx, a.Host, time.Now(), lookAtLeisure) != "":
 			d.reason = "the power-off was postponed. Host " + a.Host + " is reachable, so its primary is given time to step down or reclaim its lease"
 		case begin != nil:
 			return begin()

@@ -35,9 +35,9 @@ func (f *Fencer) open(cfg *witness.Config, name string) fencing.Device {
 		return fencing.Unusable(name, fmt.Errorf("this witness has no driver %q for device %s", spec.Driver, name))
 	}
 	settings := spec.Settings
-	if f.Reveal != nil {
+	if f.DecryptSettings != nil {
 		var err error
-		if settings, err = f.Reveal(name, settings); err != nil {
+		if settings, err = f.DecryptSettings(name, settings); err != nil {
 			return fencing.Unusable(name, fmt.Errorf("cannot read the secrets of device %s: %w", name, err))
 		}
 	}
@@ -56,9 +56,9 @@ func (f *Fencer) CheckSettings(d host.Device) error {
 		return nil
 	}
 	settings := d.Settings
-	if f.Reveal != nil {
+	if f.DecryptSettings != nil {
 		var err error
-		if settings, err = f.Reveal(d.Name, settings); err != nil {
+		if settings, err = f.DecryptSettings(d.Name, settings); err != nil {
 			return nil // a secret that was sealed before and cannot be opened here is told by the checks of devices
 		}
 	}

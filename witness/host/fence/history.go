@@ -72,7 +72,7 @@ func (r *readings) recordCheck(key deviceKey, reading fencing.Reading) {
 func (f *Fencer) histories(ctx context.Context, s *witness.State, spec *host.Host) []fencing.History {
 	// The wait also catches a host that is in the off phase of a power cycle. Its old primary is
 	// dead in any case, so that matters only if the host could boot into a writable service.
-	bootIsHarmless := f.Life != nil && s.CheckStartsReadOnly(spec.Name) == nil
+	bootIsHarmless := f.Liveness != nil && s.CheckStartsReadOnly(spec.Name) == nil
 	var hostSilent func(context.Context) bool
 	var out []fencing.History
 	for _, step := range stepsOf(spec) {
@@ -98,7 +98,7 @@ func (f *Fencer) listen(ctx context.Context, name string) func(context.Context) 
 	heard := make(chan struct{})
 	panics.Go(func() {
 		isSilent := false // A check that panics must not count as silence.
-		_ = panics.Catch(func() { isSilent = f.Life.Since(ctx, name, began, lookAtLeisure) == "" })
+		_ = panics.Catch(func() { isSilent = f.Liveness.SignOfLifeSince(ctx, name, began, lookAtLeisure) == "" })
 		if !isSilent {
 			close(heard)
 		}
@@ -113,7 +113,7 @@ func (f *Fencer) listen(ctx context.Context, name string) func(context.Context) 
 		case <-heard:
 			return false
 		default:
-			return f.Short == nil || f.Short(began) == ""
+			return f.ShortageSince == nil || f.ShortageSince(began) == ""
 		}
 	}
 }

@@ -29,7 +29,7 @@ func newPowerLoss(t *testing.T, node *memlog.Node) *powerLoss {
 		return on
 	}}
 	p.fencer = fencer(p.bmc)
-	p.fencer.Life = p.body
+	p.fencer.Liveness = p.body
 	return p
 }
 
@@ -56,7 +56,7 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 		"the On reading is old": func(*testing.T, *powerLoss) { time.Sleep(recentOn + time.Second) },
 		"the witness has restarted": func(_ *testing.T, p *powerLoss) {
 			p.fencer = fencer(p.bmc)
-			p.fencer.Life = p.body
+			p.fencer.Liveness = p.body
 		},
 		"the BMC has restarted": func(_ *testing.T, p *powerLoss) { p.bmc.booted = time.Now().Add(-10 * time.Minute) },
 		"the BMC reports no boot time": func(t *testing.T, p *powerLoss) {

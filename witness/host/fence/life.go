@@ -12,11 +12,11 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Life looks for signs of life of a host.
-type Life interface {
-	// Since returns, in words, the first sign of life later than after that any witness
+// LivenessChecker looks for signs of life of a host.
+type LivenessChecker interface {
+	// SignOfLifeSince returns, in words, the first sign of life later than after that any witness
 	// saw of a host, or "" if none did within look.
-	Since(ctx context.Context, host string, after time.Time, look time.Duration) string
+	SignOfLifeSince(ctx context.Context, host string, after time.Time, look time.Duration) string
 	// AwaitRenewal returns, in words, a renewal of a member on the host that any witness received
 	// later than after. It waits only while a renewal is due, and returns "" if none came.
 	AwaitRenewal(ctx context.Context, host string, after time.Time) string
@@ -34,20 +34,20 @@ const (
 
 // outlasts takes back a sign of life that the host gave while it could still run without power, if it is silent afterwards. off
 // is when the device first said off. A host that was just heard has to be silent for longer than one that was not.
-func outlasts(ctx context.Context, life Life, host, sign string, off time.Time) string {
+func outlasts(ctx context.Context, life LivenessChecker, host, sign string, off time.Time) string {
 	for sign != "" && time.Since(off) < coasting {
 		select {
 		case <-ctx.Done():
 		case <-time.After(lookAfterProof):
 		}
-		sign = life.Since(ctx, host, time.Now(), lookAtLeisure)
+		sign = life.SignOfLifeSince(ctx, host, time.Now(), lookAtLeisure)
 	}
 	return sign
 }
 
 // renewsAfterOff returns a renewal that a host cannot have sent if it lost its power at off, or "".
 // Renewals come only every few seconds, so the short look for other signs of life can miss them.
-func renewsAfterOff(ctx context.Context, life Life, host string, off time.Time) string {
+func renewsAfterOff(ctx context.Context, life LivenessChecker, host string, off time.Time) string {
 	return life.AwaitRenewal(ctx, host, off.Add(coasting))
 }
 
@@ -59,29 +59,29 @@ func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck, 
 		t := s.DeviceTrust(res.Host, d.Device)
 		return d.State == fencing.PowerOff || d.State == fencing.PowerOn && (!t.ReportedOn || t.WrongReason != "")
 	}
-	if f.Life == nil || !slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool { return news(&d) }) {
+	if f.Liveness == nil || !slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool { return news(&d) }) {
 		return
 	}
 	read := time.Now()
-	sign := f.Life.Since(ctx, res.Host, read, lookAtLeisure)
+	sign := f.Liveness.SignOfLifeSince(ctx, res.Host, read, lookAtLeisure)
 	alive := sign != ""
 	if res.hasOff() { // The host may have lost its power only a moment ago.
-		sign = outlasts(ctx, f.Life, res.Host, sign, read)
+		sign = outlasts(ctx, f.Liveness, res.Host, sign, read)
 	}
 	if sign == "" && res.hasOff() {
 		// The wait is long enough for a virtual machine to be started in the meantime.
-		if renewal := renewsAfterOff(ctx, f.Life, res.Host, read); renewal != "" && stillOff() {
+		if renewal := renewsAfterOff(ctx, f.Liveness, res.Host, read); renewal != "" && stillOff() {
 			sign, alive = renewal, true
 		}
 	} else if !alive && len(s.WrongDevices(res.Host)) > 0 {
-		alive = f.Life.AwaitRenewal(ctx, res.Host, read) != ""
+		alive = f.Liveness.AwaitRenewal(ctx, res.Host, read) != ""
 	}
 	for i := range res.Devices {
 		switch d := &res.Devices[i]; {
 		case d.State == fencing.PowerOn:
-			d.Alive = alive
+			d.ConfirmedOn = alive
 		case d.State == fencing.PowerOff && sign != "":
-			d.Wrong = fmt.Sprintf("%s, although %s reports Off", sign, describeDevice(s.Config, d.Device))
+			d.WrongReason = fmt.Sprintf("%s, although %s reports Off", sign, describeDevice(s.Config, d.Device))
 		}
 	}
 }
@@ -94,10 +94,10 @@ func (c *Checker) power(res *HostCheck) (items []host.Observation, wrong bool) {
 	for i := range res.Devices {
 		d := &res.Devices[i]
 		t := s.DeviceTrust(res.Host, d.Device)
-		o := host.Observation{Host: res.Host, Kind: host.SignalPower, Device: d.Device, Down: d.Wrong != "", Detail: d.Wrong}
+		o := host.Observation{Host: res.Host, Kind: host.SignalPower, Device: d.Device, Down: d.WrongReason != "", Detail: d.WrongReason}
 		switch {
 		case d.Passive:
-		case o.Down && t.WrongReason == "", d.Alive && (t.WrongReason != "" || !t.ReportedOn):
+		case o.Down && t.WrongReason == "", d.ConfirmedOn && (t.WrongReason != "" || !t.ReportedOn):
 			items = append(items, o)
 		}
 		wrong = wrong || o.Down

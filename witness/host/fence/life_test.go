@@ -21,7 +21,7 @@ type body struct {
 	alive func() bool
 }
 
-func (b *body) Since(_ context.Context, host string, _ time.Time, look time.Duration) string {
+func (b *body) SignOfLifeSince(_ context.Context, host string, _ time.Time, look time.Duration) string {
 	b.mu.Lock()
 	alive := b.alive
 	b.mu.Unlock()
@@ -55,7 +55,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		b, h := &bmc{state: fencing.PowerOff}, &body{alive: func() bool { return true }} // an outlet that nobody uses
 		f := fencer(b)
-		f.Life = h
+		f.Liveness = h
 		_, stop := check(t, c, f)
 		time.Sleep(time.Minute)
 		if got := c.State().WrongDevices("h1"); len(got) != 1 || !strings.Contains(got[0].WrongReason, "still responds to w2") {
@@ -85,11 +85,11 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 // What an honest power-off takes longer, so that signs of life can be heard.
 func TestSignsOfLifeCostLittle(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		took := func(life Life) time.Duration {
+		took := func(life LivenessChecker) time.Duration {
 			b := &bmc{state: fencing.PowerOn}
 			f := fencer(b)
-			if f.Life = life; life != nil {
-				f.Life.(*body).set(b.runs)
+			if f.Liveness = life; life != nil {
+				f.Liveness.(*body).set(b.runs)
 			}
 			began := time.Now()
 			if got := powerOff(t, f, c.State()); got.Outcome != cluster.OutcomeConfirmed {
@@ -110,7 +110,7 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 			memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 				b := &bmc{state: fencing.PowerOn}
 				f := fencer(b)
-				f.Life = &body{alive: func() bool {
+				f.Liveness = &body{alive: func() bool {
 					b.mu.Lock()
 					defer b.mu.Unlock()
 					return b.state == fencing.PowerOn || time.Since(b.turned) < rest
@@ -140,8 +140,8 @@ func TestOneFeedFollows(t *testing.T) {
 		for _, goesOn := range []bool{false, true} {
 			feeds["b"].set(func(b *bmc) { b.state = fencing.PowerOn })
 			f := &Fencer{
-				Drivers: map[string]Driver{"fake": func(s map[string]string) (fencing.Device, error) { return feeds[s["feed"]], nil }},
-				Life:    &body{alive: func() bool { return goesOn || feeds["b"].runs() }},
+				Drivers:  map[string]Driver{"fake": func(s map[string]string) (fencing.Device, error) { return feeds[s["feed"]], nil }},
+				Liveness: &body{alive: func() bool { return goesOn || feeds["b"].runs() }},
 			}
 			got := powerOff(t, f, c.State())
 			follow := ""
@@ -163,7 +163,7 @@ func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 			b, h := &bmc{state: fencing.PowerOn}, &body{alive: func() bool { return true }}
 			f := fencer(b)
-			f.Life = h
+			f.Liveness = h
 			check(t, c, f)
 			run(t, c, f)
 			time.Sleep(time.Minute)
@@ -186,7 +186,7 @@ func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 func TestWhoCannotLookProvesNothing(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		f := fencer(&bmc{state: fencing.PowerOn})
-		f.Life, f.Short = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
+		f.Liveness, f.ShortageSince = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
 		got := powerOff(t, f, c.State())
 		if got.Outcome != cluster.OutcomeUnknown || !strings.Contains(got.Reason, "too many open files") {
 			t.Errorf("%s: %s", got.Outcome, got.Reason)
@@ -200,7 +200,7 @@ type distantBody struct {
 	delay time.Duration
 }
 
-func (d distantBody) Since(_ context.Context, host string, _ time.Time, look time.Duration) string {
+func (d distantBody) SignOfLifeSince(_ context.Context, host string, _ time.Time, look time.Duration) string {
 	if d.runs() && d.delay <= look {
 		time.Sleep(d.delay)
 		return host + " still responds to w2"
@@ -215,7 +215,7 @@ func TestOnlyTheRightDeviceOfADistantHostPassesItsTest(t *testing.T) {
 			b := &bmc{state: fencing.PowerOn}
 			f := fencer(b)
 			runs := func() bool { return !isRight || b.runs() }
-			f.Life = distantBody{runs, 450 * time.Millisecond} // three round trips of 150 ms
+			f.Liveness = distantBody{runs, 450 * time.Millisecond} // three round trips of 150 ms
 			_, stop := check(t, c, f)
 			stop()
 			got := powerOff(t, f, c.State())

@@ -50,7 +50,7 @@ func (f *Fencer) spareOthers(ctx context.Context, s *witness.State, spec *host.H
 			if !slices.ContainsFunc(paths, func(p host.FencePath) bool { return p.Device == name && strings.Contains(p.Detail, anotherHost) }) {
 				continue
 			}
-			if faults := f.CheckDeclared(ctx, s.Config, []string{name})[name].Faults; len(faults) > 0 {
+			if faults := f.CheckDevices(ctx, s.Config, []string{name})[name].Errors; len(faults) > 0 {
 				level[i] = fencing.Unusable(name, errors.New(strings.Join(faults, "; ")))
 			}
 		}

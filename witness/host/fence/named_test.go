@@ -23,7 +23,7 @@ func TestAnotherHostsBMCGetsNoOrder(t *testing.T) {
 		}
 		s.c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
 	}
-	s.checker.Fencer.Reveal = func(string, map[string]string) (map[string]string, error) { return s.declared[1].Settings, nil }
+	s.checker.Fencer.DecryptSettings = func(string, map[string]string) (map[string]string, error) { return s.declared[1].Settings, nil }
 	if got := do(cluster.ActionFenceOff); got.Outcome != cluster.OutcomeConfirmed || s.on(0) || !s.on(1) {
 		t.Errorf("with the cables put right, before the next check: %s: %s", got.Outcome, got.Reason)
 	}

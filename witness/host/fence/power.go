@@ -23,16 +23,16 @@ type Driver func(settings map[string]string) (fencing.Device, error)
 type Fencer struct {
 	Drivers map[string]Driver
 	Timing  fencing.Timing
-	// Reveal returns the settings of a device with its secrets in clear; nil
+	// DecryptSettings returns the settings of a device with its secrets in clear; nil
 	// takes them as they are.
-	Reveal func(device string, settings map[string]string) (map[string]string, error)
+	DecryptSettings func(device string, settings map[string]string) (map[string]string, error)
 	// AllowLocal lets devices be at addresses of this machine, and at loopback,
 	// link-local and metadata addresses.
 	AllowLocal bool
-	// Life looks for signs of life of hosts; nil sees none.
-	Life Life
-	// Short says what this witness has lacked since a moment to look for them, or ""; nil = nothing.
-	Short func(since time.Time) string
+	// Liveness looks for signs of life of hosts; nil sees none.
+	Liveness LivenessChecker
+	// ShortageSince says what this witness has lacked since a moment to look for them, or ""; nil = nothing.
+	ShortageSince func(since time.Time) string
 
 	readings readings
 }
@@ -144,7 +144,7 @@ func believed(s *witness.State, spec *host.Host) *host.Host {
 
 // alive watches a host while it is powered off.
 type alive struct {
-	life   Life
+	life   LivenessChecker
 	short  func(since time.Time) string
 	before chan response // from when the command was on its way; nil if all devices are tested
 }
@@ -161,15 +161,15 @@ const delayMargin = 3
 // watch looks, beside the power-off, whether the host is alive when it begins: a device
 // whose off then comes with silence is surely the right one.
 func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *host.Host) *alive {
-	a := &alive{life: f.Life, short: f.Short}
-	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f host.FenceStep) bool { return !s.DeviceTrust(spec.Name, f.Device).FollowsHost }) {
+	a := &alive{life: f.Liveness, short: f.ShortageSince}
+	if f.Liveness == nil || !slices.ContainsFunc(spec.Fence, func(f host.FenceStep) bool { return !s.DeviceTrust(spec.Name, f.Device).FollowsHost }) {
 		return a
 	}
 	a.before = make(chan response, 1)
 	began := time.Now()
 	panics.Go(func() {
 		sign := ""
-		_ = panics.Catch(func() { sign = f.Life.Since(ctx, spec.Name, began, lookAtLeisure) })
+		_ = panics.Catch(func() { sign = f.Liveness.SignOfLifeSince(ctx, spec.Name, began, lookAtLeisure) })
 		a.before <- response{isAlive: sign != "", delay: time.Since(began)}
 	})
 	return a
@@ -195,7 +195,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	}
 	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile
 	began := time.Now()
-	sign := outlasts(ctx, a.life, spec.Name, a.life.Since(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
+	sign := outlasts(ctx, a.life, spec.Name, a.life.SignOfLifeSince(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
 	// A tested device does not wait for the next renewal, or fast failover would gain nothing.
 	isUntested := slices.ContainsFunc(proved, func(device string) bool { return !s.DeviceTrust(spec.Name, device).FollowsHost })
 	if sign == "" && isUntested {

@@ -68,7 +68,7 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		// A person has mended it, and lets it be tested.
 		b.set(func(b *bmc) { b.refuses = false })
 		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
-		checker.Tested(t.Context(), &res)
+		checker.ReportTest(t.Context(), &res)
 		if len(c.State().ReadyWitnesses("h1")) != 1 || c.State().Index == index {
 			t.Errorf("after a good test: %+v", c.State().Host("h1").FencePaths)
 		}
@@ -94,7 +94,7 @@ func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
 			t.Fatal("known before anybody looked")
 		}
 		res := must.Get(fencer(b).Check(t.Context(), c.State(), "h1"))(t)
-		checker.Tested(t.Context(), &res)
+		checker.ReportTest(t.Context(), &res)
 		time.Sleep(20 * time.Second)
 		if who := c.State().ReadyWitnesses("h1"); len(who) != 0 {
 			t.Errorf("after a test that met silence it could still be fenced by %v", who)

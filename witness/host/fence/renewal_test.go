@@ -20,7 +20,7 @@ func (distantBody) AwaitRenewal(context.Context, string, time.Time) string { ret
 // renewer is a host whose only sign of life is a renewal every few seconds.
 type renewer struct{ runs func() bool }
 
-func (renewer) Since(_ context.Context, _ string, _ time.Time, look time.Duration) string {
+func (renewer) SignOfLifeSince(_ context.Context, _ string, _ time.Time, look time.Duration) string {
 	time.Sleep(look)
 	return ""
 }
@@ -38,7 +38,7 @@ func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOff}
 		f := fencer(b)
-		f.Life = renewer{alwaysRuns}
+		f.Liveness = renewer{alwaysRuns}
 		check(t, c, f)
 		time.Sleep(time.Minute)
 		if got := c.State().WrongDevices("h1"); len(got) != 1 || !strings.Contains(got[0].WrongReason, "still renews") {
@@ -56,11 +56,11 @@ func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOff}
 		f := fencer(b)
-		f.Life = renewer{func() bool {
+		f.Liveness = renewer{func() bool {
 			b.set(func(b *bmc) { b.state = fencing.PowerOn })
 			return true
 		}}
-		if res, err := f.Check(t.Context(), c.State(), "h1"); err != nil || res.Devices[0].Wrong != "" {
+		if res, err := f.Check(t.Context(), c.State(), "h1"); err != nil || res.Devices[0].WrongReason != "" {
 			t.Errorf("%+v, %v", res, err)
 		}
 	})
@@ -70,7 +70,7 @@ func TestAMemberThatJoinsBringsTheCheckOfAnOffDeviceForward(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, cluster.LeaseRevoke{ID: 2})
 		f := fencer(&bmc{state: fencing.PowerOff})
-		f.Life = renewer{func() bool { return c.Demo().MemberNamed("pg2") != nil }}
+		f.Liveness = renewer{func() bool { return c.Demo().MemberNamed("pg2") != nil }}
 		check(t, c, f)
 		time.Sleep(time.Minute)
 		c.Must(t, cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Put("members/pg2", "{}", 9))
@@ -92,7 +92,7 @@ func TestARenewalAfterAPowerOffVoidsIt(t *testing.T) {
 	} {
 		memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
 			f := fencer(&bmc{state: fencing.PowerOn})
-			f.Life = renewer{func() bool { return c.runs }}
+			f.Liveness = renewer{func() bool { return c.runs }}
 			got := powerOff(t, f, node.State())
 			node.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
 			if isWrong := len(node.State().WrongDevices("h1")) > 0; got.Outcome != c.outcome || isWrong != c.runs {

@@ -78,7 +78,7 @@ type slipped struct {
 
 func (s *slipped) hears(host int) bool { return s.on(host) && (host != 0 || !s.cutOff.Load()) }
 
-func (s *slipped) Since(_ context.Context, host string, _ time.Time, _ time.Duration) string {
+func (s *slipped) SignOfLifeSince(_ context.Context, host string, _ time.Time, _ time.Duration) string {
 	if s.hears(int(host[1] - '1')) {
 		return host + " still answers"
 	}
@@ -96,8 +96,8 @@ func (s *slipped) find() string {
 	}
 	patient := fencing.Timing{Contact: time.Minute, Call: time.Minute, Attempt: time.Minute, Linger: 100 * time.Millisecond}
 	s.checker = &Checker{
-		Node: s.c, Timing: CheckTiming{Limit: time.Minute}, Log: slog.New(slog.DiscardHandler),
-		Fencer: &Fencer{Drivers: realDrivers, Timing: patient, AllowLocal: true, Life: s},
+		Node: s.c, Timing: CheckTiming{Timeout: time.Minute}, Log: slog.New(slog.DiscardHandler),
+		Fencer: &Fencer{Drivers: realDrivers, Timing: patient, AllowLocal: true, Liveness: s},
 	}
 	s.checker.defaults()
 	s.checker.check(s.Context(), "h1")

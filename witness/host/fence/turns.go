@@ -48,7 +48,7 @@ func (c *Checker) pick(s *witness.State) []string {
 		}
 	}
 	for _, a := range s.PendingActions() { // its devices have something better to do
-		c.schedule(a.Host, now.Add(c.Timing.Again))
+		c.schedule(a.Host, now.Add(c.Timing.RetryInterval))
 	}
 	out := c.turns.Take(now, checkParallel-len(c.busy))
 	for _, host := range out {

@@ -46,9 +46,9 @@ type lifeQuestion struct {
 	Look time.Duration `json:"look"` // for so long
 }
 
-// Since returns the first sign of life of a host after a moment of this process, in
+// SignOfLifeSince returns the first sign of life of a host after a moment of this process, in
 // words that name the witness that saw it, or "" if nobody saw one within look.
-func (l *Life) Since(ctx context.Context, host string, after time.Time, look time.Duration) string {
+func (l *Life) SignOfLifeSince(ctx context.Context, host string, after time.Time, look time.Duration) string {
 	ctx, cancel := whileAwake(ctx, look+onTheWay)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(l.Node.View().Alive), func(w string) bool { return w == l.Node.Name() })

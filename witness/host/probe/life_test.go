@@ -40,11 +40,11 @@ func TestOnlyTheHostItselfIsAlive(t *testing.T) {
 	vip := listenAt(t, "127.0.0.8:0") // an address that its keys name, and that has moved to another host
 	_, port, _ := net.SplitHostPort(vip.Addr().String())
 	w1, _ := lives(t, port)
-	if sign := w1.Since(t.Context(), "h1", time.Now(), lookTime); sign != "" { // the kernel of this machine refuses for it
+	if sign := w1.SignOfLifeSince(t.Context(), "h1", time.Now(), lookTime); sign != "" { // the kernel of this machine refuses for it
 		t.Fatalf("a host that refuses connections is alive: %s", sign)
 	}
 	own := listenAt(t, "127.0.0.7:"+port) // nobody accepts: a program that hangs
-	if sign := w1.Since(t.Context(), "h1", time.Now(), 10*time.Second); !strings.Contains(sign, own.Addr().String()) {
+	if sign := w1.SignOfLifeSince(t.Context(), "h1", time.Now(), 10*time.Second); !strings.Contains(sign, own.Addr().String()) {
 		t.Fatalf("a host whose kernel takes connections for a hung program: %q", sign)
 	}
 }
@@ -60,12 +60,12 @@ func TestOpenConnectionsAreLife(t *testing.T) {
 	server := must.Get(l.Accept())(t)
 	defer server.Close()
 	time.Sleep(50 * time.Millisecond) // what was heard is older than the question
-	if sign := w1.Since(t.Context(), "h1", time.Now(), lookTime); sign != "" {
+	if sign := w1.SignOfLifeSince(t.Context(), "h1", time.Now(), lookTime); sign != "" {
 		t.Fatalf("a silent connection is a sign of life: %s", sign)
 	}
 	asked := time.Now()
 	must.Get(client.Write([]byte("renew")))(t)
-	if sign := w1.Since(t.Context(), "h1", asked, 10*time.Second); !strings.Contains(sign, "responds to w2 by keeping its connection from 127.0.0.7") {
+	if sign := w1.SignOfLifeSince(t.Context(), "h1", asked, 10*time.Second); !strings.Contains(sign, "responds to w2 by keeping its connection from 127.0.0.7") {
 		t.Fatalf("after a request on an open connection: %q", sign)
 	}
 	_ = client.Close()
