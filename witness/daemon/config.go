@@ -216,7 +216,7 @@ func (c *Config) Validate() error {
 	if c.Etcd.Connections < 0 {
 		add("`etcd.max_connections` must not be negative. Omit it to use the default")
 	}
-	if c.Probe.Rate < 0 {
+	if c.Probe.ClustersPerSecond < 0 {
 		add("`probe.clusters_per_second` must not be negative. Omit it to use the default")
 	}
 	for name, url := range map[string]string{"etcd.advertise": c.Etcd.Advertise, "http.advertise": c.HTTP.Advertise} {

@@ -46,15 +46,15 @@ func (p *parts) openEtcd() error {
 		return err
 	}
 	s := &etcdapi.Server{
-		Listener: p.life.Sockets.Listen(p.life.Hearing.Listen(l)), TLS: cfg.tls, Log: p.log,
+		Listener: p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)), TLS: cfg.tls, Log: p.log,
 		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
-		InService: p.node.InService, Renewed: p.life.Renewals.Note,
+		InService: p.node.InService, Renewed: p.life.Renewals.Record,
 		Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
 		Denied:    p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
 	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(hw.Limits()))
-	s.Lobby.TurnedAway = p.life.Hearing.TurnedAway
+	s.Lobby.TurnedAway = p.life.Overload.RecordRejection
 	p.openLobby(portEtcd, &s.Lobby)
 	if s.TLS == nil && !p.cfg.inClear(portEtcd) {
 		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
@@ -69,8 +69,8 @@ func (p *parts) openQnetd() error {
 		return nil
 	}
 	s := &qnetd.Server{
-		Listen: cfg.Listen, Node: p.node, Log: p.log, OnConnect: p.life.Sockets.Track, Overload: p.life.Hearing,
-		OnHeartbeat:    p.life.Renewals.Note,
+		Listen: cfg.Listen, Node: p.node, Log: p.log, OnConnect: p.life.Sockets.Track, Overload: p.life.Overload,
+		OnHeartbeat:    p.life.Renewals.Record,
 		ContactTimeout: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
 		OnDenied:       p.gate.Denied(drift.PortQnetd),
 		OnRefused:      func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },
@@ -125,10 +125,10 @@ func (p *parts) openHTTP() error {
 	if err != nil {
 		return err
 	}
-	places := &connlimit.Lobby{TurnedAway: p.life.Hearing.TurnedAwayFromHTTP}
+	places := &connlimit.Lobby{TurnedAway: p.life.Overload.RecordHTTPRejection}
 	p.openLobby(portHTTP, places)
 	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
-	l = places.Listen(p.life.Sockets.Listen(p.life.Hearing.Listen(l)))
+	l = places.Listen(p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)))
 	if !p.cfg.inClear(portHTTP) {
 		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.Note(portHTTP, from, err) })
 	}
@@ -195,10 +195,10 @@ func (p *parts) uses() (out []connlimit.Use) {
 	return out
 }
 
-// SessionEdges implements probe.Sessions.
-func (f *fronts) SessionEdges() map[string]bool {
+// SessionChanges implements probe.Sessions.
+func (f *fronts) SessionChanges() map[string]bool {
 	if f.etcd == nil {
 		return nil
 	}
-	return f.etcd.SessionEdges()
+	return f.etcd.SessionChanges()
 }

@@ -55,7 +55,7 @@ type parts struct {
 	trail    *trail.Trail
 	backups  *backup.Schedule
 	drift    *drift.Detector
-	life     *probe.Life
+	life     *probe.LivenessProber
 	fencer   *fence.Fencer
 	checker  *fence.Checker
 	zoneKeys *dnssec.Keys
@@ -179,11 +179,11 @@ func (p *parts) openPlans() error {
 
 func (p *parts) openFencing() error {
 	cfg, node := p.cfg, p.node
-	p.life = &probe.Life{Node: node, Sockets: &probe.Sockets{}, Hearing: &probe.Hearing{State: node.State}, Dial: dialHosts}
-	p.life.Renewals = &probe.Renewals{}
-	node.Handle(probe.LifeMethod, p.life.Answer)
-	node.Handle(probe.RenewalMethod, p.life.AnswerRenewal)
-	p.fencer = &fence.Fencer{Liveness: p.life, ShortageSince: p.life.Hearing.Short, Drivers: drivers.All(cfg.Node, lines), DecryptSettings: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
+	p.life = &probe.LivenessProber{Node: node, Sockets: &probe.SocketTracker{}, Overload: &probe.OverloadTracker{State: node.State}, Dial: dialHosts}
+	p.life.Renewals = &probe.RenewalTracker{}
+	node.Handle(probe.LivenessMethod, p.life.HandleLiveness)
+	node.Handle(probe.RenewalMethod, p.life.HandleRenewal)
+	p.fencer = &fence.Fencer{Liveness: p.life, ShortageSince: p.life.Overload.ShortageSince, Drivers: drivers.All(cfg.Node, lines), DecryptSettings: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
 	p.checker = &fence.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: fence.CheckTiming{Interval: cfg.Fencing.Check}}
 	return nil
 }

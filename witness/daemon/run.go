@@ -73,10 +73,10 @@ func (p *parts) workers() []worker {
 		Node:        node,
 		Sessions:    p,
 		Connections: p.life.Sockets,
-		Hearing:     p.life.Hearing,
+		Overload:    p.life.Overload,
 		Log:         log,
 		Timing:      cfg.Probe,
-		Took:        p.learner.Connected,
+		OnLatency:   p.learner.Connected,
 	}
 	node.SetDetection(reporter.DetectionTime)
 	all := append(p.servers,
@@ -88,8 +88,8 @@ func (p *parts) workers() []worker {
 		p.checks.Run,
 		p.learner.Run,
 		reporter.Run,
-		(&probe.Writes{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
-		(&probe.Failover{Node: node, Log: log, Dial: dialHosts}).Run,
+		(&probe.WriteProber{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
+		(&probe.FailoverProber{Node: node, Log: log, Dial: dialHosts}).Run,
 		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
 		// Telling people.

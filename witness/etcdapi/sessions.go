@@ -36,8 +36,8 @@ func (s *sessions) list() []SessionInfo {
 	return slices.SortedFunc(maps.Values(s.hosts), func(a, b SessionInfo) int { return a.Remote.Compare(b.Remote) })
 }
 
-// SessionEdges returns the IP addresses that got their first connection (true) or lost their last since the call before.
-func (s *Server) SessionEdges() map[string]bool {
+// SessionChanges returns the IP addresses that got their first connection (true) or lost their last since the call before.
+func (s *Server) SessionChanges() map[string]bool {
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
 	edges := s.sessions.edges

@@ -281,7 +281,7 @@ func (w *world) hangPatroni(m *member) {
 	})
 }
 
-// probeFailovers reports what probe.Failover would find out from this witness.
+// probeFailovers reports what probe.FailoverProber would find out from this witness.
 func (n *node) probeFailovers() {
 	n.w.after(cluster.ProbeRefreshInterval, &n.actor, n.probeFailovers)
 	db := n.w.clusters[0]

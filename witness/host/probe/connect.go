@@ -92,7 +92,7 @@ func (r *Reporter) connect(ctx context.Context, q request) response {
 			case a.err == nil, isRefusal && q.refusalAnswers:
 				roundTrip := min(a.took, silence+q.retry)
 				return response{target: a.target, accepted: a.err == nil, roundTrip: roundTrip, gap: silence}
-			case r.Hearing.Failed(a.err):
+			case r.Overload.RecordError(a.err):
 				return response{}
 			case isRefusal && !refused[a.target]:
 				refused[a.target] = true

@@ -90,7 +90,7 @@ type port struct {
 	witness string
 }
 
-func (p port) SessionEdges() map[string]bool {
+func (p port) SessionChanges() map[string]bool {
 	edges := map[string]bool{}
 	for _, ip := range []string{primaryIP, standbyIP} {
 		p.change(func() { edges[ip] = p.usesOf[ip] == p.witness })
@@ -100,7 +100,7 @@ func (p port) SessionEdges() map[string]bool {
 
 func (p port) EnableKeepAlive(netip.Addr) {}
 
-func (p port) Heard(from netip.Addr, _ time.Time) time.Time {
+func (p port) LastReceived(from netip.Addr, _ time.Time) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.usesOf[from.String()] != p.witness {

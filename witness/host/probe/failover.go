@@ -28,11 +28,11 @@ const (
 	patroniPort      = "8008"
 )
 
-// Failover queries members while a cluster fails over without a confirmed power-off, and reports
+// FailoverProber queries members while a cluster fails over without a confirmed power-off, and reports
 // its findings as [cluster.MemberProbe]. With quorum commit, it also checks beforehand that it can
 // query each standby.
 // Set the fields before calling Run.
-type Failover struct {
+type FailoverProber struct {
 	Node witness.Node
 	Log  *slog.Logger
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -54,7 +54,7 @@ type memberWatch struct {
 }
 
 // Run probes until ctx ends.
-func (f *Failover) Run(ctx context.Context) error {
+func (f *FailoverProber) Run(ctx context.Context) error {
 	f.client = &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
@@ -152,7 +152,7 @@ func (w *memberWatch) isAPICheckDue(c *cluster.Cluster, member string) bool {
 	return m != nil && patroni.NeedsAPICheck(c, *m) && time.Since(w.checkedAt) >= apiCheckInterval
 }
 
-func (f *Failover) probeMember(ctx context.Context, name, member string, watch *memberWatch) {
+func (f *FailoverProber) probeMember(ctx context.Context, name, member string, watch *memberWatch) {
 	s := f.Node.State()
 	c := s.Cluster(name)
 	if c == nil || c.Spec.Member(member) == nil || member == c.Primary {
@@ -241,7 +241,7 @@ func (w *memberWatch) hasDetached(status *patroniStatus) bool {
 }
 
 // queryPatroni returns the status of a member, or nil if its Patroni does not answer.
-func (f *Failover) queryPatroni(ctx context.Context, s *witness.State, spec *cluster.MemberSpec, watch *memberWatch) *patroniStatus {
+func (f *FailoverProber) queryPatroni(ctx context.Context, s *witness.State, spec *cluster.MemberSpec, watch *memberWatch) *patroniStatus {
 	raw := watch.apiURL
 	if raw == "" {
 		raw = "http://unknown:" + patroniPort
@@ -268,7 +268,7 @@ func (f *Failover) queryPatroni(ctx context.Context, s *witness.State, spec *clu
 
 // mayWrite reports whether the database of a former primary accepts connections and is not known to
 // be a standby. A database whose Patroni or agent hangs keeps accepting writes.
-func (f *Failover) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cluster, spec *cluster.MemberSpec, watch *memberWatch) bool {
+func (f *FailoverProber) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cluster, spec *cluster.MemberSpec, watch *memberWatch) bool {
 	// The protocol of a lease's service is not known, so only its agent can tell that it is read-only.
 	if m := c.MemberNamed(spec.Name); m != nil && c.Traits().AgentSessions {
 		return m.Role == "primary"

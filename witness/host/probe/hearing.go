@@ -17,9 +17,9 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// Hearing remembers when this witness was itself the reason for a silence. It keeps only what concerns declared hosts, so
+// OverloadTracker remembers when this witness was itself the reason for a silence. It keeps only what concerns declared hosts, so
 // a flood from elsewhere neither fills it nor excuses anybody. Probes work without one.
-type Hearing struct {
+type OverloadTracker struct {
 	State func() *witness.State
 
 	mu       sync.Mutex
@@ -37,21 +37,21 @@ type lapse struct {
 	why string
 }
 
-// TurnedAwayFromHTTP is TurnedAway for the port by which members of leases are heard, and nobody else.
-func (h *Hearing) TurnedAwayFromHTTP(remote, principal, why string) {
+// RecordHTTPRejection is RecordRejection for the port by which members of leases are heard, and nobody else.
+func (h *OverloadTracker) RecordHTTPRejection(remote, principal, why string) {
 	s := h.State()
 	ap, _ := netip.ParseAddrPort(remote)
 	host, _ := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
 	for c := range s.MembersOnHost(host) {
 		if p := s.Principal(principal); c.Traits().AgentSessions && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: c.Name}).OK) {
-			h.TurnedAway(remote, "", why)
+			h.RecordRejection(remote, "", why)
 			return
 		}
 	}
 }
 
-// TurnedAway notes that the client at remote, ip:port, got no place, budget or answer in time. principal may be "".
-func (h *Hearing) TurnedAway(remote, principal, why string) {
+// RecordRejection notes that the client at remote, ip:port, got no place, budget or answer in time. principal may be "".
+func (h *OverloadTracker) RecordRejection(remote, principal, why string) {
 	s := h.State()
 	ap, _ := netip.ParseAddrPort(remote) // what is no address is nobody's
 	who := party{principal: principal}
@@ -76,8 +76,8 @@ func (h *Hearing) TurnedAway(remote, principal, why string) {
 	h.lapses[who] = lapse{time.Now(), why}
 }
 
-// Failed takes the error of an accept or a dial, and says whether this machine was short of something.
-func (h *Hearing) Failed(err error) (local bool) {
+// RecordError takes the error of an accept or a dial, and says whether this machine was short of something.
+func (h *OverloadTracker) RecordError(err error) (local bool) {
 	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EAGAIN} {
 		if !errors.Is(err, errno) {
 			continue
@@ -92,8 +92,8 @@ func (h *Hearing) Failed(err error) (local bool) {
 	return false
 }
 
-// Short says what this machine was short of since a moment, or "".
-func (h *Hearing) Short(since time.Time) string {
+// ShortageSince says what this machine was short of since a moment, or "".
+func (h *OverloadTracker) ShortageSince(since time.Time) string {
 	if h == nil {
 		return ""
 	}
@@ -110,7 +110,7 @@ func (l lapse) since(t time.Time) string {
 }
 
 // concerned returns the hosts that were turned away since the last call, and whether any host may have been since a moment.
-func (h *Hearing) concerned(since time.Time) (hosts []string, anybody bool) {
+func (h *OverloadTracker) concerned(since time.Time) (hosts []string, anybody bool) {
 	if h == nil {
 		return nil, false
 	}
@@ -121,7 +121,7 @@ func (h *Hearing) concerned(since time.Time) (hosts []string, anybody bool) {
 }
 
 // excuses says why a host may not have been heard. A reason lasts until the host has had one turn of its loop without it.
-func (h *Hearing) excuses(s *witness.State, host string, now time.Time) (turnedAway, deaf string) {
+func (h *OverloadTracker) excuses(s *witness.State, host string, now time.Time) (turnedAway, deaf string) {
 	name, _, ok := s.MemberOn(host)
 	if h == nil || !ok {
 		return "", ""
@@ -137,17 +137,17 @@ func (h *Hearing) excuses(s *witness.State, host string, now time.Time) (turnedA
 	return turnedAway, h.shortage.since(turn)
 }
 
-// Listen returns a listener whose failures are noted.
-func (h *Hearing) Listen(l net.Listener) net.Listener { return heeded{l, h} }
+// WrapListener returns a listener whose failures are noted.
+func (h *OverloadTracker) WrapListener(l net.Listener) net.Listener { return heeded{l, h} }
 
 type heeded struct {
 	net.Listener
-	hearing *Hearing
+	hearing *OverloadTracker
 }
 
 func (l heeded) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	l.hearing.Failed(err)
+	l.hearing.RecordError(err)
 	return conn, err
 }
 

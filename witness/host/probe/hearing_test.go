@@ -47,7 +47,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 			}
 			w.set(func() { w.conns, w.err = nil, c.dial })
 			for range 3 { // a dead host is known as soon as without the flood
-				w.hearing.TurnedAway(c.from, c.as, "full")
+				w.hearing.RecordRejection(c.from, c.as, "full")
 				time.Sleep(time.Second)
 			}
 			expect(c.want)

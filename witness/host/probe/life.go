@@ -14,11 +14,11 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// LifeMethod is the internal call by which one witness asks another whether a host
-// is alive. Whoever makes a Life has [Life.Answer] answer it.
-const LifeMethod = "probe.life"
+// LivenessMethod is the internal call by which one witness asks another whether a host
+// is alive. Whoever makes a Life has [Life.HandleLiveness] answer it.
+const LivenessMethod = "probe.life"
 
-// Life looks for signs of life of hosts, from all witnesses at the same time. Only
+// LivenessProber looks for signs of life of hosts, from all witnesses at the same time. Only
 // what a host itself answers counts, at an address that is declared as its own: a
 // service that takes what is sent to it, or an open connection that is acknowledged.
 // A renewal by a member on the host counts too, from whichever address it comes.
@@ -26,11 +26,11 @@ const LifeMethod = "probe.life"
 //
 // It has no memory that could be stale: each answer is newer than the question, or
 // than the moment that the question names. Clocks are compared with nobody.
-type Life struct {
+type LivenessProber struct {
 	Node     witness.Node
-	Sockets  *Sockets
-	Renewals *Renewals
-	Hearing  *Hearing
+	Sockets  *SocketTracker
+	Renewals *RenewalTracker
+	Overload *OverloadTracker
 	Dial     func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
@@ -48,7 +48,7 @@ type lifeQuestion struct {
 
 // SignOfLifeSince returns the first sign of life of a host after a moment of this process, in
 // words that name the witness that saw it, or "" if nobody saw one within look.
-func (l *Life) SignOfLifeSince(ctx context.Context, host string, after time.Time, look time.Duration) string {
+func (l *LivenessProber) SignOfLifeSince(ctx context.Context, host string, after time.Time, look time.Duration) string {
 	ctx, cancel := whileAwake(ctx, look+onTheWay)
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(l.Node.View().Alive), func(w string) bool { return w == l.Node.Name() })
@@ -69,7 +69,7 @@ func (l *Life) SignOfLifeSince(ctx context.Context, host string, after time.Time
 		panics.Go(func() {
 			raw, err := json.Marshal(lifeQuestion{Host: host, Ago: time.Since(after), Look: look})
 			if err == nil {
-				raw, err = l.Node.Call(ctx, w, LifeMethod, raw)
+				raw, err = l.Node.Call(ctx, w, LivenessMethod, raw)
 			}
 			sign := ""
 			if err == nil && json.Unmarshal(raw, &sign) == nil && sign != "" {
@@ -96,8 +96,8 @@ func (l *Life) SignOfLifeSince(ctx context.Context, host string, after time.Time
 // maxLook bounds what another witness may ask for.
 const maxLook = 5 * time.Second
 
-// Answer looks for another witness.
-func (l *Life) Answer(ctx context.Context, _ string, req []byte) ([]byte, error) {
+// HandleLiveness looks for another witness.
+func (l *LivenessProber) HandleLiveness(ctx context.Context, _ string, req []byte) ([]byte, error) {
 	var q lifeQuestion
 	if err := json.Unmarshal(req, &q); err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the liveness request"}
@@ -106,7 +106,7 @@ func (l *Life) Answer(ctx context.Context, _ string, req []byte) ([]byte, error)
 }
 
 // look returns what this witness hears of a host within a time, or "".
-func (l *Life) look(ctx context.Context, host string, after time.Time, limit time.Duration) string {
+func (l *LivenessProber) look(ctx context.Context, host string, after time.Time, limit time.Duration) string {
 	s := l.Node.State()
 	spec := s.Config.Host(host)
 	if spec == nil {
@@ -135,7 +135,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 		for {
 			for _, text := range spec.Addresses {
 				addr, err := netip.ParseAddr(text)
-				if err == nil && l.Sockets.Heard(addr.Unmap(), time.Time{}).After(after) {
+				if err == nil && l.Sockets.LastReceived(addr.Unmap(), time.Time{}).After(after) {
 					say("keeping its connection from " + text + " active")
 				}
 			}
@@ -158,10 +158,10 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 
 // answers says whether a service takes what is sent to it. A hung program does not
 // read it, but its kernel acknowledges it, and that is what this is about.
-func (l *Life) answers(ctx context.Context, to service) bool {
+func (l *LivenessProber) answers(ctx context.Context, to service) bool {
 	conn, err := l.Dial(ctx, "tcp", to.addr)
 	if err != nil {
-		l.Hearing.Failed(err)
+		l.Overload.RecordError(err)
 		return false
 	}
 	defer conn.Close()

@@ -14,13 +14,13 @@ import (
 
 // lives makes witnesses w1 and w2 and a host at 127.0.0.7 whose keys name a database at
 // another address, where somebody else answers.
-func lives(t *testing.T, port string) (w1, w2 *Life) {
+func lives(t *testing.T, port string) (w1, w2 *LivenessProber) {
 	t.Helper()
 	l := memlog.New("w1", "w2")
 	l.Must(t, oneMember("127.0.0.7", `{"conn_url":"postgres://127.0.0.8:`+port+`/postgres"}`)...)
-	life := func(name string) *Life {
-		w := &Life{Node: l.Witness(name), Sockets: &Sockets{}, Dial: new(net.Dialer).DialContext}
-		l.Witness(name).Handle(w.Answer)
+	life := func(name string) *LivenessProber {
+		w := &LivenessProber{Node: l.Witness(name), Sockets: &SocketTracker{}, Dial: new(net.Dialer).DialContext}
+		l.Witness(name).Handle(w.HandleLiveness)
 		return w
 	}
 	return life("w1"), life("w2")
@@ -53,7 +53,7 @@ func TestOnlyTheHostItselfIsAlive(t *testing.T) {
 // moment that is asked about, and not if it is only still there.
 func TestOpenConnectionsAreLife(t *testing.T) {
 	w1, w2 := lives(t, "1")
-	l := w2.Sockets.Listen(listenAt(t, "127.0.0.1:0"))
+	l := w2.Sockets.WrapListener(listenAt(t, "127.0.0.1:0"))
 	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 7)}}
 	client := must.Get(from.DialContext(t.Context(), "tcp", l.Addr().String()))(t)
 	defer client.Close()
@@ -69,11 +69,11 @@ func TestOpenConnectionsAreLife(t *testing.T) {
 		t.Fatalf("after a request on an open connection: %q", sign)
 	}
 	_ = client.Close()
-	if at := w2.Sockets.Heard(remote(server.(*net.TCPConn)), time.Time{}); !at.IsZero() {
+	if at := w2.Sockets.LastReceived(remote(server.(*net.TCPConn)), time.Time{}); !at.IsZero() {
 		t.Error("a connection that the other side has closed is a sign of life")
 	}
 	_ = server.Close()
-	w2.Sockets.Heard(remote(server.(*net.TCPConn)), time.Time{})
+	w2.Sockets.LastReceived(remote(server.(*net.TCPConn)), time.Time{})
 	if w2.Sockets.count != 0 || len(w2.Sockets.open) != 0 {
 		t.Errorf("%d closed connections are kept", w2.Sockets.count)
 	}
@@ -81,10 +81,10 @@ func TestOpenConnectionsAreLife(t *testing.T) {
 
 func TestLifeAnswersNonsense(t *testing.T) {
 	w1, _ := lives(t, "1")
-	if _, err := w1.Answer(t.Context(), LifeMethod, []byte("{")); entry.ErrorCode(err) != entry.CodeInvalid {
+	if _, err := w1.HandleLiveness(t.Context(), LivenessMethod, []byte("{")); entry.ErrorCode(err) != entry.CodeInvalid {
 		t.Errorf("an unreadable question: %v", err)
 	}
-	if raw, err := w1.Answer(t.Context(), LifeMethod, []byte(`{"host":"nosuch","look":1}`)); err != nil || !json.Valid(raw) || string(raw) != `""` {
+	if raw, err := w1.HandleLiveness(t.Context(), LivenessMethod, []byte(`{"host":"nosuch","look":1}`)); err != nil || !json.Valid(raw) || string(raw) != `""` {
 		t.Errorf("a host that is not declared: %s, %v", raw, err)
 	}
 }

@@ -54,7 +54,7 @@ type world struct {
 	told  bool
 	err   error // of every dial
 
-	hearing Hearing
+	hearing OverloadTracker
 }
 
 func (w *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
@@ -71,7 +71,7 @@ func (w *world) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	return a, nil
 }
 
-func (w *world) SessionEdges() map[string]bool {
+func (w *world) SessionChanges() map[string]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	was := w.told
@@ -101,7 +101,7 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 		w := &world{open: map[string]bool{restAPI: true, sql: true}, conns: map[string]int{"10.0.0.1": 2}}
 		l.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://`+restAPI+`/patroni","conn_url":"postgres://`+sql+`/postgres"}`)...)
 		w.hearing.State = l.State
-		r := &Reporter{Node: l, Hearing: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
+		r := &Reporter{Node: l, Overload: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
 		must.Run(t, r.Run)
 		time.Sleep(15 * time.Second) // until the link is known
 		check(l, w)

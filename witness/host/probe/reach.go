@@ -16,19 +16,19 @@ import (
 
 // Timing of the reach probe. The names of the fields are settings in the configuration of a witness.
 type Timing struct {
-	Interval time.Duration // between rounds; default 500 ms
-	Timeout  time.Duration // of one connection; default 1 s
-	Silence  time.Duration `yaml:"down_after"` // until "down" on a perfect link; a worse link adds a margin; default 1.5 s
-	Fall     int           // rounds in which every port refuses until "down"; default 3
-	Rate     int           `yaml:"clusters_per_second"` // untroubled clusters that are visited in a second, at most; default 32
+	Interval          time.Duration // between rounds; default 500 ms
+	Timeout           time.Duration // of one connection; default 1 s
+	DownAfter         time.Duration `yaml:"down_after"` // until "down" on a perfect link; a worse link adds a margin; default 1.5 s
+	Fall              int           // rounds in which every port refuses until "down"; default 3
+	ClustersPerSecond int           `yaml:"clusters_per_second"` // untroubled clusters that are visited in a second, at most; default 32
 }
 
 func (t Timing) withDefaults() Timing {
 	t.Interval = cmp.Or(max(t.Interval, 0), 500*time.Millisecond)
 	t.Timeout = cmp.Or(max(t.Timeout, 0), time.Second)
-	t.Silence = cmp.Or(max(t.Silence, 0), 1500*time.Millisecond)
+	t.DownAfter = cmp.Or(max(t.DownAfter, 0), 1500*time.Millisecond)
 	t.Fall = cmp.Or(max(t.Fall, 0), 3)
-	t.Rate = cmp.Or(max(t.Rate, 0), 32)
+	t.ClustersPerSecond = cmp.Or(max(t.ClustersPerSecond, 0), 32)
 	return t
 }
 
@@ -167,7 +167,7 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 	q := request{
 		targets:        targetsOf(s, p.host),
 		preferred:      p.good,
-		timeout:        p.link.timeout(began, r.Timing.Silence),
+		timeout:        p.link.timeout(began, r.Timing.DownAfter),
 		retry:          retryInterval,
 		refusalAnswers: runsAgent(s, p.host),
 	}
@@ -197,8 +197,8 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 		p.good = res.target
 		p.fails = 0
 		r.noteDetectionTime(p, now)
-		if r.Took != nil {
-			r.Took(p.host, now.Sub(began))
+		if r.OnLatency != nil {
+			r.OnLatency(p.host, now.Sub(began))
 		}
 		up := finding{known: true}
 		// A refusal is not a sign of life here, because a firewall may refuse for a host that is off.
@@ -238,10 +238,10 @@ const (
 // noteDetectionTime updates what [Reporter.DetectionTime] returns after a probe was answered.
 func (r *Reporter) noteDetectionTime(p *reach, now time.Time) {
 	untilProbe := min(p.link.spacing/2, firstSignTime)
-	if p.link.samples == 1 && len(r.Node.State().Config.Clusters) <= r.Timing.Rate/2 {
+	if p.link.samples == 1 && len(r.Node.State().Config.Clusters) <= r.Timing.ClustersPerSecond/2 {
 		untilProbe = r.Timing.Interval / 2 // the spacing has not been measured yet
 	}
-	r.detection.Store(p.host, untilProbe+p.link.timeout(now, r.Timing.Silence)+reportTime)
+	r.detection.Store(p.host, untilProbe+p.link.timeout(now, r.Timing.DownAfter)+reportTime)
 }
 
 // DetectionTime returns how long this witness expects to need to detect a silent failure of a host,

@@ -13,7 +13,7 @@ import (
 )
 
 // RenewalMethod is the internal call by which one witness asks another for the last renewal from a
-// host. [Life.AnswerRenewal] serves it.
+// host. [Life.HandleRenewal] serves it.
 const RenewalMethod = "probe.renewal"
 
 const (
@@ -24,11 +24,11 @@ const (
 	renewalAskTime = time.Second
 )
 
-// Renewals remembers when this witness last received a renewal from each host: a call of the lease
+// RenewalTracker remembers when this witness last received a renewal from each host: a call of the lease
 // API, a keep-alive of Patroni's etcd lease, or a heartbeat of a corosync node. Unlike [Sockets], it
 // also hears a host that closes its connection after each call or calls through NAT. The zero value
 // is ready.
-type Renewals struct {
+type RenewalTracker struct {
 	mu     sync.Mutex
 	byHost map[string]renewal
 }
@@ -36,8 +36,8 @@ type Renewals struct {
 // renewal is when a host last renewed, and by when it renews again if it keeps running.
 type renewal struct{ at, due time.Time }
 
-// Note records a renewal by a member on a configured host. The next one is expected within a time.
-func (r *Renewals) Note(host string, within time.Duration) {
+// Record records a renewal by a member on a configured host. The next one is expected within a time.
+func (r *RenewalTracker) Record(host string, within time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byHost == nil {
@@ -47,7 +47,7 @@ func (r *Renewals) Note(host string, within time.Duration) {
 	r.byHost[host] = renewal{at: now, due: later(r.byHost[host].due, now.Add(min(within, maxRenewalWait)))}
 }
 
-func (r *Renewals) last(host string) renewal {
+func (r *RenewalTracker) last(host string) renewal {
 	if r == nil {
 		return renewal{}
 	}
@@ -70,8 +70,8 @@ type renewalAnswer struct {
 	DueIn time.Duration `json:"due_in"`
 }
 
-// AnswerRenewal tells another witness about the last renewal from a host.
-func (l *Life) AnswerRenewal(_ context.Context, _ string, req []byte) ([]byte, error) {
+// HandleRenewal tells another witness about the last renewal from a host.
+func (l *LivenessProber) HandleRenewal(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var host string
 	if err := json.Unmarshal(req, &host); err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the host name"}
@@ -86,7 +86,7 @@ func (l *Life) AnswerRenewal(_ context.Context, _ string, req []byte) ([]byte, e
 // AwaitRenewal returns, in words, a renewal from a host that any witness has received later than
 // after. It returns "" as soon as no renewal is due any more, which is at once for a host that has
 // been silent for a while.
-func (l *Life) AwaitRenewal(ctx context.Context, host string, after time.Time) string {
+func (l *LivenessProber) AwaitRenewal(ctx context.Context, host string, after time.Time) string {
 	var due time.Time
 	for ctx.Err() == nil {
 		asked := time.Now()
@@ -105,7 +105,7 @@ func (l *Life) AwaitRenewal(ctx context.Context, host string, after time.Time) s
 }
 
 // lastRenewals returns the last renewal from a host at each witness that answers.
-func (l *Life) lastRenewals(ctx context.Context, host string) map[string]renewal {
+func (l *LivenessProber) lastRenewals(ctx context.Context, host string) map[string]renewal {
 	ctx, cancel := whileAwake(ctx, renewalAskTime)
 	defer cancel()
 	view := l.Node.View()

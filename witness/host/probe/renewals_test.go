@@ -22,11 +22,11 @@ func TestAwaitRenewal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := memlog.New("w1", "w2")
-				w1 := &Life{Node: l.Witness("w1"), Renewals: &Renewals{}}
-				w2 := &Life{Node: l.Witness("w2"), Renewals: &Renewals{}}
-				l.Witness("w2").Handle(w2.AnswerRenewal)
+				w1 := &LivenessProber{Node: l.Witness("w1"), Renewals: &RenewalTracker{}}
+				w2 := &LivenessProber{Node: l.Witness("w2"), Renewals: &RenewalTracker{}}
+				l.Witness("w2").Handle(w2.HandleRenewal)
 				for i := range time.Duration(c.renewals) {
-					defer time.AfterFunc(i*period, func() { w2.Renewals.Note("h1", period+time.Second) }).Stop()
+					defer time.AfterFunc(i*period, func() { w2.Renewals.Record("h1", period+time.Second) }).Stop()
 				}
 				time.Sleep(time.Second)
 				asked := time.Now()

@@ -21,11 +21,11 @@ type Reporter struct {
 	Node        witness.Node
 	Sessions    Sessions
 	Connections Connections // nil = none are known
-	Hearing     *Hearing
+	Overload    *OverloadTracker
 	Timing      Timing
 	Log         *slog.Logger
 	Dial        func(ctx context.Context, network, addr string) (net.Conn, error) // nil = half-open connections
-	Took        func(host string, d time.Duration)                                // is told of each probe that connects, and does not wait; may be nil
+	OnLatency   func(host string, d time.Duration)                                // is told of each probe that connects, and does not wait; may be nil
 
 	mu    sync.Mutex
 	fresh map[string]finding // of probes, since the last report
@@ -58,7 +58,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 		r.Dial = (&net.Dialer{KeepAlive: -1, Control: keepHalfOpen}).DialContext
 	}
 	if r.Connections == nil {
-		r.Connections = &Sockets{}
+		r.Connections = &SocketTracker{}
 	}
 	r.seen, r.fresh, r.reach, r.connected = witness.New(), map[string]finding{}, map[string]finding{}, map[string]bool{}
 	r.lostAt, r.downAt = map[string]*loss{}, map[host.Observation]time.Time{}
@@ -105,7 +105,7 @@ func (r *Reporter) gather(s *witness.State, now time.Time) {
 	}
 	clear(r.fresh)
 	r.mu.Unlock()
-	for ip, open := range r.Sessions.SessionEdges() {
+	for ip, open := range r.Sessions.SessionChanges() {
 		if r.connected[ip] = open; !open {
 			delete(r.connected, ip)
 		}
@@ -113,7 +113,7 @@ func (r *Reporter) gather(s *witness.State, now time.Time) {
 			r.due.By(host, now)
 		}
 	}
-	hosts, anybody := r.Hearing.concerned(r.swept)
+	hosts, anybody := r.Overload.concerned(r.swept)
 	for _, host := range slices.AppendSeq(hosts, s.ChangedHosts(r.seen)) {
 		r.due.By(host, now)
 	}
@@ -172,7 +172,7 @@ func (r *Reporter) about(items []host.Observation, s *witness.State, hostName st
 	}
 	var turnedAway, deaf string
 	if !reach.fell {
-		turnedAway, deaf = r.Hearing.excuses(s, hostName, now)
+		turnedAway, deaf = r.Overload.excuses(s, hostName, now)
 	}
 	if session.down && turnedAway+deaf != "" {
 		session = finding{}

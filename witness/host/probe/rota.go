@@ -16,7 +16,7 @@ import (
 // sweepTime is within which all clusters are visited when all of them give reason to: well within the shortest lease.
 const sweepTime = 10 * time.Second
 
-// rota visits clusters at a cost that does not grow with their number: all in turn, Timing.Rate a second; those
+// rota visits clusters at a cost that does not grow with their number: all in turn, Timing.ClustersPerSecond a second; those
 // that are troubled as many again; and at once the one that gives a new reason to.
 type rota struct {
 	node   witness.Node
@@ -144,7 +144,7 @@ func (r *rota) follow(s *witness.State, now time.Time) {
 
 // round is how long it takes to visit n clusters.
 func (r *rota) round(n int, least time.Duration) time.Duration {
-	return max(least, time.Duration(n)*time.Second/time.Duration(r.timing.Rate))
+	return max(least, time.Duration(n)*time.Second/time.Duration(r.timing.ClustersPerSecond))
 }
 
 // calm is the time between two visits of one of n clusters while all is well.

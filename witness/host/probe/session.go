@@ -12,14 +12,14 @@ import (
 
 // Sessions tells which addresses keep connections to this witness.
 type Sessions interface {
-	// SessionEdges returns the IP addresses that got their first connection (true) or lost their last since the call before.
-	SessionEdges() map[string]bool
+	// SessionChanges returns the IP addresses that got their first connection (true) or lost their last since the call before.
+	SessionChanges() map[string]bool
 }
 
 // Connections tells when the kernel last received a packet on the connections that a host has
 // opened to this witness. [Sockets] implements it.
 type Connections interface {
-	Heard(from netip.Addr, made time.Time) time.Time
+	LastReceived(from netip.Addr, made time.Time) time.Time
 	EnableKeepAlive(from netip.Addr)
 }
 
@@ -146,7 +146,7 @@ func (r *Reporter) otherSessions(s *witness.State, name string) (witnesses []str
 // lastHeard returns when a packet last arrived on an open connection of a host, or the zero time.
 func (r *Reporter) lastHeard(h *host.Host) (last time.Time) {
 	for _, addr := range addressesOf(h) {
-		if at := r.Connections.Heard(addr, time.Time{}); at.After(last) {
+		if at := r.Connections.LastReceived(addr, time.Time{}); at.After(last) {
 			last = at
 		}
 	}

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Sockets knows the connections that others keep to this witness, whatever they
+// SocketTracker knows the connections that others keep to this witness, whatever they
 // speak, and when the kernel last heard from them: the acknowledgement of a
 // keepalive counts as much as a request, and a paused process misses neither. The
 // zero value is ready.
-type Sockets struct {
+type SocketTracker struct {
 	mu    sync.Mutex
 	open  map[netip.Addr]map[*net.TCPConn]*socket
 	count int
@@ -33,7 +33,7 @@ const (
 )
 
 // Track remembers a connection until it is closed. What is no TCP is ignored.
-func (s *Sockets) Track(conn net.Conn) {
+func (s *SocketTracker) Track(conn net.Conn) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
 		return
@@ -57,12 +57,12 @@ func (s *Sockets) Track(conn net.Conn) {
 	s.count++
 }
 
-// Listen returns a listener whose connections are tracked.
-func (s *Sockets) Listen(l net.Listener) net.Listener { return &tracked{l, s} }
+// WrapListener returns a listener whose connections are tracked.
+func (s *SocketTracker) WrapListener(l net.Listener) net.Listener { return &tracked{l, s} }
 
 type tracked struct {
 	net.Listener
-	sockets *Sockets
+	sockets *SocketTracker
 }
 
 func (t *tracked) Accept() (net.Conn, error) {
@@ -73,9 +73,9 @@ func (t *tracked) Accept() (net.Conn, error) {
 	return conn, err
 }
 
-// Heard returns when an address was last heard on a connection that is open on both
+// LastReceived returns when an address was last heard on a connection that is open on both
 // sides, and that was made before a time, if that is not zero. The zero time: never.
-func (s *Sockets) Heard(from netip.Addr, made time.Time) time.Time {
+func (s *SocketTracker) LastReceived(from netip.Addr, made time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.heard(from, made)
@@ -83,7 +83,7 @@ func (s *Sockets) Heard(from netip.Addr, made time.Time) time.Time {
 
 // EnableKeepAlive has the kernel probe the open connections from an address every second, so that
 // [Sockets.Heard] stays current while they are idle.
-func (s *Sockets) EnableKeepAlive(from netip.Addr) {
+func (s *SocketTracker) EnableKeepAlive(from netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for conn, known := range s.open[from] {
@@ -102,7 +102,7 @@ func (s *Sockets) EnableKeepAlive(from netip.Addr) {
 }
 
 // heard needs the lock. It forgets the connections that are closed.
-func (s *Sockets) heard(from netip.Addr, made time.Time) time.Time {
+func (s *SocketTracker) heard(from netip.Addr, made time.Time) time.Time {
 	var last time.Time
 	for conn, known := range s.open[from] {
 		at, open := heardFrom(conn)

@@ -28,10 +28,10 @@ const (
 	writesFall  = 2                     // refusals until that is told
 )
 
-// Writes finds out between which two moments a primary stopped taking writes, and
+// WriteProber finds out between which two moments a primary stopped taking writes, and
 // the next one began: it asks Patroni on the holder of each cluster, as load
 // balancers do. Only reports use the answers. The fields are set before Run.
-type Writes struct {
+type WriteProber struct {
 	Node   witness.Node
 	Log    *slog.Logger
 	Timing Timing
@@ -42,7 +42,7 @@ type Writes struct {
 }
 
 // Run asks until ctx ends.
-func (w *Writes) Run(ctx context.Context) error {
+func (w *WriteProber) Run(ctx context.Context) error {
 	w.Timing = w.Timing.withDefaults()
 	w.client = &http.Client{
 		Timeout:       w.Timing.Timeout,
@@ -70,7 +70,7 @@ func (w *Writes) Run(ctx context.Context) error {
 
 // alignToSlot moves a routine visit back to the last time slot of this witness. The witnesses take
 // turns within one interval, so three of them locate the last write three times as precisely.
-func (w *Writes) alignToSlot(due time.Time) time.Time {
+func (w *WriteProber) alignToSlot(due time.Time) time.Time {
 	voters := slices.Sorted(slices.Values(w.Node.View().Voters))
 	turn := slices.Index(voters, w.Node.Name())
 	if turn < 0 {
@@ -90,7 +90,7 @@ var errMute = errors.New("no response from Patroni")
 // The position in
 // the WAL comes from a query that Patroni makes for each answer; the state is
 // "restarting" before PostgreSQL stops, too.
-func (w *Writes) ask(ctx context.Context, apiURL string) ([]standby, error) {
+func (w *WriteProber) ask(ctx context.Context, apiURL string) ([]standby, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
 	if err != nil {
 		return nil, err
@@ -126,7 +126,7 @@ var gssRequest = []byte{0, 0, 0, 8, 4, 210, 22, 48}
 
 // alive returns nil if the PostgreSQL at a connection URL answers. A primary that has
 // lost its Patroni takes writes until somebody stops it.
-func (w *Writes) alive(ctx context.Context, connURL string) error {
+func (w *WriteProber) alive(ctx context.Context, connURL string) error {
 	u, err := url.Parse(connURL)
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ type tenure struct {
 
 // writer watches one cluster.
 type writer struct {
-	w       *Writes
+	w       *WriteProber
 	cluster string
 	seen    tenure
 	hurry   time.Time // since when a change is under way
@@ -350,7 +350,7 @@ func (r *writer) tell(began bool, after entry.Time, before time.Time) {
 }
 
 // report brings the news into the log, in their order.
-func (w *Writes) report(ctx context.Context) {
+func (w *WriteProber) report(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

@@ -61,7 +61,7 @@ func withOutageRig(t *testing.T, test func(*outageRig)) {
 		}
 		for _, name := range []string{"w1", "w2", "w3"} {
 			node := rigWitness{Node: r.node.Witness(name), rig: r}
-			must.Run(t, (&Writes{Node: node, Dial: r.dialer(name), Log: slog.New(slog.DiscardHandler)}).Run)
+			must.Run(t, (&WriteProber{Node: node, Dial: r.dialer(name), Log: slog.New(slog.DiscardHandler)}).Run)
 		}
 		time.Sleep(time.Minute)
 		test(r)

@@ -60,7 +60,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 		}
 		s.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`)...)
 		s.Must(t, memlog.Put("leader", "pg1", 0))
-		must.Run(t, (&Writes{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)
+		must.Run(t, (&WriteProber{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)
 		expect := func(what string, began bool, change func()) {
 			t.Helper()
 			time.Sleep(time.Minute)

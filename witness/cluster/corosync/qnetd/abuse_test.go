@@ -86,8 +86,8 @@ func TestTooManyMessages(t *testing.T) {
 
 type refusals struct{ atomic.Int32 }
 
-func (r *refusals) TurnedAway(_, _, _ string) { r.Add(1) }
-func (*refusals) Failed(error) bool           { return false }
+func (r *refusals) RecordRejection(_, _, _ string) { r.Add(1) }
+func (*refusals) RecordError(error) bool           { return false }
 
 // Neither messages nor new sessions of a host beyond its budget get into the log, and the witness owns up to both.
 func TestHostBeyondItsBudget(t *testing.T) {

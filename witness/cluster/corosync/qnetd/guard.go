@@ -45,7 +45,7 @@ func (c *session) pace(cluster string) *ending {
 // turnAway reports a client that this witness could not serve (safety rule 10).
 func (s *Server) turnAway(remote, why string) {
 	if s.Overload != nil {
-		s.Overload.TurnedAway(remote, "", why)
+		s.Overload.RecordRejection(remote, "", why)
 	}
 }
 

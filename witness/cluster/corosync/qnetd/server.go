@@ -53,8 +53,8 @@ type Server struct {
 	OnHeartbeat func(host string, within time.Duration)
 	// Overload is told of clients for which this witness had no place, budget or time, and of errors of accept; nil = nobody.
 	Overload interface {
-		TurnedAway(remote, principal, why string)
-		Failed(error) bool
+		RecordRejection(remote, principal, why string)
+		RecordError(error) bool
 	}
 
 	pace     connlimit.Pace // by connection
@@ -190,7 +190,7 @@ func (s *Server) accept(l net.Listener) {
 			}
 			s.quiet.warn(s.Log, "accept", "qnetd cannot accept a connection", "err", err)
 			if s.Overload != nil {
-				s.Overload.Failed(err)
+				s.Overload.RecordError(err)
 			}
 			time.Sleep(20 * time.Millisecond) // out of file descriptors, for example
 			continue
