@@ -19,16 +19,16 @@ import (
 )
 
 // leaderRows is what a leader sees to that needs memory or the network. What follows from the state alone is in witness.Jobs.
-func (p *parts) leaderRows() []leader.Row {
+func (p *parts) leaderRows() []leader.Job {
 	updater := &external.Updater{Node: p.node, Reveal: p.secrets.Reveal, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
-	return []leader.Row{
-		leader.Compaction(p.node, etcdapi.DefaultQuota),
-		{Name: "zone keys", Every: time.Minute, Look: p.zoneKeys.Reseal},
-		{Name: "parent zones", Every: dnssec.ParentEvery, Look: p.zoneKeys.AskParents},
-		{Name: "signatures", Every: time.Minute, Look: p.zoneKeys.Resign},
-		{Name: "external records", Every: time.Second, News: true, Look: updater.Look, Wait: updater.Wait},
-		{Name: "executions", Every: runner.Every, News: true, Followers: true, Look: p.plans.Look, Wait: p.plans.Wait},
-		{Name: "drills", Every: runner.Every, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+	return []leader.Job{
+		leader.CompactionJob(p.node, etcdapi.DefaultQuota),
+		{Name: "zone keys", Interval: time.Minute, Reconcile: p.zoneKeys.Reseal},
+		{Name: "parent zones", Interval: dnssec.ParentEvery, Reconcile: p.zoneKeys.AskParents},
+		{Name: "signatures", Interval: time.Minute, Reconcile: p.zoneKeys.Resign},
+		{Name: "external records", Interval: time.Second, RunOnChange: true, Reconcile: updater.Look, Wait: updater.Wait},
+		{Name: "executions", Interval: runner.Every, RunOnChange: true, RunOnFollowers: true, Reconcile: p.plans.Look, Wait: p.plans.Wait},
+		{Name: "drills", Interval: runner.Every, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 			for _, cmd := range v.Drills(p.plans.View(v)).Due() {
 				propose(cmd)
 			}

@@ -81,7 +81,7 @@ func (p *parts) workers() []worker {
 	node.SetDetection(reporter.DetectionTime)
 	all := append(p.servers,
 		// Deciding and fencing; the zones are rows of the loop.
-		(&leader.Loop{Node: node, Executor: p.fencer, Rows: p.leaderRows(), Log: log}).Run,
+		(&leader.Loop{Node: node, Executor: p.fencer, Jobs: p.leaderRows(), Log: log}).Run,
 		p.checker.Run,
 
 		// Looking at hosts and services.

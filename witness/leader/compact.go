@@ -18,11 +18,11 @@ const (
 	compactRevs  = 10000
 )
 
-// Compaction is the row that drops old key history, since Patroni never does. quota is that of the key space in bytes.
-func Compaction(node witness.Node, quota int64) Row {
+// CompactionJob is the row that drops old key history, since Patroni never does. quota is that of the key space in bytes.
+func CompactionJob(node witness.Node, quota int64) Job {
 	var seen []int64 // revision at each look, oldest first
 	var walked int64 // size of the history when it was last looked through
-	return Row{Name: "key history", Every: compactEvery, Followers: true, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+	return Job{Name: "key history", Interval: compactEvery, RunOnFollowers: true, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 		store := v.State.KV
 		var target int64
 		seen, target = compactTarget(seen, store.Revision(), store.Size() > quota/2)

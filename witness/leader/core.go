@@ -42,7 +42,7 @@ type Core struct {
 // Round is commands that the leader proposes side by side.
 type Round struct {
 	Commands []entry.Command
-	Taken    bool // set by whoever proposes: the log has taken at least one
+	Accepted bool // set by whoever proposes: the log has taken at least one
 
 	plans int // rounds of plans so far
 	stage stage
@@ -58,9 +58,9 @@ const (
 	abandoning
 )
 
-// Next returns the round after one whose fate is known, from a view that is taken afterwards. The zero
+// NextRound returns the round after one whose fate is known, from a view that is taken afterwards. The zero
 // Round begins a look of the leader, and one without commands ends it.
-func (c *Core) Next(v witness.View, last Round) Round {
+func (c *Core) NextRound(v witness.View, last Round) Round {
 	if last.stage < signalling {
 		var cmds []entry.Command
 		c.isolate(func() { cmds = c.signals(v) })
@@ -68,7 +68,7 @@ func (c *Core) Next(v witness.View, last Round) Round {
 			return Round{Commands: cmds, stage: signalling}
 		}
 	}
-	if last.stage < planning || last.stage == planning && last.Taken && last.plans < maxRounds {
+	if last.stage < planning || last.stage == planning && last.Accepted && last.plans < maxRounds {
 		next := Round{stage: planning, plans: last.plans + 1}
 		for _, plan := range witness.DecideBatch(v, maxPlans, c.isolate) {
 			next.Commands = append(next.Commands, cluster.DecisionCmd{Decision: *plan})
@@ -169,9 +169,9 @@ func (c *Core) undone(a *cluster.Action, why string) cluster.ActionResult {
 	return cluster.ActionResult{Action: a.ID, Executor: c.Name, Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: why}
 }
 
-// Start returns the pending actions that are this witness's own and not in its hands yet. They are
+// ClaimActions returns the pending actions that are this witness's own and not in its hands yet. They are
 // from now on, until Ended.
-func (c *Core) Start(s *witness.State, leads bool) (out []*cluster.Action) {
+func (c *Core) ClaimActions(s *witness.State, leads bool) (out []*cluster.Action) {
 	if c.running == nil {
 		c.running = map[string]bool{}
 	}
@@ -186,17 +186,17 @@ func (c *Core) Start(s *witness.State, leads bool) (out []*cluster.Action) {
 	return out
 }
 
-// Ended takes an action out of this witness's hands, whatever came of it. If it is still pending,
+// ReleaseAction takes an action out of this witness's hands, whatever came of it. If it is still pending,
 // Start returns it again.
-func (c *Core) Ended(id string) { delete(c.running, id) }
+func (c *Core) ReleaseAction(id string) { delete(c.running, id) }
 
-// Running counts the actions in hand.
-func (c *Core) Running() int { return len(c.running) }
+// RunningCount counts the actions in hand.
+func (c *Core) RunningCount() int { return len(c.running) }
 
-// Admit is the last word before a device is touched, from a state that is taken after the witness has
+// AdmitAction is the last word before a device is touched, from a state that is taken after the witness has
 // proven its right to act. For an action that is pending but obsolete, it returns the outcome to record instead.
-func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead *cluster.ActionResult) {
-	if !Pending(s, a.ID) {
+func (c *Core) AdmitAction(s *witness.State, a *cluster.Action) (execute bool, instead *cluster.ActionResult) {
+	if !IsPending(s, a.ID) {
 		return false, nil
 	}
 	if why := s.ObsoleteReason(s.Action(a.ID)); why != "" {
@@ -206,8 +206,8 @@ func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead
 	return true, nil
 }
 
-// Pending says whether an action still takes an outcome.
-func Pending(s *witness.State, id string) bool {
+// IsPending says whether an action still takes an outcome.
+func IsPending(s *witness.State, id string) bool {
 	a := s.Action(id)
 	return a != nil && a.Outcome == cluster.OutcomePending
 }

@@ -20,7 +20,7 @@ func TestLoopOfAThousand(t *testing.T) {
 	c.Must(t, memlog.DevicesTested(c.State()))
 	core := &leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { asked++; return 0, true }}
 	for range 100 {
-		core.Next(c.View(), leader.Round{})
+		core.NextRound(c.View(), leader.Round{})
 		c.Must(t, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte("/service/c7/status"), Value: []byte(`{"optime":1}`)})})
 		c.Advance(100 * time.Millisecond)
 	}
@@ -32,9 +32,9 @@ func TestLoopOfAThousand(t *testing.T) {
 	}
 	var round leader.Round
 	for range 5 {
-		round = core.Next(c.View(), round)
+		round = core.NextRound(c.View(), round)
 		c.Must(t, round.Commands...)
-		round.Taken = true
+		round.Accepted = true
 	}
 	v := c.View()
 	if n := len(v.State.PendingActions()); n != 300 {
@@ -53,8 +53,8 @@ func TestOrderOfALook(t *testing.T) {
 		c.Advance(time.Hour)
 		c.SetRenewal(1, time.Minute)
 		core, got := &leader.Core{Name: "w1", SinceRenewal: c.SinceRenewal}, ""
-		for r := core.Next(c.View(), leader.Round{}); len(r.Commands) > 0; r = core.Next(c.View(), r) {
-			if _, r.Taken = r.Commands[0].(cluster.DecisionCmd); r.Taken {
+		for r := core.NextRound(c.View(), leader.Round{}); len(r.Commands) > 0; r = core.NextRound(c.View(), r) {
+			if _, r.Accepted = r.Commands[0].(cluster.DecisionCmd); r.Accepted {
 				c.Must(t, r.Commands...)
 			}
 			got += witness.CommandName(r.Commands[0]) + " "

@@ -22,16 +22,16 @@ type Executor interface {
 	Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult
 }
 
-// Row is something that a leader sees to beside failovers. Each row has a goroutine of its own, so
+// Job is something that a leader sees to beside failovers. Each row has a goroutine of its own, so
 // one that is slow, or waits for the network, delays neither a failover nor another row.
-type Row struct {
-	Name      string        // for the journal
-	Every     time.Duration // from the end of one look to the next
-	News      bool          // look after each change of the state as well
-	Followers bool          // look on all witnesses: it has to remember what it will need as a leader
-	// Look is never run twice at a time. propose returns when the fate of the command is known; one that
+type Job struct {
+	Name           string        // for the journal
+	Interval       time.Duration // from the end of one look to the next
+	RunOnChange    bool          // look after each change of the state as well
+	RunOnFollowers bool          // look on all witnesses: it has to remember what it will need as a leader
+	// Reconcile is never run twice at a time. propose returns when the fate of the command is known; one that
 	// was not taken is for a later look to make again.
-	Look func(ctx context.Context, v witness.View, propose func(entry.Command))
+	Reconcile func(ctx context.Context, v witness.View, propose func(entry.Command))
 	// Wait returns when what Look has left running has ended; may be nil.
 	Wait func()
 }
@@ -40,7 +40,7 @@ type Row struct {
 type Loop struct {
 	Node     witness.Node
 	Executor Executor
-	Rows     []Row // beside those of witness.Jobs, which are always there
+	Jobs     []Job // beside those of witness.Jobs, which are always there
 	Log      *slog.Logger
 
 	core Core
@@ -60,7 +60,7 @@ func (l *Loop) Run(ctx context.Context) error {
 	l.core.Isolate = func(part func()) { _ = panics.Catch(part) }
 	l.done = make(chan string, maxActions+maxOrdered)
 	defer l.wg.Wait()
-	for _, row := range append(duties(), l.Rows...) {
+	for _, row := range append(duties(), l.Jobs...) {
 		l.wg.Go(func() {
 			if row.Wait != nil {
 				defer row.Wait()
@@ -85,10 +85,10 @@ func (l *Loop) Run(ctx context.Context) error {
 			case <-changed:
 			case <-time.After(wait):
 			case id := <-l.done:
-				l.core.Ended(id)
+				l.core.ReleaseAction(id)
 			}
 			for len(l.done) > 0 {
-				l.core.Ended(<-l.done)
+				l.core.ReleaseAction(<-l.done)
 			}
 		}
 		return nil
@@ -97,7 +97,7 @@ func (l *Loop) Run(ctx context.Context) error {
 
 // decide proposes until there is nothing more to decide.
 func (l *Loop) decide(ctx context.Context) {
-	for r := l.core.Next(l.Node.View(), Round{}); len(r.Commands) > 0; r = l.core.Next(l.Node.View(), r) {
+	for r := l.core.NextRound(l.Node.View(), Round{}); len(r.Commands) > 0; r = l.core.NextRound(l.Node.View(), r) {
 		var all panics.Group
 		var taken atomic.Bool
 		for _, cmd := range r.Commands {
@@ -108,7 +108,7 @@ func (l *Loop) decide(ctx context.Context) {
 			})
 		}
 		all.Wait()
-		r.Taken = taken.Load()
+		r.Accepted = taken.Load()
 		l.start(ctx)
 	}
 }
@@ -129,9 +129,9 @@ func (l *Loop) propose(ctx context.Context, about string, cmd entry.Command) boo
 }
 
 // duties returns a row for each of [witness.Jobs].
-func duties() (rows []Row) {
+func duties() (rows []Job) {
 	for _, d := range witness.Jobs() {
-		rows = append(rows, Row{Name: d.Name, Every: d.Interval, News: d.RunOnChange, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+		rows = append(rows, Job{Name: d.Name, Interval: d.Interval, RunOnChange: d.RunOnChange, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 			for _, cmd := range d.DueCommands(v) {
 				propose(cmd)
 			}
@@ -141,16 +141,16 @@ func duties() (rows []Row) {
 }
 
 // keep gives a row its turns until ctx ends.
-func (l *Loop) keep(ctx context.Context, row Row) {
+func (l *Loop) keep(ctx context.Context, row Job) {
 	for ctx.Err() == nil {
 		var changed <-chan struct{}
-		if row.News {
+		if row.RunOnChange {
 			changed = l.Node.Changed()
 		}
-		wait := max(row.Every, time.Second)
-		if row.Followers || l.Node.IsLeader() {
-			wait = row.Every
-			row.Look(ctx, l.Node.View(), func(cmd entry.Command) { l.propose(ctx, row.Name, cmd) })
+		wait := max(row.Interval, time.Second)
+		if row.RunOnFollowers || l.Node.IsLeader() {
+			wait = row.Interval
+			row.Reconcile(ctx, l.Node.View(), func(cmd entry.Command) { l.propose(ctx, row.Name, cmd) })
 		}
 		select {
 		case <-ctx.Done():
@@ -162,7 +162,7 @@ func (l *Loop) keep(ctx context.Context, row Row) {
 
 // start executes the pending actions that are this witness's own.
 func (l *Loop) start(ctx context.Context) {
-	for _, a := range l.core.Start(l.Node.State(), l.Node.IsLeader()) {
+	for _, a := range l.core.ClaimActions(l.Node.State(), l.Node.IsLeader()) {
 		l.wg.Go(func() {
 			executed := false
 			_ = panics.Catch(func() { executed = l.execute(ctx, a) })
@@ -198,7 +198,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 		return false
 	}
 	s := l.Node.State()
-	if execute, instead := l.core.Admit(s, a); !execute {
+	if execute, instead := l.core.AdmitAction(s, a); !execute {
 		if instead != nil {
 			if r := s.Request(a.Request); r != nil && r.Started { // whoever told the device may be back too, and knows more
 				retry.Sleep(ctx, proposeMax)
@@ -215,7 +215,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 		begin = sync.OnceValue(func() error {
 			if revocable {
 				err = l.begin(actx, a)
-			} else if execute, _ := l.core.Admit(l.Node.State(), a); !execute {
+			} else if execute, _ := l.core.AdmitAction(l.Node.State(), a); !execute {
 				// A device can take seconds to answer, and the host may have stepped down since.
 				err = errors.New("the action is no longer needed")
 			}
@@ -244,7 +244,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 // A power-on may follow at once, and a power-off that went on would undo it.
 func (l *Loop) stopWhenOver(ctx context.Context, id string, stop func()) {
 	defer stop()
-	for changed := l.Node.Changed(); Pending(l.Node.State(), id); changed = l.Node.Changed() {
+	for changed := l.Node.Changed(); IsPending(l.Node.State(), id); changed = l.Node.Changed() {
 		select {
 		case <-ctx.Done():
 			return
@@ -304,7 +304,7 @@ func (l *Loop) report(ctx context.Context, f cluster.ActionResult) {
 		}
 		l.Log.Warn("cannot record the result of a power action; retrying", "action", f.Action, "outcome", f.Outcome, "err", err)
 		retry.Sleep(ctx, tick)
-		if !Pending(l.Node.State(), f.Action) {
+		if !IsPending(l.Node.State(), f.Action) {
 			return
 		}
 	}

@@ -160,10 +160,10 @@ func TestRows(t *testing.T) {
 			count := func(row int) func(context.Context, witness.View, func(entry.Command)) {
 				return func(context.Context, witness.View, func(entry.Command)) { looks[i][row].Add(1) }
 			}
-			memlog.Go(t, (&Loop{Node: c.Witness(name), Executor: &fakeExecutor{answer: proven}, Log: slog.New(slog.DiscardHandler), Rows: []Row{
-				{Every: time.Second, Look: func(ctx context.Context, _ witness.View, _ func(entry.Command)) { <-ctx.Done() }},
-				{Every: time.Minute, Look: count(0)},
-				{Every: time.Minute, Look: count(1), Followers: true},
+			memlog.Go(t, (&Loop{Node: c.Witness(name), Executor: &fakeExecutor{answer: proven}, Log: slog.New(slog.DiscardHandler), Jobs: []Job{
+				{Interval: time.Second, Reconcile: func(ctx context.Context, _ witness.View, _ func(entry.Command)) { <-ctx.Done() }},
+				{Interval: time.Minute, Reconcile: count(0)},
+				{Interval: time.Minute, Reconcile: count(1), RunOnFollowers: true},
 			}}).Run)
 		}
 		time.Sleep(time.Second)

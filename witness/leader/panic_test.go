@@ -19,11 +19,11 @@ import (
 func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
 		var calls atomic.Int32
-		broken := Row{Name: "broken", Every: time.Second, Look: func(context.Context, witness.View, func(entry.Command)) {
+		broken := Job{Name: "broken", Interval: time.Second, Reconcile: func(context.Context, witness.View, func(entry.Command)) {
 			calls.Add(1)
 			panic("bug")
 		}}
-		loop := &Loop{Node: n, Executor: &fakeExecutor{answer: proven}, Rows: []Row{broken}, Log: slog.New(slog.DiscardHandler)}
+		loop := &Loop{Node: n, Executor: &fakeExecutor{answer: proven}, Jobs: []Job{broken}, Log: slog.New(slog.DiscardHandler)}
 		memlog.Go(t, loop.Run)
 		n.Expire(t, 1)
 		time.Sleep(10 * time.Second)

@@ -43,7 +43,7 @@ func (n *node) look() {
 		n.decide(leader.Round{})
 	}
 	if !n.w.opt.Break.NeverFence {
-		for _, a := range n.core.Start(n.st, n.ready) {
+		for _, a := range n.core.ClaimActions(n.st, n.ready) {
 			n.execute(a)
 		}
 	}
@@ -52,7 +52,7 @@ func (n *node) look() {
 		n.drivePlans()
 		busy = true
 	}
-	if busy && (n.ready || n.core.Running() > 0) {
+	if busy && (n.ready || n.core.RunningCount() > 0) {
 		n.wakeLoop(n.w.between(500*time.Millisecond, 1500*time.Millisecond))
 	}
 }
@@ -70,12 +70,12 @@ func (n *node) view() witness.View {
 
 // decide proposes the round after last, and goes on when all of it is applied.
 func (n *node) decide(last leader.Round) {
-	round := n.core.Next(n.view(), last)
+	round := n.core.NextRound(n.view(), last)
 	open := len(round.Commands)
 	n.deciding = open > 0
 	for _, cmd := range round.Commands {
 		n.propose(cmd, func(res witness.Result) {
-			round.Taken = round.Taken || res.Err == nil
+			round.Accepted = round.Accepted || res.Err == nil
 			if open--; open == 0 {
 				n.decide(round)
 			}
@@ -86,18 +86,18 @@ func (n *node) decide(last leader.Round) {
 // execute carries out an action of which this witness is the executor.
 func (n *node) execute(a *cluster.Action) {
 	if !n.entitled(a) {
-		n.core.Ended(a.ID)
+		n.core.ReleaseAction(a.ID)
 		return
 	}
 	n.w.checkEntitled(n, a)
 	h := n.w.hostNamed(a.Host)
 	n.w.after(n.w.delay(), &n.actor, func() {
-		switch execute, instead := n.core.Admit(n.st, a); {
+		switch execute, instead := n.core.AdmitAction(n.st, a); {
 		case instead != nil:
 			n.finish(*instead)
 			return
 		case !execute:
-			n.core.Ended(a.ID)
+			n.core.ReleaseAction(a.ID)
 			return
 		}
 		if a = n.st.Action(a.ID); a.Cancelable && !n.w.opt.Break.TellFirst { // it looks again when that may be committed
@@ -136,8 +136,8 @@ func (n *node) entitled(a *cluster.Action) bool {
 
 // finish reports an outcome until the action is pending no more.
 func (n *node) finish(f cluster.ActionResult) {
-	if !leader.Pending(n.st, f.Action) {
-		n.core.Ended(f.Action)
+	if !leader.IsPending(n.st, f.Action) {
+		n.core.ReleaseAction(f.Action)
 		return
 	}
 	n.forward(f)

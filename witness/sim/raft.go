@@ -309,7 +309,7 @@ func (n *node) noticed() {
 	if n.ready {
 		n.keepLeases()
 	}
-	if n.ready || n.core.Running() > 0 || n.st.HasPendingWork() {
+	if n.ready || n.core.RunningCount() > 0 || n.st.HasPendingWork() {
 		n.wakeLoop(n.w.delay())
 	}
 }

@@ -71,7 +71,7 @@ func (c *Core) RestorePromises(now time.Duration, saved Promises, rebooted bool)
 }
 
 // SavePromises calls save if the promises have changed. save must return only when they are on
-// stable storage. The shell calls SavePromises before each [Core.Next].
+// stable storage. The shell calls SavePromises before each [Core.NextRound].
 func (c *Core) SavePromises(now time.Duration, save func(Promises) error) error {
 	p := &c.promiser
 	if now >= p.current.Until { // An old promise must not delay a failover after the next reboot.

@@ -144,11 +144,11 @@ func (s *slipped) turn(writes bool) {
 		}
 	}
 	core := &leader.Core{Name: "w1", SinceRenewal: s.c.SinceRenewal}
-	for r := core.Next(s.c.View(), leader.Round{}); len(r.Commands) > 0; r = core.Next(s.c.View(), r) {
+	for r := core.NextRound(s.c.View(), leader.Round{}); len(r.Commands) > 0; r = core.NextRound(s.c.View(), r) {
 		s.c.Must(s.T, r.Commands...)
-		r.Taken = true
+		r.Accepted = true
 	}
-	for _, a := range core.Start(s.c.State(), true) {
+	for _, a := range core.ClaimActions(s.c.State(), true) {
 		f := s.checker.Fencer.Execute(s.Context(), s.c.State(), a, nil)
 		f.Action, f.Executor = a.ID, "w1"
 		s.c.Must(s.T, f)

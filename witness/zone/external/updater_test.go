@@ -48,7 +48,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 	inClear := func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil }
 	f := &Updater{Node: l, Log: slog.New(slog.DiscardHandler), Reveal: inClear, Dial: new(net.Dialer).DialContext}
 	run := func() (stop func()) {
-		return memlog.Go(t, (&leader.Loop{Node: l, Log: f.Log, Rows: []leader.Row{{Every: time.Second, News: true, Look: f.Look, Wait: f.Wait}}}).Run)
+		return memlog.Go(t, (&leader.Loop{Node: l, Log: f.Log, Jobs: []leader.Job{{Interval: time.Second, RunOnChange: true, Reconcile: f.Look, Wait: f.Wait}}}).Run)
 	}
 	stop := run()
 	at := l.State().Config.Provider("other")
