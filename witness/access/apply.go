@@ -73,7 +73,7 @@ func (tx Tx) firstPrincipal() {
 	if len(open) > 0 {
 		tx.Emit(entry.Event{
 			Kind: "access-disabled", Severity: entry.SeverityWarn,
-			Message: message.New("access.enabled", "open_clusters", message.First(open, 10)),
+			Message: message.New("access.enabled", "open_clusters", message.JoinFirst(open, 10)),
 		})
 	}
 }
@@ -179,7 +179,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	tx.Emit(entry.Event{
 		Kind: "access-review",
 		Message: message.New("access.reviewed",
-			"by", c.By, "principals", message.First(c.Principals, 10), "reason", tx.ReasonSuffix(c.Reason)),
+			"by", c.By, "principals", message.JoinFirst(c.Principals, 10), "reason", tx.ReasonSuffix(c.Reason)),
 	})
 	return nil
 }

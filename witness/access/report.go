@@ -55,7 +55,7 @@ func (tx Tx) logins(c *AccessReport) {
 	if len(names) > 0 {
 		tx.Emit(entry.Event{
 			Kind:    "login",
-			Message: message.New("access.logins", "witness", c.Witness, "logins", message.First(names, 10)),
+			Message: message.New("access.logins", "witness", c.Witness, "logins", message.JoinFirst(names, 10)),
 		})
 	}
 }
@@ -80,12 +80,12 @@ func (tx Tx) turnedAway(at string, r *AccessRefusal) {
 	if r.Kind == RefusedAccess {
 		event.Kind = "access-refused"
 		event.Message = message.New("access.requests-refused",
-			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.First(from, 10),
+			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.JoinFirst(from, 10),
 			"detail", r.Text)
 	} else {
 		event.Kind = "login-failed"
 		event.Message = message.New("access.logins-refused",
-			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.First(from, 10),
+			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.JoinFirst(from, 10),
 			"detail", r.Text)
 	}
 	tx.Emit(event)

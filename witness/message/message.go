@@ -71,8 +71,8 @@ func Join(messages []Message) Message {
 	return New("list.sentences", "items", messages)
 }
 
-// First lists at most limit items and counts the rest. It returns the empty message for no items.
-func First[T string | Message](items []T, limit int) Message {
+// JoinFirst lists at most limit items and counts the rest. It returns the empty message for no items.
+func JoinFirst[T string | Message](items []T, limit int) Message {
 	if len(items) == 0 {
 		return None
 	}

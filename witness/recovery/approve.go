@@ -35,7 +35,7 @@ func (tx Tx) ask(e *Execution, s *Step, n int) {
 		return
 	}
 	tx.event(e, s, "approval-required", entry.SeverityWarn, "approval.step", message.New("step.needs-approval",
-		"count", max(s.Count, 1)-len(s.Approvals), "approvers", message.First(s.Approvers[:s.Asked], 10),
+		"count", max(s.Count, 1)-len(s.Approvals), "approvers", message.JoinFirst(s.Approvers[:s.Asked], 10),
 		"text", s.Text, "execution", e.ID, "left_seconds", s.Began.Add(s.Limit()).Sub(tx.now())))
 }
 

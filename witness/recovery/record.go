@@ -103,7 +103,7 @@ func (s *Step) Describe() message.Message {
 			"cluster", s.Cluster, "endpoint", s.Endpoint, "by_agent", s.asksAgent(), "target", to)
 	case StepApprove:
 		return message.New("step.approve",
-			"count", max(s.Count, 1), "approvers", message.First(s.Approvers, 5), "text", s.Text)
+			"count", max(s.Count, 1), "approvers", message.JoinFirst(s.Approvers, 5), "text", s.Text)
 	case StepDrain:
 		return message.New("step.drain", "begin", s.Action == DrainBegin, "endpoint", s.Endpoint)
 	case StepSwitchover:
@@ -124,7 +124,7 @@ func (s *Step) Describe() message.Message {
 	case StepDrill:
 		return message.Text(s.Text)
 	case StepVerify:
-		return message.New("step.verify", "cluster", s.Cluster, "checks", message.First(s.Checks, 5))
+		return message.New("step.verify", "cluster", s.Cluster, "checks", message.JoinFirst(s.Checks, 5))
 	}
 	return message.New("step.notify", "text", s.Text)
 }

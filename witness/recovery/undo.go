@@ -210,7 +210,7 @@ func (tx Tx) wayOut(e *Execution, left []message.Message) message.Message {
 		}
 	}
 	if len(moved) > 0 && e.State != Completed {
-		out = append(out, message.New("remedy.fail-back", "moved", message.First(moved, 5), "execution", e.ID))
+		out = append(out, message.New("remedy.fail-back", "moved", message.JoinFirst(moved, 5), "execution", e.ID))
 	}
 	switch {
 	case e.Why == message.None || e.Mode == ModeAfter && e.State == Aborted:
@@ -222,7 +222,7 @@ func (tx Tx) wayOut(e *Execution, left []message.Message) message.Message {
 		out = append(out, message.New("remedy.repeat-failback", "execution", e.BackOf))
 	default:
 		if again := tx.again(e, len(moved) > 0); len(again) > 0 {
-			out = append(out, message.New("remedy.continue", "commands", message.First(again, 5)))
+			out = append(out, message.New("remedy.continue", "commands", message.JoinFirst(again, 5)))
 		}
 	}
 	return message.Join(out)
