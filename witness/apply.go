@@ -165,11 +165,11 @@ func (tx *applier) refusal() {
 func (tx *applier) EventOwner(ev entry.Event) string {
 	if r := tx.State.Request(ev.Request); r != nil {
 		if strings.HasPrefix(ev.Kind, "requested-") || ev.Kind == "request-"+cluster.StatusRefused {
-			return tx.State.Program(r.Principal)
+			return tx.State.EventQuotaOwner(r.Principal)
 		}
 		// A member's requests use no quota, so all events about the requests themselves have a budget.
 		if r.Requester != "" && (strings.HasPrefix(ev.Kind, "request-") || ev.Kind == "approval-required") {
-			return tx.State.Program(r.Principal)
+			return tx.State.EventQuotaOwner(r.Principal)
 		}
 		return ""
 	}
@@ -177,7 +177,7 @@ func (tx *applier) EventOwner(ev entry.Event) string {
 	case zone.WriteRecords:
 		return "DNS key " + textutil.Short(c.Key)
 	case cluster.RequestCmd:
-		return tx.State.Program(c.Request.Principal)
+		return tx.State.EventQuotaOwner(c.Request.Principal)
 	case cluster.DecisionCmd:
 		if len(c.Decision.Actions) > 0 {
 			return ""

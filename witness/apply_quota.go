@@ -63,7 +63,7 @@ func (tx *applier) chargeQuota() bool {
 // quotaOwner names the quota that pays for a command. A command that stops something in progress
 // is free: it must never be refused, and it succeeds at most once for each command that was paid.
 func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, limited bool) {
-	if p := s.Principal(principal); principal == "" || p != nil && p.Admin() {
+	if p := s.Principal(principal); principal == "" || p != nil && p.IsAdmin() {
 		return "", false
 	}
 	var subject string

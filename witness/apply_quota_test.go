@@ -37,7 +37,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		drill.AddNote{},
 	} {
 		l := memlog.TwoSites(t)
-		l.Must(l.Principal("ann", access.Person, "operator"), l.Principal("bob", access.Person, "operator"))
+		l.Must(l.Principal("ann", access.KindUser, "operator"), l.Principal("bob", access.KindUser, "operator"))
 		overQuota := func(principal string, cmd entry.Command) bool {
 			err := l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: principal}, Cmd: cmd}).Err
 			return err != nil && err.Rule == witness.RuleQuota
@@ -56,7 +56,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 
 func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(l.Principal("nodes", access.Program, "fencer cluster=crm"))
+	l.Must(l.Principal("nodes", access.KindServiceAccount, "fencer cluster=crm"))
 	send := func(cmd entry.Command) *entry.Error {
 		return l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: "nodes"}, Cmd: cmd}).Err
 	}

@@ -113,7 +113,7 @@ func TestAStateFindsWithoutSearching(t *testing.T) {
 
 func TestAccessCostsLittleAmongThousands(t *testing.T) {
 	declare := func(i int) entry.Command {
-		return access.SetPrincipal{Principal: access.Principal{Name: fmt.Sprint("p", i), Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}, Logins: []string{fmt.Sprint("l", i)}}}
+		return access.SetPrincipal{Principal: access.Principal{Name: fmt.Sprint("p", i), Kind: access.KindUser, Roles: []access.Grant{{Role: access.RoleAdmin}}, Logins: []string{fmt.Sprint("l", i)}}}
 	}
 	s := withClusters(t, 1000)
 	for i := range 2000 {
@@ -122,13 +122,13 @@ func TestAccessCostsLittleAmongThousands(t *testing.T) {
 	if n := testing.AllocsPerRun(5, func() { s.Apply(entry.Entry{Index: s.Index + 1, Cmd: declare(2000)}) }); n > 300 {
 		t.Errorf("one more principal takes %v allocations", n)
 	}
-	s = logged(t, s, 500, access.CloseCluster{Cluster: "c5"}, access.DropPrincipal{Name: "p7"})
-	if _, known := s.Known.Logins.Get("l7"); known || s.Known.Admins != 1999 {
+	s = logged(t, s, 500, access.CloseClusterAccess{Cluster: "c5"}, access.RemovePrincipal{Name: "p7"})
+	if _, known := s.Lookup.Logins.Get("l7"); known || s.Lookup.AdminCount != 1999 {
 		t.Error("a principal that was dropped is in the directory")
 	}
-	who, _ := s.Anonymous()
+	who, _ := s.AnonymousCaller()
 	for name := range s.Clusters() {
-		if got := s.Authorize(who, access.MayUseKeys, access.Target{Cluster: name}); got.OK != (name != "c5") || len(fmt.Sprint(got)) > 300 {
+		if got := s.Authorize(who, access.PermissionKeys, access.Target{Cluster: name}); got.Allowed != (name != "c5") || len(fmt.Sprint(got)) > 300 {
 			t.Fatalf("%s: %.400v", name, got)
 		}
 	}

@@ -72,11 +72,11 @@ func (s *State) TierAllows(name, role string, p access.Permission) bool {
 	}
 	var only []string
 	switch p {
-	case access.MayFence, access.MayConfirm:
+	case access.PermissionFence, access.PermissionConfirmOff:
 		only = t.FenceRoles
-	case access.MaySwitch:
+	case access.PermissionSwitchover:
 		only = t.SwitchoverRoles
-	case access.MayApprove:
+	case access.PermissionApprove:
 		only = t.ApproveRoles
 	}
 	return len(only) == 0 || slices.Contains(only, role)
@@ -101,12 +101,12 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			name  string
 			roles []string
 			p     access.Permission
-		}{{"fence_roles", t.FenceRoles, access.MayFence}, {"switchover_roles", t.SwitchoverRoles, access.MaySwitch}, {"approve_roles", t.ApproveRoles, access.MayApprove}} {
+		}{{"fence_roles", t.FenceRoles, access.PermissionFence}, {"switchover_roles", t.SwitchoverRoles, access.PermissionSwitchover}, {"approve_roles", t.ApproveRoles, access.PermissionApprove}} {
 			for j, role := range l.roles {
 				if !(access.Grant{Role: role}).Allows(l.p) {
 					v.Add(fmt.Sprintf("%s.%s[%d]", p, l.name, j),
 						"role %q cannot be listed here. A tier cannot give a role a permission that the role lacks. Use one of %s", role,
-						strings.Join(access.RolesWith(l.p), ", "))
+						strings.Join(access.RolesWithPermission(l.p), ", "))
 				}
 			}
 		}

@@ -119,7 +119,7 @@ func (s *State) CertificateStatus(c *member.Certificate, members []string) strin
 	came := false
 	switch c.Kind {
 	case "witness":
-		if came = slices.Contains(members, c.Name); !came && s.Removed(c.Name) != 0 {
+		if came = slices.Contains(members, c.Name); !came && s.WitnessRemovalIndex(c.Name) != 0 {
 			return "removed"
 		}
 	case "qdevice":
@@ -136,7 +136,7 @@ func (s *State) CertificateStatus(c *member.Certificate, members []string) strin
 		if p.Disabled {
 			return "disabled"
 		}
-		came = p.Used > 0 && p.Used >= c.From/int64(time.Hour/time.Second)
+		came = p.LastUsedHour > 0 && p.LastUsedHour >= c.From/int64(time.Hour/time.Second)
 	}
 	if came {
 		return CertificateConnected

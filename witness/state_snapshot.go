@@ -69,7 +69,7 @@ type snapshot struct {
 	Principals    []*access.Principal     `json:"principals,omitempty"`
 	BreakGlass    []access.BreakGlassCode `json:"break_glass,omitempty"`
 	OpenClusters  []string                `json:"open_clusters,omitempty"`
-	AccessReports []access.ReportMark     `json:"access_reports,omitempty"`
+	AccessReports []access.ReportPosition `json:"access_reports,omitempty"`
 	Leaderless    time.Duration           `json:"leaderless,omitempty"`
 	RateLimits    []entry.TokenBucket     `json:"budgets,omitempty"`
 	zone.Serials

@@ -19,7 +19,7 @@ func TestGenerated(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	dir := fetch(t, r.admin(), r.Nodes[0], "openapi.json", "openapi.yaml", "openapi-3.0.json", "openapi-3.0.yaml")
-	token := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
+	token := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
 
 	t.Run("validators", func(t *testing.T) {
 		const validate = `packages; build github.com/getkin/kin-openapi/cmd/validate

@@ -111,7 +111,7 @@ func TestExampleOrders(t *testing.T) {
 		r.guarded(example+"-agreed", example+"-refused")
 	}
 	r.guarded("interrupted")
-	person := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
+	person := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
 	anna := r.Issue(t, "anna")
 
 	t.Log("the first witness is dead, and at first the others do not reach each other")

@@ -25,7 +25,7 @@ func TestGoClient(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	r := newRig(t)
-	token := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
+	token := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
 	r.hosts("db")
 
 	ctx, cancel := context.WithTimeout(t.Context(), lab.Bound)

@@ -101,7 +101,7 @@ func ordersAround(t *testing.T, o outage, retryable string) (all []*caller) {
 	r := newRig(t)
 	hosts := names("h", ordersEach)
 	r.hosts(hosts...)
-	token := r.principal("monitor", access.Program, api.Grant{Role: "fencer"})
+	token := r.principal("monitor", access.KindServiceAccount, api.Grant{Role: "fencer"})
 	leader := r.WaitLeader(t)
 	two := r.Others(leader)
 	if o.leader {

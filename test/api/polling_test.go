@@ -67,7 +67,7 @@ func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
 	for _, name := range names("program", pollers) {
 		transport := &http.Transport{DialContext: p.Client.DialContext, TLSClientConfig: p.trust(), DisableCompression: true}
 		t.Cleanup(transport.CloseIdleConnections)
-		p.clients = append(p.clients, lab.API{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.Program, api.Grant{Role: "viewer"})})
+		p.clients = append(p.clients, lab.API{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.KindServiceAccount, api.Grant{Role: "viewer"})})
 	}
 	p.witness = p.Others(p.WaitLeader(t))[0]
 	// The first check of all fence devices takes four minutes, and is written to the log.

@@ -106,7 +106,7 @@ func (r *rig) with(token string) lab.API {
 // url is that of a path at the first witness.
 func (r *rig) url(path string) string { return r.Nodes[0].URL() + path }
 
-// principal declares an access.Person or an access.Program, and returns a token of theirs. r.Issue makes a certificate.
+// principal declares an access.KindUser or an access.KindServiceAccount, and returns a token of theirs. r.Issue makes a certificate.
 func (r *rig) principal(name, kind string, roles ...api.Grant) string {
 	r.t.Helper()
 	order := must.Get(json.Marshal(api.PrincipalOrder{Kind: kind, Roles: append([]api.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
@@ -124,7 +124,7 @@ func TestRig(t *testing.T) {
 	r := newRig(t, "access: {rate_limit: 1000}", "timing: {heartbeat: 500ms}")
 	r.hosts(names("db", 2)...)
 	r.guarded("pay")
-	token := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
+	token := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
 	certified := r.Client.API(lab.Bound, r.Issue(t, "anna").TLS())
 	for host, c := range map[string]struct {
 		api          lab.API

@@ -92,11 +92,11 @@ func TestSuite(t *testing.T) {
 	r.declare(suiteConfig)
 	r.guarded("pay")
 	r.holds("held")
-	tokens := map[string]string{"nobody": "", "cluster:NAME": r.principal("of-demo", access.Program, api.Grant{Role: "cluster:demo"})}
+	tokens := map[string]string{"nobody": "", "cluster:NAME": r.principal("of-demo", access.KindServiceAccount, api.Grant{Role: "cluster:demo"})}
 	for _, role := range []string{"viewer", "operator", "approver", "fencer", "admin"} {
-		tokens[role] = r.principal("the-"+role, access.Person, api.Grant{Role: role})
+		tokens[role] = r.principal("the-"+role, access.KindUser, api.Grant{Role: role})
 	}
-	r.principal("eve1", access.Person, api.Grant{Role: "viewer"})
+	r.principal("eve1", access.KindUser, api.Grant{Role: "viewer"})
 	var declared adminapi.ConfigBody
 	must.NoError(t, r.admin().OK(t.Context(), "GET", r.url("/v1/config"), "", &declared))
 	description := fetch(t, r.admin(), r.Nodes[0], "openapi-3.0.json") + "/openapi-3.0.json"

@@ -83,9 +83,9 @@ func (r *accessRig) strangers(t *testing.T) {
 // Nobody gets more than they were given, by whatever way.
 func (r *accessRig) escalation(t *testing.T) {
 	r = r.on(t)
-	fencer := r.with(r.principal("crm-fencer", access.Person, "", api.Grant{Role: "fencer", Cluster: "crm"}))
-	bot := r.with(r.principal("crm-bot", access.Program, "", api.Grant{Role: "fencer", Cluster: "crm"}))
-	half := r.with(r.principal("crm-admin", access.Person, "", api.Grant{Role: "admin", Cluster: "crm"}))
+	fencer := r.with(r.principal("crm-fencer", access.KindUser, "", api.Grant{Role: "fencer", Cluster: "crm"}))
+	bot := r.with(r.principal("crm-bot", access.KindServiceAccount, "", api.Grant{Role: "fencer", Cluster: "crm"}))
+	half := r.with(r.principal("crm-admin", access.KindUser, "", api.Grant{Role: "admin", Cluster: "crm"}))
 	for _, c := range []*caller{fencer, bot, half} {
 		c.want(403, "access.scope", "GET", "/v1/clusters/pay", "")
 		c.want(403, "access.scope", "GET", "/v1/config", "")
@@ -126,7 +126,7 @@ func (r *accessRig) escalation(t *testing.T) {
 func (r *accessRig) foreignKeys(t *testing.T) {
 	r = r.on(t)
 	ctx := short(t)
-	pay := r.with(r.principal("patroni-pay", access.Program, "", api.Grant{Role: "cluster:pay"}))
+	pay := r.with(r.principal("patroni-pay", access.KindServiceAccount, "", api.Grant{Role: "cluster:pay"}))
 	theirs, err := pay.keys("patroni-pay")
 	must.NoError(t, err)
 	lease, err := theirs.Grant(ctx, 60)
@@ -134,7 +134,7 @@ func (r *accessRig) foreignKeys(t *testing.T) {
 	if _, err := theirs.Put(ctx, "/service/pay/members/p1", "x", clientv3.WithLease(lease.ID)); err != nil {
 		t.Fatal(err)
 	}
-	token := r.principal("patroni-crm", access.Program, "", api.Grant{Role: "cluster:crm"})
+	token := r.principal("patroni-crm", access.KindServiceAccount, "", api.Grant{Role: "cluster:crm"})
 	if _, err := r.with(token).keys("patroni-pay"); err == nil {
 		t.Error("a token opens somebody else's account")
 	}
@@ -186,9 +186,9 @@ func (r *accessRig) foreignKeys(t *testing.T) {
 // The second person is another person, not another secret.
 func (r *accessRig) twoTokens(t *testing.T) {
 	r = r.on(t)
-	anna := r.principal("anna", access.Person, "", api.Grant{Role: "fencer"}, api.Grant{Role: "approver"})
-	bot := r.principal("annas-bot", access.Program, "anna", api.Grant{Role: "admin"})
-	bob := r.principal("bob", access.Person, "", api.Grant{Role: "approver"})
+	anna := r.principal("anna", access.KindUser, "", api.Grant{Role: "fencer"}, api.Grant{Role: "approver"})
+	bot := r.principal("annas-bot", access.KindServiceAccount, "anna", api.Grant{Role: "admin"})
+	bob := r.principal("bob", access.KindUser, "", api.Grant{Role: "approver"})
 	for _, asker := range []string{anna, bot} {
 		var out adminapi.RequestBody
 		if code, raw := r.with(asker).call("POST", "/v1/fences", `{"op":"off","host":"pay2","reason":"x","wait":"60s"}`, &out); code != 202 || out.Request.Status != cluster.StatusAwaitingApproval {
@@ -218,7 +218,7 @@ func (r *accessRig) forgedDevices(t *testing.T) {
 // What is taken away is gone on every witness, and ends what runs.
 func (r *accessRig) revocation(t *testing.T) {
 	r = r.on(t)
-	token := r.principal("carl", access.Person, "", api.Grant{Role: "viewer"})
+	token := r.principal("carl", access.KindUser, "", api.Grant{Role: "viewer"})
 	req, err := http.NewRequest("GET", "https://"+r.http[1]+"/v1/events/stream", nil)
 	must.NoError(t, err)
 	req.Header.Set("Authorization", "Bearer "+token)

@@ -129,9 +129,9 @@ func newCallsRig(t *testing.T) *callsRig {
 		"staff": "operator cluster=crm,approver cluster=crm,fencer cluster=crm", "other-staff": "operator cluster=pay,approver cluster=pay,fencer cluster=pay",
 		"agent": "fencer cluster=crm", "wild": "fencer",
 	} {
-		kind, grants := access.Person, []api.Grant{}
+		kind, grants := access.KindUser, []api.Grant{}
 		if name == "agent" || strings.HasPrefix(roles, "cluster:") {
-			kind = access.Program
+			kind = access.KindServiceAccount
 		}
 		for role := range strings.SplitSeq(roles, ",") {
 			grants = append(grants, api.Grant(must.Get(access.ParseGrant(role))(t)))

@@ -24,7 +24,7 @@ func TestNeighbours(t *testing.T) {
 	r.admin.want(200, "", "PUT", "/v1/config", `{"hosts":[{"name":"a","addresses":["127.88.0.1"]},{"name":"b","addresses":["127.88.0.2"]}],"clusters":[
 {"name":"calm","kind":"patroni","fencing":"none","members":[{"name":"a","host":"a"}]},{"name":"wild","kind":"patroni","fencing":"none","members":[{"name":"b","host":"b"}]}]}`)
 	for name, role := range map[string]string{"calm": "cluster:calm", "wild": "cluster:wild", "reader": "viewer"} {
-		r.principal(name, access.Program, "", api.Grant{Role: role})
+		r.principal(name, access.KindServiceAccount, "", api.Grant{Role: role})
 	}
 	keys := func(name string) *clientv3.Client {
 		c, err := r.certified(name).keys("")

@@ -24,34 +24,34 @@ type Principal struct {
 	Logins       []string `json:"logins,omitempty"`       // names at the identity provider
 	Disabled     bool     `json:"disabled,omitempty"`
 
-	Links []LinkedLogin `json:"links,omitempty"` // the logins that an account has signed in with
+	LinkedLogins []LinkedLogin `json:"links,omitempty"` // the logins that an account has signed in with
 
-	Version  uint64 `json:"version"`            // index of the entry that last changed it
-	Made     int64  `json:"made"`               // Unix milliseconds
-	Used     int64  `json:"used,omitempty"`     // Unix hour of the last login; for people
-	Reviewed int64  `json:"reviewed,omitempty"` // Unix milliseconds of the last re-certification
-	Reviewer string `json:"reviewer,omitempty"`
+	Version      uint64 `json:"version"`            // index of the entry that last changed it
+	CreatedAt    int64  `json:"made"`               // Unix milliseconds
+	LastUsedHour int64  `json:"used,omitempty"`     // Unix hour of the last login; for people
+	ReviewedAt   int64  `json:"reviewed,omitempty"` // Unix milliseconds of the last re-certification
+	Reviewer     string `json:"reviewer,omitempty"`
 }
 
 // The kinds of principal. Witnesses are known by their certificates and are
 // never declared.
 const (
-	Person  = "user"
-	Program = "service-account"
-	Machine = "witness"
+	KindUser           = "user"
+	KindServiceAccount = "service-account"
+	KindWitness        = "witness"
 )
 
 // Token is a secret that a principal shows instead of a certificate. Only its
 // hash is kept, which is enough: the secret has 256 random bits.
 type Token struct {
-	ID      string  `json:"id"`
-	Hash    string  `json:"hash"`              // SHA-256 of the whole token, in hexadecimal
-	Roles   []Grant `json:"roles,omitempty"`   // narrows what its principal may do; empty = all of that
-	Expires int64   `json:"expires,omitempty"` // Unix milliseconds; 0 = never
-	By      string  `json:"by"`
-	Made    int64   `json:"made"`
-	Used    int64   `json:"used,omitempty"` // Unix hour of the last login
-	Text    string  `json:"text,omitempty"` // what it is for
+	ID           string  `json:"id"`
+	Hash         string  `json:"hash"`              // SHA-256 of the whole token, in hexadecimal
+	Roles        []Grant `json:"roles,omitempty"`   // narrows what its principal may do; empty = all of that
+	ExpiresAt    int64   `json:"expires,omitempty"` // Unix milliseconds; 0 = never
+	CreatedBy    string  `json:"by"`
+	CreatedAt    int64   `json:"made"`
+	LastUsedHour int64   `json:"used,omitempty"` // Unix hour of the last login
+	Description  string  `json:"text,omitempty"` // what it is for
 
 	// Accounts could have created the token, and so may know its secret.
 	Accounts entry.Accounts `json:"accounts,omitempty"`
@@ -75,19 +75,19 @@ type Permission string
 
 // The permissions.
 const (
-	MayRead       Permission = "read"
-	MaySwitch     Permission = entry.PermissionSwitchover
-	MayTest       Permission = "fence-test"
-	MayFence      Permission = entry.PermissionFence
-	MayConfirm    Permission = entry.PermissionConfirmOff
-	MayApprove    Permission = entry.PermissionApprove
-	MayUseKeys    Permission = "keys"                 // of a cluster, over the etcd API
-	MayConfigure  Permission = "configure"            // the declared configuration and its secrets
-	MayWitnesses  Permission = "witnesses"            // who is a witness, and which one leads
-	MayGiveAccess Permission = entry.PermissionAccess // who may do what
+	PermissionRead       Permission = "read"
+	PermissionSwitchover Permission = entry.PermissionSwitchover
+	PermissionFenceTest  Permission = "fence-test"
+	PermissionFence      Permission = entry.PermissionFence
+	PermissionConfirmOff Permission = entry.PermissionConfirmOff
+	PermissionApprove    Permission = entry.PermissionApprove
+	PermissionKeys       Permission = "keys"                 // of a cluster, over the etcd API
+	PermissionConfigure  Permission = "configure"            // the declared configuration and its secrets
+	PermissionWitnesses  Permission = "witnesses"            // who is a witness, and which one leads
+	PermissionAccess     Permission = entry.PermissionAccess // who may do what
 
-	MayAcknowledge Permission = "acknowledge" // an alert
-	MayReadKeys    Permission = "read-keys"   // of a cluster, over the etcd API
+	PermissionAcknowledge Permission = "acknowledge" // an alert
+	PermissionReadKeys    Permission = "read-keys"   // of a cluster, over the etcd API
 )
 
 // The roles. That of a cluster's own programs is written cluster:NAME.
@@ -105,19 +105,19 @@ const (
 
 // roles is the one table of who may do what; an admin may do everything.
 var roles = map[string][]Permission{
-	RoleViewer:   {MayRead},
-	RoleOperator: {MayRead, MaySwitch, MayTest, MayAcknowledge},
-	RoleApprover: {MayRead, MayApprove, MayAcknowledge},
-	RoleFencer:   {MayRead, MayTest, MayFence, MayConfirm},
-	roleCluster:  {MayRead, MayUseKeys, MayReadKeys},
-	Machine:      {MayRead, MayWitnesses},
+	RoleViewer:   {PermissionRead},
+	RoleOperator: {PermissionRead, PermissionSwitchover, PermissionFenceTest, PermissionAcknowledge},
+	RoleApprover: {PermissionRead, PermissionApprove, PermissionAcknowledge},
+	RoleFencer:   {PermissionRead, PermissionFenceTest, PermissionFence, PermissionConfirmOff},
+	roleCluster:  {PermissionRead, PermissionKeys, PermissionReadKeys},
+	KindWitness:  {PermissionRead, PermissionWitnesses},
 
-	RoleEtcdReader: {MayReadKeys},
+	RoleEtcdReader: {PermissionReadKeys},
 }
 
 // personal are the permissions that only people can use: a program has seen no
 // machine that is off, and two programs are no second person.
-var personal = []Permission{MayConfirm, MayApprove}
+var personal = []Permission{PermissionConfirmOff, PermissionApprove}
 
 // Allows says whether the role of a grant has a permission at all.
 func (g Grant) Allows(p Permission) bool {
@@ -133,19 +133,19 @@ func (g Grant) unbounded() bool {
 	return g.Cluster == "" && g.Site == "" && g.Tier == "" && g.As == "" && !strings.HasPrefix(g.Role, roleCluster)
 }
 
-// Who is somebody whose identity has been checked. Everything but Name is as the
+// Caller is somebody whose identity has been checked. Everything but Name is as the
 // check found it; what a declared principal may do is always looked up.
-type Who struct {
-	Name  string  `json:"name"`
-	Kind  string  `json:"kind"`
-	Token string  `json:"token,omitempty"` // id of the token that was shown
-	Until int64   `json:"until,omitempty"` // Unix milliseconds at which what was shown expires; 0 = never
-	Roles []Grant `json:"roles,omitempty"` // by an identity provider or for an open cluster, of somebody who is not declared
-	For   string  `json:"for,omitempty"`   // of a break-glass session: the person, as they said
-	Open  bool    `json:"open,omitempty"`  // nobody is declared, and the port is in clear: everybody may do everything
+type Caller struct {
+	Name           string  `json:"name"`
+	Kind           string  `json:"kind"`
+	TokenID        string  `json:"token,omitempty"` // id of the token that was shown
+	ExpiresAt      int64   `json:"until,omitempty"` // Unix milliseconds at which what was shown expires; 0 = never
+	Roles          []Grant `json:"roles,omitempty"` // by an identity provider or for an open cluster, of somebody who is not declared
+	BreakGlassUser string  `json:"for,omitempty"`   // of a break-glass session: the person, as they said
+	AuthDisabled   bool    `json:"open,omitempty"`  // nobody is declared, and the port is in clear: everybody may do everything
 
-	Way     string `json:"-"` // ByCertificate, and so on
-	Session string `json:"-"` // hash of the cookie that was shown
+	AuthMethod  string `json:"-"` // AuthCertificate, and so on
+	SessionHash string `json:"-"` // hash of the cookie that was shown
 
 	// Accounts has the account that signed in, or the accounts that created the token or certificate.
 	Accounts entry.Accounts `json:"-"`
@@ -154,28 +154,28 @@ type Who struct {
 // Target is what somebody wants to do something to. Without a cluster, a host
 // or a witness it is everything.
 type Target struct {
-	Cluster   string
-	Host      string
-	Requester string // on whose behalf a fence order is
-	Member    string // of Cluster, in whose name the caller acts; "" if the call is not in a member's name
-	Witness   string
-	Order     string // by which the host or cluster was found; a refusal names this, and not them
-	Part      bool   // whatever of it is in their scope will do: the answer leaves out the rest
+	Cluster      string
+	Host         string
+	Requester    string // on whose behalf a fence order is
+	Member       string // of Cluster, in whose name the caller acts; "" if the call is not in a member's name
+	Witness      string
+	RequestID    string // by which the host or cluster was found; a refusal names this, and not them
+	AllowPartial bool   // whatever of it is in their scope will do: the answer leaves out the rest
 }
 
 // AnyMember, as [Target.Member], asks for a credential that is not limited to one member. No member
 // can have this name.
 const AnyMember = "*"
 
-// Permit is the answer to a question of access.
-type Permit struct {
-	OK   bool
-	Rule string
-	Text string
+// Decision is the answer to a question of access.
+type Decision struct {
+	Allowed bool
+	Rule    string
+	Reason  string
 }
 
-func deny(rule, format string, args ...any) Permit {
-	return Permit{Rule: rule, Text: fmt.Sprintf(format, args...)}
+func deny(rule, format string, args ...any) Decision {
+	return Decision{Rule: rule, Reason: fmt.Sprintf(format, args...)}
 }
 
 // ParseGrant reads a role with its scope, such as "fencer cluster=demo site=north".
@@ -200,11 +200,11 @@ func ParseGrant(text string) (Grant, error) {
 	return g, nil
 }
 
-// RolesWith returns the roles that people can be given for a permission, admin first.
-func RolesWith(p Permission) []string {
+// RolesWithPermission returns the roles that people can be given for a permission, admin first.
+func RolesWithPermission(p Permission) []string {
 	out := []string{RoleAdmin}
 	for _, role := range textutil.SortedKeys(roles) {
-		if role != Machine && role != roleCluster && slices.Contains(roles[role], p) {
+		if role != KindWitness && role != roleCluster && slices.Contains(roles[role], p) {
 			out = append(out, role)
 		}
 	}

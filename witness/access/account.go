@@ -31,9 +31,9 @@ func AccountID(issuer, subject string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// Claimed returns the element of [entry.Accounts] for an account whose unverified claims name a
+// ClaimedAccountID returns the element of [entry.Accounts] for an account whose unverified claims name a
 // principal. It grants nothing. It only stops the two from counting as two people.
-func Claimed(principal string) string { return claimedPrefix + principal }
+func ClaimedAccountID(principal string) string { return claimedPrefix + principal }
 
 // LinkedLogin records which account first signed in with a login of a principal.
 type LinkedLogin struct {
@@ -51,9 +51,9 @@ type LinkLogin struct {
 
 func (LinkLogin) CommandName() string { return "link-login" }
 
-// AccountOf returns the account that a login is linked to, or "".
-func (p *Principal) AccountOf(login string) string {
-	for _, link := range p.Links {
+// LinkedAccount returns the account that a login is linked to, or "".
+func (p *Principal) LinkedAccount(login string) string {
+	for _, link := range p.LinkedLogins {
 		if link.Login == login {
 			return link.Account
 		}
@@ -61,28 +61,28 @@ func (p *Principal) AccountOf(login string) string {
 	return ""
 }
 
-// PrincipalOfAccount returns the principal that an account is linked to, or nil.
-func (s *Directory) PrincipalOfAccount(account string) *Principal {
-	name, _ := s.Known.accounts.Get(account)
+// PrincipalByAccount returns the principal that an account is linked to, or nil.
+func (s *Directory) PrincipalByAccount(account string) *Principal {
+	name, _ := s.Lookup.accounts.Get(account)
 	return s.Principal(name)
 }
 
 func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
-	old := tx.State.PrincipalOfLogin(c.Login)
+	old := tx.State.PrincipalByLogin(c.Login)
 	switch {
 	case old == nil || !textutil.GoodName(c.Account):
 		return entry.Errorf(entry.CodeNotFound, "no principal has the SSO login %q", textutil.Short(c.Login))
-	case old.AccountOf(c.Login) == c.Account:
+	case old.LinkedAccount(c.Login) == c.Account:
 		return nil
-	case old.AccountOf(c.Login) != "":
+	case old.LinkedAccount(c.Login) != "":
 		return entry.Errorf(entry.CodeConflict, "cannot link the SSO login %q to this identity provider account. "+
 			"The login is already linked to another account", c.Login)
-	case tx.State.PrincipalOfAccount(c.Account) != nil:
+	case tx.State.PrincipalByAccount(c.Account) != nil:
 		return entry.Errorf(entry.CodeConflict, "cannot link the SSO login %q to this identity provider account. "+
 			"The account is already linked to another login", c.Login)
 	}
 	p := *old
-	p.Links = append(slices.Clone(old.Links), c.LinkedLogin)
+	p.LinkedLogins = append(slices.Clone(old.LinkedLogins), c.LinkedLogin)
 	tx.State.storePrincipal(p.Name, &p)
 	tx.Emit(entry.Event{
 		Kind: "login-linked",
@@ -95,7 +95,7 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 
 // linksFor returns the links of p whose logins are in a new list of logins.
 func (p *Principal) linksFor(logins []string) (kept []LinkedLogin) {
-	for _, link := range p.Links {
+	for _, link := range p.LinkedLogins {
 		if slices.Contains(logins, link.Login) {
 			kept = append(kept, link)
 		}
@@ -103,10 +103,10 @@ func (p *Principal) linksFor(logins []string) (kept []LinkedLogin) {
 	return kept
 }
 
-// WithLinked returns a set of accounts together with the accounts that are linked to a principal.
-func (s *Directory) WithLinked(accounts entry.Accounts, principal string) entry.Accounts {
+// WithLinkedAccounts returns a set of accounts together with the accounts that are linked to a principal.
+func (s *Directory) WithLinkedAccounts(accounts entry.Accounts, principal string) entry.Accounts {
 	if p := s.Principal(principal); p != nil {
-		for _, link := range p.Links {
+		for _, link := range p.LinkedLogins {
 			accounts = accounts.With(link.Account)
 		}
 	}
@@ -138,14 +138,14 @@ func (s *Directory) identities(a entry.Actor) (names, accounts []string) {
 	if p := s.Principal(a.Principal); p != nil {
 		principals = append(principals, p.Owner)
 	}
-	if p := s.PrincipalOfLogin(a.OnBehalfOf); p != nil {
+	if p := s.PrincipalByLogin(a.OnBehalfOf); p != nil {
 		principals = append(principals, p.Name)
 	}
 	all := a.Accounts
 	for _, name := range principals {
 		if name != "" {
 			names = append(names, s.UserOf(name))
-			all = s.WithLinked(all, name)
+			all = s.WithLinkedAccounts(all, name)
 		}
 	}
 	for _, element := range all.List() {

@@ -25,28 +25,28 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 		return err
 	}
 	switch {
-	case old == nil && c.Base != 0:
+	case old == nil && c.BaseVersion != 0:
 		return entry.Errorf(entry.CodeConflict, "principal %s no longer exists", p.Name)
-	case old != nil && c.Base != old.Version:
+	case old != nil && c.BaseVersion != old.Version:
 		return entry.Errorf(entry.CodeConflict, "principal %s was changed by another request. Check it and try again", p.Name)
 	case old == nil && tx.State.principals.Len() >= maxPrincipals:
 		return entry.Errorf(entry.CodeExhausted, "cannot create the principal, because the limit of %d principals is reached", maxPrincipals)
 	}
 	first := !tx.State.HasPrincipals()
-	p.Version, p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = tx.Entry.Index, tx.State.Wall, nil, 0, 0, ""
-	p.Links = nil
+	p.Version, p.CreatedAt, p.Tokens, p.LastUsedHour, p.ReviewedAt, p.Reviewer = tx.Entry.Index, tx.State.Wall, nil, 0, 0, ""
+	p.LinkedLogins = nil
 	if c.Token != nil && old == nil {
 		if err := tx.State.checkToken(c.Token); err != nil {
 			return err
 		}
 		t := *c.Token
-		t.Made, t.Used = tx.State.Wall, 0
+		t.CreatedAt, t.LastUsedHour = tx.State.Wall, 0
 		p.Tokens = []Token{t}
 	}
 	var before message.Message
 	if old != nil {
-		p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = old.Made, old.Tokens, old.Used, old.Reviewed, old.Reviewer
-		p.Links = old.linksFor(p.Logins)
+		p.CreatedAt, p.Tokens, p.LastUsedHour, p.ReviewedAt, p.Reviewer = old.CreatedAt, old.Tokens, old.LastUsedHour, old.ReviewedAt, old.Reviewer
+		p.LinkedLogins = old.linksFor(p.Logins)
 		before = old.describe()
 	}
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
@@ -83,17 +83,17 @@ func (tx Tx) firstPrincipal() {
 func (tx Tx) putPrincipal(name string, p *Principal) *entry.Error {
 	next := *tx.State
 	next.storePrincipal(name, p)
-	if next.Known.Admins == 0 && !tx.State.HasPrincipals() {
+	if next.Lookup.AdminCount == 0 && !tx.State.HasPrincipals() {
 		return entry.Refusedf("access.last-admin", "the first principal must be an admin, because only an admin can create further principals")
 	}
-	if next.Known.Admins == 0 {
+	if next.Lookup.AdminCount == 0 {
 		return entry.Refusedf("access.last-admin", "%s is the last admin and must keep that role. Create another admin first", name)
 	}
-	tx.State.principals, tx.State.Known = next.principals, next.Known
+	tx.State.principals, tx.State.Lookup = next.principals, next.Lookup
 	return nil
 }
 
-func (tx Tx) dropPrincipal(c DropPrincipal) *entry.Error {
+func (tx Tx) dropPrincipal(c RemovePrincipal) *entry.Error {
 	if tx.State.Principal(c.Name) == nil {
 		return entry.Errorf(entry.CodeNotFound, "there is no principal %q. List the principals with `witnessctl access list`", c.Name)
 	}
@@ -126,20 +126,20 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 		return entry.Errorf(entry.CodeExhausted, "%s has reached the limit of %d tokens. Revoke unused tokens first", old.Name, maxTokens)
 	}
 	p := *old
-	c.Token.Made, c.Token.Used = tx.State.Wall, 0
+	c.Token.CreatedAt, c.Token.LastUsedHour = tx.State.Wall, 0
 	p.Tokens = append(slices.Clone(old.Tokens), c.Token)
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
 	}
 	text := message.New("access.token-issued",
-		"principal", p.Name, "token", c.Token.ID, "by", c.Token.By, "roles", grantNames(c.Token.Roles),
-		"reason", tx.ReasonSuffix(c.Token.Text))
+		"principal", p.Name, "token", c.Token.ID, "by", c.Token.CreatedBy, "roles", grantNames(c.Token.Roles),
+		"reason", tx.ReasonSuffix(c.Token.Description))
 	tx.Emit(entry.Event{Kind: "token", Severity: entry.SeverityWarn, Message: text})
 	return nil
 }
 
-func (tx Tx) dropToken(c DropToken) *entry.Error {
-	old, _ := tx.State.PrincipalOfToken(c.ID)
+func (tx Tx) dropToken(c RevokeToken) *entry.Error {
+	old, _ := tx.State.PrincipalByToken(c.ID)
 	if old == nil {
 		return entry.Errorf(entry.CodeNotFound, "there is no token %q. List the tokens with `witnessctl access token list`", c.ID)
 	}
@@ -173,7 +173,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	}
 	for _, name := range c.Principals {
 		p := *tx.State.Principal(name)
-		p.Reviewed, p.Reviewer = tx.State.Wall, c.By
+		p.ReviewedAt, p.Reviewer = tx.State.Wall, c.By
 		tx.State.principals = tx.State.principals.Set(name, &p)
 	}
 	tx.Emit(entry.Event{
@@ -184,7 +184,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	return nil
 }
 
-func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
+func (tx Tx) closeCluster(c CloseClusterAccess) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 {
 		return entry.Errorf(entry.CodeNotFound, "cluster %q has no exemption from access control, so nothing was changed", c.Cluster)

@@ -14,8 +14,8 @@ import (
 //
 // A permission that changes a cluster is required for every cluster that the action affects. To read
 // about a shared host, or to test its fence devices, a role for one of its clusters is enough.
-func (s *Directory) Authorize(who Who, p Permission, t Target) Permit {
-	if who.Open || t.Part {
+func (s *Directory) Authorize(who Caller, p Permission, t Target) Decision {
+	if who.AuthDisabled || t.AllowPartial {
 		return s.authorizeOne(who, p, t)
 	}
 	needsAll := slices.Contains(disruptive, p)
@@ -26,41 +26,41 @@ func (s *Directory) Authorize(who Who, p Permission, t Target) Permit {
 }
 
 // authorizeAffected checks a permission for all clusters that an action affects, or for any of them.
-func (s *Directory) authorizeAffected(who Who, p Permission, t Target, needsAll bool) Permit {
-	var allowed, refused Permit
+func (s *Directory) authorizeAffected(who Caller, p Permission, t Target, needsAll bool) Decision {
+	var allowed, refused Decision
 	var refusedFor string
 	for name := range s.Scopes.AffectedClusterNames(t.Cluster, t.Host) {
 		part := t
 		part.Cluster = name
 		permit := s.authorizeOne(who, p, part)
 		switch {
-		case permit.OK && !needsAll:
+		case permit.Allowed && !needsAll:
 			return permit
-		case permit.OK:
+		case permit.Allowed:
 			allowed = permit
 		case refusedFor == "":
 			refused, refusedFor = permit, name
 		}
 	}
 	switch {
-	case refusedFor != "" && allowed.OK: // Only a caller with a role on this host learns what else runs there.
-		refused.Text += fmt.Sprintf(". The action also affects cluster %s, so it needs a role for that cluster too", refusedFor)
+	case refusedFor != "" && allowed.Allowed: // Only a caller with a role on this host learns what else runs there.
+		refused.Reason += fmt.Sprintf(". The action also affects cluster %s, so it needs a role for that cluster too", refusedFor)
 		return refused
 	case refusedFor != "":
 		return refused
-	case allowed.OK:
+	case allowed.Allowed:
 		return allowed
 	}
 	return s.authorizeOne(who, p, t) // The target is everything, a witness, or a host without a cluster.
 }
 
 // disruptive lists the permissions for actions that can interrupt a cluster.
-var disruptive = []Permission{MaySwitch, MayFence, MayConfirm, MayApprove}
+var disruptive = []Permission{PermissionSwitchover, PermissionFence, PermissionConfirmOff, PermissionApprove}
 
 // authorizeOne checks a permission for at most one cluster.
-func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
-	if who.Open {
-		return Permit{true, "access.open", "access control is disabled, because no principal is configured"}
+func (s *Directory) authorizeOne(who Caller, p Permission, t Target) Decision {
+	if who.AuthDisabled {
+		return Decision{true, "access.open", "access control is disabled, because no principal is configured"}
 	}
 	grants, narrow, refused := s.grants(who)
 	if who.Name == AnonymousName && len(grants) > maxGrants && len(s.openClusters) > 0 {
@@ -69,18 +69,18 @@ func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 	switch {
 	case refused.Rule != "":
 		return refused
-	case who.Kind == Machine && p != MayWitnesses && s.Scopes.Removed(strings.TrimPrefix(who.Name, Machine+":")) != 0:
+	case who.Kind == KindWitness && p != PermissionWitnesses && s.Scopes.WitnessRemovalIndex(strings.TrimPrefix(who.Name, KindWitness+":")) != 0:
 		return deny("access.witness", "access is denied, because %s was removed from the witness cluster", who.Name) // its certificate may be good for a year
-	case who.Kind == Machine && p == MayWitnesses:
-		ok := t.Witness != "" && who.Name == Machine+":"+t.Witness
-		return Permit{ok, "access.witness", who.Name + " can add or remove only itself. Use an admin's certificate or token to change other witnesses"}
-	case who.Kind == Machine && p != MayRead:
+	case who.Kind == KindWitness && p == PermissionWitnesses:
+		ok := t.Witness != "" && who.Name == KindWitness+":"+t.Witness
+		return Decision{ok, "access.witness", who.Name + " can add or remove only itself. Use an admin's certificate or token to change other witnesses"}
+	case who.Kind == KindWitness && p != PermissionRead:
 		return deny("access.witness", "the certificate of %s allows only reading. Use your own certificate or token to make changes", who.Name)
-	case who.Kind != Person && slices.Contains(personal, p):
+	case who.Kind != KindUser && slices.Contains(personal, p):
 		return deny("access.user-required", "%s is a %s, but the %s permission is only for human users. "+
 			"Repeat the request with your personal credentials", who.Name, who.Kind, p)
 	case !slices.ContainsFunc(grants, func(g Grant) bool { return g.Allows(p) }):
-		return deny("access.role", "%s does not have the %s permission. This requires a role such as %s. Current roles: %s", who.Name, p, strings.Join(RolesWith(p), " or "), listGrants(grants))
+		return deny("access.role", "%s does not have the %s permission. This requires a role such as %s. Current roles: %s", who.Name, p, strings.Join(RolesWithPermission(p), " or "), listGrants(grants))
 	}
 	i := s.covering(grants, p, t)
 	if own := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(t) }); i < 0 && own >= 0 {
@@ -92,38 +92,38 @@ func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 		return deny("access.scope", "%s does not have the %s permission for %s. Current roles: %s", who.Name, p, t, listGrants(grants))
 	}
 	if len(narrow) > 0 && s.covering(narrow, p, t) < 0 {
-		return deny("access.token", "token %s of %s does not have the %s permission for %s. The token is limited to %s", who.Token, who.Name, p, t, listGrants(narrow))
+		return deny("access.token", "token %s of %s does not have the %s permission for %s. The token is limited to %s", who.TokenID, who.Name, p, t, listGrants(narrow))
 	}
-	if p == MayFence {
+	if p == PermissionFence {
 		if refused := s.onBehalf(who, grants, narrow, t); refused.Rule != "" {
 			return refused
 		}
 	}
-	return Permit{true, "access.role", "a role of the caller allows this action"}
+	return Decision{true, "access.role", "a role of the caller allows this action"}
 }
 
 // grants returns what somebody was given, and what their token narrows it to.
-func (s *Directory) grants(who Who) (all, narrow []Grant, refused Permit) {
-	if who.Kind == Machine {
-		return []Grant{{Role: Machine}}, nil, Permit{}
+func (s *Directory) grants(who Caller) (all, narrow []Grant, refused Decision) {
+	if who.Kind == KindWitness {
+		return []Grant{{Role: KindWitness}}, nil, Decision{}
 	}
 	p := s.Principal(who.Name)
 	switch {
 	case who.Name == "":
 		return nil, nil, deny("access.unknown", "authentication is required. Use a client certificate or a token")
 	case p == nil && len(who.Roles) > 0:
-		return who.Roles, nil, Permit{}
+		return who.Roles, nil, Decision{}
 	case p == nil:
 		return nil, nil, deny("access.unknown", "principal %q does not exist or was removed", who.Name)
 	case p.Disabled:
 		return nil, nil, deny("access.disabled", "principal %s is disabled. Ask an admin to enable it", who.Name)
-	case who.Token == "":
-		return p.Roles, nil, Permit{}
+	case who.TokenID == "":
+		return p.Roles, nil, Decision{}
 	}
-	if t := p.Token(who.Token); t != nil {
-		return p.Roles, t.Roles, Permit{}
+	if t := p.Token(who.TokenID); t != nil {
+		return p.Roles, t.Roles, Decision{}
 	}
-	return nil, nil, deny("access.token", "token %s of %s was revoked. Ask an admin for a new token", who.Token, who.Name)
+	return nil, nil, deny("access.token", "token %s of %s was revoked. Ask an admin for a new token", who.TokenID, who.Name)
 }
 
 // covering returns the place of the first grant that allows p to all of a
@@ -158,7 +158,7 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 	if !s.Scopes.TierAllows(cluster, g.Role, p) {
 		return false
 	}
-	if t.Part || g.unbounded() {
+	if t.AllowPartial || g.unbounded() {
 		return true
 	}
 	tier, only, declared := s.Scopes.TierAndSite(cluster)
@@ -193,7 +193,7 @@ func (s *Directory) coversHost(g Grant, p Permission, host string) bool {
 // (package cluster); here it is made sure that nobody borrows a foreign one. A
 // Person may order in their own name, a program may not: a stolen secret of the
 // side that lost could power off the side that won.
-func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
+func (s *Directory) onBehalf(who Caller, grants, narrow []Grant, t Target) Decision {
 	asks, known := "", false
 	if t.Requester != "" {
 		if asks, known = s.Scopes.RequesterHost(t.Requester, t.Host); !known {
@@ -204,19 +204,19 @@ func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
 	_, clustered := s.Placements[t.Host]
 	fits := func(g Grant) bool {
 		switch {
-		case !g.Allows(MayFence) || !s.covers(g, MayFence, t):
+		case !g.Allows(PermissionFence) || !s.covers(g, PermissionFence, t):
 			return false
 		case asks == "":
-			return g.As == "" && (who.Kind == Person || !clustered || g.Role == RoleAdmin)
+			return g.As == "" && (who.Kind == KindUser || !clustered || g.Role == RoleAdmin)
 		case g.As != "":
 			as, ok := s.Scopes.RequesterHost(g.As, t.Host)
 			return ok && as == asks
 		}
-		return s.coversHost(g, MayFence, asks)
+		return s.coversHost(g, PermissionFence, asks)
 	}
 	switch {
 	case slices.ContainsFunc(grants, fits) && (len(narrow) == 0 || slices.ContainsFunc(narrow, fits)):
-		return Permit{}
+		return Decision{}
 	case asks == "":
 		return deny("access.vote", "%s cannot power %s off or on, because the request has no valid requester. "+
 			"Set the requester to the cluster member that wants this action. "+
@@ -228,8 +228,8 @@ func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
 // String names a target in a sentence.
 func (t Target) String() string {
 	switch {
-	case t.Order != "":
-		return "request " + t.Order
+	case t.RequestID != "":
+		return "request " + t.RequestID
 	case t.Host != "":
 		return "host " + t.Host
 	case t.Member == AnyMember:

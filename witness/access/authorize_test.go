@@ -25,69 +25,69 @@ func TestAuthorize(t *testing.T) {
 		target access.Target
 		rule   string // "" = allowed
 	}{
-		{"viewer", access.MayRead, everything, ""},
-		{"viewer", access.MaySwitch, crm, "access.role"},
-		{"viewer cluster=crm", access.MayRead, crm, ""},
-		{"viewer cluster=crm", access.MayRead, pay, "access.scope"},
-		{"viewer cluster=crm", access.MayRead, everything, "access.scope"},
-		{"viewer cluster=crm", access.MayRead, access.Target{Part: true}, ""},
-		{"viewer cluster=crm", access.MayRead, on("n1", ""), ""},
-		{"viewer cluster=crm", access.MayRead, on("s1", ""), "access.scope"},
-		{"viewer cluster=crm", access.MayRead, on("lone", ""), "access.scope"},
-		{"viewer cluster=crm", access.MayRead, on("nowhere", ""), "access.scope"},
-		{"viewer", access.MayRead, on("nowhere", ""), ""},
-		{"viewer site=north", access.MayRead, crm, ""},
-		{"viewer site=north", access.MayRead, on("s1", ""), "access.scope"},
-		{"viewer site=south", access.MayRead, on("lone", ""), ""},
-		{"viewer tier=gold", access.MayRead, pay, ""},
-		{"viewer tier=gold", access.MayRead, on("n1", ""), "access.scope"},
-		{"viewer cluster=crm site=south", access.MayRead, on("n1", ""), "access.scope"},
-		{"operator", access.MaySwitch, crm, ""},
-		{"operator", access.MaySwitch, pay, ""},
-		{"operator", access.MayFence, on("n1", ""), "access.role"},
-		{"operator", access.MayConfigure, everything, "access.role"},
-		{"operator,viewer", access.MayApprove, crm, "access.role"},
-		{"approver cluster=crm", access.MayApprove, on("n1", ""), ""},
-		{"approver cluster=crm", access.MayApprove, on("s1", ""), "access.scope"},
-		{"program,approver", access.MayApprove, on("n1", ""), "access.user-required"},
-		{"program,admin", access.MayConfirm, on("n1", ""), "access.user-required"},
-		{"fencer", access.MayFence, on("n1", ""), ""},
-		{"fencer", access.MayFence, on("s1", ""), "access.scope"}, // the tier is for admins
-		{"admin", access.MayFence, on("s1", ""), ""},
-		{"fencer", access.MayConfirm, on("n1", ""), ""},
-		{"fencer cluster=crm", access.MayFence, on("n1", "n2"), ""},
-		{"fencer cluster=crm", access.MayFence, on("n1", "pg-n2"), ""},
-		{"fencer cluster=crm", access.MayFence, on("n1", "s1"), "access.requester"},
-		{"fencer cluster=crm", access.MayFence, on("n1", "nowhere"), "access.requester"},
-		{"program,fencer cluster=crm", access.MayFence, on("n1", ""), "access.vote"},
-		{"program,fencer cluster=crm", access.MayFence, on("n1", "n2"), ""},
-		{"program,fencer cluster=crm as=n2", access.MayFence, on("n1", "n2"), ""},
-		{"program,fencer cluster=crm as=n2", access.MayFence, on("n2", "n1"), "access.requester"},
-		{"fencer cluster=crm as=n2", access.MayFence, on("n1", ""), "access.vote"},
-		{"program,fencer", access.MayFence, on("lone", ""), ""},
-		{"program,admin", access.MayFence, on("n1", ""), ""},
-		{"cluster:crm", access.MayUseKeys, crm, ""},
-		{"cluster:crm", access.MayUseKeys, pay, "access.scope"},
-		{"cluster:crm", access.MayRead, crm, ""},
-		{"cluster:crm", access.MayFence, on("n1", "n2"), "access.role"},
-		{"admin cluster=crm", access.MaySwitch, crm, ""},
-		{"admin cluster=crm", access.MayConfigure, everything, "access.scope"},
-		{"admin cluster=crm", access.MayGiveAccess, everything, "access.scope"},
-		{"admin cluster=crm", access.MayWitnesses, access.Target{Witness: "w4"}, "access.scope"},
-		{"admin", access.MayGiveAccess, everything, ""},
-		{"", access.MayRead, crm, "access.role"},
+		{"viewer", access.PermissionRead, everything, ""},
+		{"viewer", access.PermissionSwitchover, crm, "access.role"},
+		{"viewer cluster=crm", access.PermissionRead, crm, ""},
+		{"viewer cluster=crm", access.PermissionRead, pay, "access.scope"},
+		{"viewer cluster=crm", access.PermissionRead, everything, "access.scope"},
+		{"viewer cluster=crm", access.PermissionRead, access.Target{AllowPartial: true}, ""},
+		{"viewer cluster=crm", access.PermissionRead, on("n1", ""), ""},
+		{"viewer cluster=crm", access.PermissionRead, on("s1", ""), "access.scope"},
+		{"viewer cluster=crm", access.PermissionRead, on("lone", ""), "access.scope"},
+		{"viewer cluster=crm", access.PermissionRead, on("nowhere", ""), "access.scope"},
+		{"viewer", access.PermissionRead, on("nowhere", ""), ""},
+		{"viewer site=north", access.PermissionRead, crm, ""},
+		{"viewer site=north", access.PermissionRead, on("s1", ""), "access.scope"},
+		{"viewer site=south", access.PermissionRead, on("lone", ""), ""},
+		{"viewer tier=gold", access.PermissionRead, pay, ""},
+		{"viewer tier=gold", access.PermissionRead, on("n1", ""), "access.scope"},
+		{"viewer cluster=crm site=south", access.PermissionRead, on("n1", ""), "access.scope"},
+		{"operator", access.PermissionSwitchover, crm, ""},
+		{"operator", access.PermissionSwitchover, pay, ""},
+		{"operator", access.PermissionFence, on("n1", ""), "access.role"},
+		{"operator", access.PermissionConfigure, everything, "access.role"},
+		{"operator,viewer", access.PermissionApprove, crm, "access.role"},
+		{"approver cluster=crm", access.PermissionApprove, on("n1", ""), ""},
+		{"approver cluster=crm", access.PermissionApprove, on("s1", ""), "access.scope"},
+		{"program,approver", access.PermissionApprove, on("n1", ""), "access.user-required"},
+		{"program,admin", access.PermissionConfirmOff, on("n1", ""), "access.user-required"},
+		{"fencer", access.PermissionFence, on("n1", ""), ""},
+		{"fencer", access.PermissionFence, on("s1", ""), "access.scope"}, // the tier is for admins
+		{"admin", access.PermissionFence, on("s1", ""), ""},
+		{"fencer", access.PermissionConfirmOff, on("n1", ""), ""},
+		{"fencer cluster=crm", access.PermissionFence, on("n1", "n2"), ""},
+		{"fencer cluster=crm", access.PermissionFence, on("n1", "pg-n2"), ""},
+		{"fencer cluster=crm", access.PermissionFence, on("n1", "s1"), "access.requester"},
+		{"fencer cluster=crm", access.PermissionFence, on("n1", "nowhere"), "access.requester"},
+		{"program,fencer cluster=crm", access.PermissionFence, on("n1", ""), "access.vote"},
+		{"program,fencer cluster=crm", access.PermissionFence, on("n1", "n2"), ""},
+		{"program,fencer cluster=crm as=n2", access.PermissionFence, on("n1", "n2"), ""},
+		{"program,fencer cluster=crm as=n2", access.PermissionFence, on("n2", "n1"), "access.requester"},
+		{"fencer cluster=crm as=n2", access.PermissionFence, on("n1", ""), "access.vote"},
+		{"program,fencer", access.PermissionFence, on("lone", ""), ""},
+		{"program,admin", access.PermissionFence, on("n1", ""), ""},
+		{"cluster:crm", access.PermissionKeys, crm, ""},
+		{"cluster:crm", access.PermissionKeys, pay, "access.scope"},
+		{"cluster:crm", access.PermissionRead, crm, ""},
+		{"cluster:crm", access.PermissionFence, on("n1", "n2"), "access.role"},
+		{"admin cluster=crm", access.PermissionSwitchover, crm, ""},
+		{"admin cluster=crm", access.PermissionConfigure, everything, "access.scope"},
+		{"admin cluster=crm", access.PermissionAccess, everything, "access.scope"},
+		{"admin cluster=crm", access.PermissionWitnesses, access.Target{Witness: "w4"}, "access.scope"},
+		{"admin", access.PermissionAccess, everything, ""},
+		{"", access.PermissionRead, crm, "access.role"},
 	} {
 		t.Run(tc.roles+" "+string(tc.may)+" "+tc.target.String()+" "+tc.target.Requester, func(t *testing.T) {
 			l := memlog.TwoSites(t)
-			kind, list := access.Person, strings.Split(tc.roles, ",")
+			kind, list := access.KindUser, strings.Split(tc.roles, ",")
 			if list[0] == "program" {
-				kind, list = access.Program, list[1:]
+				kind, list = access.KindServiceAccount, list[1:]
 			} else if tc.roles == "" {
 				list = nil
 			}
 			l.Must(l.Principal("x", kind, list...))
-			got := l.State().Authorize(access.Who{Name: "x", Kind: kind}, tc.may, tc.target)
-			if got.OK != (tc.rule == "") || !got.OK && got.Rule != tc.rule || got.Text == "" {
+			got := l.State().Authorize(access.Caller{Name: "x", Kind: kind}, tc.may, tc.target)
+			if got.Allowed != (tc.rule == "") || !got.Allowed && got.Rule != tc.rule || got.Reason == "" {
 				t.Errorf("%+v, want rule %q", got, tc.rule)
 			}
 		})
@@ -96,39 +96,39 @@ func TestAuthorize(t *testing.T) {
 
 func TestAuthorizeStrangers(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(l.Principal("anna", access.Person, "admin"))
+	l.Must(l.Principal("anna", access.KindUser, "admin"))
 	token := func(id string, roles ...access.Grant) access.AddToken {
-		return access.AddToken{Principal: "anna", Token: access.Token{ID: id, Hash: strings.Repeat("a", 64), By: "root", Roles: roles}}
+		return access.AddToken{Principal: "anna", Token: access.Token{ID: id, Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: roles}}
 	}
 	l.Must(token("narrow", access.Grant{Role: "viewer", Cluster: "crm"}))
 	l.Must(member.MemberCmd{Op: member.MemberRemove, Name: "w5"})
 	crm, pay := access.Target{Cluster: "crm"}, access.Target{Cluster: "pay"}
 	for name, tc := range map[string]struct {
-		who    access.Who
+		who    access.Caller
 		may    access.Permission
 		target access.Target
 		rule   string
 	}{
-		"nobody":                 {access.Who{}, access.MayRead, crm, "access.unknown"},
-		"not declared":           {access.Who{Name: "eve", Kind: access.Person}, access.MayRead, crm, "access.unknown"},
-		"narrow token":           {access.Who{Name: "anna", Kind: access.Person, Token: "narrow"}, access.MayRead, crm, ""},
-		"narrow token elsewhere": {access.Who{Name: "anna", Kind: access.Person, Token: "narrow"}, access.MayRead, pay, "access.token"},
-		"narrow token, writes":   {access.Who{Name: "anna", Kind: access.Person, Token: "narrow"}, access.MaySwitch, crm, "access.token"},
-		"revoked token":          {access.Who{Name: "anna", Kind: access.Person, Token: "gone"}, access.MayRead, crm, "access.token"},
+		"nobody":                 {access.Caller{}, access.PermissionRead, crm, "access.unknown"},
+		"not declared":           {access.Caller{Name: "eve", Kind: access.KindUser}, access.PermissionRead, crm, "access.unknown"},
+		"narrow token":           {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"}, access.PermissionRead, crm, ""},
+		"narrow token elsewhere": {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"}, access.PermissionRead, pay, "access.token"},
+		"narrow token, writes":   {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow"}, access.PermissionSwitchover, crm, "access.token"},
+		"revoked token":          {access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "gone"}, access.PermissionRead, crm, "access.token"},
 		"roles of a declared one": {
-			access.Who{Name: "anna", Kind: access.Person, Token: "narrow", Roles: []access.Grant{{Role: "admin"}}}, access.MaySwitch, crm, "access.token",
+			access.Caller{Name: "anna", Kind: access.KindUser, TokenID: "narrow", Roles: []access.Grant{{Role: "admin"}}}, access.PermissionSwitchover, crm, "access.token",
 		},
-		"by groups":              {access.Who{Name: "oidc:eve", Kind: access.Person, Roles: []access.Grant{{Role: "viewer"}}}, access.MayRead, crm, ""},
-		"witness reads":          {access.Who{Name: "witness:w4", Kind: access.Machine}, access.MayRead, access.Target{}, ""},
-		"removed witness reads":  {access.Who{Name: "witness:w5", Kind: access.Machine}, access.MayRead, access.Target{Part: true}, "access.witness"},
-		"removed witness leaves": {access.Who{Name: "witness:w5", Kind: access.Machine}, access.MayWitnesses, access.Target{Witness: "w5"}, ""},
-		"witness joins":          {access.Who{Name: "witness:w4", Kind: access.Machine}, access.MayWitnesses, access.Target{Witness: "w4"}, ""},
-		"witness expels":         {access.Who{Name: "witness:w4", Kind: access.Machine}, access.MayWitnesses, access.Target{Witness: "w1"}, "access.witness"},
-		"witness leads":          {access.Who{Name: "witness:w4", Kind: access.Machine}, access.MayWitnesses, access.Target{}, "access.witness"},
-		"witness fences":         {access.Who{Name: "witness:w4", Kind: access.Machine}, access.MayFence, access.Target{Host: "n1"}, "access.witness"},
-		"witness configures":     {access.Who{Name: "witness:w4", Kind: access.Machine}, access.MayConfigure, access.Target{}, "access.witness"},
+		"by groups":              {access.Caller{Name: "oidc:eve", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer"}}}, access.PermissionRead, crm, ""},
+		"witness reads":          {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionRead, access.Target{}, ""},
+		"removed witness reads":  {access.Caller{Name: "witness:w5", Kind: access.KindWitness}, access.PermissionRead, access.Target{AllowPartial: true}, "access.witness"},
+		"removed witness leaves": {access.Caller{Name: "witness:w5", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{Witness: "w5"}, ""},
+		"witness joins":          {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{Witness: "w4"}, ""},
+		"witness expels":         {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{Witness: "w1"}, "access.witness"},
+		"witness leads":          {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionWitnesses, access.Target{}, "access.witness"},
+		"witness fences":         {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionFence, access.Target{Host: "n1"}, "access.witness"},
+		"witness configures":     {access.Caller{Name: "witness:w4", Kind: access.KindWitness}, access.PermissionConfigure, access.Target{}, "access.witness"},
 	} {
-		if got := l.State().Authorize(tc.who, tc.may, tc.target); got.OK != (tc.rule == "") || !got.OK && got.Rule != tc.rule {
+		if got := l.State().Authorize(tc.who, tc.may, tc.target); got.Allowed != (tc.rule == "") || !got.Allowed && got.Rule != tc.rule {
 			t.Errorf("%s: %+v, want %q", name, got, tc.rule)
 		}
 	}
@@ -137,16 +137,16 @@ func TestAuthorizeStrangers(t *testing.T) {
 // Who may not do something is told which role may.
 func TestRefusalNamesTheRoles(t *testing.T) {
 	s := witness.New()
-	p := s.Authorize(access.Who{Name: "bob", Kind: access.Person, Roles: []access.Grant{{Role: "viewer"}}}, access.MaySwitch, access.Target{})
-	if want := "bob does not have the switchover permission. This requires a role such as admin or operator. Current roles: viewer"; p.OK || p.Text != want {
+	p := s.Authorize(access.Caller{Name: "bob", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer"}}}, access.PermissionSwitchover, access.Target{})
+	if want := "bob does not have the switchover permission. This requires a role such as admin or operator. Current roles: viewer"; p.Allowed || p.Reason != want {
 		t.Errorf("%+v, not %q", p, want)
 	}
 }
 
 // opens wants a program to be let at the keys below these prefixes, and at no others.
-func opens(l *memlog.Log, who access.Who, want ...string) {
+func opens(l *memlog.Log, who access.Caller, want ...string) {
 	l.T.Helper()
-	if got, all := l.State().KeysOf(who); all || !slices.Equal(slices.Compact(got), want) {
+	if got, all := l.State().WritableKeyPrefixes(who); all || !slices.Equal(slices.Compact(got), want) {
 		l.T.Errorf("%+v may use %v, or all: %t; want %v", who, got, all, want)
 	}
 }
@@ -156,9 +156,9 @@ func opens(l *memlog.Log, who access.Who, want ...string) {
 func TestKeysOfANarrowToken(t *testing.T) {
 	for role, want := range map[string][]string{"admin": {"/service/crm/"}, "cluster:crm": {"/service/crm/"}, "cluster:pay": nil} {
 		l := memlog.TwoSites(t)
-		l.Must(l.Principal("patroni", access.Program, role))
-		l.Must(access.AddToken{Principal: "patroni", Token: access.Token{ID: "t", Hash: strings.Repeat("a", 64), By: "root", Roles: []access.Grant{{Role: "cluster:crm"}}}})
-		opens(l, access.Who{Name: "patroni", Kind: access.Program, Token: "t"}, want...)
+		l.Must(l.Principal("patroni", access.KindServiceAccount, role))
+		l.Must(access.AddToken{Principal: "patroni", Token: access.Token{ID: "t", Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: []access.Grant{{Role: "cluster:crm"}}}})
+		opens(l, access.Caller{Name: "patroni", Kind: access.KindServiceAccount, TokenID: "t"}, want...)
 	}
 }
 
@@ -171,8 +171,8 @@ func TestRoleOfAScope(t *testing.T) {
 	cfg.Clusters[0].Name, cfg.Clusters[1].Name = "orders", "shop"
 	l.Must(witness.Configure{Config: cfg})
 	for _, scope := range []string{"main", "web"} {
-		l.Must(l.Principal("patroni-"+scope, access.Program, "cluster:"+scope))
-		opens(l, access.Who{Name: "patroni-" + scope, Kind: access.Program})
+		l.Must(l.Principal("patroni-"+scope, access.KindServiceAccount, "cluster:"+scope))
+		opens(l, access.Caller{Name: "patroni-" + scope, Kind: access.KindServiceAccount})
 	}
 }
 
@@ -180,7 +180,7 @@ func TestRoleOfAScope(t *testing.T) {
 // its scope closes its keys to the role that it has, and is told before.
 func TestDeclaredByAnotherName(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(l.Principal("patroni", access.Program, "cluster:demo"))
+	l.Must(l.Principal("patroni", access.KindServiceAccount, "cluster:demo"))
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
 	cfg := l.Config()
@@ -191,9 +191,9 @@ func TestDeclaredByAnotherName(t *testing.T) {
 		PatroniSpec: cluster.PatroniSpec{Scope: "demo"},
 	})
 	l.RefusedAs(entry.CodeRefused, api.RuleConfirm, witness.Configure{Config: cfg})
-	l.Must(l.Principal("patroni", access.Program, "cluster:demo", "cluster:shop"))
+	l.Must(l.Principal("patroni", access.KindServiceAccount, "cluster:demo", "cluster:shop"))
 	l.Must(witness.Configure{Config: cfg})
-	if got, _ := l.State().KeysOf(access.Who{Name: "patroni", Kind: access.Program}); !slices.Equal(got, []string{"/service/demo/"}) {
+	if got, _ := l.State().WritableKeyPrefixes(access.Caller{Name: "patroni", Kind: access.KindServiceAccount}); !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("patroni may use %v", got)
 	}
 }
@@ -205,7 +205,7 @@ func TestRefusedKey(t *testing.T) {
 		"/db/new/":            "keys /db/new/ belong to no configured Patroni cluster. Use `witnessctl cluster adopt`",
 		"odd":                 "only an admin can use",
 	} {
-		if got := l.State().RefusedKey("patroni", key); got.OK || !strings.Contains(got.Text, part) {
+		if got := l.State().ExplainKeyDenial("patroni", key); got.Allowed || !strings.Contains(got.Reason, part) {
 			t.Errorf("%s: %+v, want %q", key, got, part)
 		}
 	}

@@ -19,14 +19,14 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	} else if !textutil.GoodName(p.Name) {
 		add("%q is not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
 	}
-	if p.Kind != Person && p.Kind != Program {
-		add("the kind of a principal must be `%s` or `%s`, not %q", Person, Program, p.Kind)
+	if p.Kind != KindUser && p.Kind != KindServiceAccount {
+		add("the kind of a principal must be `%s` or `%s`, not %q", KindUser, KindServiceAccount, p.Kind)
 	}
 	switch owner := s.Principal(p.Owner); {
 	case p.Owner == "":
-	case p.Kind != Program:
+	case p.Kind != KindServiceAccount:
 		add("%q cannot be the owner of %s, because only a service account has an owner", p.Owner, p.Name)
-	case owner == nil || owner.Kind != Person:
+	case owner == nil || owner.Kind != KindUser:
 		add("%q cannot be the owner of %s, because the owner must be a configured user", p.Owner, p.Name)
 	}
 	if len(p.Roles) > maxGrants || len(p.Certificates) > maxAliases || len(p.Logins) > maxAliases {
@@ -40,17 +40,17 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	for _, name := range p.Certificates {
 		if badAlias(name) {
 			add("cannot assign the certificate name %q to %s. The name must have 1 to 300 bytes and not be blank", name, p.Name)
-		} else if other := s.PrincipalOfCertificate(name); other != nil && other.Name != p.Name {
+		} else if other := s.PrincipalByCertificate(name); other != nil && other.Name != p.Name {
 			add("cannot assign the certificate name %q to %s. The name belongs to another principal", name, p.Name)
 		}
 	}
-	if other, taken := s.Known.certificates.Get(p.Name); taken && other != p.Name {
+	if other, taken := s.Lookup.certificates.Get(p.Name); taken && other != p.Name {
 		add("the name %q is taken. Certificates with that name already identify principal %s. Choose another name", p.Name, other)
 	}
 	for _, name := range p.Logins {
 		if badAlias(name) {
 			add("cannot assign the SSO login %q to %s. The login must have 1 to 300 bytes and not be blank", name, p.Name)
-		} else if other := s.PrincipalOfLogin(name); other != nil && other.Name != p.Name {
+		} else if other := s.PrincipalByLogin(name); other != nil && other.Name != p.Name {
 			add("cannot assign the SSO login %q to %s. The login belongs to another principal", name, p.Name)
 		}
 	}
@@ -64,14 +64,14 @@ func badAlias(name string) bool { return strings.TrimSpace(name) == "" || len(na
 
 // fault says what is wrong with a grant, or "".
 func (g Grant) fault() string {
-	own, ofCluster := g.ClusterOf()
+	own, ofCluster := g.RoleCluster()
 	_, known := roles[g.Role]
 	switch {
 	case ofCluster && !textutil.GoodName(own):
 		return fmt.Sprintf("role %q does not contain a valid cluster name", g.Role)
 	case ofCluster && g != Grant{Role: g.Role, Member: g.Member}:
 		return fmt.Sprintf("role %s is already limited to its cluster. The only further limit that it accepts is `member=NAME`", g.Role)
-	case !ofCluster && g.Role != RoleAdmin && (!known || g.Role == Machine || g.Role == roleCluster):
+	case !ofCluster && g.Role != RoleAdmin && (!known || g.Role == KindWitness || g.Role == roleCluster):
 		return fmt.Sprintf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader or cluster:NAME", g.Role)
 	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
 		return "the role etcd-reader must be limited to one cluster with `cluster=NAME`, and accepts no other scope"
@@ -96,9 +96,9 @@ func (g Grant) fault() string {
 func (s *Directory) checkToken(t *Token) *entry.Error {
 	isHash := len(t.Hash) == 64 && strings.Trim(t.Hash, "0123456789abcdef") == ""
 	switch {
-	case !textutil.GoodName(t.ID) || !isHash || t.Expires < 0:
+	case !textutil.GoodName(t.ID) || !isHash || t.ExpiresAt < 0:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created, because its ID, hash or expiry time is invalid")
-	case len(t.By)+len(t.Text) > maxAccessText:
+	case len(t.CreatedBy)+len(t.Description) > maxAccessText:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created. "+
 			"Its description and the name of its creator must have at most %d bytes together", maxAccessText)
 	case len(t.Roles) > maxGrants:
@@ -113,13 +113,13 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 		return entry.Errorf(entry.CodeExhausted, "the token was not created, because too many SSO accounts were involved in creating your credential. "+
 			"Every token must record these accounts. Sign in directly with the identity provider and try again")
 	}
-	if p, _ := s.PrincipalOfToken(t.ID); p != nil {
+	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)
 	}
 	return nil
 }
 
-func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
+func (tx Tx) setBreakGlass(c SetBreakGlassCodes) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
 		if !textutil.GoodName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
@@ -146,7 +146,7 @@ func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 
 // useBreakGlass uses up a code and opens the session that it stands for, as a
 // principal of its own: two codes are no two persons.
-func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
+func (tx Tx) useBreakGlass(c UseBreakGlassCode) *entry.Error {
 	i := slices.IndexFunc(tx.State.breakGlass, func(g BreakGlassCode) bool { return g.ID == c.ID })
 	if i < 0 {
 		return entry.Refusedf("access.break-glass", "the break-glass code is wrong or was already used")
@@ -154,16 +154,16 @@ func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
 	if err := tx.State.checkToken(&c.Token); err != nil {
 		return err
 	}
-	if strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || len(c.By)+len(c.Reason)+len(c.Witness)+len(c.Address) > maxAccessText || c.Token.Expires == 0 {
+	if strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || len(c.By)+len(c.Reason)+len(c.Witness)+len(c.Address) > maxAccessText || c.Token.ExpiresAt == 0 {
 		return entry.Errorf(entry.CodeInvalid, "your name and a short reason are required to use a break-glass code")
 	}
 	c.Token.Accounts = tx.State.breakGlass[i].Accounts
 	tx.State.breakGlass = slices.Delete(slices.Clone(tx.State.breakGlass), i, i+1)
-	p := Principal{Name: BreakGlassName, Kind: Person, Roles: []Grant{{Role: RoleAdmin}}, Made: tx.State.Wall}
+	p := Principal{Name: BreakGlassName, Kind: KindUser, Roles: []Grant{{Role: RoleAdmin}}, CreatedAt: tx.State.Wall}
 	if old := tx.State.Principal(BreakGlassName); old != nil {
-		p.Tokens, p.Made = old.Tokens[max(0, len(old.Tokens)-glassSessions+1):], old.Made
+		p.Tokens, p.CreatedAt = old.Tokens[max(0, len(old.Tokens)-glassSessions+1):], old.CreatedAt
 	}
-	c.Token.Made, c.Token.Used = tx.State.Wall, 0
+	c.Token.CreatedAt, c.Token.LastUsedHour = tx.State.Wall, 0
 	p.Tokens, p.Version = append(slices.Clone(p.Tokens), c.Token), tx.Entry.Index
 	tx.State.storePrincipal(p.Name, &p)
 	tx.Emit(entry.Event{

@@ -15,27 +15,27 @@ import (
 // Directory is who may ask the witnesses for what.
 type Directory struct {
 	*host.Inventory
-	Scopes Scopes
+	Scopes ScopeResolver
 
 	principals   kv.Map[string, *Principal]
-	Known        directory                  // finds them; in no snapshot
-	breakGlass   []BreakGlassCode           // not used yet; replaced, never changed
-	openClusters []string                   // whose programs need no principal yet; replaced, never changed
-	reports      kv.Map[string, ReportMark] // the last access report of each witness
-	signedOut    kv.Map[string, SignOut]    // by token or login
+	Lookup       directory                      // finds them; in no snapshot
+	breakGlass   []BreakGlassCode               // not used yet; replaced, never changed
+	openClusters []string                       // whose programs need no principal yet; replaced, never changed
+	reports      kv.Map[string, ReportPosition] // the last access report of each witness
+	signedOut    kv.Map[string, SignOut]        // by token or login
 }
 
-// Scopes says what lies within the scope of a role. The rooms of the clusters and of the witnesses answer.
-type Scopes interface {
+// ScopeResolver says what lies within the scope of a role. The rooms of the clusters and of the witnesses answer.
+type ScopeResolver interface {
 	TierAllows(cluster, role string, p Permission) bool
 	TierAndSite(cluster string) (tier, site string, declared bool)
-	PrefixOf(cluster string) (prefix string, declared bool)
+	ClusterKeyPrefix(cluster string) (prefix string, declared bool)
 	// AffectedClusterNames returns the clusters that an action on a host, or else on a cluster, affects.
 	AffectedClusterNames(cluster, host string) iter.Seq[string]
 	ClusterOfKey(key string) (cluster, rest string)
 	RequesterHost(name, target string) (string, bool)
-	// Removed returns the entry with which a witness was removed, or 0.
-	Removed(witness string) uint64
+	// WitnessRemovalIndex returns the entry with which a witness was removed, or 0.
+	WitnessRemovalIndex(witness string) uint64
 	// ActiveClusterNames is sorted, but for up to maxUnsorted at its end.
 	ActiveClusterNames() []string
 }
@@ -69,15 +69,15 @@ func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Handler[Tx]
 }
 
 // Save returns what a snapshot keeps.
-func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportMark, _ []SignOut) {
+func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportPosition, _ []SignOut) {
 	return textutil.Values(s.principals.All()), s.breakGlass, s.openClusters, textutil.Values(s.reports.All()), textutil.Values(s.signedOut.All())
 }
 
 // Load takes back what Save returned.
-func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open []string, reports []ReportMark, signedOut []SignOut) error {
+func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open []string, reports []ReportPosition, signedOut []SignOut) error {
 	s.breakGlass, s.openClusters = codes, open
 	for _, o := range signedOut {
-		s.signedOut = s.signedOut.Set(o.Of, o)
+		s.signedOut = s.signedOut.Set(o.CredentialID, o)
 	}
 	for _, m := range reports {
 		s.reports = s.reports.Set(m.Witness, m)
@@ -95,7 +95,7 @@ func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open [
 type directory struct {
 	tokens, certificates, Logins kv.Map[string, string] // → name of the principal
 	accounts                     kv.Map[string, string] // linked account → name of the principal
-	Admins                       int                    // enabled ones that may do everything
+	AdminCount                   int                    // enabled ones that may do everything
 }
 
 // Principal returns the principal called name, or nil. It must not be changed.
@@ -108,10 +108,10 @@ func (s *Directory) Principals() iter.Seq2[string, *Principal] { return s.princi
 // lets everybody do everything.
 func (s *Directory) HasPrincipals() bool { return s.principals.Len() > 0 }
 
-// PrincipalOfToken returns the principal that a token belongs to, and the token,
+// PrincipalByToken returns the principal that a token belongs to, and the token,
 // or nil twice.
-func (s *Directory) PrincipalOfToken(id string) (*Principal, *Token) {
-	name, _ := s.Known.tokens.Get(id)
+func (s *Directory) PrincipalByToken(id string) (*Principal, *Token) {
+	name, _ := s.Lookup.tokens.Get(id)
 	p := s.Principal(name)
 	if p == nil {
 		return nil, nil
@@ -119,20 +119,20 @@ func (s *Directory) PrincipalOfToken(id string) (*Principal, *Token) {
 	return p, p.Token(id)
 }
 
-// PrincipalOfCertificate returns the principal that is known by this common
+// PrincipalByCertificate returns the principal that is known by this common
 // name: its own name, or one that was declared for it; or nil.
-func (s *Directory) PrincipalOfCertificate(name string) *Principal {
-	if other, ok := s.Known.certificates.Get(name); ok {
+func (s *Directory) PrincipalByCertificate(name string) *Principal {
+	if other, ok := s.Lookup.certificates.Get(name); ok {
 		return s.Principal(other)
 	}
 	return s.Principal(name)
 }
 
-// PrincipalOfLogin returns the principal that an identity provider knows by this
+// PrincipalByLogin returns the principal that an identity provider knows by this
 // name, or nil. It has to be declared: a principal's own name is not enough,
 // since who may choose their name at the provider could choose any.
-func (s *Directory) PrincipalOfLogin(login string) *Principal {
-	name, _ := s.Known.Logins.Get(login)
+func (s *Directory) PrincipalByLogin(login string) *Principal {
+	name, _ := s.Lookup.Logins.Get(login)
 	return s.Principal(name)
 }
 
@@ -146,8 +146,8 @@ func (p *Principal) Token(id string) *Token {
 	return nil
 }
 
-// Admin says whether a principal may do everything, everywhere.
-func (p *Principal) Admin() bool {
+// IsAdmin says whether a principal may do everything, everywhere.
+func (p *Principal) IsAdmin() bool {
 	return !p.Disabled && slices.ContainsFunc(p.Roles, func(g Grant) bool { return g.Role == RoleAdmin && g.unbounded() })
 }
 
@@ -155,19 +155,19 @@ func (p *Principal) Admin() bool {
 // must not be changed.
 func (s *Directory) BreakGlassCodes() []BreakGlassCode { return s.breakGlass }
 
-// OpenClusters returns the clusters that ran before the first principal was
+// AnonymousAccessClusters returns the clusters that ran before the first principal was
 // declared, and whose programs need none until somebody closes them. The slice
 // must not be changed.
-func (s *Directory) OpenClusters() []string { return s.openClusters }
+func (s *Directory) AnonymousAccessClusters() []string { return s.openClusters }
 
-// Anonymous is who has no credentials on a port in clear: whoever may do
+// AnonymousCaller is who has no credentials on a port in clear: whoever may do
 // everything while nobody is declared, and afterwards the programs of clusters
 // that are still open. ok is false if nobody may be anonymous.
-func (s *Directory) Anonymous() (who Who, ok bool) {
+func (s *Directory) AnonymousCaller() (who Caller, ok bool) {
 	if !s.HasPrincipals() {
-		return Who{Open: true}, true
+		return Caller{AuthDisabled: true}, true
 	}
-	who = Who{Name: AnonymousName, Kind: Program}
+	who = Caller{Name: AnonymousName, Kind: KindServiceAccount}
 	for _, name := range s.openClusters {
 		who.Roles = append(who.Roles, openGrants(name)...)
 	}
@@ -195,20 +195,20 @@ const (
 	BreakGlassName = "break-glass"
 )
 
-// ClusterOf returns the cluster whose keys a grant opens over the etcd API.
-func (g Grant) ClusterOf() (name string, ok bool) { return strings.CutPrefix(g.Role, roleCluster) }
+// RoleCluster returns the cluster whose keys a grant opens over the etcd API.
+func (g Grant) RoleCluster() (name string, ok bool) { return strings.CutPrefix(g.Role, roleCluster) }
 
 // storePrincipal replaces a principal, or drops it if p is nil, in a state that nobody sees yet.
 func (s *Directory) storePrincipal(name string, p *Principal) {
 	if old := s.Principal(name); old != nil {
-		s.Known.note(old, -1, kv.Map[string, string].Delete)
+		s.Lookup.note(old, -1, kv.Map[string, string].Delete)
 	}
 	if p == nil {
 		s.principals = s.principals.Delete(name)
 		return
 	}
 	s.principals = s.principals.Set(name, p)
-	s.Known.note(p, 1, func(m kv.Map[string, string], shown string) kv.Map[string, string] { return m.Set(shown, name) })
+	s.Lookup.note(p, 1, func(m kv.Map[string, string], shown string) kv.Map[string, string] { return m.Set(shown, name) })
 }
 
 // note counts a principal in or out, and edits the entry of all that it shows. No two show the same.
@@ -222,30 +222,30 @@ func (d *directory) note(p *Principal, count int, edit func(kv.Map[string, strin
 	for _, l := range p.Logins {
 		d.Logins = edit(d.Logins, l)
 	}
-	for _, link := range p.Links {
+	for _, link := range p.LinkedLogins {
 		d.accounts = edit(d.accounts, link.Account)
 	}
-	if p.Admin() && p.Name != BreakGlassName {
-		d.Admins += count
+	if p.IsAdmin() && p.Name != BreakGlassName {
+		d.AdminCount += count
 	}
 }
 
-// KeysOf returns the prefixes of the keys that somebody may read and write over
+// WritableKeyPrefixes returns the prefixes of the keys that somebody may read and write over
 // the etcd API, or that it is all of them. A role for a cluster that is not declared
 // opens the keys that Patroni has by default for that name.
-func (s *Directory) KeysOf(who Who) (prefixes []string, all bool) {
-	if s.Authorize(who, MayUseKeys, Target{}).OK {
+func (s *Directory) WritableKeyPrefixes(who Caller) (prefixes []string, all bool) {
+	if s.Authorize(who, PermissionKeys, Target{}).Allowed {
 		return nil, true
 	}
 	grants, narrow, _ := s.grants(who)
 	for _, g := range slices.Concat(grants, narrow) {
-		name, ofCluster := g.ClusterOf()
+		name, ofCluster := g.RoleCluster()
 		if !ofCluster {
 			name = g.Cluster
 		}
-		switch prefix, declared := s.Scopes.PrefixOf(name); {
+		switch prefix, declared := s.Scopes.ClusterKeyPrefix(name); {
 		case prefix == "":
-		case declared && s.Authorize(who, MayUseKeys, Target{Cluster: name}).OK,
+		case declared && s.Authorize(who, PermissionKeys, Target{Cluster: name}).Allowed,
 			// It may be declared later, and no database may stop for want of that.
 			!declared && ofCluster && name != "" && opens(grants, name) && (len(narrow) == 0 || opens(narrow, name)):
 			prefixes = append(prefixes, prefix)
@@ -254,15 +254,15 @@ func (s *Directory) KeysOf(who Who) (prefixes []string, all bool) {
 	return prefixes, false
 }
 
-// MemberLimits returns, for each cluster in which a caller may act only as certain members, the
+// AllowedMembers returns, for each cluster in which a caller may act only as certain members, the
 // names of those members.
-func (s *Directory) MemberLimits(who Who) map[string][]string {
+func (s *Directory) AllowedMembers(who Caller) map[string][]string {
 	var limits map[string][]string
 	grants, narrow, _ := s.grants(who)
 	for _, g := range slices.Concat(grants, narrow) {
-		name, _ := g.ClusterOf()
+		name, _ := g.RoleCluster()
 		mayActAs := func(member string) bool {
-			return s.Authorize(who, MayUseKeys, Target{Cluster: name, Member: member}).OK
+			return s.Authorize(who, PermissionKeys, Target{Cluster: name, Member: member}).Allowed
 		}
 		if g.Member == "" || mayActAs(AnyMember) {
 			continue
@@ -279,8 +279,8 @@ func (s *Directory) MemberLimits(who Who) map[string][]string {
 	return limits
 }
 
-// RefusedKey says what somebody lacks who may not use a key of the etcd API.
-func (s *Directory) RefusedKey(name, key string) Permit {
+// ExplainKeyDenial says what somebody lacks who may not use a key of the etcd API.
+func (s *Directory) ExplainKeyDenial(name, key string) Decision {
 	const rule = "access.keys"
 	if cluster, _ := s.Scopes.ClusterOfKey(key + "/"); cluster != "" {
 		return deny(rule, "the client has no role for the keys of cluster %s. Grant the role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
@@ -295,7 +295,7 @@ func (s *Directory) RefusedKey(name, key string) Permit {
 // opens says whether one of the grants is the role of a cluster.
 func opens(list []Grant, cluster string) bool {
 	return slices.ContainsFunc(list, func(g Grant) bool {
-		name, ok := g.ClusterOf()
+		name, ok := g.RoleCluster()
 		return ok && name == cluster
 	})
 }

@@ -14,23 +14,23 @@ import (
 
 func TestLastAdmin(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", l.Principal("root", access.Person, "viewer"))
-	disabled := l.Principal("root", access.Person, "admin")
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", l.Principal("root", access.KindUser, "viewer"))
+	disabled := l.Principal("root", access.KindUser, "admin")
 	disabled.Principal.Disabled = true
 	l.RefusedAs(entry.CodeRefused, "access.last-admin", disabled)
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.DropPrincipal{Name: "root", By: "root"})
-	l.Must(l.Principal("half", access.Person, "admin cluster=crm"))
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.DropPrincipal{Name: "root", By: "root"})
-	l.Must(l.Principal("anna", access.Person, "admin"))
-	l.Must(access.DropPrincipal{Name: "root", By: "anna"})
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
+	l.Must(l.Principal("half", access.KindUser, "admin cluster=crm"))
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
+	l.Must(l.Principal("anna", access.KindUser, "admin"))
+	l.Must(access.RemovePrincipal{Name: "root", By: "anna"})
 
 	first := memlog.Start(t)
-	first.RefusedAs(entry.CodeRefused, "access.last-admin", first.Principal("anna", access.Person, "viewer"))
+	first.RefusedAs(entry.CodeRefused, "access.last-admin", first.Principal("anna", access.KindUser, "viewer"))
 }
 
 func TestPrincipalFaults(t *testing.T) {
 	l := memlog.TwoSites(t)
-	bob := l.Principal("bob", access.Person, "viewer")
+	bob := l.Principal("bob", access.KindUser, "viewer")
 	bob.Principal.Certificates, bob.Principal.Logins = []string{"robert"}, []string{"bob@example.org"}
 	l.Must(bob)
 	for name, edit := range map[string]func(*access.Principal){
@@ -42,14 +42,14 @@ func TestPrincipalFaults(t *testing.T) {
 		"role of a witness":   func(p *access.Principal) { p.Roles = []access.Grant{{Role: "witness"}} },
 		"no cluster":          func(p *access.Principal) { p.Roles = []access.Grant{{Role: "cluster:"}} },
 		"owner of a person":   func(p *access.Principal) { p.Owner = "bob" },
-		"unknown owner":       func(p *access.Principal) { p.Kind, p.Owner = access.Program, "eve" },
+		"unknown owner":       func(p *access.Principal) { p.Kind, p.Owner = access.KindServiceAccount, "eve" },
 		"other's certificate": func(p *access.Principal) { p.Certificates = []string{"robert"} },
 		"other's name":        func(p *access.Principal) { p.Certificates = []string{"bob"} },
 		"other's alias":       func(p *access.Principal) { p.Name = "robert" },
 		"other's login":       func(p *access.Principal) { p.Logins = []string{"bob@example.org"} },
 		"as of a viewer":      func(p *access.Principal) { p.Roles = []access.Grant{{Role: "viewer", As: "n1"}} },
 	} {
-		cmd := l.Principal("eva", access.Person, "viewer")
+		cmd := l.Principal("eva", access.KindUser, "viewer")
 		edit(&cmd.Principal)
 		if err := l.Refused(cmd); err.Code != entry.CodeInvalid {
 			t.Errorf("%s: %v", name, err)
@@ -63,33 +63,33 @@ func TestOpenClusters(t *testing.T) {
 	l := memlog.TwoSites(t)
 	old := memlog.Start(t)
 	old.Must(witness.Configure{Config: *l.State().Config})
-	if who, ok := old.State().Anonymous(); !ok || !who.Open {
+	if who, ok := old.State().AnonymousCaller(); !ok || !who.AuthDisabled {
 		t.Errorf("before anybody is declared: %+v %v", who, ok)
 	}
-	old.Must(old.Principal("root", access.Person, "admin"))
-	who, ok := old.State().Anonymous()
-	if !ok || who.Open {
+	old.Must(old.Principal("root", access.KindUser, "admin"))
+	who, ok := old.State().AnonymousCaller()
+	if !ok || who.AuthDisabled {
 		t.Fatalf("%+v %v", who, ok)
 	}
 	check := func(may access.Permission, target access.Target, want bool) {
 		t.Helper()
-		if got := old.State().Authorize(who, may, target); got.OK != want {
+		if got := old.State().Authorize(who, may, target); got.Allowed != want {
 			t.Errorf("%s of %s: %+v", may, target, got)
 		}
 	}
-	check(access.MayUseKeys, access.Target{Cluster: "crm"}, true)
-	check(access.MayFence, access.Target{Host: "n1", Requester: "n2"}, true)
-	check(access.MayFence, access.Target{Host: "n1"}, false)
-	check(access.MaySwitch, access.Target{Cluster: "crm"}, false)
-	check(access.MayConfigure, access.Target{}, false)
-	old.Must(access.CloseCluster{Cluster: "crm", By: "root"})
-	who, _ = old.State().Anonymous()
-	check(access.MayUseKeys, access.Target{Cluster: "crm"}, false)
-	old.Must(access.CloseCluster{Cluster: "pay", By: "root"})
-	if _, ok := old.State().Anonymous(); ok {
+	check(access.PermissionKeys, access.Target{Cluster: "crm"}, true)
+	check(access.PermissionFence, access.Target{Host: "n1", Requester: "n2"}, true)
+	check(access.PermissionFence, access.Target{Host: "n1"}, false)
+	check(access.PermissionSwitchover, access.Target{Cluster: "crm"}, false)
+	check(access.PermissionConfigure, access.Target{}, false)
+	old.Must(access.CloseClusterAccess{Cluster: "crm", By: "root"})
+	who, _ = old.State().AnonymousCaller()
+	check(access.PermissionKeys, access.Target{Cluster: "crm"}, false)
+	old.Must(access.CloseClusterAccess{Cluster: "pay", By: "root"})
+	if _, ok := old.State().AnonymousCaller(); ok {
 		t.Error("everything is closed, and somebody may be anonymous")
 	}
-	if _, ok := l.State().Anonymous(); ok {
+	if _, ok := l.State().AnonymousCaller(); ok {
 		t.Error("clusters that came after the first principal are open")
 	}
 }
@@ -100,9 +100,9 @@ func TestUndeclaredStaysOpen(t *testing.T) {
 	l := memlog.Start(t)
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
-	l.Must(l.Principal("root", access.Person, "admin"))
-	who, ok := l.State().Anonymous()
-	if got, _ := l.State().KeysOf(who); !ok || !slices.Equal(got, []string{"/service/demo/"}) {
+	l.Must(l.Principal("root", access.KindUser, "admin"))
+	who, ok := l.State().AnonymousCaller()
+	if got, _ := l.State().WritableKeyPrefixes(who); !ok || !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("programs without a principal may use %v, %v", got, ok)
 	}
 }
@@ -111,18 +111,18 @@ func TestUndeclaredStaysOpen(t *testing.T) {
 // report that is proposed twice counts once.
 func TestAccessReport(t *testing.T) {
 	l := memlog.TwoSites(t)
-	r := access.AccessReport{Witness: "w1", Boot: 7, Number: 1, Hour: 500, Logins: []access.AccessLogin{{Principal: "root", How: "certificate", Address: "10.0.0.9"}}, Refused: []access.AccessRefusal{
-		{Kind: access.RefusedLogin, Count: 10000, Addresses: []access.AddressCount{{Address: "10.9.9.9", Count: 10000}}, Text: "the token is wrong"},
+	r := access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1, Hour: 500, Logins: []access.LoginRecord{{Principal: "root", AuthMethod: "certificate", Address: "10.0.0.9"}}, Denials: []access.DenialRecord{
+		{Kind: access.DenialLogin, Count: 10000, Addresses: []access.AddressCount{{Address: "10.9.9.9", Count: 10000}}, Reason: "the token is wrong"},
 	}}
 	l.Must(r)
-	if len(l.Last) != 2 || !strings.Contains(l.Last[1].Text(), "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").Used != 500 {
+	if len(l.Last) != 2 || !strings.Contains(l.Last[1].Text(), "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").LastUsedHour != 500 {
 		t.Errorf("events %+v", l.Last)
 	}
 	l.Must(r)
 	if len(l.Last) != 0 {
 		t.Errorf("counted twice: %+v", l.Last)
 	}
-	r.Number = 2
+	r.Seq = 2
 	l.Must(r)
 	if len(l.Last) != 2 {
 		t.Errorf("the next report: %+v", l.Last)
@@ -132,27 +132,27 @@ func TestAccessReport(t *testing.T) {
 // Everything about access survives a snapshot.
 func TestAccessSnapshot(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(access.AddToken{Principal: "root", Token: access.Token{ID: "t1", Hash: strings.Repeat("b", 64), By: "root"}})
-	l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}}, By: "root"})
-	l.Must(access.AccessReport{Witness: "w1", Boot: 7, Number: 1})
+	l.Must(access.AddToken{Principal: "root", Token: access.Token{ID: "t1", Hash: strings.Repeat("b", 64), CreatedBy: "root"}})
+	l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}}, By: "root"})
+	l.Must(access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1})
 	back := memlog.Reloaded(t, l.State())
-	if p, tok := back.PrincipalOfToken("t1"); p == nil || tok == nil || p.Name != "root" || len(back.BreakGlassCodes()) != 1 {
+	if p, tok := back.PrincipalByToken("t1"); p == nil || tok == nil || p.Name != "root" || len(back.BreakGlassCodes()) != 1 {
 		t.Errorf("%+v %+v", p, tok)
 	}
 }
 
 func TestBreakGlass(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
-	use := access.UseBreakGlass{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), Expires: 99, By: "anna"}}
+	l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
+	use := access.UseBreakGlassCode{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), ExpiresAt: 99, CreatedBy: "anna"}}
 	l.Must(use)
 	if len(l.Last) != 1 || l.Last[0].Severity != entry.SeverityAlert {
 		t.Errorf("%+v", l.Last)
 	}
-	who := access.Who{Name: access.BreakGlassName, Kind: access.Person, Token: "s1"}
-	if got := l.State().Authorize(who, access.MayConfigure, access.Target{}); !got.OK {
+	who := access.Caller{Name: access.BreakGlassName, Kind: access.KindUser, TokenID: "s1"}
+	if got := l.State().Authorize(who, access.PermissionConfigure, access.Target{}); !got.Allowed {
 		t.Errorf("%+v", got)
 	}
 	l.RefusedAs(entry.CodeRefused, "access.break-glass", use)
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.DropPrincipal{Name: "root", By: "x"}) // a session is no admin
+	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "x"}) // a session is no admin
 }

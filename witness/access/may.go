@@ -2,20 +2,20 @@ package access
 
 import "slices"
 
-// Permissions are all that there are.
-var Permissions = []Permission{MayRead, MaySwitch, MayTest, MayFence, MayConfirm, MayApprove, MayUseKeys, MayConfigure, MayWitnesses, MayGiveAccess, MayAcknowledge}
+// AllPermissions are all that there are.
+var AllPermissions = []Permission{PermissionRead, PermissionSwitchover, PermissionFenceTest, PermissionFence, PermissionConfirmOff, PermissionApprove, PermissionKeys, PermissionConfigure, PermissionWitnesses, PermissionAccess, PermissionAcknowledge}
 
-// Everything stands in [Directory.May] for all clusters, and for what belongs to none.
-const Everything = "*"
+// AllClusters stands in [Directory.EffectivePermissions] for all clusters, and for what belongs to none.
+const AllClusters = "*"
 
-// May returns, for each permission that somebody has, those of the clusters to which [Directory.Authorize] allows it, or
+// EffectivePermissions returns, for each permission that somebody has, those of the clusters to which [Directory.Authorize] allows it, or
 // [Everything] alone.
-func (s *Directory) May(who Who, clusters []string) map[Permission][]string {
+func (s *Directory) EffectivePermissions(who Caller, clusters []string) map[Permission][]string {
 	// Clusters of one tier at one site are all the same to a grant that does not name them, so one of them is asked about.
 	grants, narrow, _ := s.grants(who)
 	named := map[string]string{}
 	for _, g := range slices.Concat(grants, narrow) {
-		own, _ := g.ClusterOf()
+		own, _ := g.RoleCluster()
 		named[own], named[g.Cluster] = own, g.Cluster
 	}
 	first, like := map[[3]string]int{}, make([]int, len(clusters))
@@ -31,15 +31,15 @@ func (s *Directory) May(who Who, clusters []string) map[Permission][]string {
 		like[i] = first[kind]
 	}
 	may, allowed := map[Permission][]string{}, make([]bool, len(clusters))
-	for _, p := range Permissions {
+	for _, p := range AllPermissions {
 		var names []string
 		for i, name := range clusters {
-			if allowed[i] = like[i] < i && allowed[like[i]] || like[i] == i && s.Authorize(who, p, Target{Cluster: name}).OK; allowed[i] {
+			if allowed[i] = like[i] < i && allowed[like[i]] || like[i] == i && s.Authorize(who, p, Target{Cluster: name}).Allowed; allowed[i] {
 				names = append(names, name)
 			}
 		}
-		if len(names) == len(clusters) && s.Authorize(who, p, Target{}).OK {
-			names = []string{Everything}
+		if len(names) == len(clusters) && s.Authorize(who, p, Target{}).Allowed {
+			names = []string{AllClusters}
 		}
 		if names != nil {
 			may[p] = names

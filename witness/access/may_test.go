@@ -38,30 +38,30 @@ func TestMay(t *testing.T) {
 	for i, roles := range []string{
 		"admin", "viewer", "fencer", "operator cluster=c2", "approver tier=gold", "operator site=north", "cluster:c3", "admin cluster=c0,viewer", "viewer cluster=gone",
 	} {
-		who := access.Who{Name: fmt.Sprint("p", i), Kind: access.Person}
+		who := access.Caller{Name: fmt.Sprint("p", i), Kind: access.KindUser}
 		l.Must(l.Principal(who.Name, who.Kind, strings.Split(roles, ",")...))
 		l.Must(access.AddToken{Principal: who.Name, Token: access.Token{ID: who.Name, Hash: strings.Repeat("a", 64), Roles: []access.Grant{{Role: "admin", Cluster: "c1"}}}})
-		for _, who.Token = range []string{"", who.Name} {
-			may := l.State().May(who, names)
-			for _, p := range access.Permissions {
-				all := slices.Equal(may[p], []string{access.Everything})
+		for _, who.TokenID = range []string{"", who.Name} {
+			may := l.State().EffectivePermissions(who, names)
+			for _, p := range access.AllPermissions {
+				all := slices.Equal(may[p], []string{access.AllClusters})
 				for _, name := range append(names, "") {
-					if offered, ok := all || slices.Contains(may[p], name), l.State().Authorize(who, p, access.Target{Cluster: name}).OK; offered != ok && (name != "" || offered) {
-						t.Errorf("%s, token %q: %s of %q is offered: %t; allowed: %t", roles, who.Token, p, name, offered, ok)
+					if offered, ok := all || slices.Contains(may[p], name), l.State().Authorize(who, p, access.Target{Cluster: name}).Allowed; offered != ok && (name != "" || offered) {
+						t.Errorf("%s, token %q: %s of %q is offered: %t; allowed: %t", roles, who.TokenID, p, name, offered, ok)
 					}
 				}
 			}
 		}
 	}
-	if may := l.State().May(access.Who{Name: "p1", Kind: access.Person}, names); fmt.Sprint(may) != "map[read:[*]]" {
+	if may := l.State().EffectivePermissions(access.Caller{Name: "p1", Kind: access.KindUser}, names); fmt.Sprint(may) != "map[read:[*]]" {
 		t.Errorf("a viewer: %v", may)
 	}
 }
 
 func BenchmarkMay(b *testing.B) {
 	l, names := crowded(b, 1000)
-	l.Must(l.Principal("x", access.Person, "viewer", "operator tier=gold", "fencer"))
+	l.Must(l.Principal("x", access.KindUser, "viewer", "operator tier=gold", "fencer"))
 	for b.Loop() {
-		l.State().May(access.Who{Name: "x", Kind: access.Person}, names)
+		l.State().EffectivePermissions(access.Caller{Name: "x", Kind: access.KindUser}, names)
 	}
 }

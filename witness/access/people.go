@@ -29,13 +29,13 @@ func (s *Directory) CheckPrincipalExists(principal string) *entry.Error {
 // nobody could check.
 func (s *Directory) CanActForMember(principal string) bool {
 	p := s.Principal(principal)
-	return principal == "" || principal == AnonymousName || p != nil && p.Kind == Program
+	return principal == "" || principal == AnonymousName || p != nil && p.Kind == KindServiceAccount
 }
 
-// Program returns whose budget pays for the events of a principal; "" for people and admins, which are all recorded.
-func (s *Directory) Program(name string) string {
+// EventQuotaOwner returns whose budget pays for the events of a principal; "" for people and admins, which are all recorded.
+func (s *Directory) EventQuotaOwner(name string) string {
 	p := s.Principal(name)
-	isProgram := p != nil && p.Kind == Program && !p.Admin()
+	isProgram := p != nil && p.Kind == KindServiceAccount && !p.IsAdmin()
 	if isProgram || name == AnonymousName {
 		return "program " + name
 	}
@@ -53,27 +53,27 @@ func (s *Directory) UserOf(name string) string {
 	return strings.ToLower(name)
 }
 
-// MayApprove returns the people who may approve for all of some clusters, each with the roles by which. open says that anybody
+// PermissionApprove returns the people who may approve for all of some clusters, each with the roles by which. open says that anybody
 // may, since nobody is declared. Of those whom only an identity provider knows nothing is known here.
-func (s *Directory) MayApprove(clusters []string) (people map[string][]string, open bool) {
+func (s *Directory) EligibleApprovers(clusters []string) (people map[string][]string, open bool) {
 	people = map[string][]string{}
 	for name, p := range s.Principals() {
-		if roles := s.RolesFor(Who{Name: name, Kind: p.Kind}, MayApprove, clusters); len(roles) > 0 {
+		if roles := s.RolesAllowing(Caller{Name: name, Kind: p.Kind}, PermissionApprove, clusters); len(roles) > 0 {
 			people[name] = roles
 		}
 	}
 	return people, s.principals.Len() == 0
 }
 
-// RolesFor returns the roles each of which lets somebody do something to all of some clusters.
-func (s *Directory) RolesFor(who Who, p Permission, clusters []string) (roles []string) {
+// RolesAllowing returns the roles each of which lets somebody do something to all of some clusters.
+func (s *Directory) RolesAllowing(who Caller, p Permission, clusters []string) (roles []string) {
 	grants, narrow, _ := s.grants(who)
-	for _, role := range RolesWith(p) {
+	for _, role := range RolesWithPermission(p) {
 		others := func(g Grant) bool { return g.Role != role }
 		own, token := slices.DeleteFunc(slices.Clone(grants), others), slices.DeleteFunc(slices.Clone(narrow), others)
-		if who.Open || !slices.ContainsFunc(clusters, func(name string) bool {
+		if who.AuthDisabled || !slices.ContainsFunc(clusters, func(name string) bool {
 			t := Target{Cluster: name}
-			return !s.Authorize(who, p, t).OK || s.covering(own, p, t) < 0 || len(narrow) > 0 && s.covering(token, p, t) < 0
+			return !s.Authorize(who, p, t).Allowed || s.covering(own, p, t) < 0 || len(narrow) > 0 && s.covering(token, p, t) < 0
 		}) {
 			roles = append(roles, role)
 		}
@@ -87,7 +87,7 @@ func (s *Directory) LostKeyAccess(owner, cluster string) bool {
 		return false
 	}
 	for name, p := range s.Principals() {
-		if (name == owner || !p.Admin()) && s.Authorize(Who{Name: name, Kind: p.Kind}, MayUseKeys, Target{Cluster: cluster}).OK {
+		if (name == owner || !p.IsAdmin()) && s.Authorize(Caller{Name: name, Kind: p.Kind}, PermissionKeys, Target{Cluster: cluster}).Allowed {
 			return false
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Credential returns what [Directory.Recheck] needs to authorize the caller again later.
-func (who Who) Credential() entry.Credential {
-	c := entry.Credential{Token: who.Token, AccessControlDisabled: who.Open}
+// Credential returns what [Directory.Reauthorize] needs to authorize the caller again later.
+func (who Caller) Credential() entry.Credential {
+	c := entry.Credential{Token: who.TokenID, AccessControlDisabled: who.AuthDisabled}
 	if who.Name == AnonymousName { // Its roles follow from the clusters that are open at the time.
 		return c
 	}
@@ -22,12 +22,12 @@ func TargetOf(need entry.RequiredPermission) Target {
 	return Target{Cluster: need.Cluster, Host: need.Host, Requester: need.Requester}
 }
 
-// Recheck returns a refusal unless a principal, with the credential that it presented earlier, has
+// Reauthorize returns a refusal unless a principal, with the credential that it presented earlier, has
 // all the required permissions now. Work without a principal and without an open credential was
 // started by the witnesses, and always passes.
 //
 // Recheck runs inside Apply, so a change to the table of roles needs a new feature level.
-func (s *Directory) Recheck(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error {
+func (s *Directory) Reauthorize(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error {
 	if principal == "" && !c.AccessControlDisabled {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (s *Directory) Recheck(principal string, c entry.Credential, needs ...entry
 	}
 	who := s.restore(principal, c)
 	for _, need := range needs {
-		if permit := s.Authorize(who, Permission(need.Permission), TargetOf(need)); !permit.OK {
+		if permit := s.Authorize(who, Permission(need.Permission), TargetOf(need)); !permit.Allowed {
 			return entry.Refuse(permit.Rule, message.New("access.permission-lost",
 				"principal", principal, "permission", need.Permission, "host", need.Host,
 				"cluster", need.Cluster))
@@ -49,20 +49,20 @@ func (s *Directory) tokenExpired(id string) bool {
 	if id == "" {
 		return false
 	}
-	_, token := s.PrincipalOfToken(id)
-	return token != nil && token.Expires != 0 && s.Wall >= token.Expires
+	_, token := s.PrincipalByToken(id)
+	return token != nil && token.ExpiresAt != 0 && s.Wall >= token.ExpiresAt
 }
 
 // restore returns the caller that a stored credential stands for in the current state.
-func (s *Directory) restore(principal string, c entry.Credential) Who {
+func (s *Directory) restore(principal string, c entry.Credential) Caller {
 	if principal == "" || principal == AnonymousName {
-		who, _ := s.Anonymous()
+		who, _ := s.AnonymousCaller()
 		return who
 	}
 	if p := s.Principal(principal); p != nil {
-		return Who{Name: p.Name, Kind: p.Kind, Token: c.Token}
+		return Caller{Name: p.Name, Kind: p.Kind, TokenID: c.Token}
 	}
-	who := Who{Name: principal, Kind: Person}
+	who := Caller{Name: principal, Kind: KindUser}
 	for _, text := range c.Roles {
 		if g, err := ParseGrant(text); err == nil {
 			who.Roles = append(who.Roles, g)

@@ -5,20 +5,20 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// ReportMark is the last access report of a witness that was applied.
-type ReportMark struct {
+// ReportPosition is the last access report of a witness that was applied.
+type ReportPosition struct {
 	Witness string `json:"witness"`
-	Boot    uint64 `json:"boot"`
-	Number  uint64 `json:"n"`
+	BootID  uint64 `json:"boot"`
+	Seq     uint64 `json:"n"`
 }
 
 const maxReporters = 200
 
 // accessReport takes what a witness saw of logins and refusals: one event for all
 // logins, one for each kind of refusal, however many there were.
-func (tx Tx) accessReport(c AccessReport) {
+func (tx Tx) accessReport(c ActivityReport) {
 	mark, known := tx.State.reports.Get(c.Witness)
-	if known && mark.Boot == c.Boot && c.Number <= mark.Number {
+	if known && mark.BootID == c.BootID && c.Seq <= mark.Seq {
 		return // proposed again
 	}
 	if !known && tx.State.reports.Len() >= maxReporters {
@@ -30,24 +30,24 @@ func (tx Tx) accessReport(c AccessReport) {
 	if len(c.Witness) > 200 {
 		return
 	}
-	tx.State.reports = tx.State.reports.Set(c.Witness, ReportMark{c.Witness, c.Boot, c.Number})
+	tx.State.reports = tx.State.reports.Set(c.Witness, ReportPosition{c.Witness, c.BootID, c.Seq})
 	tx.logins(&c)
-	for i := range c.Refused[:min(len(c.Refused), maxReported)] {
-		tx.turnedAway(c.Witness, &c.Refused[i])
+	for i := range c.Denials[:min(len(c.Denials), maxReported)] {
+		tx.turnedAway(c.Witness, &c.Denials[i])
 	}
 }
 
-func (tx Tx) logins(c *AccessReport) {
+func (tx Tx) logins(c *ActivityReport) {
 	var names []message.Message
 	for _, l := range c.Logins[:min(len(c.Logins), maxReported)] {
 		names = append(names, message.New("access.login",
-			"principal", l.Principal, "method", l.How, "token", l.Token, "address", l.Address))
+			"principal", l.Principal, "method", l.AuthMethod, "token", l.Token, "address", l.Address))
 		if old := tx.State.Principal(l.Principal); old != nil {
 			p := *old
-			p.Used = max(p.Used, c.Hour)
+			p.LastUsedHour = max(p.LastUsedHour, c.Hour)
 			if t := old.Token(l.Token); t != nil {
 				p.Tokens = append([]Token(nil), old.Tokens...)
-				p.Token(l.Token).Used = max(t.Used, c.Hour)
+				p.Token(l.Token).LastUsedHour = max(t.LastUsedHour, c.Hour)
 			}
 			tx.State.principals = tx.State.principals.Set(p.Name, &p)
 		}
@@ -63,12 +63,12 @@ func (tx Tx) logins(c *AccessReport) {
 // RulePanic marks requests that a witness could not answer for a fault of its own. They are counted and reported like refusals.
 const RulePanic = "http.panic"
 
-func (tx Tx) turnedAway(at string, r *AccessRefusal) {
+func (tx Tx) turnedAway(at string, r *DenialRecord) {
 	if r.Rule == RulePanic {
 		tx.Emit(entry.Event{
 			Kind: "api-panic", Severity: entry.SeverityAlert, Rule: r.Rule,
 			Message: message.New("access.request-panicked",
-				"witness", at, "count", r.Count, "principal", r.Who, "detail", r.Text),
+				"witness", at, "count", r.Count, "principal", r.Principal, "detail", r.Reason),
 		})
 		return
 	}
@@ -77,16 +77,16 @@ func (tx Tx) turnedAway(at string, r *AccessRefusal) {
 		from = append(from, message.New("access.source", "address", f.Address, "count", f.Count))
 	}
 	event := entry.Event{Severity: entry.SeverityWarn, Rule: r.Rule}
-	if r.Kind == RefusedAccess {
+	if r.Kind == DenialAccess {
 		event.Kind = "access-refused"
 		event.Message = message.New("access.requests-refused",
-			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.JoinFirst(from, 10),
-			"detail", r.Text)
+			"witness", at, "count", r.Count, "principal", r.Principal, "sources", message.JoinFirst(from, 10),
+			"detail", r.Reason)
 	} else {
 		event.Kind = "login-failed"
 		event.Message = message.New("access.logins-refused",
-			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.JoinFirst(from, 10),
-			"detail", r.Text)
+			"witness", at, "count", r.Count, "principal", r.Principal, "sources", message.JoinFirst(from, 10),
+			"detail", r.Reason)
 	}
 	tx.Emit(event)
 }

@@ -15,9 +15,9 @@ const (
 	BreakGlassPrefix = "qg_" // a break-glass code
 )
 
-// Secret returns the text of a token or code. id is not secret; random must
+// FormatSecret returns the text of a token or code. id is not secret; random must
 // have at least 128 bits that nobody can guess, and no '_'.
-func Secret(prefix, id, random string) string { return prefix + id + "_" + random }
+func FormatSecret(prefix, id, random string) string { return prefix + id + "_" + random }
 
 // ParseSecret returns the id in a token or code, and the hash that is kept of it.
 func ParseSecret(prefix, text string) (id, hash string, ok bool) {
@@ -30,5 +30,5 @@ func ParseSecret(prefix, text string) (id, hash string, ok bool) {
 	return id, hex.EncodeToString(sum[:]), true
 }
 
-// SameHash compares two hashes in a time that tells nothing of where they differ.
-func SameHash(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
+// EqualHashes compares two hashes in a time that tells nothing of where they differ.
+func EqualHashes(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }

@@ -19,15 +19,15 @@ func Grant(in access.Grant) api.Grant {
 }
 
 // Who converts a stored value to [api.Who].
-func Who(in access.Who) api.Who {
+func Who(in access.Caller) api.Who {
 	return api.Who{
 		Name:  in.Name,
 		Kind:  in.Kind,
-		Token: in.Token,
+		Token: in.TokenID,
 		Roles: Each(in.Roles, Grant),
-		For:   in.For,
-		Open:  in.Open,
-		Until: Time(in.Until),
+		For:   in.BreakGlassUser,
+		Open:  in.AuthDisabled,
+		Until: Time(in.ExpiresAt),
 	}
 }
 

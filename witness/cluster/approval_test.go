@@ -33,15 +33,15 @@ func TestSecondPersonIsAnother(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := memlog.TwoSites(t)
-			l.Must(l.Principal("anna", access.Person, "admin"))
-			l.Must(l.Principal("bob", access.Person, "approver"))
-			bot := l.Principal("bot", access.Program, "admin")
+			l.Must(l.Principal("anna", access.KindUser, "admin"))
+			l.Must(l.Principal("bob", access.KindUser, "approver"))
+			bot := l.Principal("bot", access.KindServiceAccount, "admin")
 			bot.Principal.Owner = "anna"
 			l.Must(bot)
-			l.Must(l.Principal("chat", access.Program, "admin"))
+			l.Must(l.Principal("chat", access.KindServiceAccount, "admin"))
 			hash := strings.Repeat("c", 64)
-			l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
-			l.Must(access.UseBreakGlass{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, Expires: 1, By: "x"}})
+			l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
+			l.Must(access.UseBreakGlassCode{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, ExpiresAt: 1, CreatedBy: "x"}})
 			l.Must(cluster.RequestCmd{Request: cluster.Request{
 				Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, OnBehalfOf: tc.asksFor,
 				Credential: entry.Credential{Roles: []string{"admin"}}, // for users of the identity provider
@@ -67,8 +67,8 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 	cfg := l.Config()
 	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
 	l.Must(witness.Configure{Config: cfg})
-	l.Must(l.Principal("anna", access.Person, "fencer"))
-	l.Must(l.Principal("pacemaker", access.Program, "fencer cluster=crm"))
+	l.Must(l.Principal("anna", access.KindUser, "fencer"))
+	l.Must(l.Principal("pacemaker", access.KindServiceAccount, "fencer cluster=crm"))
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.Must(memlog.Write("/service/crm/members/pg-n1", `{"role":"master"}`, 1), memlog.Create("/service/crm/leader", "pg-n1", 1))
 	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
@@ -95,16 +95,16 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 // be the first of two.
 func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 	for name, out := range map[string]func(l *memlog.Log){
-		"dropped":       func(l *memlog.Log) { l.Must(access.DropPrincipal{Name: "eve", By: "root"}) },
-		"without roles": func(l *memlog.Log) { l.Must(l.Principal("eve", access.Person)) },
+		"dropped":       func(l *memlog.Log) { l.Must(access.RemovePrincipal{Name: "eve", By: "root"}) },
+		"without roles": func(l *memlog.Log) { l.Must(l.Principal("eve", access.KindUser)) },
 		"disabled": func(l *memlog.Log) {
-			eve := l.Principal("eve", access.Person, "admin")
+			eve := l.Principal("eve", access.KindUser, "admin")
 			eve.Principal.Disabled = true
 			l.Must(eve)
 		},
 	} {
 		l := memlog.TwoSites(t)
-		l.Must(l.Principal("eve", access.Person, "admin"))
+		l.Must(l.Principal("eve", access.KindUser, "admin"))
 		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "s1", By: "eve", Reason: "y", Principal: "eve"}})
 		id := l.State().Index
 		if r := l.State().Request(id); r.Status != cluster.StatusAwaitingApproval {

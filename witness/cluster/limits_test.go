@@ -23,9 +23,9 @@ import (
 // neighbours are pg, led by pg1, and b. The lease of pg2 is that of the program patroni.
 func neighbours(t *testing.T) *scenario.Scenario {
 	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2 b=b1@h3 zone=db.test\nlease 1")
-	sc.Do(sc.Principal("anna", access.Person, "admin"))
-	sc.Do(sc.Principal("patroni", access.Program, "cluster:pg"))
-	sc.Do(access.CloseCluster{Cluster: "pg", By: "anna"})
+	sc.Do(sc.Principal("anna", access.KindUser, "admin"))
+	sc.Do(sc.Principal("patroni", access.KindServiceAccount, "cluster:pg"))
+	sc.Do(access.CloseClusterAccess{Cluster: "pg", By: "anna"})
 	sc.Do(cluster.LeaseGrant{ID: 2, TTL: 30, Owner: "patroni"})
 	sc.Run("member pg pg1 role=master lease=1\nmember pg pg2 lease=2\ncreate /service/pg/leader pg1 lease=1")
 	return sc
@@ -52,7 +52,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 		sc.Must(c.cmds...)
 		for _, text := range c.roles {
 			name, role, _ := strings.Cut(text, " ")
-			sc.Must(sc.Principal(name, access.Program, role))
+			sc.Must(sc.Principal(name, access.KindServiceAccount, role))
 		}
 		sc.Must(cluster.LeaseRevoke{ID: 1})
 		if ver := witness.Evaluate(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.DecisiveRule == "candidate.promotable") != c.held {

@@ -60,8 +60,8 @@ type Config interface {
 type AccessChecker interface {
 	HasPrincipals() bool
 	CheckPrincipalExists(principal string) *entry.Error
-	// Recheck returns a refusal unless the principal still has the required permissions.
-	Recheck(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
+	// Reauthorize returns a refusal unless the principal still has the required permissions.
+	Reauthorize(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
 	CanActForMember(principal string) bool
 	MayBeSameUser(a, b entry.Actor) (same bool, why message.Message)
 	UserOf(name string) string

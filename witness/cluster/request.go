@@ -99,7 +99,7 @@ func (tx Tx) request(c RequestCmd) {
 		tx.Err = err
 		return
 	}
-	if tx.Err = tx.State.AccessChecker.Recheck(r.Principal, r.Credential, tx.State.RequiredPermissions(&r)...); tx.Err != nil {
+	if tx.Err = tx.State.AccessChecker.Reauthorize(r.Principal, r.Credential, tx.State.RequiredPermissions(&r)...); tx.Err != nil {
 		return
 	}
 	if old := tx.State.FindByIdempotencyKey(&r); old != nil {

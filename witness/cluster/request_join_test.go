@@ -30,7 +30,7 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 
 func crmWithStandby(t *testing.T) *memlog.Log {
 	l := crmLedFrom(t, "")
-	l.Must(l.Principal("anna", access.Person, "admin"), l.Principal("robot", access.Program, "fencer"))
+	l.Must(l.Principal("anna", access.KindUser, "admin"), l.Principal("robot", access.KindServiceAccount, "fencer"))
 	l.Must(memlog.Write(crmMembers+"pg-n2", `{"role":"replica","state":"running"}`, 2))
 	return l
 }
@@ -74,7 +74,7 @@ func TestOnlyAFewRequestsOfAPrincipalWaitForApproval(t *testing.T) {
 	for i := range cfg.Clusters {
 		cfg.Clusters[i].Approval = cluster.ApprovalTwoPerson
 	}
-	l.Must(l.Principal("bob", access.Person, "admin"), witness.Configure{Config: cfg})
+	l.Must(l.Principal("bob", access.KindUser, "admin"), witness.Configure{Config: cfg})
 	powerOffBy := func(name string) cluster.RequestCmd {
 		r := cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Principal: name, Reason: "test"}
 		return cluster.RequestCmd{Request: r}

@@ -15,7 +15,7 @@ import (
 
 func TestOwnKeys(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(l.Principal("anna", access.Person, "admin"), l.Principal("bert", access.Person, "admin"))
+	l.Must(l.Principal("anna", access.KindUser, "admin"), l.Principal("bert", access.KindUser, "admin"))
 	order := func(who, key, reason string) witness.Result {
 		return l.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "n1", By: who, Principal: who, Reason: reason, IdempotencyKey: key, KeyPerPrincipal: key != ""}})
 	}

@@ -84,12 +84,12 @@ func staleError(change message.Message) *entry.Error {
 
 // recheckPermissions checks the author of a request and everyone who approved it.
 func (s *Registry) recheckPermissions(r *Request) *entry.Error {
-	if err := s.AccessChecker.Recheck(r.Principal, r.Credential, s.RequiredPermissions(r)...); err != nil {
+	if err := s.AccessChecker.Reauthorize(r.Principal, r.Credential, s.RequiredPermissions(r)...); err != nil {
 		return err
 	}
 	need := entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: r.Cluster, Host: r.Host}
 	for _, a := range r.Approvals {
-		if err := s.AccessChecker.Recheck(a.Principal, a.Credential, need); err != nil {
+		if err := s.AccessChecker.Reauthorize(a.Principal, a.Credential, need); err != nil {
 			return err
 		}
 	}

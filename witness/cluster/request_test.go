@@ -50,7 +50,7 @@ func settle(l *memlog.Log) {
 // them off, and would still take the whole cluster through a crash.
 func TestWalkThroughACluster(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(l.Principal("anna", access.Person, "admin"))
+	l.Must(l.Principal("anna", access.KindUser, "admin"))
 	order := func(name string, override ...string) *cluster.Request {
 		t.Helper()
 		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestReboot, Host: name, By: "anna", Principal: "anna", Reason: "update", Override: override}})

@@ -17,9 +17,9 @@ func (s *Registry) TierAndSite(name string) (tier, site string, declared bool) {
 	return c.Tier, s.onlySite(c), true
 }
 
-// PrefixOf returns below which prefix the keys of a cluster lie; "" if it has none. One that is not declared has those that
+// ClusterKeyPrefix returns below which prefix the keys of a cluster lie; "" if it has none. One that is not declared has those that
 // Patroni has by default for that name, unless a declared one has keys there.
-func (s *Registry) PrefixOf(name string) (prefix string, declared bool) {
+func (s *Registry) ClusterKeyPrefix(name string) (prefix string, declared bool) {
 	if c := s.Config.Cluster(name); c != nil {
 		return s.Kinds.Prefix(c), true
 	}

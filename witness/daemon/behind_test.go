@@ -29,16 +29,16 @@ func answerOf(t *testing.T, method, url, token, body string) string {
 }
 
 func person(name, role string) access.SetPrincipal {
-	return access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person, Roles: []access.Grant{{Role: role}}}, By: "test"}
+	return access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.KindUser, Roles: []access.Grant{{Role: role}}}, By: "test"}
 }
 
 // TestBehindAtEveryDoor: whom a witness without the others does not know, they may know.
 func TestBehindAtEveryDoor(t *testing.T) {
 	t.Parallel()
 	c := startTrio(t)
-	secret := func(prefix, id string) string { return access.Secret(prefix, id, strings.Repeat("s", 40)) }
+	secret := func(prefix, id string) string { return access.FormatSecret(prefix, id, strings.Repeat("s", 40)) }
 	known, other := secret(access.TokenPrefix, "bob"), secret(access.TokenPrefix, "eve")
-	token := access.Token{By: "test"}
+	token := access.Token{CreatedBy: "test"}
 	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, known)
 	for _, cmd := range []entry.Command{person("ann", access.RoleAdmin), person("bob", access.RoleOperator), access.AddToken{Principal: "bob", Token: token}} {
 		c.eventually("principals", func() error {

@@ -13,9 +13,9 @@ import (
 // opens the keys of that cluster, etcd-reader opens them for reading, and admin opens all keys.
 type Principals struct {
 	Gate interface {
-		Bearer(ctx context.Context, token, from string) (access.Who, error)
-		Certificate(cert *x509.Certificate, from string) (access.Who, error)
-		Refused(who access.Who, from string, why access.Permit)
+		Bearer(ctx context.Context, token, from string) (access.Caller, error)
+		Certificate(cert *x509.Certificate, from string) (access.Caller, error)
+		Refused(who access.Caller, from string, why access.Decision)
 	}
 	State func() *witness.State
 
@@ -50,13 +50,13 @@ func (d *Principals) Certificate(cert *x509.Certificate, from string) (string, U
 // was declared.
 func (d *Principals) Anonymous() (User, bool) {
 	s := d.State()
-	clusters := len(s.OpenClusters())
+	clusters := len(s.AnonymousAccessClusters())
 	if k := d.open.Load(); k != nil && k.config == s.ConfigVersion && k.clusters == clusters {
 		return k.user, true
 	}
-	who, ok := s.Anonymous()
+	who, ok := s.AnonymousCaller()
 	u := userOf(s, who)
-	if ok && !who.Open {
+	if ok && !who.AuthDisabled {
 		d.open.Store(&openKeys{s.ConfigVersion, clusters, u})
 	}
 	return u, ok
@@ -65,13 +65,13 @@ func (d *Principals) Anonymous() (User, bool) {
 // Refused notes that somebody wanted keys that they may not use: whoever set up a
 // Patroni looks for the reason here.
 func (d *Principals) Refused(name, key, from string) {
-	d.Gate.Refused(access.Who{Name: name}, from, d.State().RefusedKey(name, key))
+	d.Gate.Refused(access.Caller{Name: name}, from, d.State().ExplainKeyDenial(name, key))
 }
 
-func userOf(s *witness.State, who access.Who) User {
-	prefixes, all := s.KeysOf(who)
-	readOnly := s.ReadOnlyKeysOf(who)
-	u := User{Admin: all, Members: s.MemberLimits(who)}
+func userOf(s *witness.State, who access.Caller) User {
+	prefixes, all := s.WritableKeyPrefixes(who)
+	readOnly := s.ReadOnlyKeyPrefixes(who)
+	u := User{Admin: all, Members: s.AllowedMembers(who)}
 	if !all && who.Name != access.AnonymousName { // anybody could use up a budget of all open clusters
 		u.Shares = max(len(prefixes), len(readOnly), 1)
 	}

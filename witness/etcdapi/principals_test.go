@@ -43,11 +43,11 @@ func (p *principals) serve(s *etcdapi.Server) {
 
 // add creates a principal with one role, and returns a token that has the narrower roles, if any.
 func (p *principals) add(name, role string, narrower ...access.Grant) string {
-	text := access.Secret(access.TokenPrefix, name, strings.Repeat("s", 40))
+	text := access.FormatSecret(access.TokenPrefix, name, strings.Repeat("s", 40))
 	token := access.Token{Roles: narrower}
 	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, text)
 	roles := []access.Grant{must.Get(access.ParseGrant(role))(p.t)}
-	principal := access.Principal{Name: name, Kind: access.Program, Roles: roles}
+	principal := access.Principal{Name: name, Kind: access.KindServiceAccount, Roles: roles}
 	p.node.Must(p.t, access.SetPrincipal{Principal: principal, Token: &token})
 	return text
 }
@@ -95,7 +95,7 @@ func TestUnconfiguredClusterCannotFillTheSharedQuota(t *testing.T) {
 		code, _ := s.call(token, "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, b64(key), b64(value)))
 		return code
 	}
-	root := access.Secret(access.TokenPrefix, "root", strings.Repeat("s", 40))
+	root := access.FormatSecret(access.TokenPrefix, "root", strings.Repeat("s", 40))
 	for _, key := range []string{"a", "b"} { // The admin has no rate limit.
 		must.Equal(t, put(root, "/service/greedy/"+key, strings.Repeat("x", 1<<20)), 200)
 	}

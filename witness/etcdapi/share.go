@@ -180,7 +180,7 @@ func (s *Server) Uses() []connlimit.Use {
 			continue
 		}
 		if p := a.state().Principal(owner); p != nil {
-			if prefixes, admin := a.state().KeysOf(access.Who{Name: p.Name, Kind: p.Kind}); !admin {
+			if prefixes, admin := a.state().WritableKeyPrefixes(access.Caller{Name: p.Name, Kind: p.Kind}); !admin {
 				leases.Consider(owner, has, max(len(prefixes), 1)*shareLeases)
 			}
 		}

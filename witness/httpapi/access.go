@@ -21,7 +21,7 @@ type dropInput struct {
 }
 
 func (a *API) listAccess(_ context.Context, s *witness.State, _ *ReadInput) (api.AccessBody, error) {
-	out := api.AccessBody{Meta: a.meta(s), Now: apiconv.Time(s.Wall), Open: !s.HasPrincipals(), Principals: []api.PrincipalView{}, OpenFor: list(s.OpenClusters()), Glass: len(s.BreakGlassCodes())}
+	out := api.AccessBody{Meta: a.meta(s), Now: apiconv.Time(s.Wall), Open: !s.HasPrincipals(), Principals: []api.PrincipalView{}, OpenFor: list(s.AnonymousAccessClusters()), Glass: len(s.BreakGlassCodes())}
 	for _, p := range s.Principals() {
 		out.Principals = append(out.Principals, viewPrincipal(p))
 	}
@@ -33,7 +33,7 @@ const hour = int64(time.Hour / time.Millisecond)
 func viewPrincipal(p *access.Principal) api.PrincipalView {
 	out := api.PrincipalView{
 		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: apiconv.Each(p.Roles, apiconv.Grant), Tokens: []api.TokenView{}, Certificates: p.Certificates,
-		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Made: apiconv.Time(p.Made), Used: apiconv.Time(p.Used * hour), Reviewed: apiconv.Time(p.Reviewed), Reviewer: p.Reviewer,
+		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Made: apiconv.Time(p.CreatedAt), Used: apiconv.Time(p.LastUsedHour * hour), Reviewed: apiconv.Time(p.ReviewedAt), Reviewer: p.Reviewer,
 	}
 	for i := range p.Tokens {
 		out.Tokens = append(out.Tokens, viewToken(&p.Tokens[i]))
@@ -42,25 +42,25 @@ func viewPrincipal(p *access.Principal) api.PrincipalView {
 }
 
 func viewToken(t *access.Token) api.TokenView {
-	return api.TokenView{ID: t.ID, Roles: apiconv.Each(t.Roles, apiconv.Grant), Expires: apiconv.Time(t.Expires), By: t.By, Made: apiconv.Time(t.Made), Used: apiconv.Time(t.Used * hour), Text: t.Text}
+	return api.TokenView{ID: t.ID, Roles: apiconv.Each(t.Roles, apiconv.Grant), Expires: apiconv.Time(t.ExpiresAt), By: t.CreatedBy, Made: apiconv.Time(t.CreatedAt), Used: apiconv.Time(t.LastUsedHour * hour), Text: t.Description}
 }
 
 // mint makes a secret of 256 random bits.
 func mint(prefix string) (text, id, hash string) {
-	text = access.Secret(prefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
+	text = access.FormatSecret(prefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
 	id, hash, _ = access.ParseSecret(prefix, text)
 	return text, id, hash
 }
 
 // mintToken creates the token that o describes. It returns the secret text and the stored record.
 func mintToken(o *api.TokenOrder, by string) (text string, t access.Token, err error) {
-	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Text: o.Text, By: cmp.Or(by, "an unnamed user")}
+	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Description: o.Text, CreatedBy: cmp.Or(by, "an unnamed user")}
 	if o.TTL != "" {
 		d, err := time.ParseDuration(o.TTL)
 		if err != nil || d <= 0 {
 			return "", t, errorf(entry.CodeInvalid, "ttl: %q must be a positive duration, such as 720h", o.TTL)
 		}
-		t.Expires = time.Now().Add(d).UnixMilli()
+		t.ExpiresAt = time.Now().Add(d).UnixMilli()
 	}
 	text, t.ID, t.Hash = mint(access.TokenPrefix)
 	return text, t, nil
@@ -78,11 +78,11 @@ func (a *API) changeAccess(ctx context.Context, cmd entry.Command) (api.AccessBo
 }
 
 func (a *API) dropPrincipal(ctx context.Context, in *dropInput) (api.AccessBody, error) {
-	return a.changeAccess(ctx, access.DropPrincipal{Name: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
+	return a.changeAccess(ctx, access.RemovePrincipal{Name: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
 }
 
 func (a *API) revokeToken(ctx context.Context, in *dropInput) (api.AccessBody, error) {
-	return a.changeAccess(ctx, access.DropToken{ID: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
+	return a.changeAccess(ctx, access.RevokeToken{ID: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
 }
 
 func (a *API) reviewAccess(ctx context.Context, in *body[api.ReviewOrder]) (api.AccessBody, error) {
@@ -90,7 +90,7 @@ func (a *API) reviewAccess(ctx context.Context, in *body[api.ReviewOrder]) (api.
 }
 
 func (a *API) closeCluster(ctx context.Context, in *namedInput[api.ReasonOrder]) (api.AccessBody, error) {
-	return a.changeAccess(ctx, access.CloseCluster{Cluster: in.Name, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	return a.changeAccess(ctx, access.CloseClusterAccess{Cluster: in.Name, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 }
 
 func (a *API) newToken(ctx context.Context, in *namedInput[api.TokenOrder]) (api.TokenBody, error) {
@@ -102,7 +102,7 @@ func (a *API) newToken(ctx context.Context, in *namedInput[api.TokenOrder]) (api
 }
 
 func (a *API) newBreakGlassCodes(ctx context.Context, in *body[api.BreakGlassCodesOrder]) (api.BreakGlassCodesBody, error) {
-	cmd := access.SetBreakGlass{By: sign(ctx, in.Body.By, "").by}
+	cmd := access.SetBreakGlassCodes{By: sign(ctx, in.Body.By, "").by}
 	codes := make([]string, in.Body.Count)
 	for i := range codes {
 		var g access.BreakGlassCode

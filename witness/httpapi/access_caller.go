@@ -18,11 +18,11 @@ import (
 type Access interface {
 	// Identify returns who sends a request, by its headers and its connection
 	// only. It returns a *witness.Error if nobody can be recognised.
-	Identify(r *http.Request) (access.Who, error)
+	Identify(r *http.Request) (access.Caller, error)
 	// Admit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
-	Admit(who access.Who, address, budget string) error
+	Admit(who access.Caller, address, budget string) error
 	// Refused notes that somebody was refused something.
-	Refused(who access.Who, address string, why access.Permit)
+	Refused(who access.Caller, address string, why access.Decision)
 	// BreakGlass uses up a break-glass code and returns the token of a short
 	// session. Without a quorum that is good for reading, on this witness alone.
 	BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error)
@@ -30,7 +30,7 @@ type Access interface {
 
 // caller is who sends a request, in its context.
 type caller struct {
-	who     access.Who
+	who     access.Caller
 	request *http.Request // as it came
 	address string
 	op      operation // zero for a path that there is not
@@ -46,7 +46,7 @@ type caller struct {
 }
 
 // known says whether it is somebody, or nobody has to be.
-func (c *caller) known() bool { return c.who.Open || c.who.Name != "" }
+func (c *caller) known() bool { return c.who.AuthDisabled || c.who.Name != "" }
 
 type callerKey struct{}
 
@@ -73,7 +73,7 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 	}
 	may := op.may
 	if op.probe {
-		may = access.MayRead
+		may = access.PermissionRead
 	}
 	s := a.b.State()
 	if in, ok := in.(interface {
@@ -81,10 +81,10 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 	}); ok {
 		may = in.needs(s)
 	}
-	if a.tooEarly(ctx, s) || callerOf(ctx).who.Open && a.opts.Access != nil && s.Index == 0 && may != access.MayRead {
+	if a.tooEarly(ctx, s) || callerOf(ctx).who.AuthDisabled && a.opts.Access != nil && s.Index == 0 && may != access.PermissionRead {
 		return entry.ErrNoQuorum
 	}
-	if callerOf(ctx).who.Open {
+	if callerOf(ctx).who.AuthDisabled {
 		return a.stillOpen(ctx, may)
 	}
 	target := op.target(s, in)
@@ -104,18 +104,18 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 // tooEarly says whether the caller was let in because nobody was declared, and somebody is. A witness that starts knows
 // of nobody until it has read its log, and a request can take its time.
 func (a *API) tooEarly(ctx context.Context, s *witness.State) bool {
-	return a.opts.Access != nil && callerOf(ctx).who.Open && s.HasPrincipals()
+	return a.opts.Access != nil && callerOf(ctx).who.AuthDisabled && s.HasPrincipals()
 }
 
 // lasting are the permissions for what would outlive their end: somebody who lost
 // them could make another admin at a witness that has not heard of it yet. So a
 // quorum is asked first. Orders are looked at again when they are applied.
-var lasting = []access.Permission{access.MayGiveAccess, access.MayConfigure, access.MayWitnesses}
+var lasting = []access.Permission{access.PermissionAccess, access.PermissionConfigure, access.PermissionWitnesses}
 
 func (a *API) permit(ctx context.Context, s *witness.State, may access.Permission, t access.Target) error {
 	c := callerOf(ctx)
 	p := s.Authorize(c.who, may, t)
-	if p.OK {
+	if p.Allowed {
 		return nil
 	}
 	return a.forbid(c, p)
@@ -138,13 +138,13 @@ func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host str
 	type subject struct{ cluster, host string }
 	known := map[subject]bool{}
 	return func(cluster, host string) bool {
-		if who.Open {
+		if who.AuthDisabled {
 			return !a.tooEarly(ctx, s)
 		}
 		sub := subject{cluster, host}
 		ok, asked := known[sub]
 		if !asked {
-			ok = s.Authorize(who, access.MayRead, access.Target{Cluster: cluster, Host: host}).OK
+			ok = s.Authorize(who, access.PermissionRead, access.Target{Cluster: cluster, Host: host}).Allowed
 			known[sub] = ok
 		}
 		return ok
@@ -155,8 +155,8 @@ func (a *API) sees(ctx context.Context, s *witness.State) func(cluster, host str
 // expired or was revoked, their session has ended, or they may read nothing any more.
 func (a *API) over(ctx context.Context, s *witness.State) bool {
 	who := callerOf(ctx).who
-	return who.Until != 0 && time.Now().UnixMilli() >= who.Until || a.tooEarly(ctx, s) || a.lapsed(callerOf(ctx)) ||
-		!s.Authorize(who, access.MayRead, access.Target{Part: true}).OK
+	return who.ExpiresAt != 0 && time.Now().UnixMilli() >= who.ExpiresAt || a.tooEarly(ctx, s) || a.lapsed(callerOf(ctx)) ||
+		!s.Authorize(who, access.PermissionRead, access.Target{AllowPartial: true}).Allowed
 }
 
 // signature is how somebody stands below an order.
@@ -172,11 +172,11 @@ func sign(ctx context.Context, by, reason string) signature {
 	who, named := callerOf(ctx).who, cmp.Or(entry.AttributionFromContext(ctx), &entry.Attribution{})
 	named.By, named.Reason = cmp.Or(named.By, strings.TrimSpace(by)), cmp.Or(named.Reason, strings.TrimSpace(reason))
 	switch {
-	case who.Open:
+	case who.AuthDisabled:
 		return signature{by: named.By}
-	case who.For != "":
-		named.By = who.For
-	case who.Kind == access.Person, named.By == "" || named.By == who.Name:
+	case who.BreakGlassUser != "":
+		named.By = who.BreakGlassUser
+	case who.Kind == access.KindUser, named.By == "" || named.By == who.Name:
 		return signature{by: named.String(), principal: who.Name, accounts: named.Accounts}
 	}
 	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By, accounts: named.Accounts}
@@ -205,25 +205,25 @@ func (a *API) admit(c *caller, r *http.Request) error {
 	_, pattern := a.mux.Handler(r)
 	op := a.routes[pattern]
 	decided := op.may != "" || op.open || op.probe
-	c.who, c.op = access.Who{Open: true}, op
+	c.who, c.op = access.Caller{AuthDisabled: true}, op
 	switch {
 	case new(http.CrossOriginProtection).Check(r) != nil:
-		return a.forbid(c, access.Permit{Rule: "http.cross-site-request", Text: "the request was rejected, because a browser sent it from a page of another site. " +
+		return a.forbid(c, access.Decision{Rule: "http.cross-site-request", Reason: "the request was rejected, because a browser sent it from a page of another site. " +
 			"Use witnessctl or the witness's own web UI"})
 	case !decided && pattern != "/": // that one says that there is no such thing
-		return a.forbid(c, access.Permit{Rule: "access.undecided", Text: "the request was rejected, because no permission is defined for " + pattern + ". Report this as a bug in Quorate"})
+		return a.forbid(c, access.Decision{Rule: "access.undecided", Reason: "the request was rejected, because no permission is defined for " + pattern + ". Report this as a bug in Quorate"})
 	case a.opts.Access == nil:
 		return a.admitBrowser(c, r)
 	}
 	var err error
 	c.who, err = a.opts.Access.Identify(r)
 	c.credential = c.who.Credential()
-	if !c.who.Open {
+	if !c.who.AuthDisabled {
 		c.named.Principal = c.who.Name
-		c.named.Accounts = a.b.State().WithLinked(c.who.Accounts, c.who.Name)
+		c.named.Accounts = a.b.State().WithLinkedAccounts(c.who.Accounts, c.who.Name)
 	}
 	open := a.isOpen(&op) || op.readInClear(r)
-	if c.who.Open && !open && a.opts.Replayed != nil {
+	if c.who.AuthDisabled && !open && a.opts.Replayed != nil {
 		err = a.opts.Replayed(r.Context())
 	}
 	if err == nil || open {
@@ -241,20 +241,20 @@ func (a *API) admit(c *caller, r *http.Request) error {
 }
 
 // forbid counts a refusal, and returns it as an error.
-func (a *API) forbid(c *caller, why access.Permit) error {
+func (a *API) forbid(c *caller, why access.Decision) error {
 	if a.opts.Access != nil {
 		a.opts.Access.Refused(c.who, c.address, why)
 	}
-	return &entry.Error{Code: entry.CodeForbidden, Rule: why.Rule, Msg: why.Text}
+	return &entry.Error{Code: entry.CodeForbidden, Rule: why.Rule, Msg: why.Reason}
 }
 
 // stillOpen asks a quorum whether nobody is declared, before somebody without a name changes anything: this witness may have
 // been away when the first principal was. Without a quorum, what stays on this witness goes on, and propose refuses the rest.
 func (a *API) stillOpen(ctx context.Context, may access.Permission) error {
-	if a.opts.Access == nil || may == access.MayRead {
+	if a.opts.Access == nil || may == access.PermissionRead {
 		return nil
 	}
-	awaitsLeader := may == access.MayWitnesses || may == access.MayGiveAccess || callerOf(ctx).op.id == "rotate-secrets" // not all by propose
+	awaitsLeader := may == access.PermissionWitnesses || may == access.PermissionAccess || callerOf(ctx).op.id == "rotate-secrets" // not all by propose
 	_, err := a.read(ctx, awaitsLeader || a.b.Node().Quorum)
 	return err
 }

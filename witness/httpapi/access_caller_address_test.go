@@ -52,7 +52,7 @@ func newLeasePair(t *testing.T) *leasePair {
 		})
 	})
 	roles := []access.Grant{{Role: "cluster:job", Member: "a"}}
-	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "of-a", Kind: access.Program, Roles: roles}, By: "admin"})
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "of-a", Kind: access.KindServiceAccount, Roles: roles}, By: "admin"})
 	d.serve(httpapi.Options{
 		Access: door, Backend: countedRenewals{d.mem, &p.renewals},
 		Renewed: func(name string, _ time.Duration) { p.alive = append(p.alive, name) },
@@ -128,7 +128,7 @@ func TestAMemberCredentialIsValidForOneMember(t *testing.T) {
 	if r := lease.StateOf(s.Cluster("job")); r.Replica("a").SharedCredential || !r.Replica("b").SharedCredential {
 		t.Errorf("only b has a shared credential: %+v", r.Replicas)
 	}
-	if got := s.MemberLimits(access.Who{Name: "of-a", Kind: access.Program}); !slices.Equal(got["job"], []string{"a"}) {
+	if got := s.AllowedMembers(access.Caller{Name: "of-a", Kind: access.KindServiceAccount}); !slices.Equal(got["job"], []string{"a"}) {
 		t.Errorf("the limits for the etcd API are %v", got)
 	}
 }

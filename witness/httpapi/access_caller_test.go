@@ -21,21 +21,21 @@ import (
 // doorman knows whoever the header Who names, and remembers who was refused.
 type doorman struct{ refused []string }
 
-func (d *doorman) Identify(r *http.Request) (access.Who, error) {
+func (d *doorman) Identify(r *http.Request) (access.Caller, error) {
 	name := r.Header.Get("Who")
 	if name == "" {
-		return access.Who{}, &entry.Error{Code: entry.CodeUnknown, Rule: "access.unknown", Msg: "who are you?"}
+		return access.Caller{}, &entry.Error{Code: entry.CodeUnknown, Rule: "access.unknown", Msg: "who are you?"}
 	}
-	kind := access.Person
+	kind := access.KindUser
 	if strings.HasPrefix(name, "bot") {
-		kind = access.Program
+		kind = access.KindServiceAccount
 	}
-	return access.Who{Name: name, Kind: kind, Open: name == "early"}, nil
+	return access.Caller{Name: name, Kind: kind, AuthDisabled: name == "early"}, nil
 }
 
-func (d *doorman) Admit(access.Who, string, string) error { return nil }
+func (d *doorman) Admit(access.Caller, string, string) error { return nil }
 
-func (d *doorman) Refused(who access.Who, _ string, why access.Permit) {
+func (d *doorman) Refused(who access.Caller, _ string, why access.Decision) {
 	d.refused = append(d.refused, who.Name+" "+why.Rule)
 }
 
@@ -51,13 +51,13 @@ func guarded(t *testing.T) (*demo, *doorman) {
 	add := func(name, kind string, roles ...access.Grant) {
 		d.apply(access.SetPrincipal{Principal: access.Principal{Name: name, Kind: kind, Roles: roles}, By: "test"})
 	}
-	add("admin", access.Person, access.Grant{Role: "admin"})
+	add("admin", access.KindUser, access.Grant{Role: "admin"})
 	for _, role := range []string{"viewer", "operator", "approver", "fencer"} {
-		add(role, access.Person, access.Grant{Role: role})
+		add(role, access.KindUser, access.Grant{Role: role})
 	}
-	add("half", access.Person, access.Grant{Role: "viewer", Cluster: "nothing"})
-	add("bot", access.Program, access.Grant{Role: "fencer", Cluster: "demo"})
-	d.apply(access.CloseCluster{Cluster: "demo", By: "test"})
+	add("half", access.KindUser, access.Grant{Role: "viewer", Cluster: "nothing"})
+	add("bot", access.KindServiceAccount, access.Grant{Role: "fencer", Cluster: "demo"})
+	d.apply(access.CloseClusterAccess{Cluster: "demo", By: "test"})
 	return d, door
 }
 
@@ -120,7 +120,7 @@ func TestClosedRoles(t *testing.T) {
 func TestFirstPrincipal(t *testing.T) {
 	d := newDemo(t)
 	got := want[api.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"user","roles":[{"role":"admin"}]}`)
-	p, _ := d.mem.State().PrincipalOfToken(got.Info.ID)
+	p, _ := d.mem.State().PrincipalByToken(got.Info.ID)
 	id, hash, ok := access.ParseSecret(access.TokenPrefix, got.Token)
 	if p == nil || p.Name != "anna" || !ok || id != got.Info.ID || hash != p.Token(id).Hash {
 		t.Errorf("%+v", got)
@@ -156,9 +156,9 @@ func (s *slow) Barrier(context.Context) error {
 // An admin who was dropped finds no witness that still lets them make another one.
 func TestDroppedAdminAtASlowWitness(t *testing.T) {
 	d, door := guarded(t)
-	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "eve", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}, By: "test"})
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "eve", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}, By: "test"})
 	before := d.mem.State()
-	d.apply(access.DropPrincipal{Name: "eve", By: "test"})
+	d.apply(access.RemovePrincipal{Name: "eve", By: "test"})
 	for _, tc := range []struct{ method, path, body string }{
 		{"PUT", "/v1/access/principals/mallory", `{"kind":"user","roles":[{"role":"admin"}]}`},
 		{"PUT", "/v1/config", "sites: []"},

@@ -49,7 +49,7 @@ func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (api.Toke
 			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Disabled: o.Disabled,
 			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
 		},
-		Base: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
+		BaseVersion: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
 	}
 	out := api.TokenBody{Principal: name}
 	if !s.HasPrincipals() {

@@ -19,8 +19,8 @@ import (
 
 // Sessions signs browsers in and out, by cookies that it puts into h and that [Access.Identify] knows. Errors are *entry.Error.
 type Sessions interface {
-	SignIn(h http.Header, r *http.Request, token string) (access.Who, error)
-	SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Who, error)
+	SignIn(h http.Header, r *http.Request, token string) (access.Caller, error)
+	SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error)
 	SignOut(h http.Header, r *http.Request)
 	// Issuer names the identity provider; "" = there is none.
 	Issuer() string
@@ -35,17 +35,17 @@ const HeaderCSRF = "Quorate-CSRF"
 func (a *API) session(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
 	c := callerOf(ctx)
 	who := c.who
-	unsure := who.Open && a.opts.Replayed != nil && a.opts.Replayed(ctx) != nil
+	unsure := who.AuthDisabled && a.opts.Replayed != nil && a.opts.Replayed(ctx) != nil
 	s := a.b.State()
 	if unsure || a.tooEarly(ctx, s) || who.Name == access.AnonymousName { // that is for the programs of open clusters
-		who = access.Who{}
+		who = access.Caller{}
 	}
 	clusters := make([]string, len(s.Config.Clusters))
 	for i := range clusters {
 		clusters[i] = s.Config.Clusters[i].Name
 	}
-	out := adminapi.SessionBody{Meta: a.meta(s), Open: who.Open, Name: who.Name, Kind: who.Kind, Way: who.Way, Until: apiconv.Time(who.Until), CSRF: a.csrf(c.who), May: s.May(who, clusters)}
-	if a.opts.Sessions != nil && !who.Open {
+	out := adminapi.SessionBody{Meta: a.meta(s), Open: who.AuthDisabled, Name: who.Name, Kind: who.Kind, Way: who.AuthMethod, Until: apiconv.Time(who.ExpiresAt), CSRF: a.csrf(c.who), May: s.EffectivePermissions(who, clusters)}
+	if a.opts.Sessions != nil && !who.AuthDisabled {
 		out.Ways = api.SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.Issuer()}
 	}
 	return out, nil
@@ -97,12 +97,12 @@ func (a *API) navigate(half func(Sessions, http.Header, *http.Request) (string, 
 
 // csrf returns somebody's token against forgery. That of a certificate holds at this witness until it ends; the others hold at
 // each, for a balancer may stand before them.
-func (a *API) csrf(who access.Who) string {
+func (a *API) csrf(who access.Caller) string {
 	secret := a.secret
 	switch {
-	case who.Session != "":
-		return who.Session
-	case who.Way == "": // whoever reaches a witness is given this one
+	case who.SessionHash != "":
+		return who.SessionHash
+	case who.AuthMethod == "": // whoever reaches a witness is given this one
 		secret = fmt.Sprint(a.b.State().ClusterID)
 	}
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(who.Name+" "+secret)))
@@ -111,23 +111,23 @@ func (a *API) csrf(who access.Who) string {
 // admitBrowser refuses what another page may have made a browser send: with its cookie, its certificate, or just from its
 // place in the network. A browser names its origin in all but a GET (Fetch Standard, section 3.2), and never adds a token by itself.
 func (a *API) admitBrowser(c *caller, r *http.Request) error {
-	if c.who.Session == "" && r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Site") == "" || r.Header.Get("Authorization") != "" {
+	if c.who.SessionHash == "" && r.Header.Get("Origin") == "" && r.Header.Get("Sec-Fetch-Site") == "" || r.Header.Get("Authorization") != "" {
 		return nil
 	}
-	if c.who.Way == access.ByCertificate { // a page keeps its connection for days
-		if c.who.Until = r.TLS.VerifiedChains[0][0].NotAfter.UnixMilli(); time.Now().UnixMilli() >= c.who.Until {
-			c.who = access.Who{}
+	if c.who.AuthMethod == access.AuthCertificate { // a page keeps its connection for days
+		if c.who.ExpiresAt = r.TLS.VerifiedChains[0][0].NotAfter.UnixMilli(); time.Now().UnixMilli() >= c.who.ExpiresAt {
+			c.who = access.Caller{}
 			c.header.Set("Connection", "close")
 			return errorf(entry.CodeUnknown, "the client certificate has expired. Install a new certificate in the browser")
 		}
 	}
 	switch {
 	case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions:
-	case (c.who.Open || c.who.Name == access.AnonymousName) && !c.op.open && !a.ownName(r.Host):
-		return a.forbid(c, access.Permit{Rule: "http.host", Text: "the request was rejected, because the browser is not signed in and used an unknown host name. " +
+	case (c.who.AuthDisabled || c.who.Name == access.AnonymousName) && !c.op.open && !a.ownName(r.Host):
+		return a.forbid(c, access.Decision{Rule: "http.host", Reason: "the request was rejected, because the browser is not signed in and used an unknown host name. " +
 			"Open the web UI with the address of the witness, or set `http.advertise` to a URL with that host name"})
-	case !access.SameHash(r.Header.Get(HeaderCSRF), a.csrf(c.who)):
-		return a.forbid(c, access.Permit{Rule: "http.csrf", Text: "the request was rejected, because it has no valid CSRF token (from GET /v1/session). Reload the page"})
+	case !access.EqualHashes(r.Header.Get(HeaderCSRF), a.csrf(c.who)):
+		return a.forbid(c, access.Decision{Rule: "http.csrf", Reason: "the request was rejected, because it has no valid CSRF token (from GET /v1/session). Reload the page"})
 	}
 	return nil
 }
@@ -143,9 +143,9 @@ func (a *API) ownName(host string) bool {
 
 // lapsed says whether the caller came with a session or a certificate that is no longer valid, or is somebody else's by now.
 func (a *API) lapsed(c *caller) bool {
-	if c.who.Session == "" && c.who.Way != access.ByCertificate {
+	if c.who.SessionHash == "" && c.who.AuthMethod != access.AuthCertificate {
 		return false
 	}
 	now, _ := a.opts.Access.Identify(c.request)
-	return now.Session != c.who.Session || now.Name != c.who.Name
+	return now.SessionHash != c.who.SessionHash || now.Name != c.who.Name
 }

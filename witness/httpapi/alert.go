@@ -64,7 +64,7 @@ func (a *API) alert(ctx context.Context, s *witness.State, id uint64, may access
 }
 
 func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (api.AlertBody, error) {
-	return a.alert(ctx, s, in.ID, access.MayRead)
+	return a.alert(ctx, s, in.ID, access.PermissionRead)
 }
 
 func (a *API) acknowledge(ctx context.Context, in *acknowledgeInput) (api.AlertBody, error) {
@@ -72,14 +72,14 @@ func (a *API) acknowledge(ctx context.Context, in *acknowledgeInput) (api.AlertB
 	if err != nil {
 		return api.AlertBody{}, err
 	}
-	if _, err := a.alert(ctx, s, in.ID, access.MayAcknowledge); err != nil {
+	if _, err := a.alert(ctx, s, in.ID, access.PermissionAcknowledge); err != nil {
 		return api.AlertBody{}, err
 	}
 	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
 	if _, err := a.propose(ctx, alert.Acknowledge{Alert: in.ID, Who: who}); err != nil {
 		return api.AlertBody{}, err
 	}
-	return a.alert(ctx, a.b.State(), in.ID, access.MayAcknowledge)
+	return a.alert(ctx, a.b.State(), in.ID, access.PermissionAcknowledge)
 }
 
 func reviewAlerts(_ context.Context, s *witness.State, in *reviewInput) (adminapi.AlertReviewBody, error) {

@@ -41,7 +41,7 @@ func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.Mem
 	}
 	m.SetAddress(&s.Registry, host.CanonicalAddress(sender.address), local)
 	anyMember := access.Target{Cluster: name, Member: access.AnyMember}
-	m.SharedCredential = !sender.who.Open && s.Authorize(sender.who, access.MayUseKeys, anyMember).OK
+	m.SharedCredential = !sender.who.AuthDisabled && s.Authorize(sender.who, access.PermissionKeys, anyMember).Allowed
 	return m
 }
 

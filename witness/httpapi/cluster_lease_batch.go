@@ -17,7 +17,7 @@ func (a *API) renewAll(ctx context.Context, in *body[api.Batch]) (api.BatchAnswe
 	var all panics.Group
 	for i := range calls {
 		target := access.Target{Cluster: calls[i].Lease, Member: calls[i].Member}
-		if errs[i] = a.permit(ctx, s, access.MayUseKeys, target); errs[i] != nil {
+		if errs[i] = a.permit(ctx, s, access.PermissionKeys, target); errs[i] != nil {
 			continue
 		}
 		all.Go(func() {

@@ -54,7 +54,7 @@ func TestAcquireAtTwoWitnesses(t *testing.T) {
 func TestEachCallOfABatchIsJudged(t *testing.T) {
 	d, door := guarded(t)
 	declareLeases(t, d.mem, "mine", "theirs")
-	d.mem.Do(t, access.SetPrincipal{Principal: access.Principal{Name: "agent", Kind: access.Program, Roles: []access.Grant{{Role: "cluster:mine"}}}, By: "admin"})
+	d.mem.Do(t, access.SetPrincipal{Principal: access.Principal{Name: "agent", Kind: access.KindServiceAccount, Roles: []access.Grant{{Role: "cluster:mine"}}}, By: "admin"})
 	d.serve(httpapi.Options{Access: door, Backend: d.mem})
 	call := func(name string) string { return `{"lease":"` + name + `","acquire":true,` + readyCall + "}" }
 	_, body := d.call("POST", "/v1/leases/renew", `{"calls":[`+call("theirs")+","+call("mine")+"]}", "Who", "agent")
@@ -65,7 +65,7 @@ func TestEachCallOfABatchIsJudged(t *testing.T) {
 
 type noBudget struct{ *doorman }
 
-func (noBudget) Admit(access.Who, string, string) error {
+func (noBudget) Admit(access.Caller, string, string) error {
 	return entry.Errorf(entry.CodeExhausted, "slow down")
 }
 

@@ -189,8 +189,8 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestBody
 		return adminapi.RequestBody{}, noRequest(in.ID)
 	}
 	// Or a node that is to be powered off could take that back in the name of its neighbour.
-	if !c.who.Open && c.who.Kind != access.Person && r.Principal != sig.principal {
-		return adminapi.RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-request", Text: c.who.Name + " is a service account, so it can cancel only its own requests"})
+	if !c.who.AuthDisabled && c.who.Kind != access.KindUser && r.Principal != sig.principal {
+		return adminapi.RequestBody{}, a.forbid(c, access.Decision{Rule: "access.own-request", Reason: c.who.Name + " is a service account, so it can cancel only its own requests"})
 	}
 	_, err = a.propose(ctx, cluster.CancelRequest{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
 	if entry.ErrorCode(err) == entry.CodeConflict {

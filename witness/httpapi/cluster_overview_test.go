@@ -61,7 +61,7 @@ func TestASharedHostIsShownToEachLease(t *testing.T) {
 			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "s" + name, Kind: lease.Name, Members: []cluster.MemberSpec{{Name: "a", Host: "a"}, {Name: "b", Host: "b"}}})
 		}
 	})
-	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Cluster: "sb"}}}, By: "test"},
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer", Cluster: "sb"}}}, By: "test"},
 		lease.MemberUpdate{Lease: "sb", Member: "a", Session: 70, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true}},
 		lease.MemberUpdate{Lease: "sb", Member: "b", Session: 71, Acquire: true, Report: lease.MemberReport{Ready: true}})
 	d.mem.Expire(t, 70)

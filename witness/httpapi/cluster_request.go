@@ -161,15 +161,15 @@ func ofOrder(s *witness.State, id string) access.Target {
 	r, act := find(s, id)
 	switch {
 	case r != nil && r.Host != "":
-		return access.Target{Order: id, Host: r.Host}
+		return access.Target{RequestID: id, Host: r.Host}
 	case r != nil:
-		return access.Target{Order: id, Cluster: r.Cluster}
+		return access.Target{RequestID: id, Cluster: r.Cluster}
 	case act != nil && act.Host != "":
-		return access.Target{Order: id, Host: act.Host}
+		return access.Target{RequestID: id, Host: act.Host}
 	case act != nil:
-		return access.Target{Order: id, Cluster: act.Cluster}
+		return access.Target{RequestID: id, Cluster: act.Cluster}
 	}
-	return access.Target{Order: id}
+	return access.Target{RequestID: id}
 }
 
 // find returns what an id stands for: an action, or a request and its action.

@@ -139,7 +139,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 // mayConfigure reports whether the caller may apply a configuration. Only such a caller may make
 // the witness open a file or contact an address that the request names.
 func (a *API) mayConfigure(ctx context.Context, s *witness.State) bool {
-	return s.Authorize(callerOf(ctx).who, access.MayConfigure, access.Target{}).OK && !a.tooEarly(ctx, s)
+	return s.Authorize(callerOf(ctx).who, access.PermissionConfigure, access.Target{}).Allowed && !a.tooEarly(ctx, s)
 }
 
 // withoutFiles returns checks that skip the settings that name a file on the witness.

@@ -235,8 +235,8 @@ func revokes(e effect) bool { return !e.delegates }
 var changes = []change{
 	{"roles revoked", func(w *sharedWorld) { w.addUser("anna", "viewer") }, revokes},
 	{"scope narrowed", func(w *sharedWorld) { w.addUser("anna", "admin cluster=cache") }, revokes},
-	{"token revoked", func(w *sharedWorld) { w.apply(access.DropToken{ID: "anna", By: "admin"}) }, revokes},
-	{"user removed", func(w *sharedWorld) { w.apply(access.DropPrincipal{Name: "anna", By: "admin"}) }, revokes},
+	{"token revoked", func(w *sharedWorld) { w.apply(access.RevokeToken{ID: "anna", By: "admin"}) }, revokes},
+	{"user removed", func(w *sharedWorld) { w.apply(access.RemovePrincipal{Name: "anna", By: "admin"}) }, revokes},
 	{"new primary", (*sharedWorld).changePrimary, func(e effect) bool { return !e.anyPrimary }},
 	{"freeze", (*sharedWorld).freezeOrders, func(e effect) bool { return !e.repairs }},
 }

@@ -31,9 +31,9 @@ var (
 // tokenHolder identifies the caller like doorman, and adds the token that each test principal has.
 type tokenHolder struct{ *doorman }
 
-func (d tokenHolder) Identify(r *http.Request) (access.Who, error) {
+func (d tokenHolder) Identify(r *http.Request) (access.Caller, error) {
 	who, err := d.doorman.Identify(r)
-	who.Token = who.Name
+	who.TokenID = who.Name
 	return who, err
 }
 
@@ -94,15 +94,15 @@ func (w *sharedWorld) testDevices() {
 
 // addUser creates a person, or replaces the roles of one. The token has the name of its owner.
 func (w *sharedWorld) addUser(name string, roles ...string) {
-	cmd := access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person}, By: "test"}
+	cmd := access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.KindUser}, By: "test"}
 	for _, text := range roles {
 		cmd.Principal.Roles = append(cmd.Principal.Roles, must.Get(access.ParseGrant(text))(w.t))
 	}
 	if old := w.mem.State().Principal(name); old != nil {
-		cmd.Base = old.Version
+		cmd.BaseVersion = old.Version
 	} else {
 		expires := w.mem.State().Wall + time.Hour.Milliseconds()
-		cmd.Token = &access.Token{ID: name, Hash: fmt.Sprintf("%064x", name), By: "test", Expires: expires}
+		cmd.Token = &access.Token{ID: name, Hash: fmt.Sprintf("%064x", name), CreatedBy: "test", ExpiresAt: expires}
 	}
 	w.apply(cmd)
 }

@@ -66,7 +66,7 @@ func (a *API) publish(h huma.API) {
 			return out.Bytes()
 		})}
 		for form, text := range forms {
-			a.routes[name+"."+form] = operation{id: "openapi", may: access.MayRead, part: true} // for whoever is known
+			a.routes[name+"."+form] = operation{id: "openapi", may: access.PermissionRead, part: true} // for whoever is known
 			a.mux.HandleFunc(name+"."+form, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "application/openapi+"+form)
 				_, _ = w.Write(text()) // a client that is gone needs no answer
@@ -169,7 +169,7 @@ func (op *operation) whoMay(o object) {
 	case op.probe:
 		o["security"], o["description"] = append(known, object{}), "No authentication is required, unless `access.role_checks` is set to `authenticated` on the witness."
 	default:
-		roles := access.RolesWith(op.may)
+		roles := access.RolesWithPermission(op.may)
 		if (access.Grant{Role: "cluster:NAME"}).Allows(op.may) {
 			roles = append(roles, "cluster:NAME")
 		}

@@ -114,7 +114,7 @@ func (a *API) plan(ctx context.Context, s *witness.State, name string, may acces
 }
 
 func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adminapi.PlanBody, error) {
-	p, err := a.plan(ctx, s, in.Plan, access.MayRead)
+	p, err := a.plan(ctx, s, in.Plan, access.PermissionRead)
 	if err != nil {
 		return adminapi.PlanBody{}, err
 	}
@@ -132,7 +132,7 @@ type startInput struct {
 }
 
 func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, error) {
-	if _, err := a.plan(ctx, a.b.State(), in.Plan, access.MaySwitch); err != nil {
+	if _, err := a.plan(ctx, a.b.State(), in.Plan, access.PermissionSwitchover); err != nil {
 		return nil, err
 	}
 	return a.start(ctx, recovery.Wish{Plan: in.Plan}, in.Repeatable, in.Body)
@@ -145,7 +145,7 @@ type backInput struct {
 }
 
 func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, error) {
-	e, err := a.execution(ctx, a.b.State(), in.ID, access.MaySwitch)
+	e, err := a.execution(ctx, a.b.State(), in.ID, access.PermissionSwitchover)
 	if err != nil {
 		return nil, err
 	}

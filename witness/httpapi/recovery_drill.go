@@ -31,9 +31,9 @@ type drillInput struct {
 
 func (in *drillInput) needs(s *witness.State) access.Permission {
 	if spec := s.Config.Drill(in.Drill); spec != nil && spec.Kind == drill.WitnessLoss {
-		return access.MayWitnesses
+		return access.PermissionWitnesses
 	}
-	return access.MaySwitch
+	return access.PermissionSwitchover
 }
 
 type skipInput struct {

@@ -39,7 +39,7 @@ type executionInput struct {
 }
 
 func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionInput) (api.ExecutionBody, error) {
-	e, err := a.execution(ctx, s, in.ID, access.MayRead)
+	e, err := a.execution(ctx, s, in.ID, access.PermissionRead)
 	if err != nil {
 		return api.ExecutionBody{}, err
 	}
@@ -51,11 +51,11 @@ func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionI
 // mayAgree says whether an open gate would take the caller's approval, by the rules that would judge it.
 func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate *recovery.Step) bool {
 	who := callerOf(ctx).who
-	if who.Open {
+	if who.AuthDisabled {
 		return gate.ID != recovery.AlarmGate
 	}
-	c := recovery.Answer{Roles: s.RolesFor(who, access.MayApprove, s.AffectedBy(e))}
-	c.Approval.Who = entry.Attribution{Principal: who.Name, By: cmp.Or(who.For, who.Name), Reason: "any"}
+	c := recovery.Answer{Roles: s.RolesAllowing(who, access.PermissionApprove, s.AffectedBy(e))}
+	c.Approval.Who = entry.Attribution{Principal: who.Name, By: cmp.Or(who.BreakGlassUser, who.Name), Reason: "any"}
 	c.Approval.Who.Accounts = who.Accounts
 	return len(c.Roles) > 0 && s.Objection(e, gate, c, s.Elapsed()) == nil
 }
@@ -91,16 +91,16 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (api.Execu
 		if err != nil {
 			return api.ExecutionBody{}, err
 		}
-		e, err := a.execution(ctx, s, in.ID, access.MayApprove)
+		e, err := a.execution(ctx, s, in.ID, access.PermissionApprove)
 		if err != nil {
 			return api.ExecutionBody{}, err
 		}
 		if !deny {
-			if err := a.permitAll(ctx, s, access.MayApprove, s.AffectedBy(e)); err != nil {
+			if err := a.permitAll(ctx, s, access.PermissionApprove, s.AffectedBy(e)); err != nil {
 				return api.ExecutionBody{}, err
 			}
 		}
-		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesFor(callerOf(ctx).who, access.MayApprove, s.AffectedBy(e))}
+		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesAllowing(callerOf(ctx).who, access.PermissionApprove, s.AffectedBy(e))}
 		if open := e.OpenGates(); cmd.Step == "" && len(open) == 1 {
 			cmd.Step = open[0]
 		} else if cmd.Step == "" {
@@ -133,7 +133,7 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 	if err != nil {
 		s = a.b.State()
 	}
-	e, err := a.execution(ctx, s, in.ID, access.MaySwitch)
+	e, err := a.execution(ctx, s, in.ID, access.PermissionSwitchover)
 	if err == nil && in.Body.Rollback && e.Drill == "" { // whoever may switch may end a drill
 		err = a.mayExecute(ctx, s, e)
 	}

@@ -19,7 +19,7 @@ func (a *API) pauseExecution(resume bool) func(context.Context, *pauseInput) (ap
 		if err != nil {
 			return api.ExecutionBody{}, err
 		}
-		e, err := a.execution(ctx, s, in.ID, access.MaySwitch)
+		e, err := a.execution(ctx, s, in.ID, access.PermissionSwitchover)
 		if err == nil && resume && e.Drill == "" { // it lets steps begin that power hosts off
 			err = a.mayExecute(ctx, s, e)
 		}

@@ -47,9 +47,9 @@ func (in *noteInput) target(s *witness.State) access.Target {
 
 func (in *noteInput) needs(*witness.State) access.Permission {
 	if in.Body.Kind == drill.NoteAccepted {
-		return access.MayApprove
+		return access.PermissionApprove
 	}
-	return access.MaySwitch
+	return access.PermissionSwitchover
 }
 
 func (a *API) getReport(ctx context.Context, in *reportInput) (*file, error) {

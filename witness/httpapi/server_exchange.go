@@ -54,7 +54,7 @@ func (a *API) survive(w *deadlineWriter, r *http.Request) {
 	if fault != http.ErrAbortHandler && !w.gone { // the framework panics, too, when a client has left
 		a.log.Error("a request handler panicked", "id", c.id, "operation", c.op.id, "panic", fault, "err", panics.Report(fault))
 		if a.opts.Access != nil {
-			a.opts.Access.Refused(c.who, c.address, access.Permit{Rule: access.RulePanic, Text: "operation " + c.op.id + ", request " + c.id})
+			a.opts.Access.Refused(c.who, c.address, access.Decision{Rule: access.RulePanic, Reason: "operation " + c.op.id + ", request " + c.id})
 		}
 		if w.status == 0 {
 			c.header.Del("Content-Encoding")

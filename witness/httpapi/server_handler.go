@@ -23,7 +23,7 @@ func (op *operation) target(s *witness.State, in any) access.Target {
 	if in, ok := in.(targeted); ok {
 		return in.target(s)
 	}
-	return access.Target{Part: op.part}
+	return access.Target{AllowPartial: op.part}
 }
 
 // handler puts a function at the route of an operation: see reads, answers, raw and plain.
@@ -134,7 +134,7 @@ func (op *operation) describe(h huma.API, tag string) huma.Operation {
 // clusterOf names the cluster that explains a failure. A request that has ended says that itself.
 func (a *API) clusterOf(t access.Target) string {
 	switch {
-	case t.Order != "":
+	case t.RequestID != "":
 		return ""
 	case t.Host != "":
 		return a.clusterOn(t.Host)

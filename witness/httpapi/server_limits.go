@@ -63,7 +63,7 @@ func (a *API) place(ctx context.Context, forOrder bool) (release func(), err err
 // awaitsOrder says whether a request is about an order, by somebody who gives some: operators, fencers and admins, who are
 // those that may test fence devices.
 func (a *API) awaitsOrder(c *caller) bool {
-	return !c.who.Open && c.op.urgent && a.b.State().Authorize(c.who, access.MayTest, access.Target{Part: true}).OK
+	return !c.who.AuthDisabled && c.op.urgent && a.b.State().Authorize(c.who, access.PermissionFenceTest, access.Target{AllowPartial: true}).Allowed
 }
 
 // streaming answers with what send writes, in a place of its own.

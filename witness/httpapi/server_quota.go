@@ -41,7 +41,7 @@ func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
 		return nil
 	}
 	if a.opts.Access != nil {
-		a.opts.Access.Refused(c.who, c.address, access.Permit{Rule: refusal.Rule, Text: refusal.Msg})
+		a.opts.Access.Refused(c.who, c.address, access.Decision{Rule: refusal.Rule, Reason: refusal.Msg})
 	}
 	return refusal
 }
@@ -57,7 +57,7 @@ func (a *API) entrySender(c *caller, cmd entry.Command) string {
 		}
 		return sender
 	}
-	if s.Authorize(c.who, access.MayConfigure, access.Target{}).OK {
+	if s.Authorize(c.who, access.PermissionConfigure, access.Target{}).Allowed {
 		return ""
 	}
 	// The nodes of a cluster share a principal, and a faulty one must not use up the rate of its peers.

@@ -71,7 +71,7 @@ func TestPanicIsAnAnswerAndAnEvent(t *testing.T) {
 	if !slices.Equal(door.refused, []string{"viewer " + access.RulePanic}) {
 		t.Fatal(door.refused)
 	}
-	d.apply(access.AccessReport{Witness: "w1", Refused: []access.AccessRefusal{{Who: "viewer", Rule: access.RulePanic, Count: 1}}})
+	d.apply(access.ActivityReport{Witness: "w1", Denials: []access.DenialRecord{{Principal: "viewer", Rule: access.RulePanic, Count: 1}}})
 	has(t, d.expect(http.StatusOK, "GET", "/v1/events?kind=api-panic&level=alert", "", "Who", "viewer"), "1 request from viewer caused an internal error on w1")
 }
 

@@ -58,7 +58,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 				g.Clusters = append(g.Clusters, name)
 			}
 		}
-		g.MayAgree = who.Open || s.Authorize(who, access.MayApprove, ofOrder(s, fmt.Sprint(id))).OK && !s.IsSelfApproval(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
+		g.MayAgree = who.AuthDisabled || s.Authorize(who, access.PermissionApprove, ofOrder(s, fmt.Sprint(id))).Allowed && !s.IsSelfApproval(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
 		out = append(out, g)
 	}
 	return out

@@ -55,7 +55,7 @@ func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
 	d, _ := guarded(t)
 	d.crowd()
 	d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
-	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Cluster: "c007"}}}, By: "test"})
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer", Cluster: "c007"}}}, By: "test"})
 	alone := d.overview("other", "")
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","reason":"smoke"}`, "Who", "admin")
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
@@ -147,8 +147,8 @@ func BenchmarkOverview(b *testing.B) {
 	}
 	mem.Must(b, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg})
 	mem.Must(b, keys...)
-	mem.Must(b, access.SetPrincipal{Principal: access.Principal{Name: "all", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}, By: "test"},
-		access.SetPrincipal{Principal: access.Principal{Name: "half", Kind: access.Person, Roles: []access.Grant{{Role: "viewer", Tier: "gold"}}}, By: "test"})
+	mem.Must(b, access.SetPrincipal{Principal: access.Principal{Name: "all", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}, By: "test"},
+		access.SetPrincipal{Principal: access.Principal{Name: "half", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer", Tier: "gold"}}}, By: "test"})
 	table := &condition.Table{Observe: func() condition.Observed { return condition.Observed{Members: mem.Node().Members} }}
 	table.Conditions(mem.View())
 	d := &demo{mem: mem, ctx: b.Context()}

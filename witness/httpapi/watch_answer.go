@@ -116,7 +116,7 @@ func (a *API) render(r *http.Request, serve http.HandlerFunc) *answer {
 	ctx, query, s := r.Context(), r.URL.Query(), a.b.State()
 	c := callerOf(ctx)
 	consistent, err := strconv.ParseBool(query.Get("consistent"))
-	if !c.op.kept || err != nil && query.Has("consistent") || !s.Authorize(c.who, access.MayRead, access.Target{}).OK {
+	if !c.op.kept || err != nil && query.Has("consistent") || !s.Authorize(c.who, access.PermissionRead, access.Target{}).Allowed {
 		return record(r, s.Index, serve)
 	}
 	if s, err = a.read(ctx, consistent); err != nil {

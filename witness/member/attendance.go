@@ -55,7 +55,7 @@ func (tx Tx) attendance(c Attendance) {
 		}
 		tx.Emit(entry.Event{Kind: "no-quorum", Severity: entry.SeverityAlert, Message: text})
 	}
-	if c.Silent != "" && tx.State.Removed(c.Silent) == 0 {
+	if c.Silent != "" && tx.State.WitnessRemovalIndex(c.Silent) == 0 {
 		tx.silent(&c)
 	}
 	if since, ok := tx.State.SilentSince(c.Back); ok {

@@ -174,7 +174,7 @@ func (j *memberJudge) add(name, peer string) error {
 			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q. Remove that witness first", peer, m.Name)
 		}
 	}
-	if at := j.state.Removed(name); at != 0 {
+	if at := j.state.WitnessRemovalIndex(name); at != 0 {
 		j.refuse("witness.name", false, "the name %q cannot be reused, because a witness with that name was removed. "+
 			"The removal is Raft log entry %d. Choose a name that was never used", name, at)
 	}
@@ -284,7 +284,7 @@ func (j *memberJudge) replace(leader string) error {
 	}
 	in, out := j.find(c.With), j.find(c.Name)
 	joined := in != nil && in.Voter
-	if out == nil && !joined && j.state.Removed(c.Name) == 0 {
+	if out == nil && !joined && j.state.WitnessRemovalIndex(c.Name) == 0 {
 		return entry.Errorf(entry.CodeNotFound, "there is no witness named %q", c.Name)
 	}
 	if out != nil && (joined || c.Peer == out.Peer) {

@@ -96,8 +96,8 @@ func TestRemovedNames(t *testing.T) {
 	l.Restart()
 	l.RefusedAs(entry.CodeRefused, "witness.name", member.MemberCmd{Op: "add", Name: "c", Peer: "x:1"})
 	l.Do(member.NodeKey{Node: "c", Public: "key"}) // it still runs
-	if s := l.State(); s.Removed("c") != 7 || s.NodePublic("c") != "" {
-		t.Errorf("it was removed at %d, and has the key %q", s.Removed("c"), s.NodePublic("c"))
+	if s := l.State(); s.WitnessRemovalIndex("c") != 7 || s.NodePublic("c") != "" {
+		t.Errorf("it was removed at %d, and has the key %q", s.WitnessRemovalIndex("c"), s.NodePublic("c"))
 	}
 	l.Must(member.MemberCmd{Op: "add", Name: "d", Peer: "x:1"})
 }
@@ -110,8 +110,8 @@ func TestRemovedStaysOutAfterARestore(t *testing.T) {
 		l.Must(member.MemberCmd{Op: member.MemberRemove, Name: name, By: "ann"})
 	}
 	l.Must(l.Restore("w4"))
-	if l.State().Removed("w3") == 0 || l.State().Removed("w4") != 0 {
-		t.Errorf("w3 was removed at %d, and w4, the first witness now, at %d", l.State().Removed("w3"), l.State().Removed("w4"))
+	if l.State().WitnessRemovalIndex("w3") == 0 || l.State().WitnessRemovalIndex("w4") != 0 {
+		t.Errorf("w3 was removed at %d, and w4, the first witness now, at %d", l.State().WitnessRemovalIndex("w3"), l.State().WitnessRemovalIndex("w4"))
 	}
 }
 

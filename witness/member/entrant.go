@@ -23,7 +23,7 @@ const (
 func (s *Roster) Entrants(members []string, now int64) []Entrant {
 	var out []Entrant
 	add := func(e Entrant) {
-		if now < e.Until && !slices.Contains(members, e.Name) && s.Removed(e.Name) == 0 {
+		if now < e.Until && !slices.Contains(members, e.Name) && s.WitnessRemovalIndex(e.Name) == 0 {
 			out = append(out, e)
 		}
 	}

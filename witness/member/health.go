@@ -45,7 +45,7 @@ func (v View) Witnesses() health.Health {
 func (v View) promotions() []api.Remedy {
 	var out []api.Remedy
 	for _, w := range v.NonVoters {
-		if v.State.Removed(w) == 0 {
+		if v.State.WitnessRemovalIndex(w) == 0 {
 			out = append(out, health.PromoteWitnessStep(w))
 		}
 	}

@@ -134,7 +134,7 @@ func (s *Roster) Invitation(hash string) *Invitation { i, _ := s.invites.Get(has
 func (s *Roster) Awaited() []Enrol {
 	var out []Enrol
 	for _, i := range s.invites.All() {
-		if i.Used != nil && !i.Done && s.Now < i.Made.Add(i.TTL).Add(enrolTime) && s.Removed(i.Used.Name) == 0 {
+		if i.Used != nil && !i.Done && s.Now < i.Made.Add(i.TTL).Add(enrolTime) && s.WitnessRemovalIndex(i.Used.Name) == 0 {
 			out = append(out, *i.Used)
 		}
 	}
@@ -218,12 +218,12 @@ func (s *Roster) Refuses(c Enrol) *entry.Error {
 			"If you did not add that witness, remove it with `witnessctl witness remove`", i.Used.Name, i.Used.From)
 	case s.Now >= i.Made.Add(i.TTL):
 		return entry.Refusedf("join.expired", "this invitation has expired. Create a new one with `witnessctl witness invite`")
-	case i.Used == nil && s.Access.Recheck(i.Principal, i.Credential, entry.RequiredPermission{Permission: entry.PermissionAccess}) != nil:
+	case i.Used == nil && s.Access.Reauthorize(i.Principal, i.Credential, entry.RequiredPermission{Permission: entry.PermissionAccess}) != nil:
 		return entry.Refusedf("join.revoked", "this invitation is no longer valid. The user who created it has lost the permission "+
 			"to invite witnesses. Create a new invitation with `witnessctl witness invite`")
 	case i.Name != "" && i.Name != c.Name:
 		return entry.Refusedf("join.name", "this invitation is valid only for witness %s. Join with that name, or create a new invitation", i.Name)
-	case i.Used == nil && s.WasWitness(c.Name), s.Removed(c.Name) != 0:
+	case i.Used == nil && s.WasWitness(c.Name), s.WitnessRemovalIndex(c.Name) != 0:
 		return entry.Refusedf("join.name-taken", "the name %s belongs to a current or former witness. Choose a name that was never used", c.Name)
 	case c.Name == "" || len(c.Name) > 63 || c.Peer == "" || len(c.Peer) > 255 || len(c.Key) > 64 || len(c.From) > 100 || strings.ContainsAny(c.Name, "/ "):
 		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")

@@ -53,13 +53,13 @@ func TestInvitations(t *testing.T) {
 
 func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
 	l := restarting(t)
-	l.Must(ownAuthority, l.Principal("root", access.Person, "admin"), l.Principal("ann", access.Person, "admin"))
+	l.Must(ownAuthority, l.Principal("root", access.KindUser, "admin"), l.Principal("ann", access.KindUser, "admin"))
 	first, second := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	for _, hash := range []string{first, second} {
 		l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
 	}
 	l.Must(member.Enrol{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", Key: "k2"})
-	l.Must(l.Principal("ann", access.Person, "operator"))
+	l.Must(l.Principal("ann", access.KindUser, "operator"))
 	l.RefusedAs(entry.CodeRefused, "join.revoked", member.Enrol{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", Key: "k3"})
 }
 

@@ -118,7 +118,7 @@ func (tx Tx) nodeKey(c NodeKey) {
 			"cannot store the public key of a witness, because the limit of %d keys is reached", maxNodeKeys)
 	case c.Node == "" || c.Public == "" || len(c.Node)+len(c.Public) > entry.MaxKeyText:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot store the public key of a witness, because the key or the witness name is invalid")
-	case tx.State.Removed(c.Node) != 0:
+	case tx.State.WitnessRemovalIndex(c.Node) != 0:
 		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was removed from the witness cluster", c.Node)
 	case known == c.Public:
 	case known != "":
@@ -132,5 +132,5 @@ func (tx Tx) nodeKey(c NodeKey) {
 
 // Permissions checks the author of an invitation again. Package access implements it.
 type Permissions interface {
-	Recheck(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
+	Reauthorize(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
 }

@@ -46,9 +46,9 @@ type RemovedName struct {
 	Index uint64 `json:"index"`
 }
 
-// Removed returns the entry with which the witness called name was removed; 0 =
+// WitnessRemovalIndex returns the entry with which the witness called name was removed; 0 =
 // none of that name was.
-func (s *Roster) Removed(name string) uint64 { i, _ := s.removed.Get(name); return i }
+func (s *Roster) WitnessRemovalIndex(name string) uint64 { i, _ := s.removed.Get(name); return i }
 
 func (tx Tx) member(c MemberCmd) {
 	if c.Name == "" || len(c.Name) > 63 {
@@ -58,7 +58,7 @@ func (tx Tx) member(c MemberCmd) {
 	ev := entry.Event{Kind: "witness-" + c.Op, Severity: entry.SeverityWarn, Rule: c.Rule}
 	switch c.Op {
 	case MemberAdd:
-		if at := tx.State.Removed(c.Name); at != 0 {
+		if at := tx.State.WitnessRemovalIndex(c.Name); at != 0 {
 			tx.Err = entry.Refusedf("witness.name", "the name %q cannot be reused, because a witness with that name was removed. "+
 				"The removal is Raft log entry %d. Choose a name that was never used", c.Name, at)
 			return
@@ -90,7 +90,7 @@ func (tx Tx) member(c MemberCmd) {
 
 // retire keeps the name of a removed witness from ever being used again.
 func (tx Tx) retire(name string) {
-	if tx.State.Removed(name) != 0 {
+	if tx.State.WitnessRemovalIndex(name) != 0 {
 		return
 	}
 	if tx.State.removed.Len() >= maxRemoved {

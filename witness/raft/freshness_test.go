@@ -141,7 +141,7 @@ func TestSteppingDownIsNoContact(t *testing.T) {
 }
 
 func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
-	anna := access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}}, By: "test"}
+	anna := access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.KindUser, Roles: []access.Grant{{Role: access.RoleAdmin}}}, By: "test"}
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t, nil, "a", "b")
 		for _, declared := range []bool{false, true} {

@@ -78,8 +78,8 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		if lost.Load() > 0 || held != leases || renewed.Load() < 5*leases {
 			t.Errorf("%d of %d leases held after %d renewals, %d clients lost theirs", held, leases, renewed.Load(), lost.Load())
 		}
-		if got := len(l.leader().Members()); got != 3 || s.Removed(dead) == 0 {
-			t.Errorf("%d members; %s removed at %d", got, dead, s.Removed(dead))
+		if got := len(l.leader().Members()); got != 3 || s.WitnessRemovalIndex(dead) == 0 {
+			t.Errorf("%d members; %s removed at %d", got, dead, s.WitnessRemovalIndex(dead))
 		}
 		if got := l.events("^witness-(add|remove|promote|demote|update|lead):"); !regexp.MustCompile(`^witness-add:.*\nwitness-remove:.*\nwitness-promote:.*$`).MatchString(strings.Join(got, "\n")) {
 			t.Errorf("events: %s", got)

@@ -106,8 +106,8 @@ func TestRecoverASurvivor(t *testing.T) {
 	n := r.start("a")
 	until(t, "the survivor leads alone", n.IsLeader)
 	put(t, n.Node, "/after", "v")
-	if got := n.State(); got.KV.Len() != 2 || got.ClusterID != 99 || got.Removed("b") == 0 || got.Index <= s.Index {
-		t.Errorf("%d keys, cluster %d, b removed at %d", got.KV.Len(), got.ClusterID, got.Removed("b"))
+	if got := n.State(); got.KV.Len() != 2 || got.ClusterID != 99 || got.WitnessRemovalIndex("b") == 0 || got.Index <= s.Index {
+		t.Errorf("%d keys, cluster %d, b removed at %d", got.KV.Len(), got.ClusterID, got.WitnessRemovalIndex("b"))
 	}
 }
 

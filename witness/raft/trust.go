@@ -97,7 +97,7 @@ func (n *Node) adoptTrustList(next *trustList, authoritative bool) {
 func (n *Node) checkTrusted(name string, cert *x509.Certificate) error {
 	list := n.trust.current()
 	// A name is retired one entry before Raft removes it, and its vote may be needed for that entry.
-	isRetired := n.State().Removed(name) != 0 || slices.Contains(list.Removed, name)
+	isRetired := n.State().WitnessRemovalIndex(name) != 0 || slices.Contains(list.Removed, name)
 	if isRetired && !n.isMember(name) {
 		return fmt.Errorf("witness %q was removed from this witness cluster. To add it again, use an empty data directory and a new name", name)
 	}

@@ -42,7 +42,7 @@ func (tx Tx) Start(c StartCmd) uint64 {
 	if tx.Err = cmp.Or(e.validate(), b.clusters.AccessChecker.CheckPrincipalExists(e.Who.Principal), b.mayStart(&c)); tx.Err != nil {
 		return 0
 	}
-	if tx.Err = b.clusters.AccessChecker.Recheck(e.Who.Principal, e.Credential, b.Needs(&e)...); tx.Err != nil {
+	if tx.Err = b.clusters.AccessChecker.Reauthorize(e.Who.Principal, e.Credential, b.Needs(&e)...); tx.Err != nil {
 		return 0
 	}
 	if e.Mode == ModeAfter {

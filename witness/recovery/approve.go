@@ -132,7 +132,7 @@ func (e *Execution) Alarms() bool {
 // openable refuses a gate that those who are declared now could not open. Of people whom only an identity provider knows nothing is
 // known, so it can be overridden.
 func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
-	people, open := b.approvers.MayApprove(b.AffectedBy(e))
+	people, open := b.approvers.EligibleApprovers(b.AffectedBy(e))
 	person, could := b.clusters.AccessChecker.UserOf, map[string]bool{}
 	for name, roles := range people {
 		author := entry.Actor{Principal: e.Who.Principal, OnBehalfOf: e.For, Accounts: e.Who.Accounts}
@@ -153,7 +153,7 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 
 // Strangers returns the approvers in plans who are neither a role, nor a person that is declared, nor a login of an identity provider.
 func (b *Book) Strangers(plans []PlanSpec) (out []host.ValidationError) {
-	people, open := b.approvers.MayApprove(nil)
+	people, open := b.approvers.EligibleApprovers(nil)
 	for i, p := range plans {
 		for j, s := range p.Steps {
 			for k, name := range s.Approvers {

@@ -43,9 +43,9 @@ type Config interface {
 
 // Approvers is what it asks of those who know principals.
 type Approvers interface {
-	// MayApprove returns the people who may approve for all of some clusters, each with the roles by which. open says that
+	// EligibleApprovers returns the people who may approve for all of some clusters, each with the roles by which. open says that
 	// others may exist: nobody is asked who they are.
-	MayApprove(clusters []string) (people map[string][]string, open bool)
+	EligibleApprovers(clusters []string) (people map[string][]string, open bool)
 }
 
 // Execution returns the execution with an id, or nil if it is not kept.

@@ -81,7 +81,7 @@ func (b *Book) mayStillInterfere(s *Step) bool {
 // recheckPermissions checks the author of an execution and everyone who approved one of its steps.
 func (b *Book) recheckPermissions(e *Execution) *entry.Error {
 	people := b.clusters.AccessChecker
-	if err := people.Recheck(e.Who.Principal, e.Credential, b.Needs(e)...); err != nil {
+	if err := people.Reauthorize(e.Who.Principal, e.Credential, b.Needs(e)...); err != nil {
 		return err
 	}
 	for _, s := range e.Steps {
@@ -93,7 +93,7 @@ func (b *Book) recheckPermissions(e *Execution) *entry.Error {
 			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: name})
 		}
 		for _, a := range s.Approvals {
-			if err := people.Recheck(a.Who.Principal, a.Credential, needs...); err != nil {
+			if err := people.Reauthorize(a.Who.Principal, a.Credential, needs...); err != nil {
 				return err
 			}
 		}

@@ -106,7 +106,7 @@ func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	r := newRig(t, oneStays)
 	id := r.start(recovery.Wish{Plan: "move-db"})
 	begin := r.view().Due()
-	r.Must(r.Principal("anna", access.Person, "viewer"))
+	r.Must(r.Principal("anna", access.KindUser, "viewer"))
 	r.Do(begin[0])
 	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "a required permission was lost", "anna no longer has the permission switchover")
 }
@@ -115,11 +115,11 @@ func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
 	const plan = "plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, duration: 1h}]}]"
 	for revoked, want := range map[string][2]string{"anna": {recovery.RolledBack, "nn"}, "dora": {recovery.Stopped, "ns"}} {
 		r := newRig(t, plan)
-		r.Must(r.Principal("dora", access.Person, "operator"))
+		r.Must(r.Principal("dora", access.KindUser, "operator"))
 		id := r.start(recovery.Wish{Plan: "p"})
 		r.run(id, time.Minute)
 		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "dora", Reason: "r", Operator: &recovery.Operator{Principal: "dora"}})
-		r.Must(r.Principal(revoked, access.Person, "viewer"))
+		r.Must(r.Principal(revoked, access.KindUser, "viewer"))
 		r.ends(id, want[0], want[1])
 	}
 }
@@ -148,14 +148,14 @@ plans:
 
 func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
 	r := newRig(t, oneStays)
-	r.Must(r.Principal("anna", access.Person, "operator cluster=db"))
+	r.Must(r.Principal("anna", access.KindUser, "operator cluster=db"))
 	e, err := r.view().Compose(recovery.Wish{Plan: "move-db", Override: []string{"rule.one-stays"}, Who: anna})
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Refused(recovery.StartCmd{Execution: *e}, "app")
 
-	r.Must(r.Principal("anna", access.Person, "fencer cluster=db"))
+	r.Must(r.Principal("anna", access.KindUser, "fencer cluster=db"))
 	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-s", By: "anna", Principal: "anna", Reason: "r"}
 	r.Must(cluster.RequestCmd{Request: request})
 	request.Override = []string{"rule.one-stays"}

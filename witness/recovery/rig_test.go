@@ -63,8 +63,8 @@ var anna = entry.Attribution{Principal: "anna", By: "anna", Reason: "practice"}
 func newRig(t *testing.T, more string) *rig {
 	r := &rig{Log: memlog.Start(t)}
 	r.Restarts = true
-	r.Must(r.Principal("root", access.Person, "admin"), r.Principal("anna", access.Person, "admin"), r.Principal("bob", access.Person, "approver"),
-		r.Principal("cara", access.Person, "approver"), witness.Configure{Config: config(t, more)})
+	r.Must(r.Principal("root", access.KindUser, "admin"), r.Principal("anna", access.KindUser, "admin"), r.Principal("bob", access.KindUser, "approver"),
+		r.Principal("cara", access.KindUser, "approver"), witness.Configure{Config: config(t, more)})
 	for _, name := range []string{"app", "db"} {
 		r.Must(cluster.LeaseGrant{ID: lease(name, "n"), TTL: 30}, cluster.LeaseGrant{ID: lease(name, "s"), TTL: 30})
 		r.lead(name, "n", "s")

@@ -41,8 +41,8 @@ func (w *world) declareOperators() []entry.Command {
 }
 
 func setPrincipal(name string, base uint64, roles ...access.Grant) access.SetPrincipal {
-	principal := access.Principal{Name: name, Kind: access.Person, Roles: roles}
-	return access.SetPrincipal{Principal: principal, Base: base, By: "root"}
+	principal := access.Principal{Name: name, Kind: access.KindUser, Roles: roles}
+	return access.SetPrincipal{Principal: principal, BaseVersion: base, By: "root"}
 }
 
 func rolesFor(scope string) []access.Grant {
@@ -234,8 +234,8 @@ func (w *world) execute(o *operator, wish recovery.Wish) {
 
 // isAuthorized checks the permissions that the HTTP API checks before it proposes anything.
 func (o *operator) isAuthorized(s *witness.State, needs []entry.RequiredPermission) bool {
-	who := access.Who{Name: o.name, Kind: access.Person}
+	who := access.Caller{Name: o.name, Kind: access.KindUser}
 	return !slices.ContainsFunc(needs, func(need entry.RequiredPermission) bool {
-		return !s.Authorize(who, access.Permission(need.Permission), access.TargetOf(need)).OK
+		return !s.Authorize(who, access.Permission(need.Permission), access.TargetOf(need)).Allowed
 	})
 }

@@ -194,15 +194,15 @@ func (a *app) grant(c *cobra.Command) action {
 			}
 		}
 		return a.edit(ctx, args[0], true, func(o *api.PrincipalOrder) error {
-			_, ofCluster := access.Grant(g).ClusterOf()
+			_, ofCluster := access.Grant(g).RoleCluster()
 			forPrograms := ofCluster || g.Role == access.RoleEtcdReader
 			switch {
 			case kind != "":
 				o.Kind = kind
 			case o.Kind == "" && (forPrograms || g.As != "" || owner != ""):
-				o.Kind = access.Program
+				o.Kind = access.KindServiceAccount
 			case o.Kind == "":
-				o.Kind = access.Person
+				o.Kind = access.KindUser
 			}
 			if owner != "" {
 				o.Owner = owner
@@ -218,7 +218,7 @@ func (a *app) grant(c *cobra.Command) action {
 
 // memberNamed returns the member of a grant's cluster that has the name of a principal, or "".
 func (a *app) memberNamed(ctx context.Context, g api.Grant, principal string) (string, error) {
-	name, ofCluster := access.Grant(g).ClusterOf()
+	name, ofCluster := access.Grant(g).RoleCluster()
 	if !ofCluster {
 		return "", nil
 	}

@@ -116,11 +116,11 @@ func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration
 		if g.String() == "admin" {
 			r.Notes = append(r.Notes, "has unrestricted admin access")
 		}
-		if name, ofCluster := access.Grant(g).ClusterOf(); ofCluster && g.Member == "" {
+		if name, ofCluster := access.Grant(g).RoleCluster(); ofCluster && g.Member == "" {
 			r.Notes = append(r.Notes, "can act as any member of "+name+" (limit it with --member)")
 		}
 	}
-	if p.Kind == access.Program && p.Owner == "" {
+	if p.Kind == access.KindServiceAccount && p.Owner == "" {
 		r.Notes = append(r.Notes, "has no owner (name a responsible user with `witnessctl access grant --owner`)")
 	}
 	if others := slices.Concat(p.Certificates, p.Logins); len(others) > 0 {

@@ -203,7 +203,7 @@ func (a *app) openKeys(ctx context.Context, principal, cluster, member string) e
 		return err
 	}
 	role := api.Grant{Role: "cluster:" + cluster, Member: member}
-	order := api.PrincipalOrder{Kind: access.Program, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
+	order := api.PrincipalOrder{Kind: access.KindServiceAccount, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {
 			if slices.Contains(p.Roles, role) && !p.Disabled {

@@ -29,7 +29,7 @@ func TwoSites(t testing.TB) *Log {
 		return c
 	}
 	l := Start(t)
-	l.Must(l.Principal("root", access.Person, "admin"), witness.Configure{Config: witness.Config{
+	l.Must(l.Principal("root", access.KindUser, "admin"), witness.Configure{Config: witness.Config{
 		Sites:   []host.Site{{Name: "north"}, {Name: "south"}},
 		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
 		Hosts:   []host.Host{at("n1", "north", "10.0.0.1"), at("n2", "north", "10.0.0.2"), at("n3", "north", "10.0.0.5"), at("s1", "south", "10.0.0.3"), at("lone", "south", "10.0.0.4")},
@@ -53,7 +53,7 @@ func (l *Log) Config() witness.Config {
 func (l *Log) Principal(name, kind string, roles ...string) access.SetPrincipal {
 	cmd := access.SetPrincipal{Principal: access.Principal{Name: name, Kind: kind}, By: "root"}
 	if old := l.State().Principal(name); old != nil {
-		cmd.Base = old.Version
+		cmd.BaseVersion = old.Version
 	}
 	for _, text := range roles {
 		g, err := access.ParseGrant(text)

@@ -33,8 +33,8 @@ func BootstrapAdmin(ctx context.Context, node witness.Node, secured bool, log *s
 		var wait <-chan time.Time
 		if secured && node.IsLeader() && s.ClusterID != 0 {
 			_, err := node.Propose(ctx, access.SetPrincipal{
-				Principal: access.Principal{Name: firstAdmin, Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}},
-				By:        access.Machine + " " + node.Name(), Reason: "initial admin, who signs in with a certificate",
+				Principal: access.Principal{Name: firstAdmin, Kind: access.KindUser, Roles: []access.Grant{{Role: access.RoleAdmin}}},
+				By:        access.KindWitness + " " + node.Name(), Reason: "initial admin, who signs in with a certificate",
 			})
 			if err != nil && ctx.Err() == nil {
 				log.Info("cannot create the initial admin user yet. This will be retried", "err", err)

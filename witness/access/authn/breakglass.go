@@ -37,17 +37,17 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 	behind := g.opts.Behind()
 	codes := g.opts.Node.State().BreakGlassCodes()
 	i := slices.IndexFunc(codes, func(c access.BreakGlassCode) bool { return c.ID == id })
-	unknown := i < 0 || !access.SameHash(codes[i].Hash, hash)
+	unknown := i < 0 || !access.EqualHashes(codes[i].Hash, hash)
 	if unknown && behind {
 		return "", time.Time{}, false, g.cannotTell(from, "break-glass code", "")
 	}
 	if unknown || g.spent(id) {
 		return "", time.Time{}, false, g.unknown("access.break-glass", from, "", "the break-glass code is wrong or was already used. Each code works only once")
 	}
-	token = access.Secret(access.TokenPrefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
+	token = access.FormatSecret(access.TokenPrefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
 	expires = time.Now().Add(breakGlassSession)
-	use := access.UseBreakGlass{ID: id, By: by, Reason: reason, Witness: g.opts.Node.Name(), Address: from}
-	use.Token = access.Token{By: by, Text: reason, Expires: expires.UnixMilli()}
+	use := access.UseBreakGlassCode{ID: id, By: by, Reason: reason, Witness: g.opts.Node.Name(), Address: from}
+	use.Token = access.Token{CreatedBy: by, Description: reason, ExpiresAt: expires.UnixMilli()}
 	use.Token.ID, use.Token.Hash, _ = access.ParseSecret(access.TokenPrefix, token)
 	ctx, cancel := context.WithTimeout(ctx, breakGlassWait)
 	defer cancel()
@@ -96,14 +96,14 @@ func (g *Gate) spent(id string) bool {
 
 // isolatedSession returns who has the session of a code that the log does not
 // know of.
-func (g *Gate) isolatedSession(hash string) (access.Who, bool) {
+func (g *Gate) isolatedSession(hash string) (access.Caller, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s, ok := g.isolated[hash]
 	if !ok || time.Now().After(s.until) {
-		return access.Who{}, false
+		return access.Caller{}, false
 	}
-	return access.Who{Name: isolatedName, Kind: access.Person, Way: access.ByBreakGlass, Until: s.until.UnixMilli(), Roles: []access.Grant{{Role: access.RoleViewer}}}, true
+	return access.Caller{Name: isolatedName, Kind: access.KindUser, AuthMethod: access.AuthBreakGlass, ExpiresAt: s.until.UnixMilli(), Roles: []access.Grant{{Role: access.RoleViewer}}}, true
 }
 
 // recordBreakGlass tells the log of codes that were used without a quorum.
@@ -123,7 +123,7 @@ func (g *Gate) recordBreakGlass(ctx context.Context) {
 				"but the quorum has now rejected the code", "err", err)
 		}
 		g.mu.Lock()
-		g.unrecorded = slices.DeleteFunc(g.unrecorded, func(u access.UseBreakGlass) bool { return u.ID == use.ID })
+		g.unrecorded = slices.DeleteFunc(g.unrecorded, func(u access.UseBreakGlassCode) bool { return u.ID == use.ID })
 		if err != nil {
 			delete(g.isolated, use.Token.Hash)
 		}

@@ -21,7 +21,7 @@ func FuzzBrowser(f *testing.F) {
 		f.Add("quorate-session-lab="+entry.SealedPrefix+"1:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA; quorate-sign-in-lab=s.%23/", "state="+digest("state s")+"&code=x", to)
 	}
 	node, log := memlog.New(), slog.New(slog.DiscardHandler)
-	node.Must(f, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}})
+	node.Must(f, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}})
 	keys := must.Get(seal.Open(f.TempDir(), node, log))(f)
 	must.Run(f, keys.Run)
 	node.Await(f, "the data key", func(s *witness.State) bool { return s.KeyVersion() != 0 })

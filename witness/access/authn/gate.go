@@ -61,9 +61,9 @@ type Gate struct {
 	signOuts connlimit.Pace
 
 	mu         sync.Mutex
-	isolated   map[string]isolated       // sessions of codes that were used without a quorum, by hash
-	unrecorded []access.UseBreakGlass    // that the log does not know of yet
-	signedOut  map[string]access.SignOut // likewise, by token or login
+	isolated   map[string]isolated        // sessions of codes that were used without a quorum, by hash
+	unrecorded []access.UseBreakGlassCode // that the log does not know of yet
+	signedOut  map[string]access.SignOut  // likewise, by token or login
 }
 
 // New returns a gate.
@@ -83,16 +83,16 @@ func New(opts Options) *Gate {
 // Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
 // other counts for each machine apart, since the nodes of a cluster share a principal and the one that runs wild is the
 // one to be powered off. So do all budgets of those who have no name.
-func (g *Gate) Admit(who access.Who, address, budget string) error {
+func (g *Gate) Admit(who access.Caller, address, budget string) error {
 	party := who.Name
 	if budget != "" || who.Name == "" || who.Name == access.AnonymousName {
 		party += " " + budget + " " + connlimit.Network(host(address))
 	}
-	if who.Open || g.pace.Allow(party) {
+	if who.AuthDisabled || g.pace.Allow(party) {
 		return nil
 	}
 	err := fail(entry.CodeExhausted, "access.rate", "%s has exceeded the limit of %.0f requests per second on this witness. Send fewer requests", cmp.Or(who.Name, "an unauthenticated client"), g.opts.Rate)
-	g.Refused(who, address, access.Permit{Rule: err.Rule, Text: err.Msg})
+	g.Refused(who, address, access.Decision{Rule: err.Rule, Reason: err.Msg})
 	return err
 }
 
@@ -101,12 +101,12 @@ func (g *Gate) Admit(who access.Who, address, budget string) error {
 // one that has ended is as none: its browser cannot help showing it. Errors are
 // *witness.Error: unauthenticated, exhausted for who guesses, or no-quorum from a
 // witness that is behind.
-func (g *Gate) Identify(r *http.Request) (access.Who, error) {
+func (g *Gate) Identify(r *http.Request) (access.Caller, error) {
 	from := host(r.RemoteAddr)
 	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
 		kind, text, _ := strings.Cut(shown[0], " ")
 		if len(shown) > 1 || !strings.EqualFold(kind, "Bearer") {
-			return access.Who{}, g.unknown("access.header", from, "", "the request must have exactly one Authorization header, in the form `Bearer TOKEN`")
+			return access.Caller{}, g.unknown("access.header", from, "", "the request must have exactly one Authorization header, in the form `Bearer TOKEN`")
 		}
 		return g.Bearer(r.Context(), strings.TrimSpace(text), from)
 	}
@@ -119,34 +119,34 @@ func (g *Gate) Identify(r *http.Request) (access.Who, error) {
 		return g.Certificate(r.TLS.VerifiedChains[0][0], from)
 	}
 	if r.TLS == nil {
-		if who, ok := g.opts.Node.State().Anonymous(); ok {
+		if who, ok := g.opts.Node.State().AnonymousCaller(); ok {
 			return who, nil
 		}
 	}
 	if behind {
-		return access.Who{}, g.cannotTell(from, "session", "")
+		return access.Caller{}, g.cannotTell(from, "session", "")
 	}
 	if cookie != "" {
-		return access.Who{}, errEnded
+		return access.Caller{}, errEnded
 	}
-	return access.Who{}, fail(entry.CodeUnknown, "access.unknown", "authentication is required. Use a client certificate or a token (--token or QUORATE_TOKEN)")
+	return access.Caller{}, fail(entry.CodeUnknown, "access.unknown", "authentication is required. Use a client certificate or a token (--token or QUORATE_TOKEN)")
 }
 
 // Certificate returns who a verified client certificate belongs to: by its URI,
 // or, from the user's own CA, by its common name.
-func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, error) {
+func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Caller, error) {
 	behind := g.opts.Behind()
 	s := g.opts.Node.State()
 	if err := pki.CheckRecorded(cert, s); err != nil && behind {
-		return access.Who{}, g.cannotTell(from, "certificate", "")
+		return access.Caller{}, g.cannotTell(from, "certificate", "")
 	} else if err != nil {
-		return access.Who{}, g.unknown("access.unrecorded", from, "", "the client certificate was rejected: %v", err)
+		return access.Caller{}, g.unknown("access.unrecorded", from, "", "the client certificate was rejected: %v", err)
 	}
 	kind, name, ours := g.named(cert)
 	if ours && kind == pki.KindWitness {
-		return access.Who{Name: access.Machine + ":" + name, Kind: access.Machine, Way: access.ByCertificate}, nil
+		return access.Caller{Name: access.KindWitness + ":" + name, Kind: access.KindWitness, AuthMethod: access.AuthCertificate}, nil
 	}
-	p := s.PrincipalOfCertificate(name)
+	p := s.PrincipalByCertificate(name)
 	if ours {
 		p = s.Principal(name)
 	}
@@ -155,13 +155,13 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, err
 		if ours && g.opts.Waits != nil {
 			why = g.opts.Waits()
 		}
-		return access.Who{}, g.cannotTell(from, "certificate", why)
+		return access.Caller{}, g.cannotTell(from, "certificate", why)
 	}
 	if p == nil || name == access.BreakGlassName {
-		return access.Who{}, g.unknown("access.certificate", from, "", "the client certificate is for %q, which is not a principal. "+
+		return access.Caller{}, g.unknown("access.certificate", from, "", "the client certificate is for %q, which is not a principal. "+
 			"An admin can create the principal with `witnessctl access grant`", name)
 	}
-	who := access.Who{Name: p.Name, Kind: p.Kind, Way: access.ByCertificate}
+	who := access.Caller{Name: p.Name, Kind: p.Kind, AuthMethod: access.AuthCertificate}
 	if ours {
 		who.Accounts = s.CertificateAccounts(cert.SerialNumber.Text(16))
 	}
@@ -185,29 +185,29 @@ func (g *Gate) named(cert *x509.Certificate) (kind, name string, ours bool) {
 // Rejected notes a connection that was not let in at a port, for one of a few
 // reasons.
 func (g *Gate) Rejected(port, reason, from string) {
-	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason}, host(from))
+	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Reason: port + ": " + reason}, host(from))
 }
 
 // Denied returns what notes the requests that a port refuses, each for one of a few reasons. who is "" for a stranger.
 func (g *Gate) Denied(port string) func(who, reason, from string) {
 	return func(who, reason, from string) {
-		g.Refused(access.Who{Name: who}, from, access.Permit{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Text: port + ": " + reason})
+		g.Refused(access.Caller{Name: who}, from, access.Decision{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Reason: port + ": " + reason})
 	}
 }
 
 // Refused notes that somebody was refused something.
-func (g *Gate) Refused(who access.Who, address string, why access.Permit) {
-	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedAccess, Who: cmp.Or(who.Name, access.AnonymousName), Rule: why.Rule, Text: why.Text}, host(address))
+func (g *Gate) Refused(who access.Caller, address string, why access.Decision) {
+	g.tally.refuse(access.DenialRecord{Kind: access.DenialAccess, Principal: cmp.Or(who.Name, access.AnonymousName), Rule: why.Rule, Reason: why.Reason}, host(address))
 }
 
 // seen notes the first login within an hour.
-func (g *Gate) seen(who access.Who, how, from string) {
-	g.tally.login(g.opts.Node.State(), access.AccessLogin{Principal: who.Name, Token: who.Token, How: how, Address: from})
+func (g *Gate) seen(who access.Caller, how, from string) {
+	g.tally.login(g.opts.Node.State(), access.LoginRecord{Principal: who.Name, Token: who.TokenID, AuthMethod: how, Address: from})
 }
 
 func (g *Gate) unknown(rule, from, token, format string, args ...any) error {
 	err := fail(entry.CodeUnknown, rule, format, args...)
-	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: err.Msg}, from)
+	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Principal: token, Rule: err.Rule, Reason: err.Msg}, from)
 	return err
 }
 
@@ -215,7 +215,7 @@ func (g *Gate) unknown(rule, from, token, format string, args ...any) error {
 // state is read: it may catch up between the two.
 func (g *Gate) cannotTell(from, what, why string) error {
 	err := fail(entry.CodeNoQuorum, "access.behind", "this witness cannot verify the %s, because it has not caught up with the others", what)
-	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Rule: err.Rule, Text: err.Msg}, from)
+	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Rule: err.Rule, Reason: err.Msg}, from)
 	if err.Msg += ". Use another witness, try again, or start the witnesses that are down"; why != "" {
 		err.Msg += ". Details: " + why
 	}
@@ -225,7 +225,7 @@ func (g *Gate) cannotTell(from, what, why string) error {
 func (g *Gate) paused(from, token string, wait time.Duration) error {
 	err := fail(entry.CodeExhausted, "access.paused", "too many invalid tokens came from this address. Try again in %s. "+
 		"A valid Quorate token, client certificate or break-glass code is still accepted", wait.Round(time.Second))
-	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: "too many invalid tokens"}, from)
+	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Principal: token, Rule: err.Rule, Reason: "too many invalid tokens"}, from)
 	return err
 }
 

@@ -39,9 +39,9 @@ func newRig(t *testing.T, opts authn.Options) *rig {
 // principal declares somebody with a token, which it returns.
 func (r *rig) principal(name, role string, expires int64) string {
 	r.t.Helper()
-	text := access.Secret(access.TokenPrefix, "id"+name, strings.Repeat("s", 40))
-	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person, Roles: []access.Grant{{Role: role}}}, By: "test"})
-	t := access.Token{By: "test", Expires: expires}
+	text := access.FormatSecret(access.TokenPrefix, "id"+name, strings.Repeat("s", 40))
+	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.KindUser, Roles: []access.Grant{{Role: role}}}, By: "test"})
+	t := access.Token{CreatedBy: "test", ExpiresAt: expires}
 	t.ID, t.Hash, _ = access.ParseSecret(access.TokenPrefix, text)
 	r.node.Must(r.t, access.AddToken{Principal: name, Token: t})
 	return text
@@ -49,9 +49,9 @@ func (r *rig) principal(name, role string, expires int64) string {
 
 // breakGlassCode declares one, and returns it.
 func (r *rig) breakGlassCode() string {
-	code := access.Secret(access.BreakGlassPrefix, "g1", strings.Repeat("g", 40))
+	code := access.FormatSecret(access.BreakGlassPrefix, "g1", strings.Repeat("g", 40))
 	id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, code)
-	r.node.Must(r.t, access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: id, Hash: hash}}, By: "anna"})
+	r.node.Must(r.t, access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: id, Hash: hash}}, By: "anna"})
 	return code
 }
 
@@ -79,7 +79,7 @@ func certificate(name string, uris ...string) *x509.Certificate {
 
 func TestIdentify(t *testing.T) {
 	r := newRig(t, authn.Options{})
-	if who, err := r.gate.Identify(from("10.0.0.1", "", nil)); err != nil || !who.Open {
+	if who, err := r.gate.Identify(from("10.0.0.1", "", nil)); err != nil || !who.AuthDisabled {
 		t.Errorf("nobody is declared: %+v %v", who, err)
 	}
 	secured := from("10.0.0.1", "", nil)
@@ -122,7 +122,7 @@ func TestIdentify(t *testing.T) {
 			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
 		}
 	}
-	r.node.Must(r.t, access.DropToken{ID: "idanna", By: "test"})
+	r.node.Must(r.t, access.RevokeToken{ID: "idanna", By: "test"})
 	if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); entry.ErrorCode(err) != "unauthenticated" {
 		t.Errorf("revoked: %v", err)
 	}
@@ -187,7 +187,7 @@ func TestGuessing(t *testing.T) {
 func TestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, authn.Options{Rate: 10, Burst: 20})
-		anna, bob := access.Who{Name: "anna"}, access.Who{Name: "bob"}
+		anna, bob := access.Caller{Name: "anna"}, access.Caller{Name: "bob"}
 		passed := 0
 		for range 100 {
 			if err := r.gate.Admit(anna, "10.0.0.1", ""); err == nil {
@@ -229,9 +229,9 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		may := func(p access.Permission) bool {
 			t.Helper()
 			who, err := r.gate.Identify(from("10.0.0.1", token, nil))
-			return err == nil && r.node.State().Authorize(who, p, access.Target{}).OK
+			return err == nil && r.node.State().Authorize(who, p, access.Target{}).Allowed
 		}
-		if !may(access.MayRead) || may(access.MayConfigure) {
+		if !may(access.PermissionRead) || may(access.PermissionConfigure) {
 			t.Error("without a quorum the session is for reading")
 		}
 		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "eve", "again", "10.0.0.1:1"); entry.ErrorCode(err) != "unauthenticated" {
@@ -240,11 +240,11 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		r.node.CutOff(false)
 		must.Run(t, r.gate.Run)
 		time.Sleep(10 * time.Second)
-		if !may(access.MayConfigure) || len(r.node.State().BreakGlassCodes()) != 0 {
+		if !may(access.PermissionConfigure) || len(r.node.State().BreakGlassCodes()) != 0 {
 			t.Error("with a quorum the code is used up, and the session may do everything")
 		}
 		time.Sleep(time.Hour)
-		if may(access.MayRead) {
+		if may(access.PermissionRead) {
 			t.Error("the session does not end")
 		}
 	})

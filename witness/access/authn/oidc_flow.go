@@ -89,7 +89,7 @@ func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, er
 	from, query, gone := host(r.RemoteAddr), r.URL.Query(), g.cookie(r, flowCookie)
 	c, _ := r.Cookie(gone.Name)
 	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")
-	if secret == "" || !access.SameHash(query.Get("state"), digest("state "+secret)) {
+	if secret == "" || !access.EqualHashes(query.Get("state"), digest("state "+secret)) {
 		return "", g.unknown("access.provider-state", from, "", "this sign-in was started in another browser or more than %s ago. Sign in again", textutil.Span(flowTime))
 	}
 	h.Add("Set-Cookie", gone.String())
@@ -126,7 +126,7 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 	if err != nil {
 		return l, until, err
 	}
-	if !access.SameHash(token.Nonce, digest("nonce "+secret)) {
+	if !access.EqualHashes(token.Nonce, digest("nonce "+secret)) {
 		return l, until, errors.New("the token was issued for a different sign-in attempt (nonce mismatch). Sign in again")
 	}
 	// In this flow a provider may keep all but the subject out of the ID token (OpenID Connect Core 1.0, section 5.4).

@@ -48,14 +48,14 @@ func TestProviderFlow(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), tc.fault) || who.Name != "" {
 				t.Errorf("%s: %+v, %v", name, who, err)
 			}
-		case to != "/#/clusters/shop" || who.Name != "oidc:anna@example.org" || who.Until > time.Now().Add(time.Hour).UnixMilli():
+		case to != "/#/clusters/shop" || who.Name != "oidc:anna@example.org" || who.ExpiresAt > time.Now().Add(time.Hour).UnixMilli():
 			t.Errorf("%s: %s, %+v, %v", name, to, who, err)
 		}
 	}
 
 	// A login is looked up at each request.
 	req := p.signIn(is.token(nil))
-	must.Equal(t, p.may(req, access.MayRead), true)
-	p.node.Must(t, access.SetPrincipal{Principal: access.Principal{Name: "gone", Kind: access.Person, Logins: []string{"anna@example.org"}, Disabled: true}})
-	must.Equal(t, p.may(req, access.MayRead), false)
+	must.Equal(t, p.may(req, access.PermissionRead), true)
+	p.node.Must(t, access.SetPrincipal{Principal: access.Principal{Name: "gone", Kind: access.KindUser, Logins: []string{"anna@example.org"}, Disabled: true}})
+	must.Equal(t, p.may(req, access.PermissionRead), false)
 }

@@ -111,11 +111,11 @@ func verified(claims map[string]any, claim string) bool {
 // principal returns the configured principal of an account, or nil. If the account is not linked
 // yet, unlinked is the login by which it was found.
 func (p *Provider) principal(l login, s *witness.State) (found *access.Principal, unlinked string) {
-	if found = s.PrincipalOfAccount(access.AccountID(p.cfg.Issuer, l.Subject)); found != nil {
+	if found = s.PrincipalByAccount(access.AccountID(p.cfg.Issuer, l.Subject)); found != nil {
 		return found, ""
 	}
 	for _, name := range []string{access.SubjectPrefix + l.Subject, l.subjectLogin(), l.Name} {
-		if found = s.PrincipalOfLogin(name); found != nil && found.AccountOf(name) == "" {
+		if found = s.PrincipalByLogin(name); found != nil && found.LinkedAccount(name) == "" {
 			return found, name
 		}
 	}
@@ -124,23 +124,23 @@ func (p *Provider) principal(l login, s *witness.State) (found *access.Principal
 
 // who returns the configured principal of an account, or a person with the roles of the account's
 // groups. A nil provider accepts no account.
-func (p *Provider) who(l login, s *witness.State) (access.Who, bool) {
+func (p *Provider) who(l login, s *witness.State) (access.Caller, bool) {
 	if p == nil || l.Subject == "" {
-		return access.Who{}, false
+		return access.Caller{}, false
 	}
-	who := access.Who{Way: access.ByProvider, Accounts: entry.Accounts(access.AccountID(p.cfg.Issuer, l.Subject))}
+	who := access.Caller{AuthMethod: access.AuthProvider, Accounts: entry.Accounts(access.AccountID(p.cfg.Issuer, l.Subject))}
 	if found, _ := p.principal(l, s); found != nil {
 		who.Name = found.Name
 		who.Kind = found.Kind
 		return who, true
 	}
 	who.Name = access.LoginPrefix + l.String()
-	who.Kind = access.Person
+	who.Kind = access.KindUser
 	// The account may belong to a principal that uses a token and has never signed in.
 	for _, hint := range l.Hints {
-		for _, named := range []*access.Principal{s.PrincipalOfLogin(hint), s.Principal(s.UserOf(hint))} {
-			if named != nil && len(named.Links) == 0 {
-				who.Accounts = who.Accounts.With(access.Claimed(named.Name))
+		for _, named := range []*access.Principal{s.PrincipalByLogin(hint), s.Principal(s.UserOf(hint))} {
+			if named != nil && len(named.LinkedLogins) == 0 {
+				who.Accounts = who.Accounts.With(access.ClaimedAccountID(named.Name))
 			}
 		}
 	}
@@ -153,7 +153,7 @@ func (p *Provider) who(l login, s *witness.State) (access.Who, bool) {
 // unknownAccount explains why an account with a valid ID token has no access.
 func unknownAccount(l login, s *witness.State) error {
 	text := fmt.Sprintf("%s is not the login of any principal, and none of the user's groups has a role", l)
-	if s.PrincipalOfLogin(l.Name) != nil {
+	if s.PrincipalByLogin(l.Name) != nil {
 		text = fmt.Sprintf("the login %s is linked to another account at the identity provider", l)
 	}
 	return errors.New(text + ". An admin can add the login " + access.SubjectPrefix + l.Subject + " to a principal")

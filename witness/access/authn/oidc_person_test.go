@@ -32,7 +32,7 @@ func (is *issuer) with(extra claims) string {
 func (r *rig) actor(req *http.Request) entry.Actor {
 	r.t.Helper()
 	who := must.Get(r.gate.Identify(req))(r.t)
-	return entry.Actor{Principal: who.Name, OnBehalfOf: who.For, Accounts: r.node.State().WithLinked(who.Accounts, who.Name)}
+	return entry.Actor{Principal: who.Name, OnBehalfOf: who.BreakGlassUser, Accounts: r.node.State().WithLinkedAccounts(who.Accounts, who.Name)}
 }
 
 func (r *rig) bearer(token string) entry.Actor { return r.actor(from("10.0.0.1", token, nil)) }
@@ -44,8 +44,8 @@ func (r *rig) as(a entry.Actor, cmd entry.Command) {
 
 // issue creates a person and a token in the name of an actor.
 func (r *rig) issue(by entry.Actor, name string, logins ...string) string {
-	r.as(by, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person, Logins: logins}})
-	text := access.Secret(access.TokenPrefix, "id"+name, strings.Repeat("s", 40))
+	r.as(by, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.KindUser, Logins: logins}})
+	text := access.FormatSecret(access.TokenPrefix, "id"+name, strings.Repeat("s", 40))
 	var token access.Token
 	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, text)
 	r.as(by, access.AddToken{Principal: name, Token: token})
@@ -101,7 +101,7 @@ func TestLoginStaysWithItsFirstAccount(t *testing.T) {
 	setLogins := func(logins ...string) {
 		root := *r.node.State().Principal("root")
 		root.Logins = logins
-		r.node.Must(t, access.SetPrincipal{Principal: root, Base: root.Version})
+		r.node.Must(t, access.SetPrincipal{Principal: root, BaseVersion: root.Version})
 	}
 	must.Equal(t, name("1", "root@example.org"), "root")
 	setLogins("root@example.org", "sub:3")

@@ -91,7 +91,7 @@ func withProvider(t *testing.T) (*issuer, *rig) {
 	is := newIssuer(t)
 	r := newRig(t, authn.Options{OIDC: is.provider()})
 	r.node.Must(r.t, access.SetPrincipal{Principal: access.Principal{
-		Name: "root", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
+		Name: "root", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}, Logins: []string{"root@example.org"},
 	}, By: "test"})
 	return is, r
 }

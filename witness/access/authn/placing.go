@@ -14,7 +14,7 @@ type Placing struct {
 }
 
 // Identify is [Gate.Identify].
-func (g Placing) Identify(r *http.Request) (access.Who, error) {
+func (g Placing) Identify(r *http.Request) (access.Caller, error) {
 	who, err := g.Gate.Identify(r)
 	switch {
 	case err != nil:
@@ -22,7 +22,7 @@ func (g Placing) Identify(r *http.Request) (access.Who, error) {
 		g.Places.Recognise(r.RemoteAddr, "")
 	case !g.Places.Guest(r.RemoteAddr).Known():
 		shares := 0
-		if prefixes, admin := g.opts.Node.State().KeysOf(who); !admin && !who.Open {
+		if prefixes, admin := g.opts.Node.State().WritableKeyPrefixes(who); !admin && !who.AuthDisabled {
 			shares = max(2, len(prefixes)) // as many connections again as may wait
 		}
 		g.Places.RecogniseShares(r.RemoteAddr, who.Name, shares)

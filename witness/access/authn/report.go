@@ -23,7 +23,7 @@ type reporter struct {
 	g      *Gate
 	boot   uint64
 	number uint64
-	open   *access.AccessReport // whose fate is not known
+	open   *access.ActivityReport // whose fate is not known
 	pause  time.Duration
 	next   time.Time
 }
@@ -63,12 +63,12 @@ func (r *reporter) flush(ctx context.Context) {
 			r.pause = 0
 			return
 		}
-		if len(report.Refused) > 0 {
+		if len(report.Denials) > 0 {
 			r.pause = min(max(2*r.pause, reportEvery), maxEvery)
 			r.next = now.Add(r.pause)
 		}
 		r.number++
-		report.Witness, report.Boot, report.Number = r.g.opts.Node.Name(), r.boot, r.number
+		report.Witness, report.BootID, report.Seq = r.g.opts.Node.Name(), r.boot, r.number
 		r.open = &report
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)

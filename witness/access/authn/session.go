@@ -62,29 +62,29 @@ const sessionCookie = "quorate-session"
 func (g *Gate) place() string { return fmt.Sprint("session ", g.opts.Node.State().ClusterID) }
 
 // SignIn trades a token, ours or the identity provider's, for a session, whose cookie it puts into h. Errors are those of [Gate.Identify].
-func (g *Gate) SignIn(h http.Header, r *http.Request, token string) (access.Who, error) {
+func (g *Gate) SignIn(h http.Header, r *http.Request, token string) (access.Caller, error) {
 	_, s, err := g.bearer(r.Context(), strings.TrimSpace(token), host(r.RemoteAddr))
 	if err != nil {
-		return access.Who{}, err
+		return access.Caller{}, err
 	}
 	return g.begin(h, r, s)
 }
 
 // SignInByCode is [Gate.BreakGlass] and [Gate.SignIn] in one.
-func (g *Gate) SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Who, error) {
+func (g *Gate) SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error) {
 	if _, err := g.opts.Sealer.SealText("", ""); err != nil { // the code would be spent for nothing
-		return access.Who{}, err
+		return access.Caller{}, err
 	}
 	token, _, _, err := g.BreakGlass(r.Context(), code, by, reason, r.RemoteAddr)
 	if err != nil {
-		return access.Who{}, err
+		return access.Caller{}, err
 	}
 	return g.SignIn(h, r, token)
 }
 
-func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Who, err error) {
+func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Caller, err error) {
 	now, c := time.Now(), g.cookie(r, sessionCookie)
-	if most := now.Add(access.SessionLife).UnixMilli(); s.Until == 0 || s.Until > most {
+	if most := now.Add(access.MaxSessionAge).UnixMilli(); s.Until == 0 || s.Until > most {
 		s.Until = most
 	}
 	s.Began = now.UnixMicro()
@@ -128,11 +128,11 @@ func (g *Gate) open(cookie string) (s session, ok bool) {
 	g.mu.Lock()
 	here := g.signedOut[s.of()] // before the state is read: it moves from here to there
 	g.mu.Unlock()
-	return s, !here.Ends(s.Began) && !g.opts.Node.State().SignedOut(s.of()).Ends(s.Began)
+	return s, !here.Revokes(s.Began) && !g.opts.Node.State().SignedOutSessions(s.of()).Revokes(s.Began)
 }
 
 // resume returns whose session a cookie is, as long as it lasts.
-func (g *Gate) resume(cookie, from string) (who access.Who, ok bool) {
+func (g *Gate) resume(cookie, from string) (who access.Caller, ok bool) {
 	s, ok := g.open(cookie)
 	if !ok {
 		return who, false
@@ -145,12 +145,12 @@ func (g *Gate) resume(cookie, from string) (who access.Who, ok bool) {
 		how = "oidc"
 	}
 	if !ok {
-		return access.Who{}, false
+		return access.Caller{}, false
 	}
 	if who.Name != isolatedName {
 		g.seen(who, how, from)
 	}
-	who.Until, who.Session = s.Until, fmt.Sprintf("%x", sha256.Sum256([]byte(cookie)))
+	who.ExpiresAt, who.SessionHash = s.Until, fmt.Sprintf("%x", sha256.Sum256([]byte(cookie)))
 	return who, true
 }
 
@@ -163,13 +163,13 @@ func (g *Gate) SignOut(h http.Header, r *http.Request) {
 		return
 	}
 	// The log first: a page that saw its session end sooner could sign in again, and lose the new cookie to this answer.
-	out := access.SignOut{Of: s.of(), Began: []int64{s.Began}}
-	if !g.opts.Behind() && g.signOuts.Allow(out.Of) { // who goes in and out in a loop must not fill the log
+	out := access.SignOut{CredentialID: s.of(), SessionStarts: []int64{s.Began}}
+	if !g.opts.Behind() && g.signOuts.Allow(out.CredentialID) { // who goes in and out in a loop must not fill the log
 		g.recordSignOut(r.Context(), out)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.signedOut[out.Of] = out.With(g.signedOut[out.Of].Began...)
+	g.signedOut[out.CredentialID] = out.WithSessions(g.signedOut[out.CredentialID].SessionStarts...)
 }
 
 // recordSignOuts tells the log of those that it lacks.
@@ -177,7 +177,7 @@ func (g *Gate) recordSignOuts(ctx context.Context) {
 	s := g.opts.Node.State()
 	g.mu.Lock()
 	maps.DeleteFunc(g.signedOut, func(of string, o access.SignOut) bool {
-		return o.Stale(time.Now().UnixMilli()) || slices.Equal(s.SignedOut(of).With(o.Began...).Began, s.SignedOut(of).Began)
+		return o.IsStale(time.Now().UnixMilli()) || slices.Equal(s.SignedOutSessions(of).WithSessions(o.SessionStarts...).SessionStarts, s.SignedOutSessions(of).SessionStarts)
 	})
 	owed := slices.Collect(maps.Values(g.signedOut))
 	g.mu.Unlock()

@@ -65,7 +65,7 @@ func (r *rig) signIn(token string) *http.Request {
 
 func (r *rig) may(req *http.Request, p access.Permission) bool {
 	who, err := r.gate.Identify(req)
-	return err == nil && r.node.State().Authorize(who, p, access.Target{}).OK
+	return err == nil && r.node.State().Authorize(who, p, access.Target{}).Allowed
 }
 
 func TestSessionEnds(t *testing.T) {
@@ -73,16 +73,16 @@ func TestSessionEnds(t *testing.T) {
 		return func(p *pair, _ *http.Request) {
 			anna := *p.node.State().Principal("anna")
 			edit(&anna)
-			p.node.Must(p.t, access.SetPrincipal{Principal: anna, Base: anna.Version})
+			p.node.Must(p.t, access.SetPrincipal{Principal: anna, BaseVersion: anna.Version})
 		}
 	}
 	for name, end := range map[string]func(*pair, *http.Request){
 		"signed out":    func(p *pair, req *http.Request) { p.gate.SignOut(http.Header{}, req) },
-		"token revoked": func(p *pair, _ *http.Request) { p.node.Must(p.t, access.DropToken{ID: "idanna"}) },
-		"dropped":       func(p *pair, _ *http.Request) { p.node.Must(p.t, access.DropPrincipal{Name: "anna"}) },
+		"token revoked": func(p *pair, _ *http.Request) { p.node.Must(p.t, access.RevokeToken{ID: "idanna"}) },
+		"dropped":       func(p *pair, _ *http.Request) { p.node.Must(p.t, access.RemovePrincipal{Name: "anna"}) },
 		"disabled":      change(func(anna *access.Principal) { anna.Disabled = true }),
 		"another role":  change(func(anna *access.Principal) { anna.Roles = []access.Grant{{Role: "viewer"}} }),
-		"too old":       func(*pair, *http.Request) { time.Sleep(access.SessionLife) },
+		"too old":       func(*pair, *http.Request) { time.Sleep(access.MaxSessionAge) },
 		"new data key":  func(p *pair, _ *http.Request) { must.Get(p.keys.Rotate(p.t.Context(), "root"))(p.t) },
 		"restored": func(p *pair, _ *http.Request) {
 			p.node.Must(p.t, witness.Restore{ClusterID: 2, Level: entry.MaxFeatureLevel, LostWitnesses: []string{}})
@@ -92,10 +92,10 @@ func TestSessionEnds(t *testing.T) {
 			p := newPair(t, authn.Options{})
 			req := p.signIn(p.anna)
 			p.node.Lead("w2")
-			if !p.may(req, access.MaySwitch) || !p.other.may(req, access.MaySwitch) || p.may(req, access.MayConfigure) {
+			if !p.may(req, access.PermissionSwitchover) || !p.other.may(req, access.PermissionSwitchover) || p.may(req, access.PermissionConfigure) {
 				t.Fatal("the session is not anna's at both witnesses")
 			}
-			if end(p, req); p.may(req, access.MaySwitch) || p.other.may(req, access.MaySwitch) {
+			if end(p, req); p.may(req, access.PermissionSwitchover) || p.other.may(req, access.PermissionSwitchover) {
 				t.Errorf("%s: the session goes on", name)
 			}
 		})
@@ -106,11 +106,11 @@ func TestSessionEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPair(t, authn.Options{}), http.Header{}
 		who := must.Get(p.gate.SignInByCode(h, holding(nil), p.breakGlassCode(), "bob", "all is dark"))(t)
-		must.Equal(t, who.Way+" "+who.For, "break-glass bob")
+		must.Equal(t, who.AuthMethod+" "+who.BreakGlassUser, "break-glass bob")
 		for _, req := range []*http.Request{p.signIn(p.principal("guest", "viewer", time.Now().Add(time.Minute).UnixMilli())), holding(h)} {
-			must.Equal(t, p.other.may(req, access.MayRead), true)
+			must.Equal(t, p.other.may(req, access.PermissionRead), true)
 			time.Sleep(16 * time.Minute)
-			must.Equal(t, p.other.may(req, access.MayRead), false)
+			must.Equal(t, p.other.may(req, access.PermissionRead), false)
 		}
 	})
 }
@@ -122,15 +122,15 @@ func TestSessionsWithoutQuorum(t *testing.T) {
 		p.node.CutOff(true)
 		during := p.signIn(p.anna)
 		must.Get(p.gate.SignInByCode(h, holding(nil), code, "bob", "all is dark"))(t)
-		must.Equal(t, p.may(before, access.MayRead) && p.may(during, access.MayRead) && p.may(holding(h), access.MayRead), true)
-		must.Equal(t, p.may(holding(h), access.MayConfigure), false)
+		must.Equal(t, p.may(before, access.PermissionRead) && p.may(during, access.PermissionRead) && p.may(holding(h), access.PermissionRead), true)
+		must.Equal(t, p.may(holding(h), access.PermissionConfigure), false)
 		p.gate.SignOut(http.Header{}, before)
 		time.Sleep(time.Minute)
-		must.Equal(t, p.may(before, access.MayRead), false, "signed out here")
+		must.Equal(t, p.may(before, access.PermissionRead), false, "signed out here")
 		p.node.CutOff(false)
 		time.Sleep(time.Minute)
-		must.Equal(t, p.may(before, access.MayRead) || p.other.may(before, access.MayRead), false, "and there, with a quorum")
-		must.Equal(t, p.other.may(during, access.MayRead) && p.other.may(holding(h), access.MayConfigure), true)
+		must.Equal(t, p.may(before, access.PermissionRead) || p.other.may(before, access.PermissionRead), false, "and there, with a quorum")
+		must.Equal(t, p.other.may(during, access.PermissionRead) && p.other.may(holding(h), access.PermissionConfigure), true)
 	})
 }
 
@@ -145,15 +145,15 @@ func TestSigningOutInALoop(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		for _, req := range ended {
-			must.Equal(t, p.other.may(req, access.MayRead), false)
+			must.Equal(t, p.other.may(req, access.PermissionRead), false)
 		}
-		must.Equal(t, p.other.may(bob, access.MayRead) && p.other.may(p.signIn(p.anna), access.MayRead), true)
+		must.Equal(t, p.other.may(bob, access.PermissionRead) && p.other.may(p.signIn(p.anna), access.PermissionRead), true)
 		must.Equal(t, len(memlog.Commands[access.SignOut](p.node)), 11)
 		kept := func() []access.SignOut {
 			_, _, _, _, all := must.Get(witness.Unmarshal(must.Get(p.node.State().Marshal())(t)))(t).Directory.Save()
 			return all
 		}
-		must.Equal(t, len(kept()[0].Began), 32)
+		must.Equal(t, len(kept()[0].SessionStarts), 32)
 		time.Sleep(25 * time.Hour)
 		p.gate.SignOut(http.Header{}, p.signIn(p.principal("carl", "viewer", 0)))
 		must.Equal(t, len(kept()), 1, "anna's are forgotten")
@@ -167,7 +167,7 @@ func TestAnEndedSessionWritesNothing(t *testing.T) {
 		out, old := p.signIn(p.anna), p.signIn(p.anna)
 		p.gate.SignOut(http.Header{}, out)
 		p.other.gate.SignOut(http.Header{}, out)
-		time.Sleep(access.SessionLife)
+		time.Sleep(access.MaxSessionAge)
 		p.gate.SignOut(http.Header{}, old)
 		must.Equal(t, len(memlog.Commands[access.SignOut](p.node)), 1)
 	})
@@ -188,7 +188,7 @@ func TestCookie(t *testing.T) {
 		}
 		both := p.signIn(p.anna)
 		both.Header.Set("Authorization", "Bearer qt_x_y")
-		must.Equal(t, p.may(both, access.MayRead), false, "a wrong token beside a session")
+		must.Equal(t, p.may(both, access.PermissionRead), false, "a wrong token beside a session")
 		_, err := p.gate.SignIn(http.Header{}, plain, p.anna+"x")
 		must.Equal(t, entry.ErrorCode(err), entry.CodeUnknown)
 		time.Sleep(time.Minute)

@@ -25,40 +25,40 @@ const (
 type tally struct {
 	mu      sync.Mutex
 	hour    int64                       // that noted is about
-	noted   map[access.AccessLogin]bool // logins without their address
-	logins  []access.AccessLogin
+	noted   map[access.LoginRecord]bool // logins without their address
+	logins  []access.LoginRecord
 	refused map[refusalKey]*refusals
 }
 
 type refusalKey struct{ kind, who, rule string }
 
 type refusals struct {
-	first access.AccessRefusal
+	first access.DenialRecord
 	from  map[string]uint64
 }
 
 func newTally() *tally {
-	return &tally{noted: map[access.AccessLogin]bool{}, refused: map[refusalKey]*refusals{}}
+	return &tally{noted: map[access.LoginRecord]bool{}, refused: map[refusalKey]*refusals{}}
 }
 
 // login notes the first login of a principal, or a token, within an hour.
-func (t *tally) login(s *witness.State, l access.AccessLogin) {
+func (t *tally) login(s *witness.State, l access.LoginRecord) {
 	now := time.Now().Unix() / 3600
 	key := l
 	key.Address = ""
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.hour != now {
-		t.hour, t.noted = now, map[access.AccessLogin]bool{}
+		t.hour, t.noted = now, map[access.LoginRecord]bool{}
 	}
 	if t.noted[key] || len(t.logins) >= maxLogins { // then the next request is noted
 		return
 	}
 	t.noted[key] = true
-	if p := s.Principal(l.Principal); p != nil && p.Used >= now && l.Token == "" {
+	if p := s.Principal(l.Principal); p != nil && p.LastUsedHour >= now && l.Token == "" {
 		return // another witness has said so
 	} else if p != nil && l.Token != "" {
-		if tok := p.Token(l.Token); tok != nil && tok.Used >= now {
+		if tok := p.Token(l.Token); tok != nil && tok.LastUsedHour >= now {
 			return
 		}
 	}
@@ -66,17 +66,17 @@ func (t *tally) login(s *witness.State, l access.AccessLogin) {
 }
 
 // refuse counts a refusal.
-func (t *tally) refuse(r access.AccessRefusal, from string) {
+func (t *tally) refuse(r access.DenialRecord, from string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	key := refusalKey{r.Kind, r.Who, r.Rule}
+	key := refusalKey{r.Kind, r.Principal, r.Rule}
 	if t.refused[key] == nil && len(t.refused) >= maxKinds {
-		r = access.AccessRefusal{Kind: r.Kind, Text: "various reasons"}
+		r = access.DenialRecord{Kind: r.Kind, Reason: "various reasons"}
 		key = refusalKey{kind: r.Kind}
 	}
 	sum := t.refused[key]
 	if sum == nil {
-		r.Text = textutil.Truncate(r.Text, 300)
+		r.Reason = textutil.Truncate(r.Reason, 300)
 		sum = &refusals{first: r, from: map[string]uint64{}}
 		t.refused[key] = sum
 	}
@@ -88,10 +88,10 @@ func (t *tally) refuse(r access.AccessRefusal, from string) {
 
 // take returns what was collected, and begins anew. ok is false if that is
 // nothing.
-func (t *tally) take() (r access.AccessReport, ok bool) {
+func (t *tally) take() (r access.ActivityReport, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	r = access.AccessReport{Hour: time.Now().Unix() / 3600, Logins: t.logins}
+	r = access.ActivityReport{Hour: time.Now().Unix() / 3600, Logins: t.logins}
 	for _, sum := range t.refused {
 		item := sum.first
 		for address, n := range sum.from {
@@ -101,11 +101,11 @@ func (t *tally) take() (r access.AccessReport, ok bool) {
 			return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Address, b.Address))
 		})
 		item.Addresses = item.Addresses[:min(len(item.Addresses), shownFrom)]
-		r.Refused = append(r.Refused, item)
+		r.Denials = append(r.Denials, item)
 	}
-	slices.SortFunc(r.Refused, func(a, b access.AccessRefusal) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Who, b.Who), cmp.Compare(a.Rule, b.Rule))
+	slices.SortFunc(r.Denials, func(a, b access.DenialRecord) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.Rule, b.Rule))
 	})
 	t.logins, t.refused = nil, map[refusalKey]*refusals{}
-	return r, len(r.Logins)+len(r.Refused) > 0
+	return r, len(r.Logins)+len(r.Denials) > 0
 }

@@ -102,7 +102,7 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 		c := ofDifference(d)
 		_, heard := o.Said[c.Witness] // The own report of a witness is more recent.
 		away := func(m member.NodeMember) bool { return m.Name == d.Nodes[0] && !m.Alive }
-		if !heard && (d.ID != drift.Silent || s.Removed(d.Nodes[0]) == 0 && !slices.ContainsFunc(o.Members, away)) {
+		if !heard && (d.ID != drift.Silent || s.WitnessRemovalIndex(d.Nodes[0]) == 0 && !slices.ContainsFunc(o.Members, away)) {
 			out = append(out, c)
 		}
 	}

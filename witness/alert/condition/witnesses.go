@@ -32,7 +32,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 	for _, m := range o.Members {
 		var c alert.Condition
 		switch {
-		case s.Removed(m.Name) != 0:
+		case s.WitnessRemovalIndex(m.Name) != 0:
 			c = with(alert.New(alert.Membership, m.Name, "the removal of this witness has not finished"),
 				api.Remedy{Text: "finish the removal:", Run: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
 		case !m.Able():

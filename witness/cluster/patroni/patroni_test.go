@@ -56,9 +56,9 @@ func TestNameInPauseChangesWithTheSerialOnly(t *testing.T) {
 // the cluster later has a database all the time, and is told what is missing.
 func TestUndeclaredCluster(t *testing.T) {
 	l := memlog.TwoSites(t)
-	l.Must(l.Principal("patroni", access.Program, "cluster:demo"))
-	who := access.Who{Name: "patroni", Kind: access.Program}
-	if got, all := l.State().KeysOf(who); all || !slices.Equal(got, []string{"/service/demo/"}) {
+	l.Must(l.Principal("patroni", access.KindServiceAccount, "cluster:demo"))
+	who := access.Caller{Name: "patroni", Kind: access.KindServiceAccount}
+	if got, all := l.State().WritableKeyPrefixes(who); all || !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("the role of a cluster that is not declared opens %v, %v", got, all)
 	}
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
@@ -79,7 +79,7 @@ func TestUndeclaredCluster(t *testing.T) {
 	if got := l.State().UnconfiguredClusters(); len(got) != 0 {
 		t.Errorf("still undeclared: %+v", got)
 	}
-	if got, _ := l.State().KeysOf(who); !slices.Equal(got, []string{"/service/demo/"}) {
+	if got, _ := l.State().WritableKeyPrefixes(who); !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("after the declaration the role opens %v", got)
 	}
 }

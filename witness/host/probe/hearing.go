@@ -43,7 +43,7 @@ func (h *OverloadTracker) RecordHTTPRejection(remote, principal, why string) {
 	ap, _ := netip.ParseAddrPort(remote)
 	host, _ := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
 	for c := range s.MembersOnHost(host) {
-		if p := s.Principal(principal); c.Traits().AgentSessions && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: c.Name}).OK) {
+		if p := s.Principal(principal); c.Traits().AgentSessions && (p == nil || s.Authorize(access.Caller{Name: p.Name, Kind: p.Kind}, access.PermissionKeys, access.Target{Cluster: c.Name}).Allowed) {
 			h.RecordRejection(remote, "", why)
 			return
 		}
@@ -58,7 +58,7 @@ func (h *OverloadTracker) RecordRejection(remote, principal, why string) {
 	host, declared := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
 	cluster, _, _ := s.MemberOn(host)
 	switch p := s.Principal(principal); {
-	case declared && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: cluster}).OK):
+	case declared && (p == nil || s.Authorize(access.Caller{Name: p.Name, Kind: p.Kind}, access.PermissionKeys, access.Target{Cluster: cluster}).Allowed):
 		who = party{host: host} // and not the program of a neighbour that runs there
 	case p == nil:
 		return

@@ -32,7 +32,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 		"no descriptor for the probe": {dial: os.NewSyscallError("socket", syscall.EMFILE), want: "[overloaded]"},
 	} {
 		watch(t, func(l *log, w *world) {
-			l.Must(t, principal("anna", access.Person, "admin"), principal("own", access.Program, "cluster:demo"), principal("wild", access.Program, "viewer"),
+			l.Must(t, principal("anna", access.KindUser, "admin"), principal("own", access.KindServiceAccount, "cluster:demo"), principal("wild", access.KindServiceAccount, "viewer"),
 				cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, memlog.Put("leader", "pg1", 1))
 			expect := func(want string) {
 				var down []string

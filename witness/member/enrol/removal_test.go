@@ -17,7 +17,7 @@ import (
 func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 	k, n := first(t, pki.WitnessLife, 0)
 	must.NoError(t, errors.Join(k.importAuthority(t.Context()), k.report(t.Context())))
-	admin := access.Principal{Name: "ann", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}
+	admin := access.Principal{Name: "ann", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}
 	n.Must(t, access.SetPrincipal{Principal: admin, By: "w1"})
 	issue := func(kind, name string) *x509.Certificate {
 		request := must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t)

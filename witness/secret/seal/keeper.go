@@ -133,7 +133,7 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 func removedHolder(s *witness.State) (name string, found bool) {
 	keys := s.DataKeys()
 	for _, wrapped := range keys[len(keys)-1].Wrapped {
-		if s.Removed(wrapped.Node) != 0 {
+		if s.WitnessRemovalIndex(wrapped.Node) != 0 {
 			return wrapped.Node, true
 		}
 	}
@@ -148,7 +148,7 @@ func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
 	out := secret.DataKey{Version: s.KeyVersion() + 1, By: by}
 	for _, name := range k.node.View().Voters {
 		public := s.NodePublic(name)
-		if public == "" || s.Removed(name) != 0 {
+		if public == "" || s.WitnessRemovalIndex(name) != 0 {
 			continue
 		}
 		text, err := wrap(&data, public)
