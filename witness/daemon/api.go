@@ -28,7 +28,7 @@ import (
 func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 	o := httpapi.Options{
 		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Serving: p.node.Serving, Log: p.log,
-		Access: authn.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "authenticated", Origins: p.cfg.HTTP.Origins,
+		Access: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, ClosedRoles: p.cfg.Access.RoleChecks == "authenticated", Origins: p.cfg.HTTP.Origins,
 		Sessions: p.gate, Advertise: p.cfg.HTTP.Advertise,
 		Identity: p.certs, Secrets: p.secrets, TurnedAway: places.TurnedAway, Renewed: p.life.Renewals.Record,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups}, Plans: p.plans,

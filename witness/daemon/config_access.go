@@ -35,7 +35,7 @@ func (c *AccessConfig) provider() (*authn.Provider, error) {
 	if c.OIDC == nil {
 		return nil, nil
 	}
-	cfg := authn.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Secret: c.OIDC.Secret, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]access.Grant{}}
+	cfg := authn.ProviderConfig{Issuer: c.OIDC.Issuer, ClientID: c.OIDC.Audience, ClientSecret: c.OIDC.Secret, UsernameClaim: c.OIDC.Name, GroupsClaim: c.OIDC.Groups, GroupRoles: map[string][]access.Grant{}}
 	var faults []error
 	for group, roles := range c.OIDC.Roles {
 		for _, text := range roles {
@@ -43,7 +43,7 @@ func (c *AccessConfig) provider() (*authn.Provider, error) {
 			if err != nil {
 				faults = append(faults, fmt.Errorf("access.oidc.roles.%s: %w", group, err))
 			}
-			cfg.Roles[group] = append(cfg.Roles[group], g)
+			cfg.GroupRoles[group] = append(cfg.GroupRoles[group], g)
 		}
 	}
 	p, err := authn.NewProvider(cfg, nil)

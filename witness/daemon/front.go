@@ -50,7 +50,7 @@ func (p *parts) openEtcd() error {
 		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
 		InService: p.node.InService, Renewed: p.life.Renewals.Record,
 		Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
-		Denied:    p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
+		Denied:    p.gate.DenialRecorder(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
 	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(hw.Limits()))
@@ -72,7 +72,7 @@ func (p *parts) openQnetd() error {
 		Listen: cfg.Listen, Node: p.node, Log: p.log, OnConnect: p.life.Sockets.Track, Overload: p.life.Overload,
 		OnHeartbeat:    p.life.Renewals.Record,
 		ContactTimeout: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
-		OnDenied:       p.gate.Denied(drift.PortQnetd),
+		OnDenied:       p.gate.DenialRecorder(drift.PortQnetd),
 		OnRefused:      func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },
 		TLS:            qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
 	}
@@ -105,7 +105,7 @@ func (p *parts) openDNS() error {
 		tlsAddrs = []string{cfg.TLS.Listen}
 	}
 	p.dns, err = dnsfailover.NewServer(dnsfailover.Config{
-		TLSAddrs: tlsAddrs, TLS: secure, Denied: p.gate.Denied(drift.PortDNS),
+		TLSAddrs: tlsAddrs, TLS: secure, Denied: p.gate.DenialRecorder(drift.PortDNS),
 		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Node, Version: p.cfg.version,
 		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
 		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {

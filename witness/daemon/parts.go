@@ -49,7 +49,7 @@ type parts struct {
 	machine  *supervise.Machine
 	node     *backend
 	rejected *rejected.Connections
-	gate     *authn.Gate
+	gate     *authn.Authenticator
 	secrets  *seal.Keeper
 	certs    *enrol.Keeper
 	trail    *trail.Trail
@@ -122,11 +122,11 @@ func (p *parts) openTrust() (err error) {
 		trustPublic()
 	}
 	p.gate = authn.New(authn.Options{
-		Node: node, Behind: node.Behind, Waits: func() string { return node.View().WitnessHealth().Reason },
-		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
-		Sealer: p.secrets, Advertise: cfg.HTTP.Advertise,
+		Node: node, IsStale: node.Behind, NoQuorumReason: func() string { return node.View().WitnessHealth().Reason },
+		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, RateLimit: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
+		Sealer: p.secrets, AdvertiseURL: cfg.HTTP.Advertise,
 	})
-	p.rejected.Record = p.gate.Rejected
+	p.rejected.Record = p.gate.RecordRejectedConn
 	return nil
 }
 

@@ -13,8 +13,8 @@ import (
 // opens the keys of that cluster, etcd-reader opens them for reading, and admin opens all keys.
 type Principals struct {
 	Gate interface {
-		Bearer(ctx context.Context, token, from string) (access.Caller, error)
-		Certificate(cert *x509.Certificate, from string) (access.Caller, error)
+		AuthenticateToken(ctx context.Context, token, from string) (access.Caller, error)
+		AuthenticateCertificate(cert *x509.Certificate, from string) (access.Caller, error)
 		Refused(who access.Caller, from string, why access.Decision)
 	}
 	State func() *witness.State
@@ -36,13 +36,13 @@ func (d *Principals) On() bool { return d.State().HasPrincipals() }
 
 // Token returns whose token this is.
 func (d *Principals) Token(ctx context.Context, token, from string) (string, User, error) {
-	who, err := d.Gate.Bearer(ctx, token, from)
+	who, err := d.Gate.AuthenticateToken(ctx, token, from)
 	return who.Name, userOf(d.State(), who), err
 }
 
 // Certificate returns whose certificate this is.
 func (d *Principals) Certificate(cert *x509.Certificate, from string) (string, User, error) {
-	who, err := d.Gate.Certificate(cert, from)
+	who, err := d.Gate.AuthenticateCertificate(cert, from)
 	return who.Name, userOf(d.State(), who), err
 }
 

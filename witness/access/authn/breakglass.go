@@ -31,10 +31,10 @@ type isolated struct {
 // BreakGlass uses up a code. It needs no identity provider and no other site but
 // a quorum; without one the session is good for reading, on this witness alone,
 // and for everything as soon as the use of the code is in the log.
-func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error) {
+func (g *Authenticator) BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error) {
 	from := host(address)
 	id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, strings.TrimSpace(code))
-	behind := g.opts.Behind()
+	behind := g.opts.IsStale()
 	codes := g.opts.Node.State().BreakGlassCodes()
 	i := slices.IndexFunc(codes, func(c access.BreakGlassCode) bool { return c.ID == id })
 	unknown := i < 0 || !access.EqualHashes(codes[i].Hash, hash)
@@ -68,7 +68,7 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 }
 
 // catchUp waits until this witness has applied an entry, which a follower does later than the leader answers.
-func (g *Gate) catchUp(ctx context.Context, index uint64) {
+func (g *Authenticator) catchUp(ctx context.Context, index uint64) {
 	for changed := g.opts.Node.Changed(); g.opts.Node.State().Index < index && ctx.Err() == nil; changed = g.opts.Node.Changed() {
 		select {
 		case <-changed:
@@ -83,7 +83,7 @@ func undecided(err error) bool {
 }
 
 // spent says whether a code was used here without a quorum.
-func (g *Gate) spent(id string) bool {
+func (g *Authenticator) spent(id string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range g.isolated {
@@ -96,7 +96,7 @@ func (g *Gate) spent(id string) bool {
 
 // isolatedSession returns who has the session of a code that the log does not
 // know of.
-func (g *Gate) isolatedSession(hash string) (access.Caller, bool) {
+func (g *Authenticator) isolatedSession(hash string) (access.Caller, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s, ok := g.isolated[hash]
@@ -107,7 +107,7 @@ func (g *Gate) isolatedSession(hash string) (access.Caller, bool) {
 }
 
 // recordBreakGlass tells the log of codes that were used without a quorum.
-func (g *Gate) recordBreakGlass(ctx context.Context) {
+func (g *Authenticator) recordBreakGlass(ctx context.Context) {
 	g.mu.Lock()
 	owed := slices.Clone(g.unrecorded)
 	g.mu.Unlock()

@@ -25,7 +25,7 @@ func FuzzBrowser(f *testing.F) {
 	keys := must.Get(seal.Open(f.TempDir(), node, log))(f)
 	must.Run(f, keys.Run)
 	node.Await(f, "the data key", func(s *witness.State) bool { return s.KeyVersion() != 0 })
-	down := must.Get(NewProvider(ProviderConfig{Issuer: "http://127.0.0.1:1", Audience: "quorate"}, nil))(f)
+	down := must.Get(NewProvider(ProviderConfig{Issuer: "http://127.0.0.1:1", ClientID: "quorate"}, nil))(f)
 	g := New(Options{Node: node, Log: log, Cluster: "lab", Sealer: keys, OIDC: down})
 	f.Fuzz(func(t *testing.T, cookie, query, to string) {
 		r := httptest.NewRequest("GET", "/", nil)

@@ -39,21 +39,21 @@ type Options struct {
 	OIDC *Provider
 	// Sealer is required for sessions.
 	Sealer Sealer
-	// Advertise is the URL of the HTTP API that clients are told.
-	Advertise string
-	// Rate is how many requests a second one principal may send, and Burst how
+	// AdvertiseURL is the URL of the HTTP API that clients are told.
+	AdvertiseURL string
+	// RateLimit is how many requests a second one principal may send, and Burst how
 	// many at once; default 200 and 2000.
-	Rate  float64
-	Burst int
-	// Behind says whether the others may know somebody whom this witness does not; nil = never.
-	Behind func() bool
-	// Waits says why this witness has no majority; may be nil.
-	Waits func() string
+	RateLimit float64
+	Burst     int
+	// IsStale says whether the others may know somebody whom this witness does not; nil = never.
+	IsStale func() bool
+	// NoQuorumReason says why this witness has no majority; may be nil.
+	NoQuorumReason func() string
 }
 
-// Gate knows who asks. Its methods may be called from anywhere; Run has to run
+// Authenticator knows who asks. Its methods may be called from anywhere; Run has to run
 // for its events to get into the log.
-type Gate struct {
+type Authenticator struct {
 	opts     Options
 	throttle *throttle
 	tally    *tally
@@ -67,15 +67,15 @@ type Gate struct {
 }
 
 // New returns a gate.
-func New(opts Options) *Gate {
-	if opts.Rate == 0 {
-		opts.Rate, opts.Burst = 200, 2000
+func New(opts Options) *Authenticator {
+	if opts.RateLimit == 0 {
+		opts.RateLimit, opts.Burst = 200, 2000
 	}
-	if opts.Behind == nil {
-		opts.Behind = func() bool { return false }
+	if opts.IsStale == nil {
+		opts.IsStale = func() bool { return false }
 	}
-	return &Gate{
-		opts: opts, throttle: newThrottle(), tally: newTally(), pace: connlimit.Pace{Rate: opts.Rate, Burst: opts.Burst},
+	return &Authenticator{
+		opts: opts, throttle: newThrottle(), tally: newTally(), pace: connlimit.Pace{Rate: opts.RateLimit, Burst: opts.Burst},
 		signOuts: connlimit.Pace{Rate: 0.2, Burst: 10}, isolated: map[string]isolated{}, signedOut: map[string]access.SignOut{},
 	}
 }
@@ -83,7 +83,7 @@ func New(opts Options) *Gate {
 // Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
 // other counts for each machine apart, since the nodes of a cluster share a principal and the one that runs wild is the
 // one to be powered off. So do all budgets of those who have no name.
-func (g *Gate) Admit(who access.Caller, address, budget string) error {
+func (g *Authenticator) Admit(who access.Caller, address, budget string) error {
 	party := who.Name
 	if budget != "" || who.Name == "" || who.Name == access.AnonymousName {
 		party += " " + budget + " " + connlimit.Network(host(address))
@@ -91,7 +91,7 @@ func (g *Gate) Admit(who access.Caller, address, budget string) error {
 	if who.AuthDisabled || g.pace.Allow(party) {
 		return nil
 	}
-	err := fail(entry.CodeExhausted, "access.rate", "%s has exceeded the limit of %.0f requests per second on this witness. Send fewer requests", cmp.Or(who.Name, "an unauthenticated client"), g.opts.Rate)
+	err := fail(entry.CodeExhausted, "access.rate", "%s has exceeded the limit of %.0f requests per second on this witness. Send fewer requests", cmp.Or(who.Name, "an unauthenticated client"), g.opts.RateLimit)
 	g.Refused(who, address, access.Decision{Rule: err.Rule, Reason: err.Msg})
 	return err
 }
@@ -101,22 +101,22 @@ func (g *Gate) Admit(who access.Caller, address, budget string) error {
 // one that has ended is as none: its browser cannot help showing it. Errors are
 // *witness.Error: unauthenticated, exhausted for who guesses, or no-quorum from a
 // witness that is behind.
-func (g *Gate) Identify(r *http.Request) (access.Caller, error) {
+func (g *Authenticator) Identify(r *http.Request) (access.Caller, error) {
 	from := host(r.RemoteAddr)
 	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
 		kind, text, _ := strings.Cut(shown[0], " ")
 		if len(shown) > 1 || !strings.EqualFold(kind, "Bearer") {
 			return access.Caller{}, g.unknown("access.header", from, "", "the request must have exactly one Authorization header, in the form `Bearer TOKEN`")
 		}
-		return g.Bearer(r.Context(), strings.TrimSpace(text), from)
+		return g.AuthenticateToken(r.Context(), strings.TrimSpace(text), from)
 	}
 	cookie := g.shown(r)
-	behind := cookie != "" && g.opts.Behind()
+	behind := cookie != "" && g.opts.IsStale()
 	if who, ok := g.resume(cookie, from); ok {
 		return who, nil
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
-		return g.Certificate(r.TLS.VerifiedChains[0][0], from)
+		return g.AuthenticateCertificate(r.TLS.VerifiedChains[0][0], from)
 	}
 	if r.TLS == nil {
 		if who, ok := g.opts.Node.State().AnonymousCaller(); ok {
@@ -132,10 +132,10 @@ func (g *Gate) Identify(r *http.Request) (access.Caller, error) {
 	return access.Caller{}, fail(entry.CodeUnknown, "access.unknown", "authentication is required. Use a client certificate or a token (--token or QUORATE_TOKEN)")
 }
 
-// Certificate returns who a verified client certificate belongs to: by its URI,
+// AuthenticateCertificate returns who a verified client certificate belongs to: by its URI,
 // or, from the user's own CA, by its common name.
-func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Caller, error) {
-	behind := g.opts.Behind()
+func (g *Authenticator) AuthenticateCertificate(cert *x509.Certificate, from string) (access.Caller, error) {
+	behind := g.opts.IsStale()
 	s := g.opts.Node.State()
 	if err := pki.CheckRecorded(cert, s); err != nil && behind {
 		return access.Caller{}, g.cannotTell(from, "certificate", "")
@@ -152,8 +152,8 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Caller, 
 	}
 	if p == nil && name != "" && behind {
 		why := ""
-		if ours && g.opts.Waits != nil {
-			why = g.opts.Waits()
+		if ours && g.opts.NoQuorumReason != nil {
+			why = g.opts.NoQuorumReason()
 		}
 		return access.Caller{}, g.cannotTell(from, "certificate", why)
 	}
@@ -171,7 +171,7 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Caller, 
 
 // named returns what a certificate says of its owner. One that has a URI of ours,
 // even of another cluster, is judged by that alone.
-func (g *Gate) named(cert *x509.Certificate) (kind, name string, ours bool) {
+func (g *Authenticator) named(cert *x509.Certificate) (kind, name string, ours bool) {
 	cluster, kind, name, ok := pki.PrincipalOf(cert)
 	switch {
 	case ok && cluster == g.opts.Cluster:
@@ -182,38 +182,38 @@ func (g *Gate) named(cert *x509.Certificate) (kind, name string, ours bool) {
 	return "", cert.Subject.CommonName, false
 }
 
-// Rejected notes a connection that was not let in at a port, for one of a few
+// RecordRejectedConn notes a connection that was not let in at a port, for one of a few
 // reasons.
-func (g *Gate) Rejected(port, reason, from string) {
+func (g *Authenticator) RecordRejectedConn(port, reason, from string) {
 	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Reason: port + ": " + reason}, host(from))
 }
 
-// Denied returns what notes the requests that a port refuses, each for one of a few reasons. who is "" for a stranger.
-func (g *Gate) Denied(port string) func(who, reason, from string) {
+// DenialRecorder returns what notes the requests that a port refuses, each for one of a few reasons. who is "" for a stranger.
+func (g *Authenticator) DenialRecorder(port string) func(who, reason, from string) {
 	return func(who, reason, from string) {
 		g.Refused(access.Caller{Name: who}, from, access.Decision{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Reason: port + ": " + reason})
 	}
 }
 
 // Refused notes that somebody was refused something.
-func (g *Gate) Refused(who access.Caller, address string, why access.Decision) {
+func (g *Authenticator) Refused(who access.Caller, address string, why access.Decision) {
 	g.tally.refuse(access.DenialRecord{Kind: access.DenialAccess, Principal: cmp.Or(who.Name, access.AnonymousName), Rule: why.Rule, Reason: why.Reason}, host(address))
 }
 
 // seen notes the first login within an hour.
-func (g *Gate) seen(who access.Caller, how, from string) {
+func (g *Authenticator) seen(who access.Caller, how, from string) {
 	g.tally.login(g.opts.Node.State(), access.LoginRecord{Principal: who.Name, Token: who.TokenID, AuthMethod: how, Address: from})
 }
 
-func (g *Gate) unknown(rule, from, token, format string, args ...any) error {
+func (g *Authenticator) unknown(rule, from, token, format string, args ...any) error {
 	err := fail(entry.CodeUnknown, rule, format, args...)
 	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Principal: token, Rule: err.Rule, Reason: err.Msg}, from)
 	return err
 }
 
-// cannotTell sends somebody who is not known on to the next witness. Ask Options.Behind before the
+// cannotTell sends somebody who is not known on to the next witness. Ask Options.IsStale before the
 // state is read: it may catch up between the two.
-func (g *Gate) cannotTell(from, what, why string) error {
+func (g *Authenticator) cannotTell(from, what, why string) error {
 	err := fail(entry.CodeNoQuorum, "access.behind", "this witness cannot verify the %s, because it has not caught up with the others", what)
 	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Rule: err.Rule, Reason: err.Msg}, from)
 	if err.Msg += ". Use another witness, try again, or start the witnesses that are down"; why != "" {
@@ -222,7 +222,7 @@ func (g *Gate) cannotTell(from, what, why string) error {
 	return err
 }
 
-func (g *Gate) paused(from, token string, wait time.Duration) error {
+func (g *Authenticator) paused(from, token string, wait time.Duration) error {
 	err := fail(entry.CodeExhausted, "access.paused", "too many invalid tokens came from this address. Try again in %s. "+
 		"A valid Quorate token, client certificate or break-glass code is still accepted", wait.Round(time.Second))
 	g.tally.refuse(access.DenialRecord{Kind: access.DenialLogin, Principal: token, Rule: err.Rule, Reason: "too many invalid tokens"}, from)

@@ -24,7 +24,7 @@ import (
 type rig struct {
 	t    *testing.T
 	node *memlog.Node
-	gate *authn.Gate
+	gate *authn.Authenticator
 }
 
 func newRig(t *testing.T, opts authn.Options) *rig {
@@ -186,7 +186,7 @@ func TestGuessing(t *testing.T) {
 
 func TestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, authn.Options{Rate: 10, Burst: 20})
+		r := newRig(t, authn.Options{RateLimit: 10, Burst: 20})
 		anna, bob := access.Caller{Name: "anna"}, access.Caller{Name: "bob"}
 		passed := 0
 		for range 100 {
@@ -254,9 +254,9 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 func TestNobodyIsKnownYet(t *testing.T) {
 	empty := memlog.New()
 	empty.CutOff(true)
-	gate := authn.New(authn.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", Behind: func() bool { return true }, Waits: func() string { return "waits for w2" }})
+	gate := authn.New(authn.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", IsStale: func() bool { return true }, NoQuorumReason: func() string { return "waits for w2" }})
 	for cluster, told := range map[string]bool{"lab": true, "other": false} {
-		_, err := gate.Certificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")
+		_, err := gate.AuthenticateCertificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")
 		if err == nil || strings.Contains(err.Error(), "waits for w2") != told || (entry.ErrorCode(err) == entry.CodeNoQuorum) != told {
 			t.Errorf("%s: %v", cluster, err)
 		}

@@ -22,16 +22,16 @@ import (
 // ProviderConfig describes an identity provider. It is part of a node's own
 // configuration: whoever chooses it chooses who is an admin.
 type ProviderConfig struct {
-	Issuer   string // URL, as in the tokens
-	Audience string // our client id, which has to be in the tokens
-	Secret   string // of that client, for the sign-in of browsers; "" if it is a public one
-	// Name is the claim that names a person; default "email". It is used only if the provider has
+	Issuer       string // URL, as in the tokens
+	ClientID     string // our client id, which has to be in the tokens
+	ClientSecret string // of that client, for the sign-in of browsers; "" if it is a public one
+	// UsernameClaim is the claim that names a person; default "email". It is used only if the provider has
 	// verified it. Otherwise the subject is the name.
-	Name string
-	// Groups is the claim with the groups of a person; default "groups".
-	Groups string
-	// Roles maps groups to roles, for people who are not declared as principals.
-	Roles map[string][]access.Grant
+	UsernameClaim string
+	// GroupsClaim is the claim with the groups of a person; default "groups".
+	GroupsClaim string
+	// GroupRoles maps groups to roles, for people who are not declared as principals.
+	GroupRoles map[string][]access.Grant
 }
 
 const (
@@ -63,10 +63,10 @@ var algorithms = []jose.SignatureAlgorithm{
 
 // NewProvider returns a provider. It asks it nothing yet. client may be nil.
 func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
-	if !strings.HasPrefix(cfg.Issuer, "https://") && !strings.HasPrefix(cfg.Issuer, "http://127.0.0.1") || cfg.Audience == "" {
+	if !strings.HasPrefix(cfg.Issuer, "https://") && !strings.HasPrefix(cfg.Issuer, "http://127.0.0.1") || cfg.ClientID == "" {
 		return nil, errors.New("oidc: `issuer` must be an https URL, and `client_id` is required")
 	}
-	cfg.Groups = cmp.Or(cfg.Groups, "groups")
+	cfg.GroupsClaim = cmp.Or(cfg.GroupsClaim, "groups")
 	if client == nil {
 		// Unlike httpclient.New, this client follows redirects, which providers use for their keys.
 		client = &http.Client{Timeout: keyTime, Transport: httpclient.NewTransport(httpclient.Options{KeepAlive: true})}
@@ -76,7 +76,7 @@ func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
 	for i, a := range algorithms {
 		names[i] = string(a)
 	}
-	p.verifier = oidc.NewVerifier(cfg.Issuer, p, &oidc.Config{ClientID: cfg.Audience, SupportedSigningAlgs: names})
+	p.verifier = oidc.NewVerifier(cfg.Issuer, p, &oidc.Config{ClientID: cfg.ClientID, SupportedSigningAlgs: names})
 	return p, nil
 }
 
@@ -165,12 +165,12 @@ func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey
 
 // discovery is what a provider says of itself (OpenID Connect Discovery 1.0, section 3).
 type discovery struct {
-	Issuer    string   `json:"issuer"`
-	Keys      string   `json:"jwks_uri"`
-	Authorize string   `json:"authorization_endpoint"`
-	Token     string   `json:"token_endpoint"`
-	UserInfo  string   `json:"userinfo_endpoint"`
-	Scopes    []string `json:"scopes_supported"`
+	Issuer                string   `json:"issuer"`
+	JWKSURI               string   `json:"jwks_uri"`
+	AuthorizationEndpoint string   `json:"authorization_endpoint"`
+	TokenEndpoint         string   `json:"token_endpoint"`
+	UserInfoEndpoint      string   `json:"userinfo_endpoint"`
+	Scopes                []string `json:"scopes_supported"`
 }
 
 // discovery returns the one that came with the keys.
@@ -192,7 +192,7 @@ func (p *Provider) fetch(ctx context.Context) (about discovery, _ []jose.JSONWeb
 		return about, nil, fmt.Errorf("the identity provider reports its issuer as %q. Set `access.oidc.issuer` to exactly that URL", about.Issuer)
 	}
 	var set jose.JSONWebKeySet
-	if err := p.ask(ctx, about.Keys, "", &set); err != nil {
+	if err := p.ask(ctx, about.JWKSURI, "", &set); err != nil {
 		return about, nil, err
 	}
 	if len(set.Keys) == 0 {

@@ -32,7 +32,7 @@ const (
 )
 
 // Issuer returns the host of the identity provider, or "" without one.
-func (g *Gate) Issuer() string {
+func (g *Authenticator) Issuer() string {
 	if g.opts.OIDC == nil {
 		return ""
 	}
@@ -56,10 +56,10 @@ func onPage(to string) string {
 
 // ToProvider returns where a browser signs in at the identity provider, which there has to be, and puts a cookie into h.
 // The query's "to" is where on the page it goes on afterwards.
-func (g *Gate) ToProvider(h http.Header, r *http.Request) (location string, err error) {
+func (g *Authenticator) ToProvider(h http.Header, r *http.Request) (location string, err error) {
 	p := g.opts.OIDC
 	about, err := p.discovery(r.Context())
-	at, _ := url.Parse(about.Authorize)
+	at, _ := url.Parse(about.AuthorizationEndpoint)
 	if err == nil && (at == nil || at.Host == "") {
 		err = errors.New("the provider's OIDC discovery document has no authorization_endpoint")
 	}
@@ -72,10 +72,10 @@ func (g *Gate) ToProvider(h http.Header, r *http.Request) (location string, err 
 	h.Add("Set-Cookie", c.String())
 
 	// Some providers refuse a scope that they do not know.
-	scopes := slices.DeleteFunc([]string{"email", "profile", p.cfg.Groups}, func(s string) bool { return !slices.Contains(about.Scopes, s) })
+	scopes := slices.DeleteFunc([]string{"email", "profile", p.cfg.GroupsClaim}, func(s string) bool { return !slices.Contains(about.Scopes, s) })
 	query := at.Query()
 	maps.Copy(query, url.Values{
-		"response_type": {"code"}, "client_id": {p.cfg.Audience}, "redirect_uri": {g.origin(r) + callbackPath},
+		"response_type": {"code"}, "client_id": {p.cfg.ClientID}, "redirect_uri": {g.origin(r) + callbackPath},
 		"scope": {strings.Join(append(scopes, "openid"), " ")}, "state": {digest("state " + secret)}, "nonce": {digest("nonce " + secret)},
 		"code_challenge": {digest(secret)}, "code_challenge_method": {"S256"},
 	})
@@ -85,7 +85,7 @@ func (g *Gate) ToProvider(h http.Header, r *http.Request) (location string, err 
 
 // FromProvider begins the session of a browser that the provider has sent back, puts its cookie into h, and returns where on
 // the page it goes on. Errors are those of [Gate.Identify].
-func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, err error) {
+func (g *Authenticator) FromProvider(h http.Header, r *http.Request) (location string, err error) {
 	from, query, gone := host(r.RemoteAddr), r.URL.Query(), g.cookie(r, flowCookie)
 	c, _ := r.Cookie(gone.Name)
 	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")
@@ -117,7 +117,7 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 	if err != nil {
 		return l, until, err
 	}
-	tokens, err := p.exchange(ctx, about.Token, code, secret, callback)
+	tokens, err := p.exchange(ctx, about.TokenEndpoint, code, secret, callback)
 	if err != nil {
 		return l, until, err
 	}
@@ -130,17 +130,17 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 		return l, until, errors.New("the token was issued for a different sign-in attempt (nonce mismatch). Sign in again")
 	}
 	// In this flow a provider may keep all but the subject out of the ID token (OpenID Connect Core 1.0, section 5.4).
-	if about.UserInfo != "" && (claims[cmp.Or(p.cfg.Name, "email")] == nil || claims[p.cfg.Groups] == nil && len(p.cfg.Roles) > 0) {
+	if about.UserInfoEndpoint != "" && (claims[cmp.Or(p.cfg.UsernameClaim, "email")] == nil || claims[p.cfg.GroupsClaim] == nil && len(p.cfg.GroupRoles) > 0) {
 		more := map[string]any{}
-		if err := p.ask(ctx, about.UserInfo, "Bearer "+tokens.AccessToken, &more); err != nil {
+		if err := p.ask(ctx, about.UserInfoEndpoint, "Bearer "+tokens.AccessToken, &more); err != nil {
 			return l, until, err
 		}
 		if more["sub"] != token.Subject {
-			return l, until, fmt.Errorf("the userinfo endpoint %s returned a different user than the ID token names", about.UserInfo)
+			return l, until, fmt.Errorf("the userinfo endpoint %s returned a different user than the ID token names", about.UserInfoEndpoint)
 		}
 		// A claim and the statement that it is verified must come from the same source, or the
 		// statement may be about another value.
-		nameClaim := cmp.Or(p.cfg.Name, "email")
+		nameClaim := cmp.Or(p.cfg.UsernameClaim, "email")
 		inToken, _ := claims[nameClaim].(string)
 		inUserInfo, _ := more[nameClaim].(string)
 		for _, statement := range verificationClaims(nameClaim) {
@@ -161,12 +161,12 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 func (p *Provider) exchange(ctx context.Context, endpoint, code, verifier, callback string) (*oauth2.Token, error) {
 	// Without an explicit style, the library would send the single-use code twice after an error.
 	style := oauth2.AuthStyleInHeader
-	if p.cfg.Secret == "" {
+	if p.cfg.ClientSecret == "" {
 		style = oauth2.AuthStyleInParams
 	}
 	config := oauth2.Config{
-		ClientID:     p.cfg.Audience,
-		ClientSecret: p.cfg.Secret,
+		ClientID:     p.cfg.ClientID,
+		ClientSecret: p.cfg.ClientSecret,
 		RedirectURL:  callback,
 		Endpoint:     oauth2.Endpoint{TokenURL: endpoint, AuthStyle: style},
 	}

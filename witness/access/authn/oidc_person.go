@@ -24,9 +24,9 @@ type login struct {
 	Subject string `json:"sub"`
 	// Name is the value of the name claim if the provider has verified it.
 	Name string `json:"name,omitempty"`
-	// Hints are names that the account's owner may have chosen. They never grant anything.
-	Hints  []string `json:"hints,omitempty"`
-	Groups []string `json:"groups,omitempty"` // only the groups that have roles
+	// UnverifiedNames are names that the account's owner may have chosen. They never grant anything.
+	UnverifiedNames []string `json:"hints,omitempty"`
+	Groups          []string `json:"groups,omitempty"` // only the groups that have roles
 }
 
 // subjectLogin returns the subject in a form that cannot be mistaken for an e-mail address.
@@ -53,20 +53,20 @@ func (p *Provider) login(claims map[string]any) (login, error) {
 	if l.Subject == "" {
 		return login{}, fmt.Errorf("the `sub` claim of the ID token is missing or longer than %d bytes", maxClaim)
 	}
-	nameClaim := cmp.Or(p.cfg.Name, "email")
+	nameClaim := cmp.Or(p.cfg.UsernameClaim, "email")
 	// An "address" without @ could be mistaken for the subject of another account.
 	wellFormed := nameClaim != "email" || strings.Contains(text("email"), "@")
 	if name := text(nameClaim); wellFormed && verified(claims, nameClaim) && !strings.Contains(name, ":") {
 		l.Name = name
 	}
 	for _, hint := range []string{text(nameClaim), text("email"), text("preferred_username")} {
-		if hint != "" && !slices.Contains(l.Hints, hint) {
-			l.Hints = append(l.Hints, hint)
+		if hint != "" && !slices.Contains(l.UnverifiedNames, hint) {
+			l.UnverifiedNames = append(l.UnverifiedNames, hint)
 		}
 	}
-	groups, _ := claims[p.cfg.Groups].([]any)
+	groups, _ := claims[p.cfg.GroupsClaim].([]any)
 	for _, g := range groups {
-		if group, ok := g.(string); ok && len(p.cfg.Roles[group]) > 0 {
+		if group, ok := g.(string); ok && len(p.cfg.GroupRoles[group]) > 0 {
 			l.Groups = append(l.Groups, group)
 		}
 	}
@@ -137,7 +137,7 @@ func (p *Provider) who(l login, s *witness.State) (access.Caller, bool) {
 	who.Name = access.LoginPrefix + l.String()
 	who.Kind = access.KindUser
 	// The account may belong to a principal that uses a token and has never signed in.
-	for _, hint := range l.Hints {
+	for _, hint := range l.UnverifiedNames {
 		for _, named := range []*access.Principal{s.PrincipalByLogin(hint), s.Principal(s.UserOf(hint))} {
 			if named != nil && len(named.LinkedLogins) == 0 {
 				who.Accounts = who.Accounts.With(access.ClaimedAccountID(named.Name))
@@ -145,7 +145,7 @@ func (p *Provider) who(l login, s *witness.State) (access.Caller, bool) {
 		}
 	}
 	for _, group := range l.Groups {
-		who.Roles = append(who.Roles, p.cfg.Roles[group]...)
+		who.Roles = append(who.Roles, p.cfg.GroupRoles[group]...)
 	}
 	return who, len(who.Roles) > 0 && s.HasPrincipals()
 }
@@ -161,10 +161,10 @@ func unknownAccount(l login, s *witness.State) error {
 
 // link records the first sign-in of an account with a login of a principal. Without a quorum the
 // sign-in continues, and a later one records the link.
-func (g *Gate) link(ctx context.Context, l login) {
+func (g *Authenticator) link(ctx context.Context, l login) {
 	p := g.opts.OIDC
 	_, unlinked := p.principal(l, g.opts.Node.State())
-	if unlinked == "" || g.opts.Behind() {
+	if unlinked == "" || g.opts.IsStale() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, linkWait)

@@ -82,8 +82,8 @@ func TestConfiguredNameClaimMustBeVerified(t *testing.T) {
 	for _, claim := range []string{"email", "preferred_username"} {
 		is := newIssuer(t)
 		cfg := authn.ProviderConfig{
-			Issuer: is.srv.URL, Audience: "quorate", Name: claim,
-			Roles: map[string][]access.Grant{"dba": {{Role: "viewer"}}},
+			Issuer: is.srv.URL, ClientID: "quorate", UsernameClaim: claim,
+			GroupRoles: map[string][]access.Grant{"dba": {{Role: "viewer"}}},
 		}
 		r := newRig(t, authn.Options{OIDC: must.Get(authn.NewProvider(cfg, is.srv.Client()))(t)})
 		r.principal("root", "admin", 0)

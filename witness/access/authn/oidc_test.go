@@ -82,7 +82,7 @@ func (is *issuer) sign(key jose.SigningKey, raw []byte) string {
 
 func (is *issuer) provider() *authn.Provider {
 	return must.Get(authn.NewProvider(authn.ProviderConfig{
-		Issuer: is.srv.URL, Audience: "quorate", Roles: map[string][]access.Grant{"dba": {{Role: "operator"}}},
+		Issuer: is.srv.URL, ClientID: "quorate", GroupRoles: map[string][]access.Grant{"dba": {{Role: "operator"}}},
 	}, is.srv.Client()))(is.t)
 }
 

@@ -20,7 +20,7 @@ const maxEvery = 2 * time.Minute
 
 // reporter puts logins and refusals into the log.
 type reporter struct {
-	g      *Gate
+	g      *Authenticator
 	boot   uint64
 	number uint64
 	open   *access.ActivityReport // whose fate is not known
@@ -31,7 +31,7 @@ type reporter struct {
 // Run puts logins and refusals into the log until ctx ends, and what is left
 // then. A report whose fate is not known is proposed again with its number, so it
 // counts once; what comes meanwhile is in the next one.
-func (g *Gate) Run(ctx context.Context) error {
+func (g *Authenticator) Run(ctx context.Context) error {
 	r := &reporter{g: g, boot: rand.Uint64()}
 	tick := time.NewTicker(reportEvery)
 	defer tick.Stop()

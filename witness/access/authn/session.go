@@ -24,15 +24,15 @@ type Sealer interface {
 
 // session is what a cookie holds, sealed. It names what it was made from, and that is looked up for each request.
 type session struct {
-	Began int64 `json:"began"` // Unix microseconds
-	Until int64 `json:"until"` // Unix milliseconds
+	StartedAt int64 `json:"began"` // Unix microseconds
+	ExpiresAt int64 `json:"until"` // Unix milliseconds
 
-	Token string `json:"token,omitempty"` // its id
-	Hash  string `json:"hash,omitempty"`
-	Login login  `json:"login,omitzero"`
+	TokenID string `json:"token,omitempty"` // its id
+	Hash    string `json:"hash,omitempty"`
+	Login   login  `json:"login,omitzero"`
 }
 
-func (s *session) of() string { return "token " + s.Token + " login " + s.Login.Subject }
+func (s *session) of() string { return "token " + s.TokenID + " login " + s.Login.Subject }
 
 const (
 	maxCookie   = 4000            // bytes of a value; browsers drop a longer one in silence (RFC 6265, section 6.1)
@@ -40,15 +40,15 @@ const (
 )
 
 // origin returns scheme and host of this witness as a browser sees them, through a proxy that ends TLS too.
-func (g *Gate) origin(r *http.Request) string {
-	if secured := "https://" + r.Host; r.TLS != nil || strings.TrimSuffix(g.opts.Advertise, "/") == secured {
+func (g *Authenticator) origin(r *http.Request) string {
+	if secured := "https://" + r.Host; r.TLS != nil || strings.TrimSuffix(g.opts.AdvertiseURL, "/") == secured {
 		return secured
 	}
 	return "http://" + r.Host
 }
 
 // cookie returns one that tells the browser to forget it. Cookies know no ports, so the name says whose it is.
-func (g *Gate) cookie(r *http.Request, what string) *http.Cookie {
+func (g *Authenticator) cookie(r *http.Request, what string) *http.Cookie {
 	c := &http.Cookie{Name: what + "-" + g.opts.Cluster, Path: "/", MaxAge: -1, HttpOnly: true, SameSite: http.SameSiteStrictMode}
 	if strings.HasPrefix(g.origin(r), "https:") {
 		c.Name, c.Secure = "__Host-"+c.Name, true
@@ -59,10 +59,10 @@ func (g *Gate) cookie(r *http.Request, what string) *http.Cookie {
 const sessionCookie = "quorate-session"
 
 // place ties a session to this life of the witnesses: a backup does not know who has signed out since.
-func (g *Gate) place() string { return fmt.Sprint("session ", g.opts.Node.State().ClusterID) }
+func (g *Authenticator) place() string { return fmt.Sprint("session ", g.opts.Node.State().ClusterID) }
 
 // SignIn trades a token, ours or the identity provider's, for a session, whose cookie it puts into h. Errors are those of [Gate.Identify].
-func (g *Gate) SignIn(h http.Header, r *http.Request, token string) (access.Caller, error) {
+func (g *Authenticator) SignIn(h http.Header, r *http.Request, token string) (access.Caller, error) {
 	_, s, err := g.bearer(r.Context(), strings.TrimSpace(token), host(r.RemoteAddr))
 	if err != nil {
 		return access.Caller{}, err
@@ -71,7 +71,7 @@ func (g *Gate) SignIn(h http.Header, r *http.Request, token string) (access.Call
 }
 
 // SignInByCode is [Gate.BreakGlass] and [Gate.SignIn] in one.
-func (g *Gate) SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error) {
+func (g *Authenticator) SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error) {
 	if _, err := g.opts.Sealer.SealText("", ""); err != nil { // the code would be spent for nothing
 		return access.Caller{}, err
 	}
@@ -82,12 +82,12 @@ func (g *Gate) SignInByCode(h http.Header, r *http.Request, code, by, reason str
 	return g.SignIn(h, r, token)
 }
 
-func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Caller, err error) {
+func (g *Authenticator) begin(h http.Header, r *http.Request, s session) (who access.Caller, err error) {
 	now, c := time.Now(), g.cookie(r, sessionCookie)
-	if most := now.Add(access.MaxSessionAge).UnixMilli(); s.Until == 0 || s.Until > most {
-		s.Until = most
+	if most := now.Add(access.MaxSessionAge).UnixMilli(); s.ExpiresAt == 0 || s.ExpiresAt > most {
+		s.ExpiresAt = most
 	}
-	s.Began = now.UnixMicro()
+	s.StartedAt = now.UnixMicro()
 	plain, _ := json.Marshal(s) // numbers and texts
 	if c.Value, err = g.opts.Sealer.SealText(g.place(), string(plain)); err != nil {
 		return who, err
@@ -100,7 +100,7 @@ func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Call
 	if !ok {
 		return who, errEnded
 	}
-	c.MaxAge = int((s.Until-now.UnixMilli())/1000) + 1
+	c.MaxAge = int((s.ExpiresAt-now.UnixMilli())/1000) + 1
 	h.Add("Set-Cookie", c.String())
 	return who, nil
 }
@@ -108,7 +108,7 @@ func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Call
 var errEnded = fail(entry.CodeUnknown, "access.session", "the session has ended. Sign in again")
 
 // shown returns the value of the session's cookie, or "".
-func (g *Gate) shown(r *http.Request) string {
+func (g *Authenticator) shown(r *http.Request) string {
 	if c, err := r.Cookie(g.cookie(r, sessionCookie).Name); err == nil {
 		return c.Value
 	}
@@ -117,29 +117,29 @@ func (g *Gate) shown(r *http.Request) string {
 
 // open returns the session in a cookie, unless its time is over or it was signed out. It takes only the newest key: an older
 // one may be known to a witness that was removed.
-func (g *Gate) open(cookie string) (s session, ok bool) {
+func (g *Authenticator) open(cookie string) (s session, ok bool) {
 	if cookie == "" || entry.SealedVersion(cookie) != g.opts.Node.State().KeyVersion() {
 		return s, false
 	}
 	plain, err := g.opts.Sealer.OpenText(g.place(), cookie)
-	if err != nil || json.Unmarshal([]byte(plain), &s) != nil || time.Now().UnixMilli() >= s.Until {
+	if err != nil || json.Unmarshal([]byte(plain), &s) != nil || time.Now().UnixMilli() >= s.ExpiresAt {
 		return s, false
 	}
 	g.mu.Lock()
 	here := g.signedOut[s.of()] // before the state is read: it moves from here to there
 	g.mu.Unlock()
-	return s, !here.Revokes(s.Began) && !g.opts.Node.State().SignedOutSessions(s.of()).Revokes(s.Began)
+	return s, !here.Revokes(s.StartedAt) && !g.opts.Node.State().SignedOutSessions(s.of()).Revokes(s.StartedAt)
 }
 
 // resume returns whose session a cookie is, as long as it lasts.
-func (g *Gate) resume(cookie, from string) (who access.Caller, ok bool) {
+func (g *Authenticator) resume(cookie, from string) (who access.Caller, ok bool) {
 	s, ok := g.open(cookie)
 	if !ok {
 		return who, false
 	}
 	how := "token"
-	if s.Token != "" {
-		who, ok = g.owner(s.Token, s.Hash)
+	if s.TokenID != "" {
+		who, ok = g.owner(s.TokenID, s.Hash)
 	} else {
 		who, ok = g.opts.OIDC.who(s.Login, g.opts.Node.State())
 		how = "oidc"
@@ -150,21 +150,21 @@ func (g *Gate) resume(cookie, from string) (who access.Caller, ok bool) {
 	if who.Name != isolatedName {
 		g.seen(who, how, from)
 	}
-	who.ExpiresAt, who.SessionHash = s.Until, fmt.Sprintf("%x", sha256.Sum256([]byte(cookie)))
+	who.ExpiresAt, who.SessionHash = s.ExpiresAt, fmt.Sprintf("%x", sha256.Sum256([]byte(cookie)))
 	return who, true
 }
 
 // SignOut ends the session of a request, if it has one, and clears its cookie in h. That holds here when it returns, and on the
 // other witnesses when the log has it: by then too, or as soon as there is a quorum.
-func (g *Gate) SignOut(h http.Header, r *http.Request) {
+func (g *Authenticator) SignOut(h http.Header, r *http.Request) {
 	h.Add("Set-Cookie", g.cookie(r, sessionCookie).String())
 	s, ok := g.open(g.shown(r))
 	if !ok {
 		return
 	}
 	// The log first: a page that saw its session end sooner could sign in again, and lose the new cookie to this answer.
-	out := access.SignOut{CredentialID: s.of(), SessionStarts: []int64{s.Began}}
-	if !g.opts.Behind() && g.signOuts.Allow(out.CredentialID) { // who goes in and out in a loop must not fill the log
+	out := access.SignOut{CredentialID: s.of(), SessionStarts: []int64{s.StartedAt}}
+	if !g.opts.IsStale() && g.signOuts.Allow(out.CredentialID) { // who goes in and out in a loop must not fill the log
 		g.recordSignOut(r.Context(), out)
 	}
 	g.mu.Lock()
@@ -173,7 +173,7 @@ func (g *Gate) SignOut(h http.Header, r *http.Request) {
 }
 
 // recordSignOuts tells the log of those that it lacks.
-func (g *Gate) recordSignOuts(ctx context.Context) {
+func (g *Authenticator) recordSignOuts(ctx context.Context) {
 	s := g.opts.Node.State()
 	g.mu.Lock()
 	maps.DeleteFunc(g.signedOut, func(of string, o access.SignOut) bool {
@@ -188,7 +188,7 @@ func (g *Gate) recordSignOuts(ctx context.Context) {
 	}
 }
 
-func (g *Gate) recordSignOut(ctx context.Context, out access.SignOut) bool {
+func (g *Authenticator) recordSignOut(ctx context.Context, out access.SignOut) bool {
 	ctx, cancel := context.WithTimeout(ctx, signOutWait)
 	defer cancel()
 	_, err := g.opts.Node.Propose(ctx, out)

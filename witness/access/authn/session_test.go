@@ -175,7 +175,7 @@ func TestAnEndedSessionWritesNothing(t *testing.T) {
 
 func TestCookie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPair(t, authn.Options{Advertise: "https://proxy.example"})
+		p := newPair(t, authn.Options{AdvertiseURL: "https://proxy.example"})
 		plain, secured, proxied := holding(nil), holding(nil), holding(nil)
 		secured.TLS, proxied.Host = &tls.ConnectionState{}, "proxy.example"
 		for req, secure := range map[*http.Request]bool{plain: false, secured: true, proxied: true} {

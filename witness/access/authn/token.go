@@ -8,18 +8,18 @@ import (
 	"github.com/quorate/quorate/witness/access"
 )
 
-// Bearer returns who shows a token, of ours or of the identity provider.
-func (g *Gate) Bearer(ctx context.Context, text, from string) (access.Caller, error) {
+// AuthenticateToken returns who shows a token, of ours or of the identity provider.
+func (g *Authenticator) AuthenticateToken(ctx context.Context, text, from string) (access.Caller, error) {
 	who, _, err := g.bearer(ctx, text, from)
 	return who, err
 }
 
 // bearer also returns what a session has to keep of the token.
-func (g *Gate) bearer(ctx context.Context, text, from string) (access.Caller, session, error) {
+func (g *Authenticator) bearer(ctx context.Context, text, from string) (access.Caller, session, error) {
 	if strings.HasPrefix(text, access.TokenPrefix) {
 		id, hash, _ := access.ParseSecret(access.TokenPrefix, text)
 		who, err := g.token(id, hash, from)
-		return who, session{Token: id, Hash: hash, Until: who.ExpiresAt}, err
+		return who, session{TokenID: id, Hash: hash, ExpiresAt: who.ExpiresAt}, err
 	}
 	if g.opts.OIDC == nil {
 		return access.Caller{}, session{}, g.unknown("access.wrong-token", from, "", "the token is not a Quorate token, and no identity provider is configured")
@@ -28,13 +28,13 @@ func (g *Gate) bearer(ctx context.Context, text, from string) (access.Caller, se
 }
 
 // byProvider returns whom the identity provider vouches for. shown stands for a token that may come again, or is "".
-func (g *Gate) byProvider(
+func (g *Authenticator) byProvider(
 	ctx context.Context, from, shown string, ask func() (login, time.Time, error),
 ) (access.Caller, session, error) {
 	if wait := g.throttle.pause(from, shown); wait > 0 {
 		return access.Caller{}, session{}, g.paused(from, "", wait)
 	}
-	behind := g.opts.Behind()
+	behind := g.opts.IsStale()
 	l, until, err := ask()
 	if err == nil {
 		g.link(ctx, l)
@@ -53,14 +53,14 @@ func (g *Gate) byProvider(
 	who.ExpiresAt = until.UnixMilli()
 	g.throttle.good(from, shown)
 	g.seen(who, "oidc", from)
-	return who, session{Login: l, Until: who.ExpiresAt}, nil
+	return who, session{Login: l, ExpiresAt: who.ExpiresAt}, nil
 }
 
 // token looks a token up. What is wrong with one is not told: that would help
 // whoever guesses. A right one is taken however many guess beside it: nobody finds
 // 256 random bits, and Patroni must not lose its leader key to somebody who tries.
-func (g *Gate) token(id, hash, from string) (access.Caller, error) {
-	behind := g.opts.Behind()
+func (g *Authenticator) token(id, hash, from string) (access.Caller, error) {
+	behind := g.opts.IsStale()
 	who, ok := g.owner(id, hash)
 	switch {
 	case !ok && behind:
@@ -83,7 +83,7 @@ func (g *Gate) token(id, hash, from string) (access.Caller, error) {
 }
 
 // owner returns whose token it is, expired or not.
-func (g *Gate) owner(id, hash string) (access.Caller, bool) {
+func (g *Authenticator) owner(id, hash string) (access.Caller, bool) {
 	p, t := g.opts.Node.State().PrincipalByToken(id)
 	if t == nil {
 		return g.isolatedSession(hash)

@@ -39,7 +39,7 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 		"a common name":      must.Get(ca.SignQnetd("ann", public, now))(t),
 		"a corosync cluster": must.Get(ca.SignQdevice("ha", public, time.Hour, now))(t),
 	} {
-		if who, err := gate.Certificate(forged, "192.0.2.1"); err == nil {
+		if who, err := gate.AuthenticateCertificate(forged, "192.0.2.1"); err == nil {
 			t.Errorf("the certificate for %s is accepted as %s", name, who.Name)
 		}
 		if err := pki.CheckRecorded(forged, n.State()); !errors.Is(err, pki.ErrNotRecorded) {
@@ -48,7 +48,7 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 	}
 	renewed := must.Get(ca.Renew(k.Identity.Now().Leaf, now))(t)
 	for _, genuine := range []*x509.Certificate{issuedBefore, issue(pki.KindPrincipal, "ann"), renewed} {
-		must.Get(gate.Certificate(genuine, "192.0.2.1"))(t)
+		must.Get(gate.AuthenticateCertificate(genuine, "192.0.2.1"))(t)
 	}
 	must.NoError(t, pki.CheckRecorded(issue(pki.KindQdevice, "ha"), n.State()))
 
