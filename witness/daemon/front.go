@@ -50,7 +50,7 @@ func (p *parts) openEtcd() error {
 		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
 		InService: p.node.InService, Renewed: p.life.Renewals.Record,
 		Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
-		Denied:    p.gate.DenialRecorder(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
+		Denied:    p.gate.DenialRecorder(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.RecordConn(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
 	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(hw.Limits()))
@@ -73,7 +73,7 @@ func (p *parts) openQnetd() error {
 		OnHeartbeat:    p.life.Renewals.Record,
 		ContactTimeout: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
 		OnDenied:       p.gate.DenialRecorder(drift.PortQnetd),
-		OnRefused:      func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },
+		OnRefused:      func(cluster, remote, why string) { p.rejected.Remember(drift.PortQnetd, cluster, remote, why) },
 		TLS:            qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
 	}
 	if cfg.own {
@@ -109,7 +109,7 @@ func (p *parts) openDNS() error {
 		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Node, Version: p.cfg.version,
 		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
 		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {
-			p.rejected.Keep(drift.PortDNS, key, client, "DNS update of zone "+zone+": "+why)
+			p.rejected.Remember(drift.PortDNS, key, client, "DNS update of zone "+zone+": "+why)
 		}),
 	})
 	if err != nil {
@@ -130,7 +130,7 @@ func (p *parts) openHTTP() error {
 	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
 	l = places.Listen(p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)))
 	if !p.cfg.inClear(portHTTP) {
-		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.Note(portHTTP, from, err) })
+		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.RecordConn(portHTTP, from, err) })
 	}
 	p.servers = append(p.servers, func(ctx context.Context) error {
 		web, ended := httpapi.NewServer(ctx, places.Bodies(places.Answers(p.api)), p.log), make(chan error, 1)

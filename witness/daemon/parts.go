@@ -48,7 +48,7 @@ type parts struct {
 
 	machine  *supervise.Machine
 	node     *backend
-	rejected *rejected.Connections
+	rejected *rejected.Tracker
 	gate     *authn.Authenticator
 	secrets  *seal.Keeper
 	certs    *enrol.Keeper
@@ -82,7 +82,7 @@ var lines = hw.Root("/").Lines()
 // open takes the data directory and all ports. Nothing runs yet.
 func (p *parts) open() error {
 	p.rejected, p.lobbies = rejected.New(p.reg), map[string]*connlimit.Lobby{}
-	n, err := openNode(p.cfg, p.rejected.Note, p.log, p.reg)
+	n, err := openNode(p.cfg, p.rejected.RecordConn, p.log, p.reg)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (p *parts) openTrust() (err error) {
 	if p.secrets, err = seal.Open(cfg.Data, node, p.log); err != nil {
 		return err
 	}
-	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Refused: p.rejected.NoteJoin, Log: p.log}
+	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Refused: p.rejected.RecordJoin, Log: p.log}
 	setProxy(cfg.Proxy)
 	oidc, err := cfg.Access.provider()
 	if err != nil {
@@ -126,7 +126,7 @@ func (p *parts) openTrust() (err error) {
 		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, RateLimit: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
 		Sealer: p.secrets, AdvertiseURL: cfg.HTTP.Advertise,
 	})
-	p.rejected.Record = p.gate.RecordRejectedConn
+	p.rejected.OnReject = p.gate.RecordRejectedConn
 	return nil
 }
 
@@ -158,7 +158,7 @@ func (p *parts) openRecords() (err error) {
 
 // self is the part of its report that is judged by itself, and compared with nothing.
 func (p *parts) self() drift.Self {
-	return drift.Self{Node: p.cfg.Node, Certificates: p.cfg.certificates(), Stalls: p.node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Lately()}
+	return drift.Self{Node: p.cfg.Node, Certificates: p.cfg.certificates(), Stalls: p.node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Recent()}
 }
 
 func (p *parts) openPlans() error {

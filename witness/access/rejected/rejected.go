@@ -1,5 +1,5 @@
 // Package rejected counts the connections that a witness did not let in, and keeps in mind those whose owner
-// can end the reason. It refuses nobody: the ports do, and tell [Connections.Note].
+// can end the reason. It refuses nobody: the ports do, and tell [Connections.RecordConn].
 package rejected
 
 import (
@@ -19,10 +19,10 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Connections has what one witness did not let in.
-type Connections struct {
-	// Record has a refusal put into the log. It is set before any port is served; nil records none.
-	Record func(port, reason, from string)
+// Tracker has what one witness did not let in.
+type Tracker struct {
+	// OnReject has a refusal put into the log. It is set before any port is served; nil records none.
+	OnReject func(port, reason, from string)
 
 	count *prometheus.CounterVec
 
@@ -41,8 +41,8 @@ const (
 	maxRefused = 50               // names that clients give themselves are kept
 )
 
-// Keep keeps in mind a client whose owner can end the reason, for the status of all witnesses.
-func (c *Connections) Keep(port, who, from, why string) {
+// Remember keeps in mind a client whose owner can end the reason, for the status of all witnesses.
+func (c *Tracker) Remember(port, who, from, why string) {
 	if host, _, err := net.SplitHostPort(from); err == nil {
 		from = host
 	}
@@ -58,8 +58,8 @@ func (c *Connections) Keep(port, who, from, why string) {
 	c.lately[key] = seen{c.lately[key].count + 1, time.Now()}
 }
 
-// Lately returns whom this witness has turned away lately.
-func (c *Connections) Lately() []drift.Refusal {
+// Recent returns whom this witness has turned away lately.
+func (c *Tracker) Recent() []drift.Refusal {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var out []drift.Refusal
@@ -78,36 +78,36 @@ func (c *Connections) Lately() []drift.Refusal {
 }
 
 // New registers the counter of rejected connections.
-func New(reg prometheus.Registerer) *Connections {
-	c := &Connections{count: prometheus.NewCounterVec(prometheus.CounterOpts{
+func New(reg prometheus.Registerer) *Tracker {
+	c := &Tracker{count: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "quorate_connections_rejected_total", Help: "Number of rejected connections, by port and reason.",
 	}, []string{"port", "reason"})}
 	reg.MustRegister(c.count)
 	return c
 }
 
-// Note counts a connection that was not let in at a port.
-func (c *Connections) Note(port string, remote net.Addr, err error) {
+// RecordConn counts a connection that was not let in at a port.
+func (c *Tracker) RecordConn(port string, remote net.Addr, err error) {
 	from, reason := "", pki.Reason(err)
 	if remote != nil {
 		from = remote.String()
 	}
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired && invalid.Cert != nil {
-		c.Keep(port, invalid.Cert.Subject.CommonName, from, reason)
+		c.Remember(port, invalid.Cert.Subject.CommonName, from, reason)
 	}
 	c.tell(port, reason, from)
 }
 
-// NoteJoin counts an invitation that was good for nothing.
-func (c *Connections) NoteJoin(from string, err error) {
+// RecordJoin counts an invitation that was good for nothing.
+func (c *Tracker) RecordJoin(from string, err error) {
 	if e, ok := errors.AsType[*entry.Error](err); ok && e.Rule != "" {
 		c.tell("join", e.Rule, from)
 	}
 }
 
-func (c *Connections) tell(port, reason, from string) {
+func (c *Tracker) tell(port, reason, from string) {
 	c.count.WithLabelValues(port, reason).Inc()
-	if c.Record != nil && reason != pki.HungUp {
-		c.Record(port, reason, from)
+	if c.OnReject != nil && reason != pki.HungUp {
+		c.OnReject(port, reason, from)
 	}
 }
