@@ -46,7 +46,7 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	}
 	a.forgetDrafts(s)
 	if len(a.Events) > 0 {
-		a.trail().Behind()
+		a.trail().WarnLaggingArchives()
 	}
 	if next.DNSIndex != s.DNSIndex {
 		next.DNSWall = next.Wall
@@ -79,7 +79,7 @@ type applier struct {
 }
 
 // Archived, WitnessRemoved, Resealed, WitnessMoved and CausedBy are what one room may cause in another: see [Rooms].
-func (tx *applier) ArchivedSeq() uint64 { return tx.State.Archived() }
+func (tx *applier) ArchivedSeq() uint64 { return tx.State.MinArchivedSeq() }
 
 func (tx *applier) WitnessRemoved(name string) {
 	tx.pools().ForgetResults(func(w string) bool { return w == name })

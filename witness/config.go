@@ -251,7 +251,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	recovery.Validate(v, c, c.Clusters)
 	drill.Validate(v, c, c.Drills, c.leased)
 	alert.Validate(v, c.AlertConfig())
-	audit.Validate(v, c.Collectors)
+	audit.ValidateCollectors(v, c.Collectors)
 	pool.Validate(v, c.Pools)
 	zone.ValidateProviders(v, c.Providers)
 	zone.ValidateExternal(v, c.ExternalRecords)

@@ -60,7 +60,7 @@ type snapshot struct {
 	ExternalRecords []*zone.ExternalRecord    `json:"external_records,omitempty"`
 	Head            string                    `json:"head,omitempty"`
 	Base            string                    `json:"base,omitempty"`
-	Forwards        []*audit.Forward          `json:"forwards,omitempty"`
+	Forwards        []*audit.ForwardProgress  `json:"forwards,omitempty"`
 	CA              *member.Authority         `json:"authority,omitempty"`
 	Invites         []*member.Invitation      `json:"invites,omitempty"`
 	Certs           []*member.Certificate     `json:"certificates,omitempty"`
@@ -93,7 +93,7 @@ func (s *State) Marshal() ([]byte, error) {
 		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.FeatureLevel,
 		Digest: s.digest, ConfigVersion: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
 		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.Silent, Majority: s.Majority, RiskyChange: s.Risky, Serials: s.Serials, KV: s.KV,
-		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
+		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.AllCollectorProgress(),
 	}
 	snap.Executions, snap.Followed = s.Book.Save()
 	snap.Drills, snap.Alerts = s.Drills.Save(), s.Alerts.Save()

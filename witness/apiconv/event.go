@@ -47,7 +47,7 @@ func Attribution(in entry.Attribution) api.Attribution {
 }
 
 // CollectorStatus converts a stored value to [api.CollectorStatus].
-func CollectorStatus(in *audit.Forwarded) *api.CollectorStatus {
+func CollectorStatus(in *audit.RecordForwardProgress) *api.CollectorStatus {
 	if in == nil {
 		return nil
 	}
@@ -55,6 +55,6 @@ func CollectorStatus(in *audit.Forwarded) *api.CollectorStatus {
 		Collector: in.Collector,
 		Seq:       in.Seq,
 		Stage:     in.Stage,
-		Text:      in.Text,
+		Text:      in.Reason,
 	}
 }

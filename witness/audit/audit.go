@@ -14,8 +14,8 @@ import (
 type Trail struct {
 	*entry.Log
 
-	signers  kv.Map[string, *Signer]  // by witness
-	forwards kv.Map[string, *Forward] // by collector
+	signers  kv.Map[string, *Signer]          // by witness
+	forwards kv.Map[string, *ForwardProgress] // by collector
 }
 
 // Tx is an entry about the trail.
@@ -32,7 +32,7 @@ var Commands = []entry.Handler[Tx]{
 	entry.NewHandler(Tx.forwarded),
 }
 
-func (tx Tx) auditNote(c AuditNote) {
+func (tx Tx) auditNote(c Note) {
 	level, ok := auditNotes[c.Kind]
 	if !ok || c.Text == "" || len(c.Text) > textutil.MaxNote || len(c.Node) > textutil.MaxNamed {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness sent an invalid note for the audit log (unknown kind or invalid length)")
@@ -44,36 +44,36 @@ func (tx Tx) auditNote(c AuditNote) {
 // Restore retires the keys of the witnesses that are lost; if that is nil, of all.
 func (tx Tx) Restore(lost []string) {
 	for name, g := range tx.State.signers.All() {
-		if g.InUse() == nil || lost != nil && !slices.Contains(lost, name) {
+		if g.ActiveKey() == nil || lost != nil && !slices.Contains(lost, name) {
 			continue
 		}
 		next := *g
 		next.Keys = slices.Clone(g.Keys)
-		next.Keys[len(next.Keys)-1].Until = tx.Entry.Index
+		next.Keys[len(next.Keys)-1].UntilIndex = tx.Entry.Index
 		tx.State.signers = tx.State.signers.Set(name, &next)
 	}
 }
 
 // Load takes the signers and collectors of a snapshot.
-func (s *Trail) Load(signers []*Signer, forwards []*Forward) error {
+func (s *Trail) Load(signers []*Signer, forwards []*ForwardProgress) error {
 	return cmp.Or(
 		entry.LoadMap(&s.signers, "signer", signers, func(g *Signer) string { return g.Node }),
-		entry.LoadMap(&s.forwards, "collector", forwards, func(f *Forward) string { return f.Collector }),
+		entry.LoadMap(&s.forwards, "collector", forwards, func(f *ForwardProgress) string { return f.Collector }),
 	)
 }
 
-// Behind tells once of each witness for whose archive half of what can be kept
+// WarnLaggingArchives tells once of each witness for whose archive half of what can be kept
 // is kept.
-func (tx Tx) Behind() {
+func (tx Tx) WarnLaggingArchives() {
 	if tx.State.LastEventSeq() < entry.MaxUnarchivedEvents/2 {
 		return
 	}
 	for name, g := range tx.State.signers.All() {
-		if g.Told || g.InUse() == nil || tx.State.LastEventSeq()-g.seq() < entry.MaxUnarchivedEvents/2 {
+		if g.LagNotified || g.ActiveKey() == nil || tx.State.LastEventSeq()-g.seq() < entry.MaxUnarchivedEvents/2 {
 			continue
 		}
 		next := *g
-		next.Told = true
+		next.LagNotified = true
 		tx.State.signers = tx.State.signers.Set(name, &next)
 		tx.Emit(entry.Event{
 			Kind: NoteGap, Severity: entry.SeverityAlert,

@@ -112,13 +112,13 @@ func newSigner(t *testing.T, node string) signer {
 
 func (g signer) public() ed25519.PublicKey { return g.key.Public().(ed25519.PublicKey) }
 
-func (g signer) announce() audit.SignKey {
-	return audit.SignKey{Node: g.node, Public: base64.StdEncoding.EncodeToString(g.public())}
+func (g signer) announce() audit.SetSigningKey {
+	return audit.SetSigningKey{Node: g.node, PublicKey: base64.StdEncoding.EncodeToString(g.public())}
 }
 
 func (g signer) sign(s *witness.State) audit.Checkpoint {
-	c := audit.Checkpoint{Node: g.node, Key: audit.KeyID(g.public()), Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: s.LastEventSeq(), Head: s.HeadHash(), Index: s.Index}
-	c.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(g.key, c.Text()))
+	c := audit.Checkpoint{Witness: g.node, KeyID: audit.KeyID(g.public()), ClusterID: fmt.Sprintf("%016x", s.ClusterID), Seq: s.LastEventSeq(), HeadHash: s.HeadHash(), Index: s.Index}
+	c.Signature = base64.StdEncoding.EncodeToString(ed25519.Sign(g.key, c.SignedBytes()))
 	return c
 }
 
@@ -129,7 +129,7 @@ func TestCheckpoints(t *testing.T) {
 	sc.Must(w1.announce())
 	good := w1.sign(sc.State())
 	changed, ofW2, elsewhere := good, good, good
-	changed.Seq, ofW2.Node, elsewhere.Cluster = good.Seq-1, "w2", "0000000000000abd"
+	changed.Seq, ofW2.Witness, elsewhere.ClusterID = good.Seq-1, "w2", "0000000000000abd"
 	for _, bad := range []audit.Checkpoint{other.sign(sc.State()), changed, ofW2, elsewhere} {
 		sc.Refused(bad)
 	}
@@ -140,12 +140,12 @@ func TestCheckpoints(t *testing.T) {
 		t.Error("a checkpoint is an event, so there would be always one more to sign")
 	}
 	sc.Must(other.announce())
-	if g := sc.State().Signer("w1"); len(g.Keys) != 2 || g.Keys[0].Until == 0 || g.InUse().ID != audit.KeyID(other.public()) {
+	if g := sc.State().Signer("w1"); len(g.Keys) != 2 || g.Keys[0].UntilIndex == 0 || g.ActiveKey().ID != audit.KeyID(other.public()) {
 		t.Errorf("%+v", g)
 	}
 	sc.Refused(w1.announce()) // a retired key does not come back
-	sc.Must(audit.SignKey{Node: "w1", Retire: true, Reason: "it was taken out"})
-	if g := sc.State().Signer("w1"); g.InUse() != nil || len(g.Keys) != 2 {
+	sc.Must(audit.SetSigningKey{Node: "w1", Retire: true, Reason: "it was taken out"})
+	if g := sc.State().Signer("w1"); g.ActiveKey() != nil || len(g.Keys) != 2 {
 		t.Errorf("%+v", g)
 	}
 }
@@ -153,7 +153,7 @@ func TestCheckpoints(t *testing.T) {
 // Events wait for the slowest archive, and not for ever.
 func TestEventsWaitForArchives(t *testing.T) {
 	sc := configured(t)
-	note := audit.AuditNote{Node: "w1", Kind: audit.NoteResumed, Text: "x"}
+	note := audit.Note{Node: "w1", Kind: audit.NoteResumed, Text: "x"}
 	w1, w2 := newSigner(t, "w1"), newSigner(t, "w2")
 	sc.Must(w1.announce())
 	sc.Must(w2.announce())
@@ -191,7 +191,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 	}
 	checkChain(t, sc.State())
 	write(3000)
-	sc.Must(audit.SignKey{Node: "w2", Retire: true})
+	sc.Must(audit.SetSigningKey{Node: "w2", Retire: true})
 	sc.Must(w1.sign(sc.State()))
 	if n := kept(); n != 2000 {
 		t.Errorf("%d events are kept for a witness that is gone", n)
@@ -200,7 +200,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 
 func BenchmarkEvent(b *testing.B) {
 	s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}})
-	note := audit.AuditNote{Kind: audit.NoteResumed, Text: "the archive of w1 is written again"}
+	note := audit.Note{Kind: audit.NoteResumed, Text: "the archive of w1 is written again"}
 	for b.Loop() {
 		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: note})
 	}

@@ -28,8 +28,8 @@ const (
 	maxCA         = 64 << 10
 )
 
-// Validate checks the declared collectors.
-func Validate(v *host.Validator, list []Collector) {
+// ValidateCollectors checks the declared collectors.
+func ValidateCollectors(v *host.Validator, list []Collector) {
 	if len(list) > maxCollectors {
 		v.Add("collectors", "%d audit collectors are configured, but the limit is %d", len(list), maxCollectors)
 	}
@@ -53,40 +53,40 @@ func Validate(v *host.Validator, list []Collector) {
 
 // The stages of a collector that does not keep up.
 const (
-	ForwardFine       = 0
-	ForwardStalled    = 1 // it takes nothing; the events wait in the archives
-	ForwardEndangered = 2 // the archives are about to cut off what it has not taken
-	ForwardLost       = 3 // they have
+	ForwardOK      = 0
+	ForwardStalled = 1 // it takes nothing; the events wait in the archives
+	ForwardAtRisk  = 2 // the archives are about to cut off what it has not taken
+	ForwardLost    = 3 // they have
 )
 
 type (
-	// Forwarded says up to where a collector has taken the events, and how it does.
-	Forwarded struct {
+	// RecordForwardProgress says up to where a collector has taken the events, and how it does.
+	RecordForwardProgress struct {
 		Collector string `json:"collector"`
 		Seq       uint64 `json:"seq"`
 		Stage     int    `json:"stage,omitempty"`
-		Text      string `json:"text,omitempty"` // why the stage is not fine
+		Reason    string `json:"text,omitempty"` // why the stage is not fine
 	}
-	// Forward is what the witnesses know of a collector.
-	Forward = Forwarded
+	// ForwardProgress is what the witnesses know of a collector.
+	ForwardProgress = RecordForwardProgress
 )
 
-func (Forwarded) CommandName() string { return "forwarded" }
+func (RecordForwardProgress) CommandName() string { return "forwarded" }
 
-// Forward returns up to where a declared collector has taken the events, or nil.
-func (s *Trail) Forward(collector string) *Forward {
+// CollectorProgress returns up to where a declared collector has taken the events, or nil.
+func (s *Trail) CollectorProgress(collector string) *ForwardProgress {
 	f, _ := s.forwards.Get(collector)
 	return f
 }
 
-// Forwards returns that of all collectors, by name.
-func (s *Trail) Forwards() []*Forward { return textutil.Values(s.forwards.All()) }
+// AllCollectorProgress returns that of all collectors, by name.
+func (s *Trail) AllCollectorProgress() []*ForwardProgress { return textutil.Values(s.forwards.All()) }
 
-// LateCollectors says of each that does not take the events how far it is, and why.
-func (s *Trail) LateCollectors() (out []string) {
+// CollectorWarnings says of each that does not take the events how far it is, and why.
+func (s *Trail) CollectorWarnings() (out []string) {
 	for _, f := range s.forwards.All() {
-		if f.Stage != ForwardFine {
-			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. Cause: %s", f.Collector, f.Seq, s.LastEventSeq(), f.Text))
+		if f.Stage != ForwardOK {
+			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d. Cause: %s", f.Collector, f.Seq, s.LastEventSeq(), f.Reason))
 		}
 	}
 	return out
@@ -101,14 +101,14 @@ func (tx Tx) Configure(collectors []Collector) {
 		}
 	}
 	for i := range collectors {
-		if name := collectors[i].Name; tx.State.Forward(name) == nil {
-			tx.State.forwards = tx.State.forwards.Set(name, &Forward{Collector: name, Seq: tx.State.LastEventSeq()})
+		if name := collectors[i].Name; tx.State.CollectorProgress(name) == nil {
+			tx.State.forwards = tx.State.forwards.Set(name, &ForwardProgress{Collector: name, Seq: tx.State.LastEventSeq()})
 		}
 	}
 }
 
-func (tx Tx) forwarded(c Forwarded) {
-	old := tx.State.Forward(c.Collector)
+func (tx Tx) forwarded(c RecordForwardProgress) {
+	old := tx.State.CollectorProgress(c.Collector)
 	switch {
 	case old == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured", textutil.Short(c.Collector))
@@ -117,27 +117,27 @@ func (tx Tx) forwarded(c Forwarded) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "a progress report for audit collector %s was rejected. "+
 			"Its event number must be between %d (already delivered) and the latest event", c.Collector, old.Seq)
 		return
-	case c.Stage < ForwardFine || c.Stage > ForwardLost:
+	case c.Stage < ForwardOK || c.Stage > ForwardLost:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a progress report for an audit collector has the unknown status %d", c.Stage)
 		return
 	}
-	c.Text = textutil.Short(c.Text)
+	c.Reason = textutil.Short(c.Reason)
 	tx.State.forwards = tx.State.forwards.Set(c.Collector, &c)
 	if c.Stage == old.Stage {
 		return
 	}
 	ev := entry.Event{Kind: NoteForward, Severity: entry.SeverityAlert}
 	switch c.Stage {
-	case ForwardFine:
+	case ForwardOK:
 		ev.Severity, ev.Message = entry.SeverityInfo, message.New("audit.collector-recovered", "collector", c.Collector)
 	case ForwardStalled:
 		ev.Message = message.New("audit.collector-stalled",
-			"collector", c.Collector, "seq", c.Seq, "error", c.Text)
-	case ForwardEndangered:
+			"collector", c.Collector, "seq", c.Seq, "error", c.Reason)
+	case ForwardAtRisk:
 		ev.Message = message.New("audit.collector-at-risk",
-			"collector", c.Collector, "seq", c.Seq, "error", c.Text)
+			"collector", c.Collector, "seq", c.Seq, "error", c.Reason)
 	case ForwardLost:
-		ev.Message = message.New("audit.collector-missed", "collector", c.Collector, "error", c.Text)
+		ev.Message = message.New("audit.collector-missed", "collector", c.Collector, "error", c.Reason)
 	}
 	tx.Emit(ev)
 }

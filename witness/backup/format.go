@@ -259,7 +259,7 @@ func (b *Backup) signed(s *witness.State) error {
 	}
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
-			if b.signedWith(g.Node, k.ID, k.Public) {
+			if b.signedWith(g.Node, k.ID, k.PublicKey) {
 				return nil
 			}
 		}
@@ -292,7 +292,7 @@ func (b *Backup) signedWith(node, id, key string) bool {
 		return false
 	}
 	sig, err := base64.StdEncoding.DecodeString(b.Signature.Sig)
-	public, perr := audit.ParsePublic(key)
+	public, perr := audit.ParsePublicKey(key)
 	return errors.Join(err, perr) == nil && ed25519.Verify(public, Text(b.manifest), sig)
 }
 

@@ -35,7 +35,7 @@ func (k *Maker) Make() ([]byte, error) {
 	var out bytes.Buffer
 	m := Manifest{Cluster: k.Cluster, Witness: k.Witness, Version: k.Version, Wall: time.Now().UnixMilli()}
 	sign := k.Sign
-	if s.Signer(k.Witness).InUse() == nil { // nobody could check it yet
+	if s.Signer(k.Witness).ActiveKey() == nil { // nobody could check it yet
 		sign = nil
 	}
 	_, err = Write(&out, content, m, s.Config.Backup.Recipients, sign)

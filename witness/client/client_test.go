@@ -92,7 +92,7 @@ func TestFenceFailsUnlessConfirmed(t *testing.T) {
 // The witnesses fail in turn, and there are more events than fit in one response.
 func TestEventsArriveOnceAndInOrder(t *testing.T) {
 	w := newWitnesses(t, cluster.OutcomeConfirmed)
-	note := audit.AuditNote{Kind: audit.NoteResumed, Text: "test"}
+	note := audit.Note{Kind: audit.NoteResumed, Text: "test"}
 	var calls atomic.Int32
 	unreliable := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		if calls.Add(1)%2 == 0 {

@@ -91,7 +91,7 @@ func TestOldEventsAreNoNews(t *testing.T) {
 		defer f.Close()
 		s, stop := serve(t, cfg, slog.New(slog.NewTextHandler(f, nil)))
 		waitFor(t, text, func() bool {
-			_, err := s.node.Propose(t.Context(), audit.AuditNote{Node: "w1", Kind: audit.NoteDisk, Text: text})
+			_, err := s.node.Propose(t.Context(), audit.Note{Node: "w1", Kind: audit.NoteDisk, Text: text})
 			return err == nil
 		})
 		stop()

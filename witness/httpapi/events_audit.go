@@ -37,18 +37,18 @@ type exportInput struct {
 func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
 	out := api.AuditBody{Last: s.LastEventSeq(), Head: s.HeadHash(), Signers: []api.AuditProof{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
 	if a.sees(ctx, s)("", "") {
-		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.Forwards(), apiconv.CollectorStatus)
+		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.AllCollectorProgress(), apiconv.CollectorStatus)
 	}
 	if a.opts.Audit != nil {
 		out.First, out.Archived = a.opts.Audit.Archived()
 	}
 	for _, g := range s.Signers() {
 		p := api.AuditProof{Witness: g.Node}
-		if k := g.InUse(); k != nil {
+		if k := g.ActiveKey(); k != nil {
 			p.Key = k.ID
 		}
-		if g.Last != nil {
-			p.Seq, p.Time = g.Last.Seq, apiconv.Time(g.Last.Wall)
+		if g.LastCheckpoint != nil {
+			p.Seq, p.Time = g.LastCheckpoint.Seq, apiconv.Time(g.LastCheckpoint.Wall)
 		}
 		out.Signers = append(out.Signers, p)
 	}
@@ -59,7 +59,7 @@ func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.
 	out := api.KeysBody{Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []api.AuditKey{}}
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
-			out.Keys = append(out.Keys, api.AuditKey{Witness: g.Node, ID: k.ID, Public: k.Public, Since: k.Since, Until: k.Until})
+			out.Keys = append(out.Keys, api.AuditKey{Witness: g.Node, ID: k.ID, Public: k.PublicKey, Since: k.SinceIndex, Until: k.UntilIndex})
 		}
 	}
 	return out, nil
@@ -74,7 +74,7 @@ func (a *API) auditWarnings(s *witness.State) []string {
 	if a.opts.Audit != nil {
 		out = append(out, a.opts.Audit.Warnings()...)
 	}
-	return append(out, s.LateCollectors()...)
+	return append(out, s.CollectorWarnings()...)
 }
 
 // export writes the file. An error in the middle breaks the connection, so that

@@ -128,7 +128,7 @@ func TestStreamsOfOnePrincipal(t *testing.T) {
 func TestEventList(t *testing.T) {
 	d := newDemo(t)
 	for range 2100 { // This is more than the state keeps.
-		d.apply(audit.AuditNote{Kind: audit.NoteResumed, Text: "x"})
+		d.apply(audit.Note{Kind: audit.NoteResumed, Text: "x"})
 	}
 
 	last := d.mem.State().LastEventSeq()

@@ -124,8 +124,8 @@ func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
 		l.Must(member.NodeKey{Node: name, Public: "key of " + name})
 		public := make([]byte, ed25519.PublicKeySize)
 		binary.BigEndian.PutUint32(public, uint32(i))
-		l.Must(audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(public)})
-		l.Must(audit.SignKey{Node: name, Retire: true, Reason: "replaced"})
+		l.Must(audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
+		l.Must(audit.SetSigningKey{Node: name, Retire: true, Reason: "replaced"})
 		l.Must(member.MemberCmd{Op: member.MemberRemove, Name: name})
 	}
 }

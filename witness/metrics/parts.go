@@ -31,11 +31,11 @@ func Audit(state func() *witness.State, archived func() (first, last uint64), wa
 		_, last := archived()
 		put("archived_sequence", float64(last))
 		for _, g := range s.Signers() {
-			if g.Last != nil {
-				put("checkpoint_sequence", float64(g.Last.Seq), g.Node)
+			if g.LastCheckpoint != nil {
+				put("checkpoint_sequence", float64(g.LastCheckpoint.Seq), g.Node)
 			}
 		}
-		for _, f := range s.Forwards() {
+		for _, f := range s.AllCollectorProgress() {
 			put("forwarded_sequence", float64(f.Seq), f.Collector)
 			put("forward_status", float64(f.Stage), f.Collector)
 		}

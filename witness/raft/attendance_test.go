@@ -138,7 +138,7 @@ func TestWhatWasMissedIsLate(t *testing.T) {
 		trio(t, func(t *testing.T, l *lab) {
 			lead := l.upgraded()
 			note := func(text string) {
-				must.Get(lead.Propose(t.Context(), audit.AuditNote{Node: "a", Kind: audit.NoteDisk, Text: text}))(t)
+				must.Get(lead.Propose(t.Context(), audit.Note{Node: "a", Kind: audit.NoteDisk, Text: text}))(t)
 				time.Sleep(size(2*lateAfter, time.Minute))
 			}
 			o := l.follower().opts

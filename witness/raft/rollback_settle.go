@@ -73,7 +73,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			return
 		}
 		text := r.text(n.opts.Name)
-		note := audit.AuditNote{Node: n.opts.Name, Kind: audit.NoteRollback, Text: textutil.Truncate(text, maxNote)}
+		note := audit.Note{Node: n.opts.Name, Kind: audit.NoteRollback, Text: textutil.Truncate(text, maxNote)}
 		n.guard.mu.Unlock()
 		if _, err := n.Propose(ctx, note); err == nil {
 			n.guard.mu.Lock()

@@ -178,7 +178,7 @@ func readKeys(path string) ([]archive.Key, error) {
 		return nil, fmt.Errorf("%s contains no public keys. Create the file with `witnessctl audit keys -o json`", path)
 	}
 	for _, k := range body.Keys {
-		if _, err := audit.ParsePublic(k.Public); err != nil {
+		if _, err := audit.ParsePublicKey(k.Public); err != nil {
 			return nil, fmt.Errorf("the key %s of witness %s in %s is invalid: %w", k.ID, k.Witness, path, err)
 		}
 	}

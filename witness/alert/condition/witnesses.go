@@ -132,7 +132,7 @@ func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 		out = append(out, with(alert.New(alert.Unguarded, "", "access control is disabled. Anyone who can reach an unencrypted port has full access"),
 			api.Remedy{Text: "create the first administrator. The command prints a token, and all clients must authenticate from then on:", Run: `witnessctl access grant "$USER" admin --reason 'first administrator'`}))
 	}
-	for _, text := range s.LateCollectors() {
+	for _, text := range s.CollectorWarnings() {
 		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))
 	}
 	for _, c := range s.Certificates() {

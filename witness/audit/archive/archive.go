@@ -174,7 +174,7 @@ func (a *Archive) replay(f io.Reader) (good int64, lost int, err error) {
 			continue
 		}
 		if l.Checkpoint != nil {
-			a.last[l.Checkpoint.Node] = l.Checkpoint.Seq
+			a.last[l.Checkpoint.Witness] = l.Checkpoint.Seq
 		}
 		good += int64(len(raw))
 	}

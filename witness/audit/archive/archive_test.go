@@ -30,7 +30,7 @@ func newHistory(t testing.TB, signers ...string) *history {
 	h := &history{t: t, s: witness.New()}
 	h.apply(entry.Bootstrap{ClusterID: 0xabc, Level: entry.MaxFeatureLevel})
 	for _, name := range signers {
-		h.apply(audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(private(name).Public().(ed25519.PublicKey))})
+		h.apply(audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(private(name).Public().(ed25519.PublicKey))})
 	}
 	return h
 }
@@ -52,7 +52,7 @@ func (h *history) apply(cmd entry.Command) {
 func (h *history) write(n int) {
 	h.t.Helper()
 	for range n {
-		h.apply(audit.AuditNote{Kind: audit.NoteResumed, Text: fmt.Sprintf("note <%d> with \"quotes\", ünïcode & more", h.s.Index)})
+		h.apply(audit.Note{Kind: audit.NoteResumed, Text: fmt.Sprintf("note <%d> with \"quotes\", ünïcode & more", h.s.Index)})
 	}
 }
 
@@ -66,8 +66,8 @@ func (h *history) archive(a *Archive, n int) {
 func signFor(name string) func(*audit.Checkpoint) error {
 	return func(c *audit.Checkpoint) error {
 		key := private(name)
-		c.Node, c.Key = name, audit.KeyID(key.Public().(ed25519.PublicKey))
-		c.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(key, c.Text()))
+		c.Witness, c.KeyID = name, audit.KeyID(key.Public().(ed25519.PublicKey))
+		c.Signature = base64.StdEncoding.EncodeToString(ed25519.Sign(key, c.SignedBytes()))
 		return nil
 	}
 }
@@ -75,7 +75,7 @@ func signFor(name string) func(*audit.Checkpoint) error {
 // sign lets a witness sign the newest event.
 func (h *history) sign(name string) {
 	h.t.Helper()
-	c := audit.Checkpoint{Cluster: fmt.Sprintf("%016x", h.s.ClusterID), Seq: h.s.LastEventSeq(), Head: h.s.HeadHash(), Index: h.s.Index}
+	c := audit.Checkpoint{ClusterID: fmt.Sprintf("%016x", h.s.ClusterID), Seq: h.s.LastEventSeq(), HeadHash: h.s.HeadHash(), Index: h.s.Index}
 	_ = signFor(name)(&c)
 	h.apply(c)
 }
@@ -287,7 +287,7 @@ func TestGap(t *testing.T) {
 	h := newHistory(t, "w1")
 	a := open(t, t.TempDir())
 	h.archive(a, 10)
-	h.apply(audit.SignKey{Node: "w1", Retire: true}) // nobody waits for it
+	h.apply(audit.SetSigningKey{Node: "w1", Retire: true}) // nobody waits for it
 	h.write(3000)
 	gap, err := a.Take(h.s)
 	if err != nil || gap == nil || gap.From != 13 {
@@ -329,7 +329,7 @@ func TestAnotherHistory(t *testing.T) {
 	old := h.s
 	h.archive(a, 10)
 	h.s = old
-	h.apply(audit.AuditNote{Kind: audit.NoteDisk, Text: "another life"})
+	h.apply(audit.Note{Kind: audit.NoteDisk, Text: "another life"})
 	take(t, a, old) // a state that is still read from the log says nothing yet
 	h.write(15)
 	if _, err := a.Take(h.s); !errors.Is(err, errElse) {

@@ -26,7 +26,7 @@ type Follower struct {
 	Failed  func(error) // told of each failed write, and of nil when it works again; may be nil
 
 	failed bool
-	notes  []audit.AuditNote // that are not in the log yet
+	notes  []audit.Note // that are not in the log yet
 	pruned time.Time
 }
 
@@ -110,7 +110,7 @@ const maxNotes = 20
 
 func (f *Follower) note(kind, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	f.notes = append(f.notes, audit.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: textutil.Truncate(text, 500)})
+	f.notes = append(f.notes, audit.Note{Node: f.Archive.opts.Witness, Kind: kind, Text: textutil.Truncate(text, 500)})
 	f.notes = f.notes[max(0, len(f.notes)-maxNotes):]
 }
 

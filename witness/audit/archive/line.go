@@ -81,7 +81,7 @@ func Keys(s *witness.State) []Key {
 	out := []Key{}
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
-			out = append(out, Key{Witness: g.Node, ID: k.ID, Public: k.Public, Since: k.Since, Until: k.Until})
+			out = append(out, Key{Witness: g.Node, ID: k.ID, Public: k.PublicKey, Since: k.SinceIndex, Until: k.UntilIndex})
 		}
 	}
 	return out

@@ -136,7 +136,7 @@ func (v *verifier) key(name, id string, index uint64) ed25519.PublicKey {
 		}
 		return nil
 	}
-	public, err := audit.ParsePublic(k.Public)
+	public, err := audit.ParsePublicKey(k.Public)
 	if err != nil || audit.KeyID(public) != id || k.Until != 0 && index > k.Until {
 		return nil
 	}
@@ -190,14 +190,14 @@ func startOf(cluster string) string {
 // checkpoint takes a signature for an event that was read just now, or is still
 // to come: a witness may sign before another one has archived the event.
 func (v *verifier) checkpoint(c *audit.Checkpoint) {
-	if c.Cluster != v.chain.start.Cluster {
-		v.bad("a signature in the file belongs to a different witness cluster (%s)", c.Cluster)
+	if c.ClusterID != v.chain.start.Cluster {
+		v.bad("a signature in the file belongs to a different witness cluster (%s)", c.ClusterID)
 		return
 	}
-	if public := v.key(c.Node, c.Key, c.Index); public == nil {
+	if public := v.key(c.Witness, c.KeyID, c.Index); public == nil {
 		return
-	} else if !c.SignedBy(public) {
-		v.bad("the signature of witness %s at event %d is invalid", c.Node, c.Seq)
+	} else if !c.IsSignedBy(public) {
+		v.bad("the signature of witness %s at event %d is invalid", c.Witness, c.Seq)
 		return
 	}
 	v.early = append(v.early, *c)
@@ -217,10 +217,10 @@ func (v *verifier) due() {
 		}
 		switch head, known := v.recent[c.Seq]; {
 		case !known: // of an event before the first, or long ago
-		case c.Head != head:
-			v.bad("witness %s signed a different hash for event %d. Events after number %d were changed, and their hashes recomputed", c.Node, c.Seq, v.report.Proven)
+		case c.HeadHash != head:
+			v.bad("witness %s signed a different hash for event %d. Events after number %d were changed, and their hashes recomputed", c.Witness, c.Seq, v.report.Proven)
 		default:
-			v.prove(Proof{Witness: c.Node, Key: c.Key, Seq: c.Seq, Wall: c.Wall})
+			v.prove(Proof{Witness: c.Witness, Key: c.KeyID, Seq: c.Seq, Wall: c.Wall})
 		}
 		return true
 	})

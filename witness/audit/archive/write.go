@@ -88,9 +88,9 @@ func (a *Archive) batch(s *witness.State) (gap *Gap, more bool, err error) {
 	marks := map[string]uint64{}
 	if !more {
 		for _, g := range s.Signers() {
-			if g.Last != nil && g.Last.Seq > a.last[g.Node] && next.start != nil {
-				lines = append(lines, encode(Line{Checkpoint: g.Last})...)
-				marks[g.Node] = g.Last.Seq
+			if g.LastCheckpoint != nil && g.LastCheckpoint.Seq > a.last[g.Node] && next.start != nil {
+				lines = append(lines, encode(Line{Checkpoint: g.LastCheckpoint})...)
+				marks[g.Node] = g.LastCheckpoint.Seq
 			}
 		}
 	}
@@ -135,7 +135,7 @@ func (a *Archive) roll(first *Start) error {
 	}
 	lines := encode(Line{Start: &start})
 	if a.chain.start != nil {
-		cut := audit.Checkpoint{Node: a.opts.Witness, Cluster: start.Cluster, Seq: a.chain.seq, Head: a.chain.head, Index: a.chain.index, Wall: time.Now().UnixMilli()}
+		cut := audit.Checkpoint{Witness: a.opts.Witness, ClusterID: start.Cluster, Seq: a.chain.seq, HeadHash: a.chain.head, Index: a.chain.index, Wall: time.Now().UnixMilli()}
 		if err := a.opts.Sign(&cut); err != nil {
 			return err
 		}

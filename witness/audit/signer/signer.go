@@ -72,8 +72,8 @@ func (n *Signer) Sign(text func(key string) []byte) (key, sig string) {
 
 // Checkpoint signs a checkpoint in the name of this witness.
 func (n *Signer) Checkpoint(c *audit.Checkpoint) error {
-	c.Node = n.opts.Node.Name()
-	c.Key, c.Sig = n.Sign(func(string) []byte { return c.Text() })
+	c.Witness = n.opts.Node.Name()
+	c.KeyID, c.Signature = n.Sign(func(string) []byte { return c.SignedBytes() })
 	return nil
 }
 
@@ -122,7 +122,7 @@ func (n *Signer) next(s *witness.State, now time.Time) (entry.Command, error) {
 		return nil, nil
 	}
 	own, p := s.Signer(n.opts.Node.Name()), n.key()
-	if used := own.InUse(); used == nil || used.ID != p.id {
+	if used := own.ActiveKey(); used == nil || used.ID != p.id {
 		if own != nil && slices.ContainsFunc(own.Keys, func(k audit.SignerKey) bool { return k.ID == p.id }) {
 			next, err := makePair(n.opts.Dir) // a retired key, as from an old copy of the directory
 			if err != nil {
@@ -132,7 +132,7 @@ func (n *Signer) next(s *witness.State, now time.Time) (entry.Command, error) {
 			n.pair, p = next, next
 			n.mu.Unlock()
 		}
-		return audit.SignKey{Node: n.opts.Node.Name(), Public: p.public()}, nil
+		return audit.SetSigningKey{Node: n.opts.Node.Name(), PublicKey: p.public()}, nil
 	}
 	if c := n.due(s, own, now); c != nil {
 		return *c, nil
@@ -150,10 +150,10 @@ func (n *Signer) due(s *witness.State, own *audit.Signer, now time.Time) *audit.
 	if seq == 0 || seq > s.LastEventSeq() {
 		return nil // the state is still read from the log
 	}
-	if last := own.Last; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.Every && now.Sub(time.UnixMilli(last.Wall)) < daily) {
+	if last := own.LastCheckpoint; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.Every && now.Sub(time.UnixMilli(last.Wall)) < daily) {
 		return nil
 	}
-	c := &audit.Checkpoint{Cluster: fmt.Sprintf("%016x", s.ClusterID), Seq: seq, Head: head, Index: index, Wall: now.UnixMilli()}
+	c := &audit.Checkpoint{ClusterID: fmt.Sprintf("%016x", s.ClusterID), Seq: seq, HeadHash: head, Index: index, Wall: now.UnixMilli()}
 	_ = n.Checkpoint(c) // never fails
 	return c
 }
@@ -166,7 +166,7 @@ func (n *Signer) retire(s *witness.State, now time.Time) entry.Command {
 		return nil
 	}
 	for _, g := range s.Signers() {
-		if g.InUse() == nil || slices.Contains(members, g.Node) {
+		if g.ActiveKey() == nil || slices.Contains(members, g.Node) {
 			delete(n.gone, g.Node)
 			continue
 		}
@@ -176,7 +176,7 @@ func (n *Signer) retire(s *witness.State, now time.Time) entry.Command {
 			n.gone[g.Node] = now
 		case now.Sub(since) >= goneFor:
 			delete(n.gone, g.Node)
-			return audit.SignKey{Node: g.Node, Retire: true, Reason: "the witness no longer belongs to this witness cluster"}
+			return audit.SetSigningKey{Node: g.Node, Retire: true, Reason: "the witness no longer belongs to this witness cluster"}
 		}
 	}
 	return nil
@@ -188,7 +188,7 @@ func (n *Signer) compare(s *witness.State) entry.Command {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, g := range s.Signers() {
-		c := g.Last
+		c := g.LastCheckpoint
 		if c == nil || c.Seq <= n.compared[g.Node] {
 			continue
 		}
@@ -197,7 +197,7 @@ func (n *Signer) compare(s *witness.State) entry.Command {
 		if !known {
 			continue
 		}
-		if own == c.Head {
+		if own == c.HeadHash {
 			delete(n.wrong, g.Node)
 			continue
 		}
@@ -206,10 +206,10 @@ func (n *Signer) compare(s *witness.State) entry.Command {
 		}
 		text := fmt.Sprintf("the audit logs of two witnesses differ. Witness %s signed the hash %.16s… for event %d, "+
 			"but witness %s has %.16s… for it. Compare the output of `witnessctl audit export` from both witnesses",
-			g.Node, c.Head, c.Seq, n.opts.Node.Name(), own)
+			g.Node, c.HeadHash, c.Seq, n.opts.Node.Name(), own)
 		n.wrong[g.Node] = text
 		n.opts.Log.Error(text)
-		return audit.AuditNote{Node: n.opts.Node.Name(), Kind: audit.NoteMismatch, Text: text}
+		return audit.Note{Node: n.opts.Node.Name(), Kind: audit.NoteMismatch, Text: text}
 	}
 	return nil
 }

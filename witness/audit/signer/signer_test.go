@@ -28,7 +28,7 @@ func newCluster(t *testing.T, members ...string) *cluster {
 
 func (c *cluster) notes(n int) {
 	for range n {
-		c.Must(c.t, audit.AuditNote{Kind: audit.NoteResumed, Text: "x"})
+		c.Must(c.t, audit.Note{Kind: audit.NoteResumed, Text: "x"})
 	}
 }
 
@@ -52,10 +52,10 @@ func TestCheckpoints(t *testing.T) {
 		time.Sleep(time.Minute)
 		at := func(name string) uint64 {
 			g := c.State().Signer(name)
-			if g == nil || g.Last == nil {
+			if g == nil || g.LastCheckpoint == nil {
 				return 0
 			}
-			return g.Last.Seq
+			return g.LastCheckpoint.Seq
 		}
 		first := at("w1")
 		if first == 0 || at("w2") == 0 {
@@ -98,19 +98,19 @@ func TestRotation(t *testing.T) {
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
-		if g := c.State().Signer("w2"); len(g.Keys) != 2 || g.Keys[0].Until == 0 || g.InUse() == nil {
+		if g := c.State().Signer("w2"); len(g.Keys) != 2 || g.Keys[0].UntilIndex == 0 || g.ActiveKey() == nil {
 			t.Fatalf("%+v", g)
 		}
 		must.Write(t, filepath.Join(dir, keyFile), old)
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
-		if g := c.State().Signer("w2"); len(g.Keys) != 3 || g.InUse() == nil {
+		if g := c.State().Signer("w2"); len(g.Keys) != 3 || g.ActiveKey() == nil {
 			t.Fatalf("after the old file came back: %+v", g)
 		}
 		c.SetVoters("w1")
 		time.Sleep(10 * time.Minute)
-		if c.State().Signer("w2").InUse() != nil || c.State().Signer("w1").InUse() == nil {
+		if c.State().Signer("w2").ActiveKey() != nil || c.State().Signer("w1").ActiveKey() == nil {
 			t.Error("who is gone still signs")
 		}
 	})
@@ -123,9 +123,9 @@ func TestContradiction(t *testing.T) {
 		w1, _ := c.start("w1", t.TempDir())
 		at := c.Witness("w2")
 		liar := must.Get(Open(Options{Dir: t.TempDir(), Node: at}))(t)
-		must.Get(at.Propose(t.Context(), audit.SignKey{Node: "w2", Public: liar.pair.public()}))(t)
+		must.Get(at.Propose(t.Context(), audit.SetSigningKey{Node: "w2", PublicKey: liar.pair.public()}))(t)
 		time.Sleep(time.Minute)
-		lie := audit.Checkpoint{Cluster: "0000000000000007", Seq: 2, Head: strings.Repeat("0", 64)}
+		lie := audit.Checkpoint{ClusterID: "0000000000000007", Seq: 2, HeadHash: strings.Repeat("0", 64)}
 		must.NoError(t, liar.Checkpoint(&lie))
 		must.Get(at.Propose(t.Context(), lie))(t)
 		time.Sleep(time.Minute)

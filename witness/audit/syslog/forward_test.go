@@ -28,7 +28,7 @@ import (
 func write(t *testing.T, l *memlog.Node, n int) {
 	t.Helper()
 	for range n {
-		l.Must(t, audit.AuditNote{Kind: audit.NoteResumed, Text: "a note"})
+		l.Must(t, audit.Note{Kind: audit.NoteResumed, Text: "a note"})
 	}
 }
 
@@ -170,8 +170,8 @@ func TestForwarding(t *testing.T) {
 	stop := start(t, l, a)
 	taken := func() bool {
 		s := l.State()
-		f := s.Forward("siem")
-		return f.Seq == s.LastEventSeq() && f.Stage == audit.ForwardFine
+		f := s.CollectorProgress("siem")
+		return f.Seq == s.LastEventSeq() && f.Stage == audit.ForwardOK
 	}
 	write(t, l, 100)
 	lab.WaitFor(t, time.Minute, "a hundred events are taken", taken)
@@ -182,7 +182,7 @@ func TestForwarding(t *testing.T) {
 	lab.WaitFor(t, time.Minute, "events are taken over broken connections", taken)
 	c.down()
 	write(t, l, 10)
-	lab.WaitFor(t, time.Minute, "the absence is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
+	lab.WaitFor(t, time.Minute, "the absence is an alert", func() bool { return l.State().CollectorProgress("siem").Stage == audit.ForwardStalled })
 	stop()
 	for range 30 { // more than the state keeps
 		write(t, l, 100)
@@ -215,7 +215,7 @@ func TestNotForwarded(t *testing.T) {
 	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	start(t, l, a)
-	lab.WaitFor(t, time.Minute, "another certificate is an alert", func() bool { return l.State().Forward("siem").Stage == audit.ForwardStalled })
+	lab.WaitFor(t, time.Minute, "another certificate is an alert", func() bool { return l.State().CollectorProgress("siem").Stage == audit.ForwardStalled })
 	if c.count() > 0 {
 		t.Error("events go to whoever answers")
 	}

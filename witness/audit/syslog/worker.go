@@ -42,20 +42,20 @@ func (w *worker) run(ctx context.Context) {
 
 // complain gets a failure that lasts into the log, once for each stage.
 func (w *worker) complain(ctx context.Context, err error) {
-	at := w.Node.State().Forward(w.spec.Name)
+	at := w.Node.State().CollectorProgress(w.spec.Name)
 	if at == nil || time.Since(w.since) < w.timing.stall || w.Node.State().LastEventSeq() == at.Seq {
 		return
 	}
 	stage := audit.ForwardStalled
 	if w.Archive.Endangered(at.Seq) {
-		stage = audit.ForwardEndangered
+		stage = audit.ForwardAtRisk
 	}
 	if stage > at.Stage {
-		w.record(ctx, audit.Forwarded{Collector: w.spec.Name, Seq: at.Seq, Stage: stage, Text: err.Error()})
+		w.record(ctx, audit.RecordForwardProgress{Collector: w.spec.Name, Seq: at.Seq, Stage: stage, Reason: err.Error()})
 	}
 }
 
-func (w *worker) record(ctx context.Context, f audit.Forwarded) bool {
+func (w *worker) record(ctx context.Context, f audit.RecordForwardProgress) bool {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
 	_, err := w.Node.Propose(ctx, f)
@@ -99,7 +99,7 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 	defer conn.Close()
 	for {
 		changed := w.Node.Changed()
-		at := w.Node.State().Forward(w.spec.Name)
+		at := w.Node.State().CollectorProgress(w.spec.Name)
 		if at == nil {
 			return moved, errors.New("the audit collector is no longer configured")
 		}
@@ -107,13 +107,13 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 		if err != nil {
 			return moved, err
 		}
-		if upTo > at.Seq || at.Stage != audit.ForwardFine {
+		if upTo > at.Seq || at.Stage != audit.ForwardOK {
 			if err := w.taken(ctx, conn); err != nil {
 				return moved, err
 			}
-			next := audit.Forwarded{Collector: w.spec.Name, Seq: upTo}
+			next := audit.RecordForwardProgress{Collector: w.spec.Name, Seq: upTo}
 			if lost != "" {
-				next.Stage, next.Text = audit.ForwardLost, lost
+				next.Stage, next.Reason = audit.ForwardLost, lost
 			}
 			if !w.record(ctx, next) {
 				return moved, errors.New("cannot record in the Raft log which events the audit collector has received")

@@ -99,8 +99,8 @@ func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []by
 		wg.Go(func() {
 			var g Signature
 			raw, err := n.Node.Call(ctx, name, Method, req)
-			if used := v.State.Signer(name).InUse(); err == nil && used != nil && json.Unmarshal(raw, &g) == nil {
-				g.Witness, g.Public = name, used.Public
+			if used := v.State.Signer(name).ActiveKey(); err == nil && used != nil && json.Unmarshal(raw, &g) == nil {
+				g.Witness, g.Public = name, used.PublicKey
 			}
 			if err == nil && !g.covers(report) {
 				err = errors.New("its signature does not match its published audit key")

@@ -87,7 +87,7 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 		wish.Clusters = slices.DeleteFunc(r.Execution.Clusters(), func(name string) bool { return s.Config.Cluster(name) == nil })
 	}
 	for _, g := range s.Signers() { // who has a vote, and who is heard, is not in the state
-		if g.InUse() != nil && s.WitnessRemovalIndex(g.Node) == 0 {
+		if g.ActiveKey() != nil && s.WitnessRemovalIndex(g.Node) == 0 {
 			wish.Witnesses = append(wish.Witnesses, member.NodeMember{Name: g.Node, Alive: true, Voter: true})
 		}
 	}

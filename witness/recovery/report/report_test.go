@@ -52,7 +52,7 @@ func newRig(t *testing.T) *rig {
 			return audit.KeyID(public), base64.StdEncoding.EncodeToString(ed25519.Sign(key, text("")))
 		}}
 		r.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return n.Answer(ctx, "", req) })
-		r.Must(t, audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(public)})
+		r.Must(t, audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
 		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), report.Key{Witness: name}
 	}
 	who := entry.Attribution{By: hostile, Reason: hostile, Ticket: hostile}

@@ -45,7 +45,7 @@ func plain(version string) string {
 }
 
 func (g *Signature) covers(report []byte) bool {
-	public, err := audit.ParsePublic(g.Public)
+	public, err := audit.ParsePublicKey(g.Public)
 	if err != nil || g.Key != audit.KeyID(public) {
 		return false
 	}
