@@ -206,7 +206,7 @@ func (d *doors) outputs(log string) string {
 		d.Errorf("no metric names the holder: %.300s", metrics)
 	}
 	for _, ev := range d.node.State().Events(0) {
-		check("syslog", archive.Source{}.Message(ev, archive.FormatSyslog))
+		check("syslog", archive.Source{}.FormatSyslog(ev, archive.FormatSyslog))
 	}
 	raw, _ := os.ReadFile(log)
 	check("log", string(raw[:bytes.LastIndexByte(raw, '\n')+1])) // it is still written to

@@ -178,7 +178,7 @@ func readKeys(path string) ([]archive.Key, error) {
 		return nil, fmt.Errorf("%s contains no public keys. Create the file with `witnessctl audit keys -o json`", path)
 	}
 	for _, k := range body.Keys {
-		if _, err := audit.ParsePublicKey(k.Public); err != nil {
+		if _, err := audit.ParsePublicKey(k.PublicKey); err != nil {
 			return nil, fmt.Errorf("the key %s of witness %s in %s is invalid: %w", k.ID, k.Witness, path, err)
 		}
 	}
@@ -217,11 +217,11 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 			return err
 		}
 		switch {
-		case r.Bad != nil:
-			return &exitError{ExitRefused, fmt.Errorf("verification failed at line %d: %s", r.Bad.Line, r.Bad.Why)}
+		case r.FirstError != nil:
+			return &exitError{ExitRefused, fmt.Errorf("verification failed at line %d: %s", r.FirstError.Line, r.FirstError.Reason)}
 		case len(r.Gaps) > 0:
 			return &exitError{ExitUnproven, errors.New("no tampering was found, but some events are missing")}
-		case !r.Complete():
+		case !r.IsComplete():
 			return &exitError{ExitUnproven, errors.New("no tampering was found, but the file is not fully covered by trusted signatures")}
 		case !r.Trusted:
 			return &exitError{ExitUnproven, errors.New("the file is consistent, but its origin is not verified. A forged file could contain its own keys. " +
@@ -232,19 +232,19 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 }
 
 func writeProof(w io.Writer, r *archive.Report) {
-	if r.To >= r.From && r.Cluster != "" {
-		fmt.Fprintf(w, "events %d to %d of witness cluster %s, archived by %s\n", r.From, r.To, r.Cluster, r.Witness)
+	if r.LastSeq >= r.FirstSeq && r.ClusterID != "" {
+		fmt.Fprintf(w, "events %d to %d of witness cluster %s, archived by %s\n", r.FirstSeq, r.LastSeq, r.ClusterID, r.Witness)
 	}
 	for _, g := range r.Gaps {
-		fmt.Fprintf(w, "events %d to %d are missing: %s\n", g.From, g.To, g.Why)
+		fmt.Fprintf(w, "events %d to %d are missing: %s\n", g.From, g.To, g.Reason)
 	}
-	for _, p := range r.Proofs {
-		fmt.Fprintf(w, "%s has signed the events up to %d (key %s, %s)\n", p.Witness, p.Seq, p.Key, when(time.UnixMilli(p.Wall)))
+	for _, p := range r.Signatures {
+		fmt.Fprintf(w, "%s has signed the events up to %d (key %s, %s)\n", p.Witness, p.Seq, p.KeyID, when(time.UnixMilli(p.Wall)))
 	}
-	for _, id := range r.Unknown {
+	for _, id := range r.UnknownKeys {
 		fmt.Fprintf(w, "the file also has a signature by the untrusted key %s\n", id)
 	}
-	if r.Complete() && r.Trusted {
+	if r.IsComplete() && r.Trusted {
 		fmt.Fprintln(w, "verified: no event was changed, removed, reordered or forged")
 	}
 }

@@ -93,7 +93,7 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	}
 	trusted := map[string]report.Key{}
 	for _, k := range keys {
-		trusted[k.Public] = report.Key{Witness: k.Witness, Until: k.Until}
+		trusted[k.PublicKey] = report.Key{Witness: k.Witness, Until: k.UntilIndex}
 	}
 	p, err := report.Verify(file, trusted)
 	if err == nil {

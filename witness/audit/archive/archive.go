@@ -188,8 +188,8 @@ func (a *Archive) Position() (seq uint64, head string, index uint64) {
 	return a.chain.seq, a.chain.head, a.chain.index
 }
 
-// First returns the oldest event that is on the disk, or 0.
-func (a *Archive) First() uint64 {
+// FirstSeq returns the oldest event that is on the disk, or 0.
+func (a *Archive) FirstSeq() uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.files) == 0 {

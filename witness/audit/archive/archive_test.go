@@ -80,11 +80,11 @@ func (h *history) sign(name string) {
 	h.apply(c)
 }
 
-func endFor(name string) Signature {
-	return func(e *End) error {
+func endFor(name string) SignFunc {
+	return func(e *Trailer) error {
 		key := private(name)
-		e.Witness, e.Key = name, audit.KeyID(key.Public().(ed25519.PublicKey))
-		e.Sig = base64.StdEncoding.EncodeToString(ed25519.Sign(key, e.Text()))
+		e.Witness, e.KeyID = name, audit.KeyID(key.Public().(ed25519.PublicKey))
+		e.Signature = base64.StdEncoding.EncodeToString(ed25519.Sign(key, e.SignedBytes()))
 		return nil
 	}
 }
@@ -98,15 +98,15 @@ func open(t testing.TB, dir string) *Archive {
 
 func take(t testing.TB, a *Archive, s *witness.State) {
 	t.Helper()
-	if gap, err := a.Take(s); err != nil || gap != nil {
+	if gap, err := a.Append(s); err != nil || gap != nil {
 		t.Fatal(gap, err)
 	}
 }
 
-func export(t testing.TB, a *Archive, s *witness.State, want Range) []byte {
+func export(t testing.TB, a *Archive, s *witness.State, want TimeRange) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	must.NoError(t, a.Export(&b, want, Keys(s), endFor("w1")))
+	must.NoError(t, a.Export(&b, want, SigningKeys(s), endFor("w1")))
 	return b.Bytes()
 }
 
@@ -118,8 +118,8 @@ func verify(t testing.TB, raw []byte, keys []Key) *Report {
 // proven wants the export of an archive to prove all events from one to the newest.
 func (h *history) proven(a *Archive, from uint64) {
 	h.t.Helper()
-	if r := verify(h.t, export(h.t, a, h.s, Range{}), Keys(h.s)); !r.Complete() || r.From != from || r.To != h.s.LastEventSeq() {
-		h.t.Errorf("%+v, bad %+v", r, r.Bad)
+	if r := verify(h.t, export(h.t, a, h.s, TimeRange{}), SigningKeys(h.s)); !r.IsComplete() || r.FirstSeq != from || r.LastSeq != h.s.LastEventSeq() {
+		h.t.Errorf("%+v, bad %+v", r, r.FirstError)
 	}
 }
 
@@ -131,22 +131,22 @@ func TestExportProvesItself(t *testing.T) {
 	h.write(10) // the checkpoint is archived after later events
 	take(t, a, h.s)
 	h.archive(a, 20)
-	r := verify(t, export(t, a, h.s, Range{}), Keys(h.s))
-	if !r.Complete() || r.From != 1 || r.To != h.s.LastEventSeq() || r.Head != h.s.HeadHash() || len(r.Proofs) != 2 || !r.Trusted {
-		t.Errorf("%+v, bad %+v", r, r.Bad)
+	r := verify(t, export(t, a, h.s, TimeRange{}), SigningKeys(h.s))
+	if !r.IsComplete() || r.FirstSeq != 1 || r.LastSeq != h.s.LastEventSeq() || r.HeadHash != h.s.HeadHash() || len(r.Signatures) != 2 || !r.Trusted {
+		t.Errorf("%+v, bad %+v", r, r.FirstError)
 	}
-	if r := verify(t, export(t, a, h.s, Range{}), nil); !r.Complete() || r.Trusted {
+	if r := verify(t, export(t, a, h.s, TimeRange{}), nil); !r.IsComplete() || r.Trusted {
 		t.Errorf("by its own keys: %+v", r)
 	}
-	if r := verify(t, export(t, a, h.s, Range{}), []Key{}); r.Complete() || r.Sealed || len(r.Unknown) == 0 || r.Bad != nil {
+	if r := verify(t, export(t, a, h.s, TimeRange{}), []Key{}); r.IsComplete() || r.Sealed || len(r.UnknownKeys) == 0 || r.FirstError != nil {
 		t.Errorf("without a trusted key: %+v", r)
 	}
-	part := Range{Since: time.UnixMilli(1_800_000_030_000), Until: time.UnixMilli(1_800_000_040_000)}
-	if r := verify(t, export(t, a, h.s, part), Keys(h.s)); !r.Complete() || r.To-r.From != 10 {
-		t.Errorf("a part: %+v, bad %+v", r, r.Bad)
+	part := TimeRange{Since: time.UnixMilli(1_800_000_030_000), Until: time.UnixMilli(1_800_000_040_000)}
+	if r := verify(t, export(t, a, h.s, part), SigningKeys(h.s)); !r.IsComplete() || r.LastSeq-r.FirstSeq != 10 {
+		t.Errorf("a part: %+v, bad %+v", r, r.FirstError)
 	}
 	var b bytes.Buffer
-	if err := a.Export(&b, Range{Since: time.Now().AddDate(100, 0, 0)}, nil, endFor("w1")); entry.ErrorCode(err) != entry.CodeNotFound {
+	if err := a.Export(&b, TimeRange{Since: time.Now().AddDate(100, 0, 0)}, nil, endFor("w1")); entry.ErrorCode(err) != entry.CodeNotFound {
 		t.Errorf("an empty range: %v", err)
 	}
 }
@@ -159,7 +159,7 @@ func TestTampering(t *testing.T) {
 	h.sign("w2")
 	take(t, a, h.s)
 	h.archive(a, 10)
-	good := bytes.SplitAfter(export(t, a, h.s, Range{}), []byte("\n"))
+	good := bytes.SplitAfter(export(t, a, h.s, TimeRange{}), []byte("\n"))
 	good = good[:len(good)-1]
 	at := func(seq int) int { // line of an event
 		return slices.IndexFunc(good, func(l []byte) bool { return bytes.Contains(l, fmt.Appendf(nil, `"event":{"seq":%d,`, seq)) })
@@ -170,8 +170,8 @@ func TestTampering(t *testing.T) {
 		for i, raw := range lines {
 			l := must.Get(parseLine(bytes.TrimSpace(raw)))(t)
 			if l.Event == nil {
-				if l.Start != nil {
-					c.head = l.Start.Before
+				if l.Header != nil {
+					c.head = l.Header.PrevHash
 				}
 				continue
 			}
@@ -207,7 +207,7 @@ func TestTampering(t *testing.T) {
 		"a gap instead": {func(l [][]byte) [][]byte {
 			i := at(9)
 			first, _ := parseLine(l[i])
-			return slices.Replace(l, i, i+1, encode(Line{Gap: &Gap{From: 9, To: 9, Before: first.Hash, Why: "lost"}}))
+			return slices.Replace(l, i, i+1, encode(Line{Gap: &Gap{From: 9, To: 9, PrevHash: first.Hash, Reason: "lost"}}))
 		}, 43, "another line was changed"},
 		"more after the end": {func(l [][]byte) [][]byte { return append(l, l[at(9)]) }, 43, "data after the end record"},
 		"torn":               {func(l [][]byte) [][]byte { l[at(9)] = l[at(9)][:20]; return l }, 8, "not a valid audit record"},
@@ -216,16 +216,16 @@ func TestTampering(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			lines := c.do(slices.Clone(good))
-			r := verify(t, bytes.Join(lines, nil), Keys(h.s))
-			if r.Complete() || r.Bad == nil || r.Bad.Seq != c.seq || !strings.Contains(r.Bad.Why, c.why) {
-				t.Errorf("%+v, bad %+v; want the fault after event %d: %s", r, r.Bad, c.seq, c.why)
+			r := verify(t, bytes.Join(lines, nil), SigningKeys(h.s))
+			if r.IsComplete() || r.FirstError == nil || r.FirstError.Seq != c.seq || !strings.Contains(r.FirstError.Reason, c.why) {
+				t.Errorf("%+v, bad %+v; want the fault after event %d: %s", r, r.FirstError, c.seq, c.why)
 			}
 		})
 	}
 	// Whoever makes new keys as well is found by keys that were kept elsewhere.
 	var b bytes.Buffer
-	must.NoError(t, a.Export(&b, Range{}, Keys(h.s), endFor("mallory")))
-	if r := verify(t, b.Bytes(), Keys(h.s)); r.Complete() || r.Sealed || r.Proven != 33 {
+	must.NoError(t, a.Export(&b, TimeRange{}, SigningKeys(h.s), endFor("mallory")))
+	if r := verify(t, b.Bytes(), SigningKeys(h.s)); r.IsComplete() || r.Sealed || r.VerifiedThrough != 33 {
 		t.Errorf("signed by a stranger: %+v", r)
 	}
 }
@@ -267,19 +267,19 @@ func TestPrune(t *testing.T) {
 	for _, f := range files {
 		total += must.Get(os.Stat(f))(t).Size()
 	}
-	if a.First() == 1 || total > minBytes+minBytes/segments*2 {
-		t.Errorf("%d bytes in %d files, from event %d", total, len(files), a.First())
+	if a.FirstSeq() == 1 || total > minBytes+minBytes/segments*2 {
+		t.Errorf("%d bytes in %d files, from event %d", total, len(files), a.FirstSeq())
 	}
-	h.proven(a, a.First())
-	second := bytes.Split(export(t, a, h.s, Range{}), []byte("\n"))[2]
-	if l, err := parseLine(second); err != nil || l.Checkpoint == nil || l.Checkpoint.Seq != a.First()-1 {
+	h.proven(a, a.FirstSeq())
+	second := bytes.Split(export(t, a, h.s, TimeRange{}), []byte("\n"))[2]
+	if l, err := parseLine(second); err != nil || l.Checkpoint == nil || l.Checkpoint.Seq != a.FirstSeq()-1 {
 		t.Errorf("at the cut there is %s", second)
 	}
 	a.opts.MaxAge = time.Minute
 	if upTo, err := a.Prune(time.UnixMilli(1_800_000_000_000).AddDate(1, 0, 0)); err != nil || upTo == 0 || len(a.files) != 1 {
 		t.Errorf("by age: up to %d, %v, %d files", upTo, err, len(a.files))
 	}
-	h.proven(a, a.First())
+	h.proven(a, a.FirstSeq())
 }
 
 // Events that the state has dropped are a gap that everybody sees.
@@ -289,14 +289,14 @@ func TestGap(t *testing.T) {
 	h.archive(a, 10)
 	h.apply(audit.SetSigningKey{Node: "w1", Retire: true}) // nobody waits for it
 	h.write(3000)
-	gap, err := a.Take(h.s)
+	gap, err := a.Append(h.s)
 	if err != nil || gap == nil || gap.From != 13 {
 		t.Fatal(gap, err)
 	}
 	take(t, a, h.s)
-	r := verify(t, export(t, a, h.s, Range{}), Keys(h.s)[:0])
-	if r.Bad != nil || len(r.Gaps) != 1 || r.Complete() || r.To != h.s.LastEventSeq() {
-		t.Errorf("%+v, bad %+v", r, r.Bad)
+	r := verify(t, export(t, a, h.s, TimeRange{}), SigningKeys(h.s)[:0])
+	if r.FirstError != nil || len(r.Gaps) != 1 || r.IsComplete() || r.LastSeq != h.s.LastEventSeq() {
+		t.Errorf("%+v, bad %+v", r, r.FirstError)
 	}
 }
 
@@ -309,7 +309,7 @@ func TestFullDisk(t *testing.T) {
 	disk := a.out
 	a.out = full
 	h.write(10)
-	if _, err := a.Take(h.s); err == nil {
+	if _, err := a.Append(h.s); err == nil {
 		t.Fatal("a full disk takes events")
 	}
 	if seq, _, _ := a.Position(); seq != 12 {
@@ -318,7 +318,7 @@ func TestFullDisk(t *testing.T) {
 	a.out = disk
 	_ = full.Close()
 	take(t, a, h.s)
-	h.proven(a, a.First())
+	h.proven(a, a.FirstSeq())
 }
 
 // After a restore the log goes on otherwise; the archive of before is kept apart.
@@ -332,10 +332,10 @@ func TestAnotherHistory(t *testing.T) {
 	h.apply(audit.Note{Kind: audit.NoteDisk, Text: "another life"})
 	take(t, a, old) // a state that is still read from the log says nothing yet
 	h.write(15)
-	if _, err := a.Take(h.s); !errors.Is(err, errElse) {
+	if _, err := a.Append(h.s); !errors.Is(err, errElse) {
 		t.Fatal(err)
 	}
-	to := must.Get(a.SetAside(time.Now()))(t)
+	to := must.Get(a.MoveAside(time.Now()))(t)
 	take(t, a, h.s)
 	h.proven(a, 1)
 	if kept, err := os.ReadDir(to); err != nil || len(kept) != 1 {
@@ -354,8 +354,8 @@ func fuzzSeed(f *testing.F) (*history, *Archive) {
 
 func FuzzVerify(f *testing.F) {
 	h, a := fuzzSeed(f)
-	good := export(f, a, h.s, Range{})
-	keys := Keys(h.s)
+	good := export(f, a, h.s, TimeRange{})
+	keys := SigningKeys(h.s)
 	f.Add(good)
 	for _, l := range bytes.SplitAfter(good, []byte("\n")) {
 		f.Add(l)
@@ -363,7 +363,7 @@ func FuzzVerify(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		r := must.Get(Verify(bytes.NewReader(raw), keys))(t)
 		// The last line has the time at which it was signed.
-		if r.Complete() && !bytes.HasPrefix(raw, good[:bytes.LastIndex(good, []byte(`{"end"`))]) {
+		if r.IsComplete() && !bytes.HasPrefix(raw, good[:bytes.LastIndex(good, []byte(`{"end"`))]) {
 			t.Errorf("another file is proven: %q", raw)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 
 // chain follows the events of a file and says what is wrong with the next line.
 type chain struct {
-	start  *Start
+	start  *Header
 	seq    uint64 // last event
 	head   string // its hash
 	before string // and that of the event before it
@@ -23,14 +23,14 @@ type chain struct {
 // line has none.
 func (c *chain) take(l *Line) (*entry.Event, error) {
 	switch {
-	case l.Start != nil:
+	case l.Header != nil:
 		if c.start != nil {
-			return nil, fmt.Errorf("the file has a second start record, at event %d", l.Start.From)
+			return nil, fmt.Errorf("the file has a second start record, at event %d", l.Header.FirstSeq)
 		}
-		if l.Start.From == 0 {
+		if l.Header.FirstSeq == 0 {
 			return nil, fmt.Errorf("the start record has event number 0, but events start at 1")
 		}
-		c.start, c.seq, c.head = l.Start, l.Start.From-1, l.Start.Before
+		c.start, c.seq, c.head = l.Header, l.Header.FirstSeq-1, l.Header.PrevHash
 	case c.start == nil:
 		return nil, fmt.Errorf("the start record is missing at the beginning of the file")
 	case l.Event != nil:
@@ -40,7 +40,7 @@ func (c *chain) take(l *Line) (*entry.Event, error) {
 		if g.From != c.seq+1 || g.To < g.From {
 			return nil, fmt.Errorf("the file marks events %d to %d as missing, but that range cannot follow event %d", g.From, g.To, c.seq)
 		}
-		c.seq, c.head = g.To, g.Before
+		c.seq, c.head = g.To, g.PrevHash
 		c.gaps = append(c.gaps, *g)
 	case l.Checkpoint != nil && l.Checkpoint.Seq == c.seq && c.index == 0:
 		c.index, c.wall = l.Checkpoint.Index, l.Checkpoint.Wall // of the events before this file
@@ -54,7 +54,7 @@ func (c *chain) event(l *Line) (*entry.Event, error) {
 		return nil, fmt.Errorf("cannot read the event after event %d: %w", c.seq, err)
 	}
 	switch {
-	case ev.Seq == c.seq && c.seq >= c.start.From:
+	case ev.Seq == c.seq && c.seq >= c.start.FirstSeq:
 		return nil, fmt.Errorf("event %d appears twice", ev.Seq)
 	case ev.Seq != c.seq+1:
 		return nil, fmt.Errorf("event %d follows event %d, so events were removed, added or reordered", ev.Seq, c.seq)

@@ -15,11 +15,11 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Range says which events are wanted: all between two wall times, and those
+// TimeRange says which events are wanted: all between two wall times, and those
 // between them in the log. Zero times have no effect.
-type Range struct{ Since, Until time.Time }
+type TimeRange struct{ Since, Until time.Time }
 
-func (r Range) holds(wall int64) bool {
+func (r TimeRange) holds(wall int64) bool {
 	return (r.Since.IsZero() || wall >= r.Since.UnixMilli()) && (r.Until.IsZero() || wall <= r.Until.UnixMilli())
 }
 
@@ -74,9 +74,9 @@ func (r *reader) each(f func(raw []byte, l *Line, ev *entry.Event, c *chain) err
 			if err != nil {
 				return fmt.Errorf("the audit archive is damaged after event %d: %w", c.seq, err)
 			}
-			if l.Start != nil && !begun && c.start != nil {
+			if l.Header != nil && !begun && c.start != nil {
 				begun = true
-				if l.Start.From != c.seq+1 || l.Start.Before != c.head {
+				if l.Header.FirstSeq != c.seq+1 || l.Header.PrevHash != c.head {
 					return fmt.Errorf("the audit archive is damaged: %s does not continue from event %d", r.files[i].Name(), c.seq)
 				}
 				continue // one file, as the reader sees it
@@ -114,10 +114,10 @@ func (a *Archive) Each(seq uint64, f func(*entry.Event) error) error {
 }
 
 // span returns the first and the last event of a range; zeros if it is empty.
-func (a *Archive) span(want Range) (from, to uint64, err error) {
+func (a *Archive) span(want TimeRange) (from, to uint64, err error) {
 	if want.Since.IsZero() && want.Until.IsZero() {
 		seq, _, _ := a.Position()
-		return a.First(), seq, nil
+		return a.FirstSeq(), seq, nil
 	}
 	err = a.Each(0, func(ev *entry.Event) error {
 		if want.holds(ev.Wall) {
@@ -128,12 +128,12 @@ func (a *Archive) span(want Range) (from, to uint64, err error) {
 	return from, to, err
 }
 
-// Signature completes and signs the end of an export.
-type Signature func(*End) error
+// SignFunc completes and signs the end of an export.
+type SignFunc func(*Trailer) error
 
 // Export writes a range of events with all that is needed to check them, closed
 // by a signature. An empty range is an error.
-func (a *Archive) Export(w io.Writer, want Range, keys []Key, sign Signature) error {
+func (a *Archive) Export(w io.Writer, want TimeRange, keys []Key, sign SignFunc) error {
 	from, to, err := a.span(want)
 	if err != nil {
 		return err
@@ -153,11 +153,11 @@ func (a *Archive) Export(w io.Writer, want Range, keys []Key, sign Signature) er
 	if x.start == nil || x.seq != to {
 		return fmt.Errorf("the audit archive ends at event %d instead of event %d", x.seq, to)
 	}
-	end := End{Cluster: x.start.Cluster, From: x.start.From, To: x.seq, Head: x.head, Index: x.index, Wall: time.Now().UnixMilli(), Sum: hex.EncodeToString(x.sum.Sum(nil))}
+	end := Trailer{ClusterID: x.start.ClusterID, FirstSeq: x.start.FirstSeq, LastSeq: x.seq, HeadHash: x.head, Index: x.index, Wall: time.Now().UnixMilli(), Checksum: hex.EncodeToString(x.sum.Sum(nil))}
 	if err := sign(&end); err != nil {
 		return err
 	}
-	if _, err := x.out.Write(encode(Line{End: &end})); err != nil {
+	if _, err := x.out.Write(encode(Line{Trailer: &end})); err != nil {
 		return err
 	}
 	return x.out.Flush()
@@ -171,7 +171,7 @@ type exporter struct {
 	keys     []Key
 	witness  string
 
-	start *Start
+	start *Header
 	seq   uint64
 	head  string
 	index uint64
@@ -179,11 +179,11 @@ type exporter struct {
 
 func (x *exporter) line(raw []byte, l *Line, ev *entry.Event, c *chain) error {
 	switch {
-	case l.Start != nil:
-		if l.Start.From != x.from {
+	case l.Header != nil:
+		if l.Header.FirstSeq != x.from {
 			return nil
 		}
-		return x.begin(l.Start)
+		return x.begin(l.Header)
 	case l.Checkpoint != nil:
 		if x.start == nil || l.Checkpoint.Seq > x.to {
 			return nil // it says nothing of these events
@@ -192,7 +192,7 @@ func (x *exporter) line(raw []byte, l *Line, ev *entry.Event, c *chain) error {
 		if l.Gap.To < x.from || x.start == nil { // before the range, or that begins in what is missing
 			return nil
 		}
-		x.seq, x.head = l.Gap.To, l.Gap.Before
+		x.seq, x.head = l.Gap.To, l.Gap.PrevHash
 	case ev == nil || ev.Seq < x.from:
 		return nil
 	case ev.Seq > x.to: // a checkpoint for the last events may come a little later
@@ -202,7 +202,7 @@ func (x *exporter) line(raw []byte, l *Line, ev *entry.Event, c *chain) error {
 		return nil
 	}
 	if x.start == nil {
-		if err := x.begin(&Start{Cluster: c.start.Cluster, From: ev.Seq, Before: c.before}); err != nil {
+		if err := x.begin(&Header{ClusterID: c.start.ClusterID, FirstSeq: ev.Seq, PrevHash: c.before}); err != nil {
 			return err
 		}
 	}
@@ -212,9 +212,9 @@ func (x *exporter) line(raw []byte, l *Line, ev *entry.Event, c *chain) error {
 	return x.write(raw)
 }
 
-func (x *exporter) begin(at *Start) error {
-	x.start = &Start{Cluster: at.Cluster, Witness: x.witness, From: at.From, Before: at.Before}
-	if err := x.write(encode(Line{Start: x.start})); err != nil {
+func (x *exporter) begin(at *Header) error {
+	x.start = &Header{ClusterID: at.ClusterID, Witness: x.witness, FirstSeq: at.FirstSeq, PrevHash: at.PrevHash}
+	if err := x.write(encode(Line{Header: x.start})); err != nil {
 		return err
 	}
 	return x.write(encode(Line{Keys: x.keys}))

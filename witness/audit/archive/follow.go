@@ -21,9 +21,9 @@ const (
 
 // Follower keeps an archive up with the log.
 type Follower struct {
-	Archive *Archive
-	Node    witness.Node
-	Failed  func(error) // told of each failed write, and of nil when it works again; may be nil
+	Archive      *Archive
+	Node         witness.Node
+	OnWriteError func(error) // told of each failed write, and of nil when it works again; may be nil
 
 	failed bool
 	notes  []audit.Note // that are not in the log yet
@@ -59,10 +59,10 @@ func (f *Follower) Run(ctx context.Context) error {
 // step does what there is to do. again says that there is more; wait is how long
 // to leave it alone after a failure.
 func (f *Follower) step(ctx context.Context) (again bool, wait time.Duration) {
-	gap, err := f.Archive.Take(f.Node.State())
+	gap, err := f.Archive.Append(f.Node.State())
 	switch {
 	case errors.Is(err, errElse):
-		to, aerr := f.Archive.SetAside(time.Now())
+		to, aerr := f.Archive.MoveAside(time.Now())
 		f.report(aerr)
 		if aerr != nil {
 			return false, tryAgain
@@ -93,8 +93,8 @@ func (f *Follower) step(ctx context.Context) (again bool, wait time.Duration) {
 
 // report notes the beginning and the end of a failure, not every attempt.
 func (f *Follower) report(err error) {
-	if f.Failed != nil && (err != nil || f.failed) {
-		f.Failed(err)
+	if f.OnWriteError != nil && (err != nil || f.failed) {
+		f.OnWriteError(err)
 	}
 	switch {
 	case err != nil && !f.failed:

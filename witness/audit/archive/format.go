@@ -18,9 +18,9 @@ const (
 
 // Source is who speaks in messages to other systems.
 type Source struct {
-	Host    string // that sends
-	Cluster string // id of the witness cluster
-	Version string // of the program
+	Host      string // that sends
+	ClusterID string // id of the witness cluster
+	Version   string // of the program
 }
 
 // facility is "log audit", RFC 5424, table 1.
@@ -33,17 +33,17 @@ var severities = map[string]struct{ syslog, cef int }{
 	entry.SeverityAlert: {1, 9},
 }
 
-// Message returns an event as a message of RFC 5424, without any framing.
-func (s Source) Message(ev *entry.Event, format string) string {
+// FormatSyslog returns an event as a message of RFC 5424, without any framing.
+func (s Source) FormatSyslog(ev *entry.Event, format string) string {
 	sev := severities[ev.Severity].syslog
 	head := fmt.Sprintf("<%d>1 %s %s quorate - %s ", facility*8+sev, time.UnixMilli(ev.Wall).UTC().Format("2006-01-02T15:04:05.000Z07:00"), escape.SyslogHeader(s.Host, 255), escape.SyslogHeader(ev.Kind, 32))
 	if format == FormatCEF {
-		return head + "- " + s.CEF(ev)
+		return head + "- " + s.FormatCEF(ev)
 	}
 	// 32473 is the enterprise number that RFC 5612 reserves for documentation;
 	// there is none of our own.
 	var b strings.Builder
-	fmt.Fprintf(&b, `%s[quorate@32473 seq="%d" index="%d" witnesses="%s" hash="%s"`, head, ev.Seq, ev.Index, s.Cluster, ev.Hash)
+	fmt.Fprintf(&b, `%s[quorate@32473 seq="%d" index="%d" witnesses="%s" hash="%s"`, head, ev.Seq, ev.Index, s.ClusterID, ev.Hash)
 	for _, f := range fields(ev) {
 		if f.value != "" {
 			fmt.Fprintf(&b, ` %s="%s"`, f.name, escape.SyslogParam(f.value))
@@ -69,8 +69,8 @@ func fields(ev *entry.Event) []field {
 
 var cefLabels = map[string]string{"cs1": "cluster", "cs2": "rule", "cn1": "epoch", "cn2": "request", "cs4": "action"}
 
-// CEF returns an event in the Common Event Format.
-func (s Source) CEF(ev *entry.Event) string {
+// FormatCEF returns an event in the Common Event Format.
+func (s Source) FormatCEF(ev *entry.Event) string {
 	var b strings.Builder
 	name := strings.ReplaceAll(ev.Kind, "-", " ")
 	fmt.Fprintf(&b, "CEF:0|Quorate|witness|%s|%s|%s|%d|rt=%d externalId=%d dvchost=%s", escape.CEFHeader(s.Version), escape.CEFHeader(ev.Kind), escape.CEFHeader(name),
@@ -90,12 +90,12 @@ func (s Source) CEF(ev *entry.Event) string {
 
 // ExportCEF writes a range of events, one on a line. It holds for reading: only
 // an [Archive.Export] can be checked.
-func (a *Archive) ExportCEF(w io.Writer, want Range, s Source) error {
+func (a *Archive) ExportCEF(w io.Writer, want TimeRange, s Source) error {
 	return a.Each(0, func(ev *entry.Event) error {
 		if !want.holds(ev.Wall) {
 			return nil
 		}
-		_, err := io.WriteString(w, s.CEF(ev)+"\n")
+		_, err := io.WriteString(w, s.FormatCEF(ev)+"\n")
 		return err
 	})
 }

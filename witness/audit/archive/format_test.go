@@ -16,7 +16,7 @@ func TestHostileTextGetsNoField(t *testing.T) {
 		FormatCEF:    head + `- (([^|\\\n]|\\.)*\|){7}(\w+=([^=\\\n]|\\.)*){14}$`,
 	} {
 		for _, s := range append([]string{"harmless"}, escapetest.Corpus...) {
-			got := Source{Host: s, Version: s}.Message(&entry.Event{Kind: s, By: s, Host: s, Cluster: s, Rule: s, Action: s, Message: message.Text(s)}, format)
+			got := Source{Host: s, Version: s}.FormatSyslog(&entry.Event{Kind: s, By: s, Host: s, Cluster: s, Rule: s, Action: s, Message: message.Text(s)}, format)
 			if err := escapetest.Check(got); err != nil || !regexp.MustCompile(grammar).MatchString(got) {
 				t.Errorf("%s: %q: %v", format, got, err)
 			}

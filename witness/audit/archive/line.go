@@ -17,71 +17,71 @@ import (
 // Line is one line of an archive or of an export. One of its members is set;
 // Hash belongs to Event.
 type Line struct {
-	Start      *Start            `json:"start,omitempty"`
+	Header     *Header           `json:"start,omitempty"`
 	Keys       []Key             `json:"keys,omitempty"`
 	Event      json.RawMessage   `json:"event,omitempty"` // witness.Event as witness.Event.HashInput has it
 	Hash       string            `json:"hash,omitempty"`
 	Checkpoint *audit.Checkpoint `json:"checkpoint,omitempty"`
 	Gap        *Gap              `json:"gap,omitempty"`
-	End        *End              `json:"end,omitempty"`
+	Trailer    *Trailer          `json:"end,omitempty"`
 }
 
-// Start is the first line of a file: what the chain had come to before it.
-type Start struct {
-	Cluster string `json:"cluster"` // id of the witness cluster, 16 hexadecimal digits
-	Witness string `json:"witness"` // whose archive this is
-	From    uint64 `json:"from"`    // number of the first event
-	Before  string `json:"before"`  // hash of the event before it
+// Header is the first line of a file: what the chain had come to before it.
+type Header struct {
+	ClusterID string `json:"cluster"` // id of the witness cluster, 16 hexadecimal digits
+	Witness   string `json:"witness"` // whose archive this is
+	FirstSeq  uint64 `json:"from"`    // number of the first event
+	PrevHash  string `json:"before"`  // hash of the event before it
 }
 
 // Key is a public key with which a witness signs or has signed.
 type Key struct {
-	Witness string `json:"witness"`
-	ID      string `json:"id"`
-	Public  string `json:"public"`          // Ed25519, in base64
-	Since   uint64 `json:"since"`           // log index
-	Until   uint64 `json:"until,omitempty"` // log index; 0 = in use
+	Witness    string `json:"witness"`
+	ID         string `json:"id"`
+	PublicKey  string `json:"public"`          // Ed25519, in base64
+	SinceIndex uint64 `json:"since"`           // log index
+	UntilIndex uint64 `json:"until,omitempty"` // log index; 0 = in use
 }
 
 // Gap says that events are missing, and where the chain goes on.
 type Gap struct {
-	From   uint64 `json:"from"` // first missing event
-	To     uint64 `json:"to"`   // last one
-	Before string `json:"before"`
-	Why    string `json:"reason"`
+	From     uint64 `json:"from"` // first missing event
+	To       uint64 `json:"to"`   // last one
+	PrevHash string `json:"before"`
+	Reason   string `json:"reason"`
 }
 
-// End closes an export: the witness signs what is in it, to the last byte.
-type End struct {
-	Witness string `json:"witness"`
-	Key     string `json:"key"`
-	Cluster string `json:"cluster"`
-	From    uint64 `json:"from"`
-	To      uint64 `json:"to"`    // number of the last event
-	Head    string `json:"head"`  // its hash
-	Index   uint64 `json:"index"` // log index of the last event
-	Wall    int64  `json:"wall"`  // Unix milliseconds of the export, for people
-	Sum     string `json:"sum"`   // SHA-256 of all lines before this one
-	Sig     string `json:"sig"`   // Ed25519 of End.Text, in base64
+// Trailer closes an export: the witness signs what is in it, to the last byte.
+type Trailer struct {
+	Witness   string `json:"witness"`
+	KeyID     string `json:"key"`
+	ClusterID string `json:"cluster"`
+	FirstSeq  uint64 `json:"from"`
+	LastSeq   uint64 `json:"to"`    // number of the last event
+	HeadHash  string `json:"head"`  // its hash
+	Index     uint64 `json:"index"` // log index of the last event
+	Wall      int64  `json:"wall"`  // Unix milliseconds of the export, for people
+	Checksum  string `json:"sum"`   // SHA-256 of all lines before this one
+	Signature string `json:"sig"`   // Ed25519 of End.SignedBytes, in base64
 }
 
-// Text returns what the signature covers.
-func (e *End) Text() []byte {
+// SignedBytes returns what the signature covers.
+func (e *Trailer) SignedBytes() []byte {
 	return fmt.Appendf(nil, "quorate export\ncluster %s\nwitness %q\nfrom %d\nto %d\nhead %s\nindex %d\nwall %d\nsum %s\n",
-		e.Cluster, e.Witness, e.From, e.To, e.Head, e.Index, e.Wall, e.Sum)
+		e.ClusterID, e.Witness, e.FirstSeq, e.LastSeq, e.HeadHash, e.Index, e.Wall, e.Checksum)
 }
 
-func (e *End) signedBy(public ed25519.PublicKey) bool {
-	sig, err := base64.StdEncoding.DecodeString(e.Sig)
-	return err == nil && len(public) == ed25519.PublicKeySize && ed25519.Verify(public, e.Text(), sig)
+func (e *Trailer) signedBy(public ed25519.PublicKey) bool {
+	sig, err := base64.StdEncoding.DecodeString(e.Signature)
+	return err == nil && len(public) == ed25519.PublicKeySize && ed25519.Verify(public, e.SignedBytes(), sig)
 }
 
-// Keys returns every key that a state knows of.
-func Keys(s *witness.State) []Key {
+// SigningKeys returns every key that a state knows of.
+func SigningKeys(s *witness.State) []Key {
 	out := []Key{}
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
-			out = append(out, Key{Witness: g.Node, ID: k.ID, Public: k.PublicKey, Since: k.SinceIndex, Until: k.UntilIndex})
+			out = append(out, Key{Witness: g.Node, ID: k.ID, PublicKey: k.PublicKey, SinceIndex: k.SinceIndex, UntilIndex: k.UntilIndex})
 		}
 	}
 	return out
@@ -113,7 +113,7 @@ func parseLine(raw []byte) (Line, error) {
 		return l, errors.New("the line contains more than one JSON value")
 	}
 	kinds := 0
-	for _, set := range []bool{l.Start != nil, l.Keys != nil, l.Event != nil, l.Checkpoint != nil, l.Gap != nil, l.End != nil} {
+	for _, set := range []bool{l.Header != nil, l.Keys != nil, l.Event != nil, l.Checkpoint != nil, l.Gap != nil, l.Trailer != nil} {
 		if set {
 			kinds++
 		}

@@ -22,40 +22,40 @@ const maxLine = 1 << 20
 
 // Report is what a file proves.
 type Report struct {
-	Cluster string `json:"cluster"`
-	Witness string `json:"witness"` // whose archive it is
-	From    uint64 `json:"from"`
-	To      uint64 `json:"to"`   // last event that was read
-	Head    string `json:"head"` // its hash
+	ClusterID string `json:"cluster"`
+	Witness   string `json:"witness"` // whose archive it is
+	FirstSeq  uint64 `json:"from"`
+	LastSeq   uint64 `json:"to"`   // last event that was read
+	HeadHash  string `json:"head"` // its hash
 
-	Bad     *Fault  `json:"error,omitempty"`  // the first thing that is wrong
-	Gaps    []Gap   `json:"gaps,omitempty"`   // events that the archive never had
-	Proofs  []Proof `json:"signatures"`       // by witness: the newest signature that holds
-	Proven  uint64  `json:"verified_through"` // up to this event by a signature of a trusted key
-	Sealed  bool    `json:"sealed"`           // the file is complete, signed by a trusted key
-	Trusted bool    `json:"trusted"`          // the keys were given; else they are from the file itself
+	FirstError      *VerifyError        `json:"error,omitempty"`  // the first thing that is wrong
+	Gaps            []Gap               `json:"gaps,omitempty"`   // events that the archive never had
+	Signatures      []VerifiedSignature `json:"signatures"`       // by witness: the newest signature that holds
+	VerifiedThrough uint64              `json:"verified_through"` // up to this event by a signature of a trusted key
+	Sealed          bool                `json:"sealed"`           // the file is complete, signed by a trusted key
+	Trusted         bool                `json:"trusted"`          // the keys were given; else they are from the file itself
 
-	Unknown []string `json:"unknown_keys,omitempty"` // ids of keys that signed and are not trusted
+	UnknownKeys []string `json:"unknown_keys,omitempty"` // ids of keys that signed and are not trusted
 }
 
-// Fault is the first line that is not as the witnesses wrote it.
-type Fault struct {
-	Line int    `json:"line"`
-	Seq  uint64 `json:"seq"` // event, or the last one before
-	Why  string `json:"reason"`
+// VerifyError is the first line that is not as the witnesses wrote it.
+type VerifyError struct {
+	Line   int    `json:"line"`
+	Seq    uint64 `json:"seq"` // event, or the last one before
+	Reason string `json:"reason"`
 }
 
-// Proof is up to where a witness answers for the chain.
-type Proof struct {
+// VerifiedSignature is up to where a witness answers for the chain.
+type VerifiedSignature struct {
 	Witness string `json:"witness"`
-	Key     string `json:"key"`
+	KeyID   string `json:"key"`
 	Seq     uint64 `json:"seq"`
 	Wall    int64  `json:"wall"`
 }
 
-// Complete says whether nothing is wrong, missing or unproven.
-func (r *Report) Complete() bool {
-	return r.Bad == nil && len(r.Gaps) == 0 && r.Sealed && r.Proven == r.To
+// IsComplete says whether nothing is wrong, missing or unproven.
+func (r *Report) IsComplete() bool {
+	return r.FirstError == nil && len(r.Gaps) == 0 && r.Sealed && r.VerifiedThrough == r.LastSeq
 }
 
 type verifier struct {
@@ -64,7 +64,7 @@ type verifier struct {
 	keys   map[string]*Key
 	sum    hash.Hash
 	line   int
-	end    *End
+	end    *Trailer
 	early  []audit.Checkpoint // of events that have not come yet
 	recent map[uint64]string  // hashes of the last events
 }
@@ -73,7 +73,7 @@ type verifier struct {
 // those that are trusted; nil takes the ones in the file, which shows that the
 // file is consistent, not who made it. The error is one of reading.
 func Verify(r io.Reader, keys []Key) (*Report, error) {
-	v := &verifier{keys: map[string]*Key{}, recent: map[uint64]string{}, sum: sha256.New(), report: Report{Trusted: keys != nil, Proofs: []Proof{}}}
+	v := &verifier{keys: map[string]*Key{}, recent: map[uint64]string{}, sum: sha256.New(), report: Report{Trusted: keys != nil, Signatures: []VerifiedSignature{}}}
 	v.trust(keys)
 	in := bufio.NewReaderSize(r, 64<<10)
 	for {
@@ -90,7 +90,7 @@ func Verify(r io.Reader, keys []Key) (*Report, error) {
 		} else {
 			v.take(raw)
 		}
-		if v.report.Bad != nil {
+		if v.report.FirstError != nil {
 			break
 		}
 	}
@@ -115,8 +115,8 @@ func readLine(in *bufio.Reader) ([]byte, error) {
 }
 
 func (v *verifier) bad(format string, args ...any) {
-	if v.report.Bad == nil {
-		v.report.Bad = &Fault{Line: v.line, Seq: v.chain.seq, Why: fmt.Sprintf(format, args...)}
+	if v.report.FirstError == nil {
+		v.report.FirstError = &VerifyError{Line: v.line, Seq: v.chain.seq, Reason: fmt.Sprintf(format, args...)}
 	}
 }
 
@@ -131,13 +131,13 @@ func (v *verifier) trust(keys []Key) {
 func (v *verifier) key(name, id string, index uint64) ed25519.PublicKey {
 	k := v.keys[name+"\n"+id]
 	if k == nil {
-		if !slices.Contains(v.report.Unknown, id) {
-			v.report.Unknown = append(v.report.Unknown, id)
+		if !slices.Contains(v.report.UnknownKeys, id) {
+			v.report.UnknownKeys = append(v.report.UnknownKeys, id)
 		}
 		return nil
 	}
-	public, err := audit.ParsePublicKey(k.Public)
-	if err != nil || audit.KeyID(public) != id || k.Until != 0 && index > k.Until {
+	public, err := audit.ParsePublicKey(k.PublicKey)
+	if err != nil || audit.KeyID(public) != id || k.UntilIndex != 0 && index > k.UntilIndex {
 		return nil
 	}
 	return public
@@ -152,11 +152,11 @@ func (v *verifier) take(raw []byte) {
 	case v.end != nil:
 		v.bad("the file has data after the end record")
 		return
-	case l.End != nil:
+	case l.Trailer != nil:
 		if !bytes.Equal(raw, encode(l)) {
 			v.bad("the end record of the export was modified")
 		}
-		v.close(l.End)
+		v.close(l.Trailer)
 		return
 	}
 	_, _ = v.sum.Write(raw)
@@ -168,13 +168,13 @@ func (v *verifier) take(raw []byte) {
 		v.bad("%v", err)
 		return
 	}
-	if l.Start != nil && l.Start.From == 1 && l.Start.Before != startOf(l.Start.Cluster) {
-		v.bad("the hash chain does not start with the initial hash of witness cluster %s", l.Start.Cluster)
+	if l.Header != nil && l.Header.FirstSeq == 1 && l.Header.PrevHash != startOf(l.Header.ClusterID) {
+		v.bad("the hash chain does not start with the initial hash of witness cluster %s", l.Header.ClusterID)
 	}
 	if l.Checkpoint != nil {
 		v.checkpoint(l.Checkpoint)
 	}
-	if ev != nil || l.Start != nil || l.Gap != nil {
+	if ev != nil || l.Header != nil || l.Gap != nil {
 		v.due()
 	}
 }
@@ -190,7 +190,7 @@ func startOf(cluster string) string {
 // checkpoint takes a signature for an event that was read just now, or is still
 // to come: a witness may sign before another one has archived the event.
 func (v *verifier) checkpoint(c *audit.Checkpoint) {
-	if c.ClusterID != v.chain.start.Cluster {
+	if c.ClusterID != v.chain.start.ClusterID {
 		v.bad("a signature in the file belongs to a different witness cluster (%s)", c.ClusterID)
 		return
 	}
@@ -218,41 +218,41 @@ func (v *verifier) due() {
 		switch head, known := v.recent[c.Seq]; {
 		case !known: // of an event before the first, or long ago
 		case c.HeadHash != head:
-			v.bad("witness %s signed a different hash for event %d. Events after number %d were changed, and their hashes recomputed", c.Witness, c.Seq, v.report.Proven)
+			v.bad("witness %s signed a different hash for event %d. Events after number %d were changed, and their hashes recomputed", c.Witness, c.Seq, v.report.VerifiedThrough)
 		default:
-			v.prove(Proof{Witness: c.Witness, Key: c.KeyID, Seq: c.Seq, Wall: c.Wall})
+			v.prove(VerifiedSignature{Witness: c.Witness, KeyID: c.KeyID, Seq: c.Seq, Wall: c.Wall})
 		}
 		return true
 	})
 }
 
-func (v *verifier) prove(p Proof) {
-	v.report.Proven = max(v.report.Proven, p.Seq)
-	v.report.Proofs = slices.DeleteFunc(v.report.Proofs, func(old Proof) bool { return old.Witness == p.Witness })
-	v.report.Proofs = append(v.report.Proofs, p)
+func (v *verifier) prove(p VerifiedSignature) {
+	v.report.VerifiedThrough = max(v.report.VerifiedThrough, p.Seq)
+	v.report.Signatures = slices.DeleteFunc(v.report.Signatures, func(old VerifiedSignature) bool { return old.Witness == p.Witness })
+	v.report.Signatures = append(v.report.Signatures, p)
 }
 
-func (v *verifier) close(e *End) {
+func (v *verifier) close(e *Trailer) {
 	v.end = e
 	c := &v.chain
-	public := v.key(e.Witness, e.Key, e.Index)
+	public := v.key(e.Witness, e.KeyID, e.Index)
 	switch {
 	case c.start == nil:
 		v.bad("the start record is missing")
 	case public == nil:
 	case !e.signedBy(public):
 		v.bad("the end record of the export has no valid signature of witness %s", e.Witness)
-	case e.Cluster != c.start.Cluster || e.From != c.start.From || e.To != c.seq || e.Head != c.head:
+	case e.ClusterID != c.start.ClusterID || e.FirstSeq != c.start.FirstSeq || e.LastSeq != c.seq || e.HeadHash != c.head:
 		v.bad("events were removed or changed after the export. "+
 			"Witness %s signed events %d to %d, and the file has events %d to %d",
-			e.Witness, e.From, e.To, c.start.From, c.seq)
-	case e.Sum != hex.EncodeToString(v.sum.Sum(nil)):
+			e.Witness, e.FirstSeq, e.LastSeq, c.start.FirstSeq, c.seq)
+	case e.Checksum != hex.EncodeToString(v.sum.Sum(nil)):
 		v.bad("the file does not match the signature of witness %s. "+
 			"The events are intact, but another line was changed, removed or added", e.Witness)
 	default:
 		v.report.Sealed = true
-		if c.seq >= c.start.From {
-			v.prove(Proof{Witness: e.Witness, Key: e.Key, Seq: e.To, Wall: e.Wall})
+		if c.seq >= c.start.FirstSeq {
+			v.prove(VerifiedSignature{Witness: e.Witness, KeyID: e.KeyID, Seq: e.LastSeq, Wall: e.Wall})
 		}
 	}
 }
@@ -263,7 +263,7 @@ func (v *verifier) finish() *Report {
 		v.bad("the file is empty")
 	}
 	if c := &v.chain; c.start != nil {
-		r.Cluster, r.Witness, r.From, r.To, r.Head, r.Gaps = c.start.Cluster, c.start.Witness, c.start.From, c.seq, c.head, c.gaps
+		r.ClusterID, r.Witness, r.FirstSeq, r.LastSeq, r.HeadHash, r.Gaps = c.start.ClusterID, c.start.Witness, c.start.FirstSeq, c.seq, c.head, c.gaps
 	}
 	if v.end == nil && v.line > 0 {
 		v.bad("the end record is missing, so the file is truncated or the export did not finish")

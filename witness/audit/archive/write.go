@@ -22,10 +22,10 @@ var errElse = errors.New("the audit archive does not match the history of the wi
 // maxBatch bounds the events that are written at once.
 const maxBatch = 1000
 
-// Take writes what a state has and the archive has not, and waits until it is on
+// Append writes what a state has and the archive has not, and waits until it is on
 // the disk. It returns the gap before it, if events were no longer kept. After an
 // error the archive is as before.
-func (a *Archive) Take(s *witness.State) (*Gap, error) {
+func (a *Archive) Append(s *witness.State) (*Gap, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if s.HeadHash() == "" || s.LastEventSeq() == 0 {
@@ -47,7 +47,7 @@ func (a *Archive) agrees(s *witness.State) error {
 	if a.chain.start == nil {
 		return nil
 	}
-	if a.chain.start.Cluster != fmt.Sprintf("%016x", s.ClusterID) {
+	if a.chain.start.ClusterID != fmt.Sprintf("%016x", s.ClusterID) {
 		return errElse
 	}
 	if head, ok := s.HashBefore(a.chain.seq + 1); ok && a.chain.seq <= s.LastEventSeq() && head != a.chain.head {
@@ -70,13 +70,13 @@ func (a *Archive) batch(s *witness.State) (gap *Gap, more bool, err error) {
 			if !ok {
 				return nil, false, errors.New("cannot start the audit archive, because the hash of the event before its first event is unknown")
 			}
-			next.start = &Start{Cluster: fmt.Sprintf("%016x", s.ClusterID), Witness: a.opts.Witness, From: seq, Before: before}
+			next.start = &Header{ClusterID: fmt.Sprintf("%016x", s.ClusterID), Witness: a.opts.Witness, FirstSeq: seq, PrevHash: before}
 			next.seq, next.head = seq-1, before
 		} else if seq != next.seq+1 {
 			before, _ := s.HashBefore(seq)
-			gap = &Gap{From: next.seq + 1, To: seq - 1, Before: before, Why: "the witness cluster discarded these old events before this witness could archive them"}
+			gap = &Gap{From: next.seq + 1, To: seq - 1, PrevHash: before, Reason: "the witness cluster discarded these old events before this witness could archive them"}
 			lines = append(lines, encode(Line{Gap: gap})...)
-			next.seq, next.head = gap.To, gap.Before
+			next.seq, next.head = gap.To, gap.PrevHash
 		}
 		record := ev.HashInput()
 		if entry.ChainHash(next.head, record) != ev.Hash {
@@ -128,20 +128,20 @@ func (a *Archive) write(lines []byte, next *chain) error {
 
 // roll begins a new file after the last event on the disk, with what the chain
 // had come to, signed, so that it can be proved when the older files are gone.
-func (a *Archive) roll(first *Start) error {
+func (a *Archive) roll(first *Header) error {
 	start := *first
 	if a.chain.start != nil {
-		start.From, start.Before = a.chain.seq+1, a.chain.head
+		start.FirstSeq, start.PrevHash = a.chain.seq+1, a.chain.head
 	}
-	lines := encode(Line{Start: &start})
+	lines := encode(Line{Header: &start})
 	if a.chain.start != nil {
-		cut := audit.Checkpoint{Witness: a.opts.Witness, ClusterID: start.Cluster, Seq: a.chain.seq, HeadHash: a.chain.head, Index: a.chain.index, Wall: time.Now().UnixMilli()}
+		cut := audit.Checkpoint{Witness: a.opts.Witness, ClusterID: start.ClusterID, Seq: a.chain.seq, HeadHash: a.chain.head, Index: a.chain.index, Wall: time.Now().UnixMilli()}
 		if err := a.opts.Sign(&cut); err != nil {
 			return err
 		}
 		lines = append(lines, encode(Line{Checkpoint: &cut})...)
 	}
-	path := a.path(start.From)
+	path := a.path(start.FirstSeq)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("a disk write failed: %w", err)
@@ -156,7 +156,7 @@ func (a *Archive) roll(first *Start) error {
 		err = a.out.Close()
 	}
 	a.out = f
-	a.files = append(a.files, segment{first: start.From, size: int64(len(lines)), wall: time.Now().UnixMilli()})
+	a.files = append(a.files, segment{first: start.FirstSeq, size: int64(len(lines)), wall: time.Now().UnixMilli()})
 	return err
 }
 
@@ -196,8 +196,8 @@ func (a *Archive) Endangered(seq uint64) bool {
 	return aged || total > a.opts.MaxBytes/4*3
 }
 
-// SetAside moves an archive of another history away, and begins anew.
-func (a *Archive) SetAside(now time.Time) (to string, err error) {
+// MoveAside moves an archive of another history away, and begins anew.
+func (a *Archive) MoveAside(now time.Time) (to string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	to = filepath.Join(a.opts.Dir, "other-"+now.UTC().Format("20060102T150405.000"))

@@ -186,7 +186,7 @@ func TestForwarding(t *testing.T) {
 	stop()
 	for range 30 { // more than the state keeps
 		write(t, l, 100)
-		must.Get(a.Take(l.State()))(t)
+		must.Get(a.Append(l.State()))(t)
 	}
 	c.up()
 	start(t, l, a)

@@ -145,7 +145,7 @@ func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string
 		if ev.Seq > after+1 && n == 0 {
 			lost = fmt.Sprintf("events %d to %d were deleted from the audit archive before the collector received them", after+1, ev.Seq-1)
 			gap := entry.Event{Kind: audit.NoteGap, Severity: entry.SeverityAlert, Wall: ev.Wall, Message: message.Text(lost)}
-			if err := conn.Write(source.Message(&gap, w.spec.Format)); err != nil {
+			if err := conn.Write(source.FormatSyslog(&gap, w.spec.Format)); err != nil {
 				return err
 			}
 		}
@@ -153,7 +153,7 @@ func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string
 			return errEnough
 		}
 		upTo = ev.Seq
-		return conn.Write(source.Message(ev, w.spec.Format))
+		return conn.Write(source.FormatSyslog(ev, w.spec.Format))
 	}
 	upTo = after
 	if err := w.each(after+1, one); err != nil && !errors.Is(err, errEnough) {

@@ -77,7 +77,7 @@ func Open(o Options) (*Trail, error) {
 
 // Archive writes the events of every new state to the disk until ctx ends.
 func (a *Trail) Archive(ctx context.Context) error {
-	return (&archive.Follower{Archive: a.archive, Node: a.opts.Node, Failed: func(err error) {
+	return (&archive.Follower{Archive: a.archive, Node: a.opts.Node, OnWriteError: func(err error) {
 		if err == nil {
 			a.failed.Store(nil)
 			return
@@ -101,7 +101,7 @@ func (a *Trail) Forward(ctx context.Context) error {
 // Archived returns the oldest and the newest event that are on the disk.
 func (a *Trail) Archived() (first, last uint64) {
 	last, _, _ = a.archive.Position()
-	return a.archive.First(), last
+	return a.archive.FirstSeq(), last
 }
 
 // Warnings returns what is wrong with the archive or with its proofs.
@@ -115,7 +115,7 @@ func (a *Trail) Warnings() []string {
 
 // Export writes the events between two times, which may be zero.
 func (a *Trail) Export(_ context.Context, w io.Writer, since, until time.Time, format string) error {
-	want := archive.Range{Since: since, Until: until}
+	want := archive.TimeRange{Since: since, Until: until}
 	if format == archive.FormatCEF {
 		out := bufio.NewWriterSize(w, 64<<10)
 		if err := a.archive.ExportCEF(out, want, a.source()); err != nil {
@@ -123,13 +123,13 @@ func (a *Trail) Export(_ context.Context, w io.Writer, since, until time.Time, f
 		}
 		return out.Flush()
 	}
-	return a.archive.Export(w, want, archive.Keys(a.opts.Node.State()), func(e *archive.End) error {
+	return a.archive.Export(w, want, archive.SigningKeys(a.opts.Node.State()), func(e *archive.Trailer) error {
 		e.Witness = a.opts.Node.Name()
-		e.Key, e.Sig = a.Signer.Sign(func(string) []byte { return e.Text() })
+		e.KeyID, e.Signature = a.Signer.Sign(func(string) []byte { return e.SignedBytes() })
 		return nil
 	})
 }
 
 func (a *Trail) source() archive.Source {
-	return archive.Source{Host: a.opts.Node.Name(), Cluster: fmt.Sprintf("%016x", a.opts.Node.State().ClusterID), Version: a.opts.Version}
+	return archive.Source{Host: a.opts.Node.Name(), ClusterID: fmt.Sprintf("%016x", a.opts.Node.State().ClusterID), Version: a.opts.Version}
 }
