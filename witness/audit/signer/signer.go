@@ -22,9 +22,9 @@ type Options struct {
 	Dir  string // data directory of the witness
 	Node witness.Node
 	Log  *slog.Logger
-	// Archived returns the newest event that this witness has on its disk.
-	Archived func() (seq uint64, head string, index uint64)
-	Every    uint64 // events between two checkpoints; default 256
+	// ArchivePosition returns the newest event that this witness has on its disk.
+	ArchivePosition  func() (seq uint64, head string, index uint64)
+	CheckpointEvents uint64 // events between two checkpoints; default 256
 }
 
 const (
@@ -53,7 +53,7 @@ func Open(o Options) (*Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Every, o.Log = cmp.Or(o.Every, defaultEvery), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	o.CheckpointEvents, o.Log = cmp.Or(o.CheckpointEvents, defaultEvery), cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Signer{opts: o, pair: p, compared: map[string]uint64{}, wrong: map[string]string{}, gone: map[string]time.Time{}}, nil
 }
 
@@ -70,8 +70,8 @@ func (n *Signer) Sign(text func(key string) []byte) (key, sig string) {
 	return p.id, p.sign(text(p.id))
 }
 
-// Checkpoint signs a checkpoint in the name of this witness.
-func (n *Signer) Checkpoint(c *audit.Checkpoint) error {
+// SignCheckpoint signs a checkpoint in the name of this witness.
+func (n *Signer) SignCheckpoint(c *audit.Checkpoint) error {
 	c.Witness = n.opts.Node.Name()
 	c.KeyID, c.Signature = n.Sign(func(string) []byte { return c.SignedBytes() })
 	return nil
@@ -146,15 +146,15 @@ func (n *Signer) next(s *witness.State, now time.Time) (entry.Command, error) {
 // due returns a checkpoint when enough was archived since the last one, or
 // anything at all for a day. Without new events there is none.
 func (n *Signer) due(s *witness.State, own *audit.Signer, now time.Time) *audit.Checkpoint {
-	seq, head, index := n.opts.Archived()
+	seq, head, index := n.opts.ArchivePosition()
 	if seq == 0 || seq > s.LastEventSeq() {
 		return nil // the state is still read from the log
 	}
-	if last := own.LastCheckpoint; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.Every && now.Sub(time.UnixMilli(last.Wall)) < daily) {
+	if last := own.LastCheckpoint; last != nil && (seq <= last.Seq || seq-last.Seq < n.opts.CheckpointEvents && now.Sub(time.UnixMilli(last.Wall)) < daily) {
 		return nil
 	}
 	c := &audit.Checkpoint{ClusterID: fmt.Sprintf("%016x", s.ClusterID), Seq: seq, HeadHash: head, Index: index, Wall: now.UnixMilli()}
-	_ = n.Checkpoint(c) // never fails
+	_ = n.SignCheckpoint(c) // never fails
 	return c
 }
 
@@ -214,8 +214,8 @@ func (n *Signer) compare(s *witness.State) entry.Command {
 	return nil
 }
 
-// Wrong returns what the newest checkpoints of others contradict, for people.
-func (n *Signer) Wrong() []string {
+// Mismatches returns what the newest checkpoints of others contradict, for people.
+func (n *Signer) Mismatches() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Sorted(maps.Values(n.wrong))

@@ -36,7 +36,7 @@ func (c *cluster) notes(n int) {
 func (c *cluster) start(name, dir string) (*Signer, func()) {
 	c.t.Helper()
 	at := c.Witness(name)
-	n, err := Open(Options{Dir: dir, Node: at, Archived: func() (uint64, string, uint64) {
+	n, err := Open(Options{Dir: dir, Node: at, ArchivePosition: func() (uint64, string, uint64) {
 		s := at.State()
 		return s.LastEventSeq(), s.HeadHash(), s.Index
 	}})
@@ -126,7 +126,7 @@ func TestContradiction(t *testing.T) {
 		must.Get(at.Propose(t.Context(), audit.SetSigningKey{Node: "w2", PublicKey: liar.pair.public()}))(t)
 		time.Sleep(time.Minute)
 		lie := audit.Checkpoint{ClusterID: "0000000000000007", Seq: 2, HeadHash: strings.Repeat("0", 64)}
-		must.NoError(t, liar.Checkpoint(&lie))
+		must.NoError(t, liar.SignCheckpoint(&lie))
 		must.Get(at.Propose(t.Context(), lie))(t)
 		time.Sleep(time.Minute)
 		alarms := 0
@@ -135,8 +135,8 @@ func TestContradiction(t *testing.T) {
 				alarms++
 			}
 		}
-		if alarms != 1 || len(w1.Wrong()) != 1 {
-			t.Errorf("%d alarms, %q", alarms, w1.Wrong())
+		if alarms != 1 || len(w1.Mismatches()) != 1 {
+			t.Errorf("%d alarms, %q", alarms, w1.Mismatches())
 		}
 	})
 }

@@ -62,14 +62,14 @@ func Open(o Options) (*Trail, error) {
 	a := &Trail{opts: o}
 	var err error
 	a.Signer, err = signer.Open(signer.Options{
-		Dir: o.Data, Node: o.Node, Log: o.Log, Every: o.Checkpoint,
-		Archived: func() (uint64, string, uint64) { return a.archive.Position() },
+		Dir: o.Data, Node: o.Node, Log: o.Log, CheckpointEvents: o.Checkpoint,
+		ArchivePosition: func() (uint64, string, uint64) { return a.archive.Position() },
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.archive, err = archive.Open(archive.Options{
-		Dir: filepath.Join(o.Data, "audit"), Witness: o.Node.Name(), Log: o.Log, Sign: a.Signer.Checkpoint,
+		Dir: filepath.Join(o.Data, "audit"), Witness: o.Node.Name(), Log: o.Log, Sign: a.Signer.SignCheckpoint,
 		MaxBytes: o.maxBytes(hw.Space(o.Data)), MaxAge: o.MaxAge,
 	})
 	return a, err
@@ -106,7 +106,7 @@ func (a *Trail) Archived() (first, last uint64) {
 
 // Warnings returns what is wrong with the archive or with its proofs.
 func (a *Trail) Warnings() []string {
-	out := a.Signer.Wrong()
+	out := a.Signer.Mismatches()
 	if text := a.failed.Load(); text != nil {
 		out = append(out, *text)
 	}
