@@ -97,9 +97,9 @@ func (r *reader) each(f func(raw []byte, l *Line, ev *entry.Event, c *chain) err
 
 var errStop = errors.New("enough")
 
-// Each gives the archived events from seq on to f, oldest first, until it
+// ForEach gives the archived events from seq on to f, oldest first, until it
 // returns an error, which is returned.
-func (a *Archive) Each(seq uint64, f func(*entry.Event) error) error {
+func (a *Archive) ForEach(seq uint64, f func(*entry.Event) error) error {
 	r, err := a.open(seq)
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (a *Archive) span(want TimeRange) (from, to uint64, err error) {
 		seq, _, _ := a.Position()
 		return a.FirstSeq(), seq, nil
 	}
-	err = a.Each(0, func(ev *entry.Event) error {
+	err = a.ForEach(0, func(ev *entry.Event) error {
 		if want.holds(ev.Wall) {
 			from, to = cmp.Or(from, ev.Seq), ev.Seq
 		}

@@ -91,7 +91,7 @@ func (s Source) FormatCEF(ev *entry.Event) string {
 // ExportCEF writes a range of events, one on a line. It holds for reading: only
 // an [Archive.Export] can be checked.
 func (a *Archive) ExportCEF(w io.Writer, want TimeRange, s Source) error {
-	return a.Each(0, func(ev *entry.Event) error {
+	return a.ForEach(0, func(ev *entry.Event) error {
 		if !want.holds(ev.Wall) {
 			return nil
 		}

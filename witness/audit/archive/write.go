@@ -182,9 +182,9 @@ func (a *Archive) Prune(now time.Time) (upTo uint64, err error) {
 	return upTo, nil
 }
 
-// Endangered says whether the event after seq is among the first to be cut off,
+// IsNearPruning says whether the event after seq is among the first to be cut off,
 // and that is near.
-func (a *Archive) Endangered(seq uint64) bool {
+func (a *Archive) IsNearPruning(seq uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	total := a.size()

@@ -16,10 +16,10 @@ import (
 
 // Archive has the events that the state does not have any more.
 type Archive interface {
-	// Each gives the events from seq on to f, oldest first, until it returns an error.
-	Each(seq uint64, f func(*entry.Event) error) error
-	// Endangered says whether the event after seq is about to be cut off.
-	Endangered(seq uint64) bool
+	// ForEach gives the events from seq on to f, oldest first, until it returns an error.
+	ForEach(seq uint64, f func(*entry.Event) error) error
+	// IsNearPruning says whether the event after seq is about to be cut off.
+	IsNearPruning(seq uint64) bool
 }
 
 // Forwarder sends while its witness leads.
@@ -27,9 +27,9 @@ type Forwarder struct {
 	Node    witness.Node
 	Archive Archive
 	Source  func() archive.Source
-	// Identity is shown to collectors that ask for a certificate; may be nil.
-	Identity func() *tls.Certificate
-	Log      *slog.Logger
+	// ClientCertificate is shown to collectors that ask for a certificate; may be nil.
+	ClientCertificate func() *tls.Certificate
+	Log               *slog.Logger
 
 	timing timing
 }

@@ -224,7 +224,7 @@ func TestNotForwarded(t *testing.T) {
 // gapped is an archive that has lost its oldest events.
 type gapped struct{ from uint64 }
 
-func (g gapped) Each(first uint64, f func(*entry.Event) error) error {
+func (g gapped) ForEach(first uint64, f func(*entry.Event) error) error {
 	for seq := max(first, g.from); seq < 600; seq++ {
 		if err := f(&entry.Event{Seq: seq, Severity: entry.SeverityInfo, Kind: "x"}); err != nil {
 			return err
@@ -233,7 +233,7 @@ func (g gapped) Each(first uint64, f func(*entry.Event) error) error {
 	return nil
 }
 
-func (gapped) Endangered(uint64) bool { return true }
+func (gapped) IsNearPruning(uint64) bool { return true }
 
 func TestLostEventsAreTold(t *testing.T) {
 	c := newCollector(t)

@@ -47,7 +47,7 @@ func (w *worker) complain(ctx context.Context, err error) {
 		return
 	}
 	stage := audit.ForwardStalled
-	if w.Archive.Endangered(at.Seq) {
+	if w.Archive.IsNearPruning(at.Seq) {
 		stage = audit.ForwardAtRisk
 	}
 	if stage > at.Stage {
@@ -77,8 +77,8 @@ func (w *worker) dial(ctx context.Context) (*syslog.Conn, error) {
 		}
 	}
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		if w.Identity != nil {
-			if c := w.Identity(); c != nil {
+		if w.ClientCertificate != nil {
+			if c := w.ClientCertificate(); c != nil {
 				return c, nil
 			}
 		}
@@ -167,7 +167,7 @@ func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string
 func (w *worker) each(seq uint64, f func(*entry.Event) error) error {
 	s := w.Node.State()
 	if _, kept := s.HashBefore(seq); !kept && seq <= s.LastEventSeq() {
-		return w.Archive.Each(seq, f)
+		return w.Archive.ForEach(seq, f)
 	}
 	for _, ev := range s.Events(seq) {
 		if err := f(ev); err != nil {

@@ -89,7 +89,7 @@ func (a *Trail) Archive(ctx context.Context) error {
 // Forward sends them to the collectors, while this witness leads, until ctx ends.
 func (a *Trail) Forward(ctx context.Context) error {
 	f := &syslog.Forwarder{Node: a.opts.Node, Archive: a.archive, Source: a.source, Log: a.opts.Log}
-	f.Identity = func() *tls.Certificate {
+	f.ClientCertificate = func() *tls.Certificate {
 		if a.opts.Identity == nil {
 			return nil
 		}
