@@ -132,7 +132,7 @@ func (p *parts) openTrust() (err error) {
 
 func (p *parts) openRecords() (err error) {
 	cfg, node := p.cfg, p.node
-	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, Data: cfg.Data, Version: p.cfg.version, Identity: cfg.identity, Log: p.log}); err != nil {
+	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, DataDir: cfg.Data, Version: p.cfg.version, Identity: cfg.identity, Log: p.log}); err != nil {
 		return err
 	}
 	maker := &backup.Maker{Cluster: cfg.Cluster, Witness: cfg.Node, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}

@@ -105,9 +105,9 @@ func (p *parts) workers() []worker {
 		p.certs.Run,
 
 		// Records.
-		p.trail.Archive,
+		p.trail.RunArchiver,
 		p.trail.Signer.Run,
-		p.trail.Forward,
+		p.trail.RunForwarder,
 		p.backups.Run,
 
 		// The witness itself.

@@ -23,9 +23,9 @@ import (
 
 // Config is how much of the history this witness keeps.
 type Config struct {
-	MaxMiB     int64         `yaml:"max_mib"`           // size of the archive; default 1024, or a quarter of the disk
-	MaxAge     time.Duration `yaml:"max_age" zero:"ok"` // By default, only the size is limited.
-	Checkpoint uint64        `yaml:"checkpoint_events"` // events between two signatures; default 256
+	MaxMiB           int64         `yaml:"max_mib"`           // size of the archive; default 1024, or a quarter of the disk
+	MaxAge           time.Duration `yaml:"max_age" zero:"ok"` // By default, only the size is limited.
+	CheckpointEvents uint64        `yaml:"checkpoint_events"` // events between two signatures; default 256
 }
 
 // maxBytes leaves room for the log on a small disk, such as that of an appliance;
@@ -42,7 +42,7 @@ func (c *Config) maxBytes(_, disk uint64, known bool) int64 {
 type Options struct {
 	Config
 	Node     witness.Node
-	Data     string        // directory of the witness
+	DataDir  string        // directory of the witness
 	Version  string        // of this program, for exports
 	Identity *pki.Identity // shown to collectors that ask for a certificate; nil = none
 	Log      *slog.Logger
@@ -62,21 +62,21 @@ func Open(o Options) (*Trail, error) {
 	a := &Trail{opts: o}
 	var err error
 	a.Signer, err = signer.Open(signer.Options{
-		Dir: o.Data, Node: o.Node, Log: o.Log, CheckpointEvents: o.Checkpoint,
+		Dir: o.DataDir, Node: o.Node, Log: o.Log, CheckpointEvents: o.CheckpointEvents,
 		ArchivePosition: func() (uint64, string, uint64) { return a.archive.Position() },
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.archive, err = archive.Open(archive.Options{
-		Dir: filepath.Join(o.Data, "audit"), Witness: o.Node.Name(), Log: o.Log, Sign: a.Signer.SignCheckpoint,
-		MaxBytes: o.maxBytes(hw.Space(o.Data)), MaxAge: o.MaxAge,
+		Dir: filepath.Join(o.DataDir, "audit"), Witness: o.Node.Name(), Log: o.Log, Sign: a.Signer.SignCheckpoint,
+		MaxBytes: o.maxBytes(hw.Space(o.DataDir)), MaxAge: o.MaxAge,
 	})
 	return a, err
 }
 
-// Archive writes the events of every new state to the disk until ctx ends.
-func (a *Trail) Archive(ctx context.Context) error {
+// RunArchiver writes the events of every new state to the disk until ctx ends.
+func (a *Trail) RunArchiver(ctx context.Context) error {
 	return (&archive.Follower{Archive: a.archive, Node: a.opts.Node, OnWriteError: func(err error) {
 		if err == nil {
 			a.failed.Store(nil)
@@ -86,8 +86,8 @@ func (a *Trail) Archive(ctx context.Context) error {
 	}}).Run(ctx)
 }
 
-// Forward sends them to the collectors, while this witness leads, until ctx ends.
-func (a *Trail) Forward(ctx context.Context) error {
+// RunForwarder sends them to the collectors, while this witness leads, until ctx ends.
+func (a *Trail) RunForwarder(ctx context.Context) error {
 	f := &syslog.Forwarder{Node: a.opts.Node, Archive: a.archive, Source: a.source, Log: a.opts.Log}
 	f.ClientCertificate = func() *tls.Certificate {
 		if a.opts.Identity == nil {
