@@ -103,7 +103,7 @@ func (l *disaster) grow(first *vm, second, third string, names ...string) []*vm 
 
 // save declares a zone and a database with its certificate, and takes a backup.
 func (l *disaster) save(m *vm) {
-	private, public, err := backup.NewKey("test")
+	private, public, err := backup.GenerateKey("test")
 	must.NoError(l.t, err)
 	config := strings.NewReplacer("files, kind: corosync", "demo, kind: patroni, fencing: none", ", node_id: 1", "", ", node_id: 2", "").Replace(declared) +
 		"backup: {recipients: [" + public + "]}\n"
@@ -226,7 +226,7 @@ func (l *disaster) restoresByThePage() {
 			l.t.Fatalf("the page says %s, not %s", got, want)
 		}
 	}
-	other, _, err := backup.NewKey("other")
+	other, _, err := backup.GenerateKey("other")
 	must.NoError(l.t, err)
 	restore([]byte(other), "this key cannot decrypt the backup")
 	restore(l.safe["backup.key"], `"name":"w9"`)

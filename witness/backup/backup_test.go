@@ -32,7 +32,7 @@ func state(t *testing.T, key ed25519.PrivateKey) *witness.State {
 
 func newKey(t *testing.T) (private, public string) {
 	t.Helper()
-	private, public, err := backup.NewKey("test")
+	private, public, err := backup.GenerateKey("test")
 	must.NoError(t, err)
 	cfg := witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}
 	if f := cfg.Validate(nil); len(f) > 0 {
@@ -45,7 +45,7 @@ func newKey(t *testing.T) (private, public string) {
 	return private, public
 }
 
-func signer(key ed25519.PrivateKey) backup.Sign {
+func signer(key ed25519.PrivateKey) backup.SignFunc {
 	return func(text func(string) []byte) (string, string) {
 		id := audit.KeyID(key.Public().(ed25519.PublicKey))
 		return id, base64.StdEncoding.EncodeToString(ed25519.Sign(key, text(id)))
@@ -59,7 +59,7 @@ func TestBackup(t *testing.T) {
 	other, second := newKey(t)
 	stranger, _ := newKey(t)
 	var file bytes.Buffer
-	content := &backup.Content{State: s, Keys: map[uint64][]byte{3: []byte("data key")}, Files: map[string][]byte{"witnessd.yaml": []byte("name: w1\n")}}
+	content := &backup.Content{State: s, DataKeys: map[uint64][]byte{3: []byte("data key")}, Files: map[string][]byte{"witnessd.yaml": []byte("name: w1\n")}}
 	m, err := backup.Write(&file, content, backup.Manifest{Cluster: "quorate", Witness: "w1", Version: "test", Wall: 5}, []string{public, second}, signer(key))
 	if err != nil || m.Index != s.Index {
 		t.Fatal(m, err)
@@ -72,12 +72,12 @@ func TestBackup(t *testing.T) {
 		t.Fatal(b, err)
 	}
 	for _, k := range []string{mine, other} {
-		c, err := b.Open(strings.NewReader(k))
-		if err != nil || c.State.Hash() != s.Hash() || string(c.Keys[3]) != "data key" || string(c.Files["witnessd.yaml"]) != "name: w1\n" {
+		c, err := b.Decrypt(strings.NewReader(k))
+		if err != nil || c.State.Hash() != s.Hash() || string(c.DataKeys[3]) != "data key" || string(c.Files["witnessd.yaml"]) != "name: w1\n" {
 			t.Fatal(c, err)
 		}
 	}
-	if _, err := b.Open(strings.NewReader(stranger)); err == nil || !strings.Contains(err.Error(), public) {
+	if _, err := b.Decrypt(strings.NewReader(stranger)); err == nil || !strings.Contains(err.Error(), public) {
 		t.Errorf("a stranger's key: %v", err)
 	}
 	for i := 0; i < file.Len(); i += 97 { // no byte can be changed unseen
@@ -87,7 +87,7 @@ func TestBackup(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		c, err := b.Open(strings.NewReader(mine))
+		c, err := b.Decrypt(strings.NewReader(mine))
 		if err == nil && c.State.Hash() != s.Hash() {
 			t.Fatalf("byte %d was changed, and another state is taken", i)
 		}
@@ -97,7 +97,7 @@ func TestBackup(t *testing.T) {
 	forger := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, 32))
 	must.Get(backup.Write(&file, content, backup.Manifest{Witness: "w1"}, []string{public}, signer(forger)))(t)
 	b = must.Get(backup.Read(&file))(t)
-	if _, err := b.Open(strings.NewReader(mine)); err == nil || !strings.Contains(err.Error(), "no valid signature of witness w1") {
+	if _, err := b.Decrypt(strings.NewReader(mine)); err == nil || !strings.Contains(err.Error(), "no valid signature of witness w1") {
 		t.Errorf("a made-up backup: %v", err)
 	}
 	testMadeUp(t, key, forger, mine, public)
@@ -118,10 +118,10 @@ func testMadeUp(t *testing.T, real, forger ed25519.PrivateKey, mine, public stri
 		var file bytes.Buffer
 		must.Get(backup.Write(&file, &backup.Content{State: state(t, by)}, backup.Manifest{Witness: "w1"}, []string{public}, signer(by)))(t)
 		b := must.Get(backup.Read(&file))(t)
-		if _, err := b.Open(strings.NewReader(mine)); err != nil {
+		if _, err := b.Decrypt(strings.NewReader(mine)); err != nil {
 			t.Error(err)
 		}
-		if err := b.Trusted(keys); (err == nil) != by.Equal(real) {
+		if err := b.VerifySigner(keys); (err == nil) != by.Equal(real) {
 			t.Errorf("made up: %t, trusted: %v", by.Equal(forger), err)
 		}
 	}
@@ -131,7 +131,7 @@ func FuzzRead(f *testing.F) {
 	f.Add([]byte("no tar"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if b, err := backup.Read(bytes.NewReader(raw)); err == nil {
-			_, _ = b.Open(strings.NewReader("AGE-SECRET-KEY-1"))
+			_, _ = b.Decrypt(strings.NewReader("AGE-SECRET-KEY-1"))
 		}
 	})
 }

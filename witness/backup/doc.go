@@ -11,6 +11,6 @@
 // kept events once more for people, and the data keys of the secrets: a new
 // cluster has new witnesses, to which nothing is sealed.
 //
-// Start at [Write] and [Backup.Open]; [Maker] collects what goes in, and [Schedule] keeps copies. Nothing is
+// Start at [Write] and [Backup.Decrypt]; [Maker] collects what goes in, and [Schedule] keeps copies. Nothing is
 // restored here: that is `witnessd restore`.
 package backup

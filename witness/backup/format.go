@@ -39,43 +39,43 @@ const (
 
 // Manifest says what a backup is one of. It is not secret.
 type Manifest struct {
-	Format     int      `json:"format"`
-	Cluster    string   `json:"cluster"`    // name of the witness cluster
-	ClusterID  string   `json:"cluster_id"` // 16 hexadecimal digits
-	Life       int      `json:"incarnation,omitempty"`
-	Level      int      `json:"level"` // feature level: which versions can restore it
-	Index      uint64   `json:"index"` // log index of the state
-	StateHash  string   `json:"state_hash"`
-	Wall       int64    `json:"wall"` // Unix milliseconds when it was made
-	Witness    string   `json:"witness"`
-	Version    string   `json:"version"`
-	Recipients []string `json:"recipients"` // public keys whose private halves open it
-	Size       int      `json:"size"`
-	SHA256     string   `json:"sha256"` // of content.age
+	Format       int      `json:"format"`
+	Cluster      string   `json:"cluster"`    // name of the witness cluster
+	ClusterID    string   `json:"cluster_id"` // 16 hexadecimal digits
+	Incarnation  int      `json:"incarnation,omitempty"`
+	FeatureLevel int      `json:"level"` // feature level: which versions can restore it
+	Index        uint64   `json:"index"` // log index of the state
+	StateHash    string   `json:"state_hash"`
+	Wall         int64    `json:"wall"` // Unix milliseconds when it was made
+	Witness      string   `json:"witness"`
+	Version      string   `json:"version"`
+	Recipients   []string `json:"recipients"` // public keys whose private halves open it
+	Size         int      `json:"size"`
+	SHA256       string   `json:"sha256"` // of content.age
 }
 
 // Signature is the word of the witness that made a backup.
 type Signature struct {
-	Key string `json:"key"` // id of the key
-	Sig string `json:"sig"` // Ed25519 of [Text], in base64
+	KeyID string `json:"key"` // id of the key
+	Sig   string `json:"sig"` // Ed25519 of [Text], in base64
 }
 
-// Text returns what the signature of a manifest covers.
-func Text(manifest []byte) []byte { return append([]byte("quorate backup\n"), manifest...) }
+// SignedBytes returns what the signature of a manifest covers.
+func SignedBytes(manifest []byte) []byte { return append([]byte("quorate backup\n"), manifest...) }
 
 // Content is what is inside.
 type Content struct {
-	State *witness.State
-	Keys  map[uint64][]byte // data keys by version
-	Files map[string][]byte // by name; for people, and for what is not in the state
+	State    *witness.State
+	DataKeys map[uint64][]byte // data keys by version
+	Files    map[string][]byte // by name; for people, and for what is not in the state
 }
 
-// Sign signs a text and returns the id of the key with the signature in base64.
-type Sign func(text func(key string) []byte) (key, sig string)
+// SignFunc signs a text and returns the id of the key with the signature in base64.
+type SignFunc func(text func(key string) []byte) (key, sig string)
 
 // Write writes a backup. It completes the manifest, of which the caller fills in
 // Cluster, Witness, Version and Wall.
-func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) (*Manifest, error) {
+func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign SignFunc) (*Manifest, error) {
 	state, err := c.State.Marshal()
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) 
 		return nil, err
 	}
 	sum, s := sha256.Sum256(sealed), c.State
-	m.Format, m.ClusterID, m.Life, m.Level, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Incarnation, s.FeatureLevel, s.Index, witness.HashSnapshot(state)
+	m.Format, m.ClusterID, m.Incarnation, m.FeatureLevel, m.Index, m.StateHash = format, fmt.Sprintf("%016x", s.ClusterID), s.Incarnation, s.FeatureLevel, s.Index, witness.HashSnapshot(state)
 	m.Recipients, m.Size, m.SHA256 = recipients, len(sealed), hex.EncodeToString(sum[:])
 	manifest, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
@@ -97,7 +97,7 @@ func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) 
 	}
 	if sign != nil {
 		var g Signature
-		g.Key, g.Sig = sign(func(string) []byte { return Text(manifest) })
+		g.KeyID, g.Sig = sign(func(string) []byte { return SignedBytes(manifest) })
 		raw, err := json.Marshal(g)
 		if err == nil {
 			err = put(t, signatureName, raw)
@@ -134,7 +134,7 @@ func seal(c *Content, state []byte, recipients []string) ([]byte, error) {
 	zip := gzip.NewWriter(enc)
 	t := tar.NewWriter(zip)
 	err = put(t, stateName, state)
-	for version, key := range c.Keys {
+	for version, key := range c.DataKeys {
 		err = errors.Join(err, put(t, keyFolder+strconv.FormatUint(version, 10), []byte(base64.StdEncoding.EncodeToString(key)+"\n")))
 	}
 	for name, raw := range c.Files {
@@ -208,11 +208,11 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 	}
 }
 
-// Open decrypts a backup with a private key, as `witnessctl backup key create` or
+// Decrypt decrypts a backup with a private key, as `witnessctl backup key create` or
 // age-keygen writes it, makes the state anew in memory, and compares its hash
 // with the one that the witness had. A signature must be by a key that the state
-// knows; see [Backup.Trusted] for what that does not prove.
-func (b *Backup) Open(key io.Reader) (*Content, error) {
+// knows; see [Backup.VerifySigner] for what that does not prove.
+func (b *Backup) Decrypt(key io.Reader) (*Content, error) {
 	ids, err := age.ParseIdentities(key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the key file: %w", err)
@@ -229,7 +229,7 @@ func (b *Backup) Open(key io.Reader) (*Content, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the backup is damaged: %w", err)
 	}
-	c := &Content{Keys: map[uint64][]byte{}, Files: map[string][]byte{}}
+	c := &Content{DataKeys: map[uint64][]byte{}, Files: map[string][]byte{}}
 	if c.State, err = witness.Unmarshal(files[stateName]); err != nil {
 		return nil, err
 	}
@@ -240,7 +240,7 @@ func (b *Backup) Open(key io.Reader) (*Content, error) {
 	for name, raw := range files {
 		if text, ok := strings.CutPrefix(name, keyFolder); ok {
 			version, verr := strconv.ParseUint(text, 10, 64)
-			if c.Keys[version], err = base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw))); errors.Join(err, verr) != nil {
+			if c.DataKeys[version], err = base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw))); errors.Join(err, verr) != nil {
 				return nil, fmt.Errorf("the backup is damaged. Key %q for decrypting its secrets cannot be read: %w", text, errors.Join(err, verr))
 			}
 		}
@@ -252,7 +252,7 @@ func (b *Backup) Open(key io.Reader) (*Content, error) {
 }
 
 // signed checks the signature against the keys that the state knows. That finds
-// damage; who made the backup is for [Backup.Trusted].
+// damage; who made the backup is for [Backup.VerifySigner].
 func (b *Backup) signed(s *witness.State) error {
 	if b.Signature == nil {
 		return nil
@@ -267,10 +267,10 @@ func (b *Backup) signed(s *witness.State) error {
 	return b.madeUp()
 }
 
-// Trusted says whether a witness made the backup, by the public keys of the
+// VerifySigner says whether a witness made the backup, by the public keys of the
 // witnesses that somebody has kept in a file (`witnessctl audit keys -o json`).
 // Those in the backup prove nothing: whoever makes one up puts his own there.
-func (b *Backup) Trusted(file string) error {
+func (b *Backup) VerifySigner(file string) error {
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		return err
@@ -288,12 +288,12 @@ func (b *Backup) Trusted(file string) error {
 }
 
 func (b *Backup) signedWith(node, id, key string) bool {
-	if b.Signature == nil || id != b.Signature.Key || node != b.Witness {
+	if b.Signature == nil || id != b.Signature.KeyID || node != b.Witness {
 		return false
 	}
 	sig, err := base64.StdEncoding.DecodeString(b.Signature.Sig)
 	public, perr := audit.ParsePublicKey(key)
-	return errors.Join(err, perr) == nil && ed25519.Verify(public, Text(b.manifest), sig)
+	return errors.Join(err, perr) == nil && ed25519.Verify(public, SignedBytes(b.manifest), sig)
 }
 
 func (b *Backup) madeUp() error {

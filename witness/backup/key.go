@@ -6,9 +6,9 @@ import (
 	"filippo.io/age"
 )
 
-// NewKey returns the text of a new private key, which opens backups and belongs
+// GenerateKey returns the text of a new private key, which opens backups and belongs
 // into a safe, and its public half, which is declared.
-func NewKey(comment string) (private, public string, err error) {
+func GenerateKey(comment string) (private, public string, err error) {
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		return "", "", err

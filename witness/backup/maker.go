@@ -9,25 +9,25 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// Maker makes backups of what one witness knows.
-type Maker struct {
+// Creator makes backups of what one witness knows.
+type Creator struct {
 	Cluster, Witness, Version string
 
-	State    func() *witness.State
-	DataKeys func(*witness.State) (map[uint64][]byte, error)
-	Sign     Sign
-	DNSKeys  []string // files with which the witnesses sign zones: the state does not have them
+	State       func() *witness.State
+	DataKeys    func(*witness.State) (map[uint64][]byte, error)
+	Sign        SignFunc
+	DNSKeyFiles []string // files with which the witnesses sign zones: the state does not have them
 }
 
-// Make returns a backup of the present state.
-func (k *Maker) Make() ([]byte, error) {
+// Create returns a backup of the present state.
+func (k *Creator) Create() ([]byte, error) {
 	s := k.State()
 	keys, err := k.DataKeys(s)
 	if err != nil {
 		return nil, err
 	}
-	content := &Content{State: s, Keys: keys, Files: map[string][]byte{}}
-	for _, file := range k.DNSKeys {
+	content := &Content{State: s, DataKeys: keys, Files: map[string][]byte{}}
+	for _, file := range k.DNSKeyFiles {
 		if content.Files["dns/"+filepath.Base(file)], err = os.ReadFile(file); err != nil {
 			return nil, err
 		}
@@ -42,15 +42,15 @@ func (k *Maker) Make() ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// OpenFile opens a backup with the private key in a file. keys has the public
+// DecryptFile opens a backup with the private key in a file. keys has the public
 // keys of the witnesses that may have made it; "" = anybody.
-func OpenFile(path, key, keys string) (*Backup, *Content, error) {
+func DecryptFile(path, key, keys string) (*Backup, *Content, error) {
 	b, err := ReadFile(path)
 	if err != nil {
 		return nil, nil, err
 	}
 	if keys != "" {
-		if err := b.Trusted(keys); err != nil {
+		if err := b.VerifySigner(keys); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -59,7 +59,7 @@ func OpenFile(path, key, keys string) (*Backup, *Content, error) {
 		return nil, nil, err
 	}
 	defer k.Close()
-	c, err := b.Open(k)
+	c, err := b.Decrypt(k)
 	return b, c, err
 }
 

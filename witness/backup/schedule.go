@@ -25,16 +25,16 @@ const (
 	retryAfter = 5 * time.Minute
 )
 
-// Schedule writes backups to the disk of one witness as the configuration
+// Scheduler writes backups to the disk of one witness as the configuration
 // declares, and removes old ones. It writes nothing while nothing has changed:
 // the newest copy is then as good as a new one.
-type Schedule struct {
-	Dir   string
-	Name  string // of the witness cluster, for the names of files
-	State func() *witness.State
-	// Make returns a backup of now.
-	Make func() ([]byte, error)
-	Log  *slog.Logger
+type Scheduler struct {
+	Dir         string
+	ClusterName string // of the witness cluster, for the names of files
+	State       func() *witness.State
+	// Create returns a backup of now.
+	Create func() ([]byte, error)
+	Log    *slog.Logger
 
 	mu     sync.Mutex
 	status Status
@@ -51,22 +51,22 @@ type mark struct {
 
 // Status is what a witness knows of its own backups.
 type Status struct {
-	Dir    string    `json:"dir,omitempty"`
-	Copies int       `json:"copies"`
-	Last   time.Time `json:"last,omitzero" doc:"last time at which the newest backup was known to be up to date"`
-	Late   bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
-	Fault  string    `json:"fault,omitempty" doc:"why the last attempt failed"`
+	Dir          string    `json:"dir,omitempty"`
+	Copies       int       `json:"copies"`
+	LastUpToDate time.Time `json:"last,omitzero" doc:"last time at which the newest backup was known to be up to date"`
+	Overdue      bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
+	LastError    string    `json:"fault,omitempty" doc:"why the last attempt failed"`
 }
 
 // Status returns how the backups on this witness stand.
-func (s *Schedule) Status() Status {
+func (s *Scheduler) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.status
 }
 
 // Run writes what is due until ctx ends.
-func (s *Schedule) Run(ctx context.Context) error {
+func (s *Scheduler) Run(ctx context.Context) error {
 	for started := time.Now(); ; {
 		s.look(time.Now(), started)
 		if !retry.Sleep(ctx, lookEvery) {
@@ -75,38 +75,38 @@ func (s *Schedule) Run(ctx context.Context) error {
 	}
 }
 
-func (s *Schedule) look(now, started time.Time) {
+func (s *Scheduler) look(now, started time.Time) {
 	spec, state := &s.State().Config.Backup, s.State()
 	if len(spec.Recipients) == 0 {
 		s.set(Status{})
 		return
 	}
-	st := Status{Dir: s.Dir, Fault: s.Status().Fault}
+	st := Status{Dir: s.Dir, LastError: s.Status().LastError}
 	files, err := s.copies()
 	if err == nil && len(files) > 0 {
-		st.Last = files[0].at
+		st.LastUpToDate = files[0].at
 	}
-	if err == nil && now.Sub(st.Last) >= spec.EffectiveInterval() && now.Sub(s.tried) >= min(retryAfter, spec.EffectiveInterval()) {
+	if err == nil && now.Sub(st.LastUpToDate) >= spec.EffectiveInterval() && now.Sub(s.tried) >= min(retryAfter, spec.EffectiveInterval()) {
 		s.tried = now
 		if err = s.write(state, files, now); err == nil {
-			st.Last = now
+			st.LastUpToDate = now
 		} else {
 			s.Log.Error("the scheduled backup failed", "dir", s.Dir, "err", err)
 		}
-		st.Fault = ""
+		st.LastError = ""
 	}
 	if err == nil {
 		files, err = s.prune(spec, now)
 	}
 	if err != nil {
-		st.Fault = err.Error()
+		st.LastError = err.Error()
 	}
 	st.Copies = len(files)
-	st.Late = now.Sub(cmp.Or(st.Last, started)) > spec.EffectiveAlertAfter()
+	st.Overdue = now.Sub(cmp.Or(st.LastUpToDate, started)) > spec.EffectiveAlertAfter()
 	s.set(st)
 }
 
-func (s *Schedule) set(st Status) {
+func (s *Scheduler) set(st Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status = st
@@ -118,7 +118,7 @@ type stored struct {
 }
 
 // copies returns the backups in the directory, newest first.
-func (s *Schedule) copies() ([]stored, error) {
+func (s *Scheduler) copies() ([]stored, error) {
 	entries, err := os.ReadDir(s.Dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -128,7 +128,7 @@ func (s *Schedule) copies() ([]stored, error) {
 	}
 	var out []stored
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), s.Name+"-") && strings.HasSuffix(e.Name(), suffix) {
+		if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), s.ClusterName+"-") && strings.HasSuffix(e.Name(), suffix) {
 			out = append(out, stored{filepath.Join(s.Dir, e.Name()), info.ModTime()})
 		}
 	}
@@ -136,19 +136,19 @@ func (s *Schedule) copies() ([]stored, error) {
 	return out, nil
 }
 
-func (s *Schedule) write(state *witness.State, files []stored, now time.Time) error {
+func (s *Scheduler) write(state *witness.State, files []stored, now time.Time) error {
 	m := mark{state.LastEventSeq(), state.KV.Revision(), state.ConfigVersion}
 	if len(files) > 0 && m == s.saved {
 		return os.Chtimes(files[0].path, now, now)
 	}
-	raw, err := s.Make()
+	raw, err := s.Create()
 	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(s.Dir, s.Name+"-"+now.UTC().Format(stampForm)+suffix)
+	path := filepath.Join(s.Dir, s.ClusterName+"-"+now.UTC().Format(stampForm)+suffix)
 	if err := atomicfile.Write(path, raw, 0o600); err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (s *Schedule) write(state *witness.State, files []stored, now time.Time) er
 }
 
 // prune removes what is too much or too old, but never the newest copy.
-func (s *Schedule) prune(spec *witness.BackupSpec, now time.Time) ([]stored, error) {
+func (s *Scheduler) prune(spec *witness.BackupSpec, now time.Time) ([]stored, error) {
 	files, err := s.copies()
 	if err != nil {
 		return nil, err

@@ -25,7 +25,7 @@ func TestSchedule(t *testing.T) {
 		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Interval: entry.Duration(time.Hour), Keep: 3}
 		made := 0
 		var broken atomic.Bool
-		s := &Schedule{Dir: dir, Name: "c", State: l.State, Log: slog.New(slog.DiscardHandler), Make: func() ([]byte, error) {
+		s := &Scheduler{Dir: dir, ClusterName: "c", State: l.State, Log: slog.New(slog.DiscardHandler), Create: func() ([]byte, error) {
 			if broken.Load() {
 				return nil, errors.New("no key")
 			}
@@ -40,7 +40,7 @@ func TestSchedule(t *testing.T) {
 		}
 		apply(witness.Configure{Config: witness.Config{Backup: spec}})
 		wait(10*time.Hour + time.Minute)
-		if st := s.Status(); made != 1 || st.Copies != 1 || st.Late || time.Since(st.Last) > 65*time.Minute {
+		if st := s.Status(); made != 1 || st.Copies != 1 || st.Overdue || time.Since(st.LastUpToDate) > 65*time.Minute {
 			t.Errorf("nothing changes: %d were written, %+v", made, st)
 		}
 		for range 6 {
@@ -53,16 +53,16 @@ func TestSchedule(t *testing.T) {
 		broken.Store(true)
 		apply(member.MemberCmd{Op: member.MemberDemote, Name: "x"})
 		wait(2 * time.Hour)
-		if st := s.Status(); st.Fault != "no key" || st.Late {
+		if st := s.Status(); st.LastError != "no key" || st.Overdue {
 			t.Errorf("after an hour of failures: %+v", st)
 		}
 		wait(2 * time.Hour)
-		if st := s.Status(); !st.Late || st.Copies != 3 {
+		if st := s.Status(); !st.Overdue || st.Copies != 3 {
 			t.Errorf("no alarm: %+v", st)
 		}
 		broken.Store(false)
 		wait(10 * time.Minute)
-		if st := s.Status(); st.Late || st.Fault != "" {
+		if st := s.Status(); st.Overdue || st.LastError != "" {
 			t.Errorf("still an alarm: %+v", st)
 		}
 	})

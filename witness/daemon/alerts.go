@@ -53,7 +53,7 @@ const panicAlertTime = 10 * time.Minute
 func (p *parts) own() condition.Own {
 	backups := p.backups.Status()
 	own := condition.Own{
-		Self: p.self(), Room: p.uses(), Audit: p.trail.Warnings(), BackupLate: backups.Late, BackupFault: backups.Fault,
+		Self: p.self(), Room: p.uses(), Audit: p.trail.Warnings(), BackupLate: backups.Overdue, BackupFault: backups.LastError,
 	}
 	for _, record := range panics.Recent(time.Now().Add(-panicAlertTime)) {
 		own.Panics = append(own.Panics, record.Function)

@@ -80,15 +80,15 @@ func (b httpBackend) Node() httpapi.NodeInfo {
 }
 
 // backups is the schedule as the HTTP API sees it.
-type backups struct{ schedule *backup.Schedule }
+type backups struct{ schedule *backup.Scheduler }
 
-func (b backups) Make() ([]byte, error) { return b.schedule.Make() }
+func (b backups) Make() ([]byte, error) { return b.schedule.Create() }
 
 func (b backups) Status() api.BackupStatus {
 	st := b.schedule.Status()
-	out := api.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Late: st.Late, Fault: st.Fault}
-	if !st.Last.IsZero() {
-		out.Last, out.LastAge = st.Last.UTC(), time.Since(st.Last).Seconds()
+	out := api.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Late: st.Overdue, Fault: st.LastError}
+	if !st.LastUpToDate.IsZero() {
+		out.Last, out.LastAge = st.LastUpToDate.UTC(), time.Since(st.LastUpToDate).Seconds()
 	}
 	return out
 }

@@ -53,7 +53,7 @@ type parts struct {
 	secrets  *seal.Keeper
 	certs    *enrol.Keeper
 	trail    *trail.Trail
-	backups  *backup.Schedule
+	backups  *backup.Scheduler
 	drift    *drift.Detector
 	life     *probe.LivenessProber
 	fencer   *fence.Fencer
@@ -135,17 +135,17 @@ func (p *parts) openRecords() (err error) {
 	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, DataDir: cfg.Data, Version: p.cfg.version, Identity: cfg.identity, Log: p.log}); err != nil {
 		return err
 	}
-	maker := &backup.Maker{Cluster: cfg.Cluster, Witness: cfg.Node, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}
+	maker := &backup.Creator{Cluster: cfg.Cluster, Witness: cfg.Node, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}
 	for _, key := range cfg.DNS.Keys {
-		maker.DNSKeys = append(maker.DNSKeys, key.File)
+		maker.DNSKeyFiles = append(maker.DNSKeyFiles, key.File)
 	}
 	makeBackup := func() ([]byte, error) {
 		if err := context.Cause(node.Serving()); err != nil { // A wrong state must not displace good backups.
 			return nil, err
 		}
-		return maker.Make()
+		return maker.Create()
 	}
-	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: makeBackup, Log: p.log}
+	p.backups = &backup.Scheduler{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), ClusterName: cfg.Cluster, State: node.State, Create: makeBackup, Log: p.log}
 	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
 		self := p.self()
 		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, p.cfg.version, entry.MaxFeatureLevel, cfg.common(), cfg.rights()

@@ -61,7 +61,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	}
 	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
 	cmd := witness.Restore{Source: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Node}
-	if cmd.PublicKey, cmd.DataKeys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.Keys); err != nil {
+	if cmd.PublicKey, cmd.DataKeys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.DataKeys); err != nil {
 		return err
 	}
 	s, res, _ := c.State.Apply(rebirth(c.State, index, now, cmd))
@@ -71,7 +71,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if err := raft.Restore(cfg.RaftOptions(), s); err != nil {
 		return err
 	}
-	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.Keys); err != nil {
+	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.DataKeys); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "Restored the backup of %[2]s (state hash %[1]s).\n", b.StateHash, made)

@@ -24,7 +24,7 @@ func TestRestoreAndRecover(t *testing.T) {
 		text := fmt.Sprintf("name: %s\ndata_dir: %s\nplaintext_ports: [peer, http, etcd]\npeer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\ntiming: {heartbeat: 300ms}\n%s\n", name, name, more)
 		return path, must.Get(LoadConfig(must.Write(t, path, text)))(t)
 	}
-	private, public, err := backup.NewKey("test")
+	private, public, err := backup.GenerateKey("test")
 	must.NoError(t, err)
 	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "backup")
 	must.Write(t, key, private)
@@ -45,7 +45,7 @@ func TestRestoreAndRecover(t *testing.T) {
 		if len(copies) > 0 {
 			return true
 		}
-		raw, err := s.backups.Make() // the schedule looks once a minute
+		raw, err := s.backups.Create() // the schedule looks once a minute
 		if err == nil {
 			err = os.WriteFile(file, raw, 0o600)
 		}

@@ -34,14 +34,14 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	old, peer, from := initialised(t), ports.Addr(t), t.TempDir()
 	old.Peers["w1"], old.Peer, old.HTTP.Listen = peer, PeerConfig{Listen: peer}, "127.0.0.1:0"
 	old.Etcd.Listen, old.DNS.Listen, old.Qnetd.Listen = "", "", ""
-	private, public, err := backup.NewKey("test")
+	private, public, err := backup.GenerateKey("test")
 	must.NoError(t, err)
 	s, stop := serve(t, old, quietly)
 	waitFor(t, "an authority, and a key for backups", func() bool {
 		_, err := s.node.Propose(t.Context(), witness.Configure{Config: witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}})
 		return err == nil && s.node.State().Authority() != nil
 	})
-	raw, err := s.backups.Make()
+	raw, err := s.backups.Create()
 	stop()
 	file, key := filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile)
 	must.NoError(t, errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.Data)))

@@ -50,8 +50,8 @@ func Backups(status func() backup.Status) prometheus.Collector {
 		"stale":                          gauge("1 while the newest backup on this witness is older than the configuration allows."),
 	}, func(put sink) {
 		st := status()
-		put("last_success_timestamp_seconds", float64(max(0, st.Last.UnixMilli()))/1000)
-		put("stale", flag(st.Late))
+		put("last_success_timestamp_seconds", float64(max(0, st.LastUpToDate.UnixMilli()))/1000)
+		put("stale", flag(st.Overdue))
 	})
 }
 

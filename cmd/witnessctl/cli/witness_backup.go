@@ -75,7 +75,7 @@ func (a *app) newBackupKey(c *cobra.Command) action {
 	c.Flags().StringVar(&out, "out", "", "path of the new key file (must not exist)")
 	_ = c.MarkFlagRequired("out")
 	return func(_ context.Context, _ []string) error {
-		private, public, err := backup.NewKey("Quorate backup key, created " + time.Now().UTC().Format(time.DateOnly))
+		private, public, err := backup.GenerateKey("Quorate backup key, created " + time.Now().UTC().Format(time.DateOnly))
 		if err != nil {
 			return err
 		}
@@ -140,12 +140,12 @@ func (a *app) printBackup(b *backup.Backup, file string) error {
 	return a.print(b.Manifest, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s, as of %s, created by %s (%s)\n", file, size(int64(b.Size)), when(time.UnixMilli(b.Wall)), b.Witness, b.Version)
 		fmt.Fprintf(w, "witness cluster %s (ID %s), Raft log index %d\n", b.Cluster, b.ClusterID, b.Index)
-		fmt.Fprintf(w, "incarnation %d (increases with each restore or recovery of the witness cluster)\n", b.Life+1)
-		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.Level)
+		fmt.Fprintf(w, "incarnation %d (increases with each restore or recovery of the witness cluster)\n", b.Incarnation+1)
+		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.FeatureLevel)
 		fmt.Fprintf(w, "state hash %s\n", b.StateHash)
 		signed := "NOT SIGNED, because the witness had not published a signing key yet"
 		if b.Signature != nil {
-			signed = "signed with key " + b.Signature.Key + " (check the signature with `witnessctl backup verify`)"
+			signed = "signed with key " + b.Signature.KeyID + " (check the signature with `witnessctl backup verify`)"
 		}
 		fmt.Fprintf(w, "%s\nencrypted for %s\n", signed, strings.Join(b.Recipients, ", "))
 	})
@@ -170,7 +170,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 	c.Flags().StringVar(&extract, "extract", "", "extract the files in the backup, such as DNSSEC key files, into this directory")
 	_ = c.MarkFlagRequired("key")
 	return func(_ context.Context, args []string) error {
-		b, content, err := backup.OpenFile(args[0], key, keys)
+		b, content, err := backup.DecryptFile(args[0], key, keys)
 		if err != nil {
 			return err
 		}
@@ -179,11 +179,11 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 		for range s.Events(0) {
 			out.Events++
 		}
-		if out.Secrets, err = seal.Check(s.Config, content.Keys); err != nil {
+		if out.Secrets, err = seal.Check(s.Config, content.DataKeys); err != nil {
 			return fmt.Errorf("the backup is not fully usable: %w", err)
 		}
 		if ca := s.Authority(); ca != nil {
-			open := func(place, text string) (string, error) { return seal.OpenText(content.Keys, place, text) }
+			open := func(place, text string) (string, error) { return seal.OpenText(content.DataKeys, place, text) }
 			if _, err := enrol.OpenAuthority(ca, open); err != nil {
 				return err
 			}

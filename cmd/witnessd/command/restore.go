@@ -42,7 +42,7 @@ DNS serials are based on the time of the restore, so the clock must be correct.`
 			if file == "" || key == "" {
 				return errors.New("--backup (the backup file) and --key (the file with its private key) are required")
 			}
-			b, content, err := backup.OpenFile(file, key, keys)
+			b, content, err := backup.DecryptFile(file, key, keys)
 			if err != nil {
 				return err
 			}

@@ -40,7 +40,7 @@ func restoreHere(w io.Writer, first cli.First, from string) error {
 	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
 		keys = ""
 	}
-	b, c, err := backup.OpenFile(filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile), keys)
+	b, c, err := backup.DecryptFile(filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile), keys)
 	if err != nil {
 		return err
 	}
