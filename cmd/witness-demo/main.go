@@ -65,18 +65,18 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 
 func demoConfig(n Node) daemon.Config {
 	cfg := daemon.Config{
-		Node:  n.Name,
-		Site:  n.Site,
-		Data:  n.Data,
-		Peers: n.Peers,
-		Clear: []string{"peer", "http", "etcd"}, // All traffic stays on loopback.
+		Name:           n.Name,
+		Site:           n.Site,
+		DataDir:        n.Data,
+		Peers:          n.Peers,
+		PlaintextPorts: []string{"peer", "http", "etcd"}, // All traffic stays on loopback.
 	}
 	cfg.Peer.Listen = n.Peer
 	cfg.Etcd.Listen = n.Etcd
 	cfg.HTTP.Listen = n.HTTP
 	cfg.DNS.Listen = n.DNS
-	cfg.Fencing.AllowLocal = true        // The simulated BMCs are on loopback too.
-	cfg.Fencing.Check = 10 * time.Second // A frozen BMC should appear in the status quickly.
+	cfg.Fencing.AllowLocal = true                // The simulated BMCs are on loopback too.
+	cfg.Fencing.CheckInterval = 10 * time.Second // A frozen BMC should appear in the status quickly.
 	cfg.Timing.Heartbeat = 300 * time.Millisecond
 	cfg.SetDefaults()
 	return cfg

@@ -41,7 +41,7 @@ func (p *parts) openAlerts() error {
 func (p *parts) openChecks() {
 	p.checks = &check.Checker{Env: p.plans.Env, DialOwn: dialHosts, Reveal: p.secrets.Reveal}
 	p.node.Handle(check.Method, p.checks.Answer)
-	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, Trips: p.trips, File: filepath.Join(p.cfg.Data, "baselines"), Log: p.log}
+	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, Trips: p.trips, File: filepath.Join(p.cfg.DataDir, "baselines"), Log: p.log}
 	p.node.Handle(learner.Method, p.learner.Answer)
 	p.table.Sources = append(p.table.Sources, p.checks.Conditions, p.learner.Conditions)
 	p.reg.MustRegister(metrics.Checks(p.node, p.checks))
@@ -63,7 +63,7 @@ func (p *parts) own() condition.Own {
 
 // conditions is for people who ask: what this witness knows of itself is of this moment too.
 func (p *parts) conditions(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
-	p.reports.Ask(ctx, p.cfg.Node)
+	p.reports.Ask(ctx, p.cfg.Name)
 	all := p.table.Fresh(v, healths)
 	p.watcher.Describe(v.State, all)
 	return all
@@ -87,7 +87,7 @@ func (p *parts) lastConditions() []alert.Condition {
 func (p *parts) trips() (out map[string]time.Duration) {
 	members := p.node.Members()
 	for _, m := range members {
-		if m.Name == p.cfg.Node {
+		if m.Name == p.cfg.Name {
 			out = m.RTT
 		}
 	}

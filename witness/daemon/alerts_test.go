@@ -35,7 +35,7 @@ func TestDrillOfThePager(t *testing.T) {
 			return unless(got == want, got)
 		})
 	}
-	ctl := func(line string) string { return witnessctl(c.ctx, "", line+" --server http://"+c.nodes[0].HTTP) }
+	ctl := func(line string) string { return witnessctl(c.ctx, "", line+" --server http://"+c.nodes[0].HTTPAddr) }
 	c.apply(0, fmt.Sprintf(`
 drills: [{name: pager, kind: alert}]
 receivers:
@@ -80,7 +80,7 @@ func TestNoQuorumIsToldAfterARestart(t *testing.T) {
 	c := startTrio(t)
 	c.apply(0, fmt.Sprintf(`receivers: [{name: ops, driver: webhook, settings: {url: %s, token: hush}}]`, pager.URL))
 	waitFor(t, "a snapshot", func() bool {
-		return len(must.Get(filepath.Glob(filepath.Join(c.nodes[0].cfg.Data, "snapshots", "*[0-9]")))(t)) > 0
+		return len(must.Get(filepath.Glob(filepath.Join(c.nodes[0].cfg.DataDir, "snapshots", "*[0-9]")))(t)) > 0
 	})
 	for _, stop := range c.stop {
 		stop()

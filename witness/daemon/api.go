@@ -28,7 +28,7 @@ import (
 func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 	o := httpapi.Options{
 		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Serving: p.node.Serving, Log: p.log,
-		Access: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, ClosedRoles: p.cfg.Access.RoleChecks == "authenticated", Origins: p.cfg.HTTP.Origins,
+		Access: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, ClosedRoles: p.cfg.Access.RoleChecks == "authenticated", Origins: p.cfg.HTTP.CORSOrigins,
 		Sessions: p.gate, Advertise: p.cfg.HTTP.Advertise,
 		Identity: p.certs, Secrets: p.secrets, TurnedAway: places.TurnedAway, Renewed: p.life.Renewals.Record,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups}, Plans: p.plans,
@@ -36,7 +36,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
 
 		Checker: p.checks, Baselines: p.learner.Report, Checks: drivers.ManifestChecks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
-		FenceTest: fenceTest(p.node, p.fencer, p.checker), DeclaredDevices: declaredDevices(p.cfg.Node, p.fencer),
+		FenceTest: fenceTest(p.node, p.fencer, p.checker), DeclaredDevices: declaredDevices(p.cfg.Name, p.fencer),
 
 		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,
 		NewZoneKey: p.zoneKeys.Order, Propagation: p.propagation(),
@@ -44,7 +44,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		Reports: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
 	}
 	if supervise.OnAppliance() {
-		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.Data), machine.FirstProcess{Socket: settings.WitnessSocket}
+		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.DataDir), machine.FirstProcess{Socket: settings.WitnessSocket}
 	}
 	return httpapi.New(o)
 }

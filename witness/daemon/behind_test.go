@@ -49,8 +49,8 @@ func TestBehindAtEveryDoor(t *testing.T) {
 			return err
 		})
 	}
-	api := c.nodes[0].HTTP
-	conn := must.Get(grpc.NewClient(c.nodes[0].Etcd, grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+	api := c.nodes[0].HTTPAddr
+	conn := must.Get(grpc.NewClient(c.nodes[0].EtcdAddr, grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
 	defer conn.Close()
 	read := func(token string) string {
 		return fmt.Sprint(pb.NewKVClient(conn).Range(metadata.AppendToOutgoingContext(c.ctx, "token", token), &pb.RangeRequest{Key: []byte("x"), Serializable: true}))
@@ -114,7 +114,7 @@ func TestAdviceForAnAppliance(t *testing.T) {
 	c.stop[2]()
 	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].node.View().WitnessHealth().Status.OK() })
 	for _, path := range []string{"/v1/drift", "/v1/status"} {
-		if got := answerOf(t, "GET", c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"host":"w3"`) || !strings.Contains(got, "power button") {
+		if got := answerOf(t, "GET", c.nodes[0].HTTPAddr+path, "", ""); strings.Contains(got, `"host":"w3"`) || !strings.Contains(got, "power button") {
 			t.Errorf("%s: %s", path, got)
 		}
 	}

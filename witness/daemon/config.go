@@ -31,10 +31,10 @@ import (
 // Config is what one witness needs to know of itself. Everything that holds
 // for the whole cluster is declared once, through the API, and is in the log.
 type Config struct {
-	Node    string            `yaml:"name"`    // name of this witness for its whole life
+	Name    string            `yaml:"name"`    // name of this witness for its whole life
 	Cluster string            `yaml:"cluster"` // name of the witness cluster; default "quorate"
 	Site    string            `yaml:"site"`
-	Data    string            `yaml:"data_dir"` // directory of the log; created if missing
+	DataDir string            `yaml:"data_dir"` // directory of the log; created if missing
 	Join    bool              `yaml:"join"`     // wait to be added by `witnessctl witness add`
 	Peers   map[string]string `yaml:"peers"`
 	Peer    PeerConfig        `yaml:"peer"`
@@ -55,8 +55,8 @@ type Config struct {
 
 	// TLS names the files of this witness's certificate, in PEM form. The default is the folder
 	// "identity" beside the configuration, which `witnessctl init` and `witnessctl join` write.
-	TLS   pki.Files `yaml:"tls"`
-	Clear []string  `yaml:"plaintext_ports"` // ports that speak plain text: peer, http, etcd
+	TLS            pki.Files `yaml:"tls"`
+	PlaintextPorts []string  `yaml:"plaintext_ports"` // ports that speak plain text: peer, http, etcd
 
 	file      string        // that it was read from
 	identity  *pki.Identity // nil = none
@@ -82,12 +82,12 @@ var originForm = regexp.MustCompile(`^https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-
 // HTTPConfig is the port of the HTTP API.
 type HTTPConfig struct {
 	ListenConfig `yaml:",inline"`
-	Origins      []string `yaml:"cors_origins"` // whose pages may read, such as https://status.example.org
+	CORSOrigins  []string `yaml:"cors_origins"` // whose pages may read, such as https://status.example.org
 }
 
 // FencingConfig is how this witness looks after the fence devices.
 type FencingConfig struct {
-	Check time.Duration `yaml:"check_interval"` // how often the devices of a host are checked; default 5m
+	CheckInterval time.Duration `yaml:"check_interval"` // how often the devices of a host are checked; default 5m
 	// AllowLocal lets devices be at addresses of this machine, and at loopback,
 	// link-local and metadata addresses: for tests.
 	AllowLocal bool `yaml:"allow_local"`
@@ -149,7 +149,7 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 
 // paths are the settings that name files, relative to the configuration.
 func (c *Config) paths() []*string {
-	out := []*string{&c.Backup.Dir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &c.Data, &c.DNS.TLS.Cert, &c.DNS.TLS.Key, &c.Qnetd.Cert, &c.Qnetd.Key, &c.Qnetd.ClientCA}
+	out := []*string{&c.Backup.Dir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &c.DataDir, &c.DNS.TLS.Cert, &c.DNS.TLS.Key, &c.Qnetd.Cert, &c.Qnetd.Key, &c.Qnetd.ClientCA}
 	for i := range c.DNS.Keys {
 		out = append(out, &c.DNS.Keys[i].File)
 	}
@@ -170,7 +170,7 @@ func (c *Config) SetDefaults() {
 	if c.HTTP.Advertise == "" && c.HTTP.Listen != "" {
 		c.HTTP.Advertise = c.scheme(portHTTP) + c.HTTP.Listen
 	}
-	c.Peer.Advertise = cmp.Or(c.Peer.Advertise, c.Peers[c.Node])
+	c.Peer.Advertise = cmp.Or(c.Peer.Advertise, c.Peers[c.Name])
 	c.Qnetd.TLS = cmp.Or(c.Qnetd.TLS, qnetd.TLSRequired)
 	c.Qnetd.ClientCert = cmp.Or(c.Qnetd.ClientCert, "required")
 	c.Log.Level = cmp.Or(c.Log.Level, "info")
@@ -180,19 +180,19 @@ func (c *Config) SetDefaults() {
 func (c *Config) Validate() error {
 	var faults []error
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  "+format, args...)) }
-	if c.Node == "" {
+	if c.Name == "" {
 		add("name: a witness name is required, and it cannot be changed later")
 	}
-	if c.Data == "" {
+	if c.DataDir == "" {
 		add("data_dir: a directory on persistent storage is required for the Raft log")
 	}
 	if c.Peer.Listen == "" {
 		add("peer.listen: a listen address (host:port) is required for connections from the other witnesses")
 	}
-	if !c.Join && c.Peers[c.Node] == "" {
+	if !c.Join && c.Peers[c.Name] == "" {
 		add("peers: this witness (%q) is not listed. "+
 			"List all initial witnesses with their peer addresses, identically on each witness. "+
-			"To join an existing witness cluster instead, set `join: true`", c.Node)
+			"To join an existing witness cluster instead, set `join: true`", c.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Peers)) {
 		if _, _, err := net.SplitHostPort(c.Peers[name]); err != nil {
@@ -207,13 +207,13 @@ func (c *Config) Validate() error {
 	if c.HTTP.Listen == "" {
 		add("http.listen: an address is required for the HTTP API, which witnessctl and the web UI use")
 	}
-	for _, origin := range c.HTTP.Origins {
+	for _, origin := range c.HTTP.CORSOrigins {
 		if !originForm.MatchString(origin) {
 			add("http.cors_origins: %q is not a valid origin. "+
 				"Use a scheme, a lowercase host name and an optional port, such as https://status.example.org", origin)
 		}
 	}
-	if c.Etcd.Connections < 0 {
+	if c.Etcd.MaxConnections < 0 {
 		add("`etcd.max_connections` must not be negative. Omit it to use the default")
 	}
 	if c.Probe.ClustersPerSecond < 0 {

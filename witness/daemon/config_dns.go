@@ -34,10 +34,10 @@ type DNSConfig struct {
 
 // DNSKeyConfig is one key of a zone.
 type DNSKeyConfig struct {
-	Zone      string `yaml:"zone"`
-	File      string `yaml:"file"`         // private key file, as `witnessctl dns key generate` makes it
-	SEP       bool   `yaml:"ksk"`          // the parent's DS record names this key
-	Published bool   `yaml:"publish_only"` // in the DNSKEY set only: it signs nothing
+	Zone        string `yaml:"zone"`
+	File        string `yaml:"file"`         // private key file, as `witnessctl dns key generate` makes it
+	KSK         bool   `yaml:"ksk"`          // the parent's DS record names this key
+	PublishOnly bool   `yaml:"publish_only"` // in the DNSKEY set only: it signs nothing
 }
 
 // signingKeys reads the keys of all zones.
@@ -50,7 +50,7 @@ func (c *DNSConfig) signingKeys() (map[string][]dnsfailover.SigningKey, error) {
 			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot read the DNSSEC key file: %w", i, err))
 			continue
 		}
-		key := dnsfailover.SigningKey{Private: string(text), SEP: k.SEP, Published: k.Published}
+		key := dnsfailover.SigningKey{Private: string(text), SEP: k.KSK, Published: k.PublishOnly}
 		if _, err := key.DS(k.Zone); err != nil {
 			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot use the DNSSEC key in %s: %w", i, k.File, err))
 		}

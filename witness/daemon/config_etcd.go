@@ -51,9 +51,9 @@ func (t *TLSConfig) load() (*tls.Config, error) {
 
 // EtcdConfig is the port of the etcd API.
 type EtcdConfig struct {
-	ListenConfig `yaml:",inline"`
-	TLS          *TLSConfig `yaml:"tls"`             // nil = the certificate of this witness
-	Connections  int        `yaml:"max_connections"` // of known clients; default: by files and memory
+	ListenConfig   `yaml:",inline"`
+	TLS            *TLSConfig `yaml:"tls"`             // nil = the certificate of this witness
+	MaxConnections int        `yaml:"max_connections"` // of known clients; default: by files and memory
 
 	tls *tls.Config
 }

@@ -41,22 +41,22 @@ func (c *Config) loadIdentity(dir string) error {
 		return fmt.Errorf("  tls: %w", err)
 	}
 	c.identity = id
-	if c.Node == "" {
+	if c.Name == "" {
 		return nil // the fault is reported already
 	}
-	if err := id.Now().CheckWitness(c.Cluster, c.Node, time.Now()); err != nil && !c.inClear(portPeer) {
+	if err := id.Now().CheckWitness(c.Cluster, c.Name, time.Now()); err != nil && !c.inClear(portPeer) {
 		return fmt.Errorf("  tls: this witness cannot connect to the other witnesses with the certificate %s:\n    %s", files.Cert, strings.ReplaceAll(err.Error(), "\n", "\n    "))
 	}
 	return nil
 }
 
-func (c *Config) inClear(port string) bool { return slices.Contains(c.Clear, port) }
+func (c *Config) inClear(port string) bool { return slices.Contains(c.PlaintextPorts, port) }
 
 // portFaults finds ports that would be in clear although nobody said so.
 func (c *Config) portFaults() []error {
 	var faults []error
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  "+format, args...)) }
-	for _, name := range c.Clear {
+	for _, name := range c.PlaintextPorts {
 		if !slices.Contains([]string{portPeer, portHTTP, portEtcd}, name) {
 			add("plaintext_ports: %q must be `%s`, `%s` or `%s`", name, portPeer, portHTTP, portEtcd)
 		}

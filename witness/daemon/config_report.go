@@ -38,8 +38,8 @@ func (c *Config) rights() []drift.Right {
 
 // secretFiles returns the files that hold a secret, some of which may not be there.
 func (c *Config) secretFiles() []string {
-	files, folders := []string{c.DNS.TLS.Key, c.Qnetd.Key}, []string{c.Data}
-	hasClientSecret := c.Access.OIDC != nil && c.Access.OIDC.Secret != ""
+	files, folders := []string{c.DNS.TLS.Key, c.Qnetd.Key}, []string{c.DataDir}
+	hasClientSecret := c.Access.OIDC != nil && c.Access.OIDC.ClientSecret != ""
 	if len(c.DNS.Update.Keys)+len(c.DNS.Transfer.Keys) > 0 || hasClientSecret || c.Proxy.HasPassword() {
 		files = append(files, c.file)
 	}
@@ -75,21 +75,21 @@ func (c *Config) common() map[string]string {
 		"timing.heartbeat":       c.Timing.Heartbeat.String(),
 		"timing.election":        c.Timing.Election.String(),
 		"etcd":                   on(c.Etcd.Listen != ""),
-		"plaintext_ports":        strings.Join(slices.Sorted(slices.Values(c.Clear)), "+"),
+		"plaintext_ports":        strings.Join(slices.Sorted(slices.Values(c.PlaintextPorts)), "+"),
 		"dns":                    on(c.DNS.Listen != ""),
 		"dns.tls":                on(c.DNS.TLS.Listen != ""),
 		"dns.rate_limit":         strconv.FormatUint(uint64(c.DNS.rateLimit()), 10),
 		"dns.keys":               c.keyFingerprint(),
 		"qnetd":                  on(c.Qnetd.Listen != ""),
 		"probe":                  fmt.Sprintf("%s/%s/%d", c.Probe.Interval, c.Probe.Timeout, c.Probe.Fall),
-		"fencing.check_interval": c.Fencing.Check.String(),
+		"fencing.check_interval": c.Fencing.CheckInterval.String(),
 	}
 }
 
 func (c *Config) keyFingerprint() string {
 	var all []string
 	for _, k := range c.DNS.Keys {
-		all = append(all, fmt.Sprintf("%s %t %t %s", strings.ToLower(k.Zone), k.SEP, k.Published, drift.FileFingerprint(k.File)))
+		all = append(all, fmt.Sprintf("%s %t %t %s", strings.ToLower(k.Zone), k.KSK, k.PublishOnly, drift.FileFingerprint(k.File)))
 	}
 	if len(all) == 0 {
 		return ""

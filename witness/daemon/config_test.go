@@ -30,7 +30,7 @@ http: {listen: 10.0.0.1:8080}
 `)
 	must.NoError(t, err)
 	if cfg.Peer.Advertise != "10.0.0.1:7400" || cfg.Etcd.Advertise != "http://10.0.0.1:2379" || cfg.Cluster != "quorate" ||
-		!filepath.IsAbs(cfg.Data) || cfg.Timing.Election != cfg.Timing.Heartbeat {
+		!filepath.IsAbs(cfg.DataDir) || cfg.Timing.Election != cfg.Timing.Heartbeat {
 		t.Errorf("defaults: %+v", cfg)
 	}
 }

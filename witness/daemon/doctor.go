@@ -12,7 +12,7 @@ import (
 
 // DescribeMachine returns the files, ports and peers that `witnessd doctor` checks.
 func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
-	peers, _ := raft.KnownPeers(c.Data) // the file has only the first witnesses, where they were then
+	peers, _ := raft.KnownPeers(c.DataDir) // the file has only the first witnesses, where they were then
 	if len(peers) == 0 {
 		peers = maps.Clone(c.Peers)
 	}
@@ -20,9 +20,9 @@ func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
 		peers[name] = cmp.Or(addr, c.Peers[name])
 	}
 	return &doctor.Machine{
-		Node: c.Node, Data: c.Data, Heartbeat: c.Timing.Heartbeat, Peers: peers, Ports: c.ports(), DNS: c.DNS.Listen,
+		Node: c.Name, Data: c.DataDir, Heartbeat: c.Timing.Heartbeat, Peers: peers, Ports: c.ports(), DNS: c.DNS.Listen,
 		Secrets: c.secretFiles(), Certificates: c.certificates(), Hardware: c.Hardware,
-		Running: doctor.Answers(ctx, c.Node, c.scheme(portHTTP), c.HTTP.Listen),
+		Running: doctor.Answers(ctx, c.Name, c.scheme(portHTTP), c.HTTP.Listen),
 		OpenLog: func() error {
 			n, err := openNode(c, nil, slog.New(slog.DiscardHandler), nil)
 			if err != nil {

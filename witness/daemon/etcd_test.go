@@ -49,7 +49,7 @@ func TestMoveLeaderAndHashOfAllNodes(t *testing.T) {
 		var first *clientv3.HashKVResponse
 		for i, conn := range c.conns {
 			var h *clientv3.HashKVResponse
-			c.eventually(name(i)+" has the revision", func() (err error) { h, err = conn.HashKV(c.ctx, c.nodes[i].Etcd, rev); return err })
+			c.eventually(name(i)+" has the revision", func() (err error) { h, err = conn.HashKV(c.ctx, c.nodes[i].EtcdAddr, rev); return err })
 			if first == nil {
 				first = h
 			}

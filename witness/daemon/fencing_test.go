@@ -73,7 +73,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 	}
 	for i := range c.nodes {
 		c.stop[i]()
-		if found := filesWith(t, c.nodes[i].cfg.Data, password); len(found) > 0 {
+		if found := filesWith(t, c.nodes[i].cfg.DataDir, password); len(found) > 0 {
 			t.Errorf("%s has the password in %v", name(i), found)
 		}
 	}
@@ -148,7 +148,7 @@ func TestWrongDeviceIsNoProof(t *testing.T) {
 		client := http.Client{Transport: &http.Transport{DialContext: from.DialContext}}
 		defer client.CloseIdleConnections()
 		for ctx.Err() == nil {
-			if res, err := client.Get("http://" + c.nodes[1].HTTP + "/v1/status"); err == nil {
+			if res, err := client.Get("http://" + c.nodes[1].HTTPAddr + "/v1/status"); err == nil {
 				_, _ = io.Copy(io.Discard, res.Body)
 				_ = res.Body.Close()
 			}

@@ -33,7 +33,7 @@ type fronts struct {
 	servers []worker                    // of those that are on
 	lobbies map[string]*connlimit.Lobby // by port
 
-	Etcd, HTTP, DNS, Qnetd string // addresses, with the ports that were chosen
+	EtcdAddr, HTTPAddr, DNSAddr, QnetdAddr string // addresses, with the ports that were chosen
 }
 
 func (p *parts) openEtcd() error {
@@ -53,13 +53,13 @@ func (p *parts) openEtcd() error {
 		Denied:    p.gate.DenialRecorder(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.RecordConn(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
-	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(hw.Limits()))
+	s.Lobby.Known = cmp.Or(cfg.MaxConnections, placesFor(hw.Limits()))
 	s.Lobby.TurnedAway = p.life.Overload.RecordRejection
 	p.openLobby(portEtcd, &s.Lobby)
 	if s.TLS == nil && !p.cfg.inClear(portEtcd) {
 		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
 	}
-	p.etcd, p.Etcd, p.servers = s, l.Addr().String(), append(p.servers, s.Run)
+	p.etcd, p.EtcdAddr, p.servers = s, l.Addr().String(), append(p.servers, s.Run)
 	return nil
 }
 
@@ -87,7 +87,7 @@ func (p *parts) openQnetd() error {
 		p.log.Warn("the quorum device port does not require TLS, so any client can pose as a corosync node", "tls", cfg.TLS)
 	}
 	p.node.Handle(qnetd.AliveMethod, s.HandleAlive)
-	p.qnetd, p.Qnetd, p.servers = s, s.Addr(), append(p.servers, s.Run)
+	p.qnetd, p.QnetdAddr, p.servers = s, s.Addr(), append(p.servers, s.Run)
 	return p.reg.Register(s)
 }
 
@@ -106,7 +106,7 @@ func (p *parts) openDNS() error {
 	}
 	p.dns, err = dnsfailover.NewServer(dnsfailover.Config{
 		TLSAddrs: tlsAddrs, TLS: secure, Denied: p.gate.DenialRecorder(drift.PortDNS),
-		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Node, Version: p.cfg.version,
+		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Name, Version: p.cfg.version,
 		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
 		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {
 			p.rejected.Remember(drift.PortDNS, key, client, "DNS update of zone "+zone+": "+why)
@@ -115,7 +115,7 @@ func (p *parts) openDNS() error {
 	if err != nil {
 		return err
 	}
-	p.DNS, p.servers = cfg.Listen, append(p.servers, p.dns.Run)
+	p.DNSAddr, p.servers = cfg.Listen, append(p.servers, p.dns.Run)
 	return nil
 }
 
@@ -127,7 +127,7 @@ func (p *parts) openHTTP() error {
 	}
 	places := &connlimit.Lobby{TurnedAway: p.life.Overload.RecordHTTPRejection}
 	p.openLobby(portHTTP, places)
-	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
+	p.api, p.HTTPAddr = p.httpAPI(places), l.Addr().String()
 	l = places.Listen(p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)))
 	if !p.cfg.inClear(portHTTP) {
 		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.RecordConn(portHTTP, from, err) })

@@ -39,7 +39,7 @@ const metaAppliance = "appliance"
 // RaftOptions returns the identity of the witness and the location of its Raft log.
 func (c *Config) RaftOptions() raft.Options {
 	return raft.Options{
-		Name: c.Node, Cluster: c.Cluster, DataDir: c.Data, Listen: c.Peer.Listen, Advertise: c.Peer.Advertise, Peers: c.Peers,
+		Name: c.Name, Cluster: c.Cluster, DataDir: c.DataDir, Listen: c.Peer.Listen, Advertise: c.Peer.Advertise, Peers: c.Peers,
 		Machine: cmp.Or(c.Hardware.Root, "/").Identity,
 	}
 }

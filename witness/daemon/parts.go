@@ -109,7 +109,7 @@ func (p *parts) open() error {
 
 func (p *parts) openTrust() (err error) {
 	cfg, node := p.cfg, p.node
-	if p.secrets, err = seal.Open(cfg.Data, node, p.log); err != nil {
+	if p.secrets, err = seal.Open(cfg.DataDir, node, p.log); err != nil {
 		return err
 	}
 	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Refused: p.rejected.RecordJoin, Log: p.log}
@@ -123,7 +123,7 @@ func (p *parts) openTrust() (err error) {
 	}
 	p.gate = authn.New(authn.Options{
 		Node: node, IsStale: node.Behind, NoQuorumReason: func() string { return node.View().WitnessHealth().Reason },
-		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, RateLimit: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
+		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, RateLimit: cfg.Access.RateLimit, Burst: int(10 * cfg.Access.RateLimit),
 		Sealer: p.secrets, AdvertiseURL: cfg.HTTP.Advertise,
 	})
 	p.rejected.OnReject = p.gate.RecordRejectedConn
@@ -132,10 +132,10 @@ func (p *parts) openTrust() (err error) {
 
 func (p *parts) openRecords() (err error) {
 	cfg, node := p.cfg, p.node
-	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, DataDir: cfg.Data, Version: p.cfg.version, Identity: cfg.identity, Log: p.log}); err != nil {
+	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, DataDir: cfg.DataDir, Version: p.cfg.version, Identity: cfg.identity, Log: p.log}); err != nil {
 		return err
 	}
-	maker := &backup.Creator{Cluster: cfg.Cluster, Witness: cfg.Node, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}
+	maker := &backup.Creator{Cluster: cfg.Cluster, Witness: cfg.Name, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}
 	for _, key := range cfg.DNS.Keys {
 		maker.DNSKeyFiles = append(maker.DNSKeyFiles, key.File)
 	}
@@ -145,7 +145,7 @@ func (p *parts) openRecords() (err error) {
 		}
 		return maker.Create()
 	}
-	p.backups = &backup.Scheduler{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), ClusterName: cfg.Cluster, State: node.State, Create: makeBackup, Log: p.log}
+	p.backups = &backup.Scheduler{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.DataDir, "backups")), ClusterName: cfg.Cluster, State: node.State, Create: makeBackup, Log: p.log}
 	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
 		self := p.self()
 		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, p.cfg.version, entry.MaxFeatureLevel, cfg.common(), cfg.rights()
@@ -158,7 +158,7 @@ func (p *parts) openRecords() (err error) {
 
 // self is the part of its report that is judged by itself, and compared with nothing.
 func (p *parts) self() drift.Self {
-	return drift.Self{Node: p.cfg.Node, Certificates: p.cfg.certificates(), Stalls: p.node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Recent()}
+	return drift.Self{Node: p.cfg.Name, Certificates: p.cfg.certificates(), Stalls: p.node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Recent()}
 }
 
 func (p *parts) openPlans() error {
@@ -183,8 +183,8 @@ func (p *parts) openFencing() error {
 	p.life.Renewals = &probe.RenewalTracker{}
 	node.Handle(probe.LivenessMethod, p.life.HandleLiveness)
 	node.Handle(probe.RenewalMethod, p.life.HandleRenewal)
-	p.fencer = &fence.Fencer{Liveness: p.life, ShortageSince: p.life.Overload.ShortageSince, Drivers: drivers.All(cfg.Node, lines), DecryptSettings: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
-	p.checker = &fence.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: fence.CheckTiming{Interval: cfg.Fencing.Check}}
+	p.fencer = &fence.Fencer{Liveness: p.life, ShortageSince: p.life.Overload.ShortageSince, Drivers: drivers.All(cfg.Name, lines), DecryptSettings: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
+	p.checker = &fence.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: fence.CheckTiming{Interval: cfg.Fencing.CheckInterval}}
 	return nil
 }
 

@@ -27,7 +27,7 @@ func web(t *testing.T, ip string, port int) (listener net.Listener) {
 
 func (c *trio) lookup(node int, name string) ([]string, error) {
 	m := new(dns.Msg).SetQuestion(name, dns.TypeA)
-	reply, _, err := (&dns.Client{Timeout: 5 * time.Second}).ExchangeContext(c.ctx, m, c.nodes[node].DNS)
+	reply, _, err := (&dns.Client{Timeout: 5 * time.Second}).ExchangeContext(c.ctx, m, c.nodes[node].DNSAddr)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func TestZoneKeyOfThreeWitnesses(t *testing.T) {
 	ask := func(node int, typ uint16) []dns.RR {
 		m := new(dns.Msg).SetQuestion("web.test.", typ)
 		m.SetEdns0(1232, true)
-		reply, _, err := (&dns.Client{Timeout: 5 * time.Second}).ExchangeContext(c.ctx, m, c.nodes[node].DNS)
+		reply, _, err := (&dns.Client{Timeout: 5 * time.Second}).ExchangeContext(c.ctx, m, c.nodes[node].DNSAddr)
 		if err != nil {
 			return nil
 		}

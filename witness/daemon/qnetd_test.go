@@ -56,7 +56,7 @@ func (b *trio) connect(id uint32, at int, ring wire.RingID, members ...uint32) *
 	v := &voter{b: b, id: id, ring: ring}
 	b.eventually(fmt.Sprintf("node %d connects to %s", id, name(at)), func() error {
 		fromItsHost := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(id))}}
-		nc, err := fromItsHost.Dial("tcp", b.nodes[at].Qnetd)
+		nc, err := fromItsHost.Dial("tcp", b.nodes[at].QnetdAddr)
 		if err != nil {
 			return err
 		}

@@ -56,12 +56,12 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
+	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
 	}
 	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
-	cmd := witness.Restore{Source: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Node}
-	if cmd.PublicKey, cmd.DataKeys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.DataKeys); err != nil {
+	cmd := witness.Restore{Source: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Name}
+	if cmd.PublicKey, cmd.DataKeys, err = seal.Adopt(cfg.DataDir, cfg.Name, c.State, c.DataKeys); err != nil {
 		return err
 	}
 	s, res, _ := c.State.Apply(rebirth(c.State, index, now, cmd))
@@ -121,7 +121,7 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 		}
 	}
 	open := func(place, text string) (string, error) { return seal.OpenText(keys, place, text) }
-	return enrol.Certify(ca, open, pki.NodeFiles(folder), cfg.Node, addresses, time.Now())
+	return enrol.Certify(ca, open, pki.NodeFiles(folder), cfg.Name, addresses, time.Now())
 }
 
 // Recover turns a stopped witness into a cluster of one. The list lost must name every other witness.
@@ -129,13 +129,13 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 func Recover(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
 	s, err := raft.Recover(ctx, cfg.RaftOptions(), lost, func(s *witness.State) (entry.Entry, error) {
 		index, err := s.RestoreIndex(now, 0)
-		from := "the state of " + cfg.Node + " after the loss of " + strings.Join(lost, " and ")
+		from := "the state of " + cfg.Name + " after the loss of " + strings.Join(lost, " and ")
 		return rebirth(s, index, now, witness.Restore{Source: from, By: by, LostWitnesses: lost}), err
 	})
 	if err != nil {
 		return err
 	}
-	sayBegin(w, cfg.Node+" is now the only witness, and", s)
+	sayBegin(w, cfg.Name+" is now the only witness, and", s)
 	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+
 		"Add new witnesses under names that were never used. Then run `witnessctl secrets rotate`.")
 	return nil

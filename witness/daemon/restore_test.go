@@ -41,7 +41,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	})
 	var copies []string
 	waitFor(t, "the first copy on its own disk", func() bool {
-		copies, _ = filepath.Glob(filepath.Join(cfg.Data, "backups", "*.backup"))
+		copies, _ = filepath.Glob(filepath.Join(cfg.DataDir, "backups", "*.backup"))
 		if len(copies) > 0 {
 			return true
 		}

@@ -44,12 +44,12 @@ func Run(ctx context.Context, opts Options) error {
 	if err := errors.Join(cfg.portFaults()...); err != nil {
 		return err
 	}
-	p := &parts{cfg: cfg, log: opts.Log.With("node", cfg.Node), reg: prometheus.NewRegistry()}
+	p := &parts{cfg: cfg, log: opts.Log.With("node", cfg.Name), reg: prometheus.NewRegistry()}
 	panics.SetLogger(p.log)
 	for _, f := range doctor.ExposedSecrets(cfg.secretFiles()) {
 		p.log.Error(f.Text, "do", health.FormatSteps(f.Do))
 	}
-	p.machine = supervise.Open(cfg.Hardware, cfg.Data, p.log) // first: its watchdog covers a start that hangs
+	p.machine = supervise.Open(cfg.Hardware, cfg.DataDir, p.log) // first: its watchdog covers a start that hangs
 	if err := p.open(); err != nil {
 		p.machine.Close(true)
 		return err
@@ -113,10 +113,10 @@ func (p *parts) workers() []worker {
 		// The witness itself.
 		p.drift.Run,
 		p.leaver.Run,
-		(&machine.News{Node: node, Dir: filepath.Join(cfg.Data, "versions"), Log: log}).Run,
+		(&machine.News{Node: node, Dir: filepath.Join(cfg.DataDir, "versions"), Log: log}).Run,
 		func(ctx context.Context) error { return p.machine.Run(ctx, node.lamp, healthy) },
 		func(ctx context.Context) error { return supervise.Systemd(ctx, healthy, log) },
-		func(ctx context.Context) error { metrics.ServeProfiler(ctx, cfg.Data, log); return nil },
+		func(ctx context.Context) error { metrics.ServeProfiler(ctx, cfg.DataDir, log); return nil },
 	)
 	if cfg.Peer.Gossip != "" && !cfg.inClear(portPeer) {
 		all = append(all, func(ctx context.Context) error { return p.certs.RotateGossipKey(ctx, node, p.secrets.DeriveKey) })
@@ -142,7 +142,7 @@ func (p *parts) serve(ctx context.Context) error {
 	for _, work := range p.workers() {
 		g.Go(func() error { return work(gctx) })
 	}
-	p.log.Info("witness started", "version", p.cfg.version, "etcd", p.Etcd, "http", p.HTTP, "dns", p.DNS)
+	p.log.Info("witness started", "version", p.cfg.version, "etcd", p.EtcdAddr, "http", p.HTTPAddr, "dns", p.DNSAddr)
 	workersDone := make(chan error, 1)
 	panics.Go(func() { workersDone <- g.Wait() })
 

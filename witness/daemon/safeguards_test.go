@@ -53,13 +53,13 @@ func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 	c := startTrio(t)
 	c.apply(0, "zones: [{name: example.test, ns: [{name: ns1, address: 192.0.2.1}]}]")
 	servesZone := func(i int) bool {
-		response, err := dns.Exchange(new(dns.Msg).SetQuestion("example.test.", dns.TypeSOA), c.nodes[i].DNS)
+		response, err := dns.Exchange(new(dns.Msg).SetQuestion("example.test.", dns.TypeSOA), c.nodes[i].DNSAddr)
 		return err == nil && response.Rcode == dns.RcodeSuccess
 	}
 	waitFor(t, "w3 serves the zone", func() bool { return servesZone(2) })
 	must.NoError(t, c.nodes[2].node.TakeSnapshot(c.ctx))
 	c.stop[2]()
-	corruptSnapshot(t, c.nodes[2].cfg.Data)
+	corruptSnapshot(t, c.nodes[2].cfg.DataDir)
 	c.nodes[2], c.stop[2] = serve(t, c.nodes[2].cfg, quietly)
 
 	c.waitForCondition(alert.WitnessDiverged)
@@ -79,7 +79,7 @@ func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 		t.Error("the etcd API answers a local read")
 	}
 	waitFor(t, "qnetd refuses connections", func() bool {
-		conn, err := net.Dial("tcp", c.nodes[2].Qnetd)
+		conn, err := net.Dial("tcp", c.nodes[2].QnetdAddr)
 		return err != nil || conn.Close() != nil
 	})
 	c.eventually("w1 accepts a write", func() error { _, err := c.conns[0].Put(c.ctx, "x", "v"); return err })
@@ -93,8 +93,8 @@ func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 	c := startTrio(t)
 	c.stop[2]()
 	cfg := *c.nodes[2].cfg
-	cfg.Data += "-moved"
-	must.NoError(t, os.Rename(c.nodes[2].cfg.Data, cfg.Data))
+	cfg.DataDir += "-moved"
+	must.NoError(t, os.Rename(c.nodes[2].cfg.DataDir, cfg.DataDir))
 	c.nodes[2], c.stop[2] = serve(t, &cfg, quietly)
 	c.waitForCondition(alert.WitnessMoved)
 	if _, body := c.call(2, "GET", "/v1/status", ""); !strings.Contains(string(body), "witnessd confirm-move") {
@@ -104,7 +104,7 @@ func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "witnessd.yaml")
 	must.Write(t, file, fmt.Sprintf("name: w3\ndata_dir: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nplaintext_ports: [peer, http, etcd]\n"+
 		"http: {listen: '127.0.0.1:8080'}\n",
-		cfg.Data, cfg.Peer.Listen))
+		cfg.DataDir, cfg.Peer.Listen))
 	out, err := run(t, "", "confirm-move", "--config", file, "--by", "anna", "-o", "json")
 	if err != nil || !json.Valid([]byte(out)) {
 		t.Fatal(out, err)

@@ -45,7 +45,7 @@ func TestHardware(t *testing.T) {
 		if got := lamp("trigger"); got != "mmc0" {
 			t.Errorf("the lamp is left with %s", got)
 		}
-		must.Write(t, filepath.Join(cfg.Data, "running"), "") // as after a crash
+		must.Write(t, filepath.Join(cfg.DataDir, "running"), "") // as after a crash
 	}
 }
 

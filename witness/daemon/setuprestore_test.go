@@ -44,7 +44,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	raw, err := s.backups.Create()
 	stop()
 	file, key := filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile)
-	must.NoError(t, errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.Data)))
+	must.NoError(t, errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.DataDir)))
 
 	for _, keyless := range []bool{false, true} {
 		other := initialised(t)
@@ -54,7 +54,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 		if _, err := run(t, "", "restore", "--config", other.file, "--backup", file, "--key", key); err == nil || !strings.Contains(err.Error(), "a different CA") {
 			t.Errorf("into the folder of another cluster: %v", err)
 		}
-		if left, _ := os.ReadDir(other.Data); len(left) > 0 {
+		if left, _ := os.ReadDir(other.DataDir); len(left) > 0 {
 			t.Errorf("a refused restore leaves %v", left)
 		}
 	}

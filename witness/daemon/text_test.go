@@ -53,10 +53,10 @@ func (d *doors) send(method, target string, body any) []byte {
 	raw, _ := json.Marshal(body)
 	req, _ := http.NewRequestWithContext(d.Context(), method, "http://"+target, strings.NewReader(string(raw)))
 	req.Header.Set("Content-Type", "application/json")
-	if d.token != "" && strings.HasPrefix(target, d.HTTP) {
+	if d.token != "" && strings.HasPrefix(target, d.HTTPAddr) {
 		req.Header.Set("Authorization", "Bearer "+d.token)
 	}
-	if strings.HasPrefix(target, d.Etcd) {
+	if strings.HasPrefix(target, d.EtcdAddr) {
 		req.URL.Scheme = "https"
 	}
 	res := must.Get((&http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: d.certs}}).RoundTrip(req))(d)
@@ -66,13 +66,13 @@ func (d *doors) send(method, target string, body any) []byte {
 }
 
 func (d *doors) ctl(input, line string) string {
-	return witnessctl(d.Context(), input, line+" --server "+d.HTTP+" --token="+d.token)
+	return witnessctl(d.Context(), input, line+" --server "+d.HTTPAddr+" --token="+d.token)
 }
 
 // programs says a text as Patroni, corosync-qdevice and a DHCP server would.
 func (d *doors) programs(i int, say func(input string) string) {
 	put := func(key, value string) {
-		d.send("POST", d.Etcd+"/v3/kv/put", object{"key": []byte("/service/" + key), "value": []byte(value), "lease": 1})
+		d.send("POST", d.EtcdAddr+"/v3/kv/put", object{"key": []byte("/service/" + key), "value": []byte(value), "lease": 1})
 	}
 	member, _ := json.Marshal(object{"role": say("role"), "state": say("state"), "version": say("version"), "api_url": say("url"), "tags": object{say("tag"): say("tag"), "nofailover": say("tag")}})
 	put("demo/members/"+say("member"), string(member))
@@ -81,7 +81,7 @@ func (d *doors) programs(i int, say func(input string) string) {
 	put(say("scope")+"/leader", say("leader"))
 
 	var nc net.Conn
-	waitFor(d.T, "the quorum device listens", func() bool { nc, _ = net.Dial("tcp", d.Qnetd); return nc != nil })
+	waitFor(d.T, "the quorum device listens", func() bool { nc, _ = net.Dial("tcp", d.QnetdAddr); return nc != nil })
 	defer nc.Close()
 	if conn, err := client.Handshake(d.Context(), nc, say("qnetd"), nil, 1); err == nil {
 		_, _ = conn.Init(d.Context(), wire.Init{NodeID: 1, Algorithm: wire.AlgorithmFFSplit, HeartbeatMS: heartbeat, TieBreaker: wire.TieBreaker{Mode: wire.TieLowest}})
@@ -95,21 +95,21 @@ func (d *doors) programs(i int, say func(input string) string) {
 		m := new(dns.Msg).SetUpdate("example.org.")
 		m.Insert([]dns.RR{&dns.TXT{Hdr: dns.RR_Header{Name: owner + ".example.org.", Rrtype: dns.TypeTXT, Ttl: 60}, Txt: []string{data.String()}}})
 		m.SetTsig("dhcp.", dns.HmacSHA256, 300, time.Now().Unix())
-		_, _, _ = (&dns.Client{Net: "tcp", Timeout: patience, TsigSecret: map[string]string{"dhcp.": textSecret}}).Exchange(m, d.DNS)
+		_, _, _ = (&dns.Client{Net: "tcp", Timeout: patience, TsigSecret: map[string]string{"dhcp.": textSecret}}).Exchange(m, d.DNSAddr)
 	}
 }
 
 // people says a text as those would who have a principal, or want one.
 func (d *doors) people(i int, say func(input string) string) {
 	name, by, reason := fmt.Sprint("p", i), say("by"), say("reason")
-	d.send("POST", d.HTTP+"/v1/fences", object{"op": "off", "host": "db2", "by": by, "reason": reason})
-	d.send("POST", d.HTTP+"/v1/clusters/demo/switchover", object{"to": say("target"), "by": by, "reason": reason})
-	d.send("PUT", d.HTTP+"/v1/access/principals/"+name, object{"kind": "user", "roles": []object{{"role": "viewer"}}, "by": by, "reason": reason})
-	d.send("POST", d.HTTP+"/v1/access/principals/"+name+"/tokens", object{"description": say("token"), "by": by})
-	d.send("POST", d.HTTP+"/v1/access/review", object{"principals": []string{name}, "by": by, "reason": reason})
-	d.send("DELETE", d.HTTP+"/v1/access/tokens/"+url.PathEscape(say("path")), nil)
-	d.send("POST", d.Etcd+"/v3/auth/authenticate", object{"name": say("login"), "password": say("password")})
-	d.send("POST", d.HTTP+"/v1/access/break-glass/use", object{"code": say("code"), "by": say("login"), "reason": reason})
+	d.send("POST", d.HTTPAddr+"/v1/fences", object{"op": "off", "host": "db2", "by": by, "reason": reason})
+	d.send("POST", d.HTTPAddr+"/v1/clusters/demo/switchover", object{"to": say("target"), "by": by, "reason": reason})
+	d.send("PUT", d.HTTPAddr+"/v1/access/principals/"+name, object{"kind": "user", "roles": []object{{"role": "viewer"}}, "by": by, "reason": reason})
+	d.send("POST", d.HTTPAddr+"/v1/access/principals/"+name+"/tokens", object{"description": say("token"), "by": by})
+	d.send("POST", d.HTTPAddr+"/v1/access/review", object{"principals": []string{name}, "by": by, "reason": reason})
+	d.send("DELETE", d.HTTPAddr+"/v1/access/tokens/"+url.PathEscape(say("path")), nil)
+	d.send("POST", d.EtcdAddr+"/v3/auth/authenticate", object{"name": say("login"), "password": say("password")})
+	d.send("POST", d.HTTPAddr+"/v1/access/break-glass/use", object{"code": say("code"), "by": say("login"), "reason": reason})
 
 	// Somebody's own authority may sign any common name.
 	pem, _ := d.ca.KeyPEM()
@@ -118,7 +118,7 @@ func (d *doors) people(i int, say func(input string) string) {
 	der := must.Get(x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: subject, NotAfter: d.ca.Cert.NotAfter}, d.ca.Cert, key.Public(), key))(d)
 	stranger := *d
 	stranger.certs = []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}
-	stranger.send("POST", d.Etcd+"/v3/kv/range", object{"key": []byte(say("key"))})
+	stranger.send("POST", d.EtcdAddr+"/v3/kv/range", object{"key": []byte(say("key"))})
 }
 
 // The corpus goes in at every door of a running witness, and comes out as text everywhere.
@@ -153,11 +153,11 @@ clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members
 			door(i, func(input string) string { return escapetest.Marked(input, text) })
 		}
 	}
-	d.send("POST", d.Etcd+"/v3/lease/grant", object{"ID": 1, "TTL": 600})
+	d.send("POST", d.EtcdAddr+"/v3/lease/grant", object{"ID": 1, "TTL": 600})
 	tell(d.programs)
 	d.programs(0, func(input string) string { return escapetest.Marked(input, "\n\x1b[2K\u202e|\xff") }) // of a state or holder only the last is shown
 	var first struct{ Token string }
-	_ = json.Unmarshal(d.send("PUT", d.HTTP+"/v1/access/principals/anna", object{"kind": "user", "roles": []object{{"role": "admin"}}}), &first)
+	_ = json.Unmarshal(d.send("PUT", d.HTTPAddr+"/v1/access/principals/anna", object{"kind": "user", "roles": []object{{"role": "admin"}}}), &first)
 	d.token = first.Token
 	tell(d.people)
 	waitFor(t, "refused logins are in the archive", func() bool { return strings.Contains(d.ctl("", "audit export --format cef"), "Qalogin") })
@@ -201,7 +201,7 @@ func (d *doors) outputs(log string) string {
 			check(line+" -o "+format, out)
 		}
 	}
-	metrics := string(d.send("GET", d.HTTP+"/metrics", nil))
+	metrics := string(d.send("GET", d.HTTPAddr+"/metrics", nil))
 	if check("metrics", metrics); !strings.Contains(metrics, "Qaleader") {
 		d.Errorf("no metric names the holder: %.300s", metrics)
 	}

@@ -96,8 +96,8 @@ func inClear(t *testing.T, name string, peers map[string]string) *Config {
 		peers = map[string]string{name: ports.Addr(t)}
 	}
 	return &Config{
-		Node: name, Data: filepath.Join(t.TempDir(), name), Peers: peers, Peer: PeerConfig{Listen: peers[name]},
-		HTTP: HTTPConfig{ListenConfig: ListenConfig{Listen: "127.0.0.1:0"}}, Clear: []string{portPeer, portHTTP, portEtcd}, Fencing: FencingConfig{AllowLocal: true},
+		Name: name, DataDir: filepath.Join(t.TempDir(), name), Peers: peers, Peer: PeerConfig{Listen: peers[name]},
+		HTTP: HTTPConfig{ListenConfig: ListenConfig{Listen: "127.0.0.1:0"}}, PlaintextPorts: []string{portPeer, portHTTP, portEtcd}, Fencing: FencingConfig{AllowLocal: true},
 	}
 }
 
@@ -111,7 +111,7 @@ func serve(t *testing.T, cfg *Config, log *slog.Logger) (p *parts, stop func()) 
 		return Run(ctx, Options{Config: *cfg, Log: log, ready: func(p *parts) { ready <- p }})
 	})
 	if p = <-ready; p == nil {
-		t.Fatalf("%s has not started", cfg.Node) // stop tells why
+		t.Fatalf("%s has not started", cfg.Name) // stop tells why
 	}
 	return p, stop
 }
@@ -137,7 +137,7 @@ func ask(t *testing.T, method, url, token, body string) (int, []byte) {
 // get returns what the API of a witness shows at a path.
 func get[T any](t *testing.T, p *parts, path string) (body T) {
 	t.Helper()
-	_, raw := ask(t, "GET", p.HTTP+path, "", "")
+	_, raw := ask(t, "GET", p.HTTPAddr+path, "", "")
 	must.NoError(t, json.Unmarshal(raw, &body))
 	return body
 }
@@ -166,7 +166,7 @@ func startTrio(t *testing.T) *trio {
 		c.nodes[i], c.stop[i] = serve(t, cfg, quietly)
 	}
 	for i, n := range c.nodes {
-		conn := must.Get(clientv3.New(clientv3.Config{Endpoints: []string{n.Etcd}, Logger: zap.NewNop()}))(t)
+		conn := must.Get(clientv3.New(clientv3.Config{Endpoints: []string{n.EtcdAddr}, Logger: zap.NewNop()}))(t)
 		t.Cleanup(func() { _ = conn.Close() })
 		c.conns[i] = conn
 		c.eventually(name(i)+" serves", func() error { _, err := conn.Get(ctx, "x"); return err })
@@ -191,7 +191,7 @@ func (c *trio) leader() (at int) {
 
 func (c *trio) call(node int, method, path, body string) (int, []byte) {
 	c.Helper()
-	return ask(c.T, method, c.nodes[node].HTTP+path, "", body)
+	return ask(c.T, method, c.nodes[node].HTTPAddr+path, "", body)
 }
 
 // until repeats a request until it is answered with a status.

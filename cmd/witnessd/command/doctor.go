@@ -30,7 +30,7 @@ and 0 if there is only advice.
 			cfg, err := daemon.LoadConfig(path)
 			m := &doctor.Machine{Fault: err}
 			if err == nil {
-				if done, err := doctor.AsOwner(c.Context(), cfg.Data, path, format, c.OutOrStdout()); done {
+				if done, err := doctor.AsOwner(c.Context(), cfg.DataDir, path, format, c.OutOrStdout()); done {
 					return err
 				}
 				m = cfg.DescribeMachine(c.Context())

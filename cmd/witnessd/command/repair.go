@@ -38,7 +38,7 @@ func asRepairCommand(c *cobra.Command, repair func(*daemon.Config) (message stri
 			return err
 		}
 		if *format == "json" {
-			return json.NewEncoder(c.OutOrStdout()).Encode(repairResult{Witness: cfg.Node, Message: message})
+			return json.NewEncoder(c.OutOrStdout()).Encode(repairResult{Witness: cfg.Name, Message: message})
 		}
 		_, err = fmt.Fprintln(c.OutOrStdout(), message)
 		return err
@@ -66,7 +66,7 @@ they refuse the original and every other copy.`,
 			operator = cmp.Or(operator, account.Username)
 		}
 		err := raft.ConfirmMove(cfg.RaftOptions(), operator, *force)
-		return "The move of " + cfg.Node + " to this machine is confirmed. The witness votes again after the other " +
+		return "The move of " + cfg.Name + " to this machine is confirmed. The witness votes again after the other " +
 			"witnesses have recorded the move. Run `witnessctl status` to see whether it is voting.", err
 	})
 }
@@ -95,20 +95,20 @@ ever applied it, so their states stay identical and no client has seen its resul
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {
-			return cfg.Node + " now has no pending request to skip an entry.", raft.CancelSkip(cfg.Data)
+			return cfg.Name + " now has no pending request to skip an entry.", raft.CancelSkip(cfg.DataDir)
 		}
 		if request.Index == 0 || request.Term == 0 {
 			return "", errors.New("nothing was changed. Set --index and --term to the values in the crash message")
 		}
-		if crashed, err := raft.HasCrashed(cfg.Data); err != nil {
+		if crashed, err := raft.HasCrashed(cfg.DataDir); err != nil {
 			return "", err
 		} else if !crashed && !*force {
 			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry. If other witnesses "+
 				"have crashed at entry %d, add --force. This witness then stops voting and serving clients until "+
-				"the entry is skipped", cfg.Node, request.Index)
+				"the entry is skipped", cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
-			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Node, request.Index)
-		return message, raft.RequestSkip(cfg.Data, request)
+			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)
+		return message, raft.RequestSkip(cfg.DataDir, request)
 	})
 }

@@ -44,7 +44,7 @@ func (c *Config) Faults() (faults []string) {
 }
 
 // Move brings the resources to this node, and returns when they run here and would stay without its constraints, which
-// [Config.Clear] then takes away. Pacemaker's scheduler is asked first: what it would not do, or would take back, is not begun.
+// [Config.PlaintextPorts] then takes away. Pacemaker's scheduler is asked first: what it would not do, or would take back, is not begun.
 // For a check that is all.
 func (c *Config) Move(ctx context.Context, w api.Task) (out api.TaskOutcome, err error) {
 	until := time.Now().Add(w.TimeLeft())
