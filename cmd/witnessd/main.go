@@ -26,7 +26,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := command.New(version).ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		if !errors.Is(err, doctor.ErrUnwell) {
+		if !errors.Is(err, doctor.ErrProblemsFound) {
 			usererror.Print(os.Stderr, "witnessd", err)
 		}
 		os.Exit(1)

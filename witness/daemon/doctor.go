@@ -20,9 +20,9 @@ func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
 		peers[name] = cmp.Or(addr, c.Peers[name])
 	}
 	return &doctor.Machine{
-		Node: c.Name, Data: c.DataDir, Heartbeat: c.Timing.Heartbeat, Peers: peers, Ports: c.ports(), DNS: c.DNS.Listen,
-		Secrets: c.secretFiles(), Certificates: c.certificates(), Hardware: c.Hardware,
-		Running: doctor.Answers(ctx, c.Name, c.scheme(portHTTP), c.HTTP.Listen),
+		Name: c.Name, DataDir: c.DataDir, Heartbeat: c.Timing.Heartbeat, Peers: peers, Ports: c.ports(), DNSAddr: c.DNS.Listen,
+		SecretFiles: c.secretFiles(), Certificates: c.certificates(), Hardware: c.Hardware,
+		Running: doctor.IsWitnessRunning(ctx, c.Name, c.scheme(portHTTP), c.HTTP.Listen),
 		OpenLog: func() error {
 			n, err := openNode(c, nil, slog.New(slog.DiscardHandler), nil)
 			if err != nil {

@@ -20,7 +20,7 @@ func askDoctor(t *testing.T, config string) string {
 	t.Helper()
 	out, err := run(t, "", "doctor", "-o", "json", "--config", config)
 	var r doctor.Result
-	if json.Unmarshal([]byte(out), &r) != nil || errors.Is(err, doctor.ErrUnwell) != (r.Failures() > 0) {
+	if json.Unmarshal([]byte(out), &r) != nil || errors.Is(err, doctor.ErrProblemsFound) != (r.FailureCount() > 0) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var ids []string

@@ -73,7 +73,7 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 	if id := read(); id != "" {
 		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot", "id", id, "ignored", c.IgnoreGeneration)
 	}
-	for _, p := range doctor.Generation(c) {
+	for _, p := range doctor.CheckVMGeneration(c) {
 		log.Info(p.Text, "do", health.FormatSteps(p.Do))
 	}
 	return read

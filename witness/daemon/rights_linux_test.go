@@ -34,7 +34,7 @@ func TestRightsAreListed(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "https://"+api)
 	config := fmt.Sprintf("name: w1\ndata_dir: data\npeers: {w1: %[1]q}\npeer: {listen: %[1]q}\nhttp: {listen: %q}\n", ports.Addr(t), api)
 	cfg, err := loadIn(t, "etc", config)
-	if err = errors.Join(err, os.Chmod("etc/witnessd.yaml", 0o644)); err != nil || len(doctor.ExposedSecrets(cfg.secretFiles())) > 0 {
+	if err = errors.Join(err, os.Chmod("etc/witnessd.yaml", 0o644)); err != nil || len(doctor.CheckSecretPermissions(cfg.secretFiles())) > 0 {
 		t.Fatalf("a configuration without a secret may be read by all: %v", err)
 	}
 	cfg, err = loadIn(t, "etc", config+"dns: {update: {keys: [{name: dhcp, algorithm: hmac-sha256, secret: "+textSecret+"}]}}")

@@ -3,7 +3,7 @@
 //
 // There are two tables: [MachineChecks] for `witnessd doctor`, which need no running witness, and [WitnessChecks]
 // for `witnessctl doctor`, which shows both. They have only what no running witness can see, and add what those say of
-// the table of conditions. Every finding is an [api.Condition], and [Result.Write] words it. Start at [Look].
+// the table of conditions. Every finding is an [api.Condition], and [Result.WriteText] words it. Start at [Look].
 package doctor
 
 import (
@@ -24,16 +24,16 @@ import (
 // Check looks at one thing of S. It is quick, changes nothing, and returns nil
 // if all is well or cannot be known.
 type Check[S any] struct {
-	ID   string // the kind of what it finds, unless that has its own
-	What string // what it looks at, in words for the documentation
-	Look func(context.Context, S) []api.Condition
+	ID          string // the kind of what it finds, unless that has its own
+	Description string // what it looks at, in words for the documentation
+	Run         func(context.Context, S) []api.Condition
 }
 
-// Look makes the checks of a table on s, and adds what they find to a result: the grave problems first, else in order.
-func Look[S any](ctx context.Context, r *Result, table []Check[S], s S) {
+// RunChecks makes the checks of a table on s, and adds what they find to a result: the grave problems first, else in order.
+func RunChecks[S any](ctx context.Context, r *Result, table []Check[S], s S) {
 	r.Checks += len(table)
 	for _, c := range table {
-		for _, p := range c.Look(ctx, s) {
+		for _, p := range c.Run(ctx, s) {
 			k := alert.KindOf(cmp.Or(p.Kind, c.ID))
 			p.Kind, p.Subject, p.Severity, p.Next = k.ID, cmp.Or(p.Subject, k.ID), cmp.Or(p.Severity, k.Severity), cmp.Or(p.Next, k.Next)
 			r.Problems = append(r.Problems, p)
@@ -49,8 +49,8 @@ type Result struct {
 	Problems []api.Condition `json:"problems"`
 }
 
-// Write words a result for people.
-func (r *Result) Write(w io.Writer) {
+// WriteText words a result for people.
+func (r *Result) WriteText(w io.Writer) {
 	for _, p := range r.Problems {
 		mark := "warning"
 		if p.Grave {
@@ -68,21 +68,21 @@ func (r *Result) Write(w io.Writer) {
 		case len(p.Do) == 1 && p.Do[0].Run == "":
 			fmt.Fprintf(w, "    next step: %s\n", p.Do[0].Text)
 		default:
-			WriteSteps(w, p.Do)
+			WriteRemedies(w, p.Do)
 		}
 	}
 	problems, advice := "no problems", ""
-	if n := r.Failures(); n > 0 {
+	if n := r.FailureCount(); n > 0 {
 		problems = textutil.Count(n, "problem")
 	}
-	if n := len(r.Problems) - r.Failures(); n > 0 {
+	if n := len(r.Problems) - r.FailureCount(); n > 0 {
 		advice = ", " + textutil.Count(n, "recommendation")
 	}
 	fmt.Fprintf(w, "%s found in %s%s\n", problems, textutil.Count(r.Checks, "check"), advice)
 }
 
-// Failures returns the number of findings that are more than advice. Only those change the exit code.
-func (r *Result) Failures() (n int) {
+// FailureCount returns the number of findings that are more than advice. Only those change the exit code.
+func (r *Result) FailureCount() (n int) {
 	for i := range r.Problems {
 		if !isAdvice(&r.Problems[i]) {
 			n++
@@ -104,9 +104,9 @@ func asAdvice(findings []api.Condition) []api.Condition {
 	return findings
 }
 
-// WriteSteps prints what ends a state: each command on a line of its own, behind a
+// WriteRemedies prints what ends a state: each command on a line of its own, behind a
 // prompt, so that it can be pasted.
-func WriteSteps(w io.Writer, steps []api.Remedy) {
+func WriteRemedies(w io.Writer, steps []api.Remedy) {
 	for i := range steps {
 		if steps[i].Text != "" {
 			fmt.Fprintf(w, "    %s\n", steps[i].Text)
@@ -129,5 +129,5 @@ func one(grave bool, do, format string, args ...any) []api.Condition {
 	return []api.Condition{{Grave: grave, Text: fmt.Sprintf(format, args...), Do: []api.Remedy{{Text: do}}}}
 }
 
-// ErrUnwell ends the program with code 1; what is wrong has been said.
-var ErrUnwell = errors.New("the checks found problems")
+// ErrProblemsFound ends the program with code 1; what is wrong has been said.
+var ErrProblemsFound = errors.New("the checks found problems")

@@ -21,11 +21,11 @@ func TestAdviceIsShownButIsNoFailure(t *testing.T) {
 		{asAdvice(one(true, "fix it", "text")), 1, "ERROR clock:", "1 problem found in 1 check\n"},
 	} {
 		var r Result
-		check := Check[int]{ID: "clock", Look: func(context.Context, int) []api.Condition { return c.findings }}
-		Look(t.Context(), &r, []Check[int]{check}, 0)
+		check := Check[int]{ID: "clock", Run: func(context.Context, int) []api.Condition { return c.findings }}
+		RunChecks(t.Context(), &r, []Check[int]{check}, 0)
 		var out strings.Builder
-		r.Write(&out)
-		must.Equal(t, r.Failures(), c.failures, out.String())
+		r.WriteText(&out)
+		must.Equal(t, r.FailureCount(), c.failures, out.String())
 		if !strings.HasPrefix(out.String(), c.mark) || !strings.HasSuffix(out.String(), c.summary) {
 			t.Errorf("want %q and %q in:\n%s", c.mark, c.summary, out.String())
 		}

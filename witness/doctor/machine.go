@@ -26,62 +26,62 @@ import (
 
 // Machine is a witness and its machine as the doctor looks at them, by what its configuration says.
 type Machine struct {
-	Fault error // why the configuration cannot be read; then nothing else is set
+	ConfigErr error // why the configuration cannot be read; then nothing else is set
 
-	Node, Data   string
-	Running      bool // see [Answers]
-	Heartbeat    time.Duration
-	Ports        []Port
-	DNS          string            // address of that port; "" = none
-	Peers        map[string]string // addresses by name, this witness too
-	Secrets      []string          // files that hold one, and may not be there
-	Certificates []drift.Expiry
-	Hardware     supervise.Config
-	OpenLog      func() error // opens what the witness would, and closes it again
+	Name, DataDir string
+	Running       bool // see [Answers]
+	Heartbeat     time.Duration
+	Ports         []Port
+	DNSAddr       string            // address of that port; "" = none
+	Peers         map[string]string // addresses by name, this witness too
+	SecretFiles   []string          // files that hold one, and may not be there
+	Certificates  []drift.Expiry
+	Hardware      supervise.Config
+	OpenLog       func() error // opens what the witness would, and closes it again
 }
 
 // Port is an address that a setting tells the witness to listen on; it may be empty.
 type Port struct{ Setting, Network, Addr string }
 
-// Examine makes the checks that there is something for.
-func (p *Machine) Examine(ctx context.Context) *Result {
-	table := slices.DeleteFunc(slices.Clone(MachineChecks), func(c Check[*Machine]) bool { return p.Fault != nil && c.ID != "config" && c.ID != "clock" })
+// RunChecks makes the checks that there is something for.
+func (p *Machine) RunChecks(ctx context.Context) *Result {
+	table := slices.DeleteFunc(slices.Clone(MachineChecks), func(c Check[*Machine]) bool { return p.ConfigErr != nil && c.ID != "config" && c.ID != "clock" })
 	r := &Result{Checks: len(MachineChecks) - len(table)}
-	Look(ctx, r, table, p)
+	RunChecks(ctx, r, table, p)
 	return r
 }
 
 // MachineChecks need no running witness. They run with the rights of the daemon.
 var MachineChecks = []Check[*Machine]{
-	{ID: "config", What: "the configuration file is valid, and the files that it names are usable", Look: checkConfig},
-	{ID: "data-dir-permissions", What: "the data directory exists with safe permissions", Look: checkOwner},
-	{ID: "secret-permissions", What: "other users cannot read keys and other secret files", Look: checkSecrets},
-	{ID: "disk-space", What: "the disk has enough free space for the Raft log", Look: checkSpace},
-	{ID: "disk-writes", What: "small disk writes with fsync succeed and are fast enough", Look: checkWrite},
-	{ID: "raft-log", What: "the identity file and every Raft log entry are readable (checked only while the witness is stopped)", Look: checkLog},
-	{ID: "ports", What: "the listen addresses belong to this machine and are not in use", Look: checkPorts},
-	{ID: "dns-port", What: "the DNS port responds (checked only while the witness is running)", Look: checkDNS},
-	{ID: "peers", What: "the other witnesses are reachable, with a round-trip time well below the heartbeat timeout", Look: checkPeers},
-	{ID: "clock", What: "the clock is synchronized", Look: checkClock},
-	{ID: alert.Certificate, What: "the configured certificates are not about to expire", Look: checkCertificates},
-	{ID: alert.Hardware, What: "the power supply, temperature, disk wear, VM generation ID and configured watchdog show no problem", Look: checkHardware},
+	{ID: "config", Description: "the configuration file is valid, and the files that it names are usable", Run: checkConfig},
+	{ID: "data-dir-permissions", Description: "the data directory exists with safe permissions", Run: checkOwner},
+	{ID: "secret-permissions", Description: "other users cannot read keys and other secret files", Run: checkSecrets},
+	{ID: "disk-space", Description: "the disk has enough free space for the Raft log", Run: checkSpace},
+	{ID: "disk-writes", Description: "small disk writes with fsync succeed and are fast enough", Run: checkWrite},
+	{ID: "raft-log", Description: "the identity file and every Raft log entry are readable (checked only while the witness is stopped)", Run: checkLog},
+	{ID: "ports", Description: "the listen addresses belong to this machine and are not in use", Run: checkPorts},
+	{ID: "dns-port", Description: "the DNS port responds (checked only while the witness is running)", Run: checkDNS},
+	{ID: "peers", Description: "the other witnesses are reachable, with a round-trip time well below the heartbeat timeout", Run: checkPeers},
+	{ID: "clock", Description: "the clock is synchronized", Run: checkClock},
+	{ID: alert.Certificate, Description: "the configured certificates are not about to expire", Run: checkCertificates},
+	{ID: alert.Hardware, Description: "the power supply, temperature, disk wear, VM generation ID and configured watchdog show no problem", Run: checkHardware},
 }
 
 func checkConfig(_ context.Context, p *Machine) []api.Condition {
-	if p.Fault == nil {
+	if p.ConfigErr == nil {
 		return nil
 	}
-	return one(true, "correct the configuration file (docs/getting-started/install.md has an example)", "the witness cannot start: %v", p.Fault)
+	return one(true, "correct the configuration file (docs/getting-started/install.md has an example)", "the witness cannot start: %v", p.ConfigErr)
 }
 
 func checkSpace(_ context.Context, p *Machine) []api.Condition {
-	free, _, ok := hw.Space(existing(p.Data))
+	free, _, ok := hw.Space(existing(p.DataDir))
 	if !ok || free >= lowSpace {
 		return nil
 	}
-	return []api.Condition{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s. A witness with a full disk cannot vote", free>>20, p.Data), Do: []api.Remedy{
-		{Text: "free up disk space. To find the largest directories:", On: p.Node, Run: "du -xh / | sort -h | tail -20"},
-		{Text: "if the witness has stopped because the disk was full:", On: p.Node, Run: "systemctl restart witnessd"},
+	return []api.Condition{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s. A witness with a full disk cannot vote", free>>20, p.DataDir), Do: []api.Remedy{
+		{Text: "free up disk space. To find the largest directories:", On: p.Name, Run: "du -xh / | sort -h | tail -20"},
+		{Text: "if the witness has stopped because the disk was full:", On: p.Name, Run: "systemctl restart witnessd"},
 	}}}
 }
 
@@ -99,10 +99,10 @@ func existing(path string) string {
 
 // checkWrite measures what every decision waits for.
 func checkWrite(ctx context.Context, p *Machine) []api.Condition {
-	if _, err := os.Stat(p.Data); err != nil {
+	if _, err := os.Stat(p.DataDir); err != nil {
 		return nil // it is made at the first start
 	}
-	f, err := os.CreateTemp(p.Data, ".doctor-*")
+	f, err := os.CreateTemp(p.DataDir, ".doctor-*")
 	if err != nil {
 		return one(true, "depending on the error, free up disk space, correct the directory's owner, "+
 			"remount the disk read-write, or replace the disk", "the data directory is not writable: %v", err)
@@ -136,7 +136,7 @@ func checkLog(_ context.Context, p *Machine) []api.Condition {
 		return nil
 	}
 	for _, name := range []string{"node.json", "raft"} { // without them, opening would make them
-		if _, err := os.Stat(filepath.Join(p.Data, name)); err != nil {
+		if _, err := os.Stat(filepath.Join(p.DataDir, name)); err != nil {
 			return nil
 		}
 	}
@@ -179,25 +179,25 @@ func checkPorts(ctx context.Context, p *Machine) []api.Condition {
 }
 
 func checkDNS(ctx context.Context, p *Machine) []api.Condition {
-	if !p.Running || p.DNS == "" {
+	if !p.Running || p.DNSAddr == "" {
 		return nil
 	}
 	q := new(dns.Msg).SetQuestion(".", dns.TypeSOA)
 	ask := &dns.Client{Timeout: 2 * time.Second}
 	var err error
 	for range 3 { // one datagram may be lost
-		if _, _, err = ask.ExchangeContext(ctx, q, p.DNS); err == nil {
+		if _, _, err = ask.ExchangeContext(ctx, q, p.DNSAddr); err == nil {
 			return nil
 		}
 	}
-	return one(true, "check the firewall of this machine and the log of witnessd", "the DNS port %s does not respond: %v", p.DNS, err)
+	return one(true, "check the firewall of this machine and the log of witnessd", "the DNS port %s does not respond: %v", p.DNSAddr, err)
 }
 
 func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
 	away, others := 0, 0
 	for _, name := range slices.Sorted(maps.Keys(p.Peers)) {
 		addr := p.Peers[name]
-		if name == p.Node || addr == "" {
+		if name == p.Name || addr == "" {
 			continue
 		}
 		others++
@@ -221,7 +221,7 @@ func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
 }
 
 func checkCertificates(_ context.Context, p *Machine) (out []api.Condition) {
-	self := drift.Heard{Self: drift.Self{Node: cmp.Or(p.Node, "this witness"), Certificates: p.Certificates}}
+	self := drift.Heard{Self: drift.Self{Node: cmp.Or(p.Name, "this witness"), Certificates: p.Certificates}}
 	for _, f := range drift.Compare([]drift.Heard{self}, time.Now()) {
 		out = append(out, api.Condition{Grave: f.Grave, Text: f.Text, Do: f.Do})
 	}
@@ -238,18 +238,20 @@ func checkClock(context.Context, *Machine) []api.Condition {
 }
 
 func checkHardware(_ context.Context, p *Machine) (out []api.Condition) {
-	m := hw.NewMonitor("/", existing(p.Data))
+	m := hw.NewMonitor("/", existing(p.DataDir))
 	m.Wanted = p.Hardware.Watchdog > 0
 	for _, t := range m.Look(time.Now()).Troubles {
-		out = append(out, api.Condition{Grave: t.Grave, Text: t.Text, Do: []api.Remedy{{Text: t.Do, On: p.Node, Run: t.Run}}})
+		out = append(out, api.Condition{Grave: t.Grave, Text: t.Text, Do: []api.Remedy{{Text: t.Do, On: p.Name, Run: t.Run}}})
 	}
-	return append(out, Generation(p.Hardware)...)
+	return append(out, CheckVMGeneration(p.Hardware)...)
 }
 
-func checkSecrets(_ context.Context, p *Machine) []api.Condition { return ExposedSecrets(p.Secrets) }
+func checkSecrets(_ context.Context, p *Machine) []api.Condition {
+	return CheckSecretPermissions(p.SecretFiles)
+}
 
-// Generation says why a restore of this virtual machine would go unnoticed.
-func Generation(c supervise.Config) []api.Condition {
+// CheckVMGeneration says why a restore of this virtual machine would go unnoticed.
+func CheckVMGeneration(c supervise.Config) []api.Condition {
 	const risk = "The witness therefore cannot detect that its VM was restored from a snapshot. " +
 		"If the VM is restored while the other witnesses are down, this witness can vote with outdated data"
 	root := cmp.Or(c.Root, "/")
@@ -267,9 +269,9 @@ func Generation(c supervise.Config) []api.Condition {
 	return nil
 }
 
-// ExposedSecrets names the files with a secret that others can read. That stops no witness:
+// CheckSecretPermissions names the files with a secret that others can read. That stops no witness:
 // its vote would be lost, and the secret no safer.
-func ExposedSecrets(files []string) (out []api.Condition) {
+func CheckSecretPermissions(files []string) (out []api.Condition) {
 	for _, file := range files {
 		info, err := os.Stat(file)
 		if err != nil {
@@ -284,8 +286,8 @@ func ExposedSecrets(files []string) (out []api.Condition) {
 	return out
 }
 
-// Answers says whether a witness runs at the address of its HTTP API.
-func Answers(ctx context.Context, node, scheme, addr string) bool {
+// IsWitnessRunning says whether a witness runs at the address of its HTTP API.
+func IsWitnessRunning(ctx context.Context, node, scheme, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	// Whose certificate it is does not matter: nothing is told and nothing believed but a name.

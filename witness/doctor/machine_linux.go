@@ -20,17 +20,17 @@ func clockSynced() (synced, known bool) {
 }
 
 func checkOwner(_ context.Context, p *Machine) []api.Condition {
-	info, err := os.Stat(p.Data)
+	info, err := os.Stat(p.DataDir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // it is made at the first start
 	} else if err != nil {
 		return one(true, "correct the path and the owner of the data directory", "cannot access the data directory: %v", err)
 	}
 	if !info.IsDir() {
-		return one(true, "correct `data_dir` in the witness configuration", "the configured data path %s is not a directory", p.Data)
+		return one(true, "correct `data_dir` in the witness configuration", "the configured data path %s is not a directory", p.DataDir)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return one(false, "chmod 700 "+p.Data, "other users can access the data directory, which contains keys (mode %04o)", info.Mode().Perm())
+		return one(false, "chmod 700 "+p.DataDir, "other users can access the data directory, which contains keys (mode %04o)", info.Mode().Perm())
 	}
 	return nil
 }
@@ -47,10 +47,10 @@ func otherReaders(info os.FileInfo) (who string) {
 	return who
 }
 
-// AsOwner runs the doctor again with the rights of the witness, if root calls it:
+// RerunAsOwner runs the doctor again with the rights of the witness, if root calls it:
 // what root can read and write proves nothing, and what root writes the witness
 // could not open. done is false if there is no need to.
-func AsOwner(ctx context.Context, dir, config, format string, out io.Writer) (done bool, err error) {
+func RerunAsOwner(ctx context.Context, dir, config, format string, out io.Writer) (done bool, err error) {
 	info, err := os.Stat(dir)
 	if os.Geteuid() != 0 || err != nil {
 		return false, nil
@@ -71,7 +71,7 @@ func AsOwner(ctx context.Context, dir, config, format string, out io.Writer) (do
 	}
 	err = c.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
-		return true, ErrUnwell
+		return true, ErrProblemsFound
 	}
 	return true, err
 }

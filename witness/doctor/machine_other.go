@@ -16,4 +16,6 @@ func otherReaders(os.FileInfo) string { return "" }
 
 func checkOwner(context.Context, *Machine) []api.Condition { return nil }
 
-func AsOwner(context.Context, string, string, string, io.Writer) (bool, error) { return false, nil }
+func RerunAsOwner(context.Context, string, string, string, io.Writer) (bool, error) {
+	return false, nil
+}

@@ -31,7 +31,7 @@ func TestDoctorOnGeneration(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		must.NoError(t, os.CopyFS(dir, c.files))
-		got := Generation(supervise.Config{Root: hw.Root(dir), IgnoreGeneration: c.ignore})
+		got := CheckVMGeneration(supervise.Config{Root: hw.Root(dir), IgnoreGeneration: c.ignore})
 		if (len(got) == 0) != (c.want == "[]") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: %v, want %s", name, got, c.want)
 		}
@@ -61,7 +61,7 @@ func TestDoctorAsksAsTheWitnessSpeaks(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Quorate-Node", "w1") }))
 	server.Config.ErrorLog = log.New(&strangers, "", 0)
 	server.StartTLS()
-	ok := Answers(t.Context(), "w1", "https://", server.Listener.Addr().String())
+	ok := IsWitnessRunning(t.Context(), "w1", "https://", server.Listener.Addr().String())
 	server.Close() // waits for the connections, and so for what is logged of them
 	if !ok || strangers.Len() > 0 {
 		t.Errorf("it answers: %v; the witness logs %q", ok, &strangers)
@@ -72,7 +72,7 @@ func TestDoctorAsksAsTheWitnessSpeaks(t *testing.T) {
 func documentation[S any](table []Check[S]) string {
 	out := "| Check | What it verifies |\n|---|---|\n"
 	for _, c := range table {
-		out += fmt.Sprintf("| `%s` | %s |\n", c.ID, c.What)
+		out += fmt.Sprintf("| `%s` | %s |\n", c.ID, c.Description)
 	}
 	return out
 }

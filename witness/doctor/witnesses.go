@@ -13,52 +13,52 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// Witnesses is what the witnesses have answered.
-type Witnesses struct {
-	Status map[string]*adminapi.StatusBody // by URL of the witness that answers
-	Errs   map[string]error                // of those that do not
-	Best   *adminapi.StatusBody            // of one with a quorum, if there is any
+// WitnessResponses is what the witnesses have answered.
+type WitnessResponses struct {
+	Status    map[string]*adminapi.StatusBody // by URL of the witness that answers
+	Errs      map[string]error                // of those that do not
+	Preferred *adminapi.StatusBody            // of one with a quorum, if there is any
 }
 
 // WitnessChecks ask the witnesses over their API.
-var WitnessChecks = []Check[*Witnesses]{
-	{ID: "witness-reachability", What: "every witness listed in `--server` responds", Look: checkReach},
-	{ID: "witness-membership", What: "every witness that responds belongs to the witness cluster", Look: checkMember},
-	{ID: "stale-witness-address", What: "this client does not use a former address of a witness", Look: checkFormer},
-	{ID: "state-consistency", What: "witnesses at the same Raft log entry have the same state", Look: checkState},
-	{ID: "conditions", What: "the witnesses report no problem in `witnessctl status`", Look: checkConditions},
+var WitnessChecks = []Check[*WitnessResponses]{
+	{ID: "witness-reachability", Description: "every witness listed in `--server` responds", Run: checkReach},
+	{ID: "witness-membership", Description: "every witness that responds belongs to the witness cluster", Run: checkMember},
+	{ID: "stale-witness-address", Description: "this client does not use a former address of a witness", Run: checkFormer},
+	{ID: "state-consistency", Description: "witnesses at the same Raft log entry have the same state", Run: checkState},
+	{ID: "conditions", Description: "the witnesses report no problem in `witnessctl status`", Run: checkConditions},
 }
 
-func checkReach(_ context.Context, c *Witnesses) (out []api.Condition) {
+func checkReach(_ context.Context, c *WitnessResponses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if _, left := c.former(server); left {
 			continue // see checkFormer
 		}
 		if apiErr, ok := errors.AsType[*api.Error](c.Errs[server]); ok {
-			out = append(out, one(c.Best == nil, "the witness is running but returned an error, so follow the advice in that error", "cannot get the status from %s: %v", server, apiErr)...)
+			out = append(out, one(c.Preferred == nil, "the witness is running but returned an error, so follow the advice in that error", "cannot get the status from %s: %v", server, apiErr)...)
 			continue
 		}
-		out = append(out, one(c.Best == nil, c.howToStart(server)+", or correct --server", "the witness at %s is unreachable: %v", server, c.Errs[server])...)
+		out = append(out, one(c.Preferred == nil, c.howToStart(server)+", or correct --server", "the witness at %s is unreachable: %v", server, c.Errs[server])...)
 	}
 	return out
 }
 
 // howToStart is for a witness that does not answer. The others may know what kind of machine it is.
-func (c *Witnesses) howToStart(server string) string {
-	if c.Best != nil && slices.ContainsFunc(c.Best.Members, func(m adminapi.NodeMember) bool { return m.Appliance && m.API == server }) {
+func (c *WitnessResponses) howToStart(server string) string {
+	if c.Preferred != nil && slices.ContainsFunc(c.Preferred.Members, func(m adminapi.NodeMember) bool { return m.Appliance && m.API == server }) {
 		return "check the power, the network cable and the screen of that appliance"
 	}
 	return "start that witness (`journalctl -u witnessd` or the appliance screen shows why it stopped)"
 }
 
-func checkMember(_ context.Context, c *Witnesses) []api.Condition {
-	if c.Best == nil || c.Best.ReadOnly {
+func checkMember(_ context.Context, c *WitnessResponses) []api.Condition {
+	if c.Preferred == nil || c.Preferred.ReadOnly {
 		return nil
 	}
 	var out []api.Condition
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		name := c.Status[server].Node
-		if slices.ContainsFunc(c.Best.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
+		if slices.ContainsFunc(c.Preferred.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
 			continue
 		}
 		steps := []api.Remedy{{Text: "if the witness was removed or is not needed, stop it:", On: name, Run: "systemctl disable --now witnessd"}}
@@ -73,7 +73,7 @@ func checkMember(_ context.Context, c *Witnesses) []api.Condition {
 	return out
 }
 
-func checkState(_ context.Context, c *Witnesses) []api.Condition {
+func checkState(_ context.Context, c *WitnessResponses) []api.Condition {
 	var seen []*adminapi.StatusBody
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		s := c.Status[server]
@@ -89,17 +89,17 @@ func checkState(_ context.Context, c *Witnesses) []api.Condition {
 	return nil
 }
 
-func checkConditions(_ context.Context, c *Witnesses) []api.Condition {
-	if c.Best == nil {
+func checkConditions(_ context.Context, c *WitnessResponses) []api.Condition {
+	if c.Preferred == nil {
 		return nil
 	}
-	return c.Best.Attention
+	return c.Preferred.Attention
 }
 
 // former says which witness has left the machine that a URL names.
-func (c *Witnesses) former(server string) (api.FormerAddress, bool) {
-	if u, err := url.Parse(server); err == nil && c.Best != nil {
-		for _, f := range slices.Backward(c.Best.Former) {
+func (c *WitnessResponses) former(server string) (api.FormerAddress, bool) {
+	if u, err := url.Parse(server); err == nil && c.Preferred != nil {
+		for _, f := range slices.Backward(c.Preferred.Former) {
 			if member.HostOf(f.Peer) == member.HostOf(u.Hostname()) {
 				return f, true
 			}
@@ -108,7 +108,7 @@ func (c *Witnesses) former(server string) (api.FormerAddress, bool) {
 	return api.FormerAddress{}, false
 }
 
-func checkFormer(_ context.Context, c *Witnesses) (out []api.Condition) {
+func checkFormer(_ context.Context, c *WitnessResponses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if f, ok := c.former(server); ok {
 			former := member.FormerAddress{Witness: f.Witness, Peer: f.Peer, Now: f.Now}

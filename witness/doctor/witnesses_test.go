@@ -24,20 +24,20 @@ func TestClusterChecks(t *testing.T) {
 	left.Former = []api.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400"}}
 	for _, c := range []struct {
 		name string
-		c    Witnesses
+		c    WitnessResponses
 		want string
 	}{
-		{"all is well", Witnesses{Best: m("a", "b", "c")}, ""},
-		{"a witness has left", Witnesses{Best: left}, ""},
-		{"and is still asked", Witnesses{Best: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "stale-witness-address"},
-		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "witness-membership"},
-		{"two states", Witnesses{Best: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{
+		{"all is well", WitnessResponses{Preferred: m("a", "b", "c")}, ""},
+		{"a witness has left", WitnessResponses{Preferred: left}, ""},
+		{"and is still asked", WitnessResponses{Preferred: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "stale-witness-address"},
+		{"a stranger", WitnessResponses{Preferred: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "witness-membership"},
+		{"two states", WitnessResponses{Preferred: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{
 			"u": {Meta: api.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: api.Meta{Node: "b", Index: 7}, Digest: "2"},
 		}}, "state-consistency"},
 	} {
 		var got []string
 		var r Result
-		Look(t.Context(), &r, WitnessChecks, &c.c)
+		RunChecks(t.Context(), &r, WitnessChecks, &c.c)
 		for _, p := range r.Problems {
 			got = append(got, p.Kind)
 			if p.Text == "" || len(p.Do) == 0 || alert.KindOf(p.Kind).Means == "" {

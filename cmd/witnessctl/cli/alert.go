@@ -98,7 +98,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 		fmt.Fprintf(w, "%s (%s)\n", c.Sentence(), c.Kind)
 		if al.Open() {
 			fmt.Fprintf(w, "    If no action is taken: %s\n", c.Next)
-			doctor.WriteSteps(w, c.Do)
+			doctor.WriteRemedies(w, c.Do)
 		}
 	}
 	type line struct {

@@ -24,7 +24,7 @@ func writeExplanation(w io.Writer, ex *api.Explanation) {
 	for _, text := range ex.Missing {
 		writeMessage(w, "? ", text)
 	}
-	doctor.WriteSteps(w, ex.Do)
+	doctor.WriteRemedies(w, ex.Do)
 	writeFindings(w, ex.Findings, ex.Decisive)
 	fmt.Fprintf(w, "deciding rule: %s\n", ex.Decisive)
 	if ex.Plan != nil {

@@ -449,13 +449,13 @@ func (f *failoverRun) finish(err error) error {
 			fmt.Fprintln(w, "Dry run: nothing was changed.")
 		default:
 			fmt.Fprintf(w, "Failover completed: %s is the primary of %s (epoch %d).\n", r.Primary, r.Cluster, r.Epoch)
-			doctor.WriteSteps(w, r.NextSteps)
+			doctor.WriteRemedies(w, r.NextSteps)
 		}
 	})
 	if err == nil {
 		return printErr
 	}
 	code := f.app.exit(err) // The next steps belong below the error.
-	doctor.WriteSteps(f.app.err, r.NextSteps)
+	doctor.WriteRemedies(f.app.err, r.NextSteps)
 	return &exitError{code: code}
 }

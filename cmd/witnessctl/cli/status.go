@@ -103,7 +103,7 @@ const wordsHelp = `  protected     failover is automatic and safe if the primary
 // writeHealth prints a health status with its impact, followed by the details and the next steps.
 func writeHealth(w io.Writer, h *health.Health) {
 	writeMessage(w, healthLabel(h), h.Reason)
-	doctor.WriteSteps(w, h.NextSteps)
+	doctor.WriteRemedies(w, h.NextSteps)
 }
 
 func healthLabel(h *health.Health) string {
@@ -195,7 +195,7 @@ func writeAttention(w io.Writer, at *api.Condition) {
 		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since),
 			textutil.Either(at.Held == "", "if ignored: "+at.Next, "notifications are suppressed: "+at.Held))
 	}
-	doctor.WriteSteps(w, at.Do)
+	doctor.WriteRemedies(w, at.Do)
 }
 
 // wordsCommand explains what status and the lists say, without asking anybody.

@@ -77,7 +77,7 @@ func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, shown 
 			fmt.Fprintln(w, s.Summary)
 		}
 		steps := slices.DeleteFunc(slices.Clone(s.NextSteps), func(step api.Remedy) bool { return slices.Contains(shown, step) })
-		doctor.WriteSteps(w, steps)
+		doctor.WriteRemedies(w, steps)
 		shown = append(shown, steps...)
 	}
 	for _, warning := range f.Warnings {

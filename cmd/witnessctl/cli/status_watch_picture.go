@@ -58,7 +58,7 @@ func (v *picture) writeGates(w io.Writer) {
 	for _, g := range v.Gates {
 		approve := textutil.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
 		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.Left)*time.Second))
-		doctor.WriteSteps(w, []api.Remedy{{Text: "a second user must approve or deny this. To approve:", Run: "witnessctl " + approve + " --reason 'reviewed and approved'"}})
+		doctor.WriteRemedies(w, []api.Remedy{{Text: "a second user must approve or deny this. To approve:", Run: "witnessctl " + approve + " --reason 'reviewed and approved'"}})
 	}
 }
 

@@ -37,12 +37,12 @@ func (a *app) doctor(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		doctor.Look(ctx, r, doctor.WitnessChecks, a.examine(ctx))
-		if err := a.print(r, r.Write); err != nil {
+		doctor.RunChecks(ctx, r, doctor.WitnessChecks, a.examine(ctx))
+		if err := a.print(r, r.WriteText); err != nil {
 			return err
 		}
-		if r.Failures() > 0 {
-			return &exitError{ExitError, fmt.Errorf("found %s", count(r.Failures(), "problem"))}
+		if r.FailureCount() > 0 {
+			return &exitError{ExitError, fmt.Errorf("found %s", count(r.FailureCount(), "problem"))}
 		}
 		return nil
 	}
@@ -70,8 +70,8 @@ func localDoctor(ctx context.Context, config string) (*doctor.Result, error) {
 }
 
 // examine asks every witness for its own view, not just the first that answers.
-func (a *app) examine(ctx context.Context) *doctor.Witnesses {
-	cl := &doctor.Witnesses{Status: map[string]*adminapi.StatusBody{}, Errs: map[string]error{}}
+func (a *app) examine(ctx context.Context) *doctor.WitnessResponses {
+	cl := &doctor.WitnessResponses{Status: map[string]*adminapi.StatusBody{}, Errs: map[string]error{}}
 	best, ask := "", func(server string) (*adminapi.StatusBody, error) {
 		raw, err := a.attempt(ctx, server, call{method: http.MethodGet, path: "/v1/status", again: true})
 		s := &adminapi.StatusBody{}
@@ -87,17 +87,17 @@ func (a *app) examine(ctx context.Context) *doctor.Witnesses {
 			continue
 		}
 		cl.Status[server] = s
-		if cl.Best == nil || cl.Best.ReadOnly && !s.ReadOnly {
-			cl.Best, best = s, server
+		if cl.Preferred == nil || cl.Preferred.ReadOnly && !s.ReadOnly {
+			cl.Preferred, best = s, server
 		}
 	}
-	if cl.Best == nil {
+	if cl.Preferred == nil {
 		return cl
 	}
 	// This makes it compare the witnesses now, and not within a minute. One that stands alone refuses.
 	if _, err := a.attempt(ctx, best, call{method: http.MethodGet, path: "/v1/drift", again: true}); err == nil {
 		if s, err := ask(best); err == nil {
-			cl.Best = s
+			cl.Preferred = s
 		}
 	}
 	return cl

@@ -28,23 +28,23 @@ and 0 if there is only advice.
 				return fmt.Errorf("--output must be text or json, not %q", format)
 			}
 			cfg, err := daemon.LoadConfig(path)
-			m := &doctor.Machine{Fault: err}
+			m := &doctor.Machine{ConfigErr: err}
 			if err == nil {
-				if done, err := doctor.AsOwner(c.Context(), cfg.DataDir, path, format, c.OutOrStdout()); done {
+				if done, err := doctor.RerunAsOwner(c.Context(), cfg.DataDir, path, format, c.OutOrStdout()); done {
 					return err
 				}
 				m = cfg.DescribeMachine(c.Context())
 			}
-			r := m.Examine(c.Context())
+			r := m.RunChecks(c.Context())
 			if format == "json" {
 				if err := r.WriteJSON(c.OutOrStdout()); err != nil {
 					return err
 				}
 			} else {
-				r.Write(escape.Writer(c.OutOrStdout(), escape.Lines))
+				r.WriteText(escape.Writer(c.OutOrStdout(), escape.Lines))
 			}
-			if r.Failures() > 0 {
-				return doctor.ErrUnwell
+			if r.FailureCount() > 0 {
+				return doctor.ErrProblemsFound
 			}
 			return nil
 		},
