@@ -49,6 +49,6 @@ type MemberCheck struct {
 // DriftBody is what is different between the witnesses.
 type DriftBody struct {
 	api.Meta
-	Findings []drift.Difference `json:"findings" doc:"the differences between the witnesses, severe ones first"`
-	Reports  []drift.Self       `json:"reports" doc:"the report of each witness about itself"`
+	Findings []drift.Difference    `json:"findings" doc:"the differences between the witnesses, severe ones first"`
+	Reports  []drift.WitnessReport `json:"reports" doc:"the report of each witness about itself"`
 }

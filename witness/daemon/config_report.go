@@ -16,9 +16,11 @@ import (
 )
 
 // rights returns whom the files of this witness let in. The log knows nothing of them.
-func (c *Config) rights() []drift.Right {
-	var out []drift.Right
-	add := func(name, kind, opens string) { out = append(out, drift.Right{Name: name, Kind: kind, Opens: opens}) }
+func (c *Config) rights() []drift.LocalCredential {
+	var out []drift.LocalCredential
+	add := func(name, kind, opens string) {
+		out = append(out, drift.LocalCredential{Name: name, Kind: kind, Grants: opens})
+	}
 	for _, k := range c.DNS.Update.Keys {
 		add(k.Name, "DNS key", "DNS updates in "+cmp.Or(strings.Join(k.Zones, ", "), "all zones"))
 	}
@@ -99,7 +101,7 @@ func (c *Config) keyFingerprint() string {
 }
 
 // certificates returns when the certificates that the configuration names end.
-func (c *Config) certificates() []drift.Expiry {
+func (c *Config) certificates() []drift.CertificateExpiry {
 	files := map[string]string{"dns.tls.cert": c.DNS.TLS.Cert, "qnetd.cert": c.Qnetd.Cert}
 	if c.identity != nil {
 		files["tls.cert"] = c.identity.Files().Cert
@@ -107,7 +109,7 @@ func (c *Config) certificates() []drift.Expiry {
 	if c.Etcd.TLS != nil {
 		files["etcd.tls.cert"] = c.Etcd.TLS.Cert
 	}
-	return drift.Expiries(files)
+	return drift.CertificateExpiries(files)
 }
 
 func (c *Config) ports() []doctor.Port {

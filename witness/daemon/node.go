@@ -94,7 +94,7 @@ func (b *backend) etcd() *etcdapi.Replica {
 
 func (b *backend) driftPeers() (out []drift.Peer) {
 	for _, m := range b.Members() {
-		out = append(out, drift.Peer{Name: m.Name, Heard: m.Heard, Appliance: m.Meta[metaAppliance] == "true"})
+		out = append(out, drift.Peer{Name: m.Name, LastContact: m.Heard, Appliance: m.Meta[metaAppliance] == "true"})
 	}
 	return out
 }

@@ -146,19 +146,19 @@ func (p *parts) openRecords() (err error) {
 		return maker.Create()
 	}
 	p.backups = &backup.Scheduler{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.DataDir, "backups")), ClusterName: cfg.Cluster, State: node.State, Create: makeBackup, Log: p.log}
-	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
+	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, LocalReport: func() drift.WitnessReport {
 		self := p.self()
-		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, p.cfg.version, entry.MaxFeatureLevel, cfg.common(), cfg.rights()
+		self.Site, self.Version, self.FeatureLevel, self.Settings, self.LocalCredentials = cfg.Site, p.cfg.version, entry.MaxFeatureLevel, cfg.common(), cfg.rights()
 		self.TZData, _ = calendar.ZoneData()
 		return self
 	}}
-	node.Handle(drift.Method, p.drift.Answer)
+	node.Handle(drift.ReportMethod, p.drift.HandleReport)
 	return nil
 }
 
 // self is the part of its report that is judged by itself, and compared with nothing.
-func (p *parts) self() drift.Self {
-	return drift.Self{Node: p.cfg.Name, Certificates: p.cfg.certificates(), Stalls: p.node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Recent()}
+func (p *parts) self() drift.WitnessReport {
+	return drift.WitnessReport{Node: p.cfg.Name, Certificates: p.cfg.certificates(), DiskStalls: p.node.Stalls(), HardwareProblems: p.machine.Report().Troubles, RejectedClients: p.rejected.Recent()}
 }
 
 func (p *parts) openPlans() error {

@@ -70,7 +70,7 @@ func TestDrift(t *testing.T) {
 
 	c.stop[2]()
 	_, found := c.nodes[0].drift.Look(t.Context())
-	if found = slices.DeleteFunc(slices.Clone(found), elsewhere); len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Nodes, []string{"w3"}) {
+	if found = slices.DeleteFunc(slices.Clone(found), elsewhere); len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Witnesses, []string{"w3"}) {
 		t.Errorf("with w3 away: %+v", found)
 	}
 	status := get[adminapi.StatusBody](t, c.nodes[0], "/v1/status")

@@ -35,7 +35,7 @@ type Machine struct {
 	DNSAddr       string            // address of that port; "" = none
 	Peers         map[string]string // addresses by name, this witness too
 	SecretFiles   []string          // files that hold one, and may not be there
-	Certificates  []drift.Expiry
+	Certificates  []drift.CertificateExpiry
 	Hardware      supervise.Config
 	OpenLog       func() error // opens what the witness would, and closes it again
 }
@@ -221,9 +221,9 @@ func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
 }
 
 func checkCertificates(_ context.Context, p *Machine) (out []api.Condition) {
-	self := drift.Heard{Self: drift.Self{Node: cmp.Or(p.Name, "this witness"), Certificates: p.Certificates}}
-	for _, f := range drift.Compare([]drift.Heard{self}, time.Now()) {
-		out = append(out, api.Condition{Grave: f.Grave, Text: f.Text, Do: f.Do})
+	self := drift.ReceivedReport{WitnessReport: drift.WitnessReport{Node: cmp.Or(p.Name, "this witness"), Certificates: p.Certificates}}
+	for _, f := range drift.Compare([]drift.ReceivedReport{self}, time.Now()) {
+		out = append(out, api.Condition{Grave: f.Severe, Text: f.Text, Do: f.NextSteps})
 	}
 	return out
 }

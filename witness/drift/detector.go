@@ -19,30 +19,30 @@ const (
 	freshFor   = time.Second // a report is as good as a new one: it runs a program
 )
 
-// Method is the call between witnesses that [Detector.Answer] answers.
-const Method = "drift.report"
+// ReportMethod is the call between witnesses that [Detector.HandleReport] answers.
+const ReportMethod = "drift.report"
 
 // Peer is a witness as this one knows it.
 type Peer struct {
-	Name      string
-	Heard     time.Time
-	Appliance bool // nobody can log in to it
+	Name        string
+	LastContact time.Time
+	Appliance   bool // nobody can log in to it
 }
 
 // Detector compares this witness with the others, at its own pace.
 type Detector struct {
-	Call  func(ctx context.Context, node, method string, req []byte) ([]byte, error)
-	Peers func() []Peer // this witness too
-	Self  func() Self   // what its parts know; sockets, firewall and clock are added here
+	Call        func(ctx context.Context, node, method string, req []byte) ([]byte, error)
+	Peers       func() []Peer        // this witness too
+	LocalReport func() WitnessReport // what its parts know; sockets, firewall and clock are added here
 
 	found atomic.Pointer[[]Difference]
 	mu    sync.Mutex
-	self  Self      // the last report of this witness
-	made  time.Time // and when it was made
+	self  WitnessReport // the last report of this witness
+	made  time.Time     // and when it was made
 }
 
-// Answer gives the report of this witness to another one.
-func (d *Detector) Answer(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+// HandleReport gives the report of this witness to another one.
+func (d *Detector) HandleReport(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 	return json.Marshal(d.report(ctx))
 }
 
@@ -66,8 +66,8 @@ func (d *Detector) Run(ctx context.Context) error {
 // back says whether a witness is heard that gave no report the last time.
 func (d *Detector) back() bool {
 	return slices.ContainsFunc(d.Found(), func(f Difference) bool {
-		return f.ID == Silent && slices.ContainsFunc(d.Peers(), func(m Peer) bool {
-			return slices.Contains(f.Nodes, m.Name) && time.Since(m.Heard) < backWithin
+		return f.ID == IDUnreachable && slices.ContainsFunc(d.Peers(), func(m Peer) bool {
+			return slices.Contains(f.Witnesses, m.Name) && time.Since(m.LastContact) < backWithin
 		})
 	})
 }
@@ -81,9 +81,9 @@ func (d *Detector) Found() []Difference {
 }
 
 // Look asks all witnesses for their reports and compares them.
-func (d *Detector) Look(ctx context.Context) ([]Self, []Difference) {
+func (d *Detector) Look(ctx context.Context) ([]WitnessReport, []Difference) {
 	members := d.Peers()
-	heard := make([]Heard, len(members))
+	heard := make([]ReceivedReport, len(members))
 	var appliances []string
 	var wg panics.Group
 	for i, m := range members {
@@ -95,12 +95,12 @@ func (d *Detector) Look(ctx context.Context) ([]Self, []Difference) {
 	wg.Wait()
 	found := Compare(heard, time.Now())
 	for i := range found {
-		found[i].Do = health.AdaptForAppliances(found[i].Do, appliances)
+		found[i].NextSteps = health.AdaptForAppliances(found[i].NextSteps, appliances)
 	}
-	var reports []Self
+	var reports []WitnessReport
 	for i := range heard {
 		if heard[i].Err == "" {
-			reports = append(reports, heard[i].Self)
+			reports = append(reports, heard[i].WitnessReport)
 		}
 	}
 	if ctx.Err() == nil {
@@ -109,32 +109,32 @@ func (d *Detector) Look(ctx context.Context) ([]Self, []Difference) {
 	return reports, found
 }
 
-func (d *Detector) ask(ctx context.Context, name string) Heard {
+func (d *Detector) ask(ctx context.Context, name string) ReceivedReport {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
-	h := Heard{Self: Self{Node: name}}
+	h := ReceivedReport{WitnessReport: WitnessReport{Node: name}}
 	before := time.Now()
-	raw, err := d.Call(ctx, name, Method, nil)
+	raw, err := d.Call(ctx, name, ReportMethod, nil)
 	if err == nil {
-		err = json.Unmarshal(raw, &h.Self)
+		err = json.Unmarshal(raw, &h.WitnessReport)
 	}
 	if err != nil {
 		h.Err = err.Error()
 		return h
 	}
 	h.Node = name // whatever it says
-	h.Within = time.Since(before) / 2
-	h.Offset = h.Time.Sub(before.Add(h.Within))
+	h.OffsetUncertainty = time.Since(before) / 2
+	h.ClockOffset = h.Time.Sub(before.Add(h.OffsetUncertainty))
 	return h
 }
 
 // report is what this witness says of itself. Whoever may read may ask for it, on
 // all witnesses, as often as they like.
-func (d *Detector) report(ctx context.Context) Self {
+func (d *Detector) report(ctx context.Context) WitnessReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.made.IsZero() || time.Since(d.made) > freshFor {
-		d.self = d.Self()
+		d.self = d.LocalReport()
 		d.self.Sockets, d.self.Firewall = openSockets(), firewall(ctx)
 		d.made = time.Now()
 	}

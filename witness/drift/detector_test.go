@@ -16,7 +16,7 @@ func TestReportsAreMadeOnceASecond(t *testing.T) {
 	ran := filepath.Join(dir, "ran")
 	must.NoError(t, os.WriteFile(filepath.Join(dir, "nft"), []byte("#!/bin/sh\necho x >>"+ran+"\necho rules\n"), 0o700))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	d := &Detector{Self: func() Self { return Self{} }}
+	d := &Detector{LocalReport: func() WitnessReport { return WitnessReport{} }}
 	begin := time.Now()
 	for range 100 {
 		if d.report(t.Context()).Firewall == "" {

@@ -17,54 +17,54 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// Self is what one witness says of itself. It holds no secret: files appear as
+// WitnessReport is what one witness says of itself. It holds no secret: files appear as
 // fingerprints.
-type Self struct {
-	Node         string            `json:"node"`
-	Site         string            `json:"site,omitempty"`
-	Version      string            `json:"version"`
-	TZData       string            `json:"tzdata,omitempty"`            // IANA release of its time zone data
-	Level        int               `json:"level"`                       // newest feature level that it knows
-	Settings     map[string]string `json:"settings"`                    // that should be the same on all
-	Certificates []Expiry          `json:"certificates,omitempty"`      // that it serves or shows
-	Sockets      []string          `json:"sockets,omitempty"`           // listening beyond loopback, as tcp/8080
-	Firewall     string            `json:"firewall,omitempty"`          // fingerprint of its rules; "" = not readable
-	Stalls       uint64            `json:"stalls,omitempty"`            // times its disk hung since it was started
-	Troubles     []hw.Trouble      `json:"hardware_problems,omitempty"` // with its machine
-	Refused      []Refusal         `json:"refused,omitempty"`           // whom it turned away lately
-	Rights       []Right           `json:"local_credentials,omitempty"` // whom its own files let in
-	Time         time.Time         `json:"time"`                        // its clock, the time
+type WitnessReport struct {
+	Node             string              `json:"node"`
+	Site             string              `json:"site,omitempty"`
+	Version          string              `json:"version"`
+	TZData           string              `json:"tzdata,omitempty"`            // IANA release of its time zone data
+	FeatureLevel     int                 `json:"level"`                       // newest feature level that it knows
+	Settings         map[string]string   `json:"settings"`                    // that should be the same on all
+	Certificates     []CertificateExpiry `json:"certificates,omitempty"`      // that it serves or shows
+	Sockets          []string            `json:"sockets,omitempty"`           // listening beyond loopback, as tcp/8080
+	Firewall         string              `json:"firewall,omitempty"`          // fingerprint of its rules; "" = not readable
+	DiskStalls       uint64              `json:"stalls,omitempty"`            // times its disk hung since it was started
+	HardwareProblems []hw.Trouble        `json:"hardware_problems,omitempty"` // with its machine
+	RejectedClients  []RejectedClient    `json:"refused,omitempty"`           // whom it turned away lately
+	LocalCredentials []LocalCredential   `json:"local_credentials,omitempty"` // whom its own files let in
+	Time             time.Time           `json:"time"`                        // its clock, the time
 }
 
-// Right is a key, user, group or network that the files of a witness name.
-type Right struct {
-	Name  string `json:"name"`
-	Kind  string `json:"kind"`
-	Opens string `json:"grants"`
+// LocalCredential is a key, user, group or network that the files of a witness name.
+type LocalCredential struct {
+	Name   string `json:"name"`
+	Kind   string `json:"kind"`
+	Grants string `json:"grants"`
 }
 
-// Expiry is one certificate of a witness.
-type Expiry struct {
+// CertificateExpiry is one certificate of a witness.
+type CertificateExpiry struct {
 	Name     string    `json:"name"` // setting that names it
 	NotAfter time.Time `json:"not_after"`
 }
 
-// Heard is a report with what its reader knows about its way.
-type Heard struct {
-	Self
-	Offset time.Duration // of its clock from the reader's
-	Within time.Duration // how far the offset may be wrong: half of the round trip
-	Err    string        // why there is no report; then only Node is set
+// ReceivedReport is a report with what its reader knows about its way.
+type ReceivedReport struct {
+	WitnessReport
+	ClockOffset       time.Duration // of its clock from the reader's
+	OffsetUncertainty time.Duration // how far the offset may be wrong: half of the round trip
+	Err               string        // why there is no report; then only Node is set
 }
 
 // Difference is one difference, or one thing that is about to end.
 type Difference struct {
-	ID    string   `json:"id" doc:"ID of the comparison"`
-	Grave bool     `json:"severe" doc:"true if the difference can affect a failover"`
-	Nodes []string `json:"witnesses" doc:"names of the witnesses that differ"`
-	Text  string   `json:"text" doc:"description of the difference"`
+	ID        string   `json:"id" doc:"ID of the comparison"`
+	Severe    bool     `json:"severe" doc:"true if the difference can affect a failover"`
+	Witnesses []string `json:"witnesses" doc:"names of the witnesses that differ"`
+	Text      string   `json:"text" doc:"description of the difference"`
 
-	Do []api.Remedy `json:"next_steps" doc:"steps that resolve the difference"`
+	NextSteps []api.Remedy `json:"next_steps" doc:"steps that resolve the difference"`
 }
 
 // Limits of what is worth a word.
@@ -73,38 +73,38 @@ const (
 	expiresSoon = 14 * 24 * time.Hour // and a certificate that is renewed by hand takes days
 )
 
-// Silent is the id of a witness that gives no report.
-const Silent = "drift.silent"
+// IDUnreachable is the id of a witness that gives no report.
+const IDUnreachable = "drift.silent"
 
 // Compare returns what is different between the witnesses, the worst first. now
 // is the wall clock of the reader.
-func Compare(all []Heard, now time.Time) []Difference {
+func Compare(all []ReceivedReport, now time.Time) []Difference {
 	var out []Difference
 	add := func(f Difference) { out = append(out, f) }
-	var heard []Heard
+	var heard []ReceivedReport
 	for _, h := range all {
 		if h.Err != "" {
-			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("cannot compare %s with the other witnesses, because it did not report its settings: %s", h.Node, h.Err), append(health.UnreachableWitnessSteps(h.Node), api.Remedy{Text: "upgrade the witness if it runs an older version than the others"})})
+			add(Difference{IDUnreachable, false, []string{h.Node}, fmt.Sprintf("cannot compare %s with the other witnesses, because it did not report its settings: %s", h.Node, h.Err), append(health.UnreachableWitnessSteps(h.Node), api.Remedy{Text: "upgrade the witness if it runs an older version than the others"})})
 			continue
 		}
 		heard = append(heard, h)
 	}
-	slices.SortFunc(heard, func(a, b Heard) int { return cmp.Compare(a.Node, b.Node) })
-	odd(heard, "drift.version", false, "the Quorate version", func([]string) []api.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
+	slices.SortFunc(heard, func(a, b ReceivedReport) int { return cmp.Compare(a.Node, b.Node) })
+	odd(heard, "drift.version", false, "the Quorate version", func([]string) []api.Remedy { return finish(heard) }, func(r *WitnessReport) string { return r.Version }, add)
 	updateZones := each("update the tzdata package, and then restart the witness:", "systemctl restart witnessd")
-	odd(heard, "drift.version", false, "the version of the time zone data", updateZones, func(r *Self) string { return r.TZData }, add)
+	odd(heard, "drift.version", false, "the version of the time zone data", updateZones, func(r *WitnessReport) string { return r.TZData }, add)
 	settings(heard, add)
 	sockets(heard, add)
-	odd(heard, "drift.firewall", false, "the rule set of the firewall", each("compare the firewall rules with those of another witness:", "nft list ruleset"), func(r *Self) string { return r.Firewall }, add)
+	odd(heard, "drift.firewall", false, "the rule set of the firewall", each("compare the firewall rules with those of another witness:", "nft list ruleset"), func(r *WitnessReport) string { return r.Firewall }, add)
 	for i := range heard {
 		certificates(&heard[i], now, add)
 		clock(&heard[i], add)
-		for _, t := range heard[i].Troubles {
+		for _, t := range heard[i].HardwareProblems {
 			add(Difference{"drift.hardware", t.Grave, []string{heard[i].Node}, heard[i].Node + ": " + t.Text, look(t.Do, heard[i].Node, t.Run)})
 		}
-		refused(&heard[i].Self, add)
-		if heard[i].Stalls > 0 {
-			add(Difference{"drift.disk", true, []string{heard[i].Node}, fmt.Sprintf("the disk of %s has stalled, which temporarily disconnected the witness. Stalls since the witness started: %d", heard[i].Node, heard[i].Stalls), look("check the kernel log, and replace the disk:", heard[i].Node, "dmesg --level=err,warn")})
+		refused(&heard[i].WitnessReport, add)
+		if heard[i].DiskStalls > 0 {
+			add(Difference{"drift.disk", true, []string{heard[i].Node}, fmt.Sprintf("the disk of %s has stalled, which temporarily disconnected the witness. Stalls since the witness started: %d", heard[i].Node, heard[i].DiskStalls), look("check the kernel log, and replace the disk:", heard[i].Node, "dmesg --level=err,warn")})
 		}
 	}
 	slices.SortStableFunc(out, func(a, b Difference) int { return cmp.Compare(rank(a), rank(b)) })
@@ -131,7 +131,7 @@ func each(text, run string) func(nodes []string) []api.Remedy {
 }
 
 // finish ends an upgrade: each witness that is older than the newest is named.
-func finish(heard []Heard) []api.Remedy {
+func finish(heard []ReceivedReport) []api.Remedy {
 	newest := ""
 	for i := range heard {
 		if v := heard[i].Version; newest == "" || update.Newer(v, newest) {
@@ -151,14 +151,14 @@ func finish(heard []Heard) []api.Remedy {
 }
 
 func rank(f Difference) int {
-	if f.Grave {
+	if f.Severe {
 		return 0
 	}
 	return 1
 }
 
 // settings compares every setting that at least one witness reports.
-func settings(heard []Heard, add func(Difference)) {
+func settings(heard []ReceivedReport, add func(Difference)) {
 	names := map[string]bool{}
 	for i := range heard {
 		for name := range heard[i].Settings {
@@ -167,16 +167,16 @@ func settings(heard []Heard, add func(Difference)) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		odd(heard, "drift.settings", true, "the setting "+name, each("set "+name+" in witnessd.yaml to the same value as on the other witnesses, and then restart the witness:", "systemctl restart witnessd"),
-			func(r *Self) string { return cmp.Or(r.Settings[name], "none") }, add)
+			func(r *WitnessReport) string { return cmp.Or(r.Settings[name], "none") }, add)
 	}
 }
 
 // odd reports the witnesses whose value is not that of most. An empty value is
 // not known, and compared with nothing.
-func odd(heard []Heard, id string, grave bool, what string, do func(nodes []string) []api.Remedy, value func(*Self) string, add func(Difference)) {
+func odd(heard []ReceivedReport, id string, grave bool, what string, do func(nodes []string) []api.Remedy, value func(*WitnessReport) string, add func(Difference)) {
 	by := map[string][]string{}
 	for i := range heard {
-		if v := value(&heard[i].Self); v != "" {
+		if v := value(&heard[i].WitnessReport); v != "" {
 			by[v] = append(by[v], heard[i].Node)
 		}
 	}
@@ -185,22 +185,22 @@ func odd(heard []Heard, id string, grave bool, what string, do func(nodes []stri
 	}
 	values := slices.Sorted(maps.Keys(by))
 	slices.SortStableFunc(values, func(a, b string) int { return cmp.Compare(len(by[b]), len(by[a])) })
-	f := Difference{ID: id, Grave: grave}
+	f := Difference{ID: id, Severe: grave}
 	var parts []string
 	for i, v := range values {
 		if i > 0 || len(by[v]) == len(by[values[1]]) { // without a majority all of them differ
-			f.Nodes = append(f.Nodes, by[v]...)
+			f.Witnesses = append(f.Witnesses, by[v]...)
 		}
 		parts = append(parts, v+" on "+strings.Join(by[v], " and "))
 	}
 	f.Text = what + " differs between the witnesses: " + strings.Join(parts, ", ")
-	slices.Sort(f.Nodes)
-	f.Do = do(f.Nodes)
+	slices.Sort(f.Witnesses)
+	f.NextSteps = do(f.Witnesses)
 	add(f)
 }
 
 // sockets names the ports that are open on some witnesses only.
-func sockets(heard []Heard, add func(Difference)) {
+func sockets(heard []ReceivedReport, add func(Difference)) {
 	on := map[string][]string{}
 	known := 0
 	for i := range heard {
@@ -216,19 +216,19 @@ func sockets(heard []Heard, add func(Difference)) {
 	for _, s := range slices.Sorted(maps.Keys(on)) {
 		if len(on[s]) < known {
 			parts = append(parts, s+" is open on "+strings.Join(on[s], " and ")+" only")
-			f.Nodes = append(f.Nodes, on[s]...)
+			f.Witnesses = append(f.Witnesses, on[s]...)
 		}
 	}
 	if len(parts) == 0 {
 		return
 	}
-	slices.Sort(f.Nodes)
-	f.Nodes, f.Text = slices.Compact(f.Nodes), strings.Join(parts, ", ")
-	f.Do = each("stop the service that listens on the extra port, or close the port. To find the service:", "ss -lntup")(f.Nodes)
+	slices.Sort(f.Witnesses)
+	f.Witnesses, f.Text = slices.Compact(f.Witnesses), strings.Join(parts, ", ")
+	f.NextSteps = each("stop the service that listens on the extra port, or close the port. To find the service:", "ss -lntup")(f.Witnesses)
 	add(f)
 }
 
-func certificates(h *Heard, now time.Time, add func(Difference)) {
+func certificates(h *ReceivedReport, now time.Time, add func(Difference)) {
 	for _, c := range h.Certificates {
 		left := c.NotAfter.Sub(now)
 		if left > expiresSoon {
@@ -244,18 +244,18 @@ func certificates(h *Heard, now time.Time, add func(Difference)) {
 	}
 }
 
-func clock(h *Heard, add func(Difference)) {
-	if h.Offset.Abs() <= maxOffset+h.Within {
+func clock(h *ReceivedReport, add func(Difference)) {
+	if h.ClockOffset.Abs() <= maxOffset+h.OffsetUncertainty {
 		return
 	}
 	way := "ahead of"
-	if h.Offset < 0 {
+	if h.ClockOffset < 0 {
 		way = "behind"
 	}
 	add(Difference{
 		"drift.clock", false,
 		[]string{h.Node},
-		fmt.Sprintf("the clock of %s is %s %s the clock of the witness that ran this check", h.Node, h.Offset.Abs().Round(100*time.Millisecond), way),
+		fmt.Sprintf("the clock of %s is %s %s the clock of the witness that ran this check", h.Node, h.ClockOffset.Abs().Round(100*time.Millisecond), way),
 		look("synchronize the clock with chrony or systemd-timesyncd. Certificates, signatures and the audit log depend on it:", h.Node, "timedatectl set-ntp true"),
 	})
 }

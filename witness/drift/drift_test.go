@@ -23,12 +23,12 @@ func commands(steps []api.Remedy) string {
 func TestCompare(t *testing.T) {
 	now := time.Date(2026, 12, 17, 0, 0, 0, 0, time.UTC)
 	page := must.Read(t, "../../docs/reference/health.md")
-	trio := func(change func(h []Heard)) []Heard {
-		out := make([]Heard, 3)
+	trio := func(change func(h []ReceivedReport)) []ReceivedReport {
+		out := make([]ReceivedReport, 3)
 		for i := range out {
-			out[i].Self = Self{
+			out[i].WitnessReport = WitnessReport{
 				Node: fmt.Sprintf("w%d", i+1), Version: "0.2.0", Settings: map[string]string{"timing.heartbeat": "1s", "cluster": "q"},
-				Sockets: []string{"tcp/22", "tcp/8080"}, Certificates: []Expiry{{"peer", now.AddDate(1, 0, 0)}},
+				Sockets: []string{"tcp/22", "tcp/8080"}, Certificates: []CertificateExpiry{{"peer", now.AddDate(1, 0, 0)}},
 			}
 		}
 		change(out)
@@ -36,57 +36,59 @@ func TestCompare(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		change func(h []Heard)
+		change func(h []ReceivedReport)
 		want   string // id nodes, worst first
 		text   string
 	}{
-		{"alike", func([]Heard) {}, "", ""},
-		{"one version", func(h []Heard) { h[2].Version = "0.1.0" }, "drift.version w3", "version differs between the witnesses: 0.2.0 on w1 and w2, 0.1.0 on w3; do: w3$ systemctl restart witnessd"},
-		{"an upgrade that has begun", func(h []Heard) { h[0].Version = "0.3.0" }, "drift.version w1", "do: w2$ systemctl restart witnessd w3$ systemctl restart witnessd"},
-		{"builds without an order", func(h []Heard) {
+		{"alike", func([]ReceivedReport) {}, "", ""},
+		{"one version", func(h []ReceivedReport) { h[2].Version = "0.1.0" }, "drift.version w3", "version differs between the witnesses: 0.2.0 on w1 and w2, 0.1.0 on w3; do: w3$ systemctl restart witnessd"},
+		{"an upgrade that has begun", func(h []ReceivedReport) { h[0].Version = "0.3.0" }, "drift.version w1", "do: w2$ systemctl restart witnessd w3$ systemctl restart witnessd"},
+		{"builds without an order", func(h []ReceivedReport) {
 			h[0].Version = "0.2.0-1-gabc"
 			h[1].Version, h[2].Version = "0.2.0-1-gdef", "0.2.0-1-gdef"
 		}, "drift.version w1", "0.2.0-1-gabc on w1"},
-		{"three versions", func(h []Heard) { h[1].Version, h[2].Version = "0.1.0", "0.3.0" }, "drift.version w1 w2 w3", "0.2.0 on w1"},
-		{"a setting that one lacks", func(h []Heard) { delete(h[0].Settings, "timing.heartbeat") }, "drift.settings w1", "timing.heartbeat differs between the witnesses: 1s on w2 and w3, none on w1"},
-		{"worst first", func(h []Heard) {
+		{"three versions", func(h []ReceivedReport) { h[1].Version, h[2].Version = "0.1.0", "0.3.0" }, "drift.version w1 w2 w3", "0.2.0 on w1"},
+		{"a setting that one lacks", func(h []ReceivedReport) { delete(h[0].Settings, "timing.heartbeat") }, "drift.settings w1", "timing.heartbeat differs between the witnesses: 1s on w2 and w3, none on w1"},
+		{"worst first", func(h []ReceivedReport) {
 			h[0].Sockets = nil
 			h[1].Sockets = []string{"tcp/22", "tcp/111"}
 			h[2].Settings = map[string]string{"cluster": "q", "timing.heartbeat": "2s"}
 		}, "drift.settings w3|drift.sockets w2 w3", "tcp/111 is open on w2 only, tcp/8080 is open on w3 only"},
-		{"silent", func(h []Heard) { h[1] = Heard{Self: Self{Node: "w2"}, Err: "no answer"} }, "drift.silent w2", "no answer"},
-		{"clock", func(h []Heard) { h[1].Offset = -3 * time.Second }, "drift.clock w2", "3s behind"},
-		{"clock over a slow line", func(h []Heard) { h[1].Offset, h[1].Within = 3*time.Second, 2*time.Second }, "", ""},
-		{"soon", func(h []Heard) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, 9) }, "drift.certificate w1", now.AddDate(0, 0, 9).Format(time.DateOnly)},
-		{"expired", func(h []Heard) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) }, "drift.certificate w1", "of w1 expired on 2026-12-16"},
-		{"a weak supply", func(h []Heard) {
-			h[1].Troubles = []hw.Trouble{{Grave: true, Text: "its power supply is too weak", Do: "buy another"}}
+		{"silent", func(h []ReceivedReport) {
+			h[1] = ReceivedReport{WitnessReport: WitnessReport{Node: "w2"}, Err: "no answer"}
+		}, "drift.silent w2", "no answer"},
+		{"clock", func(h []ReceivedReport) { h[1].ClockOffset = -3 * time.Second }, "drift.clock w2", "3s behind"},
+		{"clock over a slow line", func(h []ReceivedReport) { h[1].ClockOffset, h[1].OffsetUncertainty = 3*time.Second, 2*time.Second }, "", ""},
+		{"soon", func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, 9) }, "drift.certificate w1", now.AddDate(0, 0, 9).Format(time.DateOnly)},
+		{"expired", func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) }, "drift.certificate w1", "of w1 expired on 2026-12-16"},
+		{"a weak supply", func(h []ReceivedReport) {
+			h[1].HardwareProblems = []hw.Trouble{{Grave: true, Text: "its power supply is too weak", Do: "buy another"}}
 		}, "drift.hardware w2", "w2: its power"},
-		{"a renamed corosync cluster", func(h []Heard) {
-			h[1].Refused = []Refusal{{Port: PortQnetd, Who: "shop2", From: "10.0.0.5", Why: "it is not declared here", Count: 9}}
+		{"a renamed corosync cluster", func(h []ReceivedReport) {
+			h[1].RejectedClients = []RejectedClient{{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared here", Count: 9}}
 		}, "drift.refused w2", `the corosync cluster "shop2", which connects from 10.0.0.5: it is not declared`},
-		{"a client with an old certificate", func(h []Heard) {
-			h[2].Refused = []Refusal{{Port: "etcd", Who: "db7", From: "10.0.0.7", Why: "expired certificate", Count: 2}}
+		{"a client with an old certificate", func(h []ReceivedReport) {
+			h[2].RejectedClients = []RejectedClient{{Port: "etcd", Client: "db7", Address: "10.0.0.7", Reason: "expired certificate", Count: 2}}
 		}, "drift.refused w3", "rejects db7 on its etcd port"},
-		{"disk", func(h []Heard) { h[2].Stalls = 2 }, "drift.disk w3", "Stalls since the witness started: 2"},
-		{"firewall that some cannot read", func(h []Heard) { h[2].Firewall = "12 rules" }, "", ""},
+		{"disk", func(h []ReceivedReport) { h[2].DiskStalls = 2 }, "drift.disk w3", "Stalls since the witness started: 2"},
+		{"firewall that some cannot read", func(h []ReceivedReport) { h[2].Firewall = "12 rules" }, "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			found := Compare(trio(c.change), now)
 			var got []string
 			for _, f := range found {
-				got = append(got, f.ID+" "+strings.Join(f.Nodes, " "))
+				got = append(got, f.ID+" "+strings.Join(f.Witnesses, " "))
 				if !strings.Contains(string(page), "| `"+f.ID+"` |") {
 					t.Errorf("docs/reference/health.md does not have %s", f.ID)
 				}
-				if len(f.Do) == 0 || f.Text == "" {
+				if len(f.NextSteps) == 0 || f.Text == "" {
 					t.Errorf("%+v", f)
 				}
 			}
 			if strings.Join(got, "|") != c.want {
 				t.Errorf("%q, want %q", strings.Join(got, "|"), c.want)
 			}
-			if c.text != "" && !slices.ContainsFunc(found, func(f Difference) bool { return strings.Contains(f.Text+"; do: "+commands(f.Do), c.text) }) {
+			if c.text != "" && !slices.ContainsFunc(found, func(f Difference) bool { return strings.Contains(f.Text+"; do: "+commands(f.NextSteps), c.text) }) {
 				t.Errorf("%+v does not say %q", found, c.text)
 			}
 		})

@@ -86,13 +86,13 @@ func firewall(ctx context.Context) string {
 	return fmt.Sprintf("%d lines (%s)", strings.Count(string(out), "\n"), Fingerprint(addresses.ReplaceAllString(string(out), "address")))
 }
 
-// Expiries returns when certificates end, given their files by the settings that name them.
-func Expiries(files map[string]string) (out []Expiry) {
+// CertificateExpiries returns when certificates end, given their files by the settings that name them.
+func CertificateExpiries(files map[string]string) (out []CertificateExpiry) {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		raw, _ := os.ReadFile(files[name]) // its faults were told at the start
 		if block, _ := pem.Decode(raw); block != nil {
 			if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
-				out = append(out, Expiry{Name: name, NotAfter: cert.NotAfter})
+				out = append(out, CertificateExpiry{Name: name, NotAfter: cert.NotAfter})
 			}
 		}
 	}

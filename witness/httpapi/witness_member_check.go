@@ -29,7 +29,7 @@ func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (a
 // Drift compares the witnesses with each other.
 type Drift interface {
 	// Look asks every witness for a report now, and compares them.
-	Look(ctx context.Context) ([]drift.Self, []drift.Difference)
+	Look(ctx context.Context) ([]drift.WitnessReport, []drift.Difference)
 	// Found returns what the last look has found.
 	Found() []drift.Difference
 }

@@ -212,10 +212,10 @@ func (a *app) localRights(ctx context.Context) ([]review, error) {
 	if codeOf(err) == api.CodeNotFound {
 		return nil, nil // an API without a witness around it has no files
 	}
-	var all []drift.Right
-	at := map[drift.Right][]string{}
+	var all []drift.LocalCredential
+	at := map[drift.LocalCredential][]string{}
 	for _, self := range body.Reports {
-		for _, r := range self.Rights {
+		for _, r := range self.LocalCredentials {
 			if at[r] = append(at[r], self.Node); len(at[r]) == 1 {
 				all = append(all, r)
 			}
@@ -223,11 +223,11 @@ func (a *app) localRights(ctx context.Context) ([]review, error) {
 	}
 	var out []review
 	for _, r := range all {
-		out = append(out, right(r.Name, r.Kind, r.Opens, "-", "defined in the local files of "+strings.Join(at[r], ", ")))
+		out = append(out, right(r.Name, r.Kind, r.Grants, "-", "defined in the local files of "+strings.Join(at[r], ", ")))
 	}
 	for _, f := range body.Findings {
-		if f.ID == drift.Silent {
-			out = append(out, right("(unknown)", "-", "-", "-", strings.Join(f.Nodes, ", ")+" is unreachable, so the keys and users in its local files are missing from this review"))
+		if f.ID == drift.IDUnreachable {
+			out = append(out, right("(unknown)", "-", "-", "-", strings.Join(f.Witnesses, ", ")+" is unreachable, so the keys and users in its local files are missing from this review"))
 		}
 	}
 	return out, err

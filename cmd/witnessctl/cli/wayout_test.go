@@ -228,21 +228,21 @@ func (w *walker) patroniTurns() {
 
 // reports are what the witnesses of a trio say of themselves, compared as they are by
 // a real one.
-type reports struct{ all []drift.Heard }
+type reports struct{ all []drift.ReceivedReport }
 
 func (r *reports) Found() []drift.Difference { return drift.Compare(r.all, time.Now()) }
 
-func (r *reports) Look(context.Context) ([]drift.Self, []drift.Difference) {
-	var out []drift.Self
+func (r *reports) Look(context.Context) ([]drift.WitnessReport, []drift.Difference) {
+	var out []drift.WitnessReport
 	for i := range r.all {
-		out = append(out, r.all[i].Self)
+		out = append(out, r.all[i].WitnessReport)
 	}
 	return out, r.Found()
 }
 
 // of is the report of one witness.
-func (r *reports) of(name string) *drift.Self {
-	return &r.all[slices.IndexFunc(r.all, func(h drift.Heard) bool { return h.Node == name })].Self
+func (r *reports) of(name string) *drift.WitnessReport {
+	return &r.all[slices.IndexFunc(r.all, func(h drift.ReceivedReport) bool { return h.Node == name })].WitnessReport
 }
 
 // signer keeps the key of the authority in the log, sealed in name only.
@@ -267,7 +267,7 @@ func (issuer) Join(context.Context, enrol.JoinOrder, string) (enrol.JoinAnswer, 
 func newWalker(t *testing.T) *walker {
 	w := &walker{nodes: map[uint32]uint64{}}
 	for i := range 3 {
-		w.reports.all = append(w.reports.all, drift.Heard{Self: drift.Self{Node: fmt.Sprintf("w%d", i+1), Version: "0.2.0", Time: time.Now()}})
+		w.reports.all = append(w.reports.all, drift.ReceivedReport{WitnessReport: drift.WitnessReport{Node: fmt.Sprintf("w%d", i+1), Version: "0.2.0", Time: time.Now()}})
 	}
 	w.trio = newTrio(t, func(tr *trio, o *httpapi.Options) {
 		o.Drift = &w.reports
@@ -355,7 +355,7 @@ func (w *walker) fails(what string) bool {
 	case "w3 is older":
 		w.reports.of("w3").Version = "0.1.0"
 	case "the disk of w2 fills":
-		w.reports.of("w2").Troubles = []hw.Trouble{{Grave: true, Text: "only 150 MB are free for the data directory", Do: "free up disk space, starting with the largest directories:", Run: "du -xh / | sort -h | tail -20"}}
+		w.reports.of("w2").HardwareProblems = []hw.Trouble{{Grave: true, Text: "only 150 MB are free for the data directory", Do: "free up disk space, starting with the largest directories:", Run: "du -xh / | sort -h | tail -20"}}
 	default:
 		return false
 	}
@@ -374,7 +374,7 @@ func (w *walker) onWitness(host, command string) bool {
 			}
 		})
 	case "du -xh / | sort -h | tail -20":
-		w.reports.of(host).Troubles = nil
+		w.reports.of(host).HardwareProblems = nil
 	default:
 		return false
 	}

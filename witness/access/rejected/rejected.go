@@ -27,7 +27,7 @@ type Tracker struct {
 	count *prometheus.CounterVec
 
 	mu     sync.Mutex
-	lately map[drift.Refusal]seen // without their count
+	lately map[drift.RejectedClient]seen // without their count
 }
 
 // seen is how often a client was turned away, and when for the last time.
@@ -46,23 +46,23 @@ func (c *Tracker) Remember(port, who, from, why string) {
 	if host, _, err := net.SplitHostPort(from); err == nil {
 		from = host
 	}
-	key := drift.Refusal{Port: port, Who: textutil.Truncate(who, 100), From: from, Why: textutil.Truncate(why, 300)}
+	key := drift.RejectedClient{Port: port, Client: textutil.Truncate(who, 100), Address: from, Reason: textutil.Truncate(why, 300)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.lately[key]; !known && len(c.lately) >= maxRefused {
 		return
 	}
 	if c.lately == nil {
-		c.lately = map[drift.Refusal]seen{}
+		c.lately = map[drift.RejectedClient]seen{}
 	}
 	c.lately[key] = seen{c.lately[key].count + 1, time.Now()}
 }
 
 // Recent returns whom this witness has turned away lately.
-func (c *Tracker) Recent() []drift.Refusal {
+func (c *Tracker) Recent() []drift.RejectedClient {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	var out []drift.Refusal
+	var out []drift.RejectedClient
 	for r, n := range c.lately {
 		if time.Since(n.last) > refusedFor {
 			delete(c.lately, r)
@@ -71,8 +71,8 @@ func (c *Tracker) Recent() []drift.Refusal {
 		r.Count = n.count
 		out = append(out, r)
 	}
-	slices.SortFunc(out, func(a, b drift.Refusal) int {
-		return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.Who, b.Who), cmp.Compare(a.From, b.From), cmp.Compare(a.Why, b.Why))
+	slices.SortFunc(out, func(a, b drift.RejectedClient) int {
+		return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.Client, b.Client), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Reason, b.Reason))
 	})
 	return out
 }

@@ -17,7 +17,7 @@ import (
 
 // Own is what only one witness knows of itself.
 type Own struct {
-	Self        drift.Self // its name, certificates, machine, and whom it has refused
+	Self        drift.WitnessReport // its name, certificates, machine, and whom it has refused
 	Room        []connlimit.Use
 	Audit       []string // what is wrong with its archive
 	BackupLate  bool
@@ -35,7 +35,7 @@ const ownCertificates = "witnesses"
 func (o *Own) Conditions(wall time.Time) []alert.Condition {
 	name := o.Self.Node
 	out := Room(name, o.Room)
-	for _, d := range drift.Compare([]drift.Heard{{Self: o.Self}}, wall) {
+	for _, d := range drift.Compare([]drift.ReceivedReport{{WitnessReport: o.Self}}, wall) {
 		out = append(out, ofDifference(&d))
 	}
 	for _, text := range o.Audit {
@@ -69,13 +69,13 @@ func ofDifference(d *drift.Difference) alert.Condition {
 	case alert.Certificate:
 		name = ownCertificates
 	case alert.Hardware:
-		name = d.Nodes[0]
+		name = d.Witnesses[0]
 	}
-	c := with(alert.New(kind, name, "%s", d.Text), d.Do...)
-	if c.Grave = d.Grave; slices.Contains(ownKinds, kind) {
-		c.Witness, c.Text = d.Nodes[0], strings.TrimPrefix(d.Text, d.Nodes[0]+": ")
+	c := with(alert.New(kind, name, "%s", d.Text), d.NextSteps...)
+	if c.Grave = d.Severe; slices.Contains(ownKinds, kind) {
+		c.Witness, c.Text = d.Witnesses[0], strings.TrimPrefix(d.Text, d.Witnesses[0]+": ")
 	}
-	if kind == alert.Refused && !d.Grave { // any stranger can cause it
+	if kind == alert.Refused && !d.Severe { // any stranger can cause it
 		c.Subject, c.Severity = alert.Subject(kind, "others"), alert.Info
 	}
 	return c
@@ -101,8 +101,8 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 		d := &o.Drift[i]
 		c := ofDifference(d)
 		_, heard := o.Said[c.Witness] // The own report of a witness is more recent.
-		away := func(m member.NodeMember) bool { return m.Name == d.Nodes[0] && !m.Alive }
-		if !heard && (d.ID != drift.Silent || s.WitnessRemovalIndex(d.Nodes[0]) == 0 && !slices.ContainsFunc(o.Members, away)) {
+		away := func(m member.NodeMember) bool { return m.Name == d.Witnesses[0] && !m.Alive }
+		if !heard && (d.ID != drift.IDUnreachable || s.WitnessRemovalIndex(d.Witnesses[0]) == 0 && !slices.ContainsFunc(o.Members, away)) {
 			out = append(out, c)
 		}
 	}

@@ -67,7 +67,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 	password := func(name string, wrong bool) func(*world) {
 		return func(w *world) { w.signal(host.SignalFence, name, wrong, trio...) }
 	}
-	soon := []drift.Expiry{{Name: "tls.cert", NotAfter: time.Now().Add(time.Hour)}, {Name: "qnetd.cert", NotAfter: time.Now().Add(time.Hour)}}
+	soon := []drift.CertificateExpiry{{Name: "tls.cert", NotAfter: time.Now().Add(time.Hour)}, {Name: "qnetd.cert", NotAfter: time.Now().Add(time.Hour)}}
 	w := newWorld(t, 20*inTurn)
 	for _, c := range []struct {
 		name, kind  string
@@ -118,11 +118,11 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 		}, heal},
 		{"a full disk", alert.WitnessDisk, func(w *world) {
 			impair(health.ImpairedDiskFull)(w)
-			w.says(Own{Self: drift.Self{Node: "w1", Stalls: 1}, BackupLate: true})
+			w.says(Own{Self: drift.WitnessReport{Node: "w1", DiskStalls: 1}, BackupLate: true})
 		}, heal},
 		{"rolled back", alert.WitnessRolledBack, impair(health.ImpairedRolledBack), heal},
 		{"wiped", alert.WitnessWiped, impair(health.ImpairedWiped), heal},
-		{"certificates", alert.Certificate, func(w *world) { w.says(Own{Self: drift.Self{Node: "w1", Certificates: soon}}) }, heal},
+		{"certificates", alert.Certificate, func(w *world) { w.says(Own{Self: drift.WitnessReport{Node: "w1", Certificates: soon}}) }, heal},
 	} {
 		w.Advance(3 * time.Hour) // what comes back sooner flaps
 		c.fault(w)
@@ -190,7 +190,7 @@ func TestWithoutAQuorum(t *testing.T) {
 
 func TestSilenceMendsNothing(t *testing.T) {
 	w := newWorld(t, 1)
-	w.says(Own{Self: drift.Self{Node: "w1"}, BackupLate: true})
+	w.says(Own{Self: drift.WitnessReport{Node: "w1"}, BackupLate: true})
 	must.Equal(t, w.pass(10*time.Second), "raised witness-backup-stale")
 	w.SetAlive("w2", "w3")
 	w.said, w.tracker = nil, alert.Tracker{} // the leader is one that has never heard w1
