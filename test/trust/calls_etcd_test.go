@@ -49,7 +49,7 @@ func (r *callsRig) etcdDoor() door {
 		}
 	}
 	d := door{}
-	methods, pages := etcdapi.Calls()
+	methods, pages := etcdapi.Endpoints()
 	for _, page := range pages {
 		d["GET "+page] = func(who string) bool { code, _ := r.first(who, "GET", r.url(r.etcd[0])+page, ""); return code == 200 }
 	}

@@ -69,7 +69,7 @@ func (b httpBackend) Node() httpapi.NodeInfo {
 	case leader == "":
 		info.Role = "candidate"
 	}
-	info.Quorum = leader != "" && !b.Behind()
+	info.Quorum = leader != "" && !b.IsStale()
 	for _, m := range b.Members() {
 		info.Members = append(info.Members, adminapi.NodeMember{
 			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",

@@ -71,7 +71,7 @@ func TestBehindAtEveryDoor(t *testing.T) {
 	}
 	c.stop[1]()
 	c.stop[2]()
-	waitFor(t, "it is alone", c.nodes[0].node.Behind)
+	waitFor(t, "it is alone", c.nodes[0].node.IsStale)
 	for final, knock := range doors {
 		if got := knock(); !regexp.MustCompile(`^503 .*has not caught up|Unavailable.*no leader`).MatchString(got) {
 			t.Errorf("in the place of %q: %s", final, got)

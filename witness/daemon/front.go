@@ -47,15 +47,15 @@ func (p *parts) openEtcd() error {
 	}
 	s := &etcdapi.Server{
 		Listener: p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)), TLS: cfg.tls, Log: p.log,
-		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
-		InService: p.node.InService, Renewed: p.life.Renewals.Record,
-		Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
-		Denied:    p.gate.DenialRecorder(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.RecordConn(portEtcd, from, err) },
+		Backend: p.node.etcd(), State: p.node.State, CheckReplayed: p.node.Replayed, IsStale: p.node.IsStale,
+		InService: p.node.InService, OnRenewal: p.life.Renewals.Record,
+		Authenticator: &etcdapi.PrincipalAuthenticator{Authn: p.gate, State: p.node.State},
+		OnDenied:      p.gate.DenialRecorder(portEtcd), OnHandshakeError: func(from net.Addr, err error) { p.rejected.RecordConn(portEtcd, from, err) },
 	}
-	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
-	s.Lobby.Known = cmp.Or(cfg.MaxConnections, placesFor(hw.Limits()))
-	s.Lobby.TurnedAway = p.life.Overload.RecordRejection
-	p.openLobby(portEtcd, &s.Lobby)
+	s.Limiter.Strangers = 2048 // all clients of a witness that dies come at once
+	s.Limiter.Known = cmp.Or(cfg.MaxConnections, placesFor(hw.Limits()))
+	s.Limiter.TurnedAway = p.life.Overload.RecordRejection
+	p.openLobby(portEtcd, &s.Limiter)
 	if s.TLS == nil && !p.cfg.inClear(portEtcd) {
 		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
 	}
@@ -185,7 +185,7 @@ func (p *parts) uses() (out []connlimit.Use) {
 		add(drift.PortDNS, p.dns.Uses())
 	}
 	if p.etcd != nil {
-		add(portEtcd, p.etcd.Uses())
+		add(portEtcd, p.etcd.QuotaUsage())
 	}
 	add(portHTTP, p.lobbies[portHTTP].Uses())
 	add(portPeer, p.node.Uses())

@@ -80,7 +80,7 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 }
 
 // etcd returns the node as the etcd API sees it.
-func (b *backend) etcd() *etcdapi.Replica {
+func (b *backend) etcd() *etcdapi.RaftBackend {
 	voters := func() (out []etcdapi.Member) {
 		for _, m := range b.Members() {
 			if m.Voter {
@@ -89,7 +89,7 @@ func (b *backend) etcd() *etcdapi.Replica {
 		}
 		return out
 	}
-	return &etcdapi.Replica{Node: b.Node, Voters: voters, Name: b.Name(), Site: b.cfg.Site, View: b.View}
+	return &etcdapi.RaftBackend{Node: b.Node, Voters: voters, Name: b.Name(), Site: b.cfg.Site, View: b.View}
 }
 
 func (b *backend) driftPeers() (out []drift.Peer) {
@@ -111,7 +111,7 @@ func (b *backend) servers() (out []string) {
 
 // lamp is what the lamp shows.
 func (b *backend) lamp() hw.State {
-	if leader, _ := b.Leader(); leader == "" || b.Behind() {
+	if leader, _ := b.Leader(); leader == "" || b.IsStale() {
 		return hw.NoQuorum
 	}
 	if slices.ContainsFunc(b.State().PendingActions(), func(a *cluster.Action) bool { return a.Kind == cluster.ActionFenceOff }) {

@@ -122,7 +122,7 @@ func (p *parts) openTrust() (err error) {
 		trustPublic()
 	}
 	p.gate = authn.New(authn.Options{
-		Node: node, IsStale: node.Behind, NoQuorumReason: func() string { return node.View().WitnessHealth().Reason },
+		Node: node, IsStale: node.IsStale, NoQuorumReason: func() string { return node.View().WitnessHealth().Reason },
 		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, RateLimit: cfg.Access.RateLimit, Burst: int(10 * cfg.Access.RateLimit),
 		Sealer: p.secrets, AdvertiseURL: cfg.HTTP.Advertise,
 	})

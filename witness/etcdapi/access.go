@@ -11,17 +11,17 @@ import (
 // User describes the permissions of a principal at the etcd API.
 type User struct {
 	// Admin may do everything, maintenance included.
-	Admin bool
-	Rules []Rule
-	// Shares is for how many clusters it gets leases, watches and calls: nobody can take these from it, and it gets no
+	Admin       bool
+	Permissions []KeyPermission
+	// QuotaShares is for how many clusters it gets leases, watches and calls: nobody can take these from it, and it gets no
 	// more. With 0 it has no budget, and shares the limits of the node with others like it.
-	Shares int
-	// Members lists, by cluster, the members to which the user is limited.
-	Members map[string][]string
+	QuotaShares int
+	// AllowedMembers lists, by cluster, the members to which the user is limited.
+	AllowedMembers map[string][]string
 }
 
-// Rule opens the keys that begin with Prefix; the empty prefix means all keys.
-type Rule struct {
+// KeyPermission opens the keys that begin with Prefix; the empty prefix means all keys.
+type KeyPermission struct {
 	Prefix      string
 	Read, Write bool
 }
@@ -49,8 +49,8 @@ func (acc *account) owner() string {
 }
 
 func newAccount(name string, u User) *account {
-	a := &account{name: name, admin: u.Admin, shares: u.Shares, members: u.Members}
-	for _, r := range u.Rules {
+	a := &account{name: name, admin: u.Admin, shares: u.QuotaShares, members: u.AllowedMembers}
+	for _, r := range u.Permissions {
 		s := span{lo: r.Prefix, hi: kv.PrefixEnd(r.Prefix)}
 		if r.Read {
 			a.read = append(a.read, s)

@@ -22,16 +22,16 @@ import (
 // guarded has a user for the cluster "demo", one for another cluster, one that only
 // reads, one without password, and an administrator.
 func guarded() option {
-	rule := func(prefix string, write bool) []etcdapi.Rule {
-		return []etcdapi.Rule{{Prefix: prefix, Read: true, Write: write}}
+	rule := func(prefix string, write bool) []etcdapi.KeyPermission {
+		return []etcdapi.KeyPermission{{Prefix: prefix, Read: true, Write: write}}
 	}
 	return directory(&book{
 		tokens: map[string]string{"secret": "patroni", "secret2": "other", "look": "viewer", "toor": "root"},
 		users: map[string]etcdapi.User{
-			"patroni": {Rules: rule("/service/demo/", true)},
-			"other":   {Rules: rule("/service/other/", true)},
-			"viewer":  {Rules: rule("/service/", false)},
-			"pg1":     {Rules: rule("/service/demo/", true)},
+			"patroni": {Permissions: rule("/service/demo/", true)},
+			"other":   {Permissions: rule("/service/other/", true)},
+			"viewer":  {Permissions: rule("/service/", false)},
+			"pg1":     {Permissions: rule("/service/demo/", true)},
 			"root":    {Admin: true},
 		},
 	})

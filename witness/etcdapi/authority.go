@@ -13,7 +13,7 @@ import (
 
 // authority authenticates clients against the principals in the replicated state.
 type authority struct {
-	directory Directory // Nil means that there is no access control.
+	directory Authenticator // Nil means that there is no access control.
 	open      atomic.Pointer[openAccount]
 }
 

@@ -26,7 +26,7 @@ type Backend interface {
 
 	// Txn runs a transaction on the replicated state and returns after it is applied
 	// on this node. The request is valid within kv.DefaultLimits.
-	// Errors: those of kv.Store.Txn, ErrGuarded.
+	// Errors: those of kv.Store.Txn, ErrLeaderKeyProtected.
 	Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error)
 	// Compact forgets history, see kv.Store.Compact.
 	Compact(ctx context.Context, rev int64) error
@@ -35,14 +35,14 @@ type Backend interface {
 	// longer than asked for. Id 0 lets the Backend choose one.
 	// Errors: kv.ErrLeaseExists, kv.ErrLeaseTTLTooLarge.
 	Grant(ctx context.Context, id, ttl int64, owner string) (grantedID, grantedTTL int64, err error)
-	// Revoke ends a lease and deletes its keys. Errors: kv.ErrLeaseNotFound, ErrGuarded.
+	// Revoke ends a lease and deletes its keys. Errors: kv.ErrLeaseNotFound, ErrLeaderKeyProtected.
 	Revoke(ctx context.Context, id int64) error
 	// KeepAlive renews a lease and returns its TTL in seconds, 0 if it is gone or
 	// dead. The leader must have verified, after the call began, that it still leads.
 	KeepAlive(ctx context.Context, id int64) (ttl int64, err error)
-	// Fencing says whether a dead lease is that of a holder who is being powered
+	// IsBeingFenced says whether a dead lease is that of a holder who is being powered
 	// off at this moment. A holder that is not may come back with a new lease.
-	Fencing(id int64) bool
+	IsBeingFenced(id int64) bool
 	// TimeToLive returns the remaining seconds of a lease, at least 0.
 	// Errors: kv.ErrLeaseNotFound.
 	TimeToLive(ctx context.Context, id int64) (remaining int64, err error)
@@ -91,8 +91,8 @@ type Member struct {
 var (
 	// ErrNoLeader: there is no leader, or this node cannot reach it.
 	ErrNoLeader = errors.New("no leader")
-	// ErrGuarded: the change would let a member that is being fenced, or that was
+	// ErrLeaderKeyProtected: the change would let a member that is being fenced, or that was
 	// never granted leadership, hold the leader key of a guarded cluster. Errors that
 	// wrap it have a text for the operator.
-	ErrGuarded = errors.New("the witnesses rejected the change")
+	ErrLeaderKeyProtected = errors.New("the witnesses rejected the change")
 )

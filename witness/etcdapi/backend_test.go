@@ -27,7 +27,7 @@ type backend struct {
 	peer       atomic.Pointer[etcdapi.Member]
 	leaderless atomic.Bool
 	guarded    atomic.Pointer[string] // key that nobody may put
-	refusal    error                  // of the guarded key, nil = ErrGuarded
+	refusal    error                  // of the guarded key, nil = ErrLeaderKeyProtected
 	stuck      atomic.Bool            // writes hang until the caller gives up
 	txns       atomic.Int64
 	returning  atomic.Bool   // nobody is powering the holder off
@@ -117,7 +117,7 @@ func (b *backend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error
 		if b.refusal != nil {
 			return kv.TxnResult{}, b.refusal
 		}
-		return kv.TxnResult{}, fmt.Errorf("%w: pg1 is being fenced", etcdapi.ErrGuarded)
+		return kv.TxnResult{}, fmt.Errorf("%w: pg1 is being fenced", etcdapi.ErrLeaderKeyProtected)
 	}
 	defer b.lock()()
 	next, res, _, err := b.store.Txn(t)
@@ -184,7 +184,7 @@ func (b *backend) Status() etcdapi.Status {
 	return etcdapi.Status{Term: 1, AppliedIndex: b.index, LeaderID: b.self.ID, HasLeader: true}
 }
 
-func (b *backend) Fencing(int64) bool { return !b.returning.Load() }
+func (b *backend) IsBeingFenced(int64) bool { return !b.returning.Load() }
 func (b *backend) Members() []etcdapi.Member {
 	if peer := b.peer.Load(); peer != nil {
 		return []etcdapi.Member{b.self, *peer}

@@ -14,12 +14,12 @@ const bystanderWait = 2 * time.Second
 
 // bystanders is a [Backend] that knows the clusters whose keys it has.
 type bystanders interface {
-	// StoreFor is Store, and whether the watcher of a prefix at an address had better wait for a later one.
-	StoreFor(prefix string, from netip.Addr) (store *kv.Store, early bool)
+	// StoreForWatcher is Store, and whether the watcher of a prefix at an address had better wait for a later one.
+	StoreForWatcher(prefix string, from netip.Addr) (store *kv.Store, early bool)
 }
 
-// StoreFor is Store, and says whether whoever watches a prefix is a [patroni.IsSwitchoverBystander] in it.
-func (e *Replica) StoreFor(prefix string, from netip.Addr) (*kv.Store, bool) {
+// StoreForWatcher is Store, and says whether whoever watches a prefix is a [patroni.IsSwitchoverBystander] in it.
+func (e *RaftBackend) StoreForWatcher(prefix string, from netip.Addr) (*kv.Store, bool) {
 	s := e.State()
 	name, rest := s.ClusterOfKey(prefix)
 	return s.KV, name != "" && rest == "" && patroni.IsSwitchoverBystander(&s.Registry, s.Cluster(name), from)
@@ -39,7 +39,7 @@ func (ws *watchStream) next() *kv.Store {
 	var limit <-chan time.Time
 	for {
 		changed := ws.backend.Changed()
-		store, early := backend.StoreFor(ws.list[0].lo, ws.from)
+		store, early := backend.StoreForWatcher(ws.list[0].lo, ws.from)
 		if ws.waited = ws.waited && early; !early || ws.waited {
 			return store
 		}

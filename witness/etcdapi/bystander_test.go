@@ -15,7 +15,7 @@ type standingBy struct {
 	asked chan struct{}
 }
 
-func (b standingBy) StoreFor(_ string, from netip.Addr) (*kv.Store, bool) {
+func (b standingBy) StoreForWatcher(_ string, from netip.Addr) (*kv.Store, bool) {
 	store := b.Store()
 	early := store.Get("a") != nil && from.IsLoopback()
 	if early {

@@ -41,8 +41,8 @@ var calls = map[string]audience{
 
 func audienceOf(fullMethod string) audience { return calls[path.Base(fullMethod)] }
 
-// Calls lists what the port serves: the full names of gRPC methods, and the paths of the pages beside them.
-func Calls() (methods, pages []string) {
+// Endpoints lists what the port serves: the full names of gRPC methods, and the paths of the pages beside them.
+func Endpoints() (methods, pages []string) {
 	a := new(api)
 	for service, info := range newRPC(a, nil).GetServiceInfo() {
 		for _, m := range info.Methods {
@@ -57,7 +57,7 @@ func (a *api) refuse(ctx context.Context, acc *account, key string) error {
 	switch {
 	case acc.anonymous: // who is nobody yet may fetch a token
 	case key != "" && !acc.write.cover([]byte(key), nil):
-		a.authority.directory.Refused(acc.name, key, remoteOf(ctx))
+		a.authority.directory.RecordDenial(acc.name, key, remoteOf(ctx))
 	default:
 		a.denied(acc.name, "permission denied", remoteOf(ctx))
 	}

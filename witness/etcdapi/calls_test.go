@@ -15,7 +15,7 @@ func TestUndecidedCallIsRefused(t *testing.T) {
 	if err == nil || new(api).stream(nil, nil, &grpc.StreamServerInfo{FullMethod: method}, nil) == nil {
 		t.Error("it is let through")
 	}
-	methods, _ := Calls()
+	methods, _ := Endpoints()
 	if len(methods) != len(calls) {
 		t.Errorf("of %d calls, %d are decided", len(methods), len(calls))
 	}
@@ -32,7 +32,7 @@ func TestStrangersDoNotKeepPatroniFromComingBack(t *testing.T) {
 
 // The rights of a user are ranges of keys; a request must lie in one of them whole.
 func TestRightsCoverWholeRequestsOnly(t *testing.T) {
-	acc := newAccount("x", User{Rules: []Rule{
+	acc := newAccount("x", User{Permissions: []KeyPermission{
 		{Prefix: "/service/a", Read: true, Write: true},
 		{Prefix: "/service/b", Read: true},
 		{Prefix: "\xff\xff", Read: true},
@@ -70,6 +70,6 @@ func TestRightsCoverWholeRequestsOnly(t *testing.T) {
 }
 
 // enabledDirectory reports that access control is on.
-type enabledDirectory struct{ Directory }
+type enabledDirectory struct{ Authenticator }
 
-func (enabledDirectory) On() bool { return true }
+func (enabledDirectory) Enabled() bool { return true }

@@ -187,7 +187,7 @@ func TestClearTextOnATLSPortIsExplained(t *testing.T) {
 
 // A client that asks and does not take the answer is dropped as well.
 func TestLargeAnswersMustBeTaken(t *testing.T) {
-	s := start(t, limits(etcdapi.Limits{Patience: 300 * time.Millisecond}))
+	s := start(t, limits(etcdapi.Limits{WriteTimeout: 300 * time.Millisecond}))
 	must.Get(s.client().Put(ctxOf(t), "a", strings.Repeat("x", 1<<20)))(t)
 	conn := s.connect()
 	f := begin(t, conn, nil, "/etcdserverpb.KV/Range", "application/grpc")

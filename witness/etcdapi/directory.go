@@ -15,29 +15,29 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Directory knows the clients that are declared in the cluster's own state. It is
+// Authenticator knows the clients that are declared in the cluster's own state. It is
 // asked at every call, so that a change holds at once. from is the address of the
 // client. A no-quorum error says that another witness may know it.
-type Directory interface {
-	// On says whether anybody is declared. Until then everybody may do everything.
-	On() bool
-	// Token returns whose token this is.
-	Token(ctx context.Context, token, from string) (name string, u User, err error)
-	// Certificate returns whose verified certificate this is.
-	Certificate(cert *x509.Certificate, from string) (name string, u User, err error)
-	// Anonymous returns what a client without credentials may do.
-	Anonymous() (User, bool)
-	// Refused is told which key somebody wanted who may not use it.
-	Refused(name, key, from string)
+type Authenticator interface {
+	// Enabled says whether anybody is declared. Until then everybody may do everything.
+	Enabled() bool
+	// UserByToken returns whose token this is.
+	UserByToken(ctx context.Context, token, from string) (name string, u User, err error)
+	// UserByCertificate returns whose verified certificate this is.
+	UserByCertificate(cert *x509.Certificate, from string) (name string, u User, err error)
+	// AnonymousUser returns what a client without credentials may do.
+	AnonymousUser() (User, bool)
+	// RecordDenial is told which key somebody wanted who may not use it.
+	RecordDenial(name, key, from string)
 }
 
 // on says whether clients have to say who they are.
-func (a *authority) on() bool { return a.directory != nil && a.directory.On() }
+func (a *authority) on() bool { return a.directory != nil && a.directory.Enabled() }
 
 // declared returns the account of a token by the directory. A token there is a
 // password too: it is its own token, and good on every node.
 func (a *authority) declared(ctx context.Context, name, token string) (*account, error) {
-	who, u, err := a.directory.Token(ctx, token, remoteOf(ctx))
+	who, u, err := a.directory.UserByToken(ctx, token, remoteOf(ctx))
 	if err != nil || name != "" && who != name {
 		return nil, unlessBehind(err, rpctypes.ErrGRPCAuthFailed)
 	}
@@ -49,13 +49,13 @@ func (a *authority) declared(ctx context.Context, name, token string) (*account,
 // certified returns the account of a client that has no token.
 func (a *authority) certified(ctx context.Context) (*account, error) {
 	if cert := certificateOf(ctx); cert != nil {
-		name, u, err := a.directory.Certificate(cert, remoteOf(ctx))
+		name, u, err := a.directory.UserByCertificate(cert, remoteOf(ctx))
 		if err != nil {
 			return nil, unlessBehind(err, rpctypes.ErrGRPCPermissionDenied)
 		}
 		return newAccount(name, u), nil
 	}
-	if u, ok := a.directory.Anonymous(); ok {
+	if u, ok := a.directory.AnonymousUser(); ok {
 		return a.anonymous(u), nil
 	}
 	return nil, rpctypes.ErrGRPCUserEmpty
@@ -71,18 +71,18 @@ func unlessBehind(err, refusal error) error {
 
 // openAccount is the account of the anonymous, and the rules that it was made of.
 type openAccount struct {
-	rules []Rule
+	rules []KeyPermission
 	acc   *account
 }
 
 // anonymous makes that account anew only for another list of rules: it may have thousands.
 func (a *authority) anonymous(u User) *account {
-	if o := a.open.Load(); o != nil && len(u.Rules) > 0 && len(o.rules) == len(u.Rules) && &o.rules[0] == &u.Rules[0] {
+	if o := a.open.Load(); o != nil && len(u.Permissions) > 0 && len(o.rules) == len(u.Permissions) && &o.rules[0] == &u.Permissions[0] {
 		return o.acc
 	}
 	acc := newAccount("", u)
 	acc.anonymous = true
-	a.open.Store(&openAccount{u.Rules, acc})
+	a.open.Store(&openAccount{u.Permissions, acc})
 	return acc
 }
 

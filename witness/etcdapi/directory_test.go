@@ -32,13 +32,13 @@ func (b *book) edit(f func()) {
 	f()
 }
 
-func (b *book) On() bool {
+func (b *book) Enabled() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.users) > 0
 }
 
-func (b *book) Token(_ context.Context, token, from string) (string, etcdapi.User, error) {
+func (b *book) UserByToken(_ context.Context, token, from string) (string, etcdapi.User, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.from = from
@@ -48,7 +48,7 @@ func (b *book) Token(_ context.Context, token, from string) (string, etcdapi.Use
 	return "", etcdapi.User{}, errors.New("wrong")
 }
 
-func (b *book) Certificate(cert *x509.Certificate, from string) (string, etcdapi.User, error) {
+func (b *book) UserByCertificate(cert *x509.Certificate, from string) (string, etcdapi.User, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.from = from
@@ -59,7 +59,7 @@ func (b *book) Certificate(cert *x509.Certificate, from string) (string, etcdapi
 	return cert.Subject.CommonName, u, nil
 }
 
-func (b *book) Anonymous() (etcdapi.User, bool) {
+func (b *book) AnonymousUser() (etcdapi.User, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.anonymous == nil {
@@ -68,12 +68,12 @@ func (b *book) Anonymous() (etcdapi.User, bool) {
 	return *b.anonymous, true
 }
 
-func (b *book) Refused(name, key, from string) {
+func (b *book) RecordDenial(name, key, from string) {
 	b.edit(func() { b.refused = append(b.refused, name+" "+key+" "+from) })
 }
 
 func keysOf(cluster string) etcdapi.User {
-	return etcdapi.User{Rules: []etcdapi.Rule{{Prefix: "/service/" + cluster + "/", Read: true, Write: true}}}
+	return etcdapi.User{Permissions: []etcdapi.KeyPermission{{Prefix: "/service/" + cluster + "/", Read: true, Write: true}}}
 }
 
 func TestDirectory(t *testing.T) {
@@ -161,4 +161,4 @@ type waking struct {
 	asked atomic.Bool
 }
 
-func (w *waking) On() bool { return w.asked.Swap(true) }
+func (w *waking) Enabled() bool { return w.asked.Swap(true) }

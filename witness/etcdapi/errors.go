@@ -36,7 +36,7 @@ func toStatus(err error) error {
 			return e.to
 		}
 	}
-	if errors.Is(err, ErrGuarded) {
+	if errors.Is(err, ErrLeaderKeyProtected) {
 		return guardStatus(err)
 	}
 	if _, ok := status.FromError(err); ok {

@@ -156,7 +156,9 @@ func withTLS(cfg *tls.Config) option { return func(s *etcdapi.Server) { s.TLS = 
 
 func every(d time.Duration) option { return func(s *etcdapi.Server) { s.ProgressInterval = d } }
 
-func directory(d etcdapi.Directory) option { return func(s *etcdapi.Server) { s.Directory = d } }
+func directory(d etcdapi.Authenticator) option {
+	return func(s *etcdapi.Server) { s.Authenticator = d }
+}
 
 // authority signs for servers on loopback, and for clients.
 type authority struct {

@@ -59,13 +59,13 @@ func TestMemoryOfAnOwner(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			u := keysOf("wild")
-			u.Shares = 200 // the rate of calls does not stop it first
+			u.QuotaShares = 200 // the rate of calls does not stop it first
 			b := &book{tokens: map[string]string{"wild": "wild", "calm": "calm"}, users: map[string]etcdapi.User{"wild": u, "calm": u}}
-			s := start(t, limits(etcdapi.Limits{BodyTime: time.Minute}), directory(b))
+			s := start(t, limits(etcdapi.Limits{BodyTimeout: time.Minute}), directory(b))
 			calm := s.client(as("calm", "calm"))
 			must.Get(calm.Put(ctxOf(t), key, strings.Repeat("x", size)))(t)
 			memory := func() connlimit.Use {
-				all := s.srv.Uses()
+				all := s.srv.QuotaUsage()
 				u := all[slices.IndexFunc(all, func(u connlimit.Use) bool { return u.What == "memory" })]
 				if u.Used > u.Limit+4*size {
 					t.Fatalf("far beyond the ceiling: %+v", u)
@@ -89,7 +89,7 @@ func TestMemoryOfAnOwner(t *testing.T) {
 
 // net/http sends a short response after its handler has returned, when no limit applies any more.
 func TestUnreadShortResponseIsReset(t *testing.T) {
-	s := start(t, limits(etcdapi.Limits{Patience: 200 * time.Millisecond}))
+	s := start(t, limits(etcdapi.Limits{WriteTimeout: 200 * time.Millisecond}))
 	closedWindow := []http2.Setting{{ID: http2.SettingInitialWindowSize, Val: 0}}
 	f := begin(t, s.connect(), closedWindow, "/v3/kv/range", "application/json")
 	must.NoError(t, f.WriteData(1, true, []byte(`{"key":"YQ=="}`)))

@@ -43,7 +43,7 @@ const strangerBytes = 4 << 10
 // enough to decide, because curl uses HTTP/2 for JSON over TLS.
 func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handler {
 	return http.HandlerFunc(func(inner http.ResponseWriter, r *http.Request) {
-		w := newPatientWriter(inner, a.limits.Patience)
+		w := newPatientWriter(inner, a.limits.WriteTimeout)
 		defer w.expired.Stop()
 		guest := a.lobby.Guest(r.RemoteAddr)
 		if !guest.Known() && r.Method == http.MethodPost {
@@ -60,7 +60,7 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 		switch {
 		case isFromWebPage(r):
 			a.denied("", "cross-site request", r.RemoteAddr)
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTimeout))
 			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCPermissionDenied)
 		case isGRPC(r):
 			a.serveGRPC(w, r, guest, rpc)
@@ -91,7 +91,7 @@ func (a *api) serveGRPC(w http.ResponseWriter, r *http.Request, guest *connlimit
 	if r.URL.Path != pb.Watch_Watch_FullMethodName && r.URL.Path != pb.Lease_LeaseKeepAlive_FullMethodName {
 		// The only message of this call must arrive promptly. The deadline applies to this stream only.
 		body.single = true
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTimeout))
 	}
 	rpc.ServeHTTP(w, r)
 }
@@ -155,7 +155,7 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// net/http waits for a body that nobody has read, behind the answer.
 		if r.ContentLength != 0 && !strings.HasPrefix(r.URL.Path, "/v3/") {
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTimeout))
 		}
 		mux.ServeHTTP(w, r)
 	})
@@ -233,7 +233,7 @@ func (a *api) pages() map[string]http.HandlerFunc {
 // reading its connection for hours afterwards, so the deadline is taken back.
 func (a *api) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	rc := http.NewResponseController(w)
-	_ = rc.SetReadDeadline(time.Now().Add(a.limits.BodyTime)) // supported by both protocols
+	_ = rc.SetReadDeadline(time.Now().Add(a.limits.BodyTimeout)) // supported by both protocols
 	in := http.MaxBytesReader(w, r.Body, maxBodyBytes)
 	body, err := io.ReadAll(io.LimitReader(in, strangerBytes))
 	if len(body) == strangerBytes {

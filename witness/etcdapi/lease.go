@@ -155,7 +155,7 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 		if err := l.backend.Barrier(ctx); err != nil {
 			return nil, toStatus(err)
 		}
-		if lease, ok := l.backend.Store().Lease(id); ok && lease.Dead && l.backend.Fencing(id) {
+		if lease, ok := l.backend.Store().Lease(id); ok && lease.Dead && l.backend.IsBeingFenced(id) {
 			return nil, rpctypes.ErrGRPCLeaseNotFound
 		}
 	}

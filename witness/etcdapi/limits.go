@@ -15,15 +15,15 @@ const DefaultQuota = cluster.SharedQuota
 // Limits bound what clients can make a node hold in memory. A zero field takes its
 // default.
 type Limits struct {
-	// Watches bounds the watches of all streams, WatchesPerStream those of one.
+	// MaxWatches bounds the watches of all streams, MaxWatchesPerStream those of one.
 	// More are refused. Defaults 20,000 and 4096.
-	Watches, WatchesPerStream int
-	// Patience is how long a client may leave data untaken before its stream, or
+	MaxWatches, MaxWatchesPerStream int
+	// WriteTimeout is how long a client may leave data untaken before its stream, or
 	// its connection with HTTP/1, is broken; default 30 s. A client that vanished is
 	// noticed sooner, by TCP.
-	Patience time.Duration
-	// BodyTime is how long the body of a request may take to arrive; default 5 s.
-	BodyTime time.Duration
+	WriteTimeout time.Duration
+	// BodyTimeout is how long the body of a request may take to arrive; default 5 s.
+	BodyTimeout time.Duration
 	// QuotaBytes bounds the key space with its history, see kv.Store.Size. Above it
 	// only requests are served that do not make it larger; default 64 MiB.
 	QuotaBytes int64
@@ -31,8 +31,8 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	return Limits{
-		Watches: cmp.Or(l.Watches, 20_000), WatchesPerStream: cmp.Or(l.WatchesPerStream, 4096),
-		Patience: cmp.Or(l.Patience, 30*time.Second), BodyTime: cmp.Or(l.BodyTime, 5*time.Second),
+		MaxWatches: cmp.Or(l.MaxWatches, 20_000), MaxWatchesPerStream: cmp.Or(l.MaxWatchesPerStream, 4096),
+		WriteTimeout: cmp.Or(l.WriteTimeout, 30*time.Second), BodyTimeout: cmp.Or(l.BodyTimeout, 5*time.Second),
 		QuotaBytes: cmp.Or(l.QuotaBytes, DefaultQuota),
 	}
 }

@@ -43,20 +43,20 @@ func (s *server) connect() net.Conn {
 
 // Silent connections make room for each other and for whoever comes to work, and never take the place of who is at work.
 func TestConnectionsAreBounded(t *testing.T) {
-	s := start(t, func(s *etcdapi.Server) { s.Lobby.Strangers = 3 })
+	s := start(t, func(s *etcdapi.Server) { s.Limiter.Strangers = 3 })
 	w := s.watch(`{"create_request":{"key":"YQ=="}}`)
 	w.next()
 	for range 10 {
 		s.connect()
 	}
 	s.want("/v3/kv/put", `{"key":"YQ=="}`, 200, `{`+header(2)+`}`)
-	if strangers, known, evicted := s.srv.Lobby.Count(); strangers > 3 || known == 0 || evicted < 7 || w.next()["events"] == nil {
+	if strangers, known, evicted := s.srv.Limiter.Count(); strangers > 3 || known == 0 || evicted < 7 || w.next()["events"] == nil {
 		t.Errorf("%d strangers, %d known, %d made room", strangers, known, evicted)
 	}
 }
 
 func TestWatchesAreBounded(t *testing.T) {
-	s := start(t, limits(etcdapi.Limits{WatchesPerStream: 3, Watches: 5}))
+	s := start(t, limits(etcdapi.Limits{MaxWatchesPerStream: 3, MaxWatches: 5}))
 	create := func(w *rawWatch) *pb.WatchResponse {
 		w.create(&pb.WatchCreateRequest{Key: []byte("a")})
 		return w.recv()
@@ -99,7 +99,7 @@ func TestWatchesAreBounded(t *testing.T) {
 // connection on after its body and must not be hit by the same limit.
 func TestTricklingBodies(t *testing.T) {
 	t.Parallel()
-	s := start(t, limits(etcdapi.Limits{BodyTime: 300 * time.Millisecond}))
+	s := start(t, limits(etcdapi.Limits{BodyTimeout: 300 * time.Millisecond}))
 	watch := s.watch(`{"create_request":{"key":"YQ=="}}`)
 	watch.next()
 	begin := time.Now()
@@ -127,7 +127,7 @@ func TestTricklingBodies(t *testing.T) {
 func TestSlowBodyIsAnswered(t *testing.T) {
 	t.Parallel()
 	const short = 500 * time.Millisecond
-	s := start(t, timeout(short), limits(etcdapi.Limits{BodyTime: time.Minute}))
+	s := start(t, timeout(short), limits(etcdapi.Limits{BodyTimeout: time.Minute}))
 	conn, body := s.connect(), `{"key":"YQ=="}`
 	fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body[:1])
 	time.Sleep(2 * short)
@@ -142,7 +142,7 @@ func TestSlowBodyIsAnswered(t *testing.T) {
 // pins does not stay.
 func TestWatchersThatDoNotReadAreDropped(t *testing.T) {
 	t.Parallel()
-	s := start(t, limits(etcdapi.Limits{Patience: 300 * time.Millisecond}))
+	s := start(t, limits(etcdapi.Limits{WriteTimeout: 300 * time.Millisecond}))
 	conn := s.connect().(*net.TCPConn)
 	_ = conn.SetReadBuffer(4 << 10)
 	body := `{"create_request":{"key":"YQ=="}}`
@@ -273,7 +273,7 @@ func TestOverloadRefusesReportsOnly(t *testing.T) {
 	put("status", 429)
 	put("leader", 200)
 	put("members/new", 200)
-	if !slices.ContainsFunc(s.srv.Uses(), func(u connlimit.Use) bool { return u.What == "load" && u.Ratio() == 1 }) {
+	if !slices.ContainsFunc(s.srv.QuotaUsage(), func(u connlimit.Use) bool { return u.What == "load" && u.Ratio() == 1 }) {
 		t.Error("it does not say so")
 	}
 }

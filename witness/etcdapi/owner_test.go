@@ -22,9 +22,9 @@ import (
 // A Patroni that runs is given another principal, or its first one; its old one is still there, or not.
 func TestLeaseStaysItsOwners(t *testing.T) {
 	for _, owner := range []string{"old", ""} {
-		demo, two := keysOf("demo"), etcdapi.User{Rules: append(keysOf("demo").Rules, keysOf("other").Rules...)}
+		demo, two := keysOf("demo"), etcdapi.User{Permissions: append(keysOf("demo").Permissions, keysOf("other").Permissions...)}
 		b := &book{anonymous: &demo, tokens: map[string]string{"old": "old", "new": "new", "reader": "reader"}, users: map[string]etcdapi.User{
-			"old": demo, "new": two, "reader": {Rules: []etcdapi.Rule{{Read: true}}},
+			"old": demo, "new": two, "reader": {Permissions: []etcdapi.KeyPermission{{Read: true}}},
 		}}
 		s := start(t, directory(b))
 		try := func(who, call string, lease int, key string, want int) {
@@ -89,7 +89,7 @@ func TestLeaseThatThisWitnessHasNotHeardOf(t *testing.T) {
 
 // These two wait for no leader.
 func TestLocalReadsBeforeTheLogWasRead(t *testing.T) {
-	s := start(t, func(s *etcdapi.Server) { s.Replayed = func(context.Context) error { return etcdapi.ErrNoLeader } })
+	s := start(t, func(s *etcdapi.Server) { s.CheckReplayed = func(context.Context) error { return etcdapi.ErrNoLeader } })
 	conn, key := s.client().ActiveConnection(), []byte("k")
 	watch := must.Get(pb.NewWatchClient(conn).Watch(ctxOf(t)))(t)
 	_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key}}})
@@ -101,7 +101,7 @@ func TestLocalReadsBeforeTheLogWasRead(t *testing.T) {
 }
 
 func TestOwnerAtItsLimit(t *testing.T) {
-	s, ctx := start(t, limits(etcdapi.Limits{Watches: 10}), twoOwners), ctxOf(t)
+	s, ctx := start(t, limits(etcdapi.Limits{MaxWatches: 10}), twoOwners), ctxOf(t)
 	clients := map[string]*clientv3.Client{"wild": s.client(as("wild", "wild")), "calm": s.client(as("calm", "calm"))}
 	for _, c := range []struct {
 		refusal string
@@ -150,10 +150,10 @@ func twoOwners(s *etcdapi.Server) {
 	b := &book{tokens: map[string]string{}, users: map[string]etcdapi.User{}}
 	for _, name := range []string{"wild", "calm"} {
 		u := keysOf(name)
-		u.Shares = 1
+		u.QuotaShares = 1
 		b.tokens[name], b.users[name] = name, u
 	}
-	s.Directory = b
+	s.Authenticator = b
 }
 
 // FuzzOwner is an owner who knows the keys and leases of its neighbour, and puts them into any call beside its own.
@@ -202,8 +202,8 @@ func FuzzOwner(f *testing.F) {
 func TestWhoIsTurnedAwayIsNamed(t *testing.T) {
 	told, ctx := make(chan string, 100), ctxOf(t)
 	s := start(t, twoOwners, func(s *etcdapi.Server) {
-		s.Lobby.Strangers = 4
-		s.Lobby.TurnedAway = func(remote, principal, why string) {
+		s.Limiter.Strangers = 4
+		s.Limiter.TurnedAway = func(remote, principal, why string) {
 			told <- strings.Split(remote, ":")[0] + " " + principal + ": " + why
 		}
 	})

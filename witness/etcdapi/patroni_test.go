@@ -148,7 +148,7 @@ func TestPatroniComesBackToAHeldCluster(t *testing.T) {
 // NotFound is the negative control: 3.x swallows it, and believes that it leads.
 func TestPatroniAndTheRefusedPut(t *testing.T) {
 	for _, c := range []struct {
-		refusal error // nil = what the API chooses for ErrGuarded
+		refusal error // nil = what the API chooses for ErrLeaderKeyProtected
 		lost    bool
 	}{{nil, true}, {kv.ErrLeaseNotFound, false}} {
 		s := start(t)

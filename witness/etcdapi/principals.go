@@ -9,10 +9,10 @@ import (
 	"github.com/quorate/quorate/witness/access"
 )
 
-// Principals lets the principals of the state use the etcd API: cluster:NAME
+// PrincipalAuthenticator lets the principals of the state use the etcd API: cluster:NAME
 // opens the keys of that cluster, etcd-reader opens them for reading, and admin opens all keys.
-type Principals struct {
-	Gate interface {
+type PrincipalAuthenticator struct {
+	Authn interface {
 		AuthenticateToken(ctx context.Context, token, from string) (access.Caller, error)
 		AuthenticateCertificate(cert *x509.Certificate, from string) (access.Caller, error)
 		Refused(who access.Caller, from string, why access.Decision)
@@ -29,26 +29,26 @@ type openKeys struct {
 	user     User
 }
 
-var _ Directory = (*Principals)(nil)
+var _ Authenticator = (*PrincipalAuthenticator)(nil)
 
-// On says whether anybody is declared.
-func (d *Principals) On() bool { return d.State().HasPrincipals() }
+// Enabled says whether anybody is declared.
+func (d *PrincipalAuthenticator) Enabled() bool { return d.State().HasPrincipals() }
 
-// Token returns whose token this is.
-func (d *Principals) Token(ctx context.Context, token, from string) (string, User, error) {
-	who, err := d.Gate.AuthenticateToken(ctx, token, from)
+// UserByToken returns whose token this is.
+func (d *PrincipalAuthenticator) UserByToken(ctx context.Context, token, from string) (string, User, error) {
+	who, err := d.Authn.AuthenticateToken(ctx, token, from)
 	return who.Name, userOf(d.State(), who), err
 }
 
-// Certificate returns whose certificate this is.
-func (d *Principals) Certificate(cert *x509.Certificate, from string) (string, User, error) {
-	who, err := d.Gate.AuthenticateCertificate(cert, from)
+// UserByCertificate returns whose certificate this is.
+func (d *PrincipalAuthenticator) UserByCertificate(cert *x509.Certificate, from string) (string, User, error) {
+	who, err := d.Authn.AuthenticateCertificate(cert, from)
 	return who.Name, userOf(d.State(), who), err
 }
 
-// Anonymous returns what the programs of clusters may do that ran before anybody
+// AnonymousUser returns what the programs of clusters may do that ran before anybody
 // was declared.
-func (d *Principals) Anonymous() (User, bool) {
+func (d *PrincipalAuthenticator) AnonymousUser() (User, bool) {
 	s := d.State()
 	clusters := len(s.AnonymousAccessClusters())
 	if k := d.open.Load(); k != nil && k.config == s.ConfigVersion && k.clusters == clusters {
@@ -62,24 +62,24 @@ func (d *Principals) Anonymous() (User, bool) {
 	return u, ok
 }
 
-// Refused notes that somebody wanted keys that they may not use: whoever set up a
+// RecordDenial notes that somebody wanted keys that they may not use: whoever set up a
 // Patroni looks for the reason here.
-func (d *Principals) Refused(name, key, from string) {
-	d.Gate.Refused(access.Caller{Name: name}, from, d.State().ExplainKeyDenial(name, key))
+func (d *PrincipalAuthenticator) RecordDenial(name, key, from string) {
+	d.Authn.Refused(access.Caller{Name: name}, from, d.State().ExplainKeyDenial(name, key))
 }
 
 func userOf(s *witness.State, who access.Caller) User {
 	prefixes, all := s.WritableKeyPrefixes(who)
 	readOnly := s.ReadOnlyKeyPrefixes(who)
-	u := User{Admin: all, Members: s.AllowedMembers(who)}
+	u := User{Admin: all, AllowedMembers: s.AllowedMembers(who)}
 	if !all && who.Name != access.AnonymousName { // anybody could use up a budget of all open clusters
-		u.Shares = max(len(prefixes), len(readOnly), 1)
+		u.QuotaShares = max(len(prefixes), len(readOnly), 1)
 	}
 	for _, p := range prefixes {
-		u.Rules = append(u.Rules, Rule{Prefix: p, Read: true, Write: true})
+		u.Permissions = append(u.Permissions, KeyPermission{Prefix: p, Read: true, Write: true})
 	}
 	for _, p := range readOnly {
-		u.Rules = append(u.Rules, Rule{Prefix: p, Read: true})
+		u.Permissions = append(u.Permissions, KeyPermission{Prefix: p, Read: true})
 	}
 	return u
 }

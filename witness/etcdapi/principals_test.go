@@ -21,7 +21,7 @@ import (
 
 // principals is a state with an admin and the configured cluster demo, behind the real gate.
 type principals struct {
-	*etcdapi.Principals
+	*etcdapi.PrincipalAuthenticator
 	t    *testing.T
 	node *memlog.Node
 }
@@ -31,13 +31,13 @@ func newPrincipals(t *testing.T) *principals {
 	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	node.Patroni(t, "off")
 	gate := authn.New(authn.Options{Node: node, Log: slog.New(slog.DiscardHandler)})
-	p := &principals{&etcdapi.Principals{Gate: gate, State: node.State}, t, node}
+	p := &principals{&etcdapi.PrincipalAuthenticator{Authn: gate, State: node.State}, t, node}
 	p.add("root", "admin")
 	return p
 }
 
 func (p *principals) serve(s *etcdapi.Server) {
-	s.Directory = p.Principals
+	s.Authenticator = p.PrincipalAuthenticator
 	s.State = p.node.State
 }
 
@@ -76,9 +76,9 @@ func TestEtcdReaderOnlyReadsItsCluster(t *testing.T) {
 		must.Equal(t, next(t, c.Watch(ctxOf(t), own, clientv3.WithCreatedNotify())).Created, true)
 		must.NoError(t, c.Close())
 
-		_, user, err := p.Certificate(&x509.Certificate{Subject: pkix.Name{CommonName: "vip"}}, "10.0.0.1")
-		want := []etcdapi.Rule{{Prefix: "/service/" + cluster + "/", Read: true}}
-		if err != nil || user.Admin || !slices.Equal(user.Rules, want) {
+		_, user, err := p.UserByCertificate(&x509.Certificate{Subject: pkix.Name{CommonName: "vip"}}, "10.0.0.1")
+		want := []etcdapi.KeyPermission{{Prefix: "/service/" + cluster + "/", Read: true}}
+		if err != nil || user.Admin || !slices.Equal(user.Permissions, want) {
 			t.Errorf("with a certificate: %+v, %v", user, err)
 		}
 	}

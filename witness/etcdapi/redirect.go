@@ -27,13 +27,13 @@ const (
 // redirector is a [Backend] that knows the sites of witnesses and clients.
 type redirector interface {
 	// CheckRedirect returns nil unless the watcher of a prefix should use another witness.
-	CheckRedirect(prefix string, client netip.Addr) *Misplaced
+	CheckRedirect(prefix string, client netip.Addr) *Redirect
 }
 
-// Misplaced describes a standby that would lose its witness together with its primary.
-type Misplaced struct {
-	Reason  RedirectReason
-	CanMove bool // The standby can be moved now.
+// Redirect describes a standby that would lose its witness together with its primary.
+type Redirect struct {
+	Reason RedirectReason
+	Ready  bool // The standby can be moved now.
 }
 
 // RedirectReason identifies the situation in which a standby is moved to another witness.
@@ -44,7 +44,7 @@ type RedirectReason struct {
 
 // CheckRedirect returns nil unless the watcher of a prefix is a standby that would lose this witness
 // together with its primary.
-func (e *Replica) CheckRedirect(prefix string, client netip.Addr) *Misplaced {
+func (e *RaftBackend) CheckRedirect(prefix string, client netip.Addr) *Redirect {
 	s := e.State()
 	name, rest := s.ClusterOfKey(prefix)
 	if name == "" || rest != "" || e.View == nil {
@@ -64,9 +64,9 @@ func (e *Replica) CheckRedirect(prefix string, client netip.Addr) *Misplaced {
 	}
 	// Patroni chooses the next witness itself, and would lose time on one that is down.
 	allUsable := len(view.Available()) == len(view.Voters)
-	return &Misplaced{
-		Reason:  RedirectReason{Epoch: c.Epoch, Lease: member.Lease},
-		CanMove: allUsable && view.Now.Sub(c.PrimarySince) >= settleTime,
+	return &Redirect{
+		Reason: RedirectReason{Epoch: c.Epoch, Lease: member.Lease},
+		Ready:  allUsable && view.Now.Sub(c.PrimarySince) >= settleTime,
 	}
 }
 
@@ -98,7 +98,7 @@ func (ws *watchStream) redirectIfNeeded() {
 		return
 	}
 	ws.recheck = time.After(recheckEvery)
-	if misplaced.CanMove {
+	if misplaced.Ready {
 		ws.sessions.redirect(ws.from, misplaced.Reason)
 	}
 }

@@ -15,8 +15,8 @@ import (
 // redirecting wants every watcher to use another witness while the key "a" exists.
 type redirecting struct{ etcdapi.Backend }
 
-func (b redirecting) CheckRedirect(string, netip.Addr) *etcdapi.Misplaced {
-	return &etcdapi.Misplaced{Reason: etcdapi.RedirectReason{Epoch: 1, Lease: 1}, CanMove: b.Store().Get("a") != nil}
+func (b redirecting) CheckRedirect(string, netip.Addr) *etcdapi.Redirect {
+	return &etcdapi.Redirect{Reason: etcdapi.RedirectReason{Epoch: 1, Lease: 1}, Ready: b.Store().Get("a") != nil}
 }
 
 func TestRedirectedClientLosesItsConnectionsOnce(t *testing.T) {

@@ -27,11 +27,11 @@ type Node interface {
 	TransferLeadership(ctx context.Context, name string) error
 	Leader() (name string, id uint64)
 	MemberID() uint64
-	Behind() bool
+	IsStale() bool
 }
 
-// Replica is the [Backend] of a witness: it turns calls into commands of the log, and its errors into those of etcd.
-type Replica struct {
+// RaftBackend is the [Backend] of a witness: it turns calls into commands of the log, and its errors into those of etcd.
+type RaftBackend struct {
 	Node
 	Voters func() []Member
 
@@ -42,19 +42,19 @@ type Replica struct {
 	View func() witness.View
 }
 
-func (e *Replica) Members() []Member { return e.Voters() }
+func (e *RaftBackend) Members() []Member { return e.Voters() }
 
-var _ Backend = (*Replica)(nil)
+var _ Backend = (*RaftBackend)(nil)
 
-func (e *Replica) Store() *kv.Store { return e.State().KV }
+func (e *RaftBackend) Store() *kv.Store { return e.State().KV }
 
-func (e *Replica) Barrier(ctx context.Context) error { return logError(e.Node.Barrier(ctx)) }
+func (e *RaftBackend) Barrier(ctx context.Context) error { return logError(e.Node.Barrier(ctx)) }
 
 // waitedKey marks the context of a request that may be much older than it seems, because this
 // witness was paused or had no leader.
 type waitedKey struct{}
 
-func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
+func (e *RaftBackend) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
 	arrived := time.Now()
 	ageKnown := ctx.Value(waitedKey{}) == nil
 	cmd := cluster.Txn{Req: t, Remote: true, SourceAddress: host.CanonicalAddress(connOf(ctx))}
@@ -82,13 +82,13 @@ func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error
 	return *res.Txn, nil
 }
 
-func (e *Replica) Compact(ctx context.Context, rev int64) error {
+func (e *RaftBackend) Compact(ctx context.Context, rev int64) error {
 	_, err := e.propose(ctx, cluster.Compact{Rev: rev})
 	return err
 }
 
 // Grant makes a lease. The TTL has the floor that an election needs.
-func (e *Replica) Grant(ctx context.Context, id, ttl int64, owner string) (int64, int64, error) {
+func (e *RaftBackend) Grant(ctx context.Context, id, ttl int64, owner string) (int64, int64, error) {
 	if id == 0 {
 		id = newLeaseID()
 	}
@@ -110,20 +110,20 @@ func newLeaseID() int64 {
 	return int64(binary.LittleEndian.Uint64(b[:])&(1<<62-1)) | 1<<40
 }
 
-func (e *Replica) Revoke(ctx context.Context, id int64) error {
+func (e *RaftBackend) Revoke(ctx context.Context, id int64) error {
 	_, err := e.propose(ctx, cluster.LeaseRevoke{ID: id})
 	return err
 }
 
-func (e *Replica) KeepAlive(ctx context.Context, id int64) (int64, error) {
+func (e *RaftBackend) KeepAlive(ctx context.Context, id int64) (int64, error) {
 	ttl, err := e.Node.KeepAlive(ctx, id)
 	return ttl, logError(err)
 }
 
-// Fencing says whether the holder that lived by a lease is being powered off.
-func (e *Replica) Fencing(id int64) bool { return e.State().IsFencingPrimary(id) }
+// IsBeingFenced says whether the holder that lived by a lease is being powered off.
+func (e *RaftBackend) IsBeingFenced(id int64) bool { return e.State().IsFencingPrimary(id) }
 
-func (e *Replica) TimeToLive(ctx context.Context, id int64) (int64, error) {
+func (e *RaftBackend) TimeToLive(ctx context.Context, id int64) (int64, error) {
 	left, _, err := e.Node.TimeToLive(ctx, id)
 	if err == nil && left < 0 {
 		return 0, kv.ErrLeaseNotFound
@@ -132,7 +132,7 @@ func (e *Replica) TimeToLive(ctx context.Context, id int64) (int64, error) {
 }
 
 // MoveLeader hands leadership to the witness with that id.
-func (e *Replica) MoveLeader(ctx context.Context, id uint64) error {
+func (e *RaftBackend) MoveLeader(ctx context.Context, id uint64) error {
 	name := ""
 	for _, m := range e.Voters() {
 		if m.ID == id {
@@ -159,22 +159,22 @@ func (e *Replica) MoveLeader(ctx context.Context, id uint64) error {
 	}
 }
 
-func (e *Replica) Identity() Identity {
+func (e *RaftBackend) Identity() Identity {
 	return Identity{ClusterID: e.State().ClusterID, MemberID: e.MemberID()}
 }
 
-func (e *Replica) Status() Status {
+func (e *RaftBackend) Status() Status {
 	s := e.State()
 	_, leader := e.Leader()
 	return Status{
 		Term: s.Term, AppliedIndex: s.Index, LeaderID: leader,
-		HasLeader: leader != 0 && !e.Behind(),
+		HasLeader: leader != 0 && !e.IsStale(),
 	}
 }
 
 // propose commits a command and returns once it is applied here too, so that
 // the client's next local read sees it.
-func (e *Replica) propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
+func (e *RaftBackend) propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	res, err := e.Propose(ctx, cmd)
 	if err != nil {
 		return res, logError(err)
@@ -199,7 +199,7 @@ func logError(err error) error {
 	case entry.CodeNoQuorum:
 		return fmt.Errorf("%w: %s", ErrNoLeader, we.Msg)
 	case entry.CodeGuarded:
-		return fmt.Errorf("%w: %s", ErrGuarded, strings.TrimSpace(we.Error()))
+		return fmt.Errorf("%w: %s", ErrLeaderKeyProtected, strings.TrimSpace(we.Error()))
 	}
 	return err // errors of the key space match their kv sentinels as they are
 }

@@ -61,7 +61,7 @@ func TestReleaseOfLeaderKey(t *testing.T) {
 					}
 				}}
 				log.log.Patroni(t, "")
-				_, err := (&Replica{Node: log}).Txn(ctx, memlog.Release("pg1"))
+				_, err := (&RaftBackend{Node: log}).Txn(ctx, memlog.Release("pg1"))
 				if c.deleted != (err == nil) || err != nil && !errors.Is(err, ErrNoLeader) {
 					t.Errorf("unexpected result: %v", err)
 				}

@@ -37,29 +37,29 @@ type Server struct {
 	Log      *slog.Logger
 	TLS      *tls.Config // nil = plain text
 
-	// Refused is told of every connection whose TLS handshake failed; nil = nobody.
-	Refused func(remote net.Addr, err error)
-	// Denied is told of calls that were refused, but for what the Directory knows of; nil = nobody.
-	Denied func(who, reason, from string)
-	// Replayed returns an error while clients may be declared in what a starting witness has not applied; may be nil.
-	Replayed func(context.Context) error
-	// Behind says whether a client may have been given rights of which this witness has not heard; may be nil.
-	Behind func() bool
+	// OnHandshakeError is told of every connection whose TLS handshake failed; nil = nobody.
+	OnHandshakeError func(remote net.Addr, err error)
+	// OnDenied is told of calls that were refused, but for what the Directory knows of; nil = nobody.
+	OnDenied func(who, reason, from string)
+	// CheckReplayed returns an error while clients may be declared in what a starting witness has not applied; may be nil.
+	CheckReplayed func(context.Context) error
+	// IsStale says whether a client may have been given rights of which this witness has not heard; may be nil.
+	IsStale func() bool
 
 	// Timeout bounds one request, an election included; default 2 s. Patroni with
 	// two nodes gives each 2.5 s.
 	Timeout time.Duration
-	// Directory has the clients that the cluster's own state declares; nil = none.
-	Directory Directory
+	// Authenticator has the clients that the cluster's own state declares; nil = none.
+	Authenticator Authenticator
 	// State tells which keys have room of their own, outside the quota; nil = none.
 	State func() *witness.State
-	// Lobby has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
-	Lobby connlimit.Lobby
+	// Limiter has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
+	Limiter connlimit.Lobby
 	// InService reports whether the state may be served at all, even for local reads. Nil means always.
 	InService func() bool
-	// Renewed is told that a Patroni on a host has renewed its lease, and within which time it does so
+	// OnRenewal is told that a Patroni on a host has renewed its lease, and within which time it does so
 	// again. It may be nil, and needs State.
-	Renewed func(host string, within time.Duration)
+	OnRenewal func(host string, within time.Duration)
 	// Limits bound what clients can make this node hold.
 	Limits Limits
 	// ProgressInterval is the time between progress notifications to quiet watches
@@ -78,20 +78,20 @@ func (s *Server) Sessions() []SessionInfo { return s.sessions.list() }
 func (s *Server) Run(ctx context.Context) error {
 	stopping := make(chan struct{})
 	a := &api{
-		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby, behind: s.Behind,
-		sessions: &s.sessions, renewed: s.Renewed,
+		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Limiter, behind: s.IsStale,
+		sessions: &s.sessions, renewed: s.OnRenewal,
 		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
 	}
-	if a.replayed, a.denied = s.Replayed, s.Denied; a.denied == nil {
+	if a.replayed, a.denied = s.CheckReplayed, s.OnDenied; a.denied == nil {
 		a.denied = func(_, _, _ string) {}
 	}
-	if s.Limits.Watches == 0 {
-		a.limits.Watches = max(a.limits.Watches, s.Lobby.Known)
+	if s.Limits.MaxWatches == 0 {
+		a.limits.MaxWatches = max(a.limits.MaxWatches, s.Limiter.Known)
 	}
 	a.inService = s.InService
 	a.reports.door = make(chan struct{}, reportsAtOnce)
-	a.authority = &authority{directory: s.Directory}
+	a.authority = &authority{directory: s.Authenticator}
 	s.running.Store(a)
 	rpc := newRPC(a, &s.sessions)
 	gateway, err := newGateway(ctx, a)
@@ -139,7 +139,7 @@ func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http
 			MaxReadFrameSize:              maxFrame,
 			MaxReceiveBufferPerStream:     receiveWindow,
 			MaxReceiveBufferPerConnection: 2 * receiveWindow,
-			WriteByteTimeout:              a.limits.Patience,
+			WriteByteTimeout:              a.limits.WriteTimeout,
 		},
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug), // faults of clients
@@ -152,7 +152,7 @@ func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http
 
 // listener adds connection limits to s.Listener, and TLS if that is configured.
 func (s *Server) listener() net.Listener {
-	counting := &countingListener{Listener: s.Listener, sessions: &s.sessions, lobby: &s.Lobby}
+	counting := &countingListener{Listener: s.Listener, sessions: &s.sessions, lobby: &s.Limiter}
 	if s.TLS == nil {
 		return counting
 	}
@@ -160,8 +160,8 @@ func (s *Server) listener() net.Listener {
 	config.NextProtos = []string{"h2", "http/1.1"}
 	return pki.Listen(counting, config, func(remote net.Addr, err error) {
 		s.Log.Debug("etcd API: TLS handshake failed", "remote", remote, "err", err)
-		if s.Refused != nil {
-			s.Refused(remote, err)
+		if s.OnHandshakeError != nil {
+			s.OnHandshakeError(remote, err)
 		}
 	})
 }

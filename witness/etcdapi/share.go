@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// One share, see [User.Shares]. Each member of a Patroni cluster has a lease and a watch, and makes a few calls in a turn.
+// One share, see [User.QuotaShares]. Each member of a Patroni cluster has a lease and a watch, and makes a few calls in a turn.
 const (
 	shareLeases  = 256
 	shareWatches = 64
@@ -101,7 +101,7 @@ func kibibytes(message any) int {
 // takeWatch counts a watch, and returns the counter to give it back to; nil if there are too many. Those of owners with a
 // budget are apart from the ones that all others share.
 func (a *api) takeWatch(acc *account) *atomic.Int64 {
-	count, limit := &a.watchCount, a.limits.Watches
+	count, limit := &a.watchCount, a.limits.MaxWatches
 	if u := a.usages.of(acc); u != nil {
 		count, limit = &u.watches, shareWatches*acc.shares
 	}
@@ -166,15 +166,15 @@ func (a *api) sharedBytes(store *kv.Store, acc *account) (size int64) {
 	return size
 }
 
-// Uses says how full the key space is, and who has used most of their leases, watches, calls, connections and memory.
-func (s *Server) Uses() []connlimit.Use {
+// QuotaUsage says how full the key space is, and who has used most of their leases, watches, calls, connections and memory.
+func (s *Server) QuotaUsage() []connlimit.Use {
 	a := s.running.Load()
 	if a == nil {
 		return nil
 	}
 	store := a.backend.Store()
 	leases, watches, calls := connlimit.Use{What: "leases", Limit: shareLeases}, connlimit.Use{What: "watches"}, connlimit.Use{What: "calls", Limit: shareBurst}
-	watches.Consider("", int(a.watchCount.Load()), a.limits.Watches)
+	watches.Consider("", int(a.watchCount.Load()), a.limits.MaxWatches)
 	for owner, has := range store.Owners() { // also of those who do not call here
 		if a.state == nil || owner == access.AnonymousName || float64(has) <= leases.Ratio()*shareLeases {
 			continue
@@ -191,5 +191,5 @@ func (s *Server) Uses() []connlimit.Use {
 		watches.Consider(owner, int(u.watches.Load()), burst/shareBurst*shareWatches)
 		calls.Consider(owner, burst-int(max(0, min(u.calls.Tokens(), u.renewals.Tokens(), u.elections.Tokens()))), burst)
 	}
-	return append(s.Lobby.Uses(), connlimit.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls, a.reports.use())
+	return append(s.Limiter.Uses(), connlimit.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls, a.reports.use())
 }

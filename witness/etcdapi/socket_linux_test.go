@@ -15,7 +15,7 @@ func TestAcceptedConnectionsAreProbed(t *testing.T) {
 	defer inner.Close()
 	client := must.Get(net.Dial("tcp", inner.Addr().String()))(t)
 	defer client.Close()
-	conn := must.Get((&countingListener{Listener: inner, sessions: &sessions{}, lobby: &new(Server).Lobby}).Accept())(t)
+	conn := must.Get((&countingListener{Listener: inner, sessions: &sessions{}, lobby: &new(Server).Limiter}).Accept())(t)
 	defer conn.Close()
 	raw := must.Get(conn.(*countedConn).Conn.(*net.TCPConn).SyscallConn())(t)
 	for _, o := range []struct {

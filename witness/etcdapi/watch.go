@@ -156,7 +156,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 	if err == nil && r.WatchId != 0 && ws.find(r.WatchId) >= 0 {
 		err = errDuplicateWatch
 	}
-	if err == nil && len(ws.list) >= ws.limits.WatchesPerStream {
+	if err == nil && len(ws.list) >= ws.limits.MaxWatchesPerStream {
 		err = errTooManyWatches
 	}
 	var acc *account
@@ -317,7 +317,7 @@ func (ws *watchStream) reportProgress() error {
 }
 
 func (ws *watchStream) send(res *pb.WatchResponse) error {
-	m, ok := ws.hold(ws.out.Context(), res, ws.limits.Patience)
+	m, ok := ws.hold(ws.out.Context(), res, ws.limits.WriteTimeout)
 	if !ok {
 		return rpctypes.ErrGRPCTimeout // clients watch anew, from where they were
 	}

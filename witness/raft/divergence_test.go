@@ -42,7 +42,7 @@ func requireOutOfService(t *testing.T, r *running) {
 	for what, wrong := range map[string]bool{
 		"is in service":      r.InService() || r.Serving().Err() == nil,
 		"leads":              r.IsLeader() || r.VerifyLeader(t.Context()) == nil,
-		"reports a quorum":   leader != "" || !r.Behind(),
+		"reports a quorum":   leader != "" || !r.IsStale(),
 		"answers a read":     r.Barrier(t.Context()) == nil,
 		"accepts a proposal": err == nil,
 	} {

@@ -113,7 +113,7 @@ func (n *Node) enforceTrust(ctx context.Context) {
 	for {
 		news := n.News()
 		if own := trustListOf(n.State()); !own.sameContent(n.trust.current()) {
-			n.adoptTrustList(own, !n.Behind())
+			n.adoptTrustList(own, !n.IsStale())
 		}
 		list := n.trust.current()
 		// The last step of a removal is a change of Raft's configuration, which is no news.

@@ -16,13 +16,13 @@ func (m *Member) Alive() bool { return time.Since(m.Heard) < aliveWithin }
 // Name returns the name of this witness.
 func (n *Node) Name() string { return n.opts.Name }
 
-// Behind says whether the others may have decided what this witness does not know.
-func (n *Node) Behind() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
+// IsStale says whether the others may have decided what this witness does not know.
+func (n *Node) IsStale() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
 
 // View is what a decision, or its explanation, is made from here and now.
 func (n *Node) View() witness.View {
 	v := witness.View{State: n.State(), Presence: host.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
-	if leader, _ := n.Leader(); leader == "" || n.Behind() {
+	if leader, _ := n.Leader(); leader == "" || n.IsStale() {
 		// At least 1 ns, as 0 means that nothing is lost.
 		v.NoQuorumFor = max(n.Contact(), 1)
 	}

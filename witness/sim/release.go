@@ -56,7 +56,7 @@ func (w *world) disturbRelease(m *member) {
 	})
 }
 
-// serveRelease proposes the entries of a release, as etcdapi.Replica.Txn does.
+// serveRelease proposes the entries of a release, as etcdapi.RaftBackend.Txn does.
 func (n *node) serveRelease(req kv.TxnRequest, isOpen func() bool, respond func(answer)) {
 	w, arrived := n.w, n.w.now
 	isPrompt := func() bool {
