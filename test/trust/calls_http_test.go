@@ -55,7 +55,7 @@ func (r *callsRig) httpDoor() door {
 	fill := strings.NewReplacer("{cluster}", "crm", "{lease}", "crm", "{host}", "crm1", "{member}", "c1", "{role}", "primary", "{id}", fmt.Sprint(order.Request.ID),
 		"{zone}", "a.test", "{pool}", "nosuch", "{name}", "nosuch", "{drill}", "nosuch", "{alert}", "1", "{run}", "1", "{kind}", "failover", "{year}", "2027", "{code}", "refused", "{execution}", fmt.Sprint(waits.Execution.ID), "{plan}", "rest", "{step}", "nosuch", "{$}", "", "{file...}", "app.js")
 	d := door{}
-	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).Calls() {
+	for pattern, id := range httpapi.New(httpapi.Options{Backend: memapi.New(httpapi.NodeInfo{})}).OperationIDs() {
 		method, path, _ := strings.Cut(fill.Replace(pattern), " ")
 		body := httpInputs[id]
 		if strings.HasPrefix(body, "?") {

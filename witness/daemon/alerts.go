@@ -22,8 +22,8 @@ func (p *parts) openAlerts() error {
 	p.reports = &condition.Reports{Node: p.node, Own: p.own}
 	p.node.Handle(condition.Method, p.reports.Answer)
 	p.table = &condition.Table{Observe: func() condition.Observed {
-		n := httpBackend{p.node}.Node()
-		return condition.Observed{Members: n.Members, Heartbeat: n.Heartbeat, Asks: true, Drift: p.drift.Found(), Said: p.reports.Said()}
+		n := httpBackend{p.node}.NodeInfo()
+		return condition.Observed{Members: n.Witnesses, Heartbeat: n.HeartbeatTimeout, Asks: true, Drift: p.drift.LastDifferences(), Said: p.reports.Said()}
 	}}
 	p.table.Sources = append(p.table.Sources, condition.Pager)
 	p.openChecks()

@@ -27,24 +27,24 @@ import (
 // httpAPI hands the parts to the HTTP API, which knows none of them.
 func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 	o := httpapi.Options{
-		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Serving: p.node.Serving, Log: p.log,
-		Access: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, ClosedRoles: p.cfg.Access.RoleChecks == "authenticated", Origins: p.cfg.HTTP.CORSOrigins,
-		Sessions: p.gate, Advertise: p.cfg.HTTP.Advertise,
-		Identity: p.certs, Secrets: p.secrets, TurnedAway: places.TurnedAway, Renewed: p.life.Renewals.Record,
+		Backend: httpBackend{p.node}, Membership: p.node.Node, CheckReplayed: p.node.Replayed, ServingContext: p.node.Serving, Log: p.log,
+		Authenticator: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, AuthenticateRoleChecks: p.cfg.Access.RoleChecks == "authenticated", CORSOrigins: p.cfg.HTTP.CORSOrigins,
+		Sessions: p.gate, AdvertiseURL: p.cfg.HTTP.Advertise,
+		CertIssuer: p.certs, Secrets: p.secrets, OnRenewalRejected: places.TurnedAway, OnRenewal: p.life.Renewals.Record,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups}, Plans: p.plans,
-		Conditions: p.conditions, Survey: p.survey, Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
+		Conditions: p.conditions, EvaluateHealth: p.survey, Drift: p.drift, Hardware: p.machine.Report, QuotaUsage: p.uses, QnetdInfo: p.qnetdInfo(),
 		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
 
-		Checker: p.checks, Baselines: p.learner.Report, Checks: drivers.ManifestChecks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
-		FenceTest: fenceTest(p.node, p.fencer, p.checker), DeclaredDevices: declaredDevices(p.cfg.Name, p.fencer),
+		Checker: p.checks, Baselines: p.learner.Report, ConfigChecks: drivers.ManifestChecks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
+		TestHostFencing: fenceTest(p.node, p.fencer, p.checker), TestFenceDevices: declaredDevices(p.cfg.Name, p.fencer),
 
-		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,
-		NewZoneKey: p.zoneKeys.Order, Propagation: p.propagation(),
+		ZoneFile: p.zones.ZoneText, ZoneWarnings: view.Warnings, TraceDNS: p.trace,
+		NewZoneKey: p.zoneKeys.Order, DNSPropagation: p.propagation(),
 
-		Reports: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
+		SignedReport: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
 	}
 	if supervise.OnAppliance() {
-		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.DataDir), machine.FirstProcess{Socket: settings.WitnessSocket}
+		o.Updater, o.Appliance = machine.OpenUpdates(p.cfg.DataDir), machine.FirstProcess{Socket: settings.WitnessSocket}
 	}
 	return httpapi.New(o)
 }
@@ -55,13 +55,13 @@ type httpBackend struct{ *backend }
 // Changed tells of each entry: a client may wait for any.
 func (b httpBackend) Changed() <-chan struct{} { return b.backend.Node.Changed() }
 
-// Node is what the HTTP API tells of this witness.
-func (b httpBackend) Node() httpapi.NodeInfo {
+// NodeInfo is what the HTTP API tells of this witness.
+func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 	s := b.State()
 	leader, _ := b.Leader()
 	info := httpapi.NodeInfo{
 		Name: b.Name(), Site: b.cfg.Site, Version: b.cfg.version, Role: "follower", Leader: leader,
-		Term: s.Term, Index: s.Index, Contact: b.Contact(), Heartbeat: b.cfg.Timing.Heartbeat,
+		Term: s.Term, Index: s.Index, ContactAge: b.Contact(), HeartbeatTimeout: b.cfg.Timing.Heartbeat,
 	}
 	switch {
 	case b.IsLeader():
@@ -69,9 +69,9 @@ func (b httpBackend) Node() httpapi.NodeInfo {
 	case leader == "":
 		info.Role = "candidate"
 	}
-	info.Quorum = leader != "" && !b.IsStale()
+	info.HasQuorum = leader != "" && !b.IsStale()
 	for _, m := range b.Members() {
-		info.Members = append(info.Members, adminapi.NodeMember{
+		info.Witnesses = append(info.Witnesses, adminapi.NodeMember{
 			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
 			Alive: m.Alive(), Site: m.Meta["site"], Trips: m.RTT, Impaired: m.Impaired,
 		})
@@ -82,7 +82,7 @@ func (b httpBackend) Node() httpapi.NodeInfo {
 // backups is the schedule as the HTTP API sees it.
 type backups struct{ schedule *backup.Scheduler }
 
-func (b backups) Make() ([]byte, error) { return b.schedule.Create() }
+func (b backups) Create() ([]byte, error) { return b.schedule.Create() }
 
 func (b backups) Status() api.BackupStatus {
 	st := b.schedule.Status()

@@ -101,7 +101,7 @@ func (p *parts) open() error {
 	p.reg.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		metrics.State(n.View), metrics.Machine(p.machine.Report), metrics.Ports(p.uses, p.lobbies),
-		metrics.Audit(n.State, p.trail.Archived, p.trail.Warnings), metrics.Backups(p.backups.Status), metrics.Drift(p.drift.Found),
+		metrics.Audit(n.State, p.trail.ArchivedRange, p.trail.Warnings), metrics.Backups(p.backups.Status), metrics.Drift(p.drift.LastDifferences),
 		metrics.Conditions(p.lastConditions),
 	)
 	return nil

@@ -69,7 +69,7 @@ func TestDrift(t *testing.T) {
 	}
 
 	c.stop[2]()
-	_, found := c.nodes[0].drift.Look(t.Context())
+	_, found := c.nodes[0].drift.Detect(t.Context())
 	if found = slices.DeleteFunc(slices.Clone(found), elsewhere); len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Witnesses, []string{"w3"}) {
 		t.Errorf("with w3 away: %+v", found)
 	}

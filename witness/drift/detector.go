@@ -55,7 +55,7 @@ func (d *Detector) Run(ctx context.Context) error {
 		case now := <-tick.C:
 			if now.Sub(last) >= lookEvery || d.back() {
 				last = now
-				d.Look(ctx)
+				d.Detect(ctx)
 			}
 		case <-ctx.Done():
 			return nil
@@ -65,23 +65,23 @@ func (d *Detector) Run(ctx context.Context) error {
 
 // back says whether a witness is heard that gave no report the last time.
 func (d *Detector) back() bool {
-	return slices.ContainsFunc(d.Found(), func(f Difference) bool {
+	return slices.ContainsFunc(d.LastDifferences(), func(f Difference) bool {
 		return f.ID == IDUnreachable && slices.ContainsFunc(d.Peers(), func(m Peer) bool {
 			return slices.Contains(f.Witnesses, m.Name) && time.Since(m.LastContact) < backWithin
 		})
 	})
 }
 
-// Found returns what the last look has found.
-func (d *Detector) Found() []Difference {
+// LastDifferences returns what the last look has found.
+func (d *Detector) LastDifferences() []Difference {
 	if f := d.found.Load(); f != nil {
 		return *f
 	}
 	return nil
 }
 
-// Look asks all witnesses for their reports and compares them.
-func (d *Detector) Look(ctx context.Context) ([]WitnessReport, []Difference) {
+// Detect asks all witnesses for their reports and compares them.
+func (d *Detector) Detect(ctx context.Context) ([]WitnessReport, []Difference) {
 	members := d.Peers()
 	heard := make([]ReceivedReport, len(members))
 	var appliances []string

@@ -15,7 +15,7 @@ type PrincipalAuthenticator struct {
 	Authn interface {
 		AuthenticateToken(ctx context.Context, token, from string) (access.Caller, error)
 		AuthenticateCertificate(cert *x509.Certificate, from string) (access.Caller, error)
-		Refused(who access.Caller, from string, why access.Decision)
+		RecordDenial(who access.Caller, from string, why access.Decision)
 	}
 	State func() *witness.State
 
@@ -65,7 +65,7 @@ func (d *PrincipalAuthenticator) AnonymousUser() (User, bool) {
 // RecordDenial notes that somebody wanted keys that they may not use: whoever set up a
 // Patroni looks for the reason here.
 func (d *PrincipalAuthenticator) RecordDenial(name, key, from string) {
-	d.Authn.Refused(access.Caller{Name: name}, from, d.State().ExplainKeyDenial(name, key))
+	d.Authn.RecordDenial(access.Caller{Name: name}, from, d.State().ExplainKeyDenial(name, key))
 }
 
 func userOf(s *witness.State, who access.Caller) User {

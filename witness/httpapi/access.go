@@ -114,6 +114,6 @@ func (a *API) newBreakGlassCodes(ctx context.Context, in *body[api.BreakGlassCod
 }
 
 func (a *API) breakGlass(ctx context.Context, in *body[api.BreakGlassOrder]) (api.BreakGlassSession, error) {
-	token, expires, readOnly, err := a.opts.Access.BreakGlass(ctx, in.Body.Code, in.Body.By, in.Body.Reason, callerOf(ctx).address)
+	token, expires, readOnly, err := a.opts.Authenticator.UseBreakGlassCode(ctx, in.Body.Code, in.Body.By, in.Body.Reason, callerOf(ctx).address)
 	return api.BreakGlassSession{Token: token, Expires: expires.UTC(), ReadOnly: readOnly}, err
 }

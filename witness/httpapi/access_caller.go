@@ -14,18 +14,18 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Access knows who asks. What they may do is for [witness.Authorize] alone.
-type Access interface {
-	// Identify returns who sends a request, by its headers and its connection
+// Authenticator knows who asks. What they may do is for [witness.Authorize] alone.
+type Authenticator interface {
+	// Authenticate returns who sends a request, by its headers and its connection
 	// only. It returns a *witness.Error if nobody can be recognised.
-	Identify(r *http.Request) (access.Caller, error)
-	// Admit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
-	Admit(who access.Caller, address, budget string) error
-	// Refused notes that somebody was refused something.
-	Refused(who access.Caller, address string, why access.Decision)
-	// BreakGlass uses up a break-glass code and returns the token of a short
+	Authenticate(r *http.Request) (access.Caller, error)
+	// CheckRateLimit takes a request from one of its sender's budgets, "" for the common one, or returns an exhausted error.
+	CheckRateLimit(who access.Caller, address, budget string) error
+	// RecordDenial notes that somebody was refused something.
+	RecordDenial(who access.Caller, address string, why access.Decision)
+	// UseBreakGlassCode uses up a break-glass code and returns the token of a short
 	// session. Without a quorum that is good for reading, on this witness alone.
-	BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error)
+	UseBreakGlassCode(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error)
 }
 
 // caller is who sends a request, in its context.
@@ -64,7 +64,9 @@ func header(r *http.Request, name string) string {
 }
 
 // isOpen says whether an operation needs nobody to be known.
-func (a *API) isOpen(op *operation) bool { return op.open || op.probe && !a.opts.ClosedRoles }
+func (a *API) isOpen(op *operation) bool {
+	return op.open || op.probe && !a.opts.AuthenticateRoleChecks
+}
 
 // authorize says whether the caller may do an operation to what its input names.
 func (a *API) authorize(ctx context.Context, op *operation, in any) error {
@@ -81,7 +83,7 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 	}); ok {
 		may = in.needs(s)
 	}
-	if a.tooEarly(ctx, s) || callerOf(ctx).who.AuthDisabled && a.opts.Access != nil && s.Index == 0 && may != access.PermissionRead {
+	if a.tooEarly(ctx, s) || callerOf(ctx).who.AuthDisabled && a.opts.Authenticator != nil && s.Index == 0 && may != access.PermissionRead {
 		return entry.ErrNoQuorum
 	}
 	if callerOf(ctx).who.AuthDisabled {
@@ -104,7 +106,7 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 // tooEarly says whether the caller was let in because nobody was declared, and somebody is. A witness that starts knows
 // of nobody until it has read its log, and a request can take its time.
 func (a *API) tooEarly(ctx context.Context, s *witness.State) bool {
-	return a.opts.Access != nil && callerOf(ctx).who.AuthDisabled && s.HasPrincipals()
+	return a.opts.Authenticator != nil && callerOf(ctx).who.AuthDisabled && s.HasPrincipals()
 }
 
 // lasting are the permissions for what would outlive their end: somebody who lost
@@ -189,8 +191,8 @@ func (sig signature) request(r cluster.Request) cluster.Request {
 	return r
 }
 
-// Calls returns the id of the operation behind each method and path: see docs/reference/permissions.md.
-func (a *API) Calls() map[string]string {
+// OperationIDs returns the id of the operation behind each method and path: see docs/reference/permissions.md.
+func (a *API) OperationIDs() map[string]string {
 	a.route()
 	ids := map[string]string{}
 	for route, op := range a.routes {
@@ -212,19 +214,19 @@ func (a *API) admit(c *caller, r *http.Request) error {
 			"Use witnessctl or the witness's own web UI"})
 	case !decided && pattern != "/": // that one says that there is no such thing
 		return a.forbid(c, access.Decision{Rule: "access.undecided", Reason: "the request was rejected, because no permission is defined for " + pattern + ". Report this as a bug in Quorate"})
-	case a.opts.Access == nil:
+	case a.opts.Authenticator == nil:
 		return a.admitBrowser(c, r)
 	}
 	var err error
-	c.who, err = a.opts.Access.Identify(r)
+	c.who, err = a.opts.Authenticator.Authenticate(r)
 	c.credential = c.who.Credential()
 	if !c.who.AuthDisabled {
 		c.named.Principal = c.who.Name
 		c.named.Accounts = a.b.State().WithLinkedAccounts(c.who.Accounts, c.who.Name)
 	}
 	open := a.isOpen(&op) || op.readInClear(r)
-	if c.who.AuthDisabled && !open && a.opts.Replayed != nil {
-		err = a.opts.Replayed(r.Context())
+	if c.who.AuthDisabled && !open && a.opts.CheckReplayed != nil {
+		err = a.opts.CheckReplayed(r.Context())
 	}
 	if err == nil || open {
 		err = a.admitBrowser(c, r)
@@ -235,15 +237,15 @@ func (a *API) admit(c *caller, r *http.Request) error {
 	case op.probe || op.free:
 		return nil
 	case op.urgent:
-		return a.opts.Access.Admit(c.who, c.address, op.id)
+		return a.opts.Authenticator.CheckRateLimit(c.who, c.address, op.id)
 	}
-	return a.opts.Access.Admit(c.who, c.address, "")
+	return a.opts.Authenticator.CheckRateLimit(c.who, c.address, "")
 }
 
 // forbid counts a refusal, and returns it as an error.
 func (a *API) forbid(c *caller, why access.Decision) error {
-	if a.opts.Access != nil {
-		a.opts.Access.Refused(c.who, c.address, why)
+	if a.opts.Authenticator != nil {
+		a.opts.Authenticator.RecordDenial(c.who, c.address, why)
 	}
 	return &entry.Error{Code: entry.CodeForbidden, Rule: why.Rule, Msg: why.Reason}
 }
@@ -251,10 +253,10 @@ func (a *API) forbid(c *caller, why access.Decision) error {
 // stillOpen asks a quorum whether nobody is declared, before somebody without a name changes anything: this witness may have
 // been away when the first principal was. Without a quorum, what stays on this witness goes on, and propose refuses the rest.
 func (a *API) stillOpen(ctx context.Context, may access.Permission) error {
-	if a.opts.Access == nil || may == access.PermissionRead {
+	if a.opts.Authenticator == nil || may == access.PermissionRead {
 		return nil
 	}
 	awaitsLeader := may == access.PermissionWitnesses || may == access.PermissionAccess || callerOf(ctx).op.id == "rotate-secrets" // not all by propose
-	_, err := a.read(ctx, awaitsLeader || a.b.Node().Quorum)
+	_, err := a.read(ctx, awaitsLeader || a.b.NodeInfo().HasQuorum)
 	return err
 }

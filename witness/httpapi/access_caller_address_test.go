@@ -54,8 +54,8 @@ func newLeasePair(t *testing.T) *leasePair {
 	roles := []access.Grant{{Role: "cluster:job", Member: "a"}}
 	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "of-a", Kind: access.KindServiceAccount, Roles: roles}, By: "admin"})
 	d.serve(httpapi.Options{
-		Access: door, Backend: countedRenewals{d.mem, &p.renewals},
-		Renewed: func(name string, _ time.Duration) { p.alive = append(p.alive, name) },
+		Authenticator: door, Backend: countedRenewals{d.mem, &p.renewals},
+		OnRenewal: func(name string, _ time.Duration) { p.alive = append(p.alive, name) },
 	})
 	return p
 }

@@ -21,7 +21,7 @@ import (
 // doorman knows whoever the header Who names, and remembers who was refused.
 type doorman struct{ refused []string }
 
-func (d *doorman) Identify(r *http.Request) (access.Caller, error) {
+func (d *doorman) Authenticate(r *http.Request) (access.Caller, error) {
 	name := r.Header.Get("Who")
 	if name == "" {
 		return access.Caller{}, &entry.Error{Code: entry.CodeUnknown, Rule: "access.unknown", Msg: "who are you?"}
@@ -33,13 +33,13 @@ func (d *doorman) Identify(r *http.Request) (access.Caller, error) {
 	return access.Caller{Name: name, Kind: kind, AuthDisabled: name == "early"}, nil
 }
 
-func (d *doorman) Admit(access.Caller, string, string) error { return nil }
+func (d *doorman) CheckRateLimit(access.Caller, string, string) error { return nil }
 
-func (d *doorman) Refused(who access.Caller, _ string, why access.Decision) {
+func (d *doorman) RecordDenial(who access.Caller, _ string, why access.Decision) {
 	d.refused = append(d.refused, who.Name+" "+why.Rule)
 }
 
-func (d *doorman) BreakGlass(context.Context, string, string, string, string) (string, time.Time, bool, error) {
+func (d *doorman) UseBreakGlassCode(context.Context, string, string, string, string) (string, time.Time, bool, error) {
 	return "qt_a_b", time.Now(), false, nil
 }
 
@@ -47,7 +47,7 @@ func (d *doorman) BreakGlass(context.Context, string, string, string, string) (s
 func guarded(t *testing.T) (*demo, *doorman) {
 	t.Helper()
 	d, door := newDemo(t), &doorman{}
-	d.serve(httpapi.Options{Access: door, Zone: func(string) (string, error) { return "", nil }})
+	d.serve(httpapi.Options{Authenticator: door, ZoneFile: func(string) (string, error) { return "", nil }})
 	add := func(name, kind string, roles ...access.Grant) {
 		d.apply(access.SetPrincipal{Principal: access.Principal{Name: name, Kind: kind, Roles: roles}, By: "test"})
 	}
@@ -105,7 +105,7 @@ func TestListsAreCut(t *testing.T) {
 // The checks of load balancers can be closed.
 func TestClosedRoles(t *testing.T) {
 	d, door := guarded(t)
-	d.serve(httpapi.Options{Access: door, ClosedRoles: true})
+	d.serve(httpapi.Options{Authenticator: door, AuthenticateRoleChecks: true})
 	for who, want := range map[string]int{"": 401, "half": 403, "viewer": 200} {
 		for _, method := range []string{"GET", "OPTIONS"} {
 			d.expect(want, method, "/v1/clusters/demo/role/primary", "", "Who", who)
@@ -164,7 +164,7 @@ func TestDroppedAdminAtASlowWitness(t *testing.T) {
 		{"PUT", "/v1/config", "sites: []"},
 		{"DELETE", "/v1/witnesses/w3", ""},
 	} {
-		d.serve(httpapi.Options{Backend: &slow{d.mem, before}, Access: door})
+		d.serve(httpapi.Options{Backend: &slow{d.mem, before}, Authenticator: door})
 		d.expect(http.StatusForbidden, tc.method, tc.path, tc.body, "Who", "eve")
 	}
 }
@@ -193,7 +193,7 @@ func TestHalfwayBeforeTheLogWasRead(t *testing.T) {
 		{"PUT", "/v1/access/principals/eve", `{"kind":"user","roles":[{"role":"admin"}]}`, nil},
 	} {
 		index := d.mem.State().Index
-		d.serve(httpapi.Options{Backend: &slow{d.mem, newDemo(t).mem.State()}, Access: door, Replayed: func(context.Context) error { return c.replayed }})
+		d.serve(httpapi.Options{Backend: &slow{d.mem, newDemo(t).mem.State()}, Authenticator: door, CheckReplayed: func(context.Context) error { return c.replayed }})
 		if res, raw := d.call(c.method, c.path, c.body, "Who", "early"); res.StatusCode != http.StatusServiceUnavailable || d.mem.State().Index != index {
 			t.Errorf("%s: %d %s", c.path, res.StatusCode, raw)
 		}

@@ -17,16 +17,16 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Sessions signs browsers in and out, by cookies that it puts into h and that [Access.Identify] knows. Errors are *entry.Error.
-type Sessions interface {
+// SessionManager signs browsers in and out, by cookies that it puts into h and that [Access.Authenticate] knows. Errors are *entry.Error.
+type SessionManager interface {
 	SignIn(h http.Header, r *http.Request, token string) (access.Caller, error)
-	SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error)
+	SignInWithBreakGlass(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error)
 	SignOut(h http.Header, r *http.Request)
-	// Issuer names the identity provider; "" = there is none.
-	Issuer() string
-	// ToProvider and FromProvider are the two halves of a sign-in by it, if there is one; each returns where the browser goes next.
-	ToProvider(h http.Header, r *http.Request) (location string, err error)
-	FromProvider(h http.Header, r *http.Request) (location string, err error)
+	// IssuerHost names the identity provider; "" = there is none.
+	IssuerHost() string
+	// StartOIDCSignIn and FinishOIDCSignIn are the two halves of a sign-in by it, if there is one; each returns where the browser goes next.
+	StartOIDCSignIn(h http.Header, r *http.Request) (location string, err error)
+	FinishOIDCSignIn(h http.Header, r *http.Request) (location string, err error)
 }
 
 // HeaderCSRF carries the token against forgery: see [API.admitBrowser].
@@ -35,7 +35,7 @@ const HeaderCSRF = "Quorate-CSRF"
 func (a *API) session(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
 	c := callerOf(ctx)
 	who := c.who
-	unsure := who.AuthDisabled && a.opts.Replayed != nil && a.opts.Replayed(ctx) != nil
+	unsure := who.AuthDisabled && a.opts.CheckReplayed != nil && a.opts.CheckReplayed(ctx) != nil
 	s := a.b.State()
 	if unsure || a.tooEarly(ctx, s) || who.Name == access.AnonymousName { // that is for the programs of open clusters
 		who = access.Caller{}
@@ -46,7 +46,7 @@ func (a *API) session(ctx context.Context, _ *struct{}) (adminapi.SessionBody, e
 	}
 	out := adminapi.SessionBody{Meta: a.meta(s), Open: who.AuthDisabled, Name: who.Name, Kind: who.Kind, Way: who.AuthMethod, Until: apiconv.Time(who.ExpiresAt), CSRF: a.csrf(c.who), May: s.EffectivePermissions(who, clusters)}
 	if a.opts.Sessions != nil && !who.AuthDisabled {
-		out.Ways = api.SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.Issuer()}
+		out.Ways = api.SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.IssuerHost()}
 	}
 	return out, nil
 }
@@ -57,7 +57,7 @@ func (a *API) signIn(ctx context.Context, in *body[api.SignInOrder]) (_ adminapi
 	case o.Token != "" && o.Code == "":
 		c.who, err = a.opts.Sessions.SignIn(c.header, c.request, o.Token)
 	case o.Token == "" && o.Code != "" && by != "" && reason != "":
-		c.who, err = a.opts.Sessions.SignInByCode(c.header, c.request, o.Code, by, reason)
+		c.who, err = a.opts.Sessions.SignInWithBreakGlass(c.header, c.request, o.Code, by, reason)
 	default:
 		err = errorf(entry.CodeInvalid, "signing in requires either `token` or a break-glass `code`. "+
 			"A code also requires the fields `by` (your name) and `reason`. "+
@@ -73,15 +73,15 @@ func (a *API) signIn(ctx context.Context, in *body[api.SignInOrder]) (_ adminapi
 func (a *API) signOut(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
 	c := callerOf(ctx)
 	a.opts.Sessions.SignOut(c.header, c.request)
-	c.who, _ = a.opts.Access.Identify(c.request) // or a stranger
+	c.who, _ = a.opts.Authenticator.Authenticate(c.request) // or a stranger
 	return a.session(ctx, nil)
 }
 
 // navigate serves a half of the sign-in by the identity provider. The page is told only the rule of a failure: a sentence
 // from its address could be anybody's.
-func (a *API) navigate(half func(Sessions, http.Header, *http.Request) (string, error)) handler {
+func (a *API) navigate(half func(SessionManager, http.Header, *http.Request) (string, error)) handler {
 	return plain(func(w http.ResponseWriter, r *http.Request) {
-		if a.opts.Sessions == nil || a.opts.Sessions.Issuer() == "" {
+		if a.opts.Sessions == nil || a.opts.Sessions.IssuerHost() == "" {
 			a.refuse(w, r, errorf(entry.CodeNotFound, "this witness has no identity provider. To configure SSO, see docs/guides/access-control.md"))
 			return
 		}
@@ -137,7 +137,7 @@ func (a *API) admitBrowser(c *caller, r *http.Request) error {
 func (a *API) ownName(host string) bool {
 	name := (&url.URL{Host: host}).Hostname()
 	_, noAddress := netip.ParseAddr(name)
-	own, err := url.Parse(a.opts.Advertise)
+	own, err := url.Parse(a.opts.AdvertiseURL)
 	return noAddress == nil || name == "localhost" || err == nil && name != "" && strings.EqualFold(name, own.Hostname())
 }
 
@@ -146,6 +146,6 @@ func (a *API) lapsed(c *caller) bool {
 	if c.who.SessionHash == "" && c.who.AuthMethod != access.AuthCertificate {
 		return false
 	}
-	now, _ := a.opts.Access.Identify(c.request)
+	now, _ := a.opts.Authenticator.Authenticate(c.request)
 	return now.SessionHash != c.who.SessionHash || now.Name != c.who.Name
 }

@@ -31,7 +31,7 @@ func gated(t *testing.T) (d *demo, token string) {
 	must.Run(t, keys.Run)
 	d.mem.Witness("w1").Await(t, "the data key", func(s *witness.State) bool { return s.KeyVersion() != 0 })
 	gate := authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: log, Sealer: keys})
-	d.serve(httpapi.Options{Access: gate, Sessions: gate})
+	d.serve(httpapi.Options{Authenticator: gate, Sessions: gate})
 	return d, token
 }
 
@@ -99,7 +99,7 @@ func TestBrowserWithCertificate(t *testing.T) {
 // A page whose name its owner has pointed at a witness is of the same origin as that.
 func TestRebindingChangesNothing(t *testing.T) {
 	d := newDemo(t)
-	d.serve(httpapi.Options{Advertise: "http://w1.example.org:8080"})
+	d.serve(httpapi.Options{AdvertiseURL: "http://w1.example.org:8080"})
 	csrf := want[adminapi.SessionBody](d, 200, "GET", "/v1/session", "").CSRF
 	for host, ok := range map[string]bool{"evil.example:8080": false, "127.0.0.1.evil.example": false, "127.0.0.1:8080": true, "[::1]:8080": true, "localhost:1": true, "w1.example.org:8080": true} {
 		_, raw := d.call("POST", "http://"+host+"/v1/config/validate", "sites: []", "Origin", "http://"+host, httpapi.HeaderCSRF, csrf)

@@ -16,7 +16,7 @@ import (
 
 type alertsInput struct {
 	ReadInput
-	Page
+	Pagination
 	All bool `query:"all" doc:"include resolved alerts"`
 }
 
@@ -48,7 +48,7 @@ func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput)
 			alerts = append(alerts, al)
 		}
 	}
-	alerts, out.More = paged(alerts, in.Page, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
+	alerts, out.More = paged(alerts, in.Pagination, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
 	out.Alerts = apiconv.Each(alerts, apiconv.Alert)
 	return out, nil
 }

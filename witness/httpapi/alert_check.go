@@ -19,12 +19,12 @@ import (
 type Checker interface {
 	// Statuses returns the declared checks with what the witnesses find.
 	Statuses(witness.View) []alert.CheckStatus
-	// Try makes checks once, and returns by name the results that there are when ctx ends.
-	Try(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult
+	// RunOnce makes checks once, and returns by name the results that there are when ctx ends.
+	RunOnce(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult
 	// LagHistory returns what this witness has seen of the lag in a cluster.
 	LagHistory(cluster string) alert.LagHistory
-	// Report takes what an agent says of the backups of a cluster.
-	Report(cluster string, r api.BackupReport)
+	// RecordBackupReport takes what an agent says of the backups of a cluster.
+	RecordBackupReport(cluster string, r api.BackupReport)
 }
 
 func (a *API) listChecks(ctx context.Context, _ *struct{}) (api.ChecksBody, error) {
@@ -51,7 +51,7 @@ func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.Back
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
 		return api.BackupReported{}, err
 	}
-	a.opts.Checker.Report(in.Cluster, in.Body)
+	a.opts.Checker.RecordBackupReport(in.Cluster, in.Body)
 	return api.BackupReported{Meta: a.meta(s)}, nil
 }
 
@@ -63,7 +63,7 @@ const checksTime = 4 * time.Second
 func (a *API) tryChecks(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
 	ctx, cancel := context.WithTimeout(ctx, checksTime)
 	defer cancel()
-	found := a.opts.Checker.Try(ctx, slices.DeleteFunc(slices.Clone(cfg.Checks), func(c alert.Check) bool {
+	found := a.opts.Checker.RunOnce(ctx, slices.DeleteFunc(slices.Clone(cfg.Checks), func(c alert.Check) bool {
 		return !slices.ContainsFunc(d.Config.Checks, func(own alert.Check) bool { return own.Name == c.Name })
 	}))
 	tell := func(refused bool) api.ConfigErrors {

@@ -38,7 +38,7 @@ func (a *API) conditions(ctx context.Context, v witness.View, healths map[string
 	out := a.opts.Conditions(ctx, v, healths)
 	if !sees("", "") {
 		out = slices.DeleteFunc(out, func(c alert.Condition) bool { return !visible(&c, sees) })
-		out = append(out, condition.Room(a.b.Node().Name, a.room(ctx, sees))...)
+		out = append(out, condition.Room(a.b.NodeInfo().Name, a.room(ctx, sees))...)
 	}
 	slices.SortStableFunc(out, func(x, y alert.Condition) int { return urgency(&y) - urgency(&x) })
 	return list(out)
@@ -68,10 +68,10 @@ func visible(c *alert.Condition, sees func(cluster, host string) bool) bool {
 
 // room returns how full this witness is; for a reader who does not see everything, with what is their own.
 func (a *API) room(ctx context.Context, sees func(cluster, host string) bool) []connlimit.Use {
-	if a.opts.Room == nil {
+	if a.opts.QuotaUsage == nil {
 		return nil
 	}
-	return slices.DeleteFunc(a.opts.Room(), func(u connlimit.Use) bool {
+	return slices.DeleteFunc(a.opts.QuotaUsage(), func(u connlimit.Use) bool {
 		return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name)
 	})
 }
@@ -79,10 +79,10 @@ func (a *API) room(ctx context.Context, sees func(cluster, host string) bool) []
 // ownConditions is Options.Conditions of a witness that tracks none: all date from its last entry.
 func (a *API) ownConditions(_ context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
 	table := condition.Table{Observe: func() condition.Observed {
-		n := a.b.Node()
-		o := condition.Observed{Members: n.Members, Heartbeat: n.Heartbeat, Asks: a.opts.Access != nil}
+		n := a.b.NodeInfo()
+		o := condition.Observed{Members: n.Witnesses, Heartbeat: n.HeartbeatTimeout, Asks: a.opts.Authenticator != nil}
 		if a.opts.Drift != nil {
-			o.Drift = a.opts.Drift.Found()
+			o.Drift = a.opts.Drift.LastDifferences()
 		}
 		return o
 	}}

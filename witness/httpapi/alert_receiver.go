@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/witness/manifest"
 )
 
-// Receivers tries those who are told of alerts.
-type Receivers interface {
+// ReceiverTester tries those who are told of alerts.
+type ReceiverTester interface {
 	// Test has every witness send a marked message, and returns by witness why it was not taken, or "". The error is not-found.
 	Test(ctx context.Context, receiver string) (map[string]string, error)
 	// Probe tries a receiver from this witness and tells nobody anything. It returns what can only be wrong, and what may be.
@@ -61,7 +61,7 @@ func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, besid
 		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
 			for i, r := range view.Receivers {
 				for _, text := range texts[r.Name] {
-					out = append(out, host.ValidationError{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, tested from witness %s: %s", r.Name, a.b.Node().Name, text)})
+					out = append(out, host.ValidationError{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, tested from witness %s: %s", r.Name, a.b.NodeInfo().Name, text)})
 				}
 			}
 			return out

@@ -37,7 +37,7 @@ type clustersInput struct {
 	Cluster []string `query:"cluster" doc:"only clusters with these names"`
 	Kind    []string `query:"kind" doc:"only clusters of these kinds, such as patroni or corosync"`
 	Health  []string `query:"health" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only clusters with one of these health statuses"`
-	Page
+	Pagination
 	ReadInput
 }
 
@@ -57,7 +57,7 @@ func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersIn
 			all = append(all, c)
 		}
 	}
-	all, out.More = paged(all, in.Page, 0, func(c *cluster.Cluster) string { return c.Name })
+	all, out.More = paged(all, in.Pagination, 0, func(c *cluster.Cluster) string { return c.Name })
 	out.Clusters = make([]adminapi.ClusterView, len(all))
 	for i, c := range all {
 		out.Clusters[i] = viewCluster(v, c)
@@ -89,7 +89,7 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 		out.Plan.Rules = nil // they are the findings
 	}
 	if out.ReadOnly {
-		out.Sentence = "this witness has had no quorum for " + ago(a.b.Node().Contact) + ", so its information may be outdated. Last known state: " + out.Sentence
+		out.Sentence = "this witness has had no quorum for " + ago(a.b.NodeInfo().ContactAge) + ", so its information may be outdated. Last known state: " + out.Sentence
 	}
 	return out, nil
 }
@@ -125,11 +125,11 @@ func (a *API) view(s *witness.State) witness.View {
 	v := a.b.View()
 	v.State = s
 	v.Now = max(v.Now, s.Now)
-	n := a.b.Node()
-	v.NoQuorumFor = n.Lost()
+	n := a.b.NodeInfo()
+	v.NoQuorumFor = n.TimeWithoutQuorum()
 	// A follower's cluster time is that of the last entry, which can be minutes old in a quiet
 	// cluster. Without this, its forecast would wait for timers that have long expired.
-	if n.Quorum && n.Leader != n.Name {
+	if n.HasQuorum && n.Leader != n.Name {
 		v.Now = max(v.Now, a.b.ElapsedAt(time.Now()).Add(-s.Leaderless))
 	}
 	return v
@@ -163,7 +163,7 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochBody
 	}
 	t := epoch.Token{
 		Cluster: in.Cluster, Epoch: s.Cluster(in.Cluster).Epoch, Holder: in.Member, Host: host,
-		Issued: time.Now().UnixMilli(), Valid: epochTime.Milliseconds(), Nonce: in.Nonce, Witness: a.b.Node().Name,
+		Issued: time.Now().UnixMilli(), Valid: epochTime.Milliseconds(), Nonce: in.Nonce, Witness: a.b.NodeInfo().Name,
 	}
 	var payload []byte
 	_, sig := a.opts.Sign(func(key string) []byte {

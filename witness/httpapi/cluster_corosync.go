@@ -27,8 +27,8 @@ type qnetdInput struct {
 func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.QnetdBody, error) {
 	out := api.QnetdBody{MaxSize: maxQnetdMessage, Clusters: []api.QnetdCluster{}}
 	out.Info.TLS = "off"
-	if a.opts.Qnetd != nil {
-		out.Info = a.opts.Qnetd()
+	if a.opts.QnetdInfo != nil {
+		out.Info = a.opts.QnetdInfo()
 	}
 	v, sees, only := a.view(s), a.sees(ctx, s), in.Cluster
 	for name, c := range corosync.Clusters(&s.Registry) {

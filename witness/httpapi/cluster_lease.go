@@ -154,11 +154,11 @@ func (a *API) checkUptime(m *lease.MemberUpdate) *entry.Error {
 func (a *API) noteRenewal(m *lease.MemberUpdate) {
 	s := a.b.State()
 	c, notFound := m.FindCluster(&s.Registry)
-	if a.opts.Renewed == nil || notFound != nil {
+	if a.opts.OnRenewal == nil || notFound != nil {
 		return
 	}
 	if m.IsSignOfLife(&s.Registry, c) {
-		a.opts.Renewed(c.Spec.Member(m.Member).Host, cluster.RenewalTimeout(c.Settings))
+		a.opts.OnRenewal(c.Spec.Member(m.Member).Host, cluster.RenewalTimeout(c.Settings))
 	}
 }
 

@@ -45,7 +45,7 @@ func TestAcquireAtTwoWitnesses(t *testing.T) {
 	session := lease.SessionID("job", &api.LeaseCall{Member: "a", Session: "0123456789"})
 	call := lease.MemberUpdate{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.MemberReport{Ready: true}}
 	call.Origin.Address = "192.0.2.1" // that of every httptest request
-	d.serve(httpapi.Options{Access: door, Backend: twin{d.mem, call}})
+	d.serve(httpapi.Options{Authenticator: door, Backend: twin{d.mem, call}})
 	if _, body := d.call("POST", "/v1/leases/job/acquire", "{"+readyCall+"}", "Who", "admin"); !strings.Contains(string(body), `"holds":true`) {
 		t.Errorf("%s", body)
 	}
@@ -55,7 +55,7 @@ func TestEachCallOfABatchIsJudged(t *testing.T) {
 	d, door := guarded(t)
 	declareLeases(t, d.mem, "mine", "theirs")
 	d.mem.Do(t, access.SetPrincipal{Principal: access.Principal{Name: "agent", Kind: access.KindServiceAccount, Roles: []access.Grant{{Role: "cluster:mine"}}}, By: "admin"})
-	d.serve(httpapi.Options{Access: door, Backend: d.mem})
+	d.serve(httpapi.Options{Authenticator: door, Backend: d.mem})
 	call := func(name string) string { return `{"lease":"` + name + `","acquire":true,` + readyCall + "}" }
 	_, body := d.call("POST", "/v1/leases/renew", `{"calls":[`+call("theirs")+","+call("mine")+"]}", "Who", "agent")
 	if s := d.mem.State(); !strings.Contains(string(body), `"answers":[{"error":{"code":"forbidden"`) || s.Cluster("theirs").Primary != "" || s.Cluster("mine").Primary != "a" {
@@ -65,7 +65,7 @@ func TestEachCallOfABatchIsJudged(t *testing.T) {
 
 type noBudget struct{ *doorman }
 
-func (noBudget) Admit(access.Caller, string, string) error {
+func (noBudget) CheckRateLimit(access.Caller, string, string) error {
 	return entry.Errorf(entry.CodeExhausted, "slow down")
 }
 
@@ -73,7 +73,7 @@ func (noBudget) Admit(access.Caller, string, string) error {
 func TestARenewalWithoutBudgetIsAnExcuse(t *testing.T) {
 	d, door := guarded(t)
 	var told []string
-	d.serve(httpapi.Options{Access: noBudget{door}, TurnedAway: func(_, principal, _ string) { told = append(told, principal) }})
+	d.serve(httpapi.Options{Authenticator: noBudget{door}, OnRenewalRejected: func(_, principal, _ string) { told = append(told, principal) }})
 	d.call("GET", "/v1/status", "", "Who", "viewer")
 	if d.call("POST", "/v1/leases/job/renew", "{"+readyCall+"}", "Who", "admin"); !slices.Equal(told, []string{"admin"}) {
 		t.Error(told)

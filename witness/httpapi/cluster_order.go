@@ -24,8 +24,8 @@ const (
 	HeaderReplayed = "Idempotent-Replayed"
 )
 
-// Repeatable is part of every order.
-type Repeatable struct {
+// IdempotencyInput is part of every order.
+type IdempotencyInput struct {
 	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"unique random string for this request. Send the same value with every retry, to any witness. Keys are stored for one day"`
 }
 
@@ -53,7 +53,7 @@ func parseTimeout(text string) (time.Duration, error) {
 // order proposes a request and waits for its end if asked to. It answers 200
 // when the request is done and 202 while it goes on. One that is over without
 // success is an error: refused by a rule, or unproven.
-func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster.Request) (*requestOutput, error) {
+func (a *API) order(ctx context.Context, in IdempotencyInput, wait string, req cluster.Request) (*requestOutput, error) {
 	if in.IdempotencyKey != "" && req.IdempotencyKey != "" {
 		return nil, errorf(entry.CodeInvalid, "the request has two idempotency keys. Use either the header %s or the field `key`, not both", api.HeaderKey)
 	}
@@ -210,20 +210,20 @@ type requestsInput struct {
 	Key   string   `query:"key" maxLength:"500" doc:"only your request with this idempotency key. If consistent=1 returns no request after its deadline, the request will never be executed"`
 	Kind  []string `query:"kind" enum:"fence-off,fence-on,reboot,switchover,confirm-off" doc:"only requests of these kinds"`
 	State []string `query:"state" enum:"pending,approval,running,done,refused,failed" doc:"only requests with one of these statuses"`
-	Place
-	Period
-	Page
+	ScopeFilter
+	TimeFilter
+	Pagination
 	ReadInput
 }
 
 func (a *API) listRequests(ctx context.Context, s *witness.State, in *requestsInput) (out api.RequestsBody, _ error) {
-	all, sees, me, readOnly := []api.RequestView{}, a.sees(ctx, s), callerOf(ctx).named.Principal, !a.b.Node().Quorum
+	all, sees, me, readOnly := []api.RequestView{}, a.sees(ctx, s), callerOf(ctx).named.Principal, !a.b.NodeInfo().HasQuorum
 	for _, r := range s.Requests() {
 		keyed := in.Key == "" || r.IdempotencyKey == in.Key && (!r.KeyPerPrincipal || r.Principal == me)
-		if keyed && among(in.Kind, r.Kind) && among(in.State, r.Status) && in.Place.has(s, r.Cluster, r.Host) && in.Period.has(time.UnixMilli(r.Wall)) && sees(r.Cluster, r.Host) {
+		if keyed && among(in.Kind, r.Kind) && among(in.State, r.Status) && in.ScopeFilter.has(s, r.Cluster, r.Host) && in.TimeFilter.has(time.UnixMilli(r.Wall)) && sees(r.Cluster, r.Host) {
 			all = append(all, api.RequestView{Request: toAgreeTo(*r), Effect: fate(s, r, readOnly).Effect})
 		}
 	}
-	out.Requests, out.More = paged(all, in.Page, 100, func(r api.RequestView) string { return newestFirst(r.ID) })
+	out.Requests, out.More = paged(all, in.Pagination, 100, func(r api.RequestView) string { return newestFirst(r.ID) })
 	return out, nil
 }

@@ -70,7 +70,7 @@ func TestOrderWithoutMajority(t *testing.T) {
 		{true, "", 424, api.EffectUnknown}, // to repeat it would reboot twice
 	} {
 		d, door := guarded(t)
-		if d.serve(httpapi.Options{Backend: deaf{d.mem}, Access: door}); !tc.sent {
+		if d.serve(httpapi.Options{Backend: deaf{d.mem}, Authenticator: door}); !tc.sent {
 			cutOff(d)
 		}
 		header := []string{"Who", "fencer", api.HeaderKey, tc.key}

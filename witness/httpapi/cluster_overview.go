@@ -102,7 +102,7 @@ func viewPath(v witness.View, name string, step host.FenceStep) api.PathView {
 // names asks the DNS server of this witness. A role without an address has an empty A.
 func (a *API) names(c *cluster.Cluster) []api.NameView {
 	out := []api.NameView{}
-	if c.Spec.Zone == "" || a.opts.Trace == nil {
+	if c.Spec.Zone == "" || a.opts.TraceDNS == nil {
 		return out
 	}
 	for _, role := range textutil.Either(c.Traits().SinglePrimary, []string{"primary", "replica"}, []string{"primary"}) {
@@ -120,7 +120,7 @@ func (a *API) names(c *cluster.Cluster) []api.NameView {
 
 func (a *API) ask(name, typ string) api.NameView {
 	out := api.NameView{Name: name, Type: typ, Values: []string{}}
-	t, err := a.opts.Trace(name, typ, netip.Addr{})
+	t, err := a.opts.TraceDNS(name, typ, netip.Addr{})
 	if err != nil {
 		out.Text = err.Error()
 		return out

@@ -25,7 +25,7 @@ type requestOutput struct {
 
 type switchoverInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
-	Repeatable
+	IdempotencyInput
 	Body api.SwitchoverOrder
 }
 
@@ -49,7 +49,7 @@ func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutp
 	if err != nil {
 		return nil, err
 	}
-	return a.order(ctx, in.Repeatable, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
+	return a.order(ctx, in.IdempotencyInput, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
 		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, IdempotencyKey: o.Key, Override: o.Override, Timeout: timeout,
 	}))
 }

@@ -88,9 +88,9 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 		}
 	}
 	out.Text = roleText(c, in, &out)
-	if n := a.b.Node(); limit > 0 && !n.Quorum && n.Contact > limit {
+	if n := a.b.NodeInfo(); limit > 0 && !n.HasQuorum && n.ContactAge > limit {
 		out.Yes = false
-		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Its data must be at most %s old", ago(n.Contact), limit)
+		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Its data must be at most %s old", ago(n.ContactAge), limit)
 	}
 	code := http.StatusOK
 	if !out.Yes {

@@ -27,10 +27,10 @@ func (in *ConfigInput) declared() *manifest.Declared {
 
 // ChangeInput says how a configuration is changed.
 type ChangeInput struct {
-	Base    uint64   `query:"base" doc:"configuration version that the change is based on. If the current version differs, the response is a conflict. If omitted, the change applies to the current version"`
-	By      string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. An authenticated user is recorded under their own name"`
-	Confirm []string `query:"confirm" doc:"comma-separated names of the running services that you allow the change to disrupt. If the change would disrupt another service, it is rejected with rule config.confirm, and the response lists the effects"`
-	DryRun  bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
+	BaseVersion uint64   `query:"base" doc:"configuration version that the change is based on. If the current version differs, the response is a conflict. If omitted, the change applies to the current version"`
+	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. An authenticated user is recorded under their own name"`
+	Confirm     []string `query:"confirm" doc:"comma-separated names of the running services that you allow the change to disrupt. If the change would disrupt another service, it is rejected with rule config.confirm, and the response lists the effects"`
+	DryRun      bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
 	Precondition
 }
 
@@ -46,7 +46,7 @@ type removeConfigInput struct {
 
 type validateInput struct {
 	ConfigInput
-	Whole   bool `query:"replace" doc:"validate the file as a replacement for the entire configuration, as with PUT"`
+	Replace bool `query:"replace" doc:"validate the file as a replacement for the entire configuration, as with PUT"`
 	Devices bool `query:"devices" doc:"also test the fence devices and run the health checks in the file once, from this witness. A permanent failure is an error. Requires the permission to apply the configuration"`
 
 	Receivers bool `query:"receivers" doc:"also test the alert receivers in the file, without sending a notification"`
@@ -86,7 +86,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 	d := manifest.ReadWithin(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
 	out := adminapi.Checked{Meta: a.meta(s), Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
 	load, beside := d.Over, s.Config
-	if in.Whole {
+	if in.Replace {
 		load, beside = d.Check, &witness.Config{}
 	}
 	checks := a.checks(s)
@@ -111,7 +111,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 		return out, nil
 	}
 	var doubts api.ConfigErrors
-	if in.Devices && may && a.opts.DeclaredDevices != nil {
+	if in.Devices && may && a.opts.TestFenceDevices != nil {
 		out.Faults, doubts = a.askDevices(ctx, d, open, beside)
 	}
 	if in.Receivers && may && a.opts.Receivers != nil {
@@ -161,8 +161,8 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside 
 	for i := range d.Config.Devices {
 		names = append(names, d.Config.Devices[i].Name)
 	}
-	found := a.opts.DeclaredDevices(ctx, cfg, names)
-	node := a.b.Node().Name
+	found := a.opts.TestFenceDevices(ctx, cfg, names)
+	node := a.b.NodeInfo().Name
 	tell := func(texts func(api.DeviceTest) []string) api.ConfigErrors {
 		return d.Warnings(beside, func(view *witness.Config) (out []host.ValidationError) {
 			for i := range view.Devices {

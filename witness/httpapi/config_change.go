@@ -32,7 +32,7 @@ func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (adminap
 	var meant *[]host.Loss
 	for try := 1; ; try++ {
 		out, err := a.changeOnce(ctx, in, &meant, edit)
-		if entry.ErrorCode(err) != entry.CodeConflict || in.Base != 0 || try == changeTries {
+		if entry.ErrorCode(err) != entry.CodeConflict || in.BaseVersion != 0 || try == changeTries {
 			return out, err
 		}
 		if _, err := a.read(ctx, true); err != nil { // the state with the change of the other one
@@ -50,13 +50,13 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	}
 	cfg, faults := edit(s.Config, a.checks(s))
 	if cfg == nil {
-		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied:\n" + faults.Error(), Faults: faults}
+		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied:\n" + faults.Error(), Errors: faults}
 	}
-	stale := in.Base != 0 && in.Base != s.ConfigVersion
+	stale := in.BaseVersion != 0 && in.BaseVersion != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {
 		return adminapi.Applied{}, errorf(entry.CodeConflict, "nothing was applied, because the configuration has changed in the meantime. "+
 			"It is now at version %d and your change is based on %d. "+
-			"Review the change with `witnessctl apply --dry-run` and apply it again", s.ConfigVersion, in.Base)
+			"Review the change with `witnessctl apply --dry-run` and apply it again", s.ConfigVersion, in.BaseVersion)
 	}
 	cfg, err := a.seal(ctx, cfg)
 	if err != nil {
@@ -128,7 +128,7 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 	var res witness.Result
 	var err error
 	entries := s.ConfigCommands(c, rand.Text())
-	patient := a.b.Node().Quorum
+	patient := a.b.NodeInfo().HasQuorum
 	for i, cmd := range entries {
 		if !patient {
 			res, err = a.propose(ctx, cmd)
@@ -160,7 +160,7 @@ func (a *API) insist(ctx context.Context, cmd entry.Command) (witness.Result, er
 		case <-time.After(outcomePause):
 		case <-ctx.Done():
 		}
-		if n := a.b.Node(); ctx.Err() != nil || n.Lost() > outcomeAlone {
+		if n := a.b.NodeInfo(); ctx.Err() != nil || n.TimeWithoutQuorum() > outcomeAlone {
 			return res, errorf(entry.CodeNoQuorum, "the configuration may or may not have been applied, because no quorum responded in time. "+
 				"It is safe to apply it again when the quorum is back")
 		}

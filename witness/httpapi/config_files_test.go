@@ -16,7 +16,7 @@ import (
 func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
 	d, door := guarded(t)
 	fencer := &fence.Fencer{Drivers: drivers.All("w1", nil)}
-	d.serve(httpapi.Options{Access: door, Checks: drivers.ManifestChecks(fencer.CheckSettings)})
+	d.serve(httpapi.Options{Authenticator: door, ConfigChecks: drivers.ManifestChecks(fencer.CheckSettings)})
 	missing := filepath.Join(t.TempDir(), "missing.pem")
 	for _, kind := range []string{"devices/redfish", "devices/redfish-outlet", "devices/relay", "endpoints/webhook"} {
 		list, driver, _ := strings.Cut(kind, "/")
@@ -33,7 +33,7 @@ func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
 
 func TestOnlyAnAdminMayValidateALargeConfiguration(t *testing.T) {
 	d, door := guarded(t)
-	d.serve(httpapi.Options{Access: door})
+	d.serve(httpapi.Options{Authenticator: door})
 	large := "sites: []\n" + strings.Repeat("# a comment\n", manifest.ReaderLimits.Bytes/10)
 	d.expect(403, "POST", "/v1/config/validate", large, "Who", "viewer")
 	d.expect(200, "POST", "/v1/config/validate", large, "Who", "admin")

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Secrets seals the secrets of devices before they get into the log.
-type Secrets interface {
+// SecretSealer seals the secrets of devices before they get into the log.
+type SecretSealer interface {
 	// Seal returns a copy of a configuration without any secret in clear; it
 	// returns a no-quorum error while this witness has no key.
 	Seal(ctx context.Context, cfg *witness.Config) (*witness.Config, error)

@@ -126,7 +126,7 @@ func answered(t testing.TB, api *httpapi.API, status int, method, path, body str
 }
 
 func emptyMemory() *memapi.Backend {
-	m := memapi.New(httpapi.NodeInfo{Name: "w1", Quorum: true})
+	m := memapi.New(httpapi.NodeInfo{Name: "w1", HasQuorum: true})
 	_, _ = m.Propose(context.Background(), entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return m
 }
@@ -179,9 +179,9 @@ func BenchmarkTenThousand(b *testing.B) {
 // Faults in records are told together with all others, and a record that leads nowhere is a warning.
 func TestRecordsAreChecked(t *testing.T) {
 	d := newDemo(t)
-	d.serve(httpapi.Options{Checks: manifest.Checks{Zones: view.Check, Records: view.CheckRecords}, ZoneWarnings: view.Warnings})
+	d.serve(httpapi.Options{ConfigChecks: manifest.Checks{Zones: view.Check, Records: view.CheckRecords}, ZoneWarnings: view.Warnings})
 	const zone = "zones:\n- name: db.test\n  ns: [{name: ns, address: 10.0.0.1}]\n  records: |\n    www A 192.0.2.1\n"
-	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", "sites: [{nom: a}]\n"+zone+"    mail MX here\n").Faults.Error()
+	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", "sites: [{nom: a}]\n"+zone+"    mail MX here\n").Errors.Error()
 	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: "here" is not valid for the field Pref of this MX record`)
 	good := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate?file=my.yaml", zone+"    app CNAME primary.pg\n")
 	if !good.Valid || len(good.Warnings) != 1 || !strings.HasPrefix(good.Warnings.Error(), "my.yaml:6: app.db.test. CNAME points to primary.pg.db.test.") {
@@ -190,7 +190,7 @@ func TestRecordsAreChecked(t *testing.T) {
 }
 
 // sealer seals passwords as the real one does: the present one keeps its form.
-type sealer struct{ httpapi.Secrets }
+type sealer struct{ httpapi.SecretSealer }
 
 func (sealer) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, error) {
 	out := *cfg
@@ -210,7 +210,7 @@ func (sealer) Seal(_ context.Context, cfg *witness.Config) (*witness.Config, err
 // validation, which says whether anything would change.
 func TestValidationIsNoOracle(t *testing.T) {
 	d, door := guarded(t)
-	d.serve(httpapi.Options{Access: door, Secrets: sealer{}})
+	d.serve(httpapi.Options{Authenticator: door, Secrets: sealer{}})
 	file := func(password string) string {
 		return "devices: [{name: bmc, driver: redfish, settings: {address: 'https://10.0.0.1', password: " + password + "}}]"
 	}
@@ -260,7 +260,7 @@ func TestConfig(t *testing.T) {
 	}
 	// A secret does not follow its device to another address.
 	moved := strings.Replace(next, "https://10.0.9.2", "https://evil.example", 1)
-	if got := want[httpapi.Error](d, 400, "PUT", "/v1/config", moved); len(got.Faults) != 1 || got.Faults[0].Path != "devices[1].settings.password" {
+	if got := want[httpapi.Error](d, 400, "PUT", "/v1/config", moved); len(got.Errors) != 1 || got.Errors[0].Path != "devices[1].settings.password" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -270,10 +270,10 @@ func TestConfigFaults(t *testing.T) {
 	const bad = "sites: [{nom: a}]\ndevices:\n  - {name: x, driver: telepathy}\n"
 	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
 	parts := []string{`my.yaml:1: unknown key "nom"`, `my.yaml:1: site has no name`, `my.yaml:3: unknown driver "telepathy". This witness supports redfish`}
-	has(t, got.Faults.Error(), parts...)
+	has(t, got.Errors.Error(), parts...)
 	has(t, got.Message, parts...)
 	checked := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate", bad)
-	if checked.Valid || len(checked.Faults) != len(got.Faults) {
+	if checked.Valid || len(checked.Faults) != len(got.Errors) {
 		t.Errorf("validate: %+v", checked)
 	}
 	raw := must.Get(manifest.Render(d.mem.State().Config))(t)
@@ -293,11 +293,11 @@ func TestDeviceSettingsAreChecked(t *testing.T) {
 - {name: z, driver: redfish, settings: {weight: light}}
 `
 	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
-	has(t, got.Faults.Error(),
+	has(t, got.Errors.Error(),
 		`my.yaml:2: device "x": colour: no such setting`, `my.yaml:2: device "x": weight: no such setting`, `my.yaml:4: device "z": weight: no such setting`,
 	)
-	if len(got.Faults) != 3 || d.mem.State().ConfigVersion != before {
-		t.Errorf("%d faults, configuration %d, was %d", len(got.Faults), d.mem.State().ConfigVersion, before)
+	if len(got.Errors) != 3 || d.mem.State().ConfigVersion != before {
+		t.Errorf("%d faults, configuration %d, was %d", len(got.Errors), d.mem.State().ConfigVersion, before)
 	}
 	if checked := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate", bad); checked.Valid || len(checked.Faults) != 3 {
 		t.Errorf("%+v", checked)

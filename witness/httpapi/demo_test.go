@@ -41,7 +41,7 @@ func newDemo(t *testing.T) *demo {
 	d.mem.Declare(t, "testdata/demo.yaml")
 	d.mem.StartDemo(t, 50000, 100)
 	d.serve(httpapi.Options{
-		Checks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []host.ValidationError) {
+		ConfigChecks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []host.ValidationError) {
 			for i, dev := range cfg.Devices {
 				for _, key := range []string{"colour", "weight"} {
 					if _, ok := dev.Settings[key]; ok {
@@ -51,7 +51,7 @@ func newDemo(t *testing.T) *demo {
 			}
 			return faults
 		}},
-		Zone: func(zone string) (string, error) { return "$ORIGIN " + zone + "\n", nil },
+		ZoneFile: func(zone string) (string, error) { return "$ORIGIN " + zone + "\n", nil },
 		Metrics: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintln(w, "quorate_state_index 1")
 		}),

@@ -41,7 +41,7 @@ type poolOrderInput struct {
 func (a *API) listPools(_ context.Context, s *witness.State, _ *ReadInput) (api.PoolsBody, error) {
 	clock := apiconv.Clock{UnixMilli: s.Wall, LogTime: s.Now}
 	out := api.PoolsBody{Now: clock.Time(a.b.View().Now), Pools: []api.PoolBody{}}
-	for _, m := range a.b.Node().Members {
+	for _, m := range a.b.NodeInfo().Witnesses {
 		if !m.Alive {
 			out.Silent = append(out.Silent, m.Name)
 		}

@@ -34,10 +34,10 @@ func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
 	same := func(z zone.ZoneSpec) bool {
 		return strings.EqualFold(strings.TrimSuffix(z.Name, "."), strings.TrimSuffix(in.Zone, "."))
 	}
-	if a.opts.Zone == nil || !slices.ContainsFunc(a.b.State().Config.Zones, same) {
+	if a.opts.ZoneFile == nil || !slices.ContainsFunc(a.b.State().Config.Zones, same) {
 		return nil, errorf(entry.CodeNotFound, "there is no zone %q. List the zones with `witnessctl dns show`", in.Zone)
 	}
-	text, err := a.opts.Zone(in.Zone)
+	text, err := a.opts.ZoneFile(in.Zone)
 	if err != nil {
 		return nil, fmt.Errorf("cannot show zone %s: %w", in.Zone, err)
 	}
@@ -71,7 +71,7 @@ func (a *API) trace(_ context.Context, in *traceInput) (api.Trace, error) {
 	if err != nil && in.Client != "" {
 		return api.Trace{}, errorf(entry.CodeInvalid, "client: %q is not an IP address", in.Client)
 	}
-	t, err := a.opts.Trace(in.Name, in.Type, client)
+	t, err := a.opts.TraceDNS(in.Name, in.Type, client)
 	if err != nil {
 		return api.Trace{}, errorf(entry.CodeInvalid, "%v", err)
 	}
@@ -79,5 +79,5 @@ func (a *API) trace(_ context.Context, in *traceInput) (api.Trace, error) {
 }
 
 func (a *API) propagation(context.Context, *struct{}) (api.SpreadsBody, error) {
-	return api.SpreadsBody{Changes: a.opts.Propagation()}, nil
+	return api.SpreadsBody{Changes: a.opts.DNSPropagation()}, nil
 }

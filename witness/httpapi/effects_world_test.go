@@ -31,8 +31,8 @@ var (
 // tokenHolder identifies the caller like doorman, and adds the token that each test principal has.
 type tokenHolder struct{ *doorman }
 
-func (d tokenHolder) Identify(r *http.Request) (access.Caller, error) {
-	who, err := d.doorman.Identify(r)
+func (d tokenHolder) Authenticate(r *http.Request) (access.Caller, error) {
+	who, err := d.doorman.Authenticate(r)
 	who.TokenID = who.Name
 	return who, err
 }
@@ -53,7 +53,7 @@ type sharedAPI struct {
 
 func newSharedAPI() sharedAPI {
 	s := &stage{memapi.Trio(7001)}
-	return sharedAPI{httpapi.New(httpapi.Options{Backend: s, Access: tokenHolder{&doorman{}}}), s}
+	return sharedAPI{httpapi.New(httpapi.Options{Backend: s, Authenticator: tokenHolder{&doorman{}}}), s}
 }
 
 func (a sharedAPI) newWorld(t *testing.T, edit func(*witness.Config)) *sharedWorld {

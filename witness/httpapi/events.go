@@ -20,19 +20,19 @@ import (
 type EventFilter struct {
 	Kind  []string `query:"kind" doc:"only events of these kinds, such as promoted or fence-off-confirmed"`
 	Level []string `query:"level" enum:"info,warn,alert" doc:"only events of these levels"`
-	Place
-	Period
+	ScopeFilter
+	TimeFilter
 }
 
 func (f *EventFilter) has(s *witness.State, ev *entry.Event) bool {
-	return among(f.Kind, ev.Kind) && among(f.Level, ev.Severity) && f.Place.has(s, ev.Cluster, ev.Host) && f.Period.has(time.UnixMilli(ev.Wall))
+	return among(f.Kind, ev.Kind) && among(f.Level, ev.Severity) && f.ScopeFilter.has(s, ev.Cluster, ev.Host) && f.TimeFilter.has(time.UnixMilli(ev.Wall))
 }
 
 type eventsInput struct {
 	Since  int64 `query:"since" default:"-100" doc:"return the events after this sequence number. A negative value -N returns the newest N events"`
 	Follow bool  `query:"follow" doc:"return the event stream of /v1/events/stream instead of a list"`
 	EventFilter
-	Page
+	Pagination
 	ReadInput
 }
 

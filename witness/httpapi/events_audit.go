@@ -16,10 +16,10 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Audit is the history of the witnesses as this one has archived it.
-type Audit interface {
-	// Archived returns the oldest and the newest event that are on its disk.
-	Archived() (first, last uint64)
+// AuditArchive is the history of the witnesses as this one has archived it.
+type AuditArchive interface {
+	// ArchivedRange returns the oldest and the newest event that are on its disk.
+	ArchivedRange() (first, last uint64)
 	// Warnings returns what is wrong with the archive or with its proofs, for people.
 	Warnings() []string
 	// Export writes the events between two times, which may be zero, as jsonl or cef.
@@ -40,7 +40,7 @@ func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.Au
 		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.AllCollectorProgress(), apiconv.CollectorStatus)
 	}
 	if a.opts.Audit != nil {
-		out.First, out.Archived = a.opts.Audit.Archived()
+		out.First, out.Archived = a.opts.Audit.ArchivedRange()
 	}
 	for _, g := range s.Signers() {
 		p := api.AuditProof{Witness: g.Node}

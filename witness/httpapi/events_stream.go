@@ -24,15 +24,15 @@ const heartbeat = 15 * time.Second
 // KindGap is the kind of an event that stands in a stream for those which cannot be sent. It is in no history.
 const KindGap = "gap"
 
-// Resumable is part of every stream of events (HTML Standard, section 9.2).
-type Resumable struct {
-	LastID string `header:"Last-Event-ID" doc:"ID of the last event that the client received from any witness. The stream resumes after that event"`
+// ResumeInput is part of every stream of events (HTML Standard, section 9.2).
+type ResumeInput struct {
+	LastEventID string `header:"Last-Event-ID" doc:"ID of the last event that the client received from any witness. The stream resumes after that event"`
 }
 
 type streamInput struct {
 	Since int64 `query:"since" doc:"start after this sequence number, as in GET /v1/events. If omitted, only new events are sent. The Last-Event-ID header takes precedence"`
 	EventFilter
-	Resumable
+	ResumeInput
 
 	fromNow bool
 }
@@ -57,16 +57,16 @@ func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamRes
 	if in.fromNow {
 		in.Since = int64(s.LastEventSeq())
 	}
-	since, err := resume("header.Last-Event-ID", in.LastID, in.Since)
+	since, err := resume("header.Last-Event-ID", in.LastEventID, in.Since)
 	if err != nil {
 		return nil, err
 	}
-	return a.send(ctx, &stream{start(s, since, a.wanted(ctx, s, in.EventFilter.has)), in.EventFilter.has, func(*witness.State) bool { return false }, in.fromNow && in.LastID == ""})
+	return a.send(ctx, &stream{start(s, since, a.wanted(ctx, s, in.EventFilter.has)), in.EventFilter.has, func(*witness.State) bool { return false }, in.fromNow && in.LastEventID == ""})
 }
 
 type followInput struct {
 	ID string `path:"id" maxLength:"40" doc:"ID of a request or of a power action"`
-	Resumable
+	ResumeInput
 }
 
 func (in *followInput) target(s *witness.State) access.Target { return ofOrder(s, in.ID) }
@@ -101,12 +101,12 @@ func (a *API) followFence(ctx context.Context, in *followInput) (*huma.StreamRes
 		}
 		break
 	}
-	last, err := resume("header.Last-Event-ID", in.LastID, int64(st.next-1))
+	last, err := resume("header.Last-Event-ID", in.LastEventID, int64(st.next-1))
 	if err != nil {
 		return nil, err
 	}
 	st.next = uint64(last) + 1
-	if in.LastID != "" && st.over(s) && !st.left(s) { // browsers come back after every end, but not after 204
+	if in.LastEventID != "" && st.over(s) && !st.left(s) { // browsers come back after every end, but not after 204
 		return &huma.StreamResponse{Body: func(ctx huma.Context) { ctx.SetStatus(http.StatusNoContent) }}, nil
 	}
 	return a.send(ctx, &st)
@@ -146,8 +146,8 @@ func (a *API) send(ctx context.Context, st *stream) (*huma.StreamResponse, error
 			select {
 			case <-changed:
 			case <-beat.C:
-				n := a.b.Node()
-				if _, err := fmt.Fprintf(w, ": %s, age %s\n\n", n.Name, ago(n.Contact)); err != nil {
+				n := a.b.NodeInfo()
+				if _, err := fmt.Fprintf(w, ": %s, age %s\n\n", n.Name, ago(n.ContactAge)); err != nil {
 					return
 				}
 			case <-ctx.Done():

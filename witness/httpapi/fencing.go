@@ -32,7 +32,7 @@ func (in *fenceInput) target(s *witness.State) access.Target { return ofOrder(s,
 
 type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
-	Repeatable
+	IdempotencyInput
 	Body struct {
 		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. An authenticated user is recorded under their own name"`
 		Reason string `json:"reason" doc:"how the operator verified that the host is off"`
@@ -47,8 +47,8 @@ const confirmWait = "5s"
 
 type fencesInput struct {
 	State string `query:"state" enum:"fenced,unfenced" doc:"fenced returns only the hosts that are confirmed off, and unfenced returns the other hosts"`
-	Place
-	Page
+	ScopeFilter
+	Pagination
 	ReadInput
 }
 
@@ -59,7 +59,7 @@ func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput)
 	}
 	all := actions(s, wanted)
 	out := adminapi.FencesBody{Actions: apiconv.Each(all[max(0, len(all)-maxActions):], apiconv.Action)}
-	out.Hosts, out.More = paged(a.hosts(s, wanted), in.Page, 0, func(h adminapi.HostView) string { return h.Name })
+	out.Hosts, out.More = paged(a.hosts(s, wanted), in.Pagination, 0, func(h adminapi.HostView) string { return h.Name })
 	return out, nil
 }
 
@@ -72,7 +72,7 @@ func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (act
 }
 
 func (a *API) confirmOff(ctx context.Context, in *confirmInput) (*requestOutput, error) {
-	return a.order(ctx, in.Repeatable, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(cluster.Request{
+	return a.order(ctx, in.IdempotencyInput, confirmWait, sign(ctx, in.Body.By, in.Body.Reason).request(cluster.Request{
 		Kind: cluster.RequestConfirmOff, Host: in.Host, Reason: in.Body.Reason, IdempotencyKey: in.Body.Key,
 	}))
 }

@@ -24,7 +24,7 @@ type fenceTestBody struct {
 const fenceTestTime = 15 * time.Second
 
 type fenceOrderInput struct {
-	Repeatable
+	IdempotencyInput
 	Body api.FenceRequest
 }
 
@@ -47,7 +47,7 @@ func (a *API) fenceTest(ctx context.Context, in *testInput) (fenceTestBody, erro
 	defer release()
 	ctx, cancel := context.WithTimeout(ctx, fenceTestTime)
 	defer cancel()
-	res, err := a.opts.FenceTest(ctx, in.Host)
+	res, err := a.opts.TestHostFencing(ctx, in.Host)
 	return fenceTestBody{Test: res}, err
 }
 
@@ -61,7 +61,7 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	}
 	r = sign(ctx, r.By, r.Reason).request(r)
 	if !in.Body.DryRun {
-		return a.order(ctx, in.Repeatable, in.Body.Wait, r)
+		return a.order(ctx, in.IdempotencyInput, in.Body.Wait, r)
 	}
 	if _, err := parseWait(in.Body.Wait); err != nil {
 		return nil, err
@@ -77,9 +77,9 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 type fenceHistoryInput struct {
 	Kind  []string `query:"kind" enum:"fence-off,fence-on" doc:"only power actions of these kinds"`
 	State []string `query:"state" enum:"pending,confirmed,refused,unknown" doc:"only power actions with one of these outcomes"`
-	Place
-	Period
-	Page
+	ScopeFilter
+	TimeFilter
+	Pagination
 	ReadInput
 }
 
@@ -87,11 +87,11 @@ type fenceHistoryInput struct {
 func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (out api.FenceHistoryBody, _ error) {
 	all := []api.FenceRecord{}
 	for _, act := range actions(s, a.sees(ctx, s)) {
-		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.PlannedAt.Add(act.Leaderless))) {
+		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.ScopeFilter.has(s, act.Cluster, act.Host) && in.TimeFilter.has(wallAt(s, act.PlannedAt.Add(act.Leaderless))) {
 			all = append(all, api.FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
 		}
 	}
-	out.Records, out.More = paged(all, in.Page, 100, func(r api.FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
+	out.Records, out.More = paged(all, in.Pagination, 100, func(r api.FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
 	return out, nil
 }
 

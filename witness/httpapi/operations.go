@@ -44,13 +44,13 @@ func (op *operation) changes() bool {
 func (a *API) operations() map[string][]operation {
 	o := &a.opts
 	alone := lacks(o.Membership == nil, entry.CodeNotFound, "this is a standalone witness, so witnesses cannot be added, changed or removed")
-	noUpdates := lacks(o.Updates == nil, entry.CodeNotFound, "this witness is not an appliance. Upgrade its package instead (see docs/guides/maintenance.md)")
+	noUpdates := lacks(o.Updater == nil, entry.CodeNotFound, "this witness is not an appliance. Upgrade its package instead (see docs/guides/maintenance.md)")
 	noSettings := lacks(o.Appliance == nil, entry.CodeNotFound, "this witness is not an appliance. Configure the network and the time in its operating system")
 	noBackups := lacks(o.Backups == nil, entry.CodeNotFound, "backups are not available on this witness")
-	noIdentity := lacks(o.Identity == nil, entry.CodeNotFound, "this witness cannot issue certificates or invitations, because it has no certificate itself. "+
+	noIdentity := lacks(o.CertIssuer == nil, entry.CodeNotFound, "this witness cannot issue certificates or invitations, because it has no certificate itself. "+
 		"See docs/guides/certificates.md")
 	noChecks := lacks(o.Checker == nil, entry.CodeNotFound, "health checks are not available on this witness")
-	noReports := lacks(o.Reports == nil, entry.CodeNotFound, "signed reports are not available on this witness")
+	noReports := lacks(o.SignedReport == nil, entry.CodeNotFound, "signed reports are not available on this witness")
 	noSessions := lacks(o.Sessions == nil, entry.CodeNotFound, "sign-in is not available, because this witness does not authenticate clients")
 	return map[string][]operation{
 		"witnesses": {
@@ -120,7 +120,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "get-fence", route: "GET /v1/fences/{id}", may: access.PermissionRead, urgent: true, serve: reads(a.getFence), summary: "Get a power-off or power-on with its device readings, by action ID or request ID"},
 			{id: "follow-fence", route: "GET /v1/fences/{id}/events", may: access.PermissionRead, urgent: true, live: true, serve: raw(a.followFence), summary: "Stream the events of a request or power action until it finishes (server-sent events)"},
 			{id: "fence-history", route: "GET /v1/fences/history", may: access.PermissionRead, part: true, serve: reads(a.fenceHistory), summary: "List past power-offs and power-ons with their requester, reason and result"},
-			{id: "fence-test", route: "POST /v1/hosts/{host}/fence-test", may: access.PermissionFenceTest, serve: answers(a.fenceTest), absent: lacks(o.FenceTest == nil, entry.CodeInvalid, "fence drivers are not available on this witness"), summary: "Test the fence devices of a host from this witness, without changing its power state"},
+			{id: "fence-test", route: "POST /v1/hosts/{host}/fence-test", may: access.PermissionFenceTest, serve: answers(a.fenceTest), absent: lacks(o.TestHostFencing == nil, entry.CodeInvalid, "fence drivers are not available on this witness"), summary: "Test the fence devices of a host from this witness, without changing its power state"},
 			{id: "fence", route: "POST /v1/fences", may: access.PermissionFence, urgent: true, order: true, serve: raw(a.fence), summary: "Power a host off or on, and verify the result"},
 			{id: "report-sbd", route: "POST /v1/hosts/{host}/sbd", may: access.PermissionFence, routine: true, serve: answers(a.reportSBD), summary: "Report whether SBD is armed on a corosync node"},
 			{id: "confirm-off", route: "POST /v1/hosts/{host}/confirm-off", may: access.PermissionConfirmOff, urgent: true, order: true, serve: raw(a.confirmOff), summary: "Confirm as an operator that a host is off"},
@@ -180,8 +180,8 @@ func (a *API) operations() map[string][]operation {
 		"dns": {
 			{id: "list-zones", route: "GET /v1/dns", may: access.PermissionRead, part: true, serve: reads(a.listZones), summary: "List the DNS zones that the witnesses serve"},
 			{id: "show-zone", route: "GET /v1/dns/{zone}", may: access.PermissionRead, serve: raw(a.showZone), summary: "Get a DNS zone as this witness serves it, in RFC 1035 format"},
-			{id: "trace-name", route: "GET /v1/trace", may: access.PermissionRead, serve: answers(a.trace), absent: lacks(o.Trace == nil, entry.CodeNotFound, noDNS), summary: "Explain the DNS response for a name"},
-			{id: "propagation", route: "GET /v1/propagation", may: access.PermissionRead, serve: answers(a.propagation), absent: lacks(o.Propagation == nil, entry.CodeNotFound, noDNS), summary: "List the DNS resolvers that have fetched a changed record from this witness, and when"},
+			{id: "trace-name", route: "GET /v1/trace", may: access.PermissionRead, serve: answers(a.trace), absent: lacks(o.TraceDNS == nil, entry.CodeNotFound, noDNS), summary: "Explain the DNS response for a name"},
+			{id: "propagation", route: "GET /v1/propagation", may: access.PermissionRead, serve: answers(a.propagation), absent: lacks(o.DNSPropagation == nil, entry.CodeNotFound, noDNS), summary: "List the DNS resolvers that have fetched a changed record from this witness, and when"},
 			{id: "list-zone-keys", route: "GET /v1/zone-keys", may: access.PermissionRead, part: true, serve: reads(a.zoneKeys), summary: "List the DNSSEC keys and the status of their rollovers"},
 			{id: "update-zone-key", route: "POST /v1/zone-keys/{zone}", may: access.PermissionConfigure, serve: answers(a.orderZoneKey), summary: "Enable or disable DNSSEC for a zone, roll over its key, or confirm its DS record"},
 			{id: "list-external-records", route: "GET /v1/external-records", may: access.PermissionRead, part: true, serve: reads(a.listExternal), summary: "List the records that the witnesses manage at external DNS providers"},
@@ -207,7 +207,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "revoke-token", route: "DELETE /v1/access/tokens/{name}", may: access.PermissionAccess, serve: answers(a.revokeToken), summary: "Revoke a token"},
 			{id: "create-break-glass-codes", route: "POST /v1/access/break-glass", may: access.PermissionAccess, serve: answers(a.newBreakGlassCodes), summary: "Create single-use break-glass codes, which are returned only once"},
 			// The code is what opens it.
-			{id: "break-glass", route: "POST /v1/access/break-glass/use", open: true, free: true, serve: answers(a.breakGlass), absent: lacks(o.Access == nil, entry.CodeInvalid, "a break-glass code is not needed, because this witness does not authenticate clients"), summary: "Exchange a break-glass code for a short admin session"},
+			{id: "break-glass", route: "POST /v1/access/break-glass/use", open: true, free: true, serve: answers(a.breakGlass), absent: lacks(o.Authenticator == nil, entry.CodeInvalid, "a break-glass code is not needed, because this witness does not authenticate clients"), summary: "Exchange a break-glass code for a short admin session"},
 			{id: "get-session", route: "GET /v1/session", open: true, serve: answers(a.session), summary: "Get the identity, sign-in methods and permissions of a browser session"},
 			{id: "sign-in", route: "POST /v1/session", open: true, free: true, serve: answers(a.signIn), absent: noSessions, summary: "Exchange a token or a break-glass code for a session cookie"},
 			{id: "sign-out", route: "DELETE /v1/session", open: true, serve: answers(a.signOut), absent: noSessions, summary: "End a browser session"},
@@ -219,8 +219,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "readyz", route: "GET /readyz", open: true, free: true, serve: plain(a.readyz)},
 			{id: "problem", route: "GET /problems/{code}", open: true, free: true, serve: plain(a.explainProblem)},
 			{id: "metrics", route: "GET /metrics", may: access.PermissionRead, serve: plain(a.metrics)},
-			{id: "to-provider", route: "GET /v1/session/provider", open: true, live: true, serve: a.navigate(Sessions.ToProvider)},
-			{id: "from-provider", route: "GET /v1/session/callback", open: true, live: true, serve: a.navigate(Sessions.FromProvider)},
+			{id: "to-provider", route: "GET /v1/session/provider", open: true, live: true, serve: a.navigate(SessionManager.StartOIDCSignIn)},
+			{id: "from-provider", route: "GET /v1/session/callback", open: true, live: true, serve: a.navigate(SessionManager.FinishOIDCSignIn)},
 		},
 	}
 }

@@ -28,7 +28,7 @@ import (
 type ledger struct {
 	*memapi.Backend
 	httpapi.Membership // what changes nothing is not called
-	httpapi.Identity
+	httpapi.CertIssuer
 	mu   sync.Mutex
 	seen []entry.Attribution
 }
@@ -44,7 +44,7 @@ func (l *ledger) Propose(ctx context.Context, c entry.Command) (witness.Result, 
 	return l.Backend.Propose(ctx, c)
 }
 
-func (l *ledger) ChangeMember(ctx context.Context, _ member.MemberChange) (member.MemberVerdict, error) {
+func (l *ledger) ChangeMembership(ctx context.Context, _ member.MemberChange) (member.MemberVerdict, error) {
 	l.note(ctx)
 	return member.MemberVerdict{}, nil
 }
@@ -68,7 +68,7 @@ func (l *ledger) Issue(ctx context.Context, _, _, _ string, _ time.Duration, _ s
 	l.note(ctx)
 	return "", "", nil
 }
-func (l *ledger) Take(int64, []byte) error { return nil }
+func (l *ledger) WriteChunk(int64, []byte) error { return nil }
 
 func (l *ledger) Install(ctx context.Context, _ string) (string, error) {
 	l.note(ctx)
@@ -271,7 +271,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 	d, door := guarded(t)
 	l := &ledger{Backend: d.mem}
 	d.serve(httpapi.Options{
-		Backend: l, Access: door, Membership: l, Secrets: l, Identity: l, Updates: l, Appliance: &box{},
+		Backend: l, Authenticator: door, Membership: l, Secrets: l, CertIssuer: l, Updater: l, Appliance: &box{},
 		NewZoneKey: func(name string, _ bool) (zone.AddZoneKey, error) {
 			return zone.AddZoneKey{Key: zone.ZoneKey{Zone: name, ID: "1"}}, nil
 		},
@@ -323,6 +323,6 @@ func TestDocumentation(t *testing.T) {
 		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded, entry.CodeNoQuorum,
 		entry.CodeUnconfirmed, entry.CodeInDoubt, entry.CodeExhausted, entry.CodeInternal,
 	} {
-		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.Status(code)))
+		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.StatusForCode(code)))
 	}
 }

@@ -21,14 +21,14 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// Plans is what this witness knows and does of plans beside the log.
-type Plans interface {
+// PlanRunner is what this witness knows and does of plans beside the log.
+type PlanRunner interface {
 	// View returns what executions are composed from.
 	View(witness.View) recovery.View
-	// Try has endpoints do checks, and returns their outcomes in the same order.
-	Try(ctx context.Context, checks []recovery.Work) []recovery.Outcome
-	// Abort keeps an abort for which there is no leader.
-	Abort(recovery.Abort, entry.Attribution)
+	// RunChecks has endpoints do checks, and returns their outcomes in the same order.
+	RunChecks(ctx context.Context, checks []recovery.Work) []recovery.Outcome
+	// QueueAbort keeps an abort for which there is no leader.
+	QueueAbort(recovery.Abort, entry.Attribution)
 }
 
 func (a *API) plans(s *witness.State) recovery.View {
@@ -40,10 +40,10 @@ func (a *API) plans(s *witness.State) recovery.View {
 
 // checks are those of a configuration, and whether the people are there that its gates name.
 func (a *API) checks(s *witness.State) manifest.Checks {
-	out := a.opts.Checks
+	out := a.opts.ConfigChecks
 	out.Settings = func(cfg *witness.Config) (faults []host.ValidationError) {
-		if a.opts.Checks.Settings != nil {
-			faults = a.opts.Checks.Settings(cfg)
+		if a.opts.ConfigChecks.Settings != nil {
+			faults = a.opts.ConfigChecks.Settings(cfg)
 		}
 		return append(faults, s.Strangers(cfg.Plans)...)
 	}
@@ -61,8 +61,8 @@ func (a *API) permitAll(ctx context.Context, s *witness.State, may access.Permis
 }
 
 type plansInput struct {
-	Declared bool `query:"configured" doc:"only configured plans, without the generated plan of each cluster"`
-	Page
+	Configured bool `query:"configured" doc:"only configured plans, without the generated plan of each cluster"`
+	Pagination
 	ReadInput
 }
 
@@ -80,7 +80,7 @@ func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (
 		})
 	}
 	for name := range s.Clusters() {
-		if !in.Declared {
+		if !in.Configured {
 			all = append(all, api.PlanView{
 				Name:      name,
 				Clusters:  []string{name},
@@ -90,7 +90,7 @@ func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (
 		}
 	}
 	all = slices.DeleteFunc(all, func(p api.PlanView) bool { return !seesAll(sees, p.Clusters) })
-	out.Plans, out.More = paged(all, in.Page, 0, func(p api.PlanView) string { return p.Name })
+	out.Plans, out.More = paged(all, in.Pagination, 0, func(p api.PlanView) string { return p.Name })
 	return out, nil
 }
 
@@ -127,7 +127,7 @@ func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adm
 
 type startInput struct {
 	Plan string `path:"plan" maxLength:"63" doc:"name of a configured plan or of a cluster"`
-	Repeatable
+	IdempotencyInput
 	Body api.StartOrder
 }
 
@@ -135,12 +135,12 @@ func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, 
 	if _, err := a.plan(ctx, a.b.State(), in.Plan, access.PermissionSwitchover); err != nil {
 		return nil, err
 	}
-	return a.start(ctx, recovery.Wish{Plan: in.Plan}, in.Repeatable, in.Body)
+	return a.start(ctx, recovery.Wish{Plan: in.Plan}, in.IdempotencyInput, in.Body)
 }
 
 type backInput struct {
 	ID uint64 `path:"execution" doc:"ID of the execution"`
-	Repeatable
+	IdempotencyInput
 	Body api.StartOrder
 }
 
@@ -152,7 +152,7 @@ func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, e
 	if in.Body.To != "" {
 		return nil, errorf(entry.CodeInvalid, "to: a failback accepts no target, because each cluster returns to its previous primary. Omit `to`")
 	}
-	return a.start(ctx, recovery.Wish{Plan: e.Plan, BackOf: in.ID}, in.Repeatable, in.Body)
+	return a.start(ctx, recovery.Wish{Plan: e.Plan, BackOf: in.ID}, in.IdempotencyInput, in.Body)
 }
 
 // attribution returns who stands below a command, and the person for whom a program asks.
@@ -163,7 +163,7 @@ func attribution(ctx context.Context, by, reason string) (entry.Attribution, str
 	return who, sig.person
 }
 
-func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o api.StartOrder) (*executionOutput, error) {
+func (a *API) start(ctx context.Context, w recovery.Wish, in IdempotencyInput, o api.StartOrder) (*executionOutput, error) {
 	s, err := a.read(ctx, true) // a repetition finds the first, and nothing is composed from an old state
 	if err != nil {
 		return nil, err
@@ -224,7 +224,7 @@ func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, 
 	if checks := view.Checks(e); a.opts.Plans != nil {
 		ctx, cancel := context.WithTimeout(ctx, tryTime)
 		defer cancel()
-		for i, o := range a.opts.Plans.Try(ctx, checks) {
+		for i, o := range a.opts.Plans.RunChecks(ctx, checks) {
 			s := e.Step(checks[i].Step.ID)
 			s.Outcome, s.State = o, textutil.Either(o.OK, recovery.Done, recovery.Failed)
 		}

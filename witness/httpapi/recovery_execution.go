@@ -63,8 +63,8 @@ func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate
 type executionsInput struct {
 	Plan    string `query:"plan" maxLength:"63" doc:"only executions of this plan"`
 	Cluster string `query:"cluster" maxLength:"63" doc:"only executions that include this cluster"`
-	Period
-	Page
+	TimeFilter
+	Pagination
 	ReadInput
 }
 
@@ -75,7 +75,7 @@ func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executio
 			all = append(all, e)
 		}
 	}
-	all, out.More = paged(all, in.Page, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
+	all, out.More = paged(all, in.Pagination, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
 	out.Executions = apiconv.Each(all, apiconv.Execution)
 	return out, nil
 }
@@ -129,7 +129,7 @@ type abortInput struct {
 
 // abortExecution answers without a leader, too: that is when it is needed most.
 func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOutput, error) {
-	s, err := a.read(ctx, a.b.Node().Quorum)
+	s, err := a.read(ctx, a.b.NodeInfo().HasQuorum)
 	if err != nil {
 		s = a.b.State()
 	}
@@ -148,7 +148,7 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 	_, err = a.propose(ctx, cmd)
 	kept := entry.ErrorCode(err) == entry.CodeNoQuorum && a.opts.Plans != nil && e.Open()
 	if kept {
-		a.opts.Plans.Abort(cmd, who)
+		a.opts.Plans.QueueAbort(cmd, who)
 	} else if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func (a *API) report(ctx context.Context, w report.Wish, format string) (*file, 
 	if _, err := a.read(ctx, true); err != nil {
 		return nil, err
 	}
-	signed, err := a.opts.Reports(ctx, w)
+	signed, err := a.opts.SignedReport(ctx, w)
 	if err != nil {
 		return nil, err
 	}

@@ -53,8 +53,8 @@ type Backend interface {
 	SinceRenewal(lease int64) (time.Duration, bool)
 	// View returns what a decision would be made from now.
 	View() witness.View
-	// Node returns what this witness knows of itself and of the others.
-	Node() NodeInfo
+	// NodeInfo returns what this witness knows of itself and of the others.
+	NodeInfo() NodeInfo
 	// ElapsedAt is that of [witness.Node].
 	ElapsedAt(t time.Time) entry.Time
 }
@@ -62,90 +62,90 @@ type Backend interface {
 // Options says what an API serves. Only Backend is required.
 type Options struct {
 	Backend Backend
-	// Zone returns the RFC 1035 text of a declared zone as it is served.
-	Zone func(zone string) (string, error)
+	// ZoneFile returns the RFC 1035 text of a declared zone as it is served.
+	ZoneFile func(zone string) (string, error)
 	// NewZoneKey makes a sealed key for a DNS zone, and the order to use it; nil refuses to.
 	NewZoneKey func(zone string, zsk bool) (zone.AddZoneKey, error)
-	// Propagation returns who fetched new DNS answers; nil if there is no DNS server.
-	Propagation func() []api.Spread
-	// Trace explains the answer to a DNS question; nil if there is no DNS server.
-	Trace   func(name, typ string, client netip.Addr) (*api.Trace, error)
-	Metrics http.Handler // served at /metrics
-	// Checks are made of a configuration before it gets into the log.
-	Checks manifest.Checks
-	// Qnetd describes the port for corosync; nil if there is none.
-	Qnetd func() api.QnetdInfo
+	// DNSPropagation returns who fetched new DNS answers; nil if there is no DNS server.
+	DNSPropagation func() []api.Spread
+	// TraceDNS explains the answer to a DNS question; nil if there is no DNS server.
+	TraceDNS func(name, typ string, client netip.Addr) (*api.Trace, error)
+	Metrics  http.Handler // served at /metrics
+	// ConfigChecks are made of a configuration before it gets into the log.
+	ConfigChecks manifest.Checks
+	// QnetdInfo describes the port for corosync; nil if there is none.
+	QnetdInfo func() api.QnetdInfo
 	// ZoneWarnings returns what deserves attention in the zones of a configuration without faults.
 	ZoneWarnings func(*witness.Config) []host.ValidationError
 	// Membership changes the set of witnesses; nil refuses to.
 	Membership Membership
 	// Drift compares the witnesses; nil compares nothing.
-	Drift Drift
+	Drift DriftDetector
 	// Conditions returns those that hold in a view, as [condition.Table.Fresh] does, with all that a tracker adds; nil finds
 	// those that follow from Backend and Drift.
 	Conditions func(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition
-	// Survey is [condition.Table.Survey], with all that a tracker adds; nil judges every cluster each time.
-	Survey func(witness.View) ([]health.Health, []alert.Condition)
+	// EvaluateHealth is [condition.Table.Survey], with all that a tracker adds; nil judges every cluster each time.
+	EvaluateHealth func(witness.View) ([]health.Health, []alert.Condition)
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report
-	// Room says how full the ports of this witness are; may be nil.
-	Room func() []connlimit.Use
-	// Updates takes new versions of the machine; nil if it is no appliance.
-	Updates Updates
+	// QuotaUsage says how full the ports of this witness are; may be nil.
+	QuotaUsage func() []connlimit.Use
+	// Updater takes new versions of the machine; nil if it is no appliance.
+	Updater Updater
 	// Appliance has the settings of the machine; nil if it is none.
 	Appliance Appliance
 	// Secrets seals what must not be in the log in clear; nil leaves it as it is.
-	Secrets Secrets
+	Secrets SecretSealer
 	// DeriveKey returns a secret that is the same on all witnesses. If it is nil, leases have no failsafe mode.
 	DeriveKey func(purpose string) ([]byte, error)
-	// Identity signs certificates; nil refuses to.
-	Identity Identity
+	// CertIssuer signs certificates; nil refuses to.
+	CertIssuer CertIssuer
 	// Audit is the archive of the history; nil if there is none.
-	Audit Audit
+	Audit AuditArchive
 	// Sign signs a text, which may name the key, in the name of the witness; it
 	// returns the id of the key and the signature in base64. Nil: nothing is signed.
 	Sign func(text func(key string) []byte) (key, sig string)
-	// Reports returns a report with the signatures of the witnesses; nil makes none.
-	Reports func(context.Context, report.Wish) (*report.Signed, error)
+	// SignedReport returns a report with the signatures of the witnesses; nil makes none.
+	SignedReport func(context.Context, report.Wish) (*report.Signed, error)
 	// FenceWarnings returns what this witness found about the fence devices of a
 	// host when it last looked; nil knows of nothing.
 	FenceWarnings func(host string) []string
-	// FenceTest asks the fence devices of a host whether they could power it off
+	// TestHostFencing asks the fence devices of a host whether they could power it off
 	// now, from this witness; nil refuses to.
-	FenceTest func(ctx context.Context, host string) (api.FenceTest, error)
-	// DeclaredDevices asks fence devices of a configuration that need not hold, from this witness, whether they could switch
+	TestHostFencing func(ctx context.Context, host string) (api.FenceTest, error)
+	// TestFenceDevices asks fence devices of a configuration that need not hold, from this witness, whether they could switch
 	// their machines off; nil asks none.
-	DeclaredDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest
+	TestFenceDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest
 	// Receivers tries those who are told of alerts; nil tries none.
-	Receivers Receivers
+	Receivers ReceiverTester
 	// Checker makes the synthetic checks; nil makes none.
 	Checker Checker
 	// Baselines describes what is normal for all that has a name, as far as sees allows; nil keeps none.
 	Baselines func(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report
-	// Access tells who asks; nil = everybody may do everything.
-	Access Access
+	// Authenticator tells who asks; nil = everybody may do everything.
+	Authenticator Authenticator
 	// Sessions signs browsers in; nil signs none in. It needs Access.
-	Sessions Sessions
-	// Advertise is the URL of this API that clients are told.
-	Advertise string
-	// Replayed returns an error while principals may be declared in what a starting witness has not applied; may be nil.
-	Replayed func(context.Context) error
-	// Serving returns a context that is cancelled, with the reason as its cause, while the state of this
+	Sessions SessionManager
+	// AdvertiseURL is the URL of this API that clients are told.
+	AdvertiseURL string
+	// CheckReplayed returns an error while principals may be declared in what a starting witness has not applied; may be nil.
+	CheckReplayed func(context.Context) error
+	// ServingContext returns a context that is cancelled, with the reason as its cause, while the state of this
 	// witness must not be served. It may be nil.
-	Serving func() context.Context
-	// ClosedRoles makes the checks of load balancers need a principal too.
-	ClosedRoles bool
+	ServingContext func() context.Context
+	// AuthenticateRoleChecks makes the checks of load balancers need a principal too.
+	AuthenticateRoleChecks bool
 	// Backups makes backups; nil makes none.
 	Backups Backups
 	// Plans asks endpoints, and keeps aborts while there is no leader; nil does neither.
-	Plans Plans
-	// TurnedAway is told of a renewal, from ip:port, for which there was no budget; may be nil.
-	TurnedAway func(remote, principal, why string)
-	// Renewed is told that a member on a host has called, and within which time it calls again; may be nil.
-	Renewed func(host string, within time.Duration)
-	// Origins are those whose pages may read, such as https://status.example.org.
-	Origins []string
-	Log     *slog.Logger // default: discard
+	Plans PlanRunner
+	// OnRenewalRejected is told of a renewal, from ip:port, for which there was no budget; may be nil.
+	OnRenewalRejected func(remote, principal, why string)
+	// OnRenewal is told that a member on a host has called, and within which time it calls again; may be nil.
+	OnRenewal func(host string, within time.Duration)
+	// CORSOrigins are those whose pages may read, such as https://status.example.org.
+	CORSOrigins []string
+	Log         *slog.Logger // default: discard
 }
 
 // Limits of the API.
@@ -212,7 +212,7 @@ func New(opts Options) *API {
 
 // describe registers all operations.
 func (a *API) describe() {
-	cfg := huma.DefaultConfig("Quorate witness", a.b.Node().Version)
+	cfg := huma.DefaultConfig("Quorate witness", a.b.NodeInfo().Version)
 	cfg.DocsPath, cfg.SchemasPath = "", "" // a documentation page would need a CDN
 	cfg.CreateHooks = nil                  // no $schema links in answers
 	cfg.Transformers = []huma.Transformer{a.ownErrors}
@@ -255,9 +255,9 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if a.shareWith(dw, r) {
 		return
 	}
-	if a.opts.Serving != nil && r.URL.Path != "/healthz" {
+	if a.opts.ServingContext != nil && r.URL.Path != "/healthz" {
 		// This comes before authentication, which would also use the state.
-		serving := a.opts.Serving()
+		serving := a.opts.ServingContext()
 		if err := context.Cause(serving); err != nil {
 			a.refuse(dw, r, &entry.Error{Code: entry.CodeNoQuorum, Rule: "witness.out-of-service", Msg: err.Error()})
 			return
@@ -268,8 +268,8 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r = r.WithContext(ctx)
 	}
 	if err := a.admit(c, r); err != nil {
-		if c.op.routine && entry.ErrorCode(err) == entry.CodeExhausted && c.known() && a.opts.TurnedAway != nil {
-			a.opts.TurnedAway(r.RemoteAddr, c.who.Name, "too many requests")
+		if c.op.routine && entry.ErrorCode(err) == entry.CodeExhausted && c.known() && a.opts.OnRenewalRejected != nil {
+			a.opts.OnRenewalRejected(r.RemoteAddr, c.who.Name, "too many requests")
 		}
 		a.refuse(dw, r, err) // before its body was read
 		return

@@ -40,8 +40,10 @@ var problems = map[entry.Code]struct {
 	entry.CodeInDoubt:     {http.StatusFailedDependency, "The request may have been accepted", "Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY."},
 }
 
-// Status returns the HTTP status for a code; 500 for one that it does not know.
-func Status(c entry.Code) int { return cmp.Or(problems[c].status, http.StatusInternalServerError) }
+// StatusForCode returns the HTTP status for a code; 500 for one that it does not know.
+func StatusForCode(c entry.Code) int {
+	return cmp.Or(problems[c].status, http.StatusInternalServerError)
+}
 
 const problemType = "application/problem+json"
 
@@ -64,7 +66,7 @@ type Error struct {
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
 	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`
 	Request uint64           `json:"request,omitempty" doc:"ID of the request that failed"`
-	Faults  api.ConfigErrors `json:"errors,omitempty" doc:"all errors in the configuration"`
+	Errors  api.ConfigErrors `json:"errors,omitempty" doc:"all errors in the configuration"`
 	Losses  []host.Loss      `json:"losses,omitempty" doc:"how the configuration change would disrupt running services"`
 	Key     string           `json:"key,omitempty" doc:"idempotency key of a request whose effect is unknown. Look it up with GET /v1/requests?key=KEY"`
 
@@ -73,14 +75,14 @@ type Error struct {
 
 // Error returns the message.
 func (e *Error) Error() string {
-	if e.Rule == api.RuleConfirm || len(e.Faults) > 0 { // lists, whose items are escaped
+	if e.Rule == api.RuleConfirm || len(e.Errors) > 0 { // lists, whose items are escaped
 		return escape.Lines(e.Message)
 	}
 	return escape.Line(e.Message)
 }
 
 // GetStatus returns the HTTP status.
-func (e *Error) GetStatus() int { return cmp.Or(e.status, Status(e.Code)) }
+func (e *Error) GetStatus() int { return cmp.Or(e.status, StatusForCode(e.Code)) }
 
 // passing says whether it speaks of the witness that answers and of the moment, not of the request.
 func (e *Error) passing() bool {

@@ -17,8 +17,8 @@ import (
 
 // The headers by which a request is found again, here and in the systems of its sender (W3C Trace Context, section 3.2).
 const (
-	HeaderRequestID = "X-Request-Id"
-	HeaderTrace     = "traceparent"
+	HeaderRequestID   = "X-Request-Id"
+	HeaderTraceparent = "traceparent"
 )
 
 var (
@@ -37,9 +37,9 @@ func withCaller(w http.ResponseWriter, r *http.Request) (*http.Request, *caller)
 		c.id = strings.ToLower(rand.Text())
 	}
 	c.header.Set(HeaderRequestID, c.id)
-	if trace := r.Header.Get(HeaderTrace); traceparent.MatchString(trace) {
+	if trace := r.Header.Get(HeaderTraceparent); traceparent.MatchString(trace) {
 		c.named.TraceParent = trace
-		c.header.Set(HeaderTrace, trace)
+		c.header.Set(HeaderTraceparent, trace)
 	}
 	return r.WithContext(context.WithValue(entry.WithAttribution(r.Context(), &c.named), callerKey{}, c)), c
 }
@@ -53,8 +53,8 @@ func (a *API) survive(w *deadlineWriter, r *http.Request) {
 	//nolint:errorlint // net/http also compares the panic value directly.
 	if fault != http.ErrAbortHandler && !w.gone { // the framework panics, too, when a client has left
 		a.log.Error("a request handler panicked", "id", c.id, "operation", c.op.id, "panic", fault, "err", panics.Report(fault))
-		if a.opts.Access != nil {
-			a.opts.Access.Refused(c.who, c.address, access.Decision{Rule: access.RulePanic, Reason: "operation " + c.op.id + ", request " + c.id})
+		if a.opts.Authenticator != nil {
+			a.opts.Authenticator.RecordDenial(c.who, c.address, access.Decision{Rule: access.RulePanic, Reason: "operation " + c.op.id + ", request " + c.id})
 		}
 		if w.status == 0 {
 			c.header.Del("Content-Encoding")

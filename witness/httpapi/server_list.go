@@ -12,14 +12,14 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Place narrows a list to one host or cluster.
-type Place struct {
+// ScopeFilter narrows a list to one host or cluster.
+type ScopeFilter struct {
 	Host    string `query:"host" maxLength:"63" doc:"only items that concern this host"`
 	Cluster string `query:"cluster" maxLength:"63" doc:"only items that concern this cluster or one of its hosts"`
 }
 
 // has says whether something about a cluster or a host lies in the place.
-func (p Place) has(s *witness.State, cluster, host string) bool {
+func (p ScopeFilter) has(s *witness.State, cluster, host string) bool {
 	if p.Host != "" && p.Host != host {
 		return false
 	}
@@ -30,13 +30,13 @@ func (p Place) has(s *witness.State, cluster, host string) bool {
 	return cluster == "" && c != nil && c.Spec.MemberOn(host) != nil
 }
 
-// Period narrows a list by the wall clock of the witness that led.
-type Period struct {
+// TimeFilter narrows a list by the wall clock of the witness that led.
+type TimeFilter struct {
 	From time.Time `query:"from" doc:"only items at or after this time, in RFC 3339 format"`
 	To   time.Time `query:"to" doc:"only items before this time, in RFC 3339 format"`
 }
 
-func (p Period) has(wall time.Time) bool {
+func (p TimeFilter) has(wall time.Time) bool {
 	return !wall.Before(p.From) && (p.To.IsZero() || wall.Before(p.To))
 }
 
@@ -50,20 +50,20 @@ func among[W ~string](asked []string, word W) bool {
 	return len(asked) == 0 || slices.Contains(asked, string(word))
 }
 
-// Page asks for a part of a list.
-type Page struct {
+// Pagination asks for a part of a list.
+type Pagination struct {
 	Limit  int    `query:"limit" minimum:"1" maximum:"1000" doc:"maximum number of items to return"`
 	Cursor string `query:"cursor" maxLength:"200" pattern:"^after:." patternDescription:"the value of next from a previous response" doc:"where to continue the list: the value of the next field in the previous response"`
 }
 
 // after is the key of the last item that the client has.
-func (p Page) after() string { return strings.TrimPrefix(p.Cursor, "after:") }
+func (p Pagination) after() string { return strings.TrimPrefix(p.Cursor, "after:") }
 
 func more(after string) api.More { return api.More{Next: "after:" + after} }
 
 // paged cuts a page out of a list, in the order of keys; most is its size unless one is asked for, 0 for all. The cursor is
 // the key of the last item, so what comes or goes between two pages shifts nothing.
-func paged[T any](all []T, p Page, most int, key func(T) string) ([]T, api.More) {
+func paged[T any](all []T, p Pagination, most int, key func(T) string) ([]T, api.More) {
 	if most = cmp.Or(p.Limit, most); most == 0 && p.Cursor == "" {
 		return all, api.More{}
 	}

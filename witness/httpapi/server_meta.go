@@ -13,8 +13,8 @@ import (
 )
 
 func (a *API) meta(s *witness.State) api.Meta {
-	n := a.b.Node()
-	return api.Meta{Node: n.Name, Index: s.Index, Age: seconds(n.Contact), ReadOnly: !n.Quorum}
+	n := a.b.NodeInfo()
+	return api.Meta{Node: n.Name, Index: s.Index, Age: seconds(n.ContactAge), ReadOnly: !n.HasQuorum}
 }
 
 func setMetaHeaders(h http.Header, m api.Meta) {
@@ -62,10 +62,10 @@ func (a *API) read(ctx context.Context, consistent bool) (*witness.State, error)
 // propose commits a command on behalf of a client and waits until its effect
 // is in the local state too.
 func (a *API) propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
-	if n := a.b.Node(); !n.Quorum {
+	if n := a.b.NodeInfo(); !n.HasQuorum {
 		return witness.Result{}, errors.Join(errReadOnly, errorf(entry.CodeNoQuorum,
 			"this witness is read-only, because it has had no quorum for %s. "+
-				"Use another witness, or check each witness with `witnessctl status`", ago(n.Contact)))
+				"Use another witness, or check each witness with `witnessctl status`", ago(n.ContactAge)))
 	}
 	// The quorum may have come since the caller was let in. Who declares the first principal has asked one, and goes on to its token.
 	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op.id != "set-principal" {

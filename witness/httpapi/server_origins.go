@@ -9,7 +9,7 @@ import (
 // answered a browser's question about that. They show a token: a certificate that a browser has would let such a page read
 // all that its visitor may. Nothing is ever changed from another origin.
 func (a *API) shareWith(w http.ResponseWriter, r *http.Request) (answered bool) {
-	if len(a.opts.Origins) == 0 {
+	if len(a.opts.CORSOrigins) == 0 {
 		return false
 	}
 	h, origin, method := w.Header(), r.Header.Get("Origin"), r.Method
@@ -18,7 +18,7 @@ func (a *API) shareWith(w http.ResponseWriter, r *http.Request) (answered bool) 
 		method = r.Header.Get("Access-Control-Request-Method")
 	}
 	byCertificate := r.Method != http.MethodOptions && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 && r.Header.Get("Authorization") == ""
-	if byCertificate || !slices.Contains(a.opts.Origins, origin) || method != http.MethodGet && method != http.MethodHead {
+	if byCertificate || !slices.Contains(a.opts.CORSOrigins, origin) || method != http.MethodGet && method != http.MethodHead {
 		return false
 	}
 	h.Set("Access-Control-Allow-Origin", origin)
@@ -26,7 +26,7 @@ func (a *API) shareWith(w http.ResponseWriter, r *http.Request) (answered bool) 
 		h.Set("Access-Control-Expose-Headers", "*")
 		return false
 	}
-	h.Set("Access-Control-Allow-Headers", "Authorization, If-None-Match, Last-Event-ID, "+HeaderRequestID+", "+HeaderTrace)
+	h.Set("Access-Control-Allow-Headers", "Authorization, If-None-Match, Last-Event-ID, "+HeaderRequestID+", "+HeaderTraceparent)
 	h.Set("Access-Control-Max-Age", "600")
 	w.WriteHeader(http.StatusNoContent)
 	return true

@@ -40,8 +40,8 @@ func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
 	if refusal == nil {
 		return nil
 	}
-	if a.opts.Access != nil {
-		a.opts.Access.Refused(c.who, c.address, access.Decision{Rule: refusal.Rule, Reason: refusal.Msg})
+	if a.opts.Authenticator != nil {
+		a.opts.Authenticator.RecordDenial(c.who, c.address, access.Decision{Rule: refusal.Rule, Reason: refusal.Msg})
 	}
 	return refusal
 }

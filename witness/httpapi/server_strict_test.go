@@ -66,7 +66,7 @@ func TestProblemHeaders(t *testing.T) {
 
 func TestPanicIsAnAnswerAndAnEvent(t *testing.T) {
 	d, door := guarded(t)
-	d.serve(httpapi.Options{Access: door, Hardware: func() hw.Report { panic("a fault") }})
+	d.serve(httpapi.Options{Authenticator: door, Hardware: func() hw.Report { panic("a fault") }})
 	has(t, d.expect(http.StatusInternalServerError, "GET", "/v1/hardware", "", "Who", "viewer", "X-Request-Id", "r1"), `"code":"internal"`, "#r1")
 	if !slices.Equal(door.refused, []string{"viewer " + access.RulePanic}) {
 		t.Fatal(door.refused)
@@ -79,7 +79,7 @@ func TestRequestIDAndTrace(t *testing.T) {
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	d, door := guarded(t)
 	var journal bytes.Buffer
-	d.serve(httpapi.Options{Access: door, Log: slog.New(slog.NewTextHandler(&journal, nil))})
+	d.serve(httpapi.Options{Authenticator: door, Log: slog.New(slog.NewTextHandler(&journal, nil))})
 	res, _ := d.call("POST", "/v1/fences", reboot, "Who", "fencer", "X-Request-Id", "job-7", "traceparent", trace)
 	for _, where := range []string{res.Header.Get("X-Request-Id") + res.Header.Get("traceparent"), journal.String(), d.expect(200, "GET", "/v1/events?since=-1", "", "Who", "viewer")} {
 		has(t, where, "job-7", trace)
@@ -93,7 +93,7 @@ func TestRequestIDAndTrace(t *testing.T) {
 func TestOrigins(t *testing.T) {
 	const page = "https://status.example.org"
 	d, door := guarded(t)
-	d.serve(httpapi.Options{Access: door, Origins: []string{page}})
+	d.serve(httpapi.Options{Authenticator: door, CORSOrigins: []string{page}})
 	for _, tc := range []struct {
 		origin, method, asks string
 		status               int

@@ -18,19 +18,19 @@ import (
 )
 
 func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.StatusBody, error) {
-	n, sees := a.b.Node(), a.sees(ctx, s)
+	n, sees := a.b.NodeInfo(), a.sees(ctx, s)
 	out := adminapi.StatusBody{
 		Meta: a.meta(s), Site: n.Site, Version: n.Version, Role: n.Role, Leader: n.Leader, Term: n.Term,
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
-		Level: s.FeatureLevel, Config: s.ConfigVersion, LastEvent: s.LastEventSeq(), Head: s.HeadHash(), Members: list(n.Members),
+		Level: s.FeatureLevel, Config: s.ConfigVersion, LastEvent: s.LastEventSeq(), Head: s.HeadHash(), Members: list(n.Witnesses),
 		Words:   map[string]int{},
 		Pending: slices.DeleteFunc(apiconv.Each(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
 	out.Witnesses = v.WitnessHealth()
-	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Members))
+	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Witnesses))
 	if sees("", "") {
-		out.Former = apiconv.Each(s.FormerAddresses(member.Peers(n.Members)), apiconv.FormerAddress)
+		out.Former = apiconv.Each(s.FormerAddresses(member.Peers(n.Witnesses)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
 			out.Machine = new(a.opts.Hardware()).Text()
 		}
@@ -93,13 +93,13 @@ func (a *API) notFound(w http.ResponseWriter, r *http.Request) {
 
 // readyz says whether this witness can take part in decisions.
 func (a *API) readyz(w http.ResponseWriter, _ *http.Request) {
-	switch n, s := a.b.Node(), a.b.State(); {
+	switch n, s := a.b.NodeInfo(), a.b.State(); {
 	case s.Index == 0:
 		w.WriteHeader(http.StatusServiceUnavailable)
 		fmt.Fprintln(w, "not ready: no Raft log entry has been applied yet")
-	case !n.Quorum:
+	case !n.HasQuorum:
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintf(w, "not ready: no quorum for %s; serving reads from Raft log index %d\n", ago(n.Contact), s.Index)
+		fmt.Fprintf(w, "not ready: no quorum for %s; serving reads from Raft log index %d\n", ago(n.ContactAge), s.Index)
 	default:
 		fmt.Fprintf(w, "ready: %s at Raft log index %d, leader %s\n", n.Role, s.Index, n.Leader)
 	}

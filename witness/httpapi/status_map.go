@@ -18,7 +18,7 @@ type mapInput struct {
 func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (adminapi.MapBody, error) {
 	w := topology.Wish{Site: in.Site, Sees: a.sees(ctx, s)}
 	if w.Sees("", "") {
-		w.Sees, w.Witnesses = nil, a.b.Node().Members
+		w.Sees, w.Witnesses = nil, a.b.NodeInfo().Witnesses
 	}
 	if in.Cluster != "" {
 		w.Clusters = []string{in.Cluster}

@@ -18,8 +18,8 @@ import (
 )
 
 type overviewInput struct {
-	Q      string   `query:"q" maxLength:"63" doc:"only services whose name contains this text, ignoring case"`
-	Word   []string `query:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only services with one of these health statuses"`
+	Query  string   `query:"q" maxLength:"63" doc:"only services whose name contains this text, ignoring case"`
+	Status []string `query:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only services with one of these health statuses"`
 	Offset int      `query:"offset" minimum:"0" doc:"number of services to skip. The order changes with their health, so use GET /v1/clusters to page through all services"`
 	Limit  int      `query:"limit" minimum:"1" maximum:"1000" doc:"maximum number of services to return; the default is 50"`
 	ReadInput
@@ -29,13 +29,13 @@ type overviewInput struct {
 const maxListed = 20
 
 func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput) (adminapi.Overview, error) {
-	n, sees, all := a.b.Node(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
+	n, sees, all := a.b.NodeInfo(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
 	v := a.view(all.state)
-	out := adminapi.Overview{Meta: a.meta(v.State), Witnesses: v.WitnessHealth(), Words: map[string]int{}, Leader: n.Leader, Members: list(n.Members), Trips: []api.Trip{}}
-	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Members))
+	out := adminapi.Overview{Meta: a.meta(v.State), Witnesses: v.WitnessHealth(), Words: map[string]int{}, Leader: n.Leader, Members: list(n.Witnesses), Trips: []api.Trip{}}
+	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Witnesses))
 	healths, conditions := all.healths, all.conditions
 	if sees("", "") {
-		out.Trips = trips(n.Members)
+		out.Trips = trips(n.Witnesses)
 	} else {
 		healths = only(healths, func(h health.Health) bool { return sees(h.Cluster, "") })
 		conditions = only(conditions, func(c *alert.Condition) bool { return visible(c, sees) })
@@ -51,10 +51,10 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 	out.Running, out.RunningTotal = running(v.State, all.changing, sees)
 
 	out.Services = []adminapi.Service{}
-	part, limit := strings.ToLower(in.Q), cmp.Or(in.Limit, 50)
+	part, limit := strings.ToLower(in.Query), cmp.Or(in.Limit, 50)
 	for _, h := range healths {
 		out.Words[string(h.Status)]++
-		if !among(in.Word, h.Status) || part != "" && !strings.Contains(strings.ToLower(h.Cluster), part) {
+		if !among(in.Status, h.Status) || part != "" && !strings.Contains(strings.ToLower(h.Cluster), part) {
 			continue
 		}
 		if out.Total++; out.Total <= in.Offset || len(out.Services) == limit {

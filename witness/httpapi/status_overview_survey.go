@@ -51,8 +51,8 @@ func (a *API) survey(ctx context.Context, anew bool) *survey {
 func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 	out := &survey{state: v.State, drills: map[string]*drill.Result{}}
 	var conditions []alert.Condition
-	if a.opts.Survey != nil {
-		out.healths, conditions = a.opts.Survey(v)
+	if a.opts.EvaluateHealth != nil {
+		out.healths, conditions = a.opts.EvaluateHealth(v)
 	} else {
 		out.healths, conditions = a.ownSurvey(ctx, v)
 	}
@@ -77,7 +77,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 	return out
 }
 
-// ownSurvey stands in for Options.Survey.
+// ownSurvey stands in for Options.EvaluateHealth.
 func (a *API) ownSurvey(ctx context.Context, v witness.View) (out []health.Health, _ []alert.Condition) {
 	judged := map[string]health.Health{}
 	for name := range v.State.Clusters() {

@@ -111,7 +111,7 @@ func TestOverviewRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		look := func(rtt time.Duration) (tag, body string) {
-			d.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[2].Trips = map[string]time.Duration{"w1": rtt} })
+			d.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[2].Trips = map[string]time.Duration{"w1": rtt} })
 			d.mem.Put(t, "status", fmt.Sprintf(`{"optime":%d}`, 50000+rtt/1000), 0)
 			time.Sleep(time.Second)
 			res, body := d.call("GET", "/v1/overview", "")
@@ -149,10 +149,10 @@ func BenchmarkOverview(b *testing.B) {
 	mem.Must(b, keys...)
 	mem.Must(b, access.SetPrincipal{Principal: access.Principal{Name: "all", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}, By: "test"},
 		access.SetPrincipal{Principal: access.Principal{Name: "half", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer", Tier: "gold"}}}, By: "test"})
-	table := &condition.Table{Observe: func() condition.Observed { return condition.Observed{Members: mem.Node().Members} }}
+	table := &condition.Table{Observe: func() condition.Observed { return condition.Observed{Members: mem.NodeInfo().Witnesses} }}
 	table.Conditions(mem.View())
 	d := &demo{mem: mem, ctx: b.Context()}
-	d.serve(httpapi.Options{Access: &doorman{}, Survey: func(v witness.View) ([]health.Health, []alert.Condition) {
+	d.serve(httpapi.Options{Authenticator: &doorman{}, EvaluateHealth: func(v witness.View) ([]health.Health, []alert.Condition) {
 		healths, all := table.Survey(v)
 		new(alert.Tracker).Describe(alert.View{Board: &v.State.Alerts, Declared: v.State.Config.AlertConfig()}, all)
 		return healths, all

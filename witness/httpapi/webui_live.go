@@ -114,8 +114,8 @@ func (a *API) look(r *http.Request, read *liveRead) any {
 	}
 	ans, c := &answer{header: http.Header{}}, *callerOf(r.Context())
 	var err error
-	if a.opts.Access != nil { // in a budget apart: open pages must not use up that of their person's orders
-		err = a.opts.Access.Admit(c.who, c.address, c.op.id)
+	if a.opts.Authenticator != nil { // in a budget apart: open pages must not use up that of their person's orders
+		err = a.opts.Authenticator.CheckRateLimit(c.who, c.address, c.op.id)
 	}
 	c.op, c.header = read.op, ans.header
 	r = r.WithContext(context.WithValue(r.Context(), callerKey{}, &c))

@@ -64,7 +64,7 @@ func TestLiveAsksInItsCallersName(t *testing.T) {
 // A stream is no way around the budget of requests, and leaves that for orders alone.
 func TestLiveHasABudget(t *testing.T) {
 	d, token := gated(t)
-	d.serve(httpapi.Options{Access: authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: slog.New(slog.DiscardHandler), RateLimit: 0.001, Burst: 2})})
+	d.serve(httpapi.Options{Authenticator: authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: slog.New(slog.DiscardHandler), RateLimit: 0.001, Burst: 2})})
 	as := []string{"Authorization", "Bearer " + token}
 	_, status := d.live(as, "/v1/status", "/v1/witnesses", "/v1/clusters")("/v1/clusters")
 	must.Equal(t, status, http.StatusTooManyRequests)

@@ -10,8 +10,8 @@ import (
 
 // Backups makes backups of the witness cluster.
 type Backups interface {
-	// Make returns a backup of now, encrypted to the declared recipients.
-	Make() ([]byte, error)
+	// Create returns a backup of now, encrypted to the declared recipients.
+	Create() ([]byte, error)
 	// Status tells of the copies that this witness keeps itself.
 	Status() api.BackupStatus
 }
@@ -29,7 +29,7 @@ func (a *API) makeBackup(ctx context.Context, _ *struct{}) (*file, error) {
 		return nil, errorf(entry.CodeConflict, "no backup encryption key is configured. "+
 			"Create one with `witnessctl backup key create`, and add its public key to `backup.recipients`")
 	}
-	archive, err := a.opts.Backups.Make()
+	archive, err := a.opts.Backups.Create()
 	if err != nil {
 		return nil, errorf(entry.CodeInternal, "cannot create the backup: %v", err)
 	}

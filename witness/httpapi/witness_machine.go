@@ -18,10 +18,10 @@ func (a *API) hardware(context.Context, *struct{}) (adminapi.HardwareBody, error
 	return adminapi.HardwareBody{Report: a.opts.Hardware()}, nil
 }
 
-// Updates takes new versions of a witness that is a whole machine.
-type Updates interface {
-	// Take adds a piece to what has come of an update; with offset 0 it begins anew.
-	Take(offset int64, piece []byte) error
+// Updater takes new versions of a witness that is a whole machine.
+type Updater interface {
+	// WriteChunk adds a piece to what has come of an update; with offset 0 it begins anew.
+	WriteChunk(offset int64, piece []byte) error
 	// Install lets the machine check the update. If it is good, the machine starts it
 	// in a moment. It returns the new version. What becomes of it gets into the log, in
 	// the name of whoever has brought it.
@@ -34,12 +34,12 @@ type updateInput struct {
 }
 
 func (a *API) putUpdate(_ context.Context, in *updateInput) (api.UpdateBody, error) {
-	return api.UpdateBody{}, a.opts.Updates.Take(in.Offset, in.RawBody)
+	return api.UpdateBody{}, a.opts.Updater.WriteChunk(in.Offset, in.RawBody)
 }
 
 func (a *API) installUpdate(ctx context.Context, _ *struct{}) (api.UpdateBody, error) {
 	by := sign(ctx, "", "").by
-	v, err := a.opts.Updates.Install(ctx, by)
+	v, err := a.opts.Updater.Install(ctx, by)
 	if err == nil {
 		a.log.Warn("installed a new version, and the appliance is restarting", "version", v, "by", by)
 	}
@@ -50,10 +50,10 @@ func (a *API) installUpdate(ctx context.Context, _ *struct{}) (api.UpdateBody, e
 type Appliance interface {
 	// Settings returns those in use.
 	Settings(ctx context.Context) (*hw.Settings, error)
-	// Change has settings tried; nil if nothing is different.
-	Change(ctx context.Context, c hw.Change) (*hw.Trial, error)
-	// Confirm has them kept if the machine finds no fault; the trial says what became of them.
-	Confirm(ctx context.Context, id string) (*hw.Trial, error)
+	// ChangeSettings has settings tried; nil if nothing is different.
+	ChangeSettings(ctx context.Context, c hw.Change) (*hw.Trial, error)
+	// ConfirmSettings has them kept if the machine finds no fault; the trial says what became of them.
+	ConfirmSettings(ctx context.Context, id string) (*hw.Trial, error)
 }
 
 const trialLimit = 180 // seconds
@@ -76,11 +76,11 @@ func (a *API) settings(ctx context.Context, _ *struct{}) (adminapi.ApplianceBody
 // changeSettings plans, records and executes; the machine records the outcome.
 func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Trial, error) {
 	c := hw.Change{Named: in.Settings, By: sign(ctx, "", "").by, Limit: cmp.Or(in.Limit, trialLimit), DryRun: true}
-	plan, err := a.opts.Appliance.Change(ctx, c)
+	plan, err := a.opts.Appliance.ChangeSettings(ctx, c)
 	if plan == nil {
 		return nil, err
 	}
-	n := a.b.Node()
+	n := a.b.NodeInfo()
 	if owner := n.memberAt(plan.Address); owner != "" && owner != n.Name { // also one that is off, and cannot say so
 		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.address", Msg: plan.Address + " is already the address of witness " + owner + ". Use another address"}
 	}
@@ -100,13 +100,13 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Tr
 	if _, err := a.propose(ctx, news); err != nil {
 		return nil, err
 	}
-	if plan.Risky && n.Leader == n.Name && len(n.Members) > 1 {
+	if plan.Risky && n.Leader == n.Name && len(n.Witnesses) > 1 {
 		if err := a.opts.Membership.TransferLeadership(ctx, ""); err != nil {
 			a.log.Warn("cannot transfer the Raft leadership before testing the new settings", "err", err)
 		}
 	}
 	c.DryRun = false
-	t, err := a.opts.Appliance.Change(ctx, c)
+	t, err := a.opts.Appliance.ChangeSettings(ctx, c)
 	if err != nil {
 		news.Step, news.Reason, news.Risk = hw.TrialReturned, err.Error(), 0
 		_, _ = a.propose(ctx, news) // whoever asked hears it anyway
@@ -124,7 +124,7 @@ func (a *API) confirmSettings(ctx context.Context, in *api.TrialOrder) (*hw.Tria
 			return t, nil
 		}
 	}
-	t, err := a.opts.Appliance.Confirm(ctx, in.ID)
+	t, err := a.opts.Appliance.ConfirmSettings(ctx, in.ID)
 	if err == nil && t.Risky && t.State != hw.TrialTried {
 		a.awaitOutcome(ctx)
 	}
@@ -135,14 +135,14 @@ func (a *API) confirmSettings(ctx context.Context, in *api.TrialOrder) (*hw.Tria
 func (a *API) awaitOutcome(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	_ = a.until(ctx, func(s *witness.State) bool { return s.Risky == nil || s.Risky.Node != a.b.Node().Name }) // the change is kept anyway
+	_ = a.until(ctx, func(s *witness.State) bool { return s.Risky == nil || s.Risky.Node != a.b.NodeInfo().Name }) // the change is kept anyway
 }
 
 // unwell says why the witness cannot be relied on with the settings of a trial, or "".
 func (a *API) unwell(ctx context.Context, t *hw.Trial, force bool) string {
 	_, err := a.read(ctx, true)
-	switch n := a.b.Node(); {
-	case err != nil || !n.Quorum:
+	switch n := a.b.NodeInfo(); {
+	case err != nil || !n.HasQuorum:
 		return "the witness cannot reach a quorum"
 	case t.Address != "" && n.memberAt(t.Address) != n.Name:
 		return "the other witnesses have not accepted the address " + t.Address + " yet"

@@ -17,7 +17,7 @@ func (b *box) Settings(context.Context) (*hw.Settings, error) {
 	return &hw.Settings{Trial: new(b.trial)}, nil
 }
 
-func (b *box) Change(_ context.Context, c hw.Change) (*hw.Trial, error) {
+func (b *box) ChangeSettings(_ context.Context, c hw.Change) (*hw.Trial, error) {
 	t := hw.Trial{ID: "1", State: hw.TrialTried, Address: c.Named["address"], Risky: c.Named["ntp"] == ""}
 	if !c.DryRun {
 		b.trial = t
@@ -25,7 +25,7 @@ func (b *box) Change(_ context.Context, c hw.Change) (*hw.Trial, error) {
 	return &t, nil
 }
 
-func (b *box) Confirm(context.Context, string) (*hw.Trial, error) {
+func (b *box) ConfirmSettings(context.Context, string) (*hw.Trial, error) {
 	return &hw.Trial{State: hw.TrialKept}, nil
 }
 
@@ -47,10 +47,10 @@ func TestSettingsNeedTheOthers(t *testing.T) {
 		{2, 2, `"address":"10.0.0.9"`, "false", "have not accepted the address 10.0.0.9"},
 	} {
 		d, door := guarded(t)
-		d.serve(httpapi.Options{Access: door, Appliance: &box{}})
+		d.serve(httpapi.Options{Authenticator: door, Appliance: &box{}})
 		post := func(heard int, path, body string) (bool, string) {
 			d.mem.Describe(func(n *httpapi.NodeInfo) {
-				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", Quorum: heard > 0, Members: []adminapi.NodeMember{
+				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", HasQuorum: heard > 0, Witnesses: []adminapi.NodeMember{
 					{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: heard > 0}, {Name: "w3", Peer: "10.0.0.3:7400", Voter: true, Alive: heard > 1},
 				}}
 			})

@@ -16,12 +16,12 @@ import (
 // Membership changes which witnesses there are. All methods return a
 // *witness.Error and may take tens of seconds.
 type Membership interface {
-	// JudgeMember says what a change would lead to, and which rule forbids it;
+	// EvaluateMembershipChange says what a change would lead to, and which rule forbids it;
 	// nothing is changed.
-	JudgeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
-	// ChangeMember makes a change, or names the rule that forbids it. After a
+	EvaluateMembershipChange(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
+	// ChangeMembership makes a change, or names the rule that forbids it. After a
 	// no-quorum error it may be repeated, and goes on where it stopped.
-	ChangeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
+	ChangeMembership(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
 	// TransferLeadership makes the named witness the leader, or any other if
 	// name is empty.
 	TransferLeadership(ctx context.Context, name string) error
@@ -100,7 +100,7 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.Members
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
 		return adminapi.MembersBody{}, err
 	}
-	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "unknown"), By: sign(ctx, "", "").by}
+	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.NodeInfo().Leader, "unknown"), By: sign(ctx, "", "").by}
 	if _, err := a.propose(ctx, led); err != nil {
 		a.log.Warn("cannot record who transferred the Raft leadership", "by", led.By, "err", err)
 	}
@@ -108,13 +108,13 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.Members
 }
 
 func (a *API) members(v *member.MemberVerdict) adminapi.MembersBody {
-	n := a.b.Node()
-	return adminapi.MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Members), Verdict: v}
+	n := a.b.NodeInfo()
+	return adminapi.MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Witnesses), Verdict: v}
 }
 
 func (a *API) memberNames() []string {
 	var out []string
-	for _, m := range a.b.Node().Members {
+	for _, m := range a.b.NodeInfo().Witnesses {
 		out = append(out, m.Name)
 	}
 	return out
@@ -124,9 +124,9 @@ func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Memb
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
-	do := a.opts.Membership.ChangeMember
+	do := a.opts.Membership.ChangeMembership
 	if o.DryRun {
-		do = a.opts.Membership.JudgeMember
+		do = a.opts.Membership.EvaluateMembershipChange
 	}
 	v, err := do(ctx, c)
 	if err != nil {

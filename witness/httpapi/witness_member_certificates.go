@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/witness/member/enrol"
 )
 
-// Identity signs certificates of witnesses and of clients. All methods return a
+// CertIssuer signs certificates of witnesses and of clients. All methods return a
 // *witness.Error.
-type Identity interface {
+type CertIssuer interface {
 	// Invite lets one new witness in, once, and returns the token for it.
 	Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (token string, err error)
 	// Join uses an invitation.
@@ -38,7 +38,7 @@ func (a *API) invite(ctx context.Context, in *body[api.InviteOrder]) (api.Invite
 	ttl := span(in.Body.TTL, defaultInvite)
 	sig := sign(ctx, in.Body.By, "")
 	by := member.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
-	token, err := a.opts.Identity.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
+	token, err := a.opts.CertIssuer.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
 	return api.InviteAnswer{Token: token, TTL: ttl.Seconds()}, err
 }
 
@@ -51,14 +51,14 @@ func (a *API) join(ctx context.Context, in *body[enrol.JoinOrder]) (enrol.JoinAn
 	if host, _, err := net.SplitHostPort(from); err == nil {
 		from = host
 	}
-	out, err := a.opts.Identity.Join(ctx, in.Body, from)
+	out, err := a.opts.CertIssuer.Join(ctx, in.Body, from)
 	out.Servers = a.servers()
 	return out, err
 }
 
 func (a *API) issueCertificate(ctx context.Context, in *body[api.CertOrder]) (api.CertAnswer, error) {
 	o := in.Body
-	cert, ca, err := a.opts.Identity.Issue(ctx, cmp.Or(o.Kind, "principal"), o.Name, o.Request, span(o.TTL, 0), sign(ctx, o.By, "").by)
+	cert, ca, err := a.opts.CertIssuer.Issue(ctx, cmp.Or(o.Kind, "principal"), o.Name, o.Request, span(o.TTL, 0), sign(ctx, o.By, "").by)
 	return api.CertAnswer{Cert: cert, CA: ca, Servers: a.servers()}, err
 }
 
@@ -75,7 +75,7 @@ func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput
 // servers are the URLs of the witnesses.
 func (a *API) servers() []string {
 	out := []string{}
-	for _, m := range a.b.Node().Members {
+	for _, m := range a.b.NodeInfo().Witnesses {
 		if m.API != "" {
 			out = append(out, m.API)
 		}

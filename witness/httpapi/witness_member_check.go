@@ -11,10 +11,10 @@ import (
 )
 
 func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (adminapi.MemberCheck, error) {
-	n := a.b.Node()
-	out := adminapi.MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(member.PlacementOf(n.Members, s.Config.Witnesses, n.Heartbeat))}
+	n := a.b.NodeInfo()
+	out := adminapi.MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(member.PlacementOf(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout))}
 	var seats []member.Member
-	for _, m := range n.Members {
+	for _, m := range n.Witnesses {
 		seats = append(seats, member.Member{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
 		row := map[string]float64{}
 		for to, d := range m.Trips {
@@ -26,15 +26,15 @@ func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (a
 	return out, nil
 }
 
-// Drift compares the witnesses with each other.
-type Drift interface {
-	// Look asks every witness for a report now, and compares them.
-	Look(ctx context.Context) ([]drift.WitnessReport, []drift.Difference)
-	// Found returns what the last look has found.
-	Found() []drift.Difference
+// DriftDetector compares the witnesses with each other.
+type DriftDetector interface {
+	// Detect asks every witness for a report now, and compares them.
+	Detect(ctx context.Context) ([]drift.WitnessReport, []drift.Difference)
+	// LastDifferences returns what the last look has found.
+	LastDifferences() []drift.Difference
 }
 
 func (a *API) drift(ctx context.Context, _ *struct{}) (adminapi.DriftBody, error) {
-	reports, found := a.opts.Drift.Look(ctx)
+	reports, found := a.opts.Drift.Detect(ctx)
 	return adminapi.DriftBody{Findings: list(found), Reports: list(reports)}, nil
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// membership notes what it is asked for; a witness called "full" is refused.
-type membership struct{ asked []string }
+// fakeMembership notes what it is asked for; a witness called "full" is refused.
+type fakeMembership struct{ asked []string }
 
-func (m *membership) ChangeMember(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+func (m *fakeMembership) ChangeMembership(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	m.asked = append(m.asked, strings.TrimSpace(c.Op+" "+c.Name+" "+c.With+" "+c.Peer+" "+c.By+strings.Join(c.Override, "+")))
 	if c.Name == "full" {
 		return member.MemberVerdict{}, &entry.Error{Code: entry.CodeConflict, Msg: "another change is under way"}
@@ -26,19 +26,19 @@ func (m *membership) ChangeMember(_ context.Context, c member.MemberChange) (mem
 	return member.MemberVerdict{}, nil
 }
 
-func (m *membership) JudgeMember(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+func (m *fakeMembership) EvaluateMembershipChange(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	m.asked = append(m.asked, "judge "+c.Op)
 	return member.MemberVerdict{Rule: "witness.spare"}, nil
 }
 
-func (m *membership) TransferLeadership(_ context.Context, name string) error {
+func (m *fakeMembership) TransferLeadership(_ context.Context, name string) error {
 	m.asked = append(m.asked, "lead "+name)
 	return errors.New("not a domain error")
 }
 
 func TestMembers(t *testing.T) {
 	d := newDemo(t)
-	m := &membership{}
+	m := &fakeMembership{}
 
 	want[httpapi.Error](d, http.StatusNotFound, "DELETE", "/v1/witnesses/w3", "")
 	d.serve(httpapi.Options{Membership: m})
@@ -74,17 +74,17 @@ func (l *late) Barrier(ctx context.Context) error {
 	return l.Backend.Barrier(ctx)
 }
 
-func (l *late) Node() httpapi.NodeInfo {
-	n := l.Backend.Node()
+func (l *late) NodeInfo() httpapi.NodeInfo {
+	n := l.Backend.NodeInfo()
 	if l.heard {
-		n.Members = n.Members[:2]
+		n.Witnesses = n.Witnesses[:2]
 	}
 	return n
 }
 
 func TestChangeIsSeenInItsAnswer(t *testing.T) {
 	d := newDemo(t)
-	d.serve(httpapi.Options{Backend: &late{Backend: d.mem}, Membership: &membership{}})
+	d.serve(httpapi.Options{Backend: &late{Backend: d.mem}, Membership: &fakeMembership{}})
 	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", ""); len(got.Members) != 2 {
 		t.Errorf("after w3 was removed: %+v", got.Members)
 	}

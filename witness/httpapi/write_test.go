@@ -145,7 +145,7 @@ func TestErrors(t *testing.T) {
 						d.executor()
 						return
 					}
-					if d.mem.Node().Quorum {
+					if d.mem.NodeInfo().HasQuorum {
 						d.settle(cluster.OutcomeUnknown, host.EvidenceUnknown, "the BMC does not answer")
 					}
 				}()
@@ -159,7 +159,7 @@ func TestErrors(t *testing.T) {
 }
 
 func cutOff(d *demo) {
-	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Quorum, n.Contact = false, 42*time.Second })
+	d.mem.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, 42*time.Second })
 }
 
 func TestReadOnlyTellsTheAge(t *testing.T) {
@@ -181,7 +181,7 @@ func TestReadOnlyTellsTheAge(t *testing.T) {
 // An error that is none of the domain's is not shown to the client.
 func TestInternalErrorsStayInside(t *testing.T) {
 	d := newDemo(t)
-	d.serve(httpapi.Options{Zone: func(string) (string, error) { return "", errors.New("secret detail") }})
+	d.serve(httpapi.Options{ZoneFile: func(string) (string, error) { return "", errors.New("secret detail") }})
 
 	got := want[httpapi.Error](d, 500, "GET", "/v1/dns/db.example.org", "")
 	if got.Code != entry.CodeInternal || strings.Contains(got.Message, "secret") {
@@ -218,7 +218,7 @@ func TestStatusTableIsComplete(t *testing.T) {
 		entry.CodeInvalid, entry.CodeNotFound, entry.CodeConflict, entry.CodeRefused, entry.CodeGuarded,
 		entry.CodeNoQuorum, entry.CodeUnconfirmed, entry.CodeKV, entry.CodeExhausted,
 	} {
-		if httpapi.Status(code) == http.StatusInternalServerError {
+		if httpapi.StatusForCode(code) == http.StatusInternalServerError {
 			t.Errorf("code %s has no status", code)
 		}
 	}

@@ -42,28 +42,28 @@ const catchUpTime = 20 * time.Second
 // it has the log. If it does not catch up in time it stays without a vote, the
 // error says so, and the call may be repeated.
 func (n *Node) AddMember(ctx context.Context, name, addr string) error {
-	_, err := n.ChangeMember(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: addr})
+	_, err := n.ChangeMembership(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: addr})
 	return err
 }
 
-// JudgeMember returns what a change would lead to, from the leader, which asks
+// EvaluateMembershipChange returns what a change would lead to, from the leader, which asks
 // every witness whether it is there. Nothing is changed.
-func (n *Node) JudgeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+func (n *Node) EvaluateMembershipChange(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	var v member.MemberVerdict
 	req := memberRequest{Op: opJudge, Change: c}
 	err := n.askMember(ctx, req, &v)
 	return v, err
 }
 
-// ChangeMember changes the membership, one step at a time, unless a rule forbids
+// ChangeMembership changes the membership, one step at a time, unless a rule forbids
 // it: the error then names the rule. After a no-quorum error it may be repeated,
 // and goes on where it stopped.
-func (n *Node) ChangeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+func (n *Node) ChangeMembership(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	var v member.MemberVerdict
 	// A leader is not made to remove itself (thesis 4.2.2). The verdict comes first, so
 	// that a change that will be refused costs no election.
 	if lead, _ := n.Leader(); leaves(&c) && c.Name == lead {
-		v, err := n.JudgeMember(ctx, c)
+		v, err := n.EvaluateMembershipChange(ctx, c)
 		if err == nil {
 			err = v.Err()
 		}

@@ -61,12 +61,12 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		l.crash(dead)
 		time.Sleep(ttl * time.Second)
 		change := member.MemberChange{Op: member.MemberReplace, Name: dead, With: "d", Peer: "d", By: "anna", Reason: "its disk died"}
-		if _, err := l.leader().ChangeMember(t.Context(), change); entry.ErrorCode(err) != entry.CodeNoQuorum {
+		if _, err := l.leader().ChangeMembership(t.Context(), change); entry.ErrorCode(err) != entry.CodeNoQuorum {
 			t.Errorf("a witness that does not run was given a vote: %v", err)
 		}
 		l.start("d") // and now the same again
-		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
-		if v, err := l.leader().ChangeMember(t.Context(), change); err != nil || len(v.Steps) != 0 {
+		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
+		if v, err := l.leader().ChangeMembership(t.Context(), change); err != nil || len(v.Steps) != 0 {
 			t.Errorf("once more: %+v, %v", v, err)
 		}
 		time.Sleep(3 * ttl * time.Second)
@@ -99,7 +99,7 @@ func TestRemoveTheLeader(t *testing.T) {
 				asked = l.follower()
 			}
 			change := member.MemberChange{Op: member.MemberRemove, Name: gone, Override: []string{"witness.spare"}}
-			must.Get(asked.ChangeMember(t.Context(), change))(t)
+			must.Get(asked.ChangeMembership(t.Context(), change))(t)
 			next := l.leader(gone)
 			put(t, next.Node, "/k", gone)
 			// It never gets back in: neither by itself nor under its old name.
@@ -125,7 +125,7 @@ func TestReplaceAtTheSameAddress(t *testing.T) {
 		l.crash(dead)
 		l.startAt("d", dead)
 		change := member.MemberChange{Op: member.MemberReplace, Name: dead, With: "d", Peer: dead}
-		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
+		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
 		l.settle()
 		if got := l.live["d"].Members(); len(got) != 3 {
 			t.Errorf("members %+v", got)
@@ -147,7 +147,7 @@ func TestRemovedWitnessIsCutOff(t *testing.T) {
 		gone := l.follower()
 		put(t, gone.Node, "/k", "member") // through the leader
 		change := member.MemberChange{Op: member.MemberRemove, Name: gone.name, Override: []string{"witness.spare"}}
-		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
+		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
 		time.Sleep(2 * helloEvery)
 		for _, n := range l.live {
 			if n == gone {
@@ -285,7 +285,7 @@ func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 					if op == member.MemberReplace {
 						change.Name, change.With = down, "d"
 					}
-					go func() { _, _ = lead.ChangeMember(t.Context(), change) }()
+					go func() { _, _ = lead.ChangeMembership(t.Context(), change) }()
 					until(t, "it begins", func() bool { return lead.isMember("d") })
 					time.Sleep(lost)
 					l.net.Isolate("d")
@@ -316,6 +316,6 @@ func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
 
 // RemoveMember takes a witness out of the cluster.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
-	_, err := n.ChangeMember(ctx, member.MemberChange{Op: member.MemberRemove, Name: name})
+	_, err := n.ChangeMembership(ctx, member.MemberChange{Op: member.MemberRemove, Name: name})
 	return err
 }

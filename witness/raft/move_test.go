@@ -129,7 +129,7 @@ func TestAMoveIsRefused(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				mover := l.live[name]
 				if clone := l.live["copy"]; clone != nil {
-					if _, err := lead.ChangeMember(t.Context(), member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: "copy"}); err == nil {
+					if _, err := lead.ChangeMembership(t.Context(), member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: "copy"}); err == nil {
 						t.Error("a person could give the vote to the copy")
 					}
 					if lead.peers.get(name).Seen.Run != seen || len(impairments(lead)) > 0 {

@@ -49,7 +49,7 @@ func (s *securedLab) add(name string) {
 
 func (s *securedLab) remove(name string) {
 	change := member.MemberChange{Op: member.MemberRemove, Name: name, Override: []string{"witness.spare"}}
-	must.Get(s.leader().ChangeMember(s.t.Context(), change))(s.t)
+	must.Get(s.leader().ChangeMembership(s.t.Context(), change))(s.t)
 }
 
 // connect opens a connection to witness a with the given TLS, as the sender of the handshake.
@@ -120,7 +120,7 @@ func TestWitnessThatWasAwayAcceptsANewLeader(t *testing.T) {
 		s.record("e")
 		s.start("e")
 		change := member.MemberChange{Op: member.MemberAdd, Name: "e", Peer: "e", Override: []string{"witness.new-voter"}}
-		must.Get(s.leader().ChangeMember(t.Context(), change))(t)
+		must.Get(s.leader().ChangeMembership(t.Context(), change))(t)
 		must.NoError(t, s.leader().TransferLeadership(t.Context(), "e"))
 		s.start("a")
 		s.put("/after", "v")

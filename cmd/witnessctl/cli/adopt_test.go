@@ -81,8 +81,8 @@ func TestAdoptCorosync(t *testing.T) {
 	w := newWalker(t)
 	w.found()
 	w.mem.Describe(func(n *httpapi.NodeInfo) {
-		for i := range n.Members {
-			n.Members[i].API = fmt.Sprintf("https://10.1.0.%d:8080", i+1)
+		for i := range n.Witnesses {
+			n.Witnesses[i].API = fmt.Sprintf("https://10.1.0.%d:8080", i+1)
 		}
 	})
 	t.Chdir(t.TempDir())

@@ -63,10 +63,10 @@ func (receivers) Probe(_ context.Context, r *alert.Receiver) (faults, doubts []s
 func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	t.Helper()
 	tr := &trio{t: t, patroni: true, mem: memapi.Trio(7400)}
-	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[0].API = "http://10.1.0.1:8080" })
+	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
-		Backend: tr.mem, Checks: drivers.ManifestChecks(drivers.ValidateOffline), Membership: members{}, Checker: checker{}, Baselines: baselines, Receivers: receivers{},
-		FenceTest: func(_ context.Context, host string) (api.FenceTest, error) {
+		Backend: tr.mem, ConfigChecks: drivers.ManifestChecks(drivers.ValidateOffline), Membership: members{}, Checker: checker{}, Baselines: baselines, Receivers: receivers{},
+		TestHostFencing: func(_ context.Context, host string) (api.FenceTest, error) {
 			if host == "db9" {
 				return api.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
 			}
@@ -76,7 +76,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			}
 			return api.FenceTest{Host: host, State: d.State, Devices: []api.DeviceTest{d}}, nil
 		},
-		DeclaredDevices: func(_ context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest {
+		TestFenceDevices: func(_ context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest {
 			out := map[string]api.DeviceTest{}
 			for _, name := range names {
 				switch cfg.Device(name).Settings["serial"] {
@@ -88,7 +88,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			}
 			return out
 		},
-		Propagation: func() []api.Spread {
+		DNSPropagation: func() []api.Spread {
 			return []api.Spread{{Name: "www.db.example.org.", Index: 19, Time: time.UnixMilli(1_795_000_000_000).UTC(), TTL: 5, Resolvers: []api.Fetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
 		},
 		NewZoneKey: func(zoneName string, zsk bool) (zone.AddZoneKey, error) {
@@ -97,8 +97,8 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			key := zone.ZoneKey{Zone: zone.ZoneName(zoneName), ID: id, ZSK: zsk, Private: entry.SealedPrefix + "1:x", DS: zoneName + ". 3600 IN DS " + id + " 13 2 AB"}
 			return zone.AddZoneKey{Key: key}, nil
 		},
-		Trace: tr.trace,
-		Zone:  func(zone string) (string, error) { return "$ORIGIN " + zone + ".\n", nil },
+		TraceDNS: tr.trace,
+		ZoneFile: func(zone string) (string, error) { return "$ORIGIN " + zone + ".\n", nil },
 	}
 	for _, f := range more {
 		f(tr, &opts)
@@ -139,7 +139,7 @@ func (checker) LagHistory(string) alert.LagHistory {
 	return out
 }
 
-func (checker) Try(_ context.Context, checks []alert.Check) map[string]alert.CheckResult {
+func (checker) RunOnce(_ context.Context, checks []alert.Check) map[string]alert.CheckResult {
 	out := map[string]alert.CheckResult{}
 	for _, c := range checks {
 		refused := c.Settings["password"] != ""
@@ -171,9 +171,9 @@ func baselines(context.Context, string, func(string, string) bool) baseline.Repo
 // cutOff is the same witness without its quorum.
 type cutOff struct{ *memapi.Backend }
 
-func (c cutOff) Node() httpapi.NodeInfo {
-	n := c.Backend.Node()
-	n.Name, n.Role, n.Leader, n.Quorum, n.Contact = "w3", "candidate", "", false, 42*time.Second
+func (c cutOff) NodeInfo() httpapi.NodeInfo {
+	n := c.Backend.NodeInfo()
+	n.Name, n.Role, n.Leader, n.HasQuorum, n.ContactAge = "w3", "candidate", "", false, 42*time.Second
 	return n
 }
 
@@ -188,12 +188,12 @@ func (c cutOff) Barrier(context.Context) error { return entry.ErrNoQuorum }
 // members accepts any change but of w9.
 type members struct{}
 
-func (members) JudgeMember(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+func (members) EvaluateMembershipChange(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	return witness.New().JudgeMember([]member.Member{{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: true}, {Name: "w3", Voter: true}}, "w1", c)
 }
 
-func (m members) ChangeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
-	v, err := m.JudgeMember(ctx, c)
+func (m members) ChangeMembership(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+	v, err := m.EvaluateMembershipChange(ctx, c)
 	if err == nil {
 		err = v.Err()
 	}

@@ -178,7 +178,7 @@ func (tr *trio) event(what string) {
 	case "a minute passes":
 		tr.mem.Advance(time.Minute)
 	case "w2 and w3 die":
-		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive, n.Members[2].Alive = false, false })
+		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive, n.Witnesses[2].Alive = false, false })
 	case "policy two-person":
 		tr.mem.Configure(tr.t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
 	case "w1 loses bmc1":
@@ -209,7 +209,7 @@ func (tr *trio) event(what string) {
 		}})
 		tr.apply(alert.Delivered{Alert: tr.mem.State().Index, Notice: 1, Receiver: "pager", Via: "w1"})
 	case "w2 dies":
-		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive = false })
+		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
 	default:
 		tr.t.Fatalf("no such event: %q", what)
 	}

@@ -230,14 +230,14 @@ func (w *walker) patroniTurns() {
 // a real one.
 type reports struct{ all []drift.ReceivedReport }
 
-func (r *reports) Found() []drift.Difference { return drift.Compare(r.all, time.Now()) }
+func (r *reports) LastDifferences() []drift.Difference { return drift.Compare(r.all, time.Now()) }
 
-func (r *reports) Look(context.Context) ([]drift.WitnessReport, []drift.Difference) {
+func (r *reports) Detect(context.Context) ([]drift.WitnessReport, []drift.Difference) {
 	var out []drift.WitnessReport
 	for i := range r.all {
 		out = append(out, r.all[i].WitnessReport)
 	}
-	return out, r.Found()
+	return out, r.LastDifferences()
 }
 
 // of is the report of one witness.
@@ -271,7 +271,7 @@ func newWalker(t *testing.T) *walker {
 	}
 	w.trio = newTrio(t, func(tr *trio, o *httpapi.Options) {
 		o.Drift = &w.reports
-		o.Identity = issuer{&enrol.Keeper{Node: tr.mem, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
+		o.CertIssuer = issuer{&enrol.Keeper{Node: tr.mem, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
 	})
 	return w
 }
@@ -301,9 +301,9 @@ func (w *walker) membership(args []string) {
 	w.mem.Describe(func(n *httpapi.NodeInfo) {
 		switch args[1] {
 		case "remove":
-			n.Members = slices.DeleteFunc(n.Members, func(m adminapi.NodeMember) bool { return m.Name == args[2] })
+			n.Witnesses = slices.DeleteFunc(n.Witnesses, func(m adminapi.NodeMember) bool { return m.Name == args[2] })
 		case "promote":
-			n.Members[slices.IndexFunc(n.Members, func(m adminapi.NodeMember) bool { return m.Name == args[2] })].Voter = true
+			n.Witnesses[slices.IndexFunc(n.Witnesses, func(m adminapi.NodeMember) bool { return m.Name == args[2] })].Voter = true
 		}
 	})
 }
@@ -347,11 +347,11 @@ func (w *walker) fails(what string) bool {
 		w.connects("n1")
 	case "w4 is removed, and stays":
 		w.mem.Describe(func(n *httpapi.NodeInfo) {
-			n.Members = append(n.Members, adminapi.NodeMember{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
+			n.Witnesses = append(n.Witnesses, adminapi.NodeMember{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
 		})
 		w.apply(member.MemberCmd{Op: member.MemberRemove, Name: "w4", By: "anna", Reason: "it is old"})
 	case "w3 has no vote":
-		w.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[2].Voter = false })
+		w.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[2].Voter = false })
 	case "w3 is older":
 		w.reports.of("w3").Version = "0.1.0"
 	case "the disk of w2 fills":
@@ -369,8 +369,8 @@ func (w *walker) onWitness(host, command string) bool {
 	case "systemctl restart witnessd":
 		w.reports.of(host).Version = "0.2.0" // whoever was told to install it has
 		w.mem.Describe(func(n *httpapi.NodeInfo) {
-			for i := range n.Members {
-				n.Members[i].Alive = n.Members[i].Alive || n.Members[i].Name == host
+			for i := range n.Witnesses {
+				n.Witnesses[i].Alive = n.Witnesses[i].Alive || n.Witnesses[i].Name == host
 			}
 		})
 	case "du -xh / | sort -h | tail -20":

@@ -41,7 +41,7 @@ type fleetMachine struct {
 // machines outlast their fleets: an API takes long to build.
 var machines [3]fleetMachine
 
-func (m *fleetMachine) Take(offset int64, piece []byte) error {
+func (m *fleetMachine) WriteChunk(offset int64, piece []byte) error {
 	if offset != 0 && offset != int64(len(m.file)) {
 		return &entry.Error{Code: entry.CodeConflict, Msg: "begin it anew"}
 	}
@@ -54,8 +54,8 @@ func (m *fleetMachine) Install(context.Context, string) (string, error) {
 		return "", &entry.Error{Code: entry.CodeRefused, Msg: "not whole, or while another one is away"}
 	}
 	m.Describe(func(n *httpapi.NodeInfo) {
-		n.Members[m.i].Version = "v0.3.0"
-		m.installed = append(m.installed, n.Members[m.i].Name)
+		n.Witnesses[m.i].Version = "v0.3.0"
+		m.installed = append(m.installed, n.Witnesses[m.i].Name)
 	})
 	return "0.3.0", nil
 }
@@ -63,7 +63,7 @@ func (m *fleetMachine) Install(context.Context, string) (string, error) {
 func (f *fleet) elect(looks int) {
 	f.away = looks
 	f.Describe(func(n *httpapi.NodeInfo) {
-		if n.Leader, n.Quorum, n.Members[1].Alive = "", looks == 0, looks == 0; looks == 0 {
+		if n.Leader, n.HasQuorum, n.Witnesses[1].Alive = "", looks == 0, looks == 0; looks == 0 {
 			n.Leader = "w2"
 		}
 	})
@@ -71,12 +71,12 @@ func (f *fleet) elect(looks int) {
 
 // newFleet has an election after the request with that number, whose answer may be lost.
 func newFleet(t *testing.T, at int, lost bool) *fleet {
-	f := &fleet{Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Leader: "w1", Quorum: true})}
+	f := &fleet{Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Leader: "w1", HasQuorum: true})}
 	f.upgrade = &upgrade{app: &app{err: io.Discard}, raw: make([]byte, api.UpdatePiece+1), version: "0.3.0", limit: time.Minute, patience: time.Minute}
 	for i, name := range []string{"w1", "w2", "w3"} {
 		m := &machines[i]
 		m.fleet, m.i, m.file = f, i, nil
-		api := cmp.Or(m.api, httpapi.New(httpapi.Options{Backend: m, Updates: m}))
+		api := cmp.Or(m.api, httpapi.New(httpapi.Options{Backend: m, Updater: m}))
 		m.api = api
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			f.mu.Lock()
@@ -97,7 +97,7 @@ func newFleet(t *testing.T, at int, lost bool) *fleet {
 		t.Cleanup(server.Close)
 		f.servers = append(f.servers, server.URL)
 		f.Describe(func(n *httpapi.NodeInfo) {
-			n.Members = append(n.Members, adminapi.NodeMember{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
+			n.Witnesses = append(n.Witnesses, adminapi.NodeMember{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
 		})
 	}
 	return f
@@ -119,7 +119,7 @@ func TestUpgradeThroughAnElection(t *testing.T) {
 // TestUpgradeAgain: the run before was ended while w2 started its new version.
 func TestUpgradeAgain(t *testing.T) {
 	f := newFleet(t, 0, false)
-	f.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Version = "v0.3.0" })
+	f.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Version = "v0.3.0" })
 	f.elect(1000)
 	f.patience = 0
 	for _, names := range [][]string{nil, {"w2"}} {

@@ -48,19 +48,19 @@ func New(info httpapi.NodeInfo) *Backend {
 
 // Trio is w1, which leads three witnesses with this peer port.
 func Trio(port int) *Backend {
-	info := httpapi.NodeInfo{Name: "w1", Site: "north", Version: "0.1.0", Role: "leader", Leader: "w1", Term: 3, Quorum: true}
+	info := httpapi.NodeInfo{Name: "w1", Site: "north", Version: "0.1.0", Role: "leader", Leader: "w1", Term: 3, HasQuorum: true}
 	for i := 1; i <= 3; i++ {
-		info.Members = append(info.Members, adminapi.NodeMember{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
+		info.Witnesses = append(info.Witnesses, adminapi.NodeMember{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
 	}
 	return New(info)
 }
 
-// Node returns how the witness describes itself.
-func (b *Backend) Node() httpapi.NodeInfo {
+// NodeInfo returns how the witness describes itself.
+func (b *Backend) NodeInfo() httpapi.NodeInfo {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n := b.info
-	n.Index, n.Members = b.State().Index, slices.Clone(n.Members)
+	n.Index, n.Witnesses = b.State().Index, slices.Clone(n.Witnesses)
 	return n
 }
 
@@ -73,7 +73,7 @@ func (b *Backend) Describe(edit func(*httpapi.NodeInfo)) {
 
 // Barrier fails while the witness says that it has no quorum.
 func (b *Backend) Barrier(context.Context) error {
-	if !b.Node().Quorum {
+	if !b.NodeInfo().HasQuorum {
 		return entry.ErrNoQuorum
 	}
 	return nil
@@ -99,7 +99,7 @@ func (b *Backend) Propose(ctx context.Context, cmd entry.Command) (witness.Resul
 func (b *Backend) View() witness.View {
 	v := b.log.View()
 	v.Voters, v.Alive = nil, nil
-	for _, m := range b.Node().Members {
+	for _, m := range b.NodeInfo().Witnesses {
 		if !m.Voter {
 			v.NonVoters = append(v.NonVoters, m.Name)
 			continue

@@ -28,10 +28,10 @@ type isolated struct {
 	until time.Time
 }
 
-// BreakGlass uses up a code. It needs no identity provider and no other site but
+// UseBreakGlassCode uses up a code. It needs no identity provider and no other site but
 // a quorum; without one the session is good for reading, on this witness alone,
 // and for everything as soon as the use of the code is in the log.
-func (g *Authenticator) BreakGlass(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error) {
+func (g *Authenticator) UseBreakGlassCode(ctx context.Context, code, by, reason, address string) (token string, expires time.Time, readOnly bool, err error) {
 	from := host(address)
 	id, hash, _ := access.ParseSecret(access.BreakGlassPrefix, strings.TrimSpace(code))
 	behind := g.opts.IsStale()

@@ -30,8 +30,8 @@ func FuzzBrowser(f *testing.F) {
 	f.Fuzz(func(t *testing.T, cookie, query, to string) {
 		r := httptest.NewRequest("GET", "/", nil)
 		r.Header["Cookie"], r.URL.RawQuery = []string{cookie}, query
-		_, err := g.FromProvider(httptest.NewRecorder().Header(), r)
-		if who, unknown := g.Identify(r); err == nil || unknown == nil {
+		_, err := g.FinishOIDCSignIn(httptest.NewRecorder().Header(), r)
+		if who, unknown := g.Authenticate(r); err == nil || unknown == nil {
 			t.Errorf("let in: %+v", who)
 		}
 		if before, _, _ := strings.Cut(onPage(to), "#"); before != "/" || strings.ContainsAny(onPage(to), "\r\n\t ") {

@@ -80,10 +80,10 @@ func New(opts Options) *Authenticator {
 	}
 }
 
-// Admit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
+// CheckRateLimit takes a request from a budget of its sender, or returns an exhausted *witness.Error. The common budget is ""; any
 // other counts for each machine apart, since the nodes of a cluster share a principal and the one that runs wild is the
 // one to be powered off. So do all budgets of those who have no name.
-func (g *Authenticator) Admit(who access.Caller, address, budget string) error {
+func (g *Authenticator) CheckRateLimit(who access.Caller, address, budget string) error {
 	party := who.Name
 	if budget != "" || who.Name == "" || who.Name == access.AnonymousName {
 		party += " " + budget + " " + connlimit.Network(host(address))
@@ -92,16 +92,16 @@ func (g *Authenticator) Admit(who access.Caller, address, budget string) error {
 		return nil
 	}
 	err := fail(entry.CodeExhausted, "access.rate", "%s has exceeded the limit of %.0f requests per second on this witness. Send fewer requests", cmp.Or(who.Name, "an unauthenticated client"), g.opts.RateLimit)
-	g.Refused(who, address, access.Decision{Rule: err.Rule, Reason: err.Msg})
+	g.RecordDenial(who, address, access.Decision{Rule: err.Rule, Reason: err.Msg})
 	return err
 }
 
-// Identify returns who sends a request. Whoever shows a token is known by it
+// Authenticate returns who sends a request. Whoever shows a token is known by it
 // alone: a wrong one is refused, whatever else is shown. A session goes before a certificate, and
 // one that has ended is as none: its browser cannot help showing it. Errors are
 // *witness.Error: unauthenticated, exhausted for who guesses, or no-quorum from a
 // witness that is behind.
-func (g *Authenticator) Identify(r *http.Request) (access.Caller, error) {
+func (g *Authenticator) Authenticate(r *http.Request) (access.Caller, error) {
 	from := host(r.RemoteAddr)
 	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
 		kind, text, _ := strings.Cut(shown[0], " ")
@@ -191,12 +191,12 @@ func (g *Authenticator) RecordRejectedConn(port, reason, from string) {
 // DenialRecorder returns what notes the requests that a port refuses, each for one of a few reasons. who is "" for a stranger.
 func (g *Authenticator) DenialRecorder(port string) func(who, reason, from string) {
 	return func(who, reason, from string) {
-		g.Refused(access.Caller{Name: who}, from, access.Decision{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Reason: port + ": " + reason})
+		g.RecordDenial(access.Caller{Name: who}, from, access.Decision{Rule: port + "." + strings.ReplaceAll(reason, " ", "-"), Reason: port + ": " + reason})
 	}
 }
 
-// Refused notes that somebody was refused something.
-func (g *Authenticator) Refused(who access.Caller, address string, why access.Decision) {
+// RecordDenial notes that somebody was refused something.
+func (g *Authenticator) RecordDenial(who access.Caller, address string, why access.Decision) {
 	g.tally.refuse(access.DenialRecord{Kind: access.DenialAccess, Principal: cmp.Or(who.Name, access.AnonymousName), Rule: why.Rule, Reason: why.Reason}, host(address))
 }
 

@@ -79,12 +79,12 @@ func certificate(name string, uris ...string) *x509.Certificate {
 
 func TestIdentify(t *testing.T) {
 	r := newRig(t, authn.Options{})
-	if who, err := r.gate.Identify(from("10.0.0.1", "", nil)); err != nil || !who.AuthDisabled {
+	if who, err := r.gate.Authenticate(from("10.0.0.1", "", nil)); err != nil || !who.AuthDisabled {
 		t.Errorf("nobody is declared: %+v %v", who, err)
 	}
 	secured := from("10.0.0.1", "", nil)
 	secured.TLS = &tls.ConnectionState{}
-	if _, err := r.gate.Identify(secured); entry.ErrorCode(err) != "unauthenticated" {
+	if _, err := r.gate.Authenticate(secured); entry.ErrorCode(err) != "unauthenticated" {
 		t.Errorf("nobody is declared, over TLS: %v", err)
 	}
 	anna := r.principal("anna", "admin", 0)
@@ -117,13 +117,13 @@ func TestIdentify(t *testing.T) {
 		"unverified":               {unverified, "unauthenticated"},
 		"wrong token, certificate": {from("10.0.0.1", "qt_x_y", certificate("anna")), "unauthenticated"},
 	} {
-		who, err := r.gate.Identify(tc.req)
+		who, err := r.gate.Authenticate(tc.req)
 		if got := who.Name; got != tc.want && string(entry.ErrorCode(err)) != tc.want || err != nil && who.Name != "" {
 			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
 		}
 	}
 	r.node.Must(r.t, access.RevokeToken{ID: "idanna", By: "test"})
-	if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); entry.ErrorCode(err) != "unauthenticated" {
+	if _, err := r.gate.Authenticate(from("10.0.0.1", anna, nil)); entry.ErrorCode(err) != "unauthenticated" {
 		t.Errorf("revoked: %v", err)
 	}
 }
@@ -136,12 +136,12 @@ func TestGuessing(t *testing.T) {
 		r := newRig(t, authn.Options{})
 		anna := r.principal("anna", "admin", 0)
 		glass := r.breakGlassCode()
-		must.Get(r.gate.Identify(from("10.0.0.1", anna, nil)))(t)
+		must.Get(r.gate.Authenticate(from("10.0.0.1", anna, nil)))(t)
 		stop := must.Run(t, r.gate.Run)
 		paused := 0
 		for i := range 10000 {
 			r.node.CutOff(i >= 3000 && i < 7000)
-			_, err := r.gate.Identify(from([]string{"10.0.0.1", "10.0.0.9"}[i%2], fmt.Sprintf("qt_idanna_guess%d", i), nil))
+			_, err := r.gate.Authenticate(from([]string{"10.0.0.1", "10.0.0.9"}[i%2], fmt.Sprintf("qt_idanna_guess%d", i), nil))
 			if entry.ErrorCode(err) == "exhausted" {
 				paused++
 			} else if entry.ErrorCode(err) != "unauthenticated" {
@@ -149,21 +149,21 @@ func TestGuessing(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		if _, err := r.gate.Identify(from("10.0.0.1", anna, nil)); err != nil {
+		if _, err := r.gate.Authenticate(from("10.0.0.1", anna, nil)); err != nil {
 			t.Errorf("the guesser's neighbour is locked out: %v", err)
 		}
-		if _, err := r.gate.Identify(from("10.0.0.9", "", certificate("anna"))); err != nil {
+		if _, err := r.gate.Authenticate(from("10.0.0.9", "", certificate("anna"))); err != nil {
 			t.Errorf("a certificate is locked out: %v", err)
 		}
-		if _, err := r.gate.Identify(from("10.0.0.9", anna+"x", nil)); paused < 9000 || entry.ErrorCode(err) != "exhausted" {
+		if _, err := r.gate.Authenticate(from("10.0.0.9", anna+"x", nil)); paused < 9000 || entry.ErrorCode(err) != "exhausted" {
 			t.Errorf("the guessers are not slowed down: %d of 10000 guesses, then %v", paused, err)
 		}
 		for _, address := range []string{"10.0.0.9", "10.0.0.20"} {
-			if _, err := r.gate.Identify(from(address, anna, nil)); err != nil {
+			if _, err := r.gate.Authenticate(from(address, anna, nil)); err != nil {
 				t.Errorf("whoever has the right token is locked out at %s, by those who guess it: %v", address, err)
 			}
 		}
-		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "anna", "locked out", "10.0.0.9:1"); err != nil {
+		if _, _, _, err := r.gate.UseBreakGlassCode(t.Context(), glass, "anna", "locked out", "10.0.0.9:1"); err != nil {
 			t.Errorf("the glass does not break: %v", err)
 		}
 		stop()
@@ -190,7 +190,7 @@ func TestRate(t *testing.T) {
 		anna, bob := access.Caller{Name: "anna"}, access.Caller{Name: "bob"}
 		passed := 0
 		for range 100 {
-			if err := r.gate.Admit(anna, "10.0.0.1", ""); err == nil {
+			if err := r.gate.CheckRateLimit(anna, "10.0.0.1", ""); err == nil {
 				passed++
 			} else if entry.ErrorCode(err) != "exhausted" {
 				t.Fatal(err)
@@ -199,18 +199,18 @@ func TestRate(t *testing.T) {
 		if passed != 20 {
 			t.Errorf("%d passed at once", passed)
 		}
-		if err := r.gate.Admit(bob, "10.0.0.1", ""); err != nil {
+		if err := r.gate.CheckRateLimit(bob, "10.0.0.1", ""); err != nil {
 			t.Errorf("another principal: %v", err)
 		}
 		for _, node := range []string{"10.0.0.1", "10.0.0.2"} {
 			for i := range 21 {
-				if err := r.gate.Admit(anna, node, "fence"); (err == nil) != (i < 20) {
+				if err := r.gate.CheckRateLimit(anna, node, "fence"); (err == nil) != (i < 20) {
 					t.Errorf("order %d from %s: %v", i, node, err)
 				}
 			}
 		}
 		time.Sleep(time.Second)
-		if err := r.gate.Admit(anna, "10.0.0.1", ""); err != nil {
+		if err := r.gate.CheckRateLimit(anna, "10.0.0.1", ""); err != nil {
 			t.Errorf("a second later: %v", err)
 		}
 	})
@@ -222,19 +222,19 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		r.principal("anna", "admin", 0)
 		glass := r.breakGlassCode()
 		r.node.CutOff(true)
-		token, _, readOnly, err := r.gate.BreakGlass(t.Context(), glass, "anna", "all is dark", "10.0.0.1:1")
+		token, _, readOnly, err := r.gate.UseBreakGlassCode(t.Context(), glass, "anna", "all is dark", "10.0.0.1:1")
 		if err != nil || !readOnly {
 			t.Fatalf("%v %v", readOnly, err)
 		}
 		may := func(p access.Permission) bool {
 			t.Helper()
-			who, err := r.gate.Identify(from("10.0.0.1", token, nil))
+			who, err := r.gate.Authenticate(from("10.0.0.1", token, nil))
 			return err == nil && r.node.State().Authorize(who, p, access.Target{}).Allowed
 		}
 		if !may(access.PermissionRead) || may(access.PermissionConfigure) {
 			t.Error("without a quorum the session is for reading")
 		}
-		if _, _, _, err := r.gate.BreakGlass(t.Context(), glass, "eve", "again", "10.0.0.1:1"); entry.ErrorCode(err) != "unauthenticated" {
+		if _, _, _, err := r.gate.UseBreakGlassCode(t.Context(), glass, "eve", "again", "10.0.0.1:1"); entry.ErrorCode(err) != "unauthenticated" {
 			t.Errorf("the code opens twice: %v", err)
 		}
 		r.node.CutOff(false)

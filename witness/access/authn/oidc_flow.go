@@ -31,8 +31,8 @@ const (
 	maxPlace     = 500              // bytes of the place on the page to come back to
 )
 
-// Issuer returns the host of the identity provider, or "" without one.
-func (g *Authenticator) Issuer() string {
+// IssuerHost returns the host of the identity provider, or "" without one.
+func (g *Authenticator) IssuerHost() string {
 	if g.opts.OIDC == nil {
 		return ""
 	}
@@ -54,9 +54,9 @@ func onPage(to string) string {
 	return "/" + to
 }
 
-// ToProvider returns where a browser signs in at the identity provider, which there has to be, and puts a cookie into h.
+// StartOIDCSignIn returns where a browser signs in at the identity provider, which there has to be, and puts a cookie into h.
 // The query's "to" is where on the page it goes on afterwards.
-func (g *Authenticator) ToProvider(h http.Header, r *http.Request) (location string, err error) {
+func (g *Authenticator) StartOIDCSignIn(h http.Header, r *http.Request) (location string, err error) {
 	p := g.opts.OIDC
 	about, err := p.discovery(r.Context())
 	at, _ := url.Parse(about.AuthorizationEndpoint)
@@ -83,9 +83,9 @@ func (g *Authenticator) ToProvider(h http.Header, r *http.Request) (location str
 	return at.String(), nil
 }
 
-// FromProvider begins the session of a browser that the provider has sent back, puts its cookie into h, and returns where on
+// FinishOIDCSignIn begins the session of a browser that the provider has sent back, puts its cookie into h, and returns where on
 // the page it goes on. Errors are those of [Gate.Identify].
-func (g *Authenticator) FromProvider(h http.Header, r *http.Request) (location string, err error) {
+func (g *Authenticator) FinishOIDCSignIn(h http.Header, r *http.Request) (location string, err error) {
 	from, query, gone := host(r.RemoteAddr), r.URL.Query(), g.cookie(r, flowCookie)
 	c, _ := r.Cookie(gone.Name)
 	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")

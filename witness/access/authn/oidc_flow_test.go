@@ -32,7 +32,7 @@ func TestProviderFlow(t *testing.T) {
 	} {
 		h, req := http.Header{}, holding(nil)
 		req.URL.RawQuery = "to=%23/clusters/shop"
-		asked := must.Get(url.Parse(must.Get(p.gate.ToProvider(h, req))(t)))(t).Query()
+		asked := must.Get(url.Parse(must.Get(p.gate.StartOIDCSignIn(h, req))(t)))(t).Query()
 		code := is.token(func(c map[string]any) {
 			c["nonce"] = asked.Get("nonce")
 			for claim, value := range tc.claims {
@@ -41,8 +41,8 @@ func TestProviderFlow(t *testing.T) {
 		})
 		req, h = holding(h), http.Header{}
 		req.URL.RawQuery = tc.query.Encode() + "&code=" + code + "&state=" + asked.Get("state")
-		to, err := p.other.gate.FromProvider(h, req)
-		who, _ := p.gate.Identify(holding(h))
+		to, err := p.other.gate.FinishOIDCSignIn(h, req)
+		who, _ := p.gate.Authenticate(holding(h))
 		switch {
 		case tc.fault != "":
 			if err == nil || !strings.Contains(err.Error(), tc.fault) || who.Name != "" {

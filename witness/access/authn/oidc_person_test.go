@@ -31,7 +31,7 @@ func (is *issuer) with(extra claims) string {
 // actor returns the sender of a request as the HTTP API passes it to the two-person rule.
 func (r *rig) actor(req *http.Request) entry.Actor {
 	r.t.Helper()
-	who := must.Get(r.gate.Identify(req))(r.t)
+	who := must.Get(r.gate.Authenticate(req))(r.t)
 	return entry.Actor{Principal: who.Name, OnBehalfOf: who.BreakGlassUser, Accounts: r.node.State().WithLinkedAccounts(who.Accounts, who.Name)}
 }
 

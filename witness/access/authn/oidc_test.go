@@ -117,7 +117,7 @@ func TestIdentityProvider(t *testing.T) {
 		},
 	} {
 		// Each from an address of its own, or the wrong ones would slow down the others.
-		who, err := r.gate.Identify(from("10.1.0."+string(rune('0'+len(name)%10)), tc.token, nil))
+		who, err := r.gate.Authenticate(from("10.1.0."+string(rune('0'+len(name)%10)), tc.token, nil))
 		if who.Name != tc.want && string(entry.ErrorCode(err)) != tc.want {
 			t.Errorf("%s: %+v %v, want %s", name, who, err, tc.want)
 		}
@@ -128,10 +128,10 @@ func TestIdentityProvider(t *testing.T) {
 // shows a token that it signed.
 func TestIdentityProviderIsDown(t *testing.T) {
 	is, r := withProvider(t)
-	must.Get(r.gate.Identify(from("10.0.0.1", is.token(nil), nil)))(t)
+	must.Get(r.gate.Authenticate(from("10.0.0.1", is.token(nil), nil)))(t)
 	is.down.Store(true)
 	for range 20 {
-		if _, err := r.gate.Identify(from("10.0.0.1", is.token(nil), nil)); err != nil {
+		if _, err := r.gate.Authenticate(from("10.0.0.1", is.token(nil), nil)); err != nil {
 			t.Fatalf("the provider is down, and nobody gets in: %v", err)
 		}
 	}
@@ -145,12 +145,12 @@ func TestIdentityProviderIsDown(t *testing.T) {
 func TestWrongTokensBesideAGoodOne(t *testing.T) {
 	is, r := withProvider(t)
 	good := is.token(nil)
-	must.Get(r.gate.Identify(from("10.0.0.1", good, nil)))(t)
+	must.Get(r.gate.Authenticate(from("10.0.0.1", good, nil)))(t)
 	old := is.token(func(c map[string]any) { c["exp"] = time.Now().Add(-time.Hour).Unix() })
 	for range 50 {
-		_, _ = r.gate.Identify(from("10.0.0.1", old, nil))
+		_, _ = r.gate.Authenticate(from("10.0.0.1", old, nil))
 	}
-	if _, err := r.gate.Identify(from("10.0.0.1", good, nil)); err != nil {
+	if _, err := r.gate.Authenticate(from("10.0.0.1", good, nil)); err != nil {
 		t.Errorf("a good token from that address: %v", err)
 	}
 }

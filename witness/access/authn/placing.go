@@ -13,9 +13,9 @@ type ConnAuthenticator struct {
 	Limiter *connlimit.Lobby
 }
 
-// Identify is [Gate.Identify].
-func (g ConnAuthenticator) Identify(r *http.Request) (access.Caller, error) {
-	who, err := g.Authenticator.Identify(r)
+// Authenticate is [Gate.Identify].
+func (g ConnAuthenticator) Authenticate(r *http.Request) (access.Caller, error) {
+	who, err := g.Authenticator.Authenticate(r)
 	switch {
 	case err != nil:
 	case who.Name == access.AnonymousName: // anybody can be that

@@ -70,12 +70,12 @@ func (g *Authenticator) SignIn(h http.Header, r *http.Request, token string) (ac
 	return g.begin(h, r, s)
 }
 
-// SignInByCode is [Gate.BreakGlass] and [Gate.SignIn] in one.
-func (g *Authenticator) SignInByCode(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error) {
+// SignInWithBreakGlass is [Gate.BreakGlass] and [Gate.SignIn] in one.
+func (g *Authenticator) SignInWithBreakGlass(h http.Header, r *http.Request, code, by, reason string) (access.Caller, error) {
 	if _, err := g.opts.Sealer.SealText("", ""); err != nil { // the code would be spent for nothing
 		return access.Caller{}, err
 	}
-	token, _, _, err := g.BreakGlass(r.Context(), code, by, reason, r.RemoteAddr)
+	token, _, _, err := g.UseBreakGlassCode(r.Context(), code, by, reason, r.RemoteAddr)
 	if err != nil {
 		return access.Caller{}, err
 	}

@@ -64,7 +64,7 @@ func (r *rig) signIn(token string) *http.Request {
 }
 
 func (r *rig) may(req *http.Request, p access.Permission) bool {
-	who, err := r.gate.Identify(req)
+	who, err := r.gate.Authenticate(req)
 	return err == nil && r.node.State().Authorize(who, p, access.Target{}).Allowed
 }
 
@@ -105,7 +105,7 @@ func TestSessionEnds(t *testing.T) {
 func TestSessionEndsWithItsToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPair(t, authn.Options{}), http.Header{}
-		who := must.Get(p.gate.SignInByCode(h, holding(nil), p.breakGlassCode(), "bob", "all is dark"))(t)
+		who := must.Get(p.gate.SignInWithBreakGlass(h, holding(nil), p.breakGlassCode(), "bob", "all is dark"))(t)
 		must.Equal(t, who.AuthMethod+" "+who.BreakGlassUser, "break-glass bob")
 		for _, req := range []*http.Request{p.signIn(p.principal("guest", "viewer", time.Now().Add(time.Minute).UnixMilli())), holding(h)} {
 			must.Equal(t, p.other.may(req, access.PermissionRead), true)
@@ -121,7 +121,7 @@ func TestSessionsWithoutQuorum(t *testing.T) {
 		before, code := p.signIn(p.anna), p.breakGlassCode()
 		p.node.CutOff(true)
 		during := p.signIn(p.anna)
-		must.Get(p.gate.SignInByCode(h, holding(nil), code, "bob", "all is dark"))(t)
+		must.Get(p.gate.SignInWithBreakGlass(h, holding(nil), code, "bob", "all is dark"))(t)
 		must.Equal(t, p.may(before, access.PermissionRead) && p.may(during, access.PermissionRead) && p.may(holding(h), access.PermissionRead), true)
 		must.Equal(t, p.may(holding(h), access.PermissionConfigure), false)
 		p.gate.SignOut(http.Header{}, before)
@@ -212,6 +212,6 @@ func TestBreakGlassAtAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, authn.Options{})
 		gate := authn.New(authn.Options{Node: follower{p.node}, Log: slog.New(slog.DiscardHandler), Sealer: p.keys})
-		must.Get(gate.SignInByCode(http.Header{}, holding(nil), p.breakGlassCode(), "bob", "all is dark"))(t)
+		must.Get(gate.SignInWithBreakGlass(http.Header{}, holding(nil), p.breakGlassCode(), "bob", "all is dark"))(t)
 	})
 }

@@ -30,9 +30,9 @@ type cutOff struct {
 	elected atomic.Bool
 }
 
-func (c *cutOff) Node() httpapi.NodeInfo {
-	n := c.Backend.Node()
-	n.Quorum = c.elected.Load()
+func (c *cutOff) NodeInfo() httpapi.NodeInfo {
+	n := c.Backend.NodeInfo()
+	n.HasQuorum = c.elected.Load()
 	return n
 }
 

@@ -142,12 +142,12 @@ func TestNeverTwice(t *testing.T) {
 			m := newMachine(t)
 			stop, id := m.start(script), m.hook("job", time.Hour)
 			m.waitBegun()
-			m.log.Describe(func(n *httpapi.NodeInfo) { n.Quorum = false })
+			m.log.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
 			if must.Write(t, m.dir+"/go", ""); want[0] == recovery.Done {
 				m.waitKilled()
 			}
 			stop()
-			m.log.Describe(func(n *httpapi.NodeInfo) { n.Quorum = true })
+			m.log.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum = true })
 			m.start(script)
 			m.ends(id, want[0], want[1])
 			m.waitKilled()

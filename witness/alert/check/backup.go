@@ -23,8 +23,8 @@ type report struct {
 	got time.Time // when this one did
 }
 
-// Report takes what an agent says of the backups of a cluster. The other witnesses fetch it from here.
-func (c *Checker) Report(cluster string, r api.BackupReport) {
+// RecordBackupReport takes what an agent says of the backups of a cluster. The other witnesses fetch it from here.
+func (c *Checker) RecordBackupReport(cluster string, r api.BackupReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.Label, r.Fault = textutil.Clip(r.Label), textutil.Clip(r.Fault)

@@ -98,7 +98,7 @@ func TestProbes(t *testing.T) {
 		"dns resolvers=DNS; name=foreign; expect=192.0.2.1, 192.0.2.9": "ok: ",
 		"dns resolvers=DNS; name=none; expect=192.0.2.1":               "returned no address",
 	} {
-		r, known := c.Try(t.Context(), []alert.Check{spec(fill.Replace(text))})["c"]
+		r, known := c.RunOnce(t.Context(), []alert.Check{spec(fill.Replace(text))})["c"]
 		got := map[bool]string{true: "ok: "}[r.OK] + map[bool]string{true: "Refused: "}[r.Refused] + map[bool]string{false: "no verdict"}[known] + r.Text
 		if !strings.Contains(got, want) || r.OK != (want == "ok: " || want == "expires on 2084") {
 			t.Errorf("%s: %q, want %q", text, got, want)
@@ -216,7 +216,7 @@ func TestBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTrio(t, spec("backup max_age=1h"))
 		must.Equal(t, tr.sees(16*time.Minute), "- cluster-backup-stale", "nobody reports")
-		tr.all["w3"].Report("demo", api.BackupReport{Host: "h1", Label: "F1", Age: 40 * 60})
+		tr.all["w3"].RecordBackupReport("demo", api.BackupReport{Host: "h1", Label: "F1", Age: 40 * 60})
 		must.Equal(t, tr.sees(5*time.Second), "cluster-backup-stale -")
 		tr.silence("w3")
 		tr.stops["w1"]()
@@ -224,7 +224,7 @@ func TestBackups(t *testing.T) {
 		must.Equal(t, tr.sees(19*time.Minute), "-")
 		must.Equal(t, tr.sees(2*time.Minute), "- cluster-backup-stale")
 		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "(F1) finished 1h", "agent on h1 has not reported")
-		tr.all["w2"].Report("demo", api.BackupReport{Host: "h2", Fault: "the repository is gone"})
+		tr.all["w2"].RecordBackupReport("demo", api.BackupReport{Host: "h2", Fault: "the repository is gone"})
 		time.Sleep(3 * time.Second)
 		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "h2 found no backup: the repository is gone")
 	})
@@ -260,5 +260,5 @@ func TestNoWriteWithoutAQuorum(t *testing.T) {
 	n.Patroni(t, "")
 	write.Cluster = "demo"
 	c := checker(withoutQuorum{n}, func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("dialled") })
-	must.Equal(t, fmt.Sprint(c.Try(t.Context(), []alert.Check{write})), "map[]")
+	must.Equal(t, fmt.Sprint(c.RunOnce(t.Context(), []alert.Check{write})), "map[]")
 }

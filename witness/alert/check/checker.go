@@ -188,8 +188,8 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 	return r, !errors.Is(err, errNoVerdict) && ctx.Err() == nil
 }
 
-// Try makes checks that need not be declared, each once and all at a time. It leaves out lag and backups, which ask nobody.
-func (c *Checker) Try(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult {
+// RunOnce makes checks that need not be declared, each once and all at a time. It leaves out lag and backups, which ask nobody.
+func (c *Checker) RunOnce(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult {
 	out := map[string]alert.CheckResult{}
 	var mu sync.Mutex
 	var all panics.Group

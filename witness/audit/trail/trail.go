@@ -98,8 +98,8 @@ func (a *Trail) RunForwarder(ctx context.Context) error {
 	return f.Run(ctx)
 }
 
-// Archived returns the oldest and the newest event that are on the disk.
-func (a *Trail) Archived() (first, last uint64) {
+// ArchivedRange returns the oldest and the newest event that are on the disk.
+func (a *Trail) ArchivedRange() (first, last uint64) {
 	last, _, _ = a.archive.Position()
 	return a.archive.FirstSeq(), last
 }

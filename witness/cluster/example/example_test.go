@@ -34,8 +34,8 @@ type backend struct{ witness.Node }
 
 type described struct{ backend }
 
-func (described) Node() httpapi.NodeInfo {
-	return httpapi.NodeInfo{Name: "w1", Leader: "w1", Quorum: true}
+func (described) NodeInfo() httpapi.NodeInfo {
+	return httpapi.NodeInfo{Name: "w1", Leader: "w1", HasQuorum: true}
 }
 
 // TestAnotherKind takes a kind that nothing else knows through a failover, with the real loop, API and DNS view.

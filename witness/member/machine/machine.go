@@ -23,8 +23,8 @@ func (p FirstProcess) Settings(ctx context.Context) (*hw.Settings, error) {
 	return ask[hw.Settings](ctx, p, settings.OrderSettings, "")
 }
 
-// Change implements httpapi.Appliance.
-func (p FirstProcess) Change(ctx context.Context, c hw.Change) (*hw.Trial, error) {
+// ChangeSettings implements httpapi.Appliance.
+func (p FirstProcess) ChangeSettings(ctx context.Context, c hw.Change) (*hw.Trial, error) {
 	raw, err := yaml.Marshal(c)
 	if err != nil {
 		return nil, err
@@ -32,8 +32,8 @@ func (p FirstProcess) Change(ctx context.Context, c hw.Change) (*hw.Trial, error
 	return ask[hw.Trial](ctx, p, settings.OrderChange, string(raw))
 }
 
-// Confirm implements httpapi.Appliance.
-func (p FirstProcess) Confirm(ctx context.Context, id string) (*hw.Trial, error) {
+// ConfirmSettings implements httpapi.Appliance.
+func (p FirstProcess) ConfirmSettings(ctx context.Context, id string) (*hw.Trial, error) {
 	return ask[hw.Trial](ctx, p, settings.OrderConfirm, id)
 }
 

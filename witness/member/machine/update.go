@@ -54,8 +54,8 @@ func kept(ctx context.Context, socket string) bool {
 	return err == nil
 }
 
-// Take implements httpapi.Updates.
-func (u Updates) Take(offset int64, piece []byte) error {
+// WriteChunk implements httpapi.Updater.
+func (u Updates) WriteChunk(offset int64, piece []byte) error {
 	flags := os.O_WRONLY
 	if offset == 0 {
 		flags |= os.O_CREATE | os.O_TRUNC
@@ -85,7 +85,7 @@ func (u Updates) Take(offset int64, piece []byte) error {
 	return nil
 }
 
-// Install implements httpapi.Updates.
+// Install implements httpapi.Updater.
 func (u Updates) Install(ctx context.Context, by string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()

@@ -19,13 +19,13 @@ func TestPiecesOfAnUpdate(t *testing.T) {
 	u := Updates{filepath.Join(t.TempDir(), "update")}
 	conflict := func(offset int64) {
 		t.Helper()
-		if err := u.Take(offset, []byte("x")); entry.ErrorCode(err) != entry.CodeConflict {
+		if err := u.WriteChunk(offset, []byte("x")); entry.ErrorCode(err) != entry.CodeConflict {
 			t.Errorf("a piece at %d: %v", offset, err)
 		}
 	}
 	take := func(offset int64, text string) {
 		t.Helper()
-		must.NoError(t, u.Take(offset, []byte(text)))
+		must.NoError(t, u.WriteChunk(offset, []byte(text)))
 	}
 	conflict(7) // nothing has begun
 	take(0, "an old ")

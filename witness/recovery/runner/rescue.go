@@ -24,9 +24,9 @@ type abort struct {
 	sent bool
 }
 
-// Abort remembers an abort that no leader could be told of, and commits it when there is one. Meanwhile this witness ends the
+// QueueAbort remembers an abort that no leader could be told of, and commits it when there is one. Meanwhile this witness ends the
 // execution's drains. It is forgotten when this process ends.
-func (r *Runner) Abort(cmd recovery.Abort, who entry.Attribution) {
+func (r *Runner) QueueAbort(cmd recovery.Abort, who entry.Attribution) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.aborts == nil {

@@ -76,8 +76,8 @@ func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Co
 	all.Wait()
 }
 
-// Try has endpoints do the checks of a dry run, side by side.
-func (r *Runner) Try(ctx context.Context, checks []recovery.Work) []recovery.Outcome {
+// RunChecks has endpoints do the checks of a dry run, side by side.
+func (r *Runner) RunChecks(ctx context.Context, checks []recovery.Work) []recovery.Outcome {
 	var all panics.Group
 	out := make([]recovery.Outcome, len(checks))
 	for i, w := range checks {

@@ -84,7 +84,7 @@ func TestAnAbortWithoutALeader(t *testing.T) {
 		told()
 		n.Lead("")
 		must.Equal(t, told(), "w1 hold begin, w1 call")
-		runners["w2"].Abort(recovery.Abort{Execution: id, By: "bob", Reason: "test"}, entry.Attribution{})
+		runners["w2"].QueueAbort(recovery.Abort{Execution: id, By: "bob", Reason: "test"}, entry.Attribution{})
 		must.Equal(t, told(), "w1 hold begin, w1 call, w2 hold end")
 		n.Lead("w2")
 		must.Contain(t, told(), "w2 hold end, w2 undo")

@@ -47,7 +47,7 @@ type Leaver struct {
 
 // Aborts are those that were given at this witness, and that the log does not have yet.
 type Aborts interface {
-	Abort(recovery.Abort, entry.Attribution)
+	QueueAbort(recovery.Abort, entry.Attribution)
 	Aborted(execution uint64) bool
 }
 
@@ -116,7 +116,7 @@ func (l *Leaver) current(ctx context.Context) bool {
 // giveUp ends the drill, as soon as there is a leader to hear of it.
 func (l *Leaver) giveUp(run *drill.Run, why string) {
 	who := entry.Attribution{By: "witness " + l.Node.Name(), Reason: "the witness came back online early, because " + why}
-	l.Aborts.Abort(recovery.Abort{Execution: run.Execution, By: who.By, Reason: who.Reason}, who)
+	l.Aborts.QueueAbort(recovery.Abort{Execution: run.Execution, By: who.By, Reason: who.Reason}, who)
 }
 
 func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
