@@ -68,7 +68,7 @@ func (tx Tx) leads(id int64) bool {
 // From here on renewals fail, so a holder that lives steps down; the key that stays keeps the others from racing. cause is
 // kept, since it says whether the holder may believe in its lease for a whole TTL more.
 func (tx Tx) startPendingFence(old *Cluster, cause string) {
-	next, err := tx.State.KV.Kill(old.PrimaryLease)
+	next, err := tx.State.KV.MarkLeaseDead(old.PrimaryLease)
 	if err != nil {
 		panic(fmt.Sprintf("witness: cannot end the primary's lease %d: %v", old.PrimaryLease, err))
 	}
@@ -214,7 +214,7 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 // nobody was powering it off: the same holder, the same epoch. The lease that
 // it lost lives again and ends as any other, with the keys that it still has.
 func (tx Tx) reinstate(c *Cluster) {
-	if next, err := tx.State.KV.Revive(c.PrimaryLease); err == nil {
+	if next, err := tx.State.KV.ReviveLease(c.PrimaryLease); err == nil {
 		tx.State.KV = next
 	}
 	text := message.New("cluster.reinstated", "member", c.Primary, "cluster", c.Name, "epoch", c.Epoch)

@@ -131,10 +131,10 @@ func TestRoomOfACluster(t *testing.T) {
 		t.Errorf("a history of %d bytes is left", sc.State().KV.HistorySize())
 	}
 	var restored kv.Store // what Apply counts has to be the same after a snapshot
-	small := sc.State().KV.Trim(1 << 20)
+	small := sc.State().KV.TrimHistory(1 << 20)
 	raw, err := json.Marshal(small)
-	if err = errors.Join(err, json.Unmarshal(raw, &restored)); err != nil || restored.HistorySize() != small.HistorySize() || restored.LeasesOf("patroni") != 1 {
-		t.Errorf("%v: history of %d bytes, was %d; %d leases", err, restored.HistorySize(), small.HistorySize(), restored.LeasesOf("patroni"))
+	if err = errors.Join(err, json.Unmarshal(raw, &restored)); err != nil || restored.HistorySize() != small.HistorySize() || restored.LeaseCount("patroni") != 1 {
+		t.Errorf("%v: history of %d bytes, was %d; %d leases", err, restored.HistorySize(), small.HistorySize(), restored.LeaseCount("patroni"))
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // The keys of a declared cluster have room of their own, outside the quota that all other keys share: whatever a neighbour
 // stores, a successor gets its leader key. Within a cluster the same holds for each key that Patroni needs.
 const (
-	// ClusterQuota bounds each of Patroni's own keys of a cluster, and all its other keys together, in bytes as [kv.Cost] counts them.
+	// ClusterQuota bounds each of Patroni's own keys of a cluster, and all its other keys together, in bytes as [kv.EntrySize] counts them.
 	ClusterQuota = 256 << 10
 	// SharedQuota is the quota of all other keys.
 	SharedQuota = 64 << 20
@@ -52,8 +52,8 @@ func (s *Registry) QuotaUsage(c *Cluster) (key string, used float64) {
 // roomUsed returns the largest key that a cluster is decided by, its size, and that of all other keys together.
 func roomUsed(store *kv.Store, c *ClusterSpec) (largest string, most, others int64) {
 	prefix := c.Prefix()
-	for key, value := range store.Below(prefix) {
-		if size := kv.Cost(value); !c.needsKey(key[len(prefix):]) {
+	for key, value := range store.WithPrefix(prefix) {
+		if size := kv.EntrySize(value); !c.needsKey(key[len(prefix):]) {
 			others += size
 		} else if size > most {
 			largest, most = key, size
@@ -66,11 +66,11 @@ func roomUsed(store *kv.Store, c *ClusterSpec) (largest string, most, others int
 func (s *Registry) fits(next *kv.Store, evs []kv.Event) bool {
 	summed := ""
 	for _, ev := range evs {
-		if ev.Type == kv.Delete || ev.Prev != nil && kv.Cost(ev.KV) <= kv.Cost(ev.Prev) || !s.IsInClusterQuota(ev.KV.Key) {
+		if ev.Type == kv.Delete || ev.Prev != nil && kv.EntrySize(ev.KV) <= kv.EntrySize(ev.Prev) || !s.IsInClusterQuota(ev.KV.Key) {
 			continue
 		}
 		name, rest := s.ClusterOfKey(string(ev.KV.Key))
-		used := kv.Cost(ev.KV)
+		used := kv.EntrySize(ev.KV)
 		if spec := s.Cluster(name).Spec; !spec.needsKey(rest) && name != summed {
 			_, _, used = roomUsed(next, spec)
 			summed = name
@@ -85,7 +85,7 @@ func (s *Registry) fits(next *kv.Store, evs []kv.Event) bool {
 // trimHistory keeps the history within its bound.
 func (tx Tx) trimHistory() {
 	if tx.State.KV.HistorySize() > maxHistory {
-		tx.State.KV = tx.State.KV.Trim(maxHistory / 2)
+		tx.State.KV = tx.State.KV.TrimHistory(maxHistory / 2)
 	}
 }
 
@@ -100,7 +100,7 @@ func (s *Registry) HistoryCompactionRevision() (rev int64) {
 		_ = s.KV.Events(s.KV.CompactRevision(), "\x00", "\x00", func(at int64, evs []kv.Event) bool { // not compacted
 			for _, ev := range evs {
 				if name, _ := s.ClusterOfKey(string(ev.KV.Key)); name != "" {
-					each(at, name, kv.Cost(ev.KV))
+					each(at, name, kv.EntrySize(ev.KV))
 				}
 			}
 			return true

@@ -87,7 +87,7 @@ func (b *backend) renew(id, ttl int64) {
 func (b *backend) kill(t *testing.T, id int64) {
 	defer b.lock()()
 	delete(b.deadlines, id)
-	must.NoError(t, b.publish(b.store.Kill(id)))
+	must.NoError(t, b.publish(b.store.MarkLeaseDead(id)))
 }
 
 func (b *backend) Store() *kv.Store {

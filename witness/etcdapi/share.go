@@ -114,7 +114,7 @@ func (a *api) takeWatch(acc *account) *atomic.Int64 {
 
 // leaseRoom says whether an account gets one more lease. Grants that are under way are not counted; their rate bounds them.
 func (a *api) leaseRoom(acc *account) bool {
-	has := a.backend.Store().LeasesOf(acc.owner())
+	has := a.backend.Store().LeaseCount(acc.owner())
 	if acc != nil && acc.shares > 0 {
 		return has < shareLeases*acc.shares
 	}
@@ -159,7 +159,7 @@ func (a *api) sharedBytes(store *kv.Store, acc *account) (size int64) {
 		found, _ := store.Range(kv.RangeRequest{Key: []byte(s.lo), RangeEnd: []byte(s.hi)}) // an invalid range has no keys
 		for _, key := range found.KVs {
 			if a.state == nil || !a.state().IsInClusterQuota(key.Key) {
-				size += kv.Cost(key)
+				size += kv.EntrySize(key)
 			}
 		}
 	}
@@ -175,7 +175,7 @@ func (s *Server) QuotaUsage() []connlimit.Use {
 	store := a.backend.Store()
 	leases, watches, calls := connlimit.Use{What: "leases", Limit: shareLeases}, connlimit.Use{What: "watches"}, connlimit.Use{What: "calls", Limit: shareBurst}
 	watches.Consider("", int(a.watchCount.Load()), a.limits.MaxWatches)
-	for owner, has := range store.Owners() { // also of those who do not call here
+	for owner, has := range store.LeaseOwners() { // also of those who do not call here
 		if a.state == nil || owner == access.AnonymousName || float64(has) <= leases.Ratio()*shareLeases {
 			continue
 		}

@@ -12,7 +12,7 @@
 //
 // The meaning of every operation is that of etcd v3 (checked against etcd 3.4 by
 // the differential test of package etcdapi), with the additions that guarded expiry
-// needs: a lease can be dead while its keys stay ([Store.Kill], [Store.Revive]).
+// needs: a lease can be dead while its keys stay ([Store.MarkLeaseDead], [Store.ReviveLease]).
 //
 // Byte slices that are handed in become part of the Store, and those handed out
 // belong to it: neither side may modify them afterwards.

@@ -28,7 +28,7 @@ var (
 	ErrCompacted = errors.New("etcdserver: mvcc: required revision has been compacted")
 	// ErrFutureRevision: that revision does not exist yet.
 	ErrFutureRevision = errors.New("etcdserver: mvcc: required revision is a future revision")
-	// ErrLeaseNotFound: no such lease, or it is dead (see [Store.Kill]).
+	// ErrLeaseNotFound: no such lease, or it is dead (see [Store.MarkLeaseDead]).
 	ErrLeaseNotFound = errors.New("etcdserver: requested lease not found")
 	// ErrLeaseExists: the identifier is already in use.
 	ErrLeaseExists = errors.New("etcdserver: lease already exists")

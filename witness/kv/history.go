@@ -60,8 +60,8 @@ func (s *Store) Compact(rev int64) (*Store, error) {
 			if old == rev {
 				boundary = append(boundary, Event{Type: ev.Type, KV: ev.KV})
 			} else {
-				next.size -= Cost(ev.KV)
-				next.history -= Cost(ev.KV)
+				next.size -= EntrySize(ev.KV)
+				next.history -= EntrySize(ev.KV)
 			}
 		}
 	}
@@ -71,15 +71,15 @@ func (s *Store) Compact(rev int64) (*Store, error) {
 	return &next, nil
 }
 
-// Trim compacts as little as it takes to leave a history of at most size bytes. The newest revision always stays.
-func (s *Store) Trim(size int64) *Store {
+// TrimHistory compacts as little as it takes to leave a history of at most size bytes. The newest revision always stays.
+func (s *Store) TrimHistory(size int64) *Store {
 	left, keep := s.history, s.compacted
 	for rev, evs := range s.log.from(s.compacted) {
 		if keep = rev; left <= size {
 			break
 		}
 		for _, ev := range evs {
-			left -= Cost(ev.KV)
+			left -= EntrySize(ev.KV)
 		}
 	}
 	next, _ := s.Compact(keep) // it is s if nothing has to go

@@ -46,16 +46,16 @@ func (s *Store) Leases() iter.Seq[*Lease] {
 	}
 }
 
-// LeasesOf returns how many leases an owner has, dead ones included.
-func (s *Store) LeasesOf(owner string) int { n, _ := s.owned.Get(owner); return n }
+// LeaseCount returns how many leases an owner has, dead ones included.
+func (s *Store) LeaseCount(owner string) int { n, _ := s.owned.Get(owner); return n }
 
-// Owners returns all who have leases, and how many.
-func (s *Store) Owners() iter.Seq2[string, int] { return s.owned.All() }
+// LeaseOwners returns all who have leases, and how many.
+func (s *Store) LeaseOwners() iter.Seq2[string, int] { return s.owned.All() }
 
 // countLease changes s in place.
 func (s *Store) countLease(owner string, more int) {
 	s.size += int64(more) * entryOverhead
-	if n := s.LeasesOf(owner) + more; n > 0 {
+	if n := s.LeaseCount(owner) + more; n > 0 {
 		s.owned = s.owned.Set(owner, n)
 	} else {
 		s.owned = s.owned.Delete(owner)
@@ -105,15 +105,15 @@ func (s *Store) Revoke(id int64) (*Store, []Event, error) {
 	return &next, x.events, nil
 }
 
-// Kill marks a lease dead. Its keys stay; puts with it fail with ErrLeaseNotFound
+// MarkLeaseDead marks a lease dead. Its keys stay; puts with it fail with ErrLeaseNotFound
 // until it is revived. Killing a dead lease changes nothing.
 // Errors: ErrLeaseNotFound.
-func (s *Store) Kill(id int64) (*Store, error) { return s.setDead(id, true) }
+func (s *Store) MarkLeaseDead(id int64) (*Store, error) { return s.setDead(id, true) }
 
-// Revive makes a dead lease live again, with a new epoch: whatever was decided
+// ReviveLease makes a dead lease live again, with a new epoch: whatever was decided
 // about the old one is void. Reviving a live lease changes nothing.
 // Errors: ErrLeaseNotFound.
-func (s *Store) Revive(id int64) (*Store, error) { return s.setDead(id, false) }
+func (s *Store) ReviveLease(id int64) (*Store, error) { return s.setDead(id, false) }
 
 func (s *Store) setDead(id int64, dead bool) (*Store, error) {
 	old, ok := s.leases.Get(id)

@@ -10,7 +10,7 @@ func (s *Store) Restore(first int64, drop func(key string) bool) *Store {
 	for key, kv := range s.keys.All() {
 		if kv.Lease == 0 && !drop(key) {
 			next.keys = next.keys.Set(key, kv)
-			next.size += Cost(kv)
+			next.size += EntrySize(kv)
 		}
 	}
 	next.digest = digestLease(s.digest, opReborn, next.rev, int64(next.keys.Len()))

@@ -14,16 +14,16 @@ const snapshotFormat = 1
 // snapshot is the JSON form of a Store: the keys as of the compacted revision, and
 // every event since, from which the present is replayed.
 type snapshot struct {
-	Format    int             `json:"format"`
-	Revision  int64           `json:"revision"`
-	Compacted int64           `json:"compacted"`
-	Reborn    int64           `json:"reborn,omitempty"`
-	Epoch     uint64          `json:"epoch"`
-	Digest    uint64          `json:"digest"`
-	Keys      []*KeyValue     `json:"keys"`
-	Boundary  []loggedEvent   `json:"boundary"` // events of the compacted revision
-	Log       [][]loggedEvent `json:"log"`      // one entry for each revision after it
-	Leases    []savedLease    `json:"leases"`
+	Format           int             `json:"format"`
+	Revision         int64           `json:"revision"`
+	Compacted        int64           `json:"compacted"`
+	RestoredRevision int64           `json:"reborn,omitempty"`
+	Epoch            uint64          `json:"epoch"`
+	Digest           uint64          `json:"digest"`
+	Keys             []*KeyValue     `json:"keys"`
+	Boundary         []loggedEvent   `json:"boundary"` // events of the compacted revision
+	Log              [][]loggedEvent `json:"log"`      // one entry for each revision after it
+	Leases           []savedLease    `json:"leases"`
 }
 
 type loggedEvent struct {
@@ -42,7 +42,7 @@ type savedLease struct {
 // MarshalJSON writes the whole Store with its history. Equal Stores give equal bytes.
 func (s *Store) MarshalJSON() ([]byte, error) {
 	snap := snapshot{
-		Format: snapshotFormat, Revision: s.rev, Compacted: s.compacted, Reborn: s.reborn, Epoch: s.epoch, Digest: s.digest,
+		Format: snapshotFormat, Revision: s.rev, Compacted: s.compacted, RestoredRevision: s.reborn, Epoch: s.epoch, Digest: s.digest,
 		Keys: s.at(s.compacted, fromKey, fromKey), Boundary: []loggedEvent{}, Log: [][]loggedEvent{}, Leases: []savedLease{},
 	}
 	if snap.Keys == nil {
@@ -91,7 +91,7 @@ func (snap *snapshot) restore() (*Store, error) {
 	if snap.Compacted < 0 || snap.Revision < first || snap.Revision-first != int64(len(snap.Log)) {
 		return nil, fmt.Errorf("revisions %d to %d do not match the %d history entries", snap.Compacted, snap.Revision, len(snap.Log))
 	}
-	s := &Store{rev: first, compacted: snap.Compacted, reborn: snap.Reborn}
+	s := &Store{rev: first, compacted: snap.Compacted, reborn: snap.RestoredRevision}
 	if err := snap.restoreLeases(s); err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 		key := string(kv.Key)
 		s.keys = s.keys.Set(key, kv)
 		s.attach(kv.Lease, key)
-		s.size += Cost(kv)
+		s.size += EntrySize(kv)
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 // already in the keys.
 func (snap *snapshot) restoreBoundary(s *Store) error {
 	if len(snap.Boundary) == 0 {
-		if snap.Compacted > 1 && snap.Compacted != snap.Reborn {
+		if snap.Compacted > 1 && snap.Compacted != snap.RestoredRevision {
 			return fmt.Errorf("the events of the compacted revision %d are missing", snap.Compacted)
 		}
 		return nil
@@ -175,8 +175,8 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 			return fmt.Errorf("key %q exists after its deletion", le.KV.Key)
 		}
 		events = append(events, Event{Type: le.Type, KV: le.KV})
-		s.size += Cost(le.KV)
-		s.history += Cost(le.KV)
+		s.size += EntrySize(le.KV)
+		s.history += EntrySize(le.KV)
 	}
 	s.log = s.log.add(s.compacted, events)
 	return nil

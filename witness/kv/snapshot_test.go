@@ -25,9 +25,9 @@ func randomStore(r *rand.Rand, steps int) *kv.Store {
 		case 1:
 			s, _, _ = s.Revoke(lease)
 		case 2:
-			s, _ = s.Kill(lease)
+			s, _ = s.MarkLeaseDead(lease)
 		case 3:
-			s, _ = s.Revive(lease)
+			s, _ = s.ReviveLease(lease)
 		case 4:
 			s, _, _, _ = s.Txn(kv.DeleteTxn(kv.DeleteRequest{Key: key(), RangeEnd: key()}))
 		case 5:
@@ -122,9 +122,9 @@ func TestDigestTellsHistoriesApart(t *testing.T) {
 	}
 	w.grant(1)
 	note("grant", w.s)
-	s, _ := w.s.Kill(1)
+	s, _ := w.s.MarkLeaseDead(1)
 	note("kill", s)
-	s, _ = s.Revive(1)
+	s, _ = s.ReviveLease(1)
 	note("revive", s)
 	s, _, _ = w.s.Revoke(1)
 	note("revoke", s)

@@ -58,8 +58,8 @@ func (s *Store) Get(key string) *KeyValue {
 	return kv
 }
 
-// Below iterates over the live keys that begin with prefix.
-func (s *Store) Below(prefix string) iter.Seq2[string, *KeyValue] {
+// WithPrefix iterates over the live keys that begin with prefix.
+func (s *Store) WithPrefix(prefix string) iter.Seq2[string, *KeyValue] {
 	return s.current(prefix, PrefixEnd(prefix))
 }
 
@@ -89,7 +89,7 @@ func inRange(key, lo, end string) bool {
 	return key >= lo && key < end
 }
 
-// Cost returns what one version of a key adds to [Store.Size], in bytes.
-func Cost(kv *KeyValue) int64 {
+// EntrySize returns what one version of a key adds to [Store.Size], in bytes.
+func EntrySize(kv *KeyValue) int64 {
 	return int64(len(kv.Key)) + int64(len(kv.Value)) + entryOverhead
 }

@@ -203,7 +203,7 @@ func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
 	w.grant(7)
 	w.put("leader", "pg1", 7)
 	before, _ := w.s.Lease(7)
-	dead, err := w.s.Kill(7)
+	dead, err := w.s.MarkLeaseDead(7)
 	if err != nil || dead.Revision() != 2 || dead.Get("leader") == nil {
 		t.Fatalf("kill: %v", err)
 	}
@@ -212,10 +212,10 @@ func TestDeadLeaseKeepsItsKeysAndRefusesPuts(t *testing.T) {
 	if _, err := w.s.Grant(7, 30, ""); !errors.Is(err, kv.ErrLeaseExists) {
 		t.Fatalf("grant over a dead lease: %v", err)
 	}
-	if again, err := w.s.Kill(7); err != nil || again != w.s {
+	if again, err := w.s.MarkLeaseDead(7); err != nil || again != w.s {
 		t.Fatalf("second kill: %v", err)
 	}
-	live, _ := w.s.Revive(7)
+	live, _ := w.s.ReviveLease(7)
 	l, _ := live.Lease(7)
 	if l.Dead || l.Epoch <= before.Epoch {
 		t.Fatalf("revived lease %+v, before %+v", l, before)

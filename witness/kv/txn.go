@@ -236,11 +236,11 @@ func (x *txn) apply(key string, ev Event) {
 	var from, to int64
 	if ev.Prev != nil {
 		from = ev.Prev.Lease
-		s.size -= Cost(ev.Prev)
+		s.size -= EntrySize(ev.Prev)
 	}
 	if ev.Type == Put {
 		to = ev.KV.Lease
-		s.size += Cost(ev.KV)
+		s.size += EntrySize(ev.KV)
 		s.keys = s.keys.Set(key, ev.KV)
 	} else {
 		s.keys = s.keys.Delete(key)
@@ -249,8 +249,8 @@ func (x *txn) apply(key string, ev Event) {
 		s.detach(from, key)
 		s.attach(to, key)
 	}
-	s.size += Cost(ev.KV)
-	s.history += Cost(ev.KV)
+	s.size += EntrySize(ev.KV)
+	s.history += EntrySize(ev.KV)
 	x.events = append(x.events, ev)
 }
 

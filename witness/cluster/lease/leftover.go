@@ -17,7 +17,7 @@ import (
 // Keys that an earlier lease cluster can have left are accepted, and dropLeftoverKeys deletes them.
 func (Kind) CheckAdoption(s *cluster.Registry, spec *cluster.ClusterSpec) *entry.Error {
 	prefix := spec.Prefix()
-	for key := range s.KV.Below(prefix) {
+	for key := range s.KV.WithPrefix(prefix) {
 		if rest := key[len(prefix):]; rest != "failover" && !strings.HasPrefix(rest, "members/") {
 			return entry.Refusedf("config.leftover-keys", "lease %s cannot be created, because the etcd key %s already "+
 				"exists. Choose another name, or stop the program that writes the key and run `etcdctl del --prefix %s`",

@@ -87,7 +87,7 @@ func IsMarkedFenced(s *cluster.Registry, c *cluster.Cluster, member string) bool
 // deleteFencedMarkers removes the keys that markFenced wrote. They have no lease that would end them.
 func deleteFencedMarkers(tx cluster.Tx, c *cluster.Cluster) {
 	prefix := c.Spec.Prefix()
-	for name, key := range tx.State.KV.Below(prefix + "members/") { // The member may no longer be configured.
+	for name, key := range tx.State.KV.WithPrefix(prefix + "members/") { // The member may no longer be configured.
 		if isFencedMarker(key) {
 			tx.DeleteKey(c, name[len(prefix):])
 		}

@@ -96,7 +96,7 @@ func TestLessorGivesFullTimeAfterAPause(t *testing.T) {
 
 func TestDeadLeaseIsNeitherRenewedNorExpired(t *testing.T) {
 	s := stateWith(t, 1)
-	dead := must.Get(s.KV.Kill(1))(t)
+	dead := must.Get(s.KV.MarkLeaseDead(1))(t)
 	c := *s
 	c.KV = dead
 	l := New(time.Second)
