@@ -64,7 +64,7 @@ func openReceiver(driver string, settings map[string]string) (any, error) {
 	}
 	errs := options.Errors{Driver: driver}
 	new(webhook.Client).Read(&errs, nil, files, options.Fields{})
-	return nil, errors.Join(errs.Err(), send.Check(&alert.Receiver{Driver: driver, Settings: settings}, manifest.Mask))
+	return nil, errors.Join(errs.Err(), send.Check(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
 }
 
 func openCheck(driver string, settings map[string]string) (any, error) {

@@ -105,7 +105,7 @@ var formats = []*format{
 }
 
 func loadCluster(_ *testing.T, document []byte) (any, error) {
-	_, faults := manifest.Read(manifest.Source{Raw: document}).Check(nil, drivers.ManifestChecks(drivers.ValidateOffline))
+	_, faults := manifest.Read(manifest.Source{Raw: document}).Validate(nil, drivers.ManifestChecks(drivers.ValidateOffline))
 	var errs []error
 	for _, fault := range faults {
 		errs = append(errs, errors.New(fault.String()))

@@ -60,7 +60,7 @@ const checksTime = 4 * time.Second
 
 // tryChecks makes the checks of a declaration once. Credentials that a service refuses are a fault. Any other failure is a
 // warning: it may be the very thing that the check is for.
-func (a *API) tryChecks(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
+func (a *API) tryChecks(ctx context.Context, d *manifest.Manifest, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
 	ctx, cancel := context.WithTimeout(ctx, checksTime)
 	defer cancel()
 	found := a.opts.Checker.RunOnce(ctx, slices.DeleteFunc(slices.Clone(cfg.Checks), func(c alert.Check) bool {

@@ -42,7 +42,7 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (api.Receiver
 }
 
 // askReceivers is [API.askDevices] for the receivers that are declared.
-func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
+func (a *API) askReceivers(ctx context.Context, d *manifest.Manifest, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
 	var mu sync.Mutex
 	var all panics.Group
 	wrong, doubtful := map[string][]string{}, map[string][]string{}

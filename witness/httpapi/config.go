@@ -21,7 +21,7 @@ type ConfigInput struct {
 	RawBody []byte `contentType:"application/yaml" doc:"configuration in YAML or JSON. A secret given as ******** keeps its stored value if the other settings of its device are unchanged"`
 }
 
-func (in *ConfigInput) declared() *manifest.Declared {
+func (in *ConfigInput) declared() *manifest.Manifest {
 	return manifest.Read(manifest.Source{Name: in.File, Raw: in.RawBody})
 }
 
@@ -58,16 +58,16 @@ func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (ad
 }
 
 func (a *API) patchConfig(ctx context.Context, in *writeConfigInput) (adminapi.Applied, error) {
-	return a.change(ctx, &in.ChangeInput, in.declared().Over)
+	return a.change(ctx, &in.ChangeInput, in.declared().MergeInto)
 }
 
 func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (adminapi.Applied, error) {
-	return a.change(ctx, &in.ChangeInput, in.declared().Check)
+	return a.change(ctx, &in.ChangeInput, in.declared().Validate)
 }
 
 func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (adminapi.Applied, error) {
 	return a.change(ctx, &in.ChangeInput, func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors) {
-		return manifest.Without(current, in.Name, checks)
+		return manifest.RemoveObjects(current, in.Name, checks)
 	})
 }
 
@@ -76,18 +76,18 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 	may, limits := a.mayConfigure(ctx, s), manifest.FullLimits
 	if !may {
 		limits = manifest.ReaderLimits
-		if len(in.RawBody) > limits.Bytes {
+		if len(in.RawBody) > limits.MaxBytes {
 			return adminapi.Checked{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
-				"Only an admin may validate more than %d bytes at once. Validate the files one by one", len(in.RawBody), limits.Bytes)
+				"Only an admin may validate more than %d bytes at once. Validate the files one by one", len(in.RawBody), limits.MaxBytes)
 		}
 		a.validating.Lock()
 		defer a.validating.Unlock()
 	}
-	d := manifest.ReadWithin(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
+	d := manifest.ReadWithLimits(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
 	out := adminapi.Checked{Meta: a.meta(s), Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
-	load, beside := d.Over, s.Config
+	load, beside := d.MergeInto, s.Config
 	if in.Replace {
-		load, beside = d.Check, &witness.Config{}
+		load, beside = d.Validate, &witness.Config{}
 	}
 	checks := a.checks(s)
 	if !may {
@@ -156,7 +156,7 @@ func withoutFiles(checks manifest.Checks) manifest.Checks {
 
 // askDevices looks at the fence devices that are declared as they really are. What a device itself refuses, or is, is a
 // fault; that it does not answer here and now is a warning, and so is all that deserves attention.
-func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
+func (a *API) askDevices(ctx context.Context, d *manifest.Manifest, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
 	names := make([]string, 0, len(d.Config.Devices))
 	for i := range d.Config.Devices {
 		names = append(names, d.Config.Devices[i].Name)

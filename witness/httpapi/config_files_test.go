@@ -34,7 +34,7 @@ func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
 func TestOnlyAnAdminMayValidateALargeConfiguration(t *testing.T) {
 	d, door := guarded(t)
 	d.serve(httpapi.Options{Authenticator: door})
-	large := "sites: []\n" + strings.Repeat("# a comment\n", manifest.ReaderLimits.Bytes/10)
+	large := "sites: []\n" + strings.Repeat("# a comment\n", manifest.ReaderLimits.MaxBytes/10)
 	d.expect(403, "POST", "/v1/config/validate", large, "Who", "viewer")
 	d.expect(200, "POST", "/v1/config/validate", large, "Who", "admin")
 }

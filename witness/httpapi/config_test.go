@@ -50,7 +50,7 @@ func TestWholeConfigurationNeedsTheWord(t *testing.T) {
 			t.Errorf("%+v", got)
 		}
 	}
-	if got := want[adminapi.Applied](d, 200, "PUT", "/v1/config?dry_run=1", "sites: [{name: x}]"); got.Applied || len(got.Losses) == 0 || got.Changes[0].Means == "" {
+	if got := want[adminapi.Applied](d, 200, "PUT", "/v1/config?dry_run=1", "sites: [{name: x}]"); got.Applied || len(got.Losses) == 0 || got.Changes[0].Effect == "" {
 		t.Errorf("%+v", got)
 	}
 	if now := d.mem.State().ConfigVersion; now != before {

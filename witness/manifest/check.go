@@ -23,26 +23,26 @@ type Checks struct {
 // already stands for the file of what no file declares.
 const already = "existing configuration"
 
-// Check looks at what is declared as the whole configuration. Masked secrets are those of current;
+// Validate looks at what is declared as the whole configuration. Masked secrets are those of current;
 // without it a mask is a text like any other. It returns either a configuration without any known
 // fault, or nil and at least one fault.
-func (d *Declared) Check(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
+func (d *Manifest) Validate(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
 	return d.check(&witness.Config{}, current, checks)
 }
 
-// Over is [Declared.Check] for what is declared beside current: what has the name of something there
+// MergeInto is [Declared.Validate] for what is declared beside current: what has the name of something there
 // takes its place, and everything else stays.
-func (d *Declared) Over(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
+func (d *Manifest) MergeInto(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
 	return d.check(current, current, checks)
 }
 
-func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
+func (d *Manifest) check(beside, secrets *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
 	if d.lost {
 		return nil, d.sorted(slices.Clone(d.faults))
 	}
 	own, found := d.Config, []host.ValidationError(nil)
 	if secrets != nil {
-		own, found = KeepSecrets(own, secrets)
+		own, found = RestoreMaskedSecrets(own, secrets)
 	}
 	if checks.Settings != nil {
 		found = append(found, checks.Settings(own)...)
@@ -66,7 +66,7 @@ func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witne
 
 // Warnings returns what deserves attention in what is declared, as far as others find it in the
 // configuration that it becomes beside current.
-func (d *Declared) Warnings(current *witness.Config, find ...func(*witness.Config) []host.ValidationError) api.ConfigErrors {
+func (d *Manifest) Warnings(current *witness.Config, find ...func(*witness.Config) []host.ValidationError) api.ConfigErrors {
 	_, view, stay := merge(current, d.Config)
 	out := api.ConfigErrors{}
 	for _, f := range find {
@@ -127,7 +127,7 @@ func merge(current, declared *witness.Config) (merged, view *witness.Config, sta
 
 // locate gives faults the places in the files. stay counts the things of each list that no file
 // declares and that come first.
-func (d *Declared) locate(found []host.ValidationError, stay map[string]int) api.ConfigErrors {
+func (d *Manifest) locate(found []host.ValidationError, stay map[string]int) api.ConfigErrors {
 	out := api.ConfigErrors{}
 	for _, f := range found {
 		path, ours := shift(f.Path, stay)
@@ -165,9 +165,9 @@ func shift(path string, stay map[string]int) (string, bool) {
 	return path, true
 }
 
-// Own returns the faults that what is declared has whatever stands beside it, or nothing. If there is
+// ValidateStandalone returns the faults that what is declared has whatever stands beside it, or nothing. If there is
 // one, all others are told as well that can be found in the files.
-func (d *Declared) Own(checks Checks) api.ConfigErrors {
+func (d *Manifest) ValidateStandalone(checks Checks) api.ConfigErrors {
 	faults := slices.Clone(d.faults)
 	if !d.lost && checks.Settings != nil {
 		faults = append(faults, d.locate(checks.Settings(d.Config), nil)...)
@@ -178,12 +178,12 @@ func (d *Declared) Own(checks Checks) api.ConfigErrors {
 	if len(faults) == 0 {
 		return nil
 	}
-	_, faults = d.Check(nil, checks)
+	_, faults = d.Validate(nil, checks)
 	return slices.DeleteFunc(faults, func(f api.ConfigError) bool { return f.Missing != "" })
 }
 
-// Relocate gives faults that somebody found in Config as it was sent the places in the files.
-func (d *Declared) Relocate(faults api.ConfigErrors, sent []byte) api.ConfigErrors {
+// LocateErrors gives faults that somebody found in Config as it was sent the places in the files.
+func (d *Manifest) LocateErrors(faults api.ConfigErrors, sent []byte) api.ConfigErrors {
 	there := Read(Source{Raw: sent})
 	out := api.ConfigErrors{}
 	for _, f := range faults {

@@ -19,15 +19,15 @@ import (
 // Limits bound the memory that reading a configuration takes. They apply to all documents together,
 // and count every use of a YAML alias.
 type Limits struct {
-	Bytes  int // of the files, and of all strings in them
-	Values int // that aliases may add, if that is more than the files contain without them
+	MaxBytes       int // of the files, and of all strings in them
+	MaxAliasValues int // that aliases may add, if that is more than the files contain without them
 }
 
 var (
 	// FullLimits apply to callers who may change the configuration.
-	FullLimits = Limits{Bytes: MaxBytes, Values: 500_000}
+	FullLimits = Limits{MaxBytes: MaxBytes, MaxAliasValues: 500_000}
 	// ReaderLimits apply to all other callers, who must not be able to exhaust a witness's memory.
-	ReaderLimits = Limits{Bytes: 128 << 10, Values: 20_000}
+	ReaderLimits = Limits{MaxBytes: 128 << 10, MaxAliasValues: 20_000}
 )
 
 // budget is what is left of the limits.
@@ -88,11 +88,11 @@ func (d *decoder) stopped() bool { return d.bad[""] }
 func (d *decoder) count(n *yaml.Node, path string) bool {
 	d.used.values++
 	d.used.textBytes += len(n.Value)
-	if limit := max(d.used.Values, d.used.written); d.used.values > limit {
+	if limit := max(d.used.MaxAliasValues, d.used.written); d.used.values > limit {
 		d.stop(n, path, "the YAML aliases expand the file to more than %d values", limit)
 	}
-	if d.used.textBytes > d.used.Bytes {
-		d.stop(n, path, "the YAML aliases expand the file to more than %d bytes", d.used.Bytes)
+	if d.used.textBytes > d.used.MaxBytes {
+		d.stop(n, path, "the YAML aliases expand the file to more than %d bytes", d.used.MaxBytes)
 	}
 	return !d.stopped()
 }

@@ -24,23 +24,23 @@ const (
 // Change is one difference between two configurations. Secrets never appear in
 // it: that one changed is all it says.
 type Change struct {
-	Op   string `json:"op" enum:"added,removed,changed"`
-	What string `json:"what" doc:"object or setting that changes, such as: cluster demo, member pg1: port"`
-	Old  string `json:"old,omitempty"`
-	New  string `json:"new,omitempty"`
+	Op     string `json:"op" enum:"added,removed,changed"`
+	Object string `json:"what" doc:"object or setting that changes, such as: cluster demo, member pg1: port"`
+	Old    string `json:"old,omitempty"`
+	New    string `json:"new,omitempty"`
 
-	Means string `json:"effect" doc:"description of the effect of the change"`
+	Effect string `json:"effect" doc:"description of the effect of the change"`
 }
 
 // String returns the change as a line of a diff.
 func (c Change) String() string {
 	switch c.Op {
 	case Added:
-		return strings.TrimSuffix(fmt.Sprintf("+ %s: %s", c.What, c.New), ": ")
+		return strings.TrimSuffix(fmt.Sprintf("+ %s: %s", c.Object, c.New), ": ")
 	case Removed:
-		return strings.TrimSuffix(fmt.Sprintf("- %s: %s", c.What, c.Old), ": ")
+		return strings.TrimSuffix(fmt.Sprintf("- %s: %s", c.Object, c.Old), ": ")
 	}
-	return fmt.Sprintf("~ %s: %s → %s", c.What, cmp.Or(c.Old, "(default)"), cmp.Or(c.New, "(default)"))
+	return fmt.Sprintf("~ %s: %s → %s", c.Object, cmp.Or(c.Old, "(default)"), cmp.Or(c.New, "(default)"))
 }
 
 // Diff returns what changes from one configuration to another, in the order of
@@ -54,7 +54,7 @@ func Diff(from, to *witness.Config) []Change {
 type differ struct{ changes []Change }
 
 func (d *differ) add(op, key, what, before, after string) {
-	d.changes = append(d.changes, Change{Op: op, What: what, Old: before, New: after, Means: meaning(op, key)})
+	d.changes = append(d.changes, Change{Op: op, Object: what, Old: before, New: after, Effect: meaning(op, key)})
 }
 
 // structs compares two things. key is the way to them in the document, for their meaning.
@@ -185,7 +185,7 @@ func (d *differ) settings(key, what string, a, b map[string]string) {
 
 func masked(there bool) string {
 	if there {
-		return Mask
+		return SecretMask
 	}
 	return ""
 }
@@ -232,7 +232,7 @@ func summary(v reflect.Value) string {
 		var parts []string
 		for k, val := range v.Interface().(map[string]string) {
 			if entry.IsSecretSetting(k) {
-				val = Mask
+				val = SecretMask
 			}
 			parts = append(parts, k+" "+val)
 		}

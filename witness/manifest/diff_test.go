@@ -48,11 +48,11 @@ func TestDiff(t *testing.T) {
 func TestKeepSecrets(t *testing.T) {
 	current := demo(t)
 	masked := current.Redacted()
-	got, faults := manifest.KeepSecrets(&masked, current)
+	got, faults := manifest.RestoreMaskedSecrets(&masked, current)
 	if len(faults) > 0 || !reflect.DeepEqual(got, current) {
 		t.Errorf("masked and put back: %+v, %v", got, faults)
 	}
-	if masked.Devices[0].Settings["password"] != manifest.Mask {
+	if masked.Devices[0].Settings["password"] != manifest.SecretMask {
 		t.Error("the argument was changed")
 	}
 
@@ -62,17 +62,17 @@ func TestKeepSecrets(t *testing.T) {
 		"lost setting":   func(c *witness.Config) { delete(c.Devices[0].Settings, "user") },
 		"more settings":  func(c *witness.Config) { c.Devices[0].Settings["insecure"] = "true" },
 		"other driver":   func(c *witness.Config) { c.Devices[0].Driver = "ipmi" },
-		"unknown secret": func(c *witness.Config) { c.Devices[0].Settings["token"] = manifest.Mask },
+		"unknown secret": func(c *witness.Config) { c.Devices[0].Settings["token"] = manifest.SecretMask },
 	} {
 		t.Run(name, func(t *testing.T) {
 			next := current.Redacted()
 			edit(&next)
-			got, faults := manifest.KeepSecrets(&next, current)
+			got, faults := manifest.RestoreMaskedSecrets(&next, current)
 			if len(faults) != 1 || !strings.HasPrefix(faults[0].Path, "devices[0].settings.") {
 				t.Errorf("faults %v", faults)
 			}
 			for k, v := range got.Devices[0].Settings {
-				if v == manifest.Mask {
+				if v == manifest.SecretMask {
 					t.Errorf("the mask itself became the value of %s", k)
 				}
 			}
@@ -81,7 +81,7 @@ func TestKeepSecrets(t *testing.T) {
 
 	next := current.Redacted()
 	next.Devices[0].Settings = map[string]string{"address": "https://10.0.9.7", "user": "quorate", "password": "new"}
-	if got, faults := manifest.KeepSecrets(&next, current); len(faults) > 0 || got.Devices[0].Settings["password"] != "new" {
+	if got, faults := manifest.RestoreMaskedSecrets(&next, current); len(faults) > 0 || got.Devices[0].Settings["password"] != "new" {
 		t.Errorf("a new secret: %v, %v", got.Devices[0], faults)
 	}
 }
@@ -89,11 +89,11 @@ func TestKeepSecrets(t *testing.T) {
 func TestKeepSecretsOfProviders(t *testing.T) {
 	current := &witness.Config{Providers: []zone.Provider{{Name: "dns", Driver: "powerdns", Settings: map[string]string{"url": "https://a", "token": "abc"}}}}
 	next := current.Redacted()
-	if got, faults := manifest.KeepSecrets(&next, current); len(faults) > 0 || !reflect.DeepEqual(got, current) {
+	if got, faults := manifest.RestoreMaskedSecrets(&next, current); len(faults) > 0 || !reflect.DeepEqual(got, current) {
 		t.Errorf("masked and put back: %+v, %v", got, faults)
 	}
 	next.Providers[0].Settings["url"] = "https://evil.example"
-	got, faults := manifest.KeepSecrets(&next, current)
+	got, faults := manifest.RestoreMaskedSecrets(&next, current)
 	if len(faults) != 1 || faults[0].Path != "providers[0].settings.token" || got.Providers[0].Settings["token"] != "" {
 		t.Errorf("the secret goes to another place: %+v, %v", got, faults)
 	}
@@ -103,12 +103,12 @@ func TestMaskedSecretsStay(t *testing.T) {
 	current := demo(t)
 	masked := current.Redacted()
 	raw := must.Get(manifest.Render(&masked))(t)
-	got, faults := manifest.Read(manifest.Source{Name: "f", Raw: raw}).Check(current, manifest.Checks{})
+	got, faults := manifest.Read(manifest.Source{Name: "f", Raw: raw}).Validate(current, manifest.Checks{})
 	if len(faults) > 0 || !reflect.DeepEqual(got, current) {
 		t.Errorf("got %+v, %v", got, faults)
 	}
 	moved := strings.Replace(string(raw), "https://10.0.9.2", "https://10.0.9.3", 1)
-	_, faults = manifest.Read(manifest.Source{Name: "f", Raw: []byte(moved)}).Over(current, manifest.Checks{})
+	_, faults = manifest.Read(manifest.Source{Name: "f", Raw: []byte(moved)}).MergeInto(current, manifest.Checks{})
 	if len(faults) != 1 || faults[0].Line != 17 || faults[0].Path != "devices[1].settings.password" {
 		t.Errorf("faults %v", faults)
 	}

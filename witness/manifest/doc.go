@@ -4,5 +4,5 @@
 // its canonical form and says in words how two configurations differ.
 //
 // The package does no I/O: callers hand it the bytes and a name to show. Start reading at [Read], which
-// places every value in its file, and go on to [Declared.Check].
+// places every value in its file, and go on to [Declared.Validate].
 package manifest

@@ -24,7 +24,7 @@ func TestSizesAreLimited(t *testing.T) {
 		{"hosts: [{" + long[:200] + ": x}]", "the limit is 128"},
 		{"hosts: [&a {? " + long + " : x}" + strings.Repeat(", *a", 600) + "]", "aliases expand the file to more than 33554432 bytes"},
 	} {
-		_, faults := manifest.Read(manifest.Source{Name: "f", Raw: []byte(tc[0])}).Check(nil, manifest.Checks{})
+		_, faults := manifest.Read(manifest.Source{Name: "f", Raw: []byte(tc[0])}).Validate(nil, manifest.Checks{})
 		must.Contain(t, faults.Error(), tc[1])
 	}
 }
@@ -32,12 +32,12 @@ func TestSizesAreLimited(t *testing.T) {
 func TestLimitsApplyToAllDocumentsTogether(t *testing.T) {
 	document := "hosts: [{name: h, addresses: &a [" + strings.Repeat("x, ", 20) + "], nat_addresses: *a}]\n---\n"
 	source := manifest.Source{Name: "f", Raw: []byte(strings.Repeat(document, 3))}
-	_, faults := manifest.ReadWithin(manifest.Limits{Bytes: 1 << 20, Values: 100}, source).Check(nil, manifest.Checks{})
+	_, faults := manifest.ReadWithLimits(manifest.Limits{MaxBytes: 1 << 20, MaxAliasValues: 100}, source).Validate(nil, manifest.Checks{})
 	must.Contain(t, faults.Error(), "aliases expand the file to more than", " values")
 }
 
 func TestDecodingStopsAfterTooManyFaults(t *testing.T) {
 	source := manifest.Source{Name: "f", Raw: []byte("hosts: [" + strings.Repeat("1, ", 50_000) + "]")}
-	_, faults := manifest.Read(source).Check(nil, manifest.Checks{})
+	_, faults := manifest.Read(source).Validate(nil, manifest.Checks{})
 	must.Contain(t, faults[len(faults)-1].Msg, "and 9001 more errors")
 }

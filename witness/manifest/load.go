@@ -21,8 +21,8 @@ import (
 // MaxBytes is the size of the largest configuration that is read, in bytes.
 const MaxBytes = 32 << 20
 
-// Format is the format of configurations that this version reads. A file may say `format: 1`.
-const Format = 1
+// FormatVersion is the format of configurations that this version reads. A file may say `format: 1`.
+const FormatVersion = 1
 
 // maxFaults is how many faults of a configuration are named; the others are counted.
 const maxFaults = 1000
@@ -33,8 +33,8 @@ type Source struct {
 	Raw  []byte
 }
 
-// Declared is what files declare together, and where.
-type Declared struct {
+// Manifest is what files declare together, and where.
+type Manifest struct {
 	Config *witness.Config // as far as it could be read
 
 	places map[string]place          // by path in Config
@@ -57,18 +57,18 @@ type place struct {
 
 // Read reads files that are declared together. Things are told apart by kind and name; what is
 // declared twice, and not in the same way, is a fault that names both places.
-func Read(files ...Source) *Declared { return ReadWithin(FullLimits, files...) }
+func Read(files ...Source) *Manifest { return ReadWithLimits(FullLimits, files...) }
 
-// ReadWithin is like [Read] with other limits.
-func ReadWithin(limits Limits, files ...Source) *Declared {
-	d := &Declared{Config: &witness.Config{}, places: map[string]place{}, bad: map[string]bool{}, files: map[string]int{}, named: map[[2]string]int{}, fields: map[reflect.Type][]string{}}
+// ReadWithLimits is like [Read] with other limits.
+func ReadWithLimits(limits Limits, files ...Source) *Manifest {
+	d := &Manifest{Config: &witness.Config{}, places: map[string]place{}, bad: map[string]bool{}, files: map[string]int{}, named: map[[2]string]int{}, fields: map[reflect.Type][]string{}}
 	d.files[already] = len(files)
 	d.used.Limits = limits
 	size := 0
 	for i, f := range files {
 		d.files[f.Name] = i
-		if size += len(f.Raw); size > limits.Bytes {
-			d.lose(f.Name, 0, "the configuration exceeds the limit of %d bytes", limits.Bytes)
+		if size += len(f.Raw); size > limits.MaxBytes {
+			d.lose(f.Name, 0, "the configuration exceeds the limit of %d bytes", limits.MaxBytes)
 			return d
 		}
 		d.read(f)
@@ -76,12 +76,12 @@ func ReadWithin(limits Limits, files ...Source) *Declared {
 	return d
 }
 
-func (d *Declared) lose(file string, line int, format string, args ...any) {
+func (d *Manifest) lose(file string, line int, format string, args ...any) {
 	d.lost = true
 	d.faults = append(d.faults, api.ConfigError{File: file, Line: line, Msg: fmt.Sprintf(format, args...)})
 }
 
-func (d *Declared) read(f Source) {
+func (d *Manifest) read(f Source) {
 	in := yaml.NewDecoder(bytes.NewReader(f.Raw))
 	for n := 0; ; n++ {
 		var doc yaml.Node
@@ -97,7 +97,7 @@ func (d *Declared) read(f Source) {
 			return
 		}
 		if line, other := otherFormat(&doc); other != "" {
-			d.lose(f.Name, line, "the file has format %s, but this version reads only format %d. Use the Quorate version that the file was written for", other, Format)
+			d.lose(f.Name, line, "the file has format %s, but this version reads only format %d. Use the Quorate version that the file was written for", other, FormatVersion)
 			return
 		}
 		cfg := &witness.Config{}
@@ -124,7 +124,7 @@ func otherFormat(doc *yaml.Node) (line int, format string) {
 		if key.Value != "format" {
 			continue
 		}
-		if val.Value != strconv.Itoa(Format) {
+		if val.Value != strconv.Itoa(FormatVersion) {
 			return key.Line, fmt.Sprintf("%q", val.Value)
 		}
 		root.Content = slices.Delete(root.Content, i, i+2)
@@ -144,7 +144,7 @@ func syntaxError(err error) (line int, msg string) {
 }
 
 // add takes over what one document declares.
-func (d *Declared) add(cfg *witness.Config, in *decoder) {
+func (d *Manifest) add(cfg *witness.Config, in *decoder) {
 	all, own := reflect.ValueOf(d.Config).Elem(), reflect.ValueOf(cfg).Elem()
 	moved := map[string]string{} // path of a thing in its document → in all
 	for i := range numFields(own.Type()) {
@@ -205,7 +205,7 @@ func twiceFault(in *decoder, path, what string, first place) api.ConfigError {
 }
 
 // at returns the place of a path, or of the nearest thing around it.
-func (d *Declared) at(path string) place {
+func (d *Manifest) at(path string) place {
 	for ; path != ""; path = parent(path) {
 		if p, ok := d.places[path]; ok {
 			return p
@@ -216,7 +216,7 @@ func (d *Declared) at(path string) place {
 
 // isBad says whether a path, or something around it, could not be read: what
 // validation says of it would only repeat that.
-func (d *Declared) isBad(path string) bool {
+func (d *Manifest) isBad(path string) bool {
 	for ; path != ""; path = parent(path) {
 		if d.bad[path] {
 			return true
@@ -231,11 +231,11 @@ func parent(path string) string { return path[:max(strings.LastIndexAny(path, ".
 // drivers that may be named, nil accepts any. It returns either a configuration without any known
 // fault, or nil and at least one fault.
 func Load(name string, raw []byte, drivers map[string]bool) (*witness.Config, api.ConfigErrors) {
-	return Read(Source{name, raw}).Check(nil, Checks{Drivers: drivers})
+	return Read(Source{name, raw}).Validate(nil, Checks{Drivers: drivers})
 }
 
 // sorted puts faults in the order of files and lines, and bounds their number.
-func (d *Declared) sorted(faults api.ConfigErrors) api.ConfigErrors {
+func (d *Manifest) sorted(faults api.ConfigErrors) api.ConfigErrors {
 	slices.SortStableFunc(faults, func(a, b api.ConfigError) int {
 		return cmp.Or(d.files[a.File]-d.files[b.File], a.Line-b.Line)
 	})

@@ -119,7 +119,7 @@ func FuzzLoad(f *testing.F) {
 
 func TestALongFileHasNotGrownByAliases(t *testing.T) {
 	long := "sites: [{name: a, networks: [" + strings.Repeat("x,", 500_000) + "]}]"
-	if faults := manifest.Read(source("long.yaml", long)).Own(manifest.Checks{}); len(faults) > 0 {
+	if faults := manifest.Read(source("long.yaml", long)).ValidateStandalone(manifest.Checks{}); len(faults) > 0 {
 		t.Error(faults[0])
 	}
 }
@@ -169,11 +169,11 @@ func TestBackupIsPartOfTheFile(t *testing.T) {
 func TestExternalRecords(t *testing.T) {
 	const providers = "providers: [{name: cf, driver: cloudflare, settings: {token: x}}]\n"
 	const records = "external_records: [{name: corp, zone: corp.example, record: db, provider: cf, cluster: demo}]\n"
-	cfg, faults := manifest.Read(source("f", providers+records)).Over(demo(t), manifest.Checks{})
+	cfg, faults := manifest.Read(source("f", providers+records)).MergeInto(demo(t), manifest.Checks{})
 	must.Equal(t, len(faults), 0, faults)
 	must.Contain(t, string(must.Get(manifest.Render(cfg))(t)), "\nexternal_records:\n  - name: corp")
 
-	_, faults = manifest.Without(cfg, []string{"external_record/corp"}, manifest.Checks{})
+	_, faults = manifest.RemoveObjects(cfg, []string{"external_record/corp"}, manifest.Checks{})
 	must.Equal(t, len(faults), 0, faults)
 	_, faults = manifest.Load("f", []byte("sites: []\n"+records), nil)
 	must.Contain(t, faults.Error(), `f:2: external record "corp"`)

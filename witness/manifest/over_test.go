@@ -19,7 +19,7 @@ func TestOver(t *testing.T) {
 	got, faults := manifest.Read(
 		source("a.yaml", "format: 1\nsites: [{name: west}]\n---\nzones: [{name: DB.example.org., ttl: 9, ns: [{name: w1, address: 10.1.0.1}]}]\n"),
 		source("b.yaml", "sites: [{name: west}]\nhosts: [{name: o1, site: west, addresses: [10.7.0.1]}]\nclusters: [{name: orders, kind: patroni, fencing: none, members: [{name: o1, host: o1}]}]\n"),
-	).Over(current, manifest.Checks{})
+	).MergeInto(current, manifest.Checks{})
 	if len(faults) > 0 {
 		t.Fatal(faults)
 	}
@@ -28,7 +28,7 @@ func TestOver(t *testing.T) {
 		lines = append(lines, c.String())
 	}
 	golden.Equal(t, "testdata/over.golden", strings.Join(lines, "\n")+"\n")
-	if again, faults := manifest.Read(source("none.yaml", "{}")).Over(current, manifest.Checks{}); len(faults) > 0 || !reflect.DeepEqual(again, current) {
+	if again, faults := manifest.Read(source("none.yaml", "{}")).MergeInto(current, manifest.Checks{}); len(faults) > 0 || !reflect.DeepEqual(again, current) {
 		t.Errorf("nothing is declared, and it becomes %+v, %v", again, faults)
 	}
 }
@@ -42,7 +42,7 @@ func TestOverFaults(t *testing.T) {
 		{"clusters:\n- name: neu\n  kind: patroni\n  members: [{name: pg1, host: db1}, {name: pg2, host: db2}]", `b.yaml:2: cluster "neu" has the same hosts or keys as the existing cluster "demo".`},
 		{"clusters:\n- {name: b, kind: patroni, members: [{name: x, host: nowhere}]}", `b.yaml:2: member "x" refers to host "nowhere", which is not configured`},
 	} {
-		_, faults := manifest.Read(source("a.yaml", "sites: [{name: north}]"), source("b.yaml", tc.in)).Over(current, manifest.Checks{})
+		_, faults := manifest.Read(source("a.yaml", "sites: [{name: north}]"), source("b.yaml", tc.in)).MergeInto(current, manifest.Checks{})
 		if !strings.HasPrefix(faults.Error(), tc.want) || strings.Count(faults.Error(), "\n") != strings.Count(tc.want, "\n") {
 			t.Errorf("%s\n got %s\nwant %s", tc.in, faults.Error(), tc.want)
 		}
@@ -54,7 +54,7 @@ func TestDeclaredTwice(t *testing.T) {
 	_, faults := manifest.Read(
 		source("a.yaml", "sites:\n- {name: north}\n- {name: south}\nbackup: {recipients: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj], keep: 3}"),
 		source("b.yaml", "sites:\n- {name: north}\n\n- {name: south, region: x}\nbackup: {recipients: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj], keep: 4}"),
-	).Check(nil, manifest.Checks{})
+	).Validate(nil, manifest.Checks{})
 	want := `b.yaml:4: site "south" is also defined in a.yaml:3, with different settings. Remove one of the definitions
 b.yaml:5: backup is also defined in a.yaml:4, with different settings. Remove one of the definitions`
 	if faults.Error() != want {

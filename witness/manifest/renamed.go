@@ -13,7 +13,7 @@ import (
 
 // renamed finds clusters that are declared under a new name beside their old one, and takes out of
 // faults what is wrong with them if they are two.
-func (d *Declared) renamed(beside *witness.Config, faults api.ConfigErrors) api.ConfigErrors {
+func (d *Manifest) renamed(beside *witness.Config, faults api.ConfigErrors) api.ConfigErrors {
 	declared, beside := d.Config.Indexed(), beside.Indexed()
 	hosts, keys := map[string]string{}, map[string]string{}
 	for i := range beside.Clusters {

@@ -11,15 +11,15 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Mask stands for a secret wherever a configuration is shown.
-const Mask = "********"
+// SecretMask stands for a secret wherever a configuration is shown.
+const SecretMask = "********"
 
-// KeepSecrets returns a copy of next in which a masked secret has the value
+// RestoreMaskedSecrets returns a copy of next in which a masked secret has the value
 // that it has in current, so that a configuration can be read, edited and put
 // back by somebody who does not know the secrets. A mask is a fault on a
 // device or provider that is new, or whose driver or other settings change: the
 // old secret would go to a place that nobody chose for it.
-func KeepSecrets(next, current *witness.Config) (*witness.Config, []host.ValidationError) {
+func RestoreMaskedSecrets(next, current *witness.Config) (*witness.Config, []host.ValidationError) {
 	known := map[string]secretive{}
 	for _, k := range secretives(current) {
 		known[k.place] = k
@@ -73,16 +73,16 @@ func (s secretive) keep(old secretive) (map[string]string, []host.ValidationErro
 			faults = append(faults, host.ValidationError{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, k),
 				Msg: fmt.Sprintf("the value of `%s` looks like an encrypted secret from a witness. "+
-					"Enter the unencrypted secret, or %s to keep the current secret", k, Mask),
+					"Enter the unencrypted secret, or %s to keep the current secret", k, SecretMask),
 			})
 			continue
 		}
-		if v == Mask && entry.IsSecretSetting(k) {
+		if v == SecretMask && entry.IsSecretSetting(k) {
 			if old.settings[k] == "" || !sameOpenly(old, s) {
 				faults = append(faults, host.ValidationError{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
 					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its `%s` setting. "+
-						"The placeholder %s means the stored secret, which cannot be reused with new or changed settings", s.what, k, Mask),
+						"The placeholder %s means the stored secret, which cannot be reused with new or changed settings", s.what, k, SecretMask),
 				})
 				continue
 			}
@@ -100,6 +100,6 @@ func sameOpenly(a, b secretive) bool {
 			return false
 		}
 	}
-	moved := b.driver == alert.DriverNtfy && b.settings["secret"] != "" && b.settings["secret"] != Mask // there it is the URL
+	moved := b.driver == alert.DriverNtfy && b.settings["secret"] != "" && b.settings["secret"] != SecretMask // there it is the URL
 	return a.driver == b.driver && !moved
 }

@@ -13,8 +13,8 @@ func TestAMaskedTokenFollowsNoSecretAddress(t *testing.T) {
 	ntfy := func(address, token string) *witness.Config {
 		return &witness.Config{Receivers: []alert.Receiver{{Name: "phone", Driver: alert.DriverNtfy, Settings: map[string]string{"secret": address, "token": token}}}}
 	}
-	for address, want := range map[string]int{manifest.Mask: 0, "https://elsewhere.example/ops": 1} {
-		_, faults := manifest.KeepSecrets(ntfy(address, manifest.Mask), ntfy("https://ntfy.example/ops", "tk_1"))
+	for address, want := range map[string]int{manifest.SecretMask: 0, "https://elsewhere.example/ops": 1} {
+		_, faults := manifest.RestoreMaskedSecrets(ntfy(address, manifest.SecretMask), ntfy("https://ntfy.example/ops", "tk_1"))
 		must.Equal(t, len(faults), want, address)
 	}
 }

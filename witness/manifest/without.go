@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Kinds returns the words by which things of the configuration are named, such as "host".
-func Kinds() []string {
+// ObjectKinds returns the words by which things of the configuration are named, such as "host".
+func ObjectKinds() []string {
 	var out []string
 	t := reflect.TypeFor[witness.Config]()
 	for i := range numFields(t) {
@@ -23,16 +23,16 @@ func Kinds() []string {
 	return out
 }
 
-// Without returns a configuration without the things that are named, each as "kind/name", or every
+// RemoveObjects returns a configuration without the things that are named, each as "kind/name", or every
 // fault: a name that is not there, and what needs something that is to go.
-func Without(current *witness.Config, names []string, checks Checks) (*witness.Config, api.ConfigErrors) {
+func RemoveObjects(current *witness.Config, names []string, checks Checks) (*witness.Config, api.ConfigErrors) {
 	next := *current
 	v := reflect.ValueOf(&next).Elem()
 	var faults api.ConfigErrors
 	for _, whole := range names {
 		kind, name, _ := strings.Cut(whole, "/")
-		if !slices.Contains(Kinds(), kind) || name == "" {
-			faults = append(faults, api.ConfigError{File: whole, Msg: "the name must have the form KIND/NAME, with one of these kinds: " + strings.Join(Kinds(), ", ")})
+		if !slices.Contains(ObjectKinds(), kind) || name == "" {
+			faults = append(faults, api.ConfigError{File: whole, Msg: "the name must have the form KIND/NAME, with one of these kinds: " + strings.Join(ObjectKinds(), ", ")})
 		} else if !drop(v, kind, name) {
 			faults = append(faults, api.ConfigError{File: whole, Msg: fmt.Sprintf("there is no %s with this name", kind)})
 		}

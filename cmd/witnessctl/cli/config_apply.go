@@ -132,7 +132,7 @@ func (a *app) apply(c *cobra.Command) action {
 
 // change asks for a change of the configuration, and for the names of what loses by it. ask says
 // whether somebody can be asked; d has the places of what was sent, if it came from files.
-func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manifest.Declared) error {
+func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manifest.Manifest) error {
 	c.path, c.again = "/v1/config", true
 	c.wait = api.OutcomeTime + time.Duration(len(c.body)>>20)*timePerMiB
 	names := c.query
@@ -208,8 +208,8 @@ func (a *app) askFor(name string) bool {
 func writePlan(w io.Writer, plan *adminapi.Applied) {
 	for i, c := range plan.Changes {
 		fmt.Fprintln(w, c)
-		if i+1 == len(plan.Changes) || plan.Changes[i+1].Means != c.Means {
-			fmt.Fprintf(w, "    %s\n", c.Means)
+		if i+1 == len(plan.Changes) || plan.Changes[i+1].Effect != c.Effect {
+			fmt.Fprintf(w, "    %s\n", c.Effect)
 		}
 	}
 	last := ""
@@ -223,18 +223,18 @@ func writePlan(w io.Writer, plan *adminapi.Applied) {
 }
 
 // inFiles gives faults that a witness found in what it was sent their places in the files.
-func inFiles(err error, d *manifest.Declared, sent []byte) error {
+func inFiles(err error, d *manifest.Manifest, sent []byte) error {
 	var apiErr *api.Error
 	if d != nil && errors.As(err, &apiErr) && len(apiErr.Faults) > 0 {
-		apiErr.Faults = d.Relocate(apiErr.Faults, sent)
+		apiErr.Faults = d.LocateErrors(apiErr.Faults, sent)
 		apiErr.Message = "nothing was applied: " + apiErr.Faults.Error()
 	}
 	return err
 }
 
 // rendered is what files declare, as a witness takes it.
-func rendered(d *manifest.Declared) ([]byte, error) {
-	if faults := d.Own(offline()); len(faults) > 0 {
+func rendered(d *manifest.Manifest) ([]byte, error) {
+	if faults := d.ValidateStandalone(offline()); len(faults) > 0 {
 		return nil, invalid(faults)
 	}
 	return manifest.Render(d.Config)
@@ -258,7 +258,7 @@ func (a *app) configCommand() command {
 			{
 				use: "remove KIND/NAME...", args: cobra.MinimumNArgs(1), changes: recorded, flags: a.removeConfig, short: "Remove items from the configuration by name",
 				long: `Remove items from the configuration. Name each item as KIND/NAME, where KIND is one of:
-` + strings.Join(manifest.Kinds(), ", ") + `.
+` + strings.Join(manifest.ObjectKinds(), ", ") + `.
 If other items refer to an item, you must remove them in the same command.
 
 ` + confirmHelp + "\n" + exitHelp,

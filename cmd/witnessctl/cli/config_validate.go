@@ -51,7 +51,7 @@ func shownName(file string) string {
 }
 
 // declaration reads files and folders that are taken together.
-func (a *app) declaration(files []string) (*manifest.Declared, error) {
+func (a *app) declaration(files []string) (*manifest.Manifest, error) {
 	var sources []manifest.Source
 	for _, file := range files {
 		found := []string{file}
@@ -149,8 +149,8 @@ func (a *app) validate(c *cobra.Command) action {
 }
 
 // alone looks at files as the whole configuration.
-func alone(d *manifest.Declared) error {
-	_, faults := d.Check(nil, offline())
+func alone(d *manifest.Manifest) error {
+	_, faults := d.Validate(nil, offline())
 	if len(faults) == 0 {
 		return nil
 	}
@@ -166,7 +166,7 @@ func alone(d *manifest.Declared) error {
 const devicesTime = 40 * time.Second
 
 // ask lets a witness look at files beside what is declared there.
-func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *adminapi.Checked) error {
+func (a *app) ask(ctx context.Context, d *manifest.Manifest, checked *adminapi.Checked) error {
 	raw, err := rendered(d)
 	if err != nil {
 		return err
@@ -178,7 +178,7 @@ func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *adminapi.C
 	if err := a.send(ctx, look, checked); err != nil {
 		return inFiles(err, d, raw)
 	}
-	checked.Faults, checked.Warnings = d.Relocate(checked.Faults, raw), d.Relocate(checked.Warnings, raw)
+	checked.Faults, checked.Warnings = d.LocateErrors(checked.Faults, raw), d.LocateErrors(checked.Warnings, raw)
 	if !checked.Valid {
 		return &api.Error{Meta: checked.Meta, Code: api.CodeInvalid, Message: checked.Faults.Error(), Faults: checked.Faults}
 	}

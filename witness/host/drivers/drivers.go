@@ -75,7 +75,7 @@ func ManifestChecks(device func(host.Device) error) manifest.Checks {
 				}
 			}
 			for i, r := range cfg.Receivers {
-				out = append(out, faults("receivers", "receiver", i, r.Name, send.Check(&r, manifest.Mask))...)
+				out = append(out, faults("receivers", "receiver", i, r.Name, send.Check(&r, manifest.SecretMask))...)
 			}
 			for i, c := range cfg.Checks {
 				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)
@@ -88,7 +88,7 @@ func ManifestChecks(device func(host.Device) error) manifest.Checks {
 
 // sealMasked makes a masked secret look sealed, so that a driver does not check its format.
 func sealMasked(settings map[string]string) map[string]string {
-	if settings["secret"] == manifest.Mask {
+	if settings["secret"] == manifest.SecretMask {
 		settings = maps.Clone(settings)
 		settings["secret"] = entry.SealedPrefix
 	}
