@@ -90,20 +90,20 @@ func (tx *applier) SecretsResealed() { tx.secrets().DropDataKeys() }
 // WitnessMoved lets `ns` follow a witness, and returns in how many zones. That is a new
 // version of the configuration, so that a change that was planned before does not undo it.
 func (tx *applier) WitnessMoved(from, now string) (zones int) {
-	f := member.FormerAddress{Peer: from, Now: now}
-	to, err := netip.ParseAddr(member.HostOf(f.Now))
-	if err != nil || f.Is(f.Now) {
+	f := member.FormerAddress{Peer: from, CurrentPeer: now}
+	to, err := netip.ParseAddr(member.CanonicalHost(f.CurrentPeer))
+	if err != nil || f.MatchesHost(f.CurrentPeer) {
 		return 0
 	}
 	cfg := *tx.State.Config
 	cfg.Zones = slices.Clone(cfg.Zones)
 	for i, z := range cfg.Zones {
-		if !slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.Is(ns.Address) }) {
+		if !slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.MatchesHost(ns.Address) }) {
 			continue
 		}
 		var servers []zone.NameServer
 		for _, ns := range z.NS {
-			if f.Is(ns.Address) {
+			if f.MatchesHost(ns.Address) {
 				ns.Address = to.String()
 			}
 			if !slices.Contains(servers, ns) {

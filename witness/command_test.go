@@ -22,8 +22,8 @@ func corpus() []entry.Command {
 	return []entry.Command{
 		entry.Noop{},
 		entry.Noop{Leaderless: 5},
-		member.Attendance{Silent: "w2", Since: 5, Alive: 2, Voters: 3},
-		member.Attendance{Without: &entry.QuorumGap{From: 5, To: 9}},
+		member.ReachabilityChange{Unreachable: "w2", Since: 5, Alive: 2, Voters: 3},
+		member.ReachabilityChange{QuorumGap: &entry.QuorumGap{From: 5, To: 9}},
 		cluster.WriteObservation{Witness: "w1", Cluster: "demo", Epoch: 3, Member: "pg1", Started: true, After: 5, Before: 9},
 		entry.Bootstrap{},
 		putOf(0), putOf(256),

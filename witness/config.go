@@ -243,7 +243,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	v.CheckDevices(c.Devices)
 	v.CheckHosts(c.Hosts)
 	v.CheckOutlets(c.Hosts)
-	member.Validate(v, c.Witnesses)
+	member.ValidateWitnesses(v, c.Witnesses)
 	validateBackup(v, &c.Backup)
 	zone.Validate(v, c.Zones)
 	cluster.Validate(v, c.Clusters, AllKinds)

@@ -105,7 +105,7 @@ func (v View) Health(name string) health.Health { return v.Clusters().Health(nam
 
 // WitnessHealth says how protected the witnesses themselves are.
 func (v View) WitnessHealth() health.Health {
-	return member.View{State: &v.State.Roster, Presence: v.Presence}.Witnesses()
+	return member.View{State: &v.State.Roster, Presence: v.Presence}.WitnessHealth()
 }
 
 // PreviewConfigure says why a configuration would be refused if it were applied now, or nil. That

@@ -104,8 +104,8 @@ func (s *State) SealedValues() (texts []string) {
 	for _, settings := range s.Config.Settings() {
 		texts = slices.AppendSeq(texts, maps.Values(settings))
 	}
-	if a := s.Authority(); a != nil {
-		texts = append(texts, a.Key, a.Gossip)
+	if a := s.CA(); a != nil {
+		texts = append(texts, a.Key, a.GossipKey)
 	}
 	for _, k := range s.ZoneKeys() {
 		texts = append(texts, k.Private)
@@ -136,7 +136,7 @@ func (s *State) CertificateStatus(c *member.Certificate, members []string) strin
 		if p.Disabled {
 			return "disabled"
 		}
-		came = p.LastUsedHour > 0 && p.LastUsedHour >= c.From/int64(time.Hour/time.Second)
+		came = p.LastUsedHour > 0 && p.LastUsedHour >= c.NotBefore/int64(time.Hour/time.Second)
 	}
 	if came {
 		return CertificateConnected

@@ -51,7 +51,7 @@ type snapshot struct {
 	NodeKeys        []member.NodeKey          `json:"node_keys,omitempty"`
 	DataKeys        []secret.DataKey          `json:"data_keys,omitempty"`
 	Former          []member.FormerAddress    `json:"former,omitempty"`
-	Removed         []member.RemovedName      `json:"removed,omitempty"`
+	Removed         []member.RemovedWitness   `json:"removed,omitempty"`
 	Incarnation     int                       `json:"incarnation,omitempty"`
 	Signers         []*audit.Signer           `json:"signers,omitempty"`
 	Pools           []*pool.Pool              `json:"pools,omitempty"`
@@ -61,7 +61,7 @@ type snapshot struct {
 	Head            string                    `json:"head,omitempty"`
 	Base            string                    `json:"base,omitempty"`
 	Forwards        []*audit.ForwardProgress  `json:"forwards,omitempty"`
-	CA              *member.Authority         `json:"authority,omitempty"`
+	CA              *member.CA                `json:"authority,omitempty"`
 	Invites         []*member.Invitation      `json:"invites,omitempty"`
 	Certs           []*member.Certificate     `json:"certificates,omitempty"`
 	KV              *kv.Store                 `json:"kv"`
@@ -73,10 +73,10 @@ type snapshot struct {
 	Leaderless    time.Duration           `json:"leaderless,omitempty"`
 	RateLimits    []entry.TokenBucket     `json:"budgets,omitempty"`
 	zone.Serials
-	UnreachableWitnesses []member.SilentWitness `json:"silent_witnesses,omitempty"`
-	Majority             entry.Time             `json:"majority,omitempty"`
-	Blackout             *entry.Blackout        `json:"blackout,omitempty"`
-	RiskyChange          *member.RiskyChange    `json:"risky_change,omitempty"`
+	UnreachableWitnesses []member.UnreachableWitness `json:"silent_witnesses,omitempty"`
+	Majority             entry.Time                  `json:"majority,omitempty"`
+	Blackout             *entry.Blackout             `json:"blackout,omitempty"`
+	RiskyChange          *member.RiskyChange         `json:"risky_change,omitempty"`
 	configChanges
 	Executions []*recovery.Execution `json:"executions,omitempty"`
 	Followed   map[string]uint64     `json:"followed,omitempty"`
@@ -92,7 +92,7 @@ func (s *State) Marshal() ([]byte, error) {
 	snap := snapshot{
 		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.FeatureLevel,
 		Digest: s.digest, ConfigVersion: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
-		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.Silent, Majority: s.Majority, RiskyChange: s.Risky, Serials: s.Serials, KV: s.KV,
+		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.UnreachableWitnesses, Majority: s.QuorumRestoredAt, RiskyChange: s.RiskyChange, Serials: s.Serials, KV: s.KV,
 		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.AllCollectorProgress(),
 	}
 	snap.Executions, snap.Followed = s.Book.Save()
@@ -130,7 +130,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, FeatureLevel: snap.Level,
 		ConfigVersion: snap.ConfigVersion, DNSIndex: snap.DNSIndex, DNSWall: snap.DNSWall, Leaderless: snap.Leaderless, Blackout: snap.Blackout,
 	}}
-	s.KV, s.Serials, s.Silent, s.Majority, s.Risky = snap.KV, snap.Serials, snap.UnreachableWitnesses, snap.Majority, snap.RiskyChange
+	s.KV, s.Serials, s.UnreachableWitnesses, s.QuorumRestoredAt, s.RiskyChange = snap.KV, snap.Serials, snap.UnreachableWitnesses, snap.Majority, snap.RiskyChange
 	s.declare(snap.Config)
 	s.Keyring.Load(snap.DataKeys)
 	if err := cmp.Or(

@@ -15,16 +15,16 @@ var ErrNotRecorded = errors.New("the witnesses have no record of issuing this ce
 
 // Records are the certificates that the witnesses have issued.
 type Records interface {
-	// ExposedAuthorities returns the authorities whose key a removed witness has, in PEM.
-	ExposedAuthorities() []string
-	// IsRecorded reports whether the witnesses have issued such a certificate.
-	IsRecorded(serial, kind, name, key string, until int64) bool
+	// ExposedCAs returns the authorities whose key a removed witness has, in PEM.
+	ExposedCAs() []string
+	// IsCertificateRecorded reports whether the witnesses have issued such a certificate.
+	IsCertificateRecorded(serial, kind, name, key string, until int64) bool
 }
 
 // CheckRecorded refuses a verified certificate if it comes from an exposed authority and is not in
 // the records. Certificates of other authorities pass.
 func CheckRecorded(cert *x509.Certificate, records Records) error {
-	exposed := records.ExposedAuthorities()
+	exposed := records.ExposedCAs()
 	if len(exposed) == 0 {
 		return nil
 	}
@@ -32,7 +32,7 @@ func CheckRecorded(cert *x509.Certificate, records Records) error {
 	if noQdevice([]*x509.Certificate{cert}) != nil {
 		kind, name = KindQdevice, cert.Subject.CommonName
 	}
-	if records.IsRecorded(cert.SerialNumber.Text(16), kind, name, KeyFingerprint(cert), cert.NotAfter.Unix()) {
+	if records.IsCertificateRecorded(cert.SerialNumber.Text(16), kind, name, KeyFingerprint(cert), cert.NotAfter.Unix()) {
 		return nil
 	}
 	if SignedByAny(cert, exposed) {

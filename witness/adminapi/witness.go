@@ -8,7 +8,7 @@ import (
 )
 
 // NodeMember is one witness as another one sees it.
-type NodeMember = member.NodeMember
+type NodeMember = member.WitnessInfo
 
 // HardwareBody is the machine under the witness that answers.
 type HardwareBody struct {
@@ -31,9 +31,9 @@ type TrialBody struct {
 // MembersBody has the witnesses, and what a change of them leads to.
 type MembersBody struct {
 	api.Meta
-	Leader  string                `json:"leader,omitempty"`
-	Members []NodeMember          `json:"witnesses"`
-	Verdict *member.MemberVerdict `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
+	Leader  string                   `json:"leader,omitempty"`
+	Members []NodeMember             `json:"witnesses"`
+	Verdict *member.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
 
 	Entrants []api.Entrant `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
 }

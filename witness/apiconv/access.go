@@ -40,23 +40,23 @@ func Certificate(in *member.Certificate) *api.Certificate {
 		Serial: in.Serial,
 		Kind:   in.Kind,
 		Name:   in.Name,
-		Key:    in.Key,
+		Key:    in.KeyFingerprint,
 		Issuer: in.Issuer,
 		By:     in.By,
-		Left:   in.Left,
-		From:   Time(1000 * in.From),
-		Until:  Time(1000 * in.Until),
+		Left:   in.WarningDays,
+		From:   Time(1000 * in.NotBefore),
+		Until:  Time(1000 * in.NotAfter),
 	}
 }
 
 // Entrant converts a stored value to [api.Entrant].
-func Entrant(in member.Entrant) api.Entrant {
+func Entrant(in member.PendingWitness) api.Entrant {
 	return api.Entrant{
 		Name:  in.Name,
-		Has:   in.Has,
+		Has:   in.Credential,
 		By:    in.By,
 		From:  in.From,
-		Until: Time(in.Until),
+		Until: Time(in.ExpiresAt),
 	}
 }
 
@@ -65,9 +65,9 @@ func FormerAddress(in member.FormerAddress) api.FormerAddress {
 	return api.FormerAddress{
 		Witness: in.Witness,
 		Peer:    in.Peer,
-		Now:     in.Now,
-		Tried:   in.Tried,
-		Left:    Time(in.Left),
+		Now:     in.CurrentPeer,
+		Tried:   in.Reverted,
+		Left:    Time(in.ChangedAt),
 	}
 }
 

@@ -44,14 +44,14 @@ func TestSchedule(t *testing.T) {
 			t.Errorf("nothing changes: %d were written, %+v", made, st)
 		}
 		for range 6 {
-			apply(member.MemberCmd{Op: member.MemberDemote, Name: "x"}) // anything with an event
+			apply(member.RecordChange{Op: member.OpDemote, Name: "x"}) // anything with an event
 			wait(time.Hour + time.Minute)
 		}
 		if st := s.Status(); made != 7 || st.Copies != 3 {
 			t.Errorf("%d were written, %+v", made, st)
 		}
 		broken.Store(true)
-		apply(member.MemberCmd{Op: member.MemberDemote, Name: "x"})
+		apply(member.RecordChange{Op: member.OpDemote, Name: "x"})
 		wait(2 * time.Hour)
 		if st := s.Status(); st.LastError != "no key" || st.Overdue {
 			t.Errorf("after an hour of failures: %+v", st)

@@ -73,7 +73,7 @@ func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 	for _, m := range b.Members() {
 		info.Witnesses = append(info.Witnesses, adminapi.NodeMember{
 			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
-			Alive: m.Alive(), Site: m.Meta["site"], Trips: m.RTT, Impaired: m.Impaired,
+			Alive: m.Alive(), Site: m.Meta["site"], RoundTrips: m.RTT, Impaired: m.Impaired,
 		})
 	}
 	return info

@@ -142,7 +142,7 @@ func (c candidates) Peers() map[string]string {
 
 // AddMember takes a witness in that has used an invitation.
 func (c candidates) AddMember(ctx context.Context, name, peer string) error {
-	_, err := c.ChangeMembership(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "the witness used an invitation"})
+	_, err := c.ChangeMembership(ctx, member.Change{Op: member.OpAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "the witness used an invitation"})
 	return err
 }
 

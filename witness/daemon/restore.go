@@ -49,7 +49,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if b.Cluster != cfg.Cluster {
 		return fmt.Errorf("the backup is from witness cluster %q, but %q is configured. Correct `cluster` in the witness configuration", b.Cluster, cfg.Cluster)
 	}
-	if err := sameAuthority(cfg, c.State.Authority()); err != nil {
+	if err := sameAuthority(cfg, c.State.CA()); err != nil {
 		return err
 	}
 	index, err := c.State.RestoreIndex(now, b.Wall)
@@ -77,7 +77,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	fmt.Fprintf(w, "Restored the backup of %[2]s (state hash %[1]s).\n", b.StateHash, made)
 	sayBegin(w, "This witness", s)
 	others := "Add each further witness with `witnessctl witness invite`, under a name that was never used."
-	if s.Authority() == nil {
+	if s.CA() == nil {
 		others = "Start each further witness with `join: true` and an empty data directory, " +
 			"and add it with `witnessctl witness add NAME ADDRESS`."
 	}
@@ -87,7 +87,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 
 // sameAuthority refuses an identity with which the witness would put another authority in the
 // place of that of the backup, or not believe it. Who names files under `tls:` means to go by those.
-func sameAuthority(cfg *Config, ca *member.Authority) error {
+func sameAuthority(cfg *Config, ca *member.CA) error {
 	if ca == nil || cfg.identity == nil {
 		return nil
 	}
@@ -110,7 +110,7 @@ func sameAuthority(cfg *Config, ca *member.Authority) error {
 // certify gives the witness a certificate, if it needs one and has none.
 func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byte) error {
 	cfg.restoring = false
-	ca := s.Authority()
+	ca := s.CA()
 	if ca == nil || cfg.identity != nil || len(cfg.portFaults()) == 0 {
 		return nil
 	}

@@ -39,7 +39,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	s, stop := serve(t, old, quietly)
 	waitFor(t, "an authority, and a key for backups", func() bool {
 		_, err := s.node.Propose(t.Context(), witness.Configure{Config: witness.Config{Backup: witness.BackupSpec{Recipients: []string{public}}}})
-		return err == nil && s.node.State().Authority() != nil
+		return err == nil && s.node.State().CA() != nil
 	})
 	raw, err := s.backups.Create()
 	stop()

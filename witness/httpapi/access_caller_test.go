@@ -91,7 +91,7 @@ func TestStrangersBodyIsNotRead(t *testing.T) {
 // Lists leave out what their reader may not see.
 func TestListsAreCut(t *testing.T) {
 	d, _ := guarded(t)
-	d.apply(member.Certificate{Serial: "1", Kind: "principal", Name: "fencer", Until: 1, Left: -1})
+	d.apply(member.Certificate{Serial: "1", Kind: "principal", Name: "fencer", NotAfter: 1, WarningDays: -1})
 	for _, path := range []string{"/v1/status", "/v1/clusters", "/v1/fences", "/v1/fences/history", "/v1/events", "/v1/qnetd"} {
 		_, raw := d.call("GET", path, "", "Who", "half")
 		for _, secret := range []string{"demo", "db1", "pg1", "fencer"} {

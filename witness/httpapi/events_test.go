@@ -170,7 +170,7 @@ func TestGapsAreEvents(t *testing.T) {
 	}
 	stop()
 	for range 2001 {
-		d.apply(member.MemberCmd{Op: member.MemberAdd, Name: "w2"})
+		d.apply(member.RecordChange{Op: member.OpAdd, Name: "w2"})
 	}
 	has(t, d.expect(200, "GET", ofOrder, ""), `"kind":"gap"`)
 	next, stop = follow(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))

@@ -44,9 +44,9 @@ func (l *ledger) Propose(ctx context.Context, c entry.Command) (witness.Result, 
 	return l.Backend.Propose(ctx, c)
 }
 
-func (l *ledger) ChangeMembership(ctx context.Context, _ member.MemberChange) (member.MemberVerdict, error) {
+func (l *ledger) ChangeMembership(ctx context.Context, _ member.Change) (member.ChangeEvaluation, error) {
 	l.note(ctx)
-	return member.MemberVerdict{}, nil
+	return member.ChangeEvaluation{}, nil
 }
 func (l *ledger) TransferLeadership(context.Context, string) error { return nil }
 

@@ -34,7 +34,7 @@ func (n *NodeInfo) TimeWithoutQuorum() time.Duration {
 
 // away names another voter on which this witness cannot count, or none.
 func (n *NodeInfo) away() string {
-	if i := slices.IndexFunc(n.Witnesses, func(m adminapi.NodeMember) bool { return m.Name != n.Name && m.Voter && !m.Able() }); i >= 0 {
+	if i := slices.IndexFunc(n.Witnesses, func(m adminapi.NodeMember) bool { return m.Name != n.Name && m.Voter && !m.IsHealthy() }); i >= 0 {
 		return n.Witnesses[i].Name
 	}
 	return ""
@@ -45,7 +45,7 @@ func (n *NodeInfo) spared() bool {
 	voters, others := 0, 0
 	for _, m := range n.Witnesses {
 		if m.Voter {
-			if voters++; m.Name != n.Name && m.Able() {
+			if voters++; m.Name != n.Name && m.IsHealthy() {
 				others++
 			}
 		}

@@ -28,9 +28,9 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 	}
 	v := a.view(s)
 	out.Witnesses = v.WitnessHealth()
-	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Witnesses))
+	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.ApplianceNames(n.Witnesses))
 	if sees("", "") {
-		out.Former = apiconv.Each(s.FormerAddresses(member.Peers(n.Witnesses)), apiconv.FormerAddress)
+		out.Former = apiconv.Each(s.FormerAddresses(member.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
 			out.Machine = new(a.opts.Hardware()).Text()
 		}

@@ -32,7 +32,7 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 	n, sees, all := a.b.NodeInfo(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
 	v := a.view(all.state)
 	out := adminapi.Overview{Meta: a.meta(v.State), Witnesses: v.WitnessHealth(), Words: map[string]int{}, Leader: n.Leader, Members: list(n.Witnesses), Trips: []api.Trip{}}
-	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.Appliances(n.Witnesses))
+	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.ApplianceNames(n.Witnesses))
 	healths, conditions := all.healths, all.conditions
 	if sees("", "") {
 		out.Trips = trips(n.Witnesses)
@@ -108,7 +108,7 @@ func trips(members []adminapi.NodeMember) []api.Trip {
 	out := []api.Trip{}
 	for i, from := range members {
 		for _, to := range members[i+1:] {
-			there, back := from.Trips[to.Name], to.Trips[from.Name]
+			there, back := from.RoundTrips[to.Name], to.RoundTrips[from.Name]
 			rtt, step := min(cmp.Or(there, back), cmp.Or(back, there)), 100*time.Microsecond
 			for rtt >= 100*step {
 				step *= 10

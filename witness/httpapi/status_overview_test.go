@@ -111,7 +111,7 @@ func TestOverviewRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		look := func(rtt time.Duration) (tag, body string) {
-			d.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[2].Trips = map[string]time.Duration{"w1": rtt} })
+			d.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[2].RoundTrips = map[string]time.Duration{"w1": rtt} })
 			d.mem.Put(t, "status", fmt.Sprintf(`{"optime":%d}`, 50000+rtt/1000), 0)
 			time.Sleep(time.Second)
 			res, body := d.call("GET", "/v1/overview", "")

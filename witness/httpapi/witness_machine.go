@@ -93,9 +93,9 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Tr
 	if in.DryRun {
 		return plan, nil
 	}
-	news := member.MachineSettings{Node: n.Name, Step: hw.TrialTried, Change: plan.Change, By: c.By}
+	news := member.ApplianceSettingsChange{Node: n.Name, Step: hw.TrialTried, Change: plan.Change, By: c.By}
 	if plan.Risky {
-		news.Risk = time.Duration(plan.Limit)*time.Second + time.Minute // and for the way back
+		news.RiskDuration = time.Duration(plan.Limit)*time.Second + time.Minute // and for the way back
 	}
 	if _, err := a.propose(ctx, news); err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Tr
 	c.DryRun = false
 	t, err := a.opts.Appliance.ChangeSettings(ctx, c)
 	if err != nil {
-		news.Step, news.Reason, news.Risk = hw.TrialReturned, err.Error(), 0
+		news.Step, news.Reason, news.RiskDuration = hw.TrialReturned, err.Error(), 0
 		_, _ = a.propose(ctx, news) // whoever asked hears it anyway
 	}
 	return t, err
@@ -135,7 +135,7 @@ func (a *API) confirmSettings(ctx context.Context, in *api.TrialOrder) (*hw.Tria
 func (a *API) awaitOutcome(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	_ = a.until(ctx, func(s *witness.State) bool { return s.Risky == nil || s.Risky.Node != a.b.NodeInfo().Name }) // the change is kept anyway
+	_ = a.until(ctx, func(s *witness.State) bool { return s.RiskyChange == nil || s.RiskyChange.Node != a.b.NodeInfo().Name }) // the change is kept anyway
 }
 
 // unwell says why the witness cannot be relied on with the settings of a trial, or "".

@@ -18,10 +18,10 @@ import (
 type Membership interface {
 	// EvaluateMembershipChange says what a change would lead to, and which rule forbids it;
 	// nothing is changed.
-	EvaluateMembershipChange(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
+	EvaluateMembershipChange(ctx context.Context, c member.Change) (member.ChangeEvaluation, error)
 	// ChangeMembership makes a change, or names the rule that forbids it. After a
 	// no-quorum error it may be repeated, and goes on where it stopped.
-	ChangeMembership(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error)
+	ChangeMembership(ctx context.Context, c member.Change) (member.ChangeEvaluation, error)
 	// TransferLeadership makes the named witness the leader, or any other if
 	// name is empty.
 	TransferLeadership(ctx context.Context, name string) error
@@ -60,13 +60,13 @@ func (in *addMemberInput) target(*witness.State) access.Target {
 func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.MembersBody, error) {
 	out := a.members(nil)
 	if a.sees(ctx, s)("", "") {
-		out.Entrants = apiconv.Each(s.Entrants(a.memberNames(), time.Now().UnixMilli()), apiconv.Entrant)
+		out.Entrants = apiconv.Each(s.PendingWitnesses(a.memberNames(), time.Now().UnixMilli()), apiconv.Entrant)
 	}
 	return out, nil
 }
 
 func (a *API) addMember(ctx context.Context, in *addMemberInput) (adminapi.MembersBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberAdd, Name: in.Body.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpAdd, Name: in.Body.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.MembersBody, error) {
@@ -75,23 +75,23 @@ func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.Membe
 		Reason:   in.Reason,
 		Override: in.Override,
 		DryRun:   in.DryRun,
-	}, member.MemberChange{Op: member.MemberRemove, Name: in.Name})
+	}, member.Change{Op: member.OpRemove, Name: in.Name})
 }
 
 func (a *API) replaceMember(ctx context.Context, in *namedInput[api.NewMember]) (adminapi.MembersBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberReplace, Name: in.Name, With: in.Body.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpReplace, Name: in.Name, Replacement: in.Body.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) updateMember(ctx context.Context, in *namedInput[api.AddressOrder]) (adminapi.MembersBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberUpdate, Name: in.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpUpdate, Name: in.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) setVote(ctx context.Context, in *namedInput[api.VoteOrder]) (adminapi.MembersBody, error) {
-	op := member.MemberDemote
+	op := member.OpDemote
 	if in.Body.Vote {
-		op = member.MemberPromote
+		op = member.OpPromote
 	}
-	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: op, Name: in.Name})
+	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: op, Name: in.Name})
 }
 
 func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.MembersBody, error) {
@@ -100,14 +100,14 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.Members
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
 		return adminapi.MembersBody{}, err
 	}
-	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.NodeInfo().Leader, "unknown"), By: sign(ctx, "", "").by}
+	led := member.RecordChange{Op: member.OpTransferLeadership, Name: cmp.Or(in.Body.To, a.b.NodeInfo().Leader, "unknown"), By: sign(ctx, "", "").by}
 	if _, err := a.propose(ctx, led); err != nil {
 		a.log.Warn("cannot record who transferred the Raft leadership", "by", led.By, "err", err)
 	}
 	return a.changed(ctx, nil), nil
 }
 
-func (a *API) members(v *member.MemberVerdict) adminapi.MembersBody {
+func (a *API) members(v *member.ChangeEvaluation) adminapi.MembersBody {
 	n := a.b.NodeInfo()
 	return adminapi.MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Witnesses), Verdict: v}
 }
@@ -120,7 +120,7 @@ func (a *API) memberNames() []string {
 	return out
 }
 
-func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.MemberChange) (adminapi.MembersBody, error) {
+func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Change) (adminapi.MembersBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
@@ -136,7 +136,7 @@ func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Memb
 }
 
 // changed is members after a change, which the leader has made: this witness may not have heard of it yet.
-func (a *API) changed(ctx context.Context, v *member.MemberVerdict) adminapi.MembersBody {
+func (a *API) changed(ctx context.Context, v *member.ChangeEvaluation) adminapi.MembersBody {
 	if _, err := a.read(ctx, true); err != nil {
 		a.log.Debug("the list of witnesses in the response may be outdated", "err", err) // it is done all the same
 	}

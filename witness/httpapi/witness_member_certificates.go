@@ -64,8 +64,8 @@ func (a *API) issueCertificate(ctx context.Context, in *body[api.CertOrder]) (ap
 
 func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (api.CertsBody, error) {
 	members := a.memberNames()
-	out := api.CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), Standing: map[string]string{}, Entrants: apiconv.Each(s.Entrants(members, time.Now().UnixMilli()), apiconv.Entrant)}
-	out.HasCA = s.Authority() != nil
+	out := api.CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), Standing: map[string]string{}, Entrants: apiconv.Each(s.PendingWitnesses(members, time.Now().UnixMilli()), apiconv.Entrant)}
+	out.HasCA = s.CA() != nil
 	for _, c := range s.Certificates() {
 		out.Standing[c.Serial] = s.CertificateStatus(c, members)
 	}

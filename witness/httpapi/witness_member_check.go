@@ -12,12 +12,12 @@ import (
 
 func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (adminapi.MemberCheck, error) {
 	n := a.b.NodeInfo()
-	out := adminapi.MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(member.PlacementOf(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout))}
-	var seats []member.Member
+	out := adminapi.MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(member.VoterPlacementRisks(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout))}
+	var seats []member.Witness
 	for _, m := range n.Witnesses {
-		seats = append(seats, member.Member{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
+		seats = append(seats, member.Witness{Name: m.Name, Voter: m.Voter, Alive: m.IsHealthy()})
 		row := map[string]float64{}
-		for to, d := range m.Trips {
+		for to, d := range m.RoundTrips {
 			row[to] = d.Round(10 * time.Microsecond).Seconds()
 		}
 		out.Trips[m.Name] = row

@@ -18,17 +18,17 @@ import (
 // fakeMembership notes what it is asked for; a witness called "full" is refused.
 type fakeMembership struct{ asked []string }
 
-func (m *fakeMembership) ChangeMembership(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
-	m.asked = append(m.asked, strings.TrimSpace(c.Op+" "+c.Name+" "+c.With+" "+c.Peer+" "+c.By+strings.Join(c.Override, "+")))
+func (m *fakeMembership) ChangeMembership(_ context.Context, c member.Change) (member.ChangeEvaluation, error) {
+	m.asked = append(m.asked, strings.TrimSpace(c.Op+" "+c.Name+" "+c.Replacement+" "+c.Peer+" "+c.By+strings.Join(c.Override, "+")))
 	if c.Name == "full" {
-		return member.MemberVerdict{}, &entry.Error{Code: entry.CodeConflict, Msg: "another change is under way"}
+		return member.ChangeEvaluation{}, &entry.Error{Code: entry.CodeConflict, Msg: "another change is under way"}
 	}
-	return member.MemberVerdict{}, nil
+	return member.ChangeEvaluation{}, nil
 }
 
-func (m *fakeMembership) EvaluateMembershipChange(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+func (m *fakeMembership) EvaluateMembershipChange(_ context.Context, c member.Change) (member.ChangeEvaluation, error) {
 	m.asked = append(m.asked, "judge "+c.Op)
-	return member.MemberVerdict{Rule: "witness.spare"}, nil
+	return member.ChangeEvaluation{Rule: "witness.spare"}, nil
 }
 
 func (m *fakeMembership) TransferLeadership(_ context.Context, name string) error {

@@ -12,8 +12,8 @@ import (
 // for more sites, and hardly more of them may fail.
 const MaxVoters = 5
 
-// Member is one witness of the present membership.
-type Member struct {
+// Witness is one witness of the present membership.
+type Witness struct {
 	Name  string `json:"name"`
 	Voter bool   `json:"voter"`
 	Alive bool   `json:"alive"` // it has just answered
@@ -22,46 +22,46 @@ type Member struct {
 
 // The changes of membership.
 const (
-	MemberAdd     = "add"     // take a new witness in, with a vote as soon as it has the log
-	MemberRemove  = "remove"  // take one out for good
-	MemberPromote = "promote" // give the vote to one that has none
-	MemberDemote  = "demote"  // take the vote and keep the copy of the log
-	MemberReplace = "replace" // add With, then remove Name
-	MemberUpdate  = "update"  // look for Name at another address; vote and log stay
+	OpAdd     = "add"     // take a new witness in, with a vote as soon as it has the log
+	OpRemove  = "remove"  // take one out for good
+	OpPromote = "promote" // give the vote to one that has none
+	OpDemote  = "demote"  // take the vote and keep the copy of the log
+	OpReplace = "replace" // add With, then remove Name
+	OpUpdate  = "update"  // look for Name at another address; vote and log stay
 )
 
-// MemberChange asks for another membership.
-type MemberChange struct {
-	Op       string   `json:"op"`
-	Name     string   `json:"name"`
-	With     string   `json:"with,omitempty"` // replace: the new witness
-	Peer     string   `json:"peer,omitempty"` // host:port of the new witness
-	By       string   `json:"by,omitempty"`
-	Reason   string   `json:"reason,omitempty"`
-	Override []string `json:"override,omitempty"` // ids of rules
+// Change asks for another membership.
+type Change struct {
+	Op          string   `json:"op"`
+	Name        string   `json:"name"`
+	Replacement string   `json:"with,omitempty"` // replace: the new witness
+	Peer        string   `json:"peer,omitempty"` // host:port of the new witness
+	By          string   `json:"by,omitempty"`
+	Reason      string   `json:"reason,omitempty"`
+	Override    []string `json:"override,omitempty"` // ids of rules
 }
 
 // QuorumStatus says what a membership can lose.
 type QuorumStatus struct {
-	Voters   int `json:"voters"`
-	Alive    int `json:"alive" doc:"number of voting witnesses that respond"`
-	Majority int `json:"majority" doc:"number of voting witnesses needed for a quorum"`
-	Spare    int `json:"spare" doc:"number of further voting witnesses that can fail; negative if there is no quorum"`
+	Voters           int `json:"voters"`
+	Alive            int `json:"alive" doc:"number of voting witnesses that respond"`
+	Majority         int `json:"majority" doc:"number of voting witnesses needed for a quorum"`
+	FailureTolerance int `json:"spare" doc:"number of further voting witnesses that can fail; negative if there is no quorum"`
 }
 
-// MemberVerdict is what a change of membership would lead to.
-type MemberVerdict struct {
+// ChangeEvaluation is what a change of membership would lead to.
+type ChangeEvaluation struct {
 	Before      QuorumStatus `json:"before"`
 	After       QuorumStatus `json:"after"`
 	Steps       []string     `json:"steps" doc:"steps of the change, in order"`
 	Warnings    []string     `json:"warnings,omitempty"`
 	Rule        string       `json:"rule,omitempty" doc:"ID of the rule that forbids the change"`
-	Why         string       `json:"reason,omitempty" doc:"why the rule forbids the change"`
+	Reason      string       `json:"reason,omitempty" doc:"why the rule forbids the change"`
 	Overridable bool         `json:"overridable,omitempty" doc:"true if the rule can be overridden by its ID"`
 }
 
 // QuorumOf counts the votes of a membership.
-func QuorumOf(members []Member) QuorumStatus {
+func QuorumOf(members []Witness) QuorumStatus {
 	var s QuorumStatus
 	for _, m := range members {
 		if m.Voter {
@@ -72,29 +72,29 @@ func QuorumOf(members []Member) QuorumStatus {
 		}
 	}
 	s.Majority = s.Voters/2 + 1
-	s.Spare = s.Alive - s.Majority
+	s.FailureTolerance = s.Alive - s.Majority
 	return s
 }
 
-// JudgeMember says what a change would do to the quorum, and which rule forbids
+// EvaluateMembershipChange says what a change would do to the quorum, and which rule forbids
 // it. A rule whose breach would stop or split the cluster cannot be overridden.
 // An error means that the change makes no sense: it names nobody, or is done.
-func (s *Roster) JudgeMember(members []Member, leader string, c MemberChange) (MemberVerdict, error) {
-	v := MemberVerdict{Before: QuorumOf(members), Steps: []string{}}
+func (s *Roster) EvaluateMembershipChange(members []Witness, leader string, c Change) (ChangeEvaluation, error) {
+	v := ChangeEvaluation{Before: QuorumOf(members), Steps: []string{}}
 	j := &memberJudge{state: s, members: slices.Clone(members), v: &v, change: c}
 	var err error
 	switch c.Op {
-	case MemberAdd:
+	case OpAdd:
 		if err = j.add(c.Name, c.Peer); err == nil {
 			err = j.promote(c.Name)
 		}
-	case MemberPromote:
+	case OpPromote:
 		err = j.promote(c.Name)
-	case MemberRemove, MemberDemote:
+	case OpRemove, OpDemote:
 		err = j.leave(c.Name, leader)
-	case MemberReplace:
+	case OpReplace:
 		err = j.replace(leader)
-	case MemberUpdate:
+	case OpUpdate:
 		err = j.update(c.Name, c.Peer)
 	default:
 		err = entry.Errorf(entry.CodeInvalid, "unknown witness operation %q", c.Op)
@@ -108,21 +108,21 @@ func (s *Roster) JudgeMember(members []Member, leader string, c MemberChange) (M
 }
 
 // Err returns the refusal of a verdict as an error, or nil.
-func (v *MemberVerdict) Err() error {
+func (v *ChangeEvaluation) Err() error {
 	if v.Rule == "" {
 		return nil
 	}
-	return entry.Refusedf(v.Rule, "%s", v.Why)
+	return entry.Refusedf(v.Rule, "%s", v.Reason)
 }
 
 type memberJudge struct {
 	state   *Roster
-	members []Member
-	v       *MemberVerdict
-	change  MemberChange
+	members []Witness
+	v       *ChangeEvaluation
+	change  Change
 }
 
-func (j *memberJudge) find(name string) *Member {
+func (j *memberJudge) find(name string) *Witness {
 	for i := range j.members {
 		if j.members[i].Name == name {
 			return &j.members[i]
@@ -138,7 +138,7 @@ func (j *memberJudge) refuse(rule string, overridable bool, format string, args 
 		return
 	}
 	if j.v.Rule == "" {
-		j.v.Rule, j.v.Why, j.v.Overridable = rule, fmt.Sprintf(format, args...), overridable
+		j.v.Rule, j.v.Reason, j.v.Overridable = rule, fmt.Sprintf(format, args...), overridable
 	}
 }
 
@@ -150,14 +150,14 @@ func (j *memberJudge) step(before QuorumStatus, transient bool, format string, a
 	switch {
 	case now.Voters == 0:
 		j.refuse("witness.quorum", false, "the witness cluster would have no voting witness left")
-	case now.Spare < 0:
+	case now.FailureTolerance < 0:
 		j.refuse("witness.quorum", false, "the witness cluster would lose its quorum. Only %d of %d voting witnesses would be up, and a quorum needs %d. "+
 			"Start or replace the other witnesses first", now.Alive, now.Voters, now.Majority)
 	case now.Voters > MaxVoters && now.Voters > before.Voters && !transient:
 		j.refuse("witness.count", true, "there would be %d voting witnesses. More than %d slow down every decision and add little fault tolerance", now.Voters, MaxVoters)
-	case now.Spare == 0 && before.Spare > 0 && !transient:
+	case now.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.refuse("witness.spare", true, "after this change, the failure of one more witness would cause a loss of quorum. "+
-			"Currently %d of %d voting witnesses can fail. Add a witness first, or use `witnessctl witness replace`", before.Spare, before.Voters)
+			"Currently %d of %d voting witnesses can fail. Add a witness first, or use `witnessctl witness replace`", before.FailureTolerance, before.Voters)
 	}
 }
 
@@ -179,7 +179,7 @@ func (j *memberJudge) add(name, peer string) error {
 			"The removal is Raft log entry %d. Choose a name that was never used", name, at)
 	}
 	if old == nil {
-		j.members = append(j.members, Member{Name: name, Peer: peer})
+		j.members = append(j.members, Witness{Name: name, Peer: peer})
 		j.v.Steps = append(j.v.Steps, fmt.Sprintf("add %s at %s as a non-voting witness and copy the Raft log to it", name, peer))
 	}
 	return nil
@@ -212,15 +212,15 @@ func (j *memberJudge) promote(name string) error {
 	case m.Voter:
 		return entry.Errorf(entry.CodeConflict, "witness %q is already a voting witness", name)
 	}
-	if why := j.leansOn(name); why != "" && j.change.Op != MemberReplace {
-		if j.change.Op == MemberAdd && !slices.Contains(j.change.Override, ruleNewcomer) {
+	if why := j.leansOn(name); why != "" && j.change.Op != OpReplace {
+		if j.change.Op == OpAdd && !slices.Contains(j.change.Override, ruleNewcomer) {
 			j.v.Warnings = append(j.v.Warnings, name+" is added as a non-voting witness for now. "+why)
 			return nil
 		}
 		j.refuse(ruleNewcomer, true, "%s", why)
 	}
 	m.Voter, m.Alive = true, true // it is given the vote only after it has shown that it has the log
-	j.step(before, j.change.Op == MemberReplace, "make %s a voting witness when it has copied the Raft log", name)
+	j.step(before, j.change.Op == OpReplace, "make %s a voting witness when it has copied the Raft log", name)
 	return nil
 }
 
@@ -230,7 +230,7 @@ const ruleNewcomer = "witness.new-voter"
 // The second of all witnesses cannot be had in another way.
 func (j *memberJudge) leansOn(name string) string {
 	s := QuorumOf(j.members)
-	down := slices.IndexFunc(j.members, func(m Member) bool { return m.Voter && !m.Alive })
+	down := slices.IndexFunc(j.members, func(m Witness) bool { return m.Voter && !m.Alive })
 	if down < 0 || s.Alive > (s.Voters+1)/2 {
 		return ""
 	}
@@ -240,36 +240,36 @@ func (j *memberJudge) leansOn(name string) string {
 
 func (j *memberJudge) leave(name, leader string) error {
 	m, before := j.find(name), QuorumOf(j.members)
-	awaited := func(e Enrol) bool { return e.Name == name }
-	entrant := func(e Entrant) bool { return e.Name == name && name != "" }
+	awaited := func(e Enroll) bool { return e.Name == name }
+	entrant := func(e PendingWitness) bool { return e.Name == name && name != "" }
 	switch {
-	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Awaited(), awaited):
+	case m == nil && j.change.Op == OpRemove && slices.ContainsFunc(j.state.PendingEnrollments(), awaited):
 		j.v.Steps = append(j.v.Steps, "cancel the pending join of "+name+" and retire its name permanently")
 		return nil
-	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Entrants(nil, j.state.Wall), entrant):
+	case m == nil && j.change.Op == OpRemove && slices.ContainsFunc(j.state.PendingWitnesses(nil, j.state.Wall), entrant):
 		j.v.Steps = append(j.v.Steps, "revoke the permission of "+name+" to join and retire its name permanently")
 		return nil
 	case m == nil:
 		return entry.Errorf(entry.CodeNotFound, "there is no witness named %q", name)
 	}
-	if j.change.Op == MemberDemote && !m.Voter {
+	if j.change.Op == OpDemote && !m.Voter {
 		return entry.Errorf(entry.CodeConflict, "witness %q is already a non-voting witness", name)
 	}
 	if name == leader && before.Voters > 1 {
 		j.v.Steps = append(j.v.Steps, "transfer the Raft leadership from "+name+" to another witness")
 	}
-	if j.change.Op == MemberDemote {
+	if j.change.Op == OpDemote {
 		m.Voter = false
 		j.step(before, false, "make %s a non-voting witness that keeps a copy of the Raft log", name)
 		return nil
 	}
 	voter := m.Voter
-	j.members = slices.DeleteFunc(j.members, func(s Member) bool { return s.Name == name })
+	j.members = slices.DeleteFunc(j.members, func(s Witness) bool { return s.Name == name })
 	if !voter {
 		j.v.Steps = append(j.v.Steps, "remove the non-voting witness "+name+" and retire its name permanently")
 		return nil
 	}
-	j.step(before, j.change.Op == MemberReplace, "remove %s and retire its name permanently", name)
+	j.step(before, j.change.Op == OpReplace, "remove %s and retire its name permanently", name)
 	return nil
 }
 
@@ -278,11 +278,11 @@ func (j *memberJudge) leave(name, leader string) error {
 // before the new one votes, so that those that run never depend on the new one.
 func (j *memberJudge) replace(leader string) error {
 	c := j.change
-	if c.Name == c.With {
+	if c.Name == c.Replacement {
 		return entry.Errorf(entry.CodeInvalid, "the new witness needs a name that was never used. "+
 			"With the same name, the old witness could return and cast a second Raft vote")
 	}
-	in, out := j.find(c.With), j.find(c.Name)
+	in, out := j.find(c.Replacement), j.find(c.Name)
 	joined := in != nil && in.Voter
 	if out == nil && !joined && j.state.WitnessRemovalIndex(c.Name) == 0 {
 		return entry.Errorf(entry.CodeNotFound, "there is no witness named %q", c.Name)
@@ -294,13 +294,13 @@ func (j *memberJudge) replace(leader string) error {
 		out = nil
 	}
 	if !joined {
-		if err := j.add(c.With, c.Peer); err != nil {
+		if err := j.add(c.Replacement, c.Peer); err != nil {
 			return err
 		}
 		if out != nil && !out.Alive {
-			return cmp.Or(j.leave(c.Name, leader), j.promote(c.With))
+			return cmp.Or(j.leave(c.Name, leader), j.promote(c.Replacement))
 		}
-		if err := j.promote(c.With); err != nil {
+		if err := j.promote(c.Replacement); err != nil {
 			return err
 		}
 	}

@@ -18,65 +18,65 @@ import (
 )
 
 // members reads "a b! c- d?": ! = the voter is dead, - = no vote, ? = neither.
-func members(text string) []member.Member {
-	var out []member.Member
+func members(text string) []member.Witness {
+	var out []member.Witness
 	for _, f := range strings.Fields(text) {
 		name := strings.TrimRight(f, "!-?")
-		out = append(out, member.Member{Name: name, Peer: name, Alive: !strings.ContainsAny(f, "!?"), Voter: !strings.ContainsAny(f, "-?")})
+		out = append(out, member.Witness{Name: name, Peer: name, Alive: !strings.ContainsAny(f, "!?"), Voter: !strings.ContainsAny(f, "-?")})
 	}
 	return out
 }
 
 func TestJudgeMember(t *testing.T) {
 	l := memlog.Empty(t)
-	l.Must(member.MemberCmd{Op: "remove", Name: "old"})
+	l.Must(member.RecordChange{Op: "remove", Name: "old"})
 	for _, c := range []struct {
 		name, members string
-		change        member.MemberChange
+		change        member.Change
 		rule          string
 		code          entry.Code
 		spare         int // after it
 		steps         int
 	}{
-		{"a dead one of three goes", "a b c!", member.MemberChange{Op: "remove", Name: "c"}, "", "", 0, 1},
-		{"a living one of three stays", "a b c", member.MemberChange{Op: "remove", Name: "c"}, "witness.spare", "", 0, 1},
-		{"unless somebody says so", "a b c", member.MemberChange{Op: "remove", Name: "c", Override: []string{"witness.spare"}}, "", "", 0, 1},
-		{"the last living majority", "a b c!", member.MemberChange{Op: "remove", Name: "b"}, "witness.quorum", "", -1, 1},
-		{"nobody overrides that", "a b c!", member.MemberChange{Op: "remove", Name: "b", Override: []string{"witness.quorum"}}, "witness.quorum", "", -1, 1},
-		{"the last voter", "a", member.MemberChange{Op: "remove", Name: "a"}, "witness.quorum", "", -1, 1},
-		{"the last voter among copies", "a b-", member.MemberChange{Op: "demote", Name: "a"}, "witness.quorum", "", -1, 1},
-		{"one of two", "a b", member.MemberChange{Op: "remove", Name: "b"}, "", "", 0, 1},
-		{"the leader hands over first", "a b", member.MemberChange{Op: "remove", Name: "a"}, "", "", 0, 2},
-		{"one of five", "a b c d e", member.MemberChange{Op: "remove", Name: "e"}, "", "", 1, 1},
-		{"a copy", "a b c d?", member.MemberChange{Op: "remove", Name: "d"}, "", "", 1, 1},
-		{"a fourth", "a b c", member.MemberChange{Op: "add", Name: "d", Peer: "d"}, "", "", 1, 2},
-		{"a sixth", "a b c d e", member.MemberChange{Op: "add", Name: "f", Peer: "f"}, "witness.count", "", 2, 2},
-		{"a copy is promoted", "a b c d-", member.MemberChange{Op: "promote", Name: "d"}, "", "", 1, 1},
-		{"not if all would depend on it", "a b c! d-", member.MemberChange{Op: "promote", Name: "d"}, "witness.new-voter", "", 0, 1},
-		{"unless that is wanted", "a b c! d-", member.MemberChange{Op: "promote", Name: "d", Override: []string{"witness.new-voter"}}, "", "", 0, 1},
-		{"a fourth only copies while one is down", "a b c!", member.MemberChange{Op: "add", Name: "d", Peer: "d"}, "", "", 0, 1},
-		{"a second", "a", member.MemberChange{Op: "add", Name: "b", Peer: "b"}, "", "", 0, 2},
-		{"the name of a removed one", "a b", member.MemberChange{Op: "add", Name: "old", Peer: "d"}, "witness.name", "", 1, 2},
-		{"a voter again", "a b", member.MemberChange{Op: "add", Name: "b", Peer: "b"}, "", entry.CodeConflict, 0, 0},
-		{"an address in use", "a b", member.MemberChange{Op: "add", Name: "c", Peer: "b"}, "", entry.CodeConflict, 0, 0},
-		{"nobody", "a b", member.MemberChange{Op: "remove", Name: "x"}, "", entry.CodeNotFound, 0, 0},
-		{"replace a dead one", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "", "", 1, 3},
-		{"replace half done", "a b c! d", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "", "", 1, 1},
-		{"replace done", "a b d", member.MemberChange{Op: "replace", Name: "old", With: "d", Peer: "d"}, "", "", 1, 0},
-		{"replace at the same address", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "c"}, "", "", 1, 3},
-		{"replace under the old name", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "c", Peer: "d"}, "", entry.CodeInvalid, 0, 0},
-		{"replace two of five", "a b c d! e!", member.MemberChange{Op: "replace", Name: "e", With: "f", Peer: "f"}, "", "", 1, 3},
-		{"replace without a majority", "a b! c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "witness.quorum", "", 0, 3},
+		{"a dead one of three goes", "a b c!", member.Change{Op: "remove", Name: "c"}, "", "", 0, 1},
+		{"a living one of three stays", "a b c", member.Change{Op: "remove", Name: "c"}, "witness.spare", "", 0, 1},
+		{"unless somebody says so", "a b c", member.Change{Op: "remove", Name: "c", Override: []string{"witness.spare"}}, "", "", 0, 1},
+		{"the last living majority", "a b c!", member.Change{Op: "remove", Name: "b"}, "witness.quorum", "", -1, 1},
+		{"nobody overrides that", "a b c!", member.Change{Op: "remove", Name: "b", Override: []string{"witness.quorum"}}, "witness.quorum", "", -1, 1},
+		{"the last voter", "a", member.Change{Op: "remove", Name: "a"}, "witness.quorum", "", -1, 1},
+		{"the last voter among copies", "a b-", member.Change{Op: "demote", Name: "a"}, "witness.quorum", "", -1, 1},
+		{"one of two", "a b", member.Change{Op: "remove", Name: "b"}, "", "", 0, 1},
+		{"the leader hands over first", "a b", member.Change{Op: "remove", Name: "a"}, "", "", 0, 2},
+		{"one of five", "a b c d e", member.Change{Op: "remove", Name: "e"}, "", "", 1, 1},
+		{"a copy", "a b c d?", member.Change{Op: "remove", Name: "d"}, "", "", 1, 1},
+		{"a fourth", "a b c", member.Change{Op: "add", Name: "d", Peer: "d"}, "", "", 1, 2},
+		{"a sixth", "a b c d e", member.Change{Op: "add", Name: "f", Peer: "f"}, "witness.count", "", 2, 2},
+		{"a copy is promoted", "a b c d-", member.Change{Op: "promote", Name: "d"}, "", "", 1, 1},
+		{"not if all would depend on it", "a b c! d-", member.Change{Op: "promote", Name: "d"}, "witness.new-voter", "", 0, 1},
+		{"unless that is wanted", "a b c! d-", member.Change{Op: "promote", Name: "d", Override: []string{"witness.new-voter"}}, "", "", 0, 1},
+		{"a fourth only copies while one is down", "a b c!", member.Change{Op: "add", Name: "d", Peer: "d"}, "", "", 0, 1},
+		{"a second", "a", member.Change{Op: "add", Name: "b", Peer: "b"}, "", "", 0, 2},
+		{"the name of a removed one", "a b", member.Change{Op: "add", Name: "old", Peer: "d"}, "witness.name", "", 1, 2},
+		{"a voter again", "a b", member.Change{Op: "add", Name: "b", Peer: "b"}, "", entry.CodeConflict, 0, 0},
+		{"an address in use", "a b", member.Change{Op: "add", Name: "c", Peer: "b"}, "", entry.CodeConflict, 0, 0},
+		{"nobody", "a b", member.Change{Op: "remove", Name: "x"}, "", entry.CodeNotFound, 0, 0},
+		{"replace a dead one", "a b c!", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "", "", 1, 3},
+		{"replace half done", "a b c! d", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "", "", 1, 1},
+		{"replace done", "a b d", member.Change{Op: "replace", Name: "old", Replacement: "d", Peer: "d"}, "", "", 1, 0},
+		{"replace at the same address", "a b c!", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "c"}, "", "", 1, 3},
+		{"replace under the old name", "a b c!", member.Change{Op: "replace", Name: "c", Replacement: "c", Peer: "d"}, "", entry.CodeInvalid, 0, 0},
+		{"replace two of five", "a b c d! e!", member.Change{Op: "replace", Name: "e", Replacement: "f", Peer: "f"}, "", "", 1, 3},
+		{"replace without a majority", "a b! c!", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "witness.quorum", "", 0, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			v, err := l.State().JudgeMember(members(c.members), "a", c.change)
+			v, err := l.State().EvaluateMembershipChange(members(c.members), "a", c.change)
 			if entry.ErrorCode(err) != c.code && (err != nil || c.code != "") {
 				t.Fatalf("error %v, want %q", err, c.code)
 			}
 			if err != nil {
 				return
 			}
-			if v.Rule != c.rule || v.After.Spare != c.spare || len(v.Steps) != c.steps {
+			if v.Rule != c.rule || v.After.FailureTolerance != c.spare || len(v.Steps) != c.steps {
 				t.Errorf("%+v; want rule %q, spare %d, %d steps", v, c.rule, c.spare, c.steps)
 			}
 			if (v.Err() != nil) != (c.rule != "") {
@@ -89,17 +89,17 @@ func TestJudgeMember(t *testing.T) {
 // TestRemovedNames: a name stays removed, also for a witness that was restored.
 func TestRemovedNames(t *testing.T) {
 	l := memlog.Empty(t)
-	l.DoAt(7, member.MemberCmd{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
+	l.DoAt(7, member.RecordChange{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
 	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "by anna (reason: its disk died)") {
 		t.Errorf("events %+v", l.Last)
 	}
 	l.Restart()
-	l.RefusedAs(entry.CodeRefused, "witness.name", member.MemberCmd{Op: "add", Name: "c", Peer: "x:1"})
-	l.Do(member.NodeKey{Node: "c", Public: "key"}) // it still runs
+	l.RefusedAs(entry.CodeRefused, "witness.name", member.RecordChange{Op: "add", Name: "c", Peer: "x:1"})
+	l.Do(member.NodeKey{Node: "c", PublicKey: "key"}) // it still runs
 	if s := l.State(); s.WitnessRemovalIndex("c") != 7 || s.NodePublic("c") != "" {
 		t.Errorf("it was removed at %d, and has the key %q", s.WitnessRemovalIndex("c"), s.NodePublic("c"))
 	}
-	l.Must(member.MemberCmd{Op: "add", Name: "d", Peer: "x:1"})
+	l.Must(member.RecordChange{Op: "add", Name: "d", Peer: "x:1"})
 }
 
 // A witness that was removed, perhaps since somebody had stolen it, has a
@@ -107,7 +107,7 @@ func TestRemovedNames(t *testing.T) {
 func TestRemovedStaysOutAfterARestore(t *testing.T) {
 	l := restarting(t)
 	for _, name := range []string{"w3", "w4"} {
-		l.Must(member.MemberCmd{Op: member.MemberRemove, Name: name, By: "ann"})
+		l.Must(member.RecordChange{Op: member.OpRemove, Name: name, By: "ann"})
 	}
 	l.Must(l.Restore("w4"))
 	if l.State().WitnessRemovalIndex("w3") == 0 || l.State().WitnessRemovalIndex("w4") != 0 {
@@ -121,12 +121,12 @@ func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
 	l := memlog.Start(t)
 	for i := range 500 {
 		name := fmt.Sprintf("w%d", i+1)
-		l.Must(member.NodeKey{Node: name, Public: "key of " + name})
+		l.Must(member.NodeKey{Node: name, PublicKey: "key of " + name})
 		public := make([]byte, ed25519.PublicKeySize)
 		binary.BigEndian.PutUint32(public, uint32(i))
 		l.Must(audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
 		l.Must(audit.SetSigningKey{Node: name, Retire: true, Reason: "replaced"})
-		l.Must(member.MemberCmd{Op: member.MemberRemove, Name: name})
+		l.Must(member.RecordChange{Op: member.OpRemove, Name: name})
 	}
 }
 
@@ -143,12 +143,12 @@ func TestNameServersFollowTheirWitness(t *testing.T) {
 		{"remove", "10.0.2.12:7400", "", "10.0.2.12", "fd00::2 false,10.0.2.12 false,"},
 	} {
 		before, hash := l.State(), l.State().Hash()
-		l.Must(member.MemberCmd{Op: c.op, Name: "w2", From: c.from, Peer: c.to})
+		l.Must(member.RecordChange{Op: c.op, Name: "w2", FormerPeer: c.from, Peer: c.to})
 		ns, former := l.State().Config.Zones[0].NS, ""
 		for _, f := range l.State().FormerAddresses(nil) {
-			former += fmt.Sprintf("%s %t,", member.HostOf(f.Peer), f.Tried)
+			former += fmt.Sprintf("%s %t,", member.CanonicalHost(f.Peer), f.Reverted)
 		}
-		if ns[0].Address != "10.0.1.11" || ns[1].Address != c.ns || former != c.former || l.State().MovedTo("w2") != c.to {
+		if ns[0].Address != "10.0.1.11" || ns[1].Address != c.ns || former != c.former || l.State().MovedPeerAddress("w2") != c.to {
 			t.Errorf("%+v: %v, former %s", c, ns, former)
 		}
 		if changed := ns[1] != before.Config.Zones[0].NS[1]; changed != (l.State().ConfigVersion != before.ConfigVersion) || before.Hash() != hash {
@@ -178,7 +178,7 @@ func TestOneRiskAtATime(t *testing.T) {
 		{8, 60, "w3", "tried", "b", true},
 		{69, 60, "w1", "tried", "c", true}, // w3 was never heard of again
 	} {
-		res := l.At(entry.Time(c.at * time.Second)).Do(member.MachineSettings{Node: c.node, Step: c.step, Change: c.change, Risk: c.risk * time.Second})
+		res := l.At(entry.Time(c.at * time.Second)).Do(member.ApplianceSettingsChange{Node: c.node, Step: c.step, Change: c.change, RiskDuration: c.risk * time.Second})
 		if (res.Err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, res.Err)
 		}
@@ -188,14 +188,14 @@ func TestOneRiskAtATime(t *testing.T) {
 // TestMachineVersion words each step that a version of an appliance may take.
 func TestMachineVersion(t *testing.T) {
 	l := memlog.Start(t)
-	c := member.MachineVersion{Node: "w1", Version: "0.3.0", Before: "0.2.0", By: "anna", Key: "00ff", Reason: "its signature is wrong"}
+	c := member.ApplianceUpdate{Node: "w1", Version: "0.3.0", PreviousVersion: "0.2.0", By: "anna", KeyID: "00ff", Reason: "its signature is wrong"}
 	for step, want := range map[string]string{
-		member.VersionInstalled: "info witness w1 installed version 0.3.0 and is starting it. The previous version was 0.2.0, and the image was signed with key 00ff",
-		member.VersionKept:      "info witness w1 is healthy after its upgrade from version 0.2.0 to 0.3.0",
-		member.VersionReturned:  "warn witness w1 automatically rolled back to version 0.2.0",
-		member.VersionLost:      "warn witness w1 still runs version 0.2.0. It lost power before version 0.3.0",
-		member.VersionRefused:   "warn witness w1 rejected an upgrade: its signature is wrong",
-		member.VersionFound:     "warn witness w1 changed from version 0.2.0 to 0.3.0. The new version was written directly to its disk",
+		member.VersionInstalled:  "info witness w1 installed version 0.3.0 and is starting it. The previous version was 0.2.0, and the image was signed with key 00ff",
+		member.VersionConfirmed:  "info witness w1 is healthy after its upgrade from version 0.2.0 to 0.3.0",
+		member.VersionRolledBack: "warn witness w1 automatically rolled back to version 0.2.0",
+		member.VersionLost:       "warn witness w1 still runs version 0.2.0. It lost power before version 0.3.0",
+		member.VersionRejected:   "warn witness w1 rejected an upgrade: its signature is wrong",
+		member.VersionFound:      "warn witness w1 changed from version 0.2.0 to 0.3.0. The new version was written directly to its disk",
 	} {
 		c.Step = step
 		if l.Must(c); len(l.Last) != 1 {
@@ -206,6 +206,6 @@ func TestMachineVersion(t *testing.T) {
 			t.Errorf("%s: %s by %q\nwant %s", step, got, ev.By, want)
 		}
 	}
-	l.Refused(member.MachineVersion{Node: "w1", Step: "flashed"})
-	l.Refused(member.MachineVersion{Step: member.VersionKept})
+	l.Refused(member.ApplianceUpdate{Node: "w1", Step: "flashed"})
+	l.Refused(member.ApplianceUpdate{Step: member.VersionConfirmed})
 }

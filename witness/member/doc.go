@@ -2,5 +2,5 @@
 // silent, where each stands. Members of a managed cluster are in package cluster, and who votes is kept by Raft. pki/ has the
 // cryptography, enrol/ takes new witnesses in.
 //
-// Start at [Roster], then [Roster.JudgeMember].
+// Start at [Roster], then [Roster.EvaluateMembershipChange].
 package member

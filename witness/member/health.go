@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// Witnesses says how protected the witnesses themselves are.
-func (v View) Witnesses() health.Health {
+// WitnessHealth says how protected the witnesses themselves are.
+func (v View) WitnessHealth() health.Health {
 	silent, impaired := v.Unavailable()
 	voters, alive := len(v.Voters), len(v.Voters)-len(silent)-len(impaired)
 	spare := alive - (voters/2 + 1)

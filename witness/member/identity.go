@@ -16,19 +16,19 @@ import (
 // this package keeps texts, internal/pki has the cryptography.
 
 type (
-	// Authority is the certificate authority of the witnesses. Proposed again with
+	// CA is the certificate authority of the witnesses. Proposed again with
 	// the same certificate, it is only sealed anew; with another one it replaces
 	// the old one if Replace says so.
-	Authority struct {
-		Cert    string `json:"cert"`             // PEM
-		Key     string `json:"key"`              // PEM, sealed
-		Gossip  string `json:"gossip,omitempty"` // key of the hints between witnesses, sealed
-		Replace bool   `json:"replace,omitempty"`
-		By      string `json:"by,omitempty"`
+	CA struct {
+		Cert      string `json:"cert"`             // PEM
+		Key       string `json:"key"`              // PEM, sealed
+		GossipKey string `json:"gossip,omitempty"` // key of the hints between witnesses, sealed
+		Replace   bool   `json:"replace,omitempty"`
+		By        string `json:"by,omitempty"`
 
 		// The state machine maintains the following lists of certificates in PEM.
-		Former  []string `json:"former,omitempty"`  // authorities that this one has replaced
-		Exposed []string `json:"exposed,omitempty"` // authorities whose key a removed witness has
+		FormerCerts  []string `json:"former,omitempty"`  // authorities that this one has replaced
+		ExposedCerts []string `json:"exposed,omitempty"` // authorities whose key a removed witness has
 	}
 	// Invite lets one new witness in, once.
 	Invite struct {
@@ -48,48 +48,48 @@ type (
 		Principal  string
 		Credential entry.Credential
 	}
-	// Enrol uses an invitation: the leader will take the witness in as soon as it
+	// Enroll uses an invitation: the leader will take the witness in as soon as it
 	// answers at its peer address. It may be repeated with the same key.
-	Enrol struct {
-		Hash string `json:"hash"`
-		Name string `json:"name"`
-		Peer string `json:"peer"` // host:port
-		Key  string `json:"key"`  // fingerprint of its public key
-		From string `json:"from"` // address that it asked from
+	Enroll struct {
+		Hash           string `json:"hash"`
+		Name           string `json:"name"`
+		Peer           string `json:"peer"` // host:port
+		KeyFingerprint string `json:"key"`  // fingerprint of its public key
+		From           string `json:"from"` // address that it asked from
 	}
-	// Enrolled says that the leader has taken a witness in.
-	Enrolled struct {
+	// CompleteEnrollment says that the leader has taken a witness in.
+	CompleteEnrollment struct {
 		Name string `json:"name"`
 	}
 	// Certificate is one that was signed, or that a witness uses. Each is known by
 	// its serial number; of a witness only the latest is kept.
 	Certificate struct {
-		Serial string `json:"serial"`
-		Kind   string `json:"kind"` // witness or principal
-		Name   string `json:"name"`
-		From   int64  `json:"from"` // Unix seconds
-		Until  int64  `json:"until"`
-		Key    string `json:"key,omitempty"` // SHA-256 of the public key
-		Issuer string `json:"issuer,omitempty"`
-		By     string `json:"by,omitempty"` // who asked for it
-		// Left is the last warning about its end: below so many days; 0 = none,
+		Serial         string `json:"serial"`
+		Kind           string `json:"kind"` // witness or principal
+		Name           string `json:"name"`
+		NotBefore      int64  `json:"from"` // Unix seconds
+		NotAfter       int64  `json:"until"`
+		KeyFingerprint string `json:"key,omitempty"` // SHA-256 of the public key
+		Issuer         string `json:"issuer,omitempty"`
+		By             string `json:"by,omitempty"` // who asked for it
+		// WarningDays is the last warning about its end: below so many days; 0 = none,
 		// -1 = it has ended, -2 = that was long ago, and it is forgotten.
-		Left int `json:"left,omitempty"`
+		WarningDays int `json:"left,omitempty"`
 		// Accounts could have requested the certificate, and so may have its private key.
 		Accounts entry.Accounts `json:"accounts,omitempty"`
 	}
 )
 
-func (Authority) CommandName() string   { return "authority" }
-func (Invite) CommandName() string      { return "invite" }
-func (Enrol) CommandName() string       { return "enrol" }
-func (Enrolled) CommandName() string    { return "enrolled" }
-func (Certificate) CommandName() string { return "certificate" }
+func (CA) CommandName() string                 { return "authority" }
+func (Invite) CommandName() string             { return "invite" }
+func (Enroll) CommandName() string             { return "enrol" }
+func (CompleteEnrollment) CommandName() string { return "enrolled" }
+func (Certificate) CommandName() string        { return "certificate" }
 func (c Invite) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.invite")
 }
 
-func (c Enrol) Requester() (by string, what message.Message) {
+func (c Enroll) Requester() (by string, what message.Message) {
 	return c.Name + " at " + c.From, message.New("command.enroll")
 }
 
@@ -100,19 +100,19 @@ func (c Certificate) Requester() (by string, what message.Message) {
 var (
 	_ entry.Attributable = Certificate{}
 	_ entry.Attributable = Invite{}
-	_ entry.Attributable = Enrol{}
+	_ entry.Attributable = Enroll{}
 )
 
 // Invitation is an invitation and what became of it.
 type Invitation struct {
 	Invite
-	Made entry.Time `json:"made"`
-	Used *Enrol     `json:"used,omitempty"`
-	Done bool       `json:"done,omitempty"` // the witness is a member
+	CreatedAt  entry.Time `json:"made"`
+	Enrollment *Enroll    `json:"used,omitempty"`
+	Done       bool       `json:"done,omitempty"` // the witness is a member
 }
 
-// Forgotten is the warning after which a certificate is not kept any more.
-const Forgotten = -2
+// WarningForgotten is the warning after which a certificate is not kept any more.
+const WarningForgotten = -2
 
 const (
 	maxInvites      = 100
@@ -123,19 +123,19 @@ const (
 	enrolTime = 24 * time.Hour
 )
 
-// Authority returns the authority of the witnesses; nil = they have none.
-func (s *Roster) Authority() *Authority { return s.authority }
+// CA returns the authority of the witnesses; nil = they have none.
+func (s *Roster) CA() *CA { return s.authority }
 
 // Invitation returns the invitation with this hash, or nil.
 func (s *Roster) Invitation(hash string) *Invitation { i, _ := s.invites.Get(hash); return i }
 
-// Awaited returns the witnesses that have used their invitation and are no
+// PendingEnrollments returns the witnesses that have used their invitation and are no
 // members yet.
-func (s *Roster) Awaited() []Enrol {
-	var out []Enrol
+func (s *Roster) PendingEnrollments() []Enroll {
+	var out []Enroll
 	for _, i := range s.invites.All() {
-		if i.Used != nil && !i.Done && s.Now < i.Made.Add(i.TTL).Add(enrolTime) && s.WitnessRemovalIndex(i.Used.Name) == 0 {
-			out = append(out, *i.Used)
+		if i.Enrollment != nil && !i.Done && s.Now < i.CreatedAt.Add(i.TTL).Add(enrolTime) && s.WitnessRemovalIndex(i.Enrollment.Name) == 0 {
+			out = append(out, *i.Enrollment)
 		}
 	}
 	return out
@@ -152,10 +152,10 @@ func (s *Roster) CertificateAccounts(serial string) entry.Accounts {
 	return ""
 }
 
-func (tx Tx) authority(c Authority) {
+func (tx Tx) authority(c CA) {
 	old := tx.State.authority
 	switch {
-	case c.Cert == "" || len(c.Cert)+len(c.Key)+len(c.Gossip) > 20*entry.MaxKeyText || entry.SealedVersion(c.Key) == 0 || c.Gossip != "" && entry.SealedVersion(c.Gossip) == 0:
+	case c.Cert == "" || len(c.Cert)+len(c.Key)+len(c.GossipKey) > 20*entry.MaxKeyText || entry.SealedVersion(c.Key) == 0 || c.GossipKey != "" && entry.SealedVersion(c.GossipKey) == 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the certificate authority (CA) of the witnesses must have a certificate and an encrypted key")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
@@ -175,7 +175,7 @@ func (tx Tx) authority(c Authority) {
 
 func (tx Tx) invite(c Invite) {
 	for hash, i := range tx.State.invites.All() {
-		if tx.State.Now >= i.Made.Add(i.TTL).Add(enrolTime) {
+		if tx.State.Now >= i.CreatedAt.Add(i.TTL).Add(enrolTime) {
 			tx.State.invites = tx.State.invites.Delete(hash)
 		}
 	}
@@ -198,7 +198,7 @@ func (tx Tx) invite(c Invite) {
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the limit of %d invitations is reached. "+
 			"Try again later, because each invitation is deleted only one day after it expires", maxInvites)
 	default:
-		tx.State.invites = tx.State.invites.Set(c.Hash, &Invitation{Invite: c, Made: tx.State.Now})
+		tx.State.invites = tx.State.invites.Set(c.Hash, &Invitation{Invite: c, CreatedAt: tx.State.Now})
 		tx.Emit(entry.Event{
 			Kind: "invited", Severity: entry.SeverityWarn,
 			Message: message.New("witness.invited", "witness", c.Name, "ttl_seconds", c.TTL, "by", c.By),
@@ -206,26 +206,26 @@ func (tx Tx) invite(c Invite) {
 	}
 }
 
-// Refuses says why an invitation is good for nothing now, or returns nil.
-func (s *Roster) Refuses(c Enrol) *entry.Error {
+// CheckEnrollment says why an invitation is good for nothing now, or returns nil.
+func (s *Roster) CheckEnrollment(c Enroll) *entry.Error {
 	i := s.Invitation(c.Hash)
 	switch {
 	case i == nil:
 		return entry.Refusedf("join.unknown", "the invitation is unknown or has expired, or the witness that issued it was removed. "+
 			"Create a new one with `witnessctl witness invite`")
-	case i.Used != nil && (i.Used.Key != c.Key || i.Used.Name != c.Name):
+	case i.Enrollment != nil && (i.Enrollment.KeyFingerprint != c.KeyFingerprint || i.Enrollment.Name != c.Name):
 		return entry.Refusedf("join.used", "this invitation was already used by witness %s from %s. "+
-			"If you did not add that witness, remove it with `witnessctl witness remove`", i.Used.Name, i.Used.From)
-	case s.Now >= i.Made.Add(i.TTL):
+			"If you did not add that witness, remove it with `witnessctl witness remove`", i.Enrollment.Name, i.Enrollment.From)
+	case s.Now >= i.CreatedAt.Add(i.TTL):
 		return entry.Refusedf("join.expired", "this invitation has expired. Create a new one with `witnessctl witness invite`")
-	case i.Used == nil && s.Access.Reauthorize(i.Principal, i.Credential, entry.RequiredPermission{Permission: entry.PermissionAccess}) != nil:
+	case i.Enrollment == nil && s.Access.Reauthorize(i.Principal, i.Credential, entry.RequiredPermission{Permission: entry.PermissionAccess}) != nil:
 		return entry.Refusedf("join.revoked", "this invitation is no longer valid. The user who created it has lost the permission "+
 			"to invite witnesses. Create a new invitation with `witnessctl witness invite`")
 	case i.Name != "" && i.Name != c.Name:
 		return entry.Refusedf("join.name", "this invitation is valid only for witness %s. Join with that name, or create a new invitation", i.Name)
-	case i.Used == nil && s.WasWitness(c.Name), s.WitnessRemovalIndex(c.Name) != 0:
+	case i.Enrollment == nil && s.WasWitness(c.Name), s.WitnessRemovalIndex(c.Name) != 0:
 		return entry.Refusedf("join.name-taken", "the name %s belongs to a current or former witness. Choose a name that was never used", c.Name)
-	case c.Name == "" || len(c.Name) > 63 || c.Peer == "" || len(c.Peer) > 255 || len(c.Key) > 64 || len(c.From) > 100 || strings.ContainsAny(c.Name, "/ "):
+	case c.Name == "" || len(c.Name) > 63 || c.Peer == "" || len(c.Peer) > 255 || len(c.KeyFingerprint) > 64 || len(c.From) > 100 || strings.ContainsAny(c.Name, "/ "):
 		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
 	}
 	return nil
@@ -245,22 +245,22 @@ func (s *Roster) WasWitness(name string) bool {
 		}
 	}
 	for _, i := range s.invites.All() {
-		if i.Used != nil && strings.EqualFold(i.Used.Name, name) {
+		if i.Enrollment != nil && strings.EqualFold(i.Enrollment.Name, name) {
 			return true
 		}
 	}
 	return slices.ContainsFunc(s.Certificates(), func(c *Certificate) bool { return c.Kind == "witness" && strings.EqualFold(c.Name, name) })
 }
 
-func (tx Tx) enrol(c Enrol) {
-	if tx.Err = tx.State.Refuses(c); tx.Err != nil {
+func (tx Tx) enrol(c Enroll) {
+	if tx.Err = tx.State.CheckEnrollment(c); tx.Err != nil {
 		return
 	}
 	i := *tx.State.Invitation(c.Hash)
-	if i.Used != nil {
+	if i.Enrollment != nil {
 		return // the answer was lost
 	}
-	i.Used = &c
+	i.Enrollment = &c
 	tx.State.invites = tx.State.invites.Set(c.Hash, &i)
 	tx.Emit(entry.Event{
 		Kind: "enrolled", Severity: entry.SeverityWarn,
@@ -268,26 +268,26 @@ func (tx Tx) enrol(c Enrol) {
 	})
 }
 
-func (tx Tx) enrolled(c Enrolled) {
+func (tx Tx) enrolled(c CompleteEnrollment) {
 	for hash, i := range tx.State.invites.All() {
-		if i.Used != nil && i.Used.Name == c.Name && !i.Done {
+		if i.Enrollment != nil && i.Enrollment.Name == c.Name && !i.Done {
 			done := *i
 			done.Done = true
 			tx.State.invites = tx.State.invites.Set(hash, &done)
 			tx.Emit(entry.Event{
 				Kind:    "joined",
-				Message: message.New("witness.joined", "witness", c.Name, "address", i.Used.Peer),
+				Message: message.New("witness.joined", "witness", c.Name, "address", i.Enrollment.Peer),
 			})
 		}
 	}
 }
 
 func (tx Tx) certificate(c Certificate) {
-	if c.Serial == "" || max(len(c.Serial), len(c.Key)) > 64 || c.Kind != "witness" && c.Kind != "principal" && c.Kind != "qdevice" || c.Name == "" || len(c.Name) > 63 || len(c.Issuer)+len(c.By) > entry.MaxKeyText {
+	if c.Serial == "" || max(len(c.Serial), len(c.KeyFingerprint)) > 64 || c.Kind != "witness" && c.Kind != "principal" && c.Kind != "qdevice" || c.Name == "" || len(c.Name) > 63 || len(c.Issuer)+len(c.By) > entry.MaxKeyText {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the certificate record is invalid. It needs a serial number, a name and a known kind")
 		return
 	}
-	if c.Left == Forgotten {
+	if c.WarningDays == WarningForgotten {
 		tx.State.certificates = tx.State.certificates.Delete(c.Serial)
 		return
 	}
@@ -300,7 +300,7 @@ func (tx Tx) certificate(c Certificate) {
 		return
 	}
 	for _, other := range tx.State.Certificates() {
-		if other.Serial != c.Serial && (c.Kind == "witness" && other.Kind == c.Kind && other.Name == c.Name || !known && tx.State.certificates.Len() >= maxCertificates && other.Left < 0) {
+		if other.Serial != c.Serial && (c.Kind == "witness" && other.Kind == c.Kind && other.Name == c.Name || !known && tx.State.certificates.Len() >= maxCertificates && other.WarningDays < 0) {
 			tx.State.certificates = tx.State.certificates.Delete(other.Serial)
 		}
 	}
@@ -309,12 +309,12 @@ func (tx Tx) certificate(c Certificate) {
 		return
 	}
 	tx.State.certificates = tx.State.certificates.Set(c.Serial, &c)
-	until := time.Unix(c.Until, 0)
+	until := time.Unix(c.NotAfter, 0)
 	switch {
-	case known && c.Left != 0 && c.Left != old.Left, !known && c.Left != 0:
+	case known && c.WarningDays != 0 && c.WarningDays != old.WarningDays, !known && c.WarningDays != 0:
 		tx.Emit(entry.Event{
 			Kind: "certificate-expiring", Severity: entry.SeverityWarn,
-			Message: message.New("certificate.renewal-due", "expiry", c.Ends(), "kind", c.Kind, "name", c.Name),
+			Message: message.New("certificate.renewal-due", "expiry", c.ExpiryMessage(), "kind", c.Kind, "name", c.Name),
 		})
 	case !known && c.By != "":
 		tx.Emit(entry.Event{
@@ -330,18 +330,18 @@ func (tx Tx) certificate(c Certificate) {
 	}
 }
 
-// Ends words the warning about the end of a certificate.
-func (c *Certificate) Ends() message.Message {
-	until := time.Unix(c.Until, 0)
-	if c.Left < 0 {
+// ExpiryMessage words the warning about the end of a certificate.
+func (c *Certificate) ExpiryMessage() message.Message {
+	until := time.Unix(c.NotAfter, 0)
+	if c.WarningDays < 0 {
 		return message.New("certificate.expired", "kind", c.Kind, "name", c.Name, "expires_at", until)
 	}
 	return message.New("certificate.expiring",
-		"kind", c.Kind, "name", c.Name, "expires_at", until, "days", c.Left)
+		"kind", c.Kind, "name", c.Name, "expires_at", until, "days", c.WarningDays)
 }
 
-// Renewal says how a certificate is renewed that its user did not renew.
-func (c *Certificate) Renewal() []api.Remedy {
+// RenewalRemedies says how a certificate is renewed that its user did not renew.
+func (c *Certificate) RenewalRemedies() []api.Remedy {
 	if c.Kind == "principal" {
 		return []api.Remedy{{Text: "issue a new certificate for " + c.Name + ". Run this command on the machine that uses the certificate:", Run: "witnessctl cert issue " + c.Name}}
 	}
@@ -352,16 +352,16 @@ func (c *Certificate) Renewal() []api.Remedy {
 		"If you use your own CA, replace the certificate files and check them:", On: c.Name, Run: "witnessd doctor"}}
 }
 
-// Warning is the warning that is due about a certificate at a wall time, in Unix
+// CertificateWarningDays is the warning that is due about a certificate at a wall time, in Unix
 // seconds: 30, 14 or 7 days before its end, but not before the last third of its
 // life; -1 when it has ended, -2 a month later, 0 when none is due. A certificate that was replaced
 // is of no interest.
-func (s *Roster) Warning(c *Certificate, now int64) int {
-	left := c.Until - now
+func (s *Roster) CertificateWarningDays(c *Certificate, now int64) int {
+	left := c.NotAfter - now
 	if left < -30*24*3600 {
-		return Forgotten
+		return WarningForgotten
 	}
-	if slices.ContainsFunc(s.Certificates(), func(o *Certificate) bool { return o.Kind == c.Kind && o.Name == c.Name && o.Until > c.Until }) {
+	if slices.ContainsFunc(s.Certificates(), func(o *Certificate) bool { return o.Kind == c.Kind && o.Name == c.Name && o.NotAfter > c.NotAfter }) {
 		return 0
 	}
 	if left <= 0 {
@@ -369,7 +369,7 @@ func (s *Roster) Warning(c *Certificate, now int64) int {
 	}
 	due := 0
 	for _, days := range [...]int{30, 14, 7} {
-		if left < min(int64(days)*24*3600, (c.Until-c.From)/3) {
+		if left < min(int64(days)*24*3600, (c.NotAfter-c.NotBefore)/3) {
 			due = days
 		}
 	}

@@ -18,7 +18,7 @@ func restarting(t *testing.T) *memlog.Log {
 	return l
 }
 
-var ownAuthority = member.Authority{Cert: "PEM", Key: "sealed:v1:a", Gossip: "sealed:v1:b"}
+var ownAuthority = member.CA{Cert: "PEM", Key: "sealed:v1:a", GossipKey: "sealed:v1:b"}
 
 // An invitation lets one witness in, once, and in time; whoever comes again is refused on the record.
 func TestInvitations(t *testing.T) {
@@ -29,18 +29,18 @@ func TestInvitations(t *testing.T) {
 	l.Must(ownAuthority)
 	l.At(entry.Time(time.Minute)).Must(invite)
 	l.RefusedAs(entry.CodeConflict, "", invite)
-	w2 := member.Enrol{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", Key: "k2", From: "10.0.2.11"}
+	w2 := member.Enroll{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2", From: "10.0.2.11"}
 	l.At(entry.Time(2*time.Minute)).Must(w2, w2) // the answer may be lost
-	if got := l.State().Awaited(); len(got) != 1 || got[0] != w2 {
+	if got := l.State().PendingEnrollments(); len(got) != 1 || got[0] != w2 {
 		t.Errorf("awaited: %+v", got)
 	}
-	thief := member.Enrol{Hash: hash, Name: "w3", Peer: "10.0.66.6:7400", Key: "k3", From: "10.0.66.6"}
+	thief := member.Enroll{Hash: hash, Name: "w3", Peer: "10.0.66.6:7400", KeyFingerprint: "k3", From: "10.0.66.6"}
 	l.At(entry.Time(3*time.Minute)).RefusedAs(entry.CodeRefused, "join.used", thief)
 	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "10.0.66.6") {
 		t.Errorf("a used invitation: %+v", l.Last)
 	}
-	l.At(entry.Time(4 * time.Minute)).Must(member.Enrolled{Name: "w2"})
-	if got := l.State().Awaited(); len(got) != 0 {
+	l.At(entry.Time(4 * time.Minute)).Must(member.CompleteEnrollment{Name: "w2"})
+	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
 	other := member.Invite{Hash: strings.Repeat("b", 64), Name: "w3", TTL: time.Minute, By: "ann"}
@@ -58,9 +58,9 @@ func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
 	for _, hash := range []string{first, second} {
 		l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
 	}
-	l.Must(member.Enrol{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", Key: "k2"})
+	l.Must(member.Enroll{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2"})
 	l.Must(l.Principal("ann", access.KindUser, "operator"))
-	l.RefusedAs(entry.CodeRefused, "join.revoked", member.Enrol{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", Key: "k3"})
+	l.RefusedAs(entry.CodeRefused, "join.revoked", member.Enroll{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", KeyFingerprint: "k3"})
 }
 
 // Whoever used an invitation that was not for them can be turned away before the
@@ -70,13 +70,13 @@ func TestRemoveWhoIsAwaited(t *testing.T) {
 	hash := strings.Repeat("a", 64)
 	l.Must(ownAuthority)
 	l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
-	thief := member.Enrol{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", Key: "k6", From: "10.0.66.6"}
+	thief := member.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6", From: "10.0.66.6"}
 	l.At(entry.Time(time.Minute)).Must(thief)
-	if v, err := l.State().JudgeMember(members("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
+	if v, err := l.State().EvaluateMembershipChange(members("w1"), "w1", member.Change{Op: member.OpRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	l.At(entry.Time(2 * time.Minute)).Must(member.MemberCmd{Op: member.MemberRemove, Name: "w6", By: "ann"})
-	if got := l.State().Awaited(); len(got) != 0 {
+	l.At(entry.Time(2 * time.Minute)).Must(member.RecordChange{Op: member.OpRemove, Name: "w6", By: "ann"})
+	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
 	l.At(entry.Time(3*time.Minute)).RefusedAs(entry.CodeRefused, "join.name-taken", thief) // it gets no other certificate
@@ -84,15 +84,15 @@ func TestRemoveWhoIsAwaited(t *testing.T) {
 
 func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
 	l := restarting(t)
-	l.Refused(member.Authority{Cert: "PEM", Key: "in clear"})
+	l.Refused(member.CA{Cert: "PEM", Key: "in clear"})
 	l.Must(ownAuthority)
 	other := ownAuthority
 	other.Cert = "OTHER"
-	if l.Refused(other); l.State().Authority().Cert != "PEM" {
+	if l.Refused(other); l.State().CA().Cert != "PEM" {
 		t.Error("it is replaced")
 	}
 	other.Replace = true
-	if l.Must(other); len(l.Last) != 1 || l.State().Authority().Cert != "OTHER" {
+	if l.Must(other); len(l.Last) != 1 || l.State().CA().Cert != "OTHER" {
 		t.Errorf("it is not replaced: %+v", l.Last)
 	}
 }
@@ -101,14 +101,14 @@ func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
 func TestCertificateWarnings(t *testing.T) {
 	const day = 24 * 3600
 	l := restarting(t)
-	c := member.Certificate{Serial: "1", Kind: "principal", Name: "patroni", From: 0, Until: 365 * day, By: "ann"}
+	c := member.Certificate{Serial: "1", Kind: "principal", Name: "patroni", NotBefore: 0, NotAfter: 365 * day, By: "ann"}
 	l.Must(c)
 	told := 0
 	for now := int64(0); now < 380*day; now += day / 2 {
 		known := l.State().Certificates()[0]
-		if due := l.State().Warning(known, now); due != known.Left {
+		if due := l.State().CertificateWarningDays(known, now); due != known.WarningDays {
 			next := *known
-			next.Left = due
+			next.WarningDays = due
 			l.Must(next)
 			told += len(l.Last)
 		}
@@ -116,17 +116,17 @@ func TestCertificateWarnings(t *testing.T) {
 	if told != 4 { // 30, 14, 7 days, and the end
 		t.Errorf("%d warnings", told)
 	}
-	l.Must(member.Certificate{Serial: "2", Kind: "principal", Name: "patroni", From: 300 * day, Until: 665 * day, By: "ann"})
-	if due := l.State().Warning(&c, 364*day); due != 0 {
+	l.Must(member.Certificate{Serial: "2", Kind: "principal", Name: "patroni", NotBefore: 300 * day, NotAfter: 665 * day, By: "ann"})
+	if due := l.State().CertificateWarningDays(&c, 364*day); due != 0 {
 		t.Errorf("a warning about a certificate that was renewed: %d", due)
 	}
-	short := member.Certificate{Serial: "3", Kind: "principal", Name: "job", From: 0, Until: day}
-	if l.State().Warning(&short, day/2) != 0 || l.State().Warning(&short, day*3/4) != 7 {
+	short := member.Certificate{Serial: "3", Kind: "principal", Name: "job", NotBefore: 0, NotAfter: day}
+	if l.State().CertificateWarningDays(&short, day/2) != 0 || l.State().CertificateWarningDays(&short, day*3/4) != 7 {
 		t.Error("a certificate for a day is warned about in its last third")
 	}
 	// Of a witness only the latest is kept.
-	l.Must(member.Certificate{Serial: "4", Kind: "witness", Name: "w1", Until: day})
-	l.Must(member.Certificate{Serial: "5", Kind: "witness", Name: "w1", Until: 2 * day})
+	l.Must(member.Certificate{Serial: "4", Kind: "witness", Name: "w1", NotAfter: day})
+	l.Must(member.Certificate{Serial: "5", Kind: "witness", Name: "w1", NotAfter: 2 * day})
 	if n := len(l.State().Certificates()); n != 3 {
 		t.Errorf("%d certificates are kept", n)
 	}
@@ -138,8 +138,8 @@ func TestEntrants(t *testing.T) {
 	want := func(wall time.Duration, list string) {
 		t.Helper()
 		got := ""
-		for _, e := range l.State().Entrants([]string{"w1"}, wall.Milliseconds()) {
-			got += e.Name + ":" + e.Has + " "
+		for _, e := range l.State().PendingWitnesses([]string{"w1"}, wall.Milliseconds()) {
+			got += e.Name + ":" + e.Credential + " "
 		}
 		if got != list {
 			t.Errorf("%q, want %q", got, list)
@@ -147,20 +147,20 @@ func TestEntrants(t *testing.T) {
 	}
 	hash, week := strings.Repeat("a", 64), 7*24*time.Hour
 	l.Must(ownAuthority)
-	l.Must(member.Certificate{Serial: "1", Kind: "witness", Name: "w1", Until: 1e6})
+	l.Must(member.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 1e6})
 	l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	want(0, ":invitation ")
 	want(time.Hour, "")
-	l.Must(member.Enrol{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", Key: "k6"})
+	l.Must(member.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6"})
 	want(0, "w6:invitation ")
-	l.Must(member.Certificate{Serial: "6", Kind: "witness", Name: "w6", Until: 1e6})
+	l.Must(member.Certificate{Serial: "6", Kind: "witness", Name: "w6", NotAfter: 1e6})
 	want(0, "w6:certificate ")
 	l.At(entry.Time(week)).Do(member.Invite{}) // the invitation is forgotten
 	want(week, "w6:certificate ")
 	want(2*week, "")
-	if _, err := l.State().JudgeMember(members("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil {
+	if _, err := l.State().EvaluateMembershipChange(members("w1"), "w1", member.Change{Op: member.OpRemove, Name: "w6"}); err != nil {
 		t.Errorf("its certificate cannot be made void: %v", err)
 	}
-	l.Must(member.MemberCmd{Op: member.MemberRemove, Name: "w6"})
+	l.Must(member.RecordChange{Op: member.OpRemove, Name: "w6"})
 	want(week, "")
 }

@@ -13,16 +13,16 @@ import (
 // Roster is what the state keeps about the witnesses themselves. Who votes is not in here: Raft keeps that.
 type Roster struct {
 	*entry.Log
-	Access Permissions
+	Access Authorizer
 
-	Silent   []SilentWitness // replaced, never changed
-	Majority entry.Time      // end of the last Gap
-	Risky    *RiskyChange    // replaced, never changed
+	UnreachableWitnesses []UnreachableWitness // replaced, never changed
+	QuorumRestoredAt     entry.Time           // end of the last Gap
+	RiskyChange          *RiskyChange         // replaced, never changed
 
 	nodeKeys     kv.Map[string, string]       // witness → its public key
 	former       []FormerAddress              // that witnesses have left
 	removed      kv.Map[string, uint64]       // witnesses that were taken out → index of the entry
-	authority    *Authority                   // replaced, never changed
+	authority    *CA                          // replaced, never changed
 	invites      kv.Map[string, *Invitation]  // by hash
 	certificates kv.Map[string, *Certificate] // by serial number
 }
@@ -55,10 +55,10 @@ type View struct {
 
 // Restore forgets the witnesses that are lost; if that is nil, all of them, and the one with this name and key begins anew.
 func (tx Tx) Restore(lost []string, node, public string) {
-	tx.State.Silent = nil
+	tx.State.UnreachableWitnesses = nil
 	for _, name := range lost {
 		tx.retire(name)
-		tx.leaveAddress(name, tx.State.MovedTo(name), "")
+		tx.leaveAddress(name, tx.State.MovedPeerAddress(name), "")
 	}
 	if lost != nil {
 		return
@@ -71,21 +71,21 @@ func (tx Tx) Restore(lost []string, node, public string) {
 }
 
 // Save returns what a snapshot keeps beside the public fields.
-func (s *Roster) Save() (keys []NodeKey, _ []FormerAddress, removed []RemovedName, _ *Authority, _ []*Invitation, _ []*Certificate) {
+func (s *Roster) Save() (keys []NodeKey, _ []FormerAddress, removed []RemovedWitness, _ *CA, _ []*Invitation, _ []*Certificate) {
 	for name, public := range s.nodeKeys.All() {
 		keys = append(keys, NodeKey{name, public})
 	}
 	for name, index := range s.removed.All() {
-		removed = append(removed, RemovedName{name, index})
+		removed = append(removed, RemovedWitness{name, index})
 	}
 	return keys, s.former, removed, s.authority, textutil.Values(s.invites.All()), s.Certificates()
 }
 
 // Load takes back what Save returned.
-func (s *Roster) Load(keys []NodeKey, former []FormerAddress, removed []RemovedName, authority *Authority, invites []*Invitation, certificates []*Certificate) error {
+func (s *Roster) Load(keys []NodeKey, former []FormerAddress, removed []RemovedWitness, authority *CA, invites []*Invitation, certificates []*Certificate) error {
 	s.former, s.authority = former, authority
 	for _, k := range keys {
-		s.nodeKeys = s.nodeKeys.Set(k.Node, k.Public)
+		s.nodeKeys = s.nodeKeys.Set(k.Node, k.PublicKey)
 	}
 	for _, r := range removed {
 		s.removed = s.removed.Set(r.Name, r.Index)
@@ -99,8 +99,8 @@ func (s *Roster) Load(keys []NodeKey, former []FormerAddress, removed []RemovedN
 // NodeKey publishes the public key of a witness, to which data keys are sealed. A name keeps its key: a witness that lost its
 // disk comes back under another name.
 type NodeKey struct {
-	Node   string `json:"node"`
-	Public string `json:"public"`
+	Node      string `json:"node"`
+	PublicKey string `json:"public"`
 }
 
 func (NodeKey) CommandName() string { return "node-key" }
@@ -116,21 +116,21 @@ func (tx Tx) nodeKey(c NodeKey) {
 	case tx.State.nodeKeys.Len() >= maxNodeKeys:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"cannot store the public key of a witness, because the limit of %d keys is reached", maxNodeKeys)
-	case c.Node == "" || c.Public == "" || len(c.Node)+len(c.Public) > entry.MaxKeyText:
+	case c.Node == "" || c.PublicKey == "" || len(c.Node)+len(c.PublicKey) > entry.MaxKeyText:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot store the public key of a witness, because the key or the witness name is invalid")
 	case tx.State.WitnessRemovalIndex(c.Node) != 0:
 		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was removed from the witness cluster", c.Node)
-	case known == c.Public:
+	case known == c.PublicKey:
 	case known != "":
 		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s has already published a different key for encrypting secrets. "+
 			"The key is stored on its disk. If that disk was lost, join the witness under a new name", c.Node)
 	default:
-		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.Public)
+		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.PublicKey)
 		tx.Emit(entry.Event{Kind: "node-key", Message: message.New("witness.key-published", "witness", c.Node)})
 	}
 }
 
-// Permissions checks the author of an invitation again. Package access implements it.
-type Permissions interface {
+// Authorizer checks the author of an invitation again. Package access implements it.
+type Authorizer interface {
 	Reauthorize(principal string, c entry.Credential, needs ...entry.RequiredPermission) *entry.Error
 }

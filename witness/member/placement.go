@@ -19,7 +19,7 @@ type WitnessSpec struct {
 	PoweredBy  []string `json:"powered_by,omitempty" yaml:"powered_by,omitempty"` // devices that switch its own power
 	Uplink     string   `json:"uplink,omitempty" yaml:"uplink,omitempty"`         // line or provider through which the others reach it
 	Hypervisor string   `json:"hypervisor,omitempty" yaml:"hypervisor,omitempty"` // machine that it runs on, if it is a virtual one
-	Feed       string   `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // of power
+	PowerFeed  string   `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // of power
 	DependsOn  []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // dns, identity or ntp, with :NAME of the service
 }
 
@@ -52,11 +52,11 @@ const (
 	patience = 4
 )
 
-// Placement returns what a single failure would take away from the witnesses, by
+// PlacementRisks returns what a single failure would take away from the witnesses, by
 // what is declared of them and by what was measured; heartbeat is their timeout,
 // 0 if it is not known. All witnesses given have a vote; impaired names those that cannot
 // be relied on now, so that nobody counts on them when the others fail.
-func Placement(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration, impaired ...string) []PlacementRisk {
+func PlacementRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration, impaired ...string) []PlacementRisk {
 	var out []PlacementRisk
 	for _, kind := range []struct {
 		name string
@@ -65,7 +65,7 @@ func Placement(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration, imp
 		{"site", func(w *WitnessSpec) string { return w.Site }},
 		{"uplink", func(w *WitnessSpec) string { return w.Uplink }},
 		{"hypervisor", func(w *WitnessSpec) string { return w.Hypervisor }},
-		{"feed", func(w *WitnessSpec) string { return w.Feed }},
+		{"feed", func(w *WitnessSpec) string { return w.PowerFeed }},
 	} {
 		groups := map[string][]string{}
 		for i := range all {
@@ -161,15 +161,15 @@ func orNowhere(site string) string {
 // document.
 func PlacementWarnings(all []WitnessSpec) []host.ValidationError {
 	var out []host.ValidationError
-	for _, r := range Placement(all, nil, 0) {
+	for _, r := range PlacementRisks(all, nil, 0) {
 		i := slices.IndexFunc(all, func(w WitnessSpec) bool { return w.Name == r.Witnesses[1] })
 		out = append(out, host.ValidationError{Path: fmt.Sprintf("witnesses[%d]", i), Msg: r.Text})
 	}
 	return out
 }
 
-// Validate checks the declared witnesses. Sites and devices come before.
-func Validate(v *host.Validator, list []WitnessSpec) {
+// ValidateWitnesses checks the declared witnesses. Sites and devices come before.
+func ValidateWitnesses(v *host.Validator, list []WitnessSpec) {
 	seen := map[string]bool{}
 	for i, w := range list {
 		p := fmt.Sprintf("witnesses[%d]", i)

@@ -39,7 +39,7 @@ func TestPlacement(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, r := range member.Placement(c.all, c.trips, 300*ms, strings.Fields(c.impaired)...) {
+			for _, r := range member.PlacementRisks(c.all, c.trips, 300*ms, strings.Fields(c.impaired)...) {
 				kind := r.Kind
 				if r.Fatal {
 					kind += "!"

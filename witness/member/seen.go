@@ -7,8 +7,8 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// NodeMember is one witness as another one sees it.
-type NodeMember struct {
+// WitnessInfo is one witness as another one sees it.
+type WitnessInfo struct {
 	Name    string `json:"name"`
 	Peer    string `json:"peer" doc:"address of the peer port"`
 	API     string `json:"api,omitempty" doc:"URL of the HTTP API, if known"`
@@ -20,14 +20,14 @@ type NodeMember struct {
 	Appliance bool               `json:"appliance,omitempty" doc:"true if the witness runs the appliance image, which has no shell access"`
 	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why the witness is unhealthy, although it may respond"`
 
-	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
+	RoundTrips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
 }
 
-// Able says whether the witness answers, and nothing is known that keeps it from its part.
-func (m *NodeMember) Able() bool { return m.Alive && m.Impaired == nil }
+// IsHealthy says whether the witness answers, and nothing is known that keeps it from its part.
+func (m *WitnessInfo) IsHealthy() bool { return m.Alive && m.Impaired == nil }
 
-// Appliances returns the names of the members that have no shell.
-func Appliances(members []NodeMember) (names []string) {
+// ApplianceNames returns the names of the members that have no shell.
+func ApplianceNames(members []WitnessInfo) (names []string) {
 	for i := range members {
 		if members[i].Appliance {
 			names = append(names, members[i].Name)
@@ -36,8 +36,8 @@ func Appliances(members []NodeMember) (names []string) {
 	return names
 }
 
-// Peers returns the addresses of their peer ports.
-func Peers(members []NodeMember) (addrs []string) {
+// PeerAddresses returns the addresses of their peer ports.
+func PeerAddresses(members []WitnessInfo) (addrs []string) {
 	for i := range members {
 		addrs = append(addrs, members[i].Peer)
 	}
@@ -45,7 +45,7 @@ func Peers(members []NodeMember) (addrs []string) {
 }
 
 // Spec returns what is declared of the witness; what is not declared of its site is what it says itself.
-func (m *NodeMember) Spec(declared []WitnessSpec) WitnessSpec {
+func (m *WitnessInfo) Spec(declared []WitnessSpec) WitnessSpec {
 	for _, w := range declared {
 		if w.Name == m.Name {
 			w.Site = cmp.Or(w.Site, m.Site)
@@ -55,20 +55,20 @@ func (m *NodeMember) Spec(declared []WitnessSpec) WitnessSpec {
 	return WitnessSpec{Name: m.Name, Site: m.Site}
 }
 
-// SiteBy returns its declared site, or else the one that it says.
-func (m *NodeMember) SiteBy(declared []WitnessSpec) string { return m.Spec(declared).Site }
+// EffectiveSite returns its declared site, or else the one that it says.
+func (m *WitnessInfo) EffectiveSite(declared []WitnessSpec) string { return m.Spec(declared).Site }
 
-// PlacementOf is [Placement] for the members that vote.
-func PlacementOf(members []NodeMember, declared []WitnessSpec, heartbeat time.Duration) []PlacementRisk {
+// VoterPlacementRisks is [Placement] for the members that vote.
+func VoterPlacementRisks(members []WitnessInfo, declared []WitnessSpec, heartbeat time.Duration) []PlacementRisk {
 	var specs []WitnessSpec
 	trips, impaired := RoundTrips{}, []string(nil)
 	for i := range members {
 		if m := &members[i]; m.Voter {
-			specs, trips[m.Name] = append(specs, m.Spec(declared)), m.Trips
+			specs, trips[m.Name] = append(specs, m.Spec(declared)), m.RoundTrips
 			if m.Impaired != nil {
 				impaired = append(impaired, m.Name)
 			}
 		}
 	}
-	return Placement(specs, trips, heartbeat, impaired...)
+	return PlacementRisks(specs, trips, heartbeat, impaired...)
 }

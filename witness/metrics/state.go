@@ -118,7 +118,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	}
 	ends := map[[2]string]int64{}
 	for _, c := range s.Certificates() {
-		ends[[2]string{c.Kind, c.Name}] = max(ends[[2]string{c.Kind, c.Name}], c.Until)
+		ends[[2]string{c.Kind, c.Name}] = max(ends[[2]string{c.Kind, c.Name}], c.NotAfter)
 	}
 	for who, until := range ends {
 		put("certificate_expiry_timestamp_seconds", float64(until), who[0], who[1])

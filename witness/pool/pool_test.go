@@ -79,7 +79,7 @@ func TestProbeResultsGoWithTheirWitness(t *testing.T) {
 			t.Errorf("%d results, want %d; up: %t", len(c.Results), want, c.Up)
 		}
 	}
-	p.Must(member.MemberCmd{Op: member.MemberRemove, Name: "w3", By: "anna"})
+	p.Must(member.RecordChange{Op: member.OpRemove, Name: "w3", By: "anna"})
 	p.Settle()
 	results(2)
 	p.Must(p.Restore("w9"))

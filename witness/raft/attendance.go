@@ -72,7 +72,7 @@ func (n *Node) longElection() time.Duration { return max(5*time.Second, 5*n.opts
 // reportAttendance proposes what is new among the witnesses: of each kind one, the others a second later.
 func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 	s, now, members := n.State(), time.Now(), n.Members()
-	news := member.Attendance{}
+	news := member.ReachabilityChange{}
 	for _, m := range members {
 		if m.Voter {
 			news.Voters++
@@ -82,21 +82,21 @@ func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 		}
 	}
 	for _, m := range members {
-		_, silent := s.SilentSince(m.Name)
+		_, silent := s.WitnessUnreachableSince(m.Name)
 		switch quiet := now.Sub(m.Heard); {
 		case silent && quiet < backWithin:
-			news.Back = m.Name
+			news.Recovered = m.Name
 		// Counted from the election at the earliest: a leader that has just started has
 		// heard nobody, which says nothing about the others.
 		case !silent && min(quiet, now.Sub(l.began)) >= silentAfter:
-			news.Silent, news.Since = m.Name, 0
+			news.Unreachable, news.Since = m.Name, 0
 			if !m.Heard.IsZero() {
 				news.Since = n.ElapsedAt(m.Heard)
 			}
 		}
 	}
-	news.Without = n.withoutMajority(s, l, members, news.Voters)
-	if news.Back == "" && news.Silent == "" && news.Without == nil {
+	news.QuorumGap = n.withoutMajority(s, l, members, news.Voters)
+	if news.Recovered == "" && news.Unreachable == "" && news.QuorumGap == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloEvery)
@@ -111,7 +111,7 @@ func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 // off alone has a gap that the others do not have.
 func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member, voters int) *entry.QuorumGap {
 	own := n.lastGap()
-	if own == nil || own.To <= s.Majority || time.Since(l.began) < gapsKnown {
+	if own == nil || own.To <= s.QuorumRestoredAt || time.Since(l.began) < gapsKnown {
 		return nil
 	}
 	common, least := *own, n.longElection()
@@ -137,7 +137,7 @@ func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member
 	}
 	// s.Majority is the end of the last gap in the log: no time is reported twice, whoever
 	// leads.
-	if common.From < s.Majority || common.To.Sub(common.From) < least {
+	if common.From < s.QuorumRestoredAt || common.To.Sub(common.From) < least {
 		return nil
 	}
 	return &common

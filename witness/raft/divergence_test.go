@@ -78,7 +78,7 @@ func TestDivergedLeaderStopsAndIsReplaced(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		requireOutOfService(t, restarted)
 
-		must.Get(l.leader().ChangeMembership(t.Context(), member.MemberChange{Op: member.MemberRemove, Name: wrong.name}))(t)
+		must.Get(l.leader().ChangeMembership(t.Context(), member.Change{Op: member.OpRemove, Name: wrong.name}))(t)
 		l.stop(wrong.name)
 		l.start("d")
 		must.NoError(t, l.leader().AddMember(t.Context(), "d", "d"))

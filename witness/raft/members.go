@@ -102,7 +102,7 @@ func (n *Node) addressOf(name string) (string, bool) {
 // TransferLeadership makes the named voter the leader, or any if name is empty.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	before, _ := n.Leader()
-	err := n.askMember(ctx, memberRequest{Op: opTransfer, Change: member.MemberChange{Name: name}}, nil)
+	err := n.askMember(ctx, memberRequest{Op: opTransfer, Change: member.Change{Name: name}}, nil)
 	// The leader that was asked may be gone before it can answer: then see who came.
 	for giveUp := time.Now().Add(leaderWait); err != nil && time.Now().Before(giveUp); {
 		now, _ := n.Leader()

@@ -37,7 +37,7 @@ type relocation struct {
 
 // routable returns the address that a witness gives as its own; "" if that only says that it listens everywhere.
 func routable(addr string) string {
-	if host := member.HostOf(addr); host == "" || net.ParseIP(host).IsUnspecified() {
+	if host := member.CanonicalHost(addr); host == "" || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	return addr

@@ -40,21 +40,21 @@ func (n *Node) followMoves(ctx context.Context) {
 // (known), and where the state says that it went. A move is two entries, one for the state
 // and one for Raft, and a leader can be lost between them.
 func (n *Node) followMove(ctx context.Context, l *leadership, name, known string) error {
-	to, told := n.newAddress(name), n.State().MovedTo(name)
+	to, told := n.newAddress(name), n.State().MovedPeerAddress(name)
 	moves := to != "" && to != known
 	if !moves && (told == "" || told == known) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
-	c := member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "the witness was started at this address"}
+	c := member.Change{Op: member.OpUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "the witness was started at this address"}
 	if moves {
 		return n.updateAddress(ctx, l, n.rt(), c, false)
 	}
 	// A leader was lost between the record and the change, and the witness has gone back.
 	return n.exclusively(ctx, func() error {
 		c.By, c.Reason = "witness "+n.opts.Name, "the address change was not completed"
-		if c.Peer, _ = n.addressOf(name); c.Peer == "" || c.Peer == n.State().MovedTo(name) {
+		if c.Peer, _ = n.addressOf(name); c.Peer == "" || c.Peer == n.State().MovedPeerAddress(name) {
 			return nil
 		}
 		return n.record(ctx, l, c.Op, c)
@@ -85,7 +85,7 @@ func (n *Node) newAddress(name string) string {
 // updateAddress makes the others look for a witness at another address, if it answers there, and
 // no other process of it at the old one: a wrong address would cost its vote. One that answers
 // at both is moved only by order.
-func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c member.MemberChange, ordered bool) error {
+func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c member.Change, ordered bool) error {
 	from, _ := n.addressOf(c.Name)
 	// A leader that probes for itself knows its process by the run.
 	run := ""
@@ -119,7 +119,7 @@ func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c
 		}
 		// The record first: followMove mends a record without its change, but nothing
 		// would tell of a change without its record.
-		if err := n.record(ctx, l, member.MemberUpdate, c); err != nil {
+		if err := n.record(ctx, l, member.OpUpdate, c); err != nil {
 			return err
 		}
 		// Raft keeps the vote of a voter that is "added" without one.

@@ -33,7 +33,7 @@ func (l *lab) move(name, to string) {
 // knows why whether a node has a voter at this address, in all that it knows of it.
 func (r *running) knows(name, at string) bool {
 	for _, m := range r.Members() {
-		if told := r.State().MovedTo(name); m.Name == name {
+		if told := r.State().MovedPeerAddress(name); m.Name == name {
 			return m.Voter && m.PeerAddr == at && m.Meta["client"] == at && (told == at || told == "" && at == name)
 		}
 	}
@@ -96,7 +96,7 @@ func TestAMoveIsUndoneAtAnyMoment(t *testing.T) {
 func TestAMoveThatWasOnlyRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := movers(t, abc...)
-		must.Get(l.leader().Propose(t.Context(), member.MemberCmd{Op: member.MemberUpdate, Name: "c", From: "c", Peer: "new"}))(t)
+		must.Get(l.leader().Propose(t.Context(), member.RecordChange{Op: member.OpUpdate, Name: "c", FormerPeer: "c", Peer: "new"}))(t)
 		l.arrives("c", "c")
 	})
 }
@@ -129,7 +129,7 @@ func TestAMoveIsRefused(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				mover := l.live[name]
 				if clone := l.live["copy"]; clone != nil {
-					if _, err := lead.ChangeMembership(t.Context(), member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: "copy"}); err == nil {
+					if _, err := lead.ChangeMembership(t.Context(), member.Change{Op: member.OpUpdate, Name: name, Peer: "copy"}); err == nil {
 						t.Error("a person could give the vote to the copy")
 					}
 					if lead.peers.get(name).Seen.Run != seen || len(impairments(lead)) > 0 {

@@ -35,14 +35,14 @@ type trustList struct {
 }
 
 func trustListOf(s *witness.State) *trustList {
-	list := &trustList{Index: s.Index, Removed: s.RemovedNames(), Exposed: s.ExposedAuthorities()}
+	list := &trustList{Index: s.Index, Removed: s.RemovedWitnessNames(), Exposed: s.ExposedCAs()}
 	if len(list.Exposed) == 0 {
 		return list
 	}
 	list.Keys = map[string]string{}
 	for _, c := range s.Certificates() {
 		if c.Kind == pki.KindWitness {
-			list.Keys[c.Name] = c.Key
+			list.Keys[c.Name] = c.KeyFingerprint
 		}
 	}
 	return list

@@ -104,10 +104,10 @@ func (sc *scene) grid(single func(thing) bool) *grid {
 func (r *row) put(site string, k *card) { r.cards[site] = append(r.cards[site], k) }
 
 func (sc *scene) witnesses(r *row) {
-	for _, m := range slices.SortedFunc(slices.Values(sc.Witnesses), func(a, b member.NodeMember) int { return cmp.Compare(a.Name, b.Name) }) {
+	for _, m := range slices.SortedFunc(slices.Values(sc.Witnesses), func(a, b member.WitnessInfo) int { return cmp.Compare(a.Name, b.Name) }) {
 		w := m.Spec(sc.Config.Witnesses)
 		k := &card{name: m.Name, away: !m.Alive, role: textutil.Either(m.Alive, textutil.Either(m.Voter, "", "non-voter"), "unreachable")}
-		k.lines = []line{{text: "witness", hangs: append(things("feed", w.Feed), things("uplink", w.Uplink)...)}}
+		k.lines = []line{{text: "witness", hangs: append(things("feed", w.PowerFeed), things("uplink", w.Uplink)...)}}
 		if w.Hypervisor != "" {
 			k.lines = append(k.lines, line{text: "on " + w.Hypervisor, is: thing{"hypervisor", w.Hypervisor}})
 		}

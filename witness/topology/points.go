@@ -93,7 +93,7 @@ func only(names []string) string {
 // ofWitnesses returns what `witnessctl witness check` finds fatal.
 func (sc *scene) ofWitnesses() []SinglePoint {
 	out := []SinglePoint{}
-	for _, r := range member.PlacementOf(sc.Witnesses, sc.Config.Witnesses, 0) {
+	for _, r := range member.VoterPlacementRisks(sc.Witnesses, sc.Config.Witnesses, 0) {
 		if r.Fatal {
 			out = append(out, SinglePoint{r.Kind, r.Name, StopsDecisions, r.Text, []string{}})
 		}

@@ -31,7 +31,7 @@ type Wish struct {
 	Clusters []string // only these, what they need, and what needs them; none = all
 	Site     string   // only clusters with a member there; "" = anywhere
 	// Witnesses are drawn, and judged with what is declared of them.
-	Witnesses []member.NodeMember
+	Witnesses []member.WitnessInfo
 	// Sees says whether the reader may know of a cluster or a host; nil = of everything.
 	Sees func(cluster, host string) bool
 }

@@ -188,11 +188,11 @@ func (c cutOff) Barrier(context.Context) error { return entry.ErrNoQuorum }
 // members accepts any change but of w9.
 type members struct{}
 
-func (members) EvaluateMembershipChange(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
-	return witness.New().JudgeMember([]member.Member{{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: true}, {Name: "w3", Voter: true}}, "w1", c)
+func (members) EvaluateMembershipChange(_ context.Context, c member.Change) (member.ChangeEvaluation, error) {
+	return witness.New().EvaluateMembershipChange([]member.Witness{{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: true}, {Name: "w3", Voter: true}}, "w1", c)
 }
 
-func (m members) ChangeMembership(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
+func (m members) ChangeMembership(ctx context.Context, c member.Change) (member.ChangeEvaluation, error) {
 	v, err := m.EvaluateMembershipChange(ctx, c)
 	if err == nil {
 		err = v.Err()

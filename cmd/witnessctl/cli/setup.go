@@ -231,7 +231,7 @@ func (a *app) votes(name string, body *adminapi.MembersBody) func(context.Contex
 		case i < 0:
 			return errors.New("the other witnesses have not added this witness yet. They must be able to reach its TCP port " + peerPort)
 		case !body.Members[i].Voter:
-			if down := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Voter && !m.Able() }); down >= 0 {
+			if down := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Voter && !m.IsHealthy() }); down >= 0 {
 				return fmt.Errorf("this witness cannot become a voter while %s is down. Bring %[1]s back, or run `witnessctl witness remove %[1]s`", body.Members[down].Name)
 			}
 			return errors.New("this witness is not a voter yet, because it is still copying the Raft log")

@@ -282,7 +282,7 @@ func (w *walker) found() {
 	ca := must.Get(pki.NewAuthority("demo", 24*time.Hour, time.Now()))(w.t)
 	key := must.Get(ca.KeyPEM())(w.t)
 	sealed, _ := signer{}.SealText("", string(key))
-	w.apply(member.Authority{Cert: string(ca.PEM()), Key: sealed, By: "anna"})
+	w.apply(member.CA{Cert: string(ca.PEM()), Key: sealed, By: "anna"})
 }
 
 // warn does what a witness does all the time: it looks which certificates end.
@@ -290,7 +290,7 @@ func (w *walker) warn() {
 	s := w.mem.State()
 	for _, c := range s.Certificates() {
 		next := *c
-		if next.Left = s.Warning(c, time.Now().Unix()); next.Left != c.Left {
+		if next.WarningDays = s.CertificateWarningDays(c, time.Now().Unix()); next.WarningDays != c.WarningDays {
 			w.apply(next)
 		}
 	}
@@ -334,7 +334,7 @@ func (w *walker) fails(what string) bool {
 	switch what {
 	case "anna's certificate ends":
 		w.found()
-		c := member.Certificate{Serial: "01", Kind: "principal", Name: "anna", From: time.Now().Add(-9000 * time.Hour).Unix(), Until: time.Now().Add(-time.Hour).Unix(), Left: -1}
+		c := member.Certificate{Serial: "01", Kind: "principal", Name: "anna", NotBefore: time.Now().Add(-9000 * time.Hour).Unix(), NotAfter: time.Now().Add(-time.Hour).Unix(), WarningDays: -1}
 		w.apply(c)
 	case "a corosync cluster without its nodes":
 		cfg := *w.mem.State().Config
@@ -349,7 +349,7 @@ func (w *walker) fails(what string) bool {
 		w.mem.Describe(func(n *httpapi.NodeInfo) {
 			n.Witnesses = append(n.Witnesses, adminapi.NodeMember{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
 		})
-		w.apply(member.MemberCmd{Op: member.MemberRemove, Name: "w4", By: "anna", Reason: "it is old"})
+		w.apply(member.RecordChange{Op: member.OpRemove, Name: "w4", By: "anna", Reason: "it is old"})
 	case "w3 has no vote":
 		w.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[2].Voter = false })
 	case "w3 is older":

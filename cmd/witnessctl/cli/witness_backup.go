@@ -182,7 +182,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 		if out.Secrets, err = seal.Check(s.Config, content.DataKeys); err != nil {
 			return fmt.Errorf("the backup is not fully usable: %w", err)
 		}
-		if ca := s.Authority(); ca != nil {
+		if ca := s.CA(); ca != nil {
 			open := func(place, text string) (string, error) { return seal.OpenText(content.DataKeys, place, text) }
 			if _, err := enrol.OpenAuthority(ca, open); err != nil {
 				return err

@@ -182,7 +182,7 @@ func (a *app) printVerdict(body *adminapi.MembersBody, dry bool) error {
 			name string
 			s    member.QuorumStatus
 		}{{"before", v.Before}, {"after", v.After}} {
-			t.add(row.name, fmt.Sprint(row.s.Voters), fmt.Sprint(row.s.Alive), fmt.Sprint(row.s.Majority), fmt.Sprint(max(row.s.Spare, 0)))
+			t.add(row.name, fmt.Sprint(row.s.Voters), fmt.Sprint(row.s.Alive), fmt.Sprint(row.s.Majority), fmt.Sprint(max(row.s.FailureTolerance, 0)))
 		}
 		t.write(w)
 		for _, warning := range v.Warnings {
@@ -192,7 +192,7 @@ func (a *app) printVerdict(body *adminapi.MembersBody, dry bool) error {
 	if err != nil || v.Rule == "" {
 		return err
 	}
-	text := "the change would be refused by rule " + v.Rule + ": " + v.Why
+	text := "the change would be refused by rule " + v.Rule + ": " + v.Reason
 	if v.Overridable {
 		text += ". To proceed anyway, add --override " + v.Rule
 	}

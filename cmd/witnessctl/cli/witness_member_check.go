@@ -29,7 +29,7 @@ func (a *app) checkMembers(ctx context.Context, _ []string) error {
 func writeMemberCheck(w io.Writer, body *adminapi.MemberCheck) {
 	readOnlyNote(w, &body.Meta)
 	s := body.Quorum
-	fmt.Fprintf(w, "%d of %d voters are reachable. The quorum is %d, so %d more can fail.\n", s.Alive, s.Voters, s.Majority, max(s.Spare, 0))
+	fmt.Fprintf(w, "%d of %d voters are reachable. The quorum is %d, so %d more can fail.\n", s.Alive, s.Voters, s.Majority, max(s.FailureTolerance, 0))
 	names := slices.Sorted(maps.Keys(body.Trips))
 	t := &table{head: append([]string{"Round trip from"}, names...)}
 	for _, from := range names {

@@ -145,7 +145,7 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 // long ago.
 func (u *upgrade) outcome(s *adminapi.StatusBody, name string, ago time.Duration) (done bool, err error) {
 	i := slices.IndexFunc(s.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
-	if i < 0 || !s.Members[i].Able() {
+	if i < 0 || !s.Members[i].IsHealthy() {
 		return false, nil
 	}
 	if m := s.Members[i]; !u.runs(m) {

@@ -44,7 +44,7 @@ func restoreHere(w io.Writer, first cli.First, from string) error {
 	if err != nil {
 		return err
 	}
-	if c.State.Authority() == nil {
+	if c.State.CA() == nil {
 		return errors.New("cannot restore on an appliance because the backup contains no CA. " +
 			"The appliance needs the CA to issue its own certificate. " +
 			"Use `witnessd restore` on a machine with shell access")

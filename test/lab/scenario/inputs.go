@@ -64,7 +64,7 @@ var inputs = map[string]func(*Scenario, input){
 	"begin":    inBegin,
 	"effect":   inEffect,
 	"risks":    inRisks,
-	"nodekey":  func(sc *Scenario, in input) { sc.apply(member.NodeKey{Node: in.at(0), Public: in.at(1)}) },
+	"nodekey":  func(sc *Scenario, in input) { sc.apply(member.NodeKey{Node: in.at(0), PublicKey: in.at(1)}) },
 	"datakey":  inDataKey,
 	"sealkey":  inSealKey,
 	"reseal":   inReseal,

@@ -147,7 +147,7 @@ func TestOneAccountIsOnePerson(t *testing.T) {
 	check("a token that was issued with such a token", ann, r.bearer(r.issue(first, "third")), true)
 	check("a token that another account issued", bob, first, false)
 
-	r.as(ann, member.Certificate{Serial: "2a", Kind: "principal", Name: "carl", Until: 9})
+	r.as(ann, member.Certificate{Serial: "2a", Kind: "principal", Name: "carl", NotAfter: 9})
 	cert := certificate("carl", "quorate://lab/principal/carl")
 	cert.SerialNumber = big.NewInt(0x2a)
 	withCertificate := func(c *x509.Certificate) entry.Actor { return r.actor(from("10.0.0.1", "", c)) }

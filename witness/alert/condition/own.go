@@ -90,8 +90,8 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 			said = remembered(&s.Alerts, m.Name)
 		}
 		for _, c := range said {
-			c.Site = m.SiteBy(s.Config.Witnesses)
-			if c.Causes = nil; !m.Able() && c.Kind != alert.Certificate { // a full disk is told once
+			c.Site = m.EffectiveSite(s.Config.Witnesses)
+			if c.Causes = nil; !m.IsHealthy() && c.Kind != alert.Certificate { // a full disk is told once
 				c.Causes = append(lostSite(c.Site), theWitnesses)
 			}
 			out = append(out, c)
@@ -101,7 +101,7 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 		d := &o.Drift[i]
 		c := ofDifference(d)
 		_, heard := o.Said[c.Witness] // The own report of a witness is more recent.
-		away := func(m member.NodeMember) bool { return m.Name == d.Witnesses[0] && !m.Alive }
+		away := func(m member.WitnessInfo) bool { return m.Name == d.Witnesses[0] && !m.Alive }
 		if !heard && (d.ID != drift.IDUnreachable || s.WitnessRemovalIndex(d.Witnesses[0]) == 0 && !slices.ContainsFunc(o.Members, away)) {
 			out = append(out, c)
 		}

@@ -20,7 +20,7 @@ import (
 
 // Observed is what a witness knows beside its view.
 type Observed struct {
-	Members   []member.NodeMember
+	Members   []member.WitnessInfo
 	Heartbeat time.Duration                // after which a silent leader counts as dead
 	Asks      bool                         // it would ask who calls, if anybody were declared
 	Drift     []drift.Difference           // of the last comparison
@@ -114,7 +114,7 @@ func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex
 	for _, source := range t.Sources {
 		out = append(out, source(v)...)
 	}
-	for i, appliances := first, member.Appliances(o.Members); i < len(out) && len(appliances) > 0; i++ {
+	for i, appliances := first, member.ApplianceNames(o.Members); i < len(out) && len(appliances) > 0; i++ {
 		if c := &out[i]; c.Cluster == "" && c.Host == "" { // a host may have the name of a witness
 			c.Do = health.AdaptForAppliances(c.Do, appliances)
 		}

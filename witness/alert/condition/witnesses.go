@@ -35,12 +35,12 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		case s.WitnessRemovalIndex(m.Name) != 0:
 			c = with(alert.New(alert.Membership, m.Name, "the removal of this witness has not finished"),
 				api.Remedy{Text: "finish the removal:", Run: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
-		case !m.Able():
+		case !m.IsHealthy():
 			c = with(alert.New(alert.WitnessLost, "", "this witness is unreachable from the other witnesses"), health.UnreachableWitnessSteps(m.Name)...)
 			if i := m.Impaired; i != nil {
 				c = with(alert.New(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessLost), "", "%s", i.Reason), i.NextSteps()...)
 			}
-			c.Site, c.Held = m.SiteBy(s.Config.Witnesses), practised(v)
+			c.Site, c.Held = m.EffectiveSite(s.Config.Witnesses), practised(v)
 			if c.Causes = lostSite(c.Site); !h.Status.OK() { // it is told of as the reason
 				if m.Voter {
 					kind, causes = textutil.Either(c.Kind == alert.WitnessLost, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
@@ -70,7 +70,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 	case n%2 == 0:
 		out = append(out, with(alert.New(alert.Voters, "", "%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{Text: "add or remove one witness to get an odd number"}))
 	}
-	for _, r := range member.PlacementOf(o.Members, s.Config.Witnesses, o.Heartbeat) {
+	for _, r := range member.VoterPlacementRisks(o.Members, s.Config.Witnesses, o.Heartbeat) {
 		if r.Fatal {
 			out = append(out, alert.New(alert.Placement, r.Kind+"/"+r.Name, "%s", r.Text))
 		}
@@ -98,8 +98,8 @@ const remindFor = 24 * time.Hour
 // ofFormer names the addresses that a witness has left, and that others may still use. An address in a zone that is of no witness
 // may be right: a router in front of one, or a secondary.
 func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
-	for _, f := range s.FormerAddresses(member.Peers(o.Members)) {
-		if len(s.Config.Clusters) > 0 && !f.Tried && wall.Sub(time.UnixMilli(f.Left)) < remindFor {
+	for _, f := range s.FormerAddresses(member.PeerAddresses(o.Members)) {
+		if len(s.Config.Clusters) > 0 && !f.Reverted && wall.Sub(time.UnixMilli(f.ChangedAt)) < remindFor {
 			out = append(out, with(alert.New(alert.Former, f.Peer, "clients may still be configured to use %s", f), api.Remedy{
 				Text: "remove the old witness address from `etcd3.hosts` in Patroni, the quorum device's `host` in corosync.conf, " +
 					"the server lists of witness-agent and fence_witness, and any DNS forwarders. " +
@@ -108,7 +108,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 		}
 		var zones []string
 		for i := range s.Config.Zones {
-			if z := &s.Config.Zones[i]; slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.Is(ns.Address) }) {
+			if z := &s.Config.Zones[i]; slices.ContainsFunc(z.NS, func(ns zone.NameServer) bool { return f.MatchesHost(ns.Address) }) {
 				zones = append(zones, under("@", z.Name))
 			}
 		}
@@ -136,8 +136,8 @@ func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))
 	}
 	for _, c := range s.Certificates() {
-		if c.Left != 0 {
-			out = append(out, with(alert.New(alert.Certificate, textutil.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.Ends()), c.Renewal()...))
+		if c.WarningDays != 0 {
+			out = append(out, with(alert.New(alert.Certificate, textutil.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.ExpiryMessage()), c.RenewalRemedies()...))
 		}
 	}
 	return out

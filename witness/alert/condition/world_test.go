@@ -98,7 +98,7 @@ func (w *world) View() witness.View {
 func (w *world) observe() Observed {
 	v, o := w.View(), Observed{Said: w.said}
 	for _, name := range trio {
-		m := member.NodeMember{Name: name, Site: "s" + name[1:], Voter: true, Alive: slices.Contains(v.Alive, name)}
+		m := member.WitnessInfo{Name: name, Site: "s" + name[1:], Voter: true, Alive: slices.Contains(v.Alive, name)}
 		if len(w.impaired) > 0 && w.impaired[0].Witness == name {
 			m.Impaired = &w.impaired[0]
 		}

@@ -57,7 +57,7 @@ func TestANewDataKeyIsKept(t *testing.T) {
 			return Keep(ctx, n, func(context.Context) error { snapshots++; return nil })
 		})
 		synctest.Wait()
-		n.Must(t, member.NodeKey{Node: "w1", Public: "key"}, secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}})
+		n.Must(t, member.NodeKey{Node: "w1", PublicKey: "key"}, secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}})
 		synctest.Wait()
 		stop()
 		must.Equal(t, snapshots, 2)

@@ -26,7 +26,7 @@ const gossipStep = time.Second
 func (k *Keeper) RotateGossipKey(ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error)) error {
 	var current []byte
 	for retry.Sleep(ctx, gossipStep) {
-		if len(k.Node.State().RemovedNames()) == 0 {
+		if len(k.Node.State().RemovedWitnessNames()) == 0 {
 			continue
 		}
 		next, err := derive(placeGossip)

@@ -140,13 +140,13 @@ func (k *Keeper) importAuthority(ctx context.Context) error {
 		return fmt.Errorf("cannot import the CA key from %s: %w", path, err)
 	}
 	s := k.Node.State()
-	if now := s.Authority(); now != nil && now.Cert == string(ca.PEM()) {
+	if now := s.CA(); now != nil && now.Cert == string(ca.PEM()) {
 		if _, err := k.Sealer.OpenText(placeKey, now.Key); err != nil {
 			if !k.Node.IsLeader() {
 				return nil // another witness gives us the data key first
 			}
 			// A backup was restored, and nobody is left who could open it.
-			return k.keep(ctx, member.Authority{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
+			return k.keep(ctx, member.CA{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
 		}
 		if err := k.recordFirst(ctx, raw, ca); err != nil {
 			return err
@@ -154,10 +154,10 @@ func (k *Keeper) importAuthority(ctx context.Context) error {
 		k.Log.Info("the witnesses now store the CA key in encrypted form, so the unencrypted key file is being deleted", "file", path)
 		return os.Remove(path)
 	}
-	if s.Authority() == nil && !k.Node.IsLeader() {
+	if s.CA() == nil && !k.Node.IsLeader() {
 		return nil // all witnesses of a fixed set have the key
 	}
-	return k.keep(ctx, member.Authority{Cert: string(ca.PEM()), Replace: s.Authority() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
+	return k.keep(ctx, member.CA{Cert: string(ca.PEM()), Replace: s.CA() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
 }
 
 func (k *Keeper) gossipKey() string {
@@ -182,13 +182,13 @@ func matching(raw []byte, authorities []*x509.Certificate) (*pki.Authority, stri
 	return nil, "", last
 }
 
-func (k *Keeper) keep(ctx context.Context, a member.Authority, key, gossip string) error {
+func (k *Keeper) keep(ctx context.Context, a member.CA, key, gossip string) error {
 	var err error
 	if a.Key, err = k.Sealer.SealText(placeKey, key); err != nil {
 		return err
 	}
 	if gossip != "" {
-		if a.Gossip, err = k.Sealer.SealText(placeGossip, gossip); err != nil {
+		if a.GossipKey, err = k.Sealer.SealText(placeGossip, gossip); err != nil {
 			return err
 		}
 	}
@@ -198,7 +198,7 @@ func (k *Keeper) keep(ctx context.Context, a member.Authority, key, gossip strin
 // reseal seals the authority with a new data key.
 func (k *Keeper) reseal(ctx context.Context) error {
 	s := k.Node.State()
-	a := s.Authority()
+	a := s.CA()
 	if a == nil || !k.Node.IsLeader() || entry.SealedVersion(a.Key) == s.KeyVersion() {
 		return nil
 	}
@@ -206,19 +206,19 @@ func (k *Keeper) reseal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return k.keep(ctx, member.Authority{Cert: a.Cert, By: a.By}, key, gossip)
+	return k.keep(ctx, member.CA{Cert: a.Cert, By: a.By}, key, gossip)
 }
 
-func (k *Keeper) secrets(a *member.Authority) (key, gossip string, err error) {
-	if key, err = k.Sealer.OpenText(placeKey, a.Key); err == nil && a.Gossip != "" {
-		gossip, err = k.Sealer.OpenText(placeGossip, a.Gossip)
+func (k *Keeper) secrets(a *member.CA) (key, gossip string, err error) {
+	if key, err = k.Sealer.OpenText(placeKey, a.Key); err == nil && a.GossipKey != "" {
+		gossip, err = k.Sealer.OpenText(placeGossip, a.GossipKey)
 	}
 	return key, gossip, err
 }
 
 // authority returns the authority with its key, and the gossip key.
 func (k *Keeper) authority() (*pki.Authority, string, error) {
-	a := k.Node.State().Authority()
+	a := k.Node.State().CA()
 	if a == nil {
 		return nil, "", &entry.Error{Code: entry.CodeNotFound, Msg: "cannot issue a certificate, because the witness cluster has no built-in CA. " +
 			"Get the certificate from your own CA (see docs/guides/certificates.md)"}
@@ -238,7 +238,7 @@ func (k *Keeper) renew(context.Context) error {
 		return nil
 	}
 	m, now := k.Identity.Now(), time.Now()
-	s := k.Node.State().Authority()
+	s := k.Node.State().CA()
 	if now.Before(pki.RenewAt(m.Leaf)) || s == nil {
 		return nil
 	}
@@ -268,8 +268,8 @@ func (k *Keeper) renew(context.Context) error {
 func record(c *x509.Certificate, by string) member.Certificate {
 	_, kind, name, _ := pki.PrincipalOf(c)
 	return member.Certificate{
-		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, From: c.NotBefore.Add(pki.Early).Unix(), Until: c.NotAfter.Unix(),
-		Key: pki.KeyFingerprint(c), Issuer: c.Issuer.CommonName, By: by,
+		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, NotBefore: c.NotBefore.Add(pki.Early).Unix(), NotAfter: c.NotAfter.Unix(),
+		KeyFingerprint: pki.KeyFingerprint(c), Issuer: c.Issuer.CommonName, By: by,
 	}
 }
 
@@ -295,13 +295,13 @@ func (k *Keeper) warn(ctx context.Context) error {
 	}
 	s, now := k.Node.State(), time.Now().Unix()
 	for _, c := range s.Certificates() {
-		due := s.Warning(c, now)
-		if c.Kind == pki.KindWitness && !k.Members.Voter(c.Name) && due != member.Forgotten {
+		due := s.CertificateWarningDays(c, now)
+		if c.Kind == pki.KindWitness && !k.Members.Voter(c.Name) && due != member.WarningForgotten {
 			due = 0 // it is no witness any more
 		}
-		if due != c.Left && (due <= 0 || c.Left == 0 || due < c.Left) {
+		if due != c.WarningDays && (due <= 0 || c.WarningDays == 0 || due < c.WarningDays) {
 			next := *c
-			next.Left = due
+			next.WarningDays = due
 			if err := k.propose(ctx, next); err != nil {
 				return err
 			}
@@ -316,7 +316,7 @@ func (k *Keeper) takeIn(ctx context.Context) {
 		if !k.Node.IsLeader() {
 			continue
 		}
-		for _, w := range k.Node.State().Awaited() {
+		for _, w := range k.Node.State().PendingEnrollments() {
 			if err := k.add(ctx, w); err != nil && ctx.Err() == nil {
 				k.Log.Debug("cannot add an invited witness to the witness cluster yet. This will be retried", "witness", w.Name, "err", err)
 			}
@@ -324,7 +324,7 @@ func (k *Keeper) takeIn(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) add(ctx context.Context, w member.Enrol) error {
+func (k *Keeper) add(ctx context.Context, w member.Enroll) error {
 	if !k.Members.Voter(w.Name) {
 		w.Peer = cmp.Or(k.Members.Peers()[w.Name], w.Peer) // it may have moved while it waits for its vote
 		// Asked first: a member that does not answer would count as a failed one.
@@ -335,5 +335,5 @@ func (k *Keeper) add(ctx context.Context, w member.Enrol) error {
 			return err
 		}
 	}
-	return k.propose(ctx, member.Enrolled{Name: w.Name})
+	return k.propose(ctx, member.CompleteEnrollment{Name: w.Name})
 }

@@ -66,7 +66,7 @@ func first(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 	n := &single{Node: memlog.New(), there: map[string]bool{}}
 	n.Must(t,
 		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
-		member.NodeKey{Node: "w1", Public: "p"},
+		member.NodeKey{Node: "w1", PublicKey: "p"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}},
 	)
 	ca := must.Get(pki.NewAuthority("quorate", pki.AuthorityLife, time.Now().Add(-ago)))(t)
@@ -86,7 +86,7 @@ func first(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	k, n := first(t, pki.WitnessLife, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
-	if a := n.State().Authority(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
+	if a := n.State().CA(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
 		t.Fatalf("%+v", a)
 	}
 	path := k.file(pki.AuthorityKeyFile)
@@ -99,7 +99,7 @@ func TestTheAuthorityMovesIntoTheState(t *testing.T) {
 	}
 	must.Get(n.Propose(t.Context(), secret.DataKey{Version: 2, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}}))(t)
 	must.NoError(t, k.importAuthority(t.Context()))
-	if v := entry.SealedVersion(n.State().Authority().Key); v != 2 || len(n.State().DataKeys()) != 1 {
+	if v := entry.SealedVersion(n.State().CA().Key); v != 2 || len(n.State().DataKeys()) != 1 {
 		t.Errorf("sealed with data key %d, and %d are kept", v, len(n.State().DataKeys()))
 	}
 }
@@ -118,7 +118,7 @@ func TestRenewal(t *testing.T) {
 		if now.Equal(old) == tc.want {
 			t.Errorf("after %s of an hour: until %s, was %s", tc.ago, now.NotAfter, old.NotAfter)
 		}
-		if list := n.State().Certificates(); len(list) != 1 || list[0].Until != now.NotAfter.Unix() {
+		if list := n.State().Certificates(); len(list) != 1 || list[0].NotAfter != now.NotAfter.Unix() {
 			t.Errorf("reported: %+v", list)
 		}
 	}
@@ -140,7 +140,7 @@ func TestJoin(t *testing.T) {
 	j := JoinOrder{Secret: secret, Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", Request: request}
 	bad := j
 	bad.Name = "w/2"
-	if _, err := k.Join(t.Context(), bad, "10.0.2.11"); err == nil || len(n.State().Awaited()) != 0 {
+	if _, err := k.Join(t.Context(), bad, "10.0.2.11"); err == nil || len(n.State().PendingEnrollments()) != 0 {
 		t.Errorf("a name that cannot be: %v", err)
 	}
 	for range 2 { // the first answer may be lost
@@ -160,14 +160,14 @@ func TestJoin(t *testing.T) {
 		t.Errorf("a token is used twice, or costs the log an entry: %v", err)
 	}
 	// The leader takes it in when it answers, and then looks for it no more.
-	w := n.State().Awaited()[0]
+	w := n.State().PendingEnrollments()[0]
 	if err := k.add(t.Context(), w); err == nil || len(n.added) != 0 {
 		t.Errorf("taken in before it answers: %v", err)
 	}
 	n.there["w2"] = true
 	must.NoError(t, k.add(t.Context(), w))
-	if len(n.added) != 1 || len(n.State().Awaited()) != 0 {
-		t.Errorf("added %v, awaited %v", n.added, n.State().Awaited())
+	if len(n.added) != 1 || len(n.State().PendingEnrollments()) != 0 {
+		t.Errorf("added %v, awaited %v", n.added, n.State().PendingEnrollments())
 	}
 }
 
@@ -185,7 +185,7 @@ func TestJoinAsAnother(t *testing.T) {
 		certs := must.Get(pki.ParseCerts([]byte(got.Cert)))(t)
 		t.Errorf("%s at %s got a certificate; it is good for w1: %t", j.Name, j.Address, certs[0].VerifyHostname("w1") == nil)
 	}
-	if len(n.State().Awaited()) != 0 {
+	if len(n.State().PendingEnrollments()) != 0 {
 		t.Error("the invitation is used up")
 	}
 }
@@ -196,14 +196,14 @@ func TestAnotherAuthority(t *testing.T) {
 	k, n := first(t, pki.WitnessLife, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
 	must.NoError(t, k.importAuthority(t.Context()))
-	before := n.State().Authority().Cert
+	before := n.State().CA().Cert
 	next := must.Get(pki.NewAuthority("quorate", pki.AuthorityLife, time.Now()))(t)
 	must.NoError(t, pki.Replace(k.Identity.Files().CA, append([]byte(before), next.PEM()...), 0o644))
 	raw := must.Get(next.KeyPEM())(t)
 	must.NoError(t, pki.WriteNew(k.file(pki.AuthorityKeyFile), raw, 0o600))
 	must.NoError(t, k.importAuthority(t.Context()))
 	must.NoError(t, k.importAuthority(t.Context()))
-	if got := n.State().Authority().Cert; got != string(next.PEM()) {
+	if got := n.State().CA().Cert; got != string(next.PEM()) {
 		t.Error("the old authority is in use")
 	}
 	if _, err := os.Stat(k.file(pki.AuthorityKeyFile)); !errors.Is(err, os.ErrNotExist) {

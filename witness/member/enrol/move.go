@@ -15,11 +15,11 @@ import (
 // has left, once the others have taken it there. The key stays.
 func (k *Keeper) follow(context.Context) error {
 	s, name := k.Node.State(), k.Node.Name()
-	peer := s.MovedTo(name)
-	if k.Identity == nil || s.Authority() == nil || peer == "" || peer != k.Members.Peers()[name] {
+	peer := s.MovedPeerAddress(name)
+	if k.Identity == nil || s.CA() == nil || peer == "" || peer != k.Members.Peers()[name] {
 		return nil
 	}
-	leaf, host := k.Identity.Now().Leaf, member.HostOf(peer)
+	leaf, host := k.Identity.Now().Leaf, member.CanonicalHost(peer)
 	if leaf.VerifyHostname(host) == nil {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (k *Keeper) follow(context.Context) error {
 		addresses = append(addresses, ip.String())
 	}
 	for _, f := range s.FormerAddresses(nil) {
-		addresses = slices.DeleteFunc(addresses, func(a string) bool { return f.Witness == name && f.Is(a) })
+		addresses = slices.DeleteFunc(addresses, func(a string) bool { return f.Witness == name && f.MatchesHost(a) })
 	}
 	cert, err := ca.SignWitness(name, append(addresses, host), leaf.PublicKey, pki.Life(leaf), time.Now())
 	if err == nil {

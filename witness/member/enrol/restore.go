@@ -11,7 +11,7 @@ import (
 
 // OpenAuthority returns the authority of a state, with its key; open opens a
 // sealed text.
-func OpenAuthority(a *member.Authority, open func(place, text string) (string, error)) (*pki.Authority, error) {
+func OpenAuthority(a *member.CA, open func(place, text string) (string, error)) (*pki.Authority, error) {
 	keyPEM, err := open(placeKey, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot decrypt the CA key in the backup. Cause: %w", err)
@@ -23,7 +23,7 @@ func OpenAuthority(a *member.Authority, open func(place, text string) (string, e
 // with the authority that the backup holds: those who had a certificate of the
 // lost witnesses, people and programs, are believed by the new ones and believe
 // them.
-func Certify(a *member.Authority, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
+func Certify(a *member.CA, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
 	ca, err := OpenAuthority(a, open)
 	if err != nil {
 		return err
@@ -36,8 +36,8 @@ func Certify(a *member.Authority, open func(place, text string) (string, error),
 	if err != nil {
 		return err
 	}
-	if a.Gossip != "" {
-		gossip, err := open(placeGossip, a.Gossip)
+	if a.GossipKey != "" {
+		gossip, err := open(placeGossip, a.GossipKey)
 		if err != nil {
 			return fmt.Errorf("cannot decrypt the gossip encryption key in the backup. Cause: %w", err)
 		}

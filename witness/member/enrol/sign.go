@@ -86,9 +86,9 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 		return nil, err
 	}
 	sum := sha256.Sum256(der)
-	cmd := member.Enrol{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, Key: hex.EncodeToString(sum[:]), From: from}
+	cmd := member.Enroll{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, KeyFingerprint: hex.EncodeToString(sum[:]), From: from}
 	before := k.Node.State()
-	if err := before.Refuses(cmd); err != nil {
+	if err := before.CheckEnrollment(cmd); err != nil {
 		return nil, err
 	}
 	if k.Members.Voter(j.Name) {
@@ -127,11 +127,11 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 // free refuses the address of another member, also of one that is down: it may come back.
 func (k *Keeper) free(name, address string) error {
 	for memberName, peer := range k.Members.Peers() {
-		if memberName != name && address != "" && member.HostOf(peer) == member.HostOf(address) {
+		if memberName != name && address != "" && member.CanonicalHost(peer) == member.CanonicalHost(address) {
 			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
 				"%s is already the address of witness %s. "+
 					"Use another address, or first remove that witness with `witnessctl witness remove %[2]s`. "+
-					"If you already have an invitation, you can use it for the next attempt", member.HostOf(peer), memberName)}
+					"If you already have an invitation, you can use it for the next attempt", member.CanonicalHost(peer), memberName)}
 		}
 	}
 	return nil

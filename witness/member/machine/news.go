@@ -55,11 +55,11 @@ func (v *News) tell(ctx context.Context) bool {
 			v.Log.Error("cannot read the report of an upgrade or settings change, so it will be missing from the audit log", "file", file, "err", err)
 		} else {
 			pctx, cancel := context.WithTimeout(ctx, versionsTime)
-			var news entry.Command = member.MachineVersion{
-				Node: v.Node.Name(), Step: n.Step, Version: n.Version, Before: n.Before, By: n.By, Key: n.Key, Reason: n.Reason,
+			var news entry.Command = member.ApplianceUpdate{
+				Node: v.Node.Name(), Step: n.Step, Version: n.Version, PreviousVersion: n.Before, By: n.By, KeyID: n.Key, Reason: n.Reason,
 			}
 			if n.Change != "" {
-				news = member.MachineSettings{Node: v.Node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
+				news = member.ApplianceSettingsChange{Node: v.Node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
 			}
 			_, err = v.Node.Propose(pctx, news)
 			cancel()

@@ -88,7 +88,7 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 	}
 	for _, g := range s.Signers() { // who has a vote, and who is heard, is not in the state
 		if g.ActiveKey() != nil && s.WitnessRemovalIndex(g.Node) == 0 {
-			wish.Witnesses = append(wish.Witnesses, member.NodeMember{Name: g.Node, Alive: true, Voter: true})
+			wish.Witnesses = append(wish.Witnesses, member.WitnessInfo{Name: g.Node, Alive: true, Voter: true})
 		}
 	}
 	m, err := topology.NewSurvey(s.Config).Map(s, wish)

@@ -87,7 +87,7 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 	own := s.NodePublic(k.node.Name())
 	switch {
 	case own == "":
-		return member.NodeKey{Node: k.node.Name(), Public: k.pair.text()}, nil
+		return member.NodeKey{Node: k.node.Name(), PublicKey: k.pair.text()}, nil
 	case own != k.pair.text():
 		return nil, fmt.Errorf("witness %s cannot decrypt secrets. Its file secret.key does not match its published key. "+
 			"Restore the file, or join the witness under a new name with an empty data directory", k.node.Name())

@@ -17,7 +17,7 @@ func TestRemovalReplacesTheDataKey(t *testing.T) {
 		c.put(t, w1)
 		time.Sleep(time.Minute)
 		before := must.Get(w3.DeriveKey("gossip"))(t)
-		c.Must(t, member.MemberCmd{Op: member.MemberRemove, Name: "w3"})
+		c.Must(t, member.RecordChange{Op: member.OpRemove, Name: "w3"})
 		time.Sleep(time.Minute)
 		must.Equal(t, c.State().KeyVersion(), 2)
 		if _, err := w3.DeriveKey("gossip"); err == nil || reads(w3, "bmc1", "password", plainText) {

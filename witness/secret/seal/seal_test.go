@@ -249,7 +249,7 @@ func TestKeyFile(t *testing.T) {
 	// A replaced key is a fault that is told, not another identity.
 	c := newCluster("w1")
 	k := c.keeper(t, "w1")
-	c.Must(t, member.NodeKey{Node: "w1", Public: first.text()})
+	c.Must(t, member.NodeKey{Node: "w1", PublicKey: first.text()})
 	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "does not match its published key") {
 		t.Errorf("a replaced key: %v", err)
 	}

@@ -19,7 +19,7 @@ func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	st := memlog.New()
 	st.Must(t,
 		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: testConfig()},
-		member.NodeKey{Node: "w1", Public: "one"}, member.NodeKey{Node: "w2", Public: "two"},
+		member.NodeKey{Node: "w1", PublicKey: "one"}, member.NodeKey{Node: "w2", PublicKey: "two"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}},
 	)
 	tries := 0
