@@ -77,7 +77,7 @@ func (p *parts) openQnetd() error {
 		TLS:            qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
 	}
 	if cfg.own {
-		sign := func() (*tls.Certificate, error) { return p.certs.Qnetd(wire.ServerName) }
+		sign := func() (*tls.Certificate, error) { return p.certs.IssueQnetdCertificate(wire.ServerName) }
 		s.TLS.Config = p.cfg.identity.Qnetd(p.cfg.Cluster, sign, func() pki.Records { return p.node.State() })
 	}
 	if err := s.Open(); err != nil {

@@ -126,8 +126,8 @@ func (b *backend) lamp() hw.State {
 // candidates takes new witnesses in.
 type candidates struct{ *backend }
 
-// Voter says whether a witness of this name has a vote.
-func (c candidates) Voter(name string) bool {
+// IsVoter says whether a witness of this name has a vote.
+func (c candidates) IsVoter(name string) bool {
 	return slices.Contains(c.View().Voters, name)
 }
 
@@ -140,14 +140,14 @@ func (c candidates) Peers() map[string]string {
 	return out
 }
 
-// AddMember takes a witness in that has used an invitation.
-func (c candidates) AddMember(ctx context.Context, name, peer string) error {
+// AddWitness takes a witness in that has used an invitation.
+func (c candidates) AddWitness(ctx context.Context, name, peer string) error {
 	_, err := c.ChangeMembership(ctx, member.Change{Op: member.OpAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "the witness used an invitation"})
 	return err
 }
 
-// Answers says whether a witness of this name answers at a peer address.
-func (c candidates) Answers(ctx context.Context, name, peer string) error {
+// ProbeWitness says whether a witness of this name answers at a peer address.
+func (c candidates) ProbeWitness(ctx context.Context, name, peer string) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", peer)

@@ -51,7 +51,7 @@ type parts struct {
 	rejected *rejected.Tracker
 	gate     *authn.Authenticator
 	secrets  *seal.Keeper
-	certs    *enrol.Keeper
+	certs    *enrol.CertManager
 	trail    *trail.Trail
 	backups  *backup.Scheduler
 	drift    *drift.Detector
@@ -112,7 +112,7 @@ func (p *parts) openTrust() (err error) {
 	if p.secrets, err = seal.Open(cfg.DataDir, node, p.log); err != nil {
 		return err
 	}
-	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Refused: p.rejected.RecordJoin, Log: p.log}
+	p.certs = &enrol.CertManager{Node: node, Sealer: p.secrets, Membership: candidates{node}, Identity: cfg.identity, ServerURLs: node.servers, OnJoinRejected: p.rejected.RecordJoin, Log: p.log}
 	setProxy(cfg.Proxy)
 	oidc, err := cfg.Access.provider()
 	if err != nil {

@@ -121,7 +121,7 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 		}
 	}
 	open := func(place, text string) (string, error) { return seal.OpenText(keys, place, text) }
-	return enrol.Certify(ca, open, pki.NodeFiles(folder), cfg.Name, addresses, time.Now())
+	return enrol.WriteRestoredIdentity(ca, open, pki.NodeFiles(folder), cfg.Name, addresses, time.Now())
 }
 
 // Recover turns a stopped witness into a cluster of one. The list lost must name every other witness.

@@ -122,8 +122,8 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	got, err := askToJoin(ctx, token, enrol.JoinOrder{
-		Secret: token.SecretText(), Name: w.Name, Address: w.Address, Peer: net.JoinHostPort(w.Address, peerPort), Request: string(request),
+	got, err := askToJoin(ctx, token, enrol.JoinRequest{
+		Secret: token.SecretText(), Name: w.Name, Address: w.Address, Peer: net.JoinHostPort(w.Address, peerPort), CSR: string(request),
 	})
 	if err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := w.writeIdentity(ca, keyPair{cert, key}, got.Gossip); err != nil {
+	if err := w.writeIdentity(ca, keyPair{cert, key}, got.GossipKey); err != nil {
 		return nil, err
 	}
 	return got.Servers, w.writeConfig() // last: with it the machine is a witness
@@ -161,7 +161,7 @@ func (w *newWitness) newKey() (crypto.Signer, error) {
 }
 
 // askToJoin asks the witnesses that a token names, one after the other.
-func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*enrol.JoinAnswer, error) {
+func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinRequest) (*enrol.JoinResponse, error) {
 	raw, err := json.Marshal(order)
 	if err != nil {
 		return nil, err
@@ -202,7 +202,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 	return nil, &exitError{code, errors.New("cannot join, because no witness accepted the request:\n  " + errors.Join(failures...).Error())}
 }
 
-func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enrol.JoinAnswer, error) {
+func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enrol.JoinResponse, error) {
 	witness, err := client.New([]string{server}, client.Identity{}, client.Options{TLS: pinned})
 	if err != nil {
 		return nil, err
@@ -218,6 +218,6 @@ func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byt
 		return nil, err
 	}
 	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
-	out := new(enrol.JoinAnswer)
+	out := new(enrol.JoinResponse)
 	return out, cmp.Or(err, decode(raw, out))
 }

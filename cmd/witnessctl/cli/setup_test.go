@@ -60,11 +60,11 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 	key := must.Get(pki.NewKey())(t)
 	cert := must.Get(ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), time.Hour, now))(t)
 	first := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var order enrol.JoinOrder
+		var order enrol.JoinRequest
 		if err := json.NewDecoder(r.Body).Decode(&order); err != nil {
 			t.Error(err)
 		}
-		public, err := pki.ParseRequest([]byte(order.Request))
+		public, err := pki.ParseRequest([]byte(order.CSR))
 		if err != nil {
 			t.Error(err)
 			return
@@ -74,7 +74,7 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		_ = json.NewEncoder(w).Encode(enrol.JoinAnswer{Cluster: "quorate", Cert: string(pki.EncodeCert(got.Raw)), CA: string(ca.PEM())})
+		_ = json.NewEncoder(w).Encode(enrol.JoinResponse{Cluster: "quorate", Cert: string(pki.EncodeCert(got.Raw)), CA: string(ca.PEM())})
 	}))
 	first.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw, ca.Cert.Raw}, PrivateKey: key}}}
 	first.StartTLS()

@@ -257,10 +257,10 @@ func (signer) OpenText(_, text string) (string, error) {
 }
 
 // issuer lets nobody join.
-type issuer struct{ *enrol.Keeper }
+type issuer struct{ *enrol.CertManager }
 
-func (issuer) Join(context.Context, enrol.JoinOrder, string) (enrol.JoinAnswer, error) {
-	return enrol.JoinAnswer{}, entry.ErrNoQuorum
+func (issuer) Join(context.Context, enrol.JoinRequest, string) (enrol.JoinResponse, error) {
+	return enrol.JoinResponse{}, entry.ErrNoQuorum
 }
 
 // newWalker has witnesses that compare themselves, and sign.
@@ -271,7 +271,7 @@ func newWalker(t *testing.T) *walker {
 	}
 	w.trio = newTrio(t, func(tr *trio, o *httpapi.Options) {
 		o.Drift = &w.reports
-		o.CertIssuer = issuer{&enrol.Keeper{Node: tr.mem, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
+		o.CertIssuer = issuer{&enrol.CertManager{Node: tr.mem, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
 	})
 	return w
 }

@@ -184,7 +184,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 		}
 		if ca := s.CA(); ca != nil {
 			open := func(place, text string) (string, error) { return seal.OpenText(content.DataKeys, place, text) }
-			if _, err := enrol.OpenAuthority(ca, open); err != nil {
+			if _, err := enrol.DecryptCA(ca, open); err != nil {
 				return err
 			}
 		}

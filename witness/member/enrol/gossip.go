@@ -23,7 +23,7 @@ const gossipStep = time.Second
 
 // RotateGossipKey locks removed witnesses out of gossip until ctx ends. Once a witness has been
 // removed, the gossip key is derived from the newest data key, which only members have.
-func (k *Keeper) RotateGossipKey(ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error)) error {
+func (k *CertManager) RotateGossipKey(ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error)) error {
 	var current []byte
 	for retry.Sleep(ctx, gossipStep) {
 		if len(k.Node.State().RemovedWitnessNames()) == 0 {
@@ -41,7 +41,7 @@ func (k *Keeper) RotateGossipKey(ctx context.Context, keyring GossipKeyring, der
 	return nil
 }
 
-func (k *Keeper) changeGossipKey(ctx context.Context, keyring GossipKeyring, key []byte) error {
+func (k *CertManager) changeGossipKey(ctx context.Context, keyring GossipKeyring, key []byte) error {
 	if err := keyring.AddGossipKey(key); err != nil {
 		return err
 	}

@@ -27,27 +27,27 @@ type Sealer interface {
 	OpenText(place, text string) (string, error)
 }
 
-// Members takes witnesses in.
-type Members interface {
-	// Voter says whether a witness of this name has a vote.
-	Voter(name string) bool
+// Membership takes witnesses in.
+type Membership interface {
+	// IsVoter says whether a witness of this name has a vote.
+	IsVoter(name string) bool
 	// Peers returns host:port of the members by name.
 	Peers() map[string]string
-	// Answers says whether a witness of this name answers at a peer address.
-	Answers(ctx context.Context, name, peer string) error
-	// AddMember gives no vote while the others would depend on it.
-	AddMember(ctx context.Context, name, peer string) error
+	// ProbeWitness says whether a witness of this name answers at a peer address.
+	ProbeWitness(ctx context.Context, name, peer string) error
+	// AddWitness gives no vote while the others would depend on it.
+	AddWitness(ctx context.Context, name, peer string) error
 }
 
-// Keeper looks after the certificates of one witness.
-type Keeper struct {
-	Node     witness.Node
-	Sealer   Sealer
-	Members  Members
-	Identity *pki.Identity                // nil = this witness has none
-	Servers  func() []string              // URLs of the witnesses, for invitations
-	Refused  func(from string, err error) // is told of each join that fails; may be nil
-	Log      *slog.Logger
+// CertManager looks after the certificates of one witness.
+type CertManager struct {
+	Node           witness.Node
+	Sealer         Sealer
+	Membership     Membership
+	Identity       *pki.Identity                // nil = this witness has none
+	ServerURLs     func() []string              // URLs of the witnesses, for invitations
+	OnJoinRejected func(from string, err error) // is told of each join that fails; may be nil
+	Log            *slog.Logger
 
 	refusedRenewal time.Time // last time that a renewal failed, to say so once an hour
 }
@@ -64,7 +64,7 @@ const (
 )
 
 // Run looks after everything until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *CertManager) Run(ctx context.Context) error {
 	var joins panics.Jobs
 	defer joins.Wait()
 	joins.Loop(ctx, func() { k.takeIn(ctx) })
@@ -96,7 +96,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // pause is how long nothing can become due.
-func (k *Keeper) pause() time.Duration {
+func (k *CertManager) pause() time.Duration {
 	if k.Identity == nil {
 		return lookEvery
 	}
@@ -109,7 +109,7 @@ func isLevel(err error) bool {
 	return ok && e.Rule == "upgrade.level"
 }
 
-func (k *Keeper) propose(ctx context.Context, cmd entry.Command) error {
+func (k *CertManager) propose(ctx context.Context, cmd entry.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	_, err := k.Node.Propose(ctx, cmd)
@@ -117,13 +117,13 @@ func (k *Keeper) propose(ctx context.Context, cmd entry.Command) error {
 }
 
 // file returns the name of a file beside the certificate.
-func (k *Keeper) file(name string) string {
+func (k *CertManager) file(name string) string {
 	return filepath.Join(filepath.Dir(k.Identity.Files().Cert), name)
 }
 
 // importAuthority takes the authority whose key lies beside the certificate into the state,
 // and then removes that file: a key on a disk gets into every backup.
-func (k *Keeper) importAuthority(ctx context.Context) error {
+func (k *CertManager) importAuthority(ctx context.Context) error {
 	if k.Identity == nil {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (k *Keeper) importAuthority(ctx context.Context) error {
 	return k.keep(ctx, member.CA{Cert: string(ca.PEM()), Replace: s.CA() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
 }
 
-func (k *Keeper) gossipKey() string {
+func (k *CertManager) gossipKey() string {
 	raw, err := os.ReadFile(k.file(pki.GossipKeyFile))
 	if err != nil {
 		return ""
@@ -182,7 +182,7 @@ func matching(raw []byte, authorities []*x509.Certificate) (*pki.Authority, stri
 	return nil, "", last
 }
 
-func (k *Keeper) keep(ctx context.Context, a member.CA, key, gossip string) error {
+func (k *CertManager) keep(ctx context.Context, a member.CA, key, gossip string) error {
 	var err error
 	if a.Key, err = k.Sealer.SealText(placeKey, key); err != nil {
 		return err
@@ -196,7 +196,7 @@ func (k *Keeper) keep(ctx context.Context, a member.CA, key, gossip string) erro
 }
 
 // reseal seals the authority with a new data key.
-func (k *Keeper) reseal(ctx context.Context) error {
+func (k *CertManager) reseal(ctx context.Context) error {
 	s := k.Node.State()
 	a := s.CA()
 	if a == nil || !k.Node.IsLeader() || entry.SealedVersion(a.Key) == s.KeyVersion() {
@@ -209,7 +209,7 @@ func (k *Keeper) reseal(ctx context.Context) error {
 	return k.keep(ctx, member.CA{Cert: a.Cert, By: a.By}, key, gossip)
 }
 
-func (k *Keeper) secrets(a *member.CA) (key, gossip string, err error) {
+func (k *CertManager) secrets(a *member.CA) (key, gossip string, err error) {
 	if key, err = k.Sealer.OpenText(placeKey, a.Key); err == nil && a.GossipKey != "" {
 		gossip, err = k.Sealer.OpenText(placeGossip, a.GossipKey)
 	}
@@ -217,7 +217,7 @@ func (k *Keeper) secrets(a *member.CA) (key, gossip string, err error) {
 }
 
 // authority returns the authority with its key, and the gossip key.
-func (k *Keeper) authority() (*pki.Authority, string, error) {
+func (k *CertManager) authority() (*pki.Authority, string, error) {
 	a := k.Node.State().CA()
 	if a == nil {
 		return nil, "", &entry.Error{Code: entry.CodeNotFound, Msg: "cannot issue a certificate, because the witness cluster has no built-in CA. " +
@@ -233,7 +233,7 @@ func (k *Keeper) authority() (*pki.Authority, string, error) {
 
 // renew renews the witness's own certificate when two thirds of its life are
 // over. The key stays, so that one file is replaced, and at once.
-func (k *Keeper) renew(context.Context) error {
+func (k *CertManager) renew(context.Context) error {
 	if k.Identity == nil {
 		return nil
 	}
@@ -274,7 +274,7 @@ func record(c *x509.Certificate, by string) member.Certificate {
 }
 
 // report tells the others which certificate this witness uses.
-func (k *Keeper) report(ctx context.Context) error {
+func (k *CertManager) report(ctx context.Context) error {
 	if k.Identity == nil {
 		return nil
 	}
@@ -289,14 +289,14 @@ func (k *Keeper) report(ctx context.Context) error {
 }
 
 // warn records that certificates end soon: the leader, once for each step.
-func (k *Keeper) warn(ctx context.Context) error {
+func (k *CertManager) warn(ctx context.Context) error {
 	if !k.Node.IsLeader() {
 		return nil
 	}
 	s, now := k.Node.State(), time.Now().Unix()
 	for _, c := range s.Certificates() {
 		due := s.CertificateWarningDays(c, now)
-		if c.Kind == pki.KindWitness && !k.Members.Voter(c.Name) && due != member.WarningForgotten {
+		if c.Kind == pki.KindWitness && !k.Membership.IsVoter(c.Name) && due != member.WarningForgotten {
 			due = 0 // it is no witness any more
 		}
 		if due != c.WarningDays && (due <= 0 || c.WarningDays == 0 || due < c.WarningDays) {
@@ -311,7 +311,7 @@ func (k *Keeper) warn(ctx context.Context) error {
 }
 
 // takeIn takes in whoever has used an invitation and answers.
-func (k *Keeper) takeIn(ctx context.Context) {
+func (k *CertManager) takeIn(ctx context.Context) {
 	for retry.Sleep(ctx, time.Second) {
 		if !k.Node.IsLeader() {
 			continue
@@ -324,14 +324,14 @@ func (k *Keeper) takeIn(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) add(ctx context.Context, w member.Enroll) error {
-	if !k.Members.Voter(w.Name) {
-		w.Peer = cmp.Or(k.Members.Peers()[w.Name], w.Peer) // it may have moved while it waits for its vote
+func (k *CertManager) add(ctx context.Context, w member.Enroll) error {
+	if !k.Membership.IsVoter(w.Name) {
+		w.Peer = cmp.Or(k.Membership.Peers()[w.Name], w.Peer) // it may have moved while it waits for its vote
 		// Asked first: a member that does not answer would count as a failed one.
-		if err := k.Members.Answers(ctx, w.Name, w.Peer); err != nil {
+		if err := k.Membership.ProbeWitness(ctx, w.Name, w.Peer); err != nil {
 			return err
 		}
-		if err := k.Members.AddMember(ctx, w.Name, w.Peer); err != nil || !k.Members.Voter(w.Name) {
+		if err := k.Membership.AddWitness(ctx, w.Name, w.Peer); err != nil || !k.Membership.IsVoter(w.Name) {
 			return err
 		}
 	}

@@ -43,25 +43,25 @@ func (n *single) OpenText(place, text string) (string, error) {
 	return plain, nil
 }
 
-func (n *single) Voter(name string) bool { return name == "w1" || slices.Contains(n.added, name) }
+func (n *single) IsVoter(name string) bool { return name == "w1" || slices.Contains(n.added, name) }
 
 func (n *single) Peers() map[string]string { return map[string]string{"w1": "127.0.0.1:7400"} }
 
-func (n *single) Answers(_ context.Context, name, _ string) error {
+func (n *single) ProbeWitness(_ context.Context, name, _ string) error {
 	if !n.there[name] {
 		return errors.New("nobody answers")
 	}
 	return nil
 }
 
-func (n *single) AddMember(_ context.Context, name, _ string) error {
+func (n *single) AddWitness(_ context.Context, name, _ string) error {
 	n.added = append(n.added, name)
 	return nil
 }
 
 // first returns the keeper of a first witness whose certificate was signed some
 // time ago, as `witnessctl init` leaves it.
-func first(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
+func first(t *testing.T, life, ago time.Duration) (*CertManager, *single) {
 	t.Helper()
 	n := &single{Node: memlog.New(), there: map[string]bool{}}
 	n.Must(t,
@@ -77,7 +77,7 @@ func first(t *testing.T, life, ago time.Duration) (*Keeper, *single) {
 	raw := must.Get(ca.KeyPEM())(t)
 	must.NoError(t, pki.WriteNew(filepath.Join(filepath.Dir(files.Cert), pki.AuthorityKeyFile), raw, 0o600))
 	id := must.Get(pki.OpenIdentity(files))(t)
-	k := &Keeper{Node: n, Sealer: n, Members: n, Identity: id, Servers: func() []string { return []string{"https://w1"} }, Log: slog.New(slog.DiscardHandler)}
+	k := &CertManager{Node: n, Sealer: n, Membership: n, Identity: id, ServerURLs: func() []string { return []string{"https://w1"} }, Log: slog.New(slog.DiscardHandler)}
 	return k, n
 }
 
@@ -125,7 +125,7 @@ func TestRenewal(t *testing.T) {
 }
 
 // invited returns the secret of a new invitation, and a request for a certificate.
-func invited(t *testing.T, k *Keeper) (secret, request string) {
+func invited(t *testing.T, k *CertManager) (secret, request string) {
 	token := must.Get(pki.ParseToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}))(t)))(t)
 	return token.SecretText(), string(must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t))
 }
@@ -137,7 +137,7 @@ func TestJoin(t *testing.T) {
 	}
 	must.NoError(t, k.importAuthority(t.Context()))
 	secret, request := invited(t, k)
-	j := JoinOrder{Secret: secret, Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", Request: request}
+	j := JoinRequest{Secret: secret, Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", CSR: request}
 	bad := j
 	bad.Name = "w/2"
 	if _, err := k.Join(t.Context(), bad, "10.0.2.11"); err == nil || len(n.State().PendingEnrollments()) != 0 {
@@ -155,7 +155,7 @@ func TestJoin(t *testing.T) {
 	}
 	index := n.State().Index
 	other := must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t)
-	j.Request = string(other)
+	j.CSR = string(other)
 	if _, err := k.Join(t.Context(), j, "10.0.2.11"); err == nil || n.State().Index != index {
 		t.Errorf("a token is used twice, or costs the log an entry: %v", err)
 	}
@@ -176,8 +176,8 @@ func TestJoinAsAnother(t *testing.T) {
 	k, n := first(t, pki.WitnessLife, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
 	secret, request := invited(t, k)
-	for _, j := range []JoinOrder{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}, {Name: "w2", Address: "127.0.0.1"}, {Name: "w2", Address: "::ffff:127.0.0.1"}} {
-		j.Secret, j.Peer, j.Request = secret, "10.0.2.11:7400", request
+	for _, j := range []JoinRequest{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}, {Name: "w2", Address: "127.0.0.1"}, {Name: "w2", Address: "::ffff:127.0.0.1"}} {
+		j.Secret, j.Peer, j.CSR = secret, "10.0.2.11:7400", request
 		got, err := k.Join(t.Context(), j, "10.0.2.11")
 		if err != nil {
 			continue

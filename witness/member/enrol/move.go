@@ -13,10 +13,10 @@ import (
 
 // follow puts the new address of this witness into its certificate, in place of those that it
 // has left, once the others have taken it there. The key stays.
-func (k *Keeper) follow(context.Context) error {
+func (k *CertManager) follow(context.Context) error {
 	s, name := k.Node.State(), k.Node.Name()
 	peer := s.MovedPeerAddress(name)
-	if k.Identity == nil || s.CA() == nil || peer == "" || peer != k.Members.Peers()[name] {
+	if k.Identity == nil || s.CA() == nil || peer == "" || peer != k.Membership.Peers()[name] {
 		return nil
 	}
 	leaf, host := k.Identity.Now().Leaf, member.CanonicalHost(peer)

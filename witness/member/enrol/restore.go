@@ -9,9 +9,9 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// OpenAuthority returns the authority of a state, with its key; open opens a
+// DecryptCA returns the authority of a state, with its key; open opens a
 // sealed text.
-func OpenAuthority(a *member.CA, open func(place, text string) (string, error)) (*pki.Authority, error) {
+func DecryptCA(a *member.CA, open func(place, text string) (string, error)) (*pki.Authority, error) {
 	keyPEM, err := open(placeKey, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot decrypt the CA key in the backup. Cause: %w", err)
@@ -19,12 +19,12 @@ func OpenAuthority(a *member.CA, open func(place, text string) (string, error)) 
 	return pki.ParseAuthority([]byte(a.Cert), []byte(keyPEM))
 }
 
-// Certify writes the identity of the first witness of a restored cluster, signed
+// WriteRestoredIdentity writes the identity of the first witness of a restored cluster, signed
 // with the authority that the backup holds: those who had a certificate of the
 // lost witnesses, people and programs, are believed by the new ones and believe
 // them.
-func Certify(a *member.CA, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
-	ca, err := OpenAuthority(a, open)
+func WriteRestoredIdentity(a *member.CA, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
+	ca, err := DecryptCA(a, open)
 	if err != nil {
 		return err
 	}

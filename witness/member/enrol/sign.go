@@ -17,26 +17,26 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// JoinOrder is what a new witness sends. Its private key stays with it.
-type JoinOrder struct {
+// JoinRequest is what a new witness sends. Its private key stays with it.
+type JoinRequest struct {
 	Secret  string `json:"secret" minLength:"32" maxLength:"64" doc:"secret from the invitation"`
 	Name    string `json:"name" minLength:"1" maxLength:"63" doc:"name of the new witness; it must never have been used before"`
 	Address string `json:"address" minLength:"1" maxLength:"255" doc:"IP address or host name of the new witness"`
 	Peer    string `json:"peer" minLength:"1" maxLength:"255" doc:"address of the peer port, as host:port"`
-	Request string `json:"request" maxLength:"10000" doc:"certificate signing request (PKCS#10) in PEM format"`
+	CSR     string `json:"request" maxLength:"10000" doc:"certificate signing request (PKCS#10) in PEM format"`
 }
 
-// JoinAnswer makes somebody a witness.
-type JoinAnswer struct {
-	Cluster string   `json:"cluster"`
-	Cert    string   `json:"cert" doc:"certificate of the new witness in PEM format"`
-	CA      string   `json:"ca" doc:"CA certificate in PEM format"`
-	Gossip  string   `json:"gossip,omitempty" doc:"key that encrypts gossip between the witnesses"`
-	Servers []string `json:"servers" doc:"URLs of the witnesses"`
+// JoinResponse makes somebody a witness.
+type JoinResponse struct {
+	Cluster   string   `json:"cluster"`
+	Cert      string   `json:"cert" doc:"certificate of the new witness in PEM format"`
+	CA        string   `json:"ca" doc:"CA certificate in PEM format"`
+	GossipKey string   `json:"gossip,omitempty" doc:"key that encrypts gossip between the witnesses"`
+	Servers   []string `json:"servers" doc:"URLs of the witnesses"`
 }
 
 // Invite lets one new witness in, once, and returns the token for it. Name and address may be empty.
-func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (string, error) {
+func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (string, error) {
 	ca, _, err := k.authority()
 	if err != nil {
 		return "", err
@@ -49,7 +49,7 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 	if err := k.free(name, address); err != nil {
 		return "", err
 	}
-	token, err := pki.NewToken(ca.Cert, k.Servers())
+	token, err := pki.NewToken(ca.Cert, k.ServerURLs())
 	if err != nil {
 		return "", err
 	}
@@ -65,19 +65,19 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 
 // Join signs the certificate of a new witness that has an invitation. A wrong
 // one costs the log nothing. from is the address that it asks from.
-func (k *Keeper) Join(ctx context.Context, j JoinOrder, from string) (JoinAnswer, error) {
+func (k *CertManager) Join(ctx context.Context, j JoinRequest, from string) (JoinResponse, error) {
 	out, err := k.join(ctx, j, from)
 	if err == nil {
 		return *out, nil
 	}
-	if k.Refused != nil {
-		k.Refused(from, err)
+	if k.OnJoinRejected != nil {
+		k.OnJoinRejected(from, err)
 	}
-	return JoinAnswer{}, err
+	return JoinResponse{}, err
 }
 
-func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswer, error) {
-	key, err := pki.ParseRequest([]byte(j.Request))
+func (k *CertManager) join(ctx context.Context, j JoinRequest, from string) (*JoinResponse, error) {
+	key, err := pki.ParseRequest([]byte(j.CSR))
 	if err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
@@ -91,7 +91,7 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 	if err := before.CheckEnrollment(cmd); err != nil {
 		return nil, err
 	}
-	if k.Members.Voter(j.Name) {
+	if k.Membership.IsVoter(j.Name) {
 		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.name-taken", Msg: "witness " + j.Name + " already belongs to the witness cluster"}
 	}
 	if !strings.EqualFold(j.Address, j.Name) && k.Node.State().WasWitness(j.Address) { // it will be in the certificate
@@ -121,12 +121,12 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 	if _, err := k.Node.Propose(ctx, record(cert, before.Invitation(cmd.Hash).By)); err != nil {
 		return nil, err
 	}
-	return &JoinAnswer{Cluster: ca.Cluster, Cert: string(pki.EncodeCert(cert.Raw)), CA: string(ca.PEM()), Gossip: gossip}, nil
+	return &JoinResponse{Cluster: ca.Cluster, Cert: string(pki.EncodeCert(cert.Raw)), CA: string(ca.PEM()), GossipKey: gossip}, nil
 }
 
 // free refuses the address of another member, also of one that is down: it may come back.
-func (k *Keeper) free(name, address string) error {
-	for memberName, peer := range k.Members.Peers() {
+func (k *CertManager) free(name, address string) error {
+	for memberName, peer := range k.Membership.Peers() {
 		if memberName != name && address != "" && member.CanonicalHost(peer) == member.CanonicalHost(address) {
 			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
 				"%s is already the address of witness %s. "+
@@ -138,7 +138,7 @@ func (k *Keeper) free(name, address string) error {
 }
 
 // witnessLife is as long as this witness's own certificate is good for.
-func (k *Keeper) witnessLife() time.Duration {
+func (k *CertManager) witnessLife() time.Duration {
 	if k.Identity == nil {
 		return pki.WitnessLife
 	}
@@ -147,7 +147,7 @@ func (k *Keeper) witnessLife() time.Duration {
 
 // Issue signs the certificate of a client, or, of kind [pki.KindQdevice], that of a
 // corosync cluster, and records it. Without a life it is good for as long as is usual.
-func (k *Keeper) Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error) {
+func (k *CertManager) Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error) {
 	key, err := pki.ParseRequest([]byte(request))
 	if err != nil {
 		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
@@ -178,10 +178,10 @@ func (k *Keeper) Issue(ctx context.Context, kind, name, request string, life tim
 	return string(pki.EncodeCert(signed.Raw)), string(pki.EncodeCert(root.Raw)), nil
 }
 
-// Qnetd returns a new certificate with which this witness is a quorum device, by the
+// IssueQnetdCertificate returns a new certificate with which this witness is a quorum device, by the
 // common name that corosync-qdevice asks for. It is not written down: every witness can
 // sign another one as long as there is a majority, and without one it has no votes to give.
-func (k *Keeper) Qnetd(name string) (*tls.Certificate, error) {
+func (k *CertManager) IssueQnetdCertificate(name string) (*tls.Certificate, error) {
 	ca, _, err := k.authority()
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (k *Keeper) Qnetd(name string) (*tls.Certificate, error) {
 
 // recordFirst lists the certificates that were signed before there was a log, those of the
 // first admin and witnesses. They stand in the file of the authority's key.
-func (k *Keeper) recordFirst(ctx context.Context, file []byte, ca *pki.Authority) error {
+func (k *CertManager) recordFirst(ctx context.Context, file []byte, ca *pki.Authority) error {
 	certs, _ := pki.ParseCerts(file) // a key alone is fine
 	for _, cert := range certs {
 		c := record(cert, "witnessctl init")
