@@ -44,7 +44,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		SignedReport: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
 	}
 	if supervise.OnAppliance() {
-		o.Updater, o.Appliance = machine.OpenUpdates(p.cfg.DataDir), machine.FirstProcess{Socket: settings.WitnessSocket}
+		o.Updater, o.Appliance = machine.NewUpdater(p.cfg.DataDir), machine.InitClient{Socket: settings.WitnessSocket}
 	}
 	return httpapi.New(o)
 }

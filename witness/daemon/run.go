@@ -113,7 +113,7 @@ func (p *parts) workers() []worker {
 		// The witness itself.
 		p.drift.Run,
 		p.leaver.Run,
-		(&machine.News{Node: node, Dir: filepath.Join(cfg.DataDir, "versions"), Log: log}).Run,
+		(&machine.EventReporter{Node: node, Dir: filepath.Join(cfg.DataDir, "versions"), Log: log}).Run,
 		func(ctx context.Context) error { return p.machine.Run(ctx, node.lamp, healthy) },
 		func(ctx context.Context) error { return supervise.Systemd(ctx, healthy, log) },
 		func(ctx context.Context) error { metrics.ServeProfiler(ctx, cfg.DataDir, log); return nil },
@@ -123,7 +123,7 @@ func (p *parts) workers() []worker {
 	}
 	if supervise.OnAppliance() {
 		all = append(all, func(ctx context.Context) error {
-			return machine.Settle(ctx, node.Settled, settings.WitnessSocket, machine.KeptTime)
+			return machine.WaitVersionConfirmed(ctx, node.Settled, settings.WitnessSocket, machine.ConfirmPollInterval)
 		})
 	}
 	return all

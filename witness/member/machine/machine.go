@@ -1,7 +1,7 @@
 // Package machine is how a witness that is an appliance speaks to the first process of its machine: it hands over
 // settings and updates, learns when a version is kept, and gets news of both into the log.
 //
-// It changes nothing itself, and could not: the first process checks and decides. Start at [FirstProcess].
+// It changes nothing itself, and could not: the first process checks and decides. Start at [InitClient].
 package machine
 
 import (
@@ -15,16 +15,16 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// FirstProcess is the machine, by the socket of its first process.
-type FirstProcess struct{ Socket string }
+// InitClient is the machine, by the socket of its first process.
+type InitClient struct{ Socket string }
 
 // Settings implements httpapi.Appliance.
-func (p FirstProcess) Settings(ctx context.Context) (*hw.Settings, error) {
+func (p InitClient) Settings(ctx context.Context) (*hw.Settings, error) {
 	return ask[hw.Settings](ctx, p, settings.OrderSettings, "")
 }
 
 // ChangeSettings implements httpapi.Appliance.
-func (p FirstProcess) ChangeSettings(ctx context.Context, c hw.Change) (*hw.Trial, error) {
+func (p InitClient) ChangeSettings(ctx context.Context, c hw.Change) (*hw.Trial, error) {
 	raw, err := yaml.Marshal(c)
 	if err != nil {
 		return nil, err
@@ -33,11 +33,11 @@ func (p FirstProcess) ChangeSettings(ctx context.Context, c hw.Change) (*hw.Tria
 }
 
 // ConfirmSettings implements httpapi.Appliance.
-func (p FirstProcess) ConfirmSettings(ctx context.Context, id string) (*hw.Trial, error) {
+func (p InitClient) ConfirmSettings(ctx context.Context, id string) (*hw.Trial, error) {
 	return ask[hw.Trial](ctx, p, settings.OrderConfirm, id)
 }
 
-func ask[T any](ctx context.Context, p FirstProcess, order, text string) (out *T, err error) {
+func ask[T any](ctx context.Context, p InitClient, order, text string) (out *T, err error) {
 	if text, err = settings.Ask(ctx, p.Socket, order, text); err == nil {
 		err = yaml.Unmarshal([]byte(text), &out)
 	}
@@ -53,18 +53,18 @@ func refusedBy(rule string, err error) error {
 }
 
 // Now implements setup.Machine.
-func (p FirstProcess) Now(ctx context.Context) (*settings.Known, error) {
+func (p InitClient) Now(ctx context.Context) (*settings.Known, error) {
 	return ask[settings.Known](ctx, p, settings.OrderNow, "")
 }
 
 // Show implements setup.Machine.
-func (p FirstProcess) Show(ctx context.Context, text string) error {
+func (p InitClient) Show(ctx context.Context, text string) error {
 	_, err := settings.Ask(ctx, p.Socket, settings.OrderShow, text)
 	return err
 }
 
 // Take implements setup.Machine.
-func (p FirstProcess) Take(ctx context.Context, s *settings.Settings) error {
+func (p InitClient) Take(ctx context.Context, s *settings.Settings) error {
 	raw, err := yaml.Marshal(s)
 	if err != nil {
 		return err

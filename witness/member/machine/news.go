@@ -24,16 +24,16 @@ const (
 	versionsTime  = 10 * time.Second
 )
 
-// News gets into the log what the first process of an appliance tells of its
+// EventReporter gets into the log what the first process of an appliance tells of its
 // versions and settings. It leaves a file for each; a file goes when its news are in the log.
-type News struct {
+type EventReporter struct {
 	Node witness.Node
 	Dir  string
 	Log  *slog.Logger
 }
 
 // Run looks for news until ctx ends.
-func (v *News) Run(ctx context.Context) error {
+func (v *EventReporter) Run(ctx context.Context) error {
 	for wait := versionsEvery; retry.Sleep(ctx, wait); {
 		if wait = versionsEvery; !v.tell(ctx) {
 			wait = versionsAgain
@@ -43,7 +43,7 @@ func (v *News) Run(ctx context.Context) error {
 }
 
 // tell proposes the news in their order; false if the log does not take them now.
-func (v *News) tell(ctx context.Context) bool {
+func (v *EventReporter) tell(ctx context.Context) bool {
 	files, _ := filepath.Glob(filepath.Join(v.Dir, "*.yaml")) // the pattern is right
 	for _, file := range files {
 		raw, err := os.ReadFile(file)

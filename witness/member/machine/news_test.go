@@ -21,7 +21,7 @@ func TestVersionNews(t *testing.T) {
 	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	before := l.State().LastEventSeq()
 	l.Lead("")
-	v := &News{l, t.TempDir(), slog.New(slog.DiscardHandler)}
+	v := &EventReporter{l, t.TempDir(), slog.New(slog.DiscardHandler)}
 	steps := []string{update.Installed, update.Kept, update.Returned, update.Lost, update.Refused, update.Found}
 	for i, step := range steps {
 		raw := must.Get(yaml.Marshal(update.Note{Step: step, Version: "2", Before: "1", By: "anna"}))(t)

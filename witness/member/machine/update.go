@@ -19,23 +19,23 @@ const (
 	checkTime = 3 * time.Minute // for the disk to take it and read it back
 )
 
-// KeptTime lies between two questions whether this version is kept, and bounds each.
-const KeptTime = 5 * time.Second
+// ConfirmPollInterval lies between two questions whether this version is kept, and bounds each.
+const ConfirmPollInterval = 5 * time.Second
 
-// Updates receives new versions for the machine. What it does with them is not for
+// Updater receives new versions for the machine. What it does with them is not for
 // this process to decide: it may not even write there.
-type Updates struct{ file string }
+type Updater struct{ file string }
 
-// OpenUpdates keeps what comes of an update in the data directory.
-func OpenUpdates(data string) Updates {
-	u := Updates{filepath.Join(data, "update")}
+// NewUpdater keeps what comes of an update in the data directory.
+func NewUpdater(data string) Updater {
+	u := Updater{filepath.Join(data, "update")}
 	_ = os.Remove(u.file) // what nobody has finished
 	return u
 }
 
-// Settle tells the node when the first process says that this version is not on trial, or
+// WaitVersionConfirmed tells the node when the first process says that this version is not on trial, or
 // not any more: until then the one before it may come back.
-func Settle(ctx context.Context, settled func(), socket string, every time.Duration) error {
+func WaitVersionConfirmed(ctx context.Context, settled func(), socket string, every time.Duration) error {
 	for !kept(ctx, socket) {
 		if !retry.Sleep(ctx, every) {
 			return nil
@@ -48,14 +48,14 @@ func Settle(ctx context.Context, settled func(), socket string, every time.Durat
 // kept asks once. What is no answer is no yes: the first process may be about to start the
 // machine again.
 func kept(ctx context.Context, socket string) bool {
-	ctx, cancel := context.WithTimeout(ctx, KeptTime)
+	ctx, cancel := context.WithTimeout(ctx, ConfirmPollInterval)
 	defer cancel()
 	_, err := settings.Ask(ctx, socket, settings.OrderKept, "")
 	return err == nil
 }
 
 // WriteChunk implements httpapi.Updater.
-func (u Updates) WriteChunk(offset int64, piece []byte) error {
+func (u Updater) WriteChunk(offset int64, piece []byte) error {
 	flags := os.O_WRONLY
 	if offset == 0 {
 		flags |= os.O_CREATE | os.O_TRUNC
@@ -86,7 +86,7 @@ func (u Updates) WriteChunk(offset int64, piece []byte) error {
 }
 
 // Install implements httpapi.Updater.
-func (u Updates) Install(ctx context.Context, by string) (string, error) {
+func (u Updater) Install(ctx context.Context, by string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
 	v, err := settings.Ask(ctx, settings.WitnessSocket, settings.OrderInstall, by)

@@ -16,7 +16,7 @@ import (
 // TestPiecesOfAnUpdate takes pieces in order only: one that is lost or doubled must
 // not end in a file that looks whole.
 func TestPiecesOfAnUpdate(t *testing.T) {
-	u := Updates{filepath.Join(t.TempDir(), "update")}
+	u := Updater{filepath.Join(t.TempDir(), "update")}
 	conflict := func(offset int64) {
 		t.Helper()
 		if err := u.WriteChunk(offset, []byte("x")); entry.ErrorCode(err) != entry.CodeConflict {
@@ -47,7 +47,7 @@ func TestTrialEnds(t *testing.T) {
 	l := must.Get(net.Listen("unix", socket))(t)
 	defer l.Close()
 	node, ended := make(chan struct{}), make(chan error, 1)
-	go func() { ended <- Settle(t.Context(), func() { close(node) }, socket, time.Millisecond) }()
+	go func() { ended <- WaitVersionConfirmed(t.Context(), func() { close(node) }, socket, time.Millisecond) }()
 	for _, answer := range []string{"", "refused\n", "done\n"} {
 		c := must.Get(l.Accept())(t)
 		select {
