@@ -44,7 +44,7 @@ func (p *parts) openChecks() {
 	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, Trips: p.trips, File: filepath.Join(p.cfg.DataDir, "baselines"), Log: p.log}
 	p.node.Handle(learner.Method, p.learner.Answer)
 	p.table.Sources = append(p.table.Sources, p.checks.Conditions, p.learner.Conditions)
-	p.reg.MustRegister(metrics.Checks(p.node, p.checks))
+	p.reg.MustRegister(metrics.NewCheckCollector(p.node, p.checks))
 }
 
 // panicAlertTime is how long the alert about a panic stays open.

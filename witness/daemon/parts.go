@@ -97,12 +97,12 @@ func (p *parts) open() error {
 			return err
 		}
 	}
-	n.OnEvents(metrics.Events(p.log, p.reg))
+	n.OnEvents(metrics.NewEventRecorder(p.log, p.reg))
 	p.reg.MustRegister(
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-		metrics.State(n.View), metrics.Machine(p.machine.Report), metrics.Ports(p.uses, p.lobbies),
-		metrics.Audit(n.State, p.trail.ArchivedRange, p.trail.Warnings), metrics.Backups(p.backups.Status), metrics.Drift(p.drift.LastDifferences),
-		metrics.Conditions(p.lastConditions),
+		metrics.NewStateCollector(n.View), metrics.NewHardwareCollector(p.machine.Report), metrics.NewPortCollector(p.uses, p.lobbies),
+		metrics.NewAuditCollector(n.State, p.trail.ArchivedRange, p.trail.Warnings), metrics.NewBackupCollector(p.backups.Status), metrics.NewDriftCollector(p.drift.LastDifferences),
+		metrics.NewConditionCollector(p.lastConditions),
 	)
 	return nil
 }

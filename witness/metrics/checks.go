@@ -12,11 +12,11 @@ import (
 // Checker knows of the synthetic checks, and how far standbys are behind.
 type Checker interface {
 	Statuses(witness.View) []alert.CheckStatus
-	Lags(each func(cluster, member string, bytes int64, delay time.Duration))
+	ForEachLag(each func(cluster, member string, bytes int64, delay time.Duration))
 }
 
-// Checks shows what this witness itself has found: the others are scraped too.
-func Checks(node witness.Node, checker Checker) prometheus.Collector {
+// NewCheckCollector shows what this witness itself has found: the others are scraped too.
+func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
 		"check_success":                              gauge("1 if the last run of the health check on this witness passed. Absent while there is no result.", "check", "driver", "cluster"),
 		"check_duration_seconds":                     gauge("Duration of the last run of the health check on this witness.", "check", "driver", "cluster"),
@@ -41,7 +41,7 @@ func Checks(node witness.Node, checker Checker) prometheus.Collector {
 				}
 			}
 		}
-		checker.Lags(func(cluster, member string, bytes int64, delay time.Duration) {
+		checker.ForEachLag(func(cluster, member string, bytes int64, delay time.Duration) {
 			put("replication_lag_bytes", float64(bytes), cluster, member)
 			put("replication_lag_seconds", delay.Seconds(), cluster, member)
 		})

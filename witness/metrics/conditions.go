@@ -13,8 +13,8 @@ import (
 // maxConditions bounds the series of single conditions: a lost site has one for each of its clusters.
 const maxConditions = 500
 
-// Conditions shows what is wrong now. It may reorder what all returns.
-func Conditions(all func() []alert.Condition) prometheus.Collector {
+// NewConditionCollector shows what is wrong now. It may reorder what all returns.
+func NewConditionCollector(all func() []alert.Condition) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
 		"condition": gauge("1 for each current problem, limited to the 500 most severe. "+
 			"The suppressed label is true while a recovery plan or a maintenance window suppresses notifications.", "kind", "severity", "subject", "cluster", "site", "tier", "suppressed"),

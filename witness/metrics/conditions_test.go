@@ -17,7 +17,7 @@ func TestConditionsAreBounded(t *testing.T) {
 	}
 	backup := alert.Condition{Kind: alert.Backup, Subject: "witness-backup-stale", Severity: alert.Warning}
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(Conditions(func() []alert.Condition { return append(all, backup, backup) }))
+	reg.MustRegister(NewConditionCollector(func() []alert.Condition { return append(all, backup, backup) }))
 	families := must.Get(reg.Gather())(t)
 	must.Equal(t, len(families[0].Metric), maxConditions)
 	must.Contain(t, families[0].String(), `"witness-backup-stale"`)

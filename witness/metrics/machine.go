@@ -21,8 +21,8 @@ var machineMetrics = map[string]metric{
 	"clock_steps_total":        counter("Number of jumps of the system clock since the witness started."),
 }
 
-// Machine shows the hardware. What it does not have is absent.
-func Machine(report func() hw.Report) prometheus.Collector {
+// NewHardwareCollector shows the hardware. What it does not have is absent.
+func NewHardwareCollector(report func() hw.Report) prometheus.Collector {
 	return newTable("quorate_hardware_", machineMetrics, func(put sink) { putMachine(put, report()) })
 }
 

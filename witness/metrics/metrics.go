@@ -72,8 +72,8 @@ func flag(b bool) float64 {
 
 var slogLevels = map[string]slog.Level{entry.SeverityInfo: slog.LevelInfo, entry.SeverityWarn: slog.LevelWarn, entry.SeverityAlert: slog.LevelError}
 
-// Events returns what logs and counts the events of an entry. Late ones say when they were, and raise no alarm by level, field or counter.
-func Events(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs []entry.Event, late bool) {
+// NewEventRecorder returns what logs and counts the events of an entry. Late ones say when they were, and raise no alarm by level, field or counter.
+func NewEventRecorder(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs []entry.Event, late bool) {
 	count := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "quorate_events_total", Help: "Number of events in the audit log, by kind and level.",
 	}, []string{"kind", "level"})

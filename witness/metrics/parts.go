@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/witness/drift"
 )
 
-// Audit shows how far the history is archived, signed and forwarded.
-func Audit(state func() *witness.State, archived func() (first, last uint64), warnings func() []string) prometheus.Collector {
+// NewAuditCollector shows how far the history is archived, signed and forwarded.
+func NewAuditCollector(state func() *witness.State, archived func() (first, last uint64), warnings func() []string) prometheus.Collector {
 	return newTable("quorate_audit_", map[string]metric{
 		"last_sequence":       gauge("Sequence number of the newest event in the audit log."),
 		"last_hash":           gauge("First 48 bits of the hash of the newest event. It must be equal on witnesses with the same sequence number."),
@@ -43,8 +43,8 @@ func Audit(state func() *witness.State, archived func() (first, last uint64), wa
 	})
 }
 
-// Backups shows the copies that this witness keeps.
-func Backups(status func() backup.Status) prometheus.Collector {
+// NewBackupCollector shows the copies that this witness keeps.
+func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 	return newTable("quorate_backup_", map[string]metric{
 		"last_success_timestamp_seconds": gauge("Time at which the newest backup on this witness was last known to be up to date, as a Unix timestamp. 0 if there is no backup."),
 		"stale":                          gauge("1 while the newest backup on this witness is older than the configuration allows."),
@@ -55,8 +55,8 @@ func Backups(status func() backup.Status) prometheus.Collector {
 	})
 }
 
-// Ports shows how full the budgets of the ports are, and who is in the lobbies of those for clients.
-func Ports(uses func() []connlimit.Use, lobbies map[string]*connlimit.Lobby) prometheus.Collector {
+// NewPortCollector shows how full the budgets of the ports are, and who is in the lobbies of those for clients.
+func NewPortCollector(uses func() []connlimit.Use, lobbies map[string]*connlimit.Lobby) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
 		"quota_used_ratio":            gauge("Highest usage of a quota for this resource, by one client or by all clients together. At 1, the quota is exhausted.", "port", "resource"),
 		"connections_unauthenticated": gauge("Number of open connections whose client has not been identified.", "port"),
@@ -75,8 +75,8 @@ func Ports(uses func() []connlimit.Use, lobbies map[string]*connlimit.Lobby) pro
 	})
 }
 
-// Drift counts what the last look has found, by its id.
-func Drift(found func() []drift.Difference) prometheus.Collector {
+// NewDriftCollector counts what the last look has found, by its id.
+func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
 		"drift_findings": gauge("Number of drift findings on this witness. A finding is a difference between the witnesses, or a certificate that expires soon.", "id"),
 	}, func(put sink) {

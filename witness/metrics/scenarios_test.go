@@ -34,7 +34,7 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 	l.Patroni(t, "")
 	l.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h1", Kind: host.SignalFence, Device: "bmc"}}})
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(State(l.View))
+	reg.MustRegister(NewStateCollector(l.View))
 	must.Contain(t, scrape(t, reg),
 		"failover_automatic demo untested host = 1",
 		"failover_automatic demo manual host-and-bmc = 0",

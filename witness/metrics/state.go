@@ -53,8 +53,8 @@ var stateMetrics = map[string]metric{
 	"cluster_sync_at_one_site": gauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.", "cluster"),
 }
 
-// State shows the agreed state.
-func State(view func() witness.View) prometheus.Collector {
+// NewStateCollector shows the agreed state.
+func NewStateCollector(view func() witness.View) prometheus.Collector {
 	var cache forecast.Cache
 	return newTable("quorate_", stateMetrics, func(put sink) { putState(put, view(), &cache) })
 }

@@ -26,7 +26,7 @@ func TestMetricsOfFenceDevices(t *testing.T) {
 		{Host: "db1", Kind: host.SignalFence, Device: "person", Down: true, Detail: host.PathPassive},
 	}})
 	reg := prometheus.NewRegistry()
-	reg.MustRegister(State(l.View))
+	reg.MustRegister(NewStateCollector(l.View))
 	families := must.Get(reg.Gather())(t)
 	got := map[string]float64{}
 	for _, f := range families {

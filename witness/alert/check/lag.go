@@ -135,8 +135,8 @@ func (c *Checker) lookAtLag(v witness.View) {
 	}
 }
 
-// Lags calls each with how far each standby is behind, at least. It must not call the checker.
-func (c *Checker) Lags(each func(cluster, member string, bytes int64, delay time.Duration)) {
+// ForEachLag calls each with how far each standby is behind, at least. It must not call the checker.
+func (c *Checker) ForEachLag(each func(cluster, member string, bytes int64, delay time.Duration)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, t := range c.lags {

@@ -27,7 +27,7 @@ const saveEvery = 6 * time.Hour
 // Checker knows of the synthetic checks, and how far standbys are behind.
 type Checker interface {
 	Statuses(witness.View) []alert.CheckStatus
-	Lags(each func(cluster, member string, bytes int64, delay time.Duration))
+	ForEachLag(each func(cluster, member string, bytes int64, delay time.Duration))
 }
 
 // Learner is that part of one witness. The exported fields are set before it is used.
@@ -99,7 +99,7 @@ func (l *Learner) sample(v witness.View, now time.Time) {
 	l.connects = nil
 	l.quick.Unlock()
 	trips, checks, lags := l.Trips(), l.Checker.Statuses(v), map[string]int64{}
-	l.Checker.Lags(func(cluster, _ string, bytes int64, _ time.Duration) { lags[cluster] = max(lags[cluster], bytes) })
+	l.Checker.ForEachLag(func(cluster, _ string, bytes int64, _ time.Duration) { lags[cluster] = max(lags[cluster], bytes) })
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
