@@ -21,13 +21,13 @@ func (a *API) pageFile(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h := w.Header()
-	h.Set("Content-Security-Policy", page.Policy)
+	h.Set("Content-Security-Policy", page.ContentSecurityPolicy)
 	if r.TLS != nil { // in clear a browser ignores it, and logs an error
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	}
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-cache") // the next version has other files of the same names
-	ans := answer{status: http.StatusOK, kind: f.Type, tag: f.Tag, rest: f.Bytes, packed: f.Deflated}
+	ans := answer{status: http.StatusOK, kind: f.ContentType, tag: f.ETag, rest: f.Bytes, packed: f.Deflated}
 	ans.send(w, r, (&watcher{tags: r.Header.Get("If-None-Match")}).has(&ans))
 }

@@ -75,7 +75,7 @@ func TestThePageIsServedUnderItsPolicy(t *testing.T) {
 	d := newDemo(t)
 	res, body := d.call("GET", "/", "")
 	must.Contain(t, body, "<title>Quorate</title>")
-	must.Equal(t, res.Header.Get("Content-Security-Policy"), page.Policy)
+	must.Equal(t, res.Header.Get("Content-Security-Policy"), page.ContentSecurityPolicy)
 	d.expect(http.StatusNotModified, "GET", "/", "", "If-None-Match", res.Header.Get("ETag"))
 	d.expect(http.StatusNotFound, "GET", "/page/none.js", "")
 

@@ -17,17 +17,17 @@ import (
 //go:embed assets
 var assets embed.FS
 
-// Policy is the content policy of the page (W3C, Content Security Policy Level 3, and Trusted Types): nothing comes from
+// ContentSecurityPolicy is the content policy of the page (W3C, Content Security Policy Level 3, and Trusted Types): nothing comes from
 // another site, nothing frames it, and no text can become markup or script, whatever mistake the page makes.
-const Policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'none'; " +
+const ContentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'none'; " +
 	"base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // File is one file of the page.
 type File struct {
-	Type     string // its media type
-	Tag      string // its ETag
-	Bytes    []byte
-	Deflated func() []byte // Bytes by RFC 1951, packed for the first visitor
+	ContentType string // its media type
+	ETag        string // its ETag
+	Bytes       []byte
+	Deflated    func() []byte // Bytes by RFC 1951, packed for the first visitor
 }
 
 // types are not asked of the machine, whose table may be absent or wrong: a browser refuses a module of another type.
