@@ -134,7 +134,7 @@ func (r *callsRig) dnsDoor() door {
 func (r *callsRig) peerDoor() door {
 	const greeting = `{"v":1,"cluster":"lab","from":"w9","disk":"1"}`
 	d := door{}
-	for _, method := range append(raft.Calls(), "Raft", "any other") {
+	for _, method := range append(raft.RPCMethods(), "Raft", "any other") {
 		d[method] = func(who string) bool {
 			conn := tls.Client(r.dial("7400"), r.shows(who))
 			defer conn.Close()

@@ -85,14 +85,14 @@ func (p *parts) lastConditions() []alert.Condition {
 
 // trips returns the round trips from this witness to those that answer.
 func (p *parts) trips() (out map[string]time.Duration) {
-	members := p.node.Members()
+	members := p.node.Witnesses()
 	for _, m := range members {
 		if m.Name == p.cfg.Name {
 			out = m.RTT
 		}
 	}
 	for _, m := range members {
-		if !m.Alive() {
+		if !m.IsAlive() {
 			delete(out, m.Name)
 		}
 	}

@@ -27,7 +27,7 @@ import (
 // httpAPI hands the parts to the HTTP API, which knows none of them.
 func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 	o := httpapi.Options{
-		Backend: httpBackend{p.node}, Membership: p.node.Node, CheckReplayed: p.node.Replayed, ServingContext: p.node.Serving, Log: p.log,
+		Backend: httpBackend{p.node}, Membership: p.node.Node, CheckReplayed: p.node.CheckReplayed, ServingContext: p.node.ServingContext, Log: p.log,
 		Authenticator: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, AuthenticateRoleChecks: p.cfg.Access.RoleChecks == "authenticated", CORSOrigins: p.cfg.HTTP.CORSOrigins,
 		Sessions: p.gate, AdvertiseURL: p.cfg.HTTP.Advertise,
 		CertIssuer: p.certs, Secrets: p.secrets, OnRenewalRejected: places.TurnedAway, OnRenewal: p.life.Renewals.Record,
@@ -61,7 +61,7 @@ func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 	leader, _ := b.Leader()
 	info := httpapi.NodeInfo{
 		Name: b.Name(), Site: b.cfg.Site, Version: b.cfg.version, Role: "follower", Leader: leader,
-		Term: s.Term, Index: s.Index, ContactAge: b.Contact(), HeartbeatTimeout: b.cfg.Timing.Heartbeat,
+		Term: s.Term, Index: s.Index, ContactAge: b.ContactAge(), HeartbeatTimeout: b.cfg.Timing.Heartbeat,
 	}
 	switch {
 	case b.IsLeader():
@@ -70,10 +70,10 @@ func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 		info.Role = "candidate"
 	}
 	info.HasQuorum = leader != "" && !b.IsStale()
-	for _, m := range b.Members() {
+	for _, m := range b.Witnesses() {
 		info.Witnesses = append(info.Witnesses, adminapi.NodeMember{
 			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
-			Alive: m.Alive(), Site: m.Meta["site"], RoundTrips: m.RTT, Impaired: m.Impaired,
+			Alive: m.IsAlive(), Site: m.Meta["site"], RoundTrips: m.RTT, Impaired: m.Impaired,
 		})
 	}
 	return info

@@ -110,7 +110,7 @@ func TestOldEventsAreNoNews(t *testing.T) {
 func TestAdviceForAnAppliance(t *testing.T) {
 	t.Setenv(hw.TellEnv, "1")
 	c := startTrio(t)
-	waitFor(t, "w3 has greeted", func() bool { return c.nodes[0].node.Members()[2].Meta != nil })
+	waitFor(t, "w3 has greeted", func() bool { return c.nodes[0].node.Witnesses()[2].Meta != nil })
 	c.stop[2]()
 	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].node.View().WitnessHealth().Status.OK() })
 	for _, path := range []string{"/v1/drift", "/v1/status"} {

@@ -47,7 +47,7 @@ func (p *parts) openEtcd() error {
 	}
 	s := &etcdapi.Server{
 		Listener: p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)), TLS: cfg.tls, Log: p.log,
-		Backend: p.node.etcd(), State: p.node.State, CheckReplayed: p.node.Replayed, IsStale: p.node.IsStale,
+		Backend: p.node.etcd(), State: p.node.State, CheckReplayed: p.node.CheckReplayed, IsStale: p.node.IsStale,
 		InService: p.node.InService, OnRenewal: p.life.Renewals.Record,
 		Authenticator: &etcdapi.PrincipalAuthenticator{Authn: p.gate, State: p.node.State},
 		OnDenied:      p.gate.DenialRecorder(portEtcd), OnHandshakeError: func(from net.Addr, err error) { p.rejected.RecordConn(portEtcd, from, err) },
@@ -188,7 +188,7 @@ func (p *parts) uses() (out []connlimit.Use) {
 		add(portEtcd, p.etcd.QuotaUsage())
 	}
 	add(portHTTP, p.lobbies[portHTTP].Uses())
-	add(portPeer, p.node.Uses())
+	add(portPeer, p.node.QuotaUsage())
 	if p.qnetd != nil {
 		add(drift.PortQnetd, p.qnetd.ConnUsage())
 	}

@@ -40,7 +40,7 @@ func quiet(t *testing.T, c *trio, written func() int64) error {
 	before := written()
 	for range 30 {
 		for _, n := range c.nodes {
-			if err := n.node.Healthy(t.Context()); err != nil {
+			if err := n.node.CheckHealth(t.Context()); err != nil {
 				return err
 			}
 		}

@@ -31,7 +31,7 @@ type backend struct {
 }
 
 // Changed wakes the loops of a witness. None of them cares for the routine of clients, which is nearly all of the log.
-func (b *backend) Changed() <-chan struct{} { return b.News() }
+func (b *backend) Changed() <-chan struct{} { return b.SignificantChange() }
 
 // metaAppliance is what a witness says of itself to which nobody can log in.
 const metaAppliance = "appliance"
@@ -40,7 +40,7 @@ const metaAppliance = "appliance"
 func (c *Config) RaftOptions() raft.Options {
 	return raft.Options{
 		Name: c.Name, Cluster: c.Cluster, DataDir: c.DataDir, Listen: c.Peer.Listen, Advertise: c.Peer.Advertise, Peers: c.Peers,
-		Machine: cmp.Or(c.Hardware.Root, "/").Identity,
+		MachineIdentity: cmp.Or(c.Hardware.Root, "/").Identity,
 	}
 }
 
@@ -52,10 +52,10 @@ func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logg
 	if !cfg.inClear(portPeer) {
 		o.TLS = cfg.identity.Peer
 	}
-	o.Bootstrap, o.Join, o.GossipListen, o.Trial = !cfg.Join, cfg.Join, cfg.Peer.Gossip, supervise.OnAppliance()
+	o.Bootstrap, o.Join, o.GossipListen, o.VersionOnTrial = !cfg.Join, cfg.Join, cfg.Peer.Gossip, supervise.OnAppliance()
 	o.HeartbeatTimeout, o.ElectionTimeout = cfg.Timing.Heartbeat, cfg.Timing.Election
-	o.Generation, o.IgnoreGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreGeneration
-	o.Refused, o.Log, o.Registerer = refused, log, reg
+	o.VMGeneration, o.IgnoreVMGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreGeneration
+	o.OnConnRejected, o.Log, o.Registerer = refused, log, reg
 	o.Meta = map[string]string{
 		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, raft.MetaVersion: cfg.version,
 		metaAppliance: strconv.FormatBool(supervise.OnAppliance()), raft.MetaGossip: cfg.Peer.Gossip,
@@ -82,7 +82,7 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 // etcd returns the node as the etcd API sees it.
 func (b *backend) etcd() *etcdapi.RaftBackend {
 	voters := func() (out []etcdapi.Member) {
-		for _, m := range b.Members() {
+		for _, m := range b.Witnesses() {
 			if m.Voter {
 				out = append(out, etcdapi.Member{ID: m.ID, Name: m.Name, PeerURLs: []string{b.cfg.scheme(portPeer) + m.PeerAddr}, ClientURLs: strings.Fields(m.Meta["etcd"])})
 			}
@@ -93,15 +93,15 @@ func (b *backend) etcd() *etcdapi.RaftBackend {
 }
 
 func (b *backend) driftPeers() (out []drift.Peer) {
-	for _, m := range b.Members() {
-		out = append(out, drift.Peer{Name: m.Name, LastContact: m.Heard, Appliance: m.Meta[metaAppliance] == "true"})
+	for _, m := range b.Witnesses() {
+		out = append(out, drift.Peer{Name: m.Name, LastContact: m.LastContact, Appliance: m.Meta[metaAppliance] == "true"})
 	}
 	return out
 }
 
 // servers returns the URLs of the HTTP APIs of all witnesses.
 func (b *backend) servers() (out []string) {
-	for _, m := range b.Members() {
+	for _, m := range b.Witnesses() {
 		if url := m.Meta["http"]; url != "" {
 			out = append(out, url)
 		}
@@ -134,7 +134,7 @@ func (c candidates) IsVoter(name string) bool {
 // Peers returns host:port of the members by name.
 func (c candidates) Peers() map[string]string {
 	out := map[string]string{}
-	for _, m := range c.Members() {
+	for _, m := range c.Witnesses() {
 		out[m.Name] = m.PeerAddr
 	}
 	return out

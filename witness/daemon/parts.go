@@ -140,7 +140,7 @@ func (p *parts) openRecords() (err error) {
 		maker.DNSKeyFiles = append(maker.DNSKeyFiles, key.File)
 	}
 	makeBackup := func() ([]byte, error) {
-		if err := context.Cause(node.Serving()); err != nil { // A wrong state must not displace good backups.
+		if err := context.Cause(node.ServingContext()); err != nil { // A wrong state must not displace good backups.
 			return nil, err
 		}
 		return maker.Create()
@@ -158,7 +158,7 @@ func (p *parts) openRecords() (err error) {
 
 // self is the part of its report that is judged by itself, and compared with nothing.
 func (p *parts) self() drift.WitnessReport {
-	return drift.WitnessReport{Node: p.cfg.Name, Certificates: p.cfg.certificates(), DiskStalls: p.node.Stalls(), HardwareProblems: p.machine.Report().Troubles, RejectedClients: p.rejected.Recent()}
+	return drift.WitnessReport{Node: p.cfg.Name, Certificates: p.cfg.certificates(), DiskStalls: p.node.DiskStalls(), HardwareProblems: p.machine.Report().Troubles, RejectedClients: p.rejected.Recent()}
 }
 
 func (p *parts) openPlans() error {
@@ -170,7 +170,7 @@ func (p *parts) openPlans() error {
 	for _, secondary := range p.cfg.DNS.Transfer.Notify {
 		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
 	}
-	p.leaver = &away.Leaver{Node: p.node, Away: p.node.Away, Aborts: p.plans, Log: p.log}
+	p.leaver = &away.Leaver{Node: p.node, Away: p.node.SimulateOutage, Aborts: p.plans, Log: p.log}
 	p.notary = &report.Notary{Node: p.node, Version: p.cfg.version, Sign: p.trail.Signer.Sign}
 	p.node.Handle(away.Method, p.leaver.Answer)
 	p.node.Handle(report.Method, p.notary.Answer)
@@ -191,6 +191,6 @@ func (p *parts) openFencing() error {
 func (p *parts) openZones() error {
 	keys, err := p.cfg.DNS.signingKeys()
 	p.zoneKeys = &dnssec.Keys{Node: p.node, Sealer: p.secrets, Log: p.log, InFiles: len(p.cfg.DNS.Keys) > 0, Parent: parent.Asker{Resolvers: parent.System, Dial: new(net.Dialer).DialContext}}
-	p.zones = &view.Source{Node: p.node, Silence: p.node.Contact, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.Open, Catalog: p.cfg.DNS.Transfer.Catalog}}
+	p.zones = &view.Source{Node: p.node, Silence: p.node.ContactAge, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.Open, Catalog: p.cfg.DNS.Transfer.Catalog}}
 	return err
 }

@@ -68,7 +68,7 @@ type worker = func(context.Context) error
 // workers is the list of all that runs in a witness beside its log.
 func (p *parts) workers() []worker {
 	cfg, node, log := p.cfg, p.node, p.log
-	healthy := supervise.Health(node.Healthy, p.api)
+	healthy := supervise.Health(node.CheckHealth, p.api)
 	reporter := &probe.Reporter{
 		Node:        node,
 		Sessions:    p,
@@ -78,7 +78,7 @@ func (p *parts) workers() []worker {
 		Timing:      cfg.Probe,
 		OnLatency:   p.learner.Connected,
 	}
-	node.SetDetection(reporter.DetectionTime)
+	node.SetMeasuredDetection(reporter.DetectionTime)
 	all := append(p.servers,
 		// Deciding and fencing; the zones are rows of the loop.
 		(&leader.Loop{Node: node, Executor: p.fencer, Jobs: p.leaderRows(), Log: log}).Run,
@@ -123,7 +123,7 @@ func (p *parts) workers() []worker {
 	}
 	if supervise.OnAppliance() {
 		all = append(all, func(ctx context.Context) error {
-			return machine.WaitVersionConfirmed(ctx, node.Settled, settings.WitnessSocket, machine.ConfirmPollInterval)
+			return machine.WaitVersionConfirmed(ctx, node.EndVersionTrial, settings.WitnessSocket, machine.ConfirmPollInterval)
 		})
 	}
 	return all

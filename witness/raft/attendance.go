@@ -29,7 +29,7 @@ func (n *Node) trackAttendance(ctx context.Context) {
 	var last time.Time // last contact with a majority; zero: none since the start
 	for retry.Sleep(ctx, attendEvery) {
 		leader, _ := n.Leader()
-		contact := n.Contact()
+		contact := n.ContactAge()
 		if leader == "" || contact > 2*n.opts.ElectionTimeout {
 			continue
 		}
@@ -71,27 +71,27 @@ func (n *Node) longElection() time.Duration { return max(5*time.Second, 5*n.opts
 
 // reportAttendance proposes what is new among the witnesses: of each kind one, the others a second later.
 func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
-	s, now, members := n.State(), time.Now(), n.Members()
+	s, now, members := n.State(), time.Now(), n.Witnesses()
 	news := member.ReachabilityChange{}
 	for _, m := range members {
 		if m.Voter {
 			news.Voters++
-			if now.Sub(m.Heard) < backWithin && m.Impaired == nil {
+			if now.Sub(m.LastContact) < backWithin && m.Impaired == nil {
 				news.Alive++
 			}
 		}
 	}
 	for _, m := range members {
 		_, silent := s.WitnessUnreachableSince(m.Name)
-		switch quiet := now.Sub(m.Heard); {
+		switch quiet := now.Sub(m.LastContact); {
 		case silent && quiet < backWithin:
 			news.Recovered = m.Name
 		// Counted from the election at the earliest: a leader that has just started has
 		// heard nobody, which says nothing about the others.
 		case !silent && min(quiet, now.Sub(l.began)) >= silentAfter:
 			news.Unreachable, news.Since = m.Name, 0
-			if !m.Heard.IsZero() {
-				news.Since = n.ElapsedAt(m.Heard)
+			if !m.LastContact.IsZero() {
+				news.Since = n.ElapsedAt(m.LastContact)
 			}
 		}
 	}
@@ -109,14 +109,14 @@ func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 // withoutMajority returns the time in which no witness had a majority, if that is not
 // written down yet: what the gaps of all that answer have in common. One that was cut
 // off alone has a gap that the others do not have.
-func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member, voters int) *entry.QuorumGap {
+func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Witness, voters int) *entry.QuorumGap {
 	own := n.lastGap()
 	if own == nil || own.To <= s.QuorumRestoredAt || time.Since(l.began) < gapsKnown {
 		return nil
 	}
 	common, least := *own, n.longElection()
 	for _, m := range members {
-		if m.Name == n.opts.Name || time.Since(m.Heard) >= backWithin {
+		if m.Name == n.opts.Name || time.Since(m.LastContact) >= backWithin {
 			continue
 		}
 		g := n.peers.get(m.Name).gap

@@ -7,9 +7,9 @@ import (
 
 var errAway = errors.New("this witness is disconnected from the other witnesses for a drill")
 
-// Away takes this witness from its peers until back is called: Raft has no connection, and no call is made or answered but
+// SimulateOutage takes this witness from its peers until back is called: Raft has no connection, and no call is made or answered but
 // those of one method. To the others it is a partition. It is apart from isolate, so that neither ends the other.
-func (n *Node) Away(but string) (back func()) {
+func (n *Node) SimulateOutage(but string) (back func()) {
 	n.transport.away.Store(&but)
 	n.transport.cut(func(string) bool { return true })
 	return func() { n.transport.away.Store(nil) }

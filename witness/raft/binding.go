@@ -68,7 +68,7 @@ func (m machineIdentity) changes(current machineIdentity) []string {
 }
 
 func (o *Options) machineIdentity() (machineIdentity, error) {
-	if o.Machine == nil {
+	if o.MachineIdentity == nil {
 		return nil, nil
 	}
 	dir, err := filepath.Abs(o.DataDir)
@@ -76,7 +76,7 @@ func (o *Options) machineIdentity() (machineIdentity, error) {
 		dir, err = filepath.EvalSymlinks(dir)
 	}
 	identity := machineIdentity{directoryKey: {dir}}
-	maps.Copy(identity, o.Machine())
+	maps.Copy(identity, o.MachineIdentity())
 	return identity, err
 }
 
@@ -95,8 +95,8 @@ type machineRecord struct {
 	Binding binding         `json:"binding,omitzero"`
 	// SupersededBy is the count of a binding that peers prefer to this one, or 0.
 	SupersededBy uint64 `json:"superseded_by,omitempty"`
-	// Displaced is when peers last preferred another process of this witness to the running one.
-	Displaced time.Time `json:"displaced,omitzero"`
+	// DisplacedAt is when peers last preferred another process of this witness to the running one.
+	DisplacedAt time.Time `json:"displaced,omitzero"`
 	// Duplicated is set when that has happened twice within displacementWindow.
 	Duplicated bool `json:"duplicated,omitempty"`
 }
@@ -170,7 +170,7 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 		m.machineRecord = machineRecord{Machine: current, Binding: next}
 		// The original may have voted and stored entries after the copy was made.
 		n.guard.settled = false
-		m.note(&rollback{Has: last, Moved: true, Sign: "confirmed by " + textutil.OrUnknown(given.By)})
+		m.note(&rollback{FoundIndex: last, Moved: true, Evidence: "confirmed by " + textutil.OrUnknown(given.By)})
 	case needed:
 		n.halt(health.ImpairedMovedOrCopied, why)
 		return false, nil
@@ -204,12 +204,12 @@ func (n *Node) awaitMachineConfirmation(ctx context.Context) error {
 
 // checkBindings compares the bindings of both sides of a handshake with what the other side knows.
 func (n *Node) checkBindings(g *handshake) error {
-	if g.Seen != nil && g.Seen.Disk == n.id.Disk {
+	if g.Seen != nil && g.Seen.DiskID == n.id.DiskID {
 		if err := n.checkOwnBinding(g.Seen.Binding); err != nil {
 			return err
 		}
 	}
-	raised, err := n.peers.bind(g.From, g.Disk, g.Binding)
+	raised, err := n.peers.bind(g.From, g.DiskID, g.Binding)
 	if raised {
 		n.disconnectReplaced(g.From)
 	}
@@ -235,7 +235,7 @@ func (n *Node) checkOwnBinding(preferred binding) error {
 func (n *Node) disconnectReplaced(name string) {
 	latest := n.peers.get(name).Seen
 	n.transport.cutPeers(func(peer *peerCredentials) bool {
-		isOlder := peer.starts <= latest.Starts && peer.run != latest.Run
+		isOlder := peer.starts <= latest.StartCount && peer.run != latest.ProcessID
 		return peer.name == name && (isOlder || latest.Binding.supersedes(peer.binding))
 	})
 }
@@ -251,8 +251,8 @@ func (n *Node) noteDisplacement() {
 	}
 	n.guard.displaced = true
 	m := n.guard.record
-	m.Duplicated = now.Sub(m.Displaced).Abs() < displacementWindow
-	m.Displaced = now // noteRollback saves the record.
+	m.Duplicated = now.Sub(m.DisplacedAt).Abs() < displacementWindow
+	m.DisplacedAt = now // noteRollback saves the record.
 }
 
 // bind stores the binding of a peer if it is higher than the known one, and refuses a lower one.
@@ -260,7 +260,7 @@ func (b *peerTable) bind(name, disk string, claimed binding) (raised bool, err e
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.known[name]
-	if p == nil || p.Disk != disk || p.Seen.Binding == claimed {
+	if p == nil || p.DiskID != disk || p.Seen.Binding == claimed {
 		return false, nil // meet handles unknown peers and other disks.
 	}
 	previous := p.Seen.Binding
@@ -282,8 +282,8 @@ func (b *peerTable) processes() map[string]lastSeen {
 	defer b.mu.Unlock()
 	out := map[string]lastSeen{}
 	for name, p := range b.known {
-		if p.Disk != "" {
-			out[name] = lastSeen{Disk: p.Disk, Starts: p.Seen.Starts, Run: p.Seen.Run, Binding: p.Seen.Binding}
+		if p.DiskID != "" {
+			out[name] = lastSeen{DiskID: p.DiskID, StartCount: p.Seen.StartCount, ProcessID: p.Seen.ProcessID, Binding: p.Seen.Binding}
 		}
 	}
 	return out
@@ -294,14 +294,14 @@ func (b *peerTable) processes() map[string]lastSeen {
 func (n *Node) learnProcesses(reported map[string]lastSeen) {
 	for name, seen := range reported {
 		// An error means that the report is older than what is known, or will be repeated.
-		replaced, _ := n.peers.bind(name, seen.Disk, seen.Binding)
+		replaced, _ := n.peers.bind(name, seen.DiskID, seen.Binding)
 		n.peers.amend(name, func(p *peerInfo) {
-			sameCopy := p.Disk == seen.Disk && p.Seen.Binding == seen.Binding
+			sameCopy := p.DiskID == seen.DiskID && p.Seen.Binding == seen.Binding
 			// Two copies that were each started once have the same count. All peers pick the same one.
-			isLater := cmp.Or(cmp.Compare(seen.Starts, p.Seen.Starts), cmp.Compare(seen.Run, p.Seen.Run)) > 0
+			isLater := cmp.Or(cmp.Compare(seen.StartCount, p.Seen.StartCount), cmp.Compare(seen.ProcessID, p.Seen.ProcessID)) > 0
 			if sameCopy && isLater {
-				p.Seen.Starts = seen.Starts
-				p.Seen.Run = seen.Run
+				p.Seen.StartCount = seen.StartCount
+				p.Seen.ProcessID = seen.ProcessID
 				replaced = true
 			}
 		})

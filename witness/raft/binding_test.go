@@ -26,7 +26,7 @@ type copies struct {
 func newCopies(t *testing.T, distinguishable bool) *copies {
 	l := newLab(t, func(o *Options) {
 		if id := filepath.Base(o.DataDir); distinguishable {
-			o.Machine = func() map[string][]string { return map[string][]string{"DMI UUID": {id}} }
+			o.MachineIdentity = func() map[string][]string { return map[string][]string{"DMI UUID": {id}} }
 		}
 	}, abc...)
 	l.put("/before", "v")
@@ -73,7 +73,7 @@ func TestMovedWitnessVotesOnlyAfterConfirmation(t *testing.T) {
 		if c.any(func(r *running) bool { return r.IsLeader() }) || moved.rt() != nil {
 			t.Fatal("the unconfirmed copy takes part")
 		}
-		if cause := context.Cause(moved.Serving()); !says(cause, "DMI UUID") || !says(cause, "witnessd confirm-move") {
+		if cause := context.Cause(moved.ServingContext()); !says(cause, "DMI UUID") || !says(cause, "witnessd confirm-move") {
 			t.Errorf("the copy reports: %v", cause)
 		}
 
@@ -132,7 +132,7 @@ func TestOthersReportAnUnconfirmedMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCopies(t, true)
 		c.tune = func(o *Options) {
-			o.Machine = func() map[string][]string { return map[string][]string{"DMI UUID": {"new"}} }
+			o.MachineIdentity = func() map[string][]string { return map[string][]string{"DMI UUID": {"new"}} }
 		}
 		c.start("c")
 		until(t, "the leader knows why c does not vote", func() bool {

@@ -96,7 +96,7 @@ func TestNoLeaderAnswersWithinTwoSeconds(t *testing.T) {
 		if took := time.Since(start); took > requestTime {
 			t.Errorf("it took %s", took)
 		}
-		if c := f.Contact(); c < 4*time.Second {
+		if c := f.ContactAge(); c < 4*time.Second {
 			t.Errorf("contact age %s after more than 5 s alone", c)
 		}
 	})
@@ -186,12 +186,12 @@ func TestMembersKnowEachOthersMeta(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		l.leader()
 		knowsAll := func(n *Node) bool {
-			for _, m := range n.Members() {
+			for _, m := range n.Witnesses() {
 				if m.Meta["client"] != "http://"+m.Name || m.ID == 0 || !m.Voter {
 					return false
 				}
 			}
-			return len(n.Members()) == 3
+			return len(n.Witnesses()) == 3
 		}
 		for _, n := range l.live {
 			until(t, "every node knows the client address of the others", func() bool { return knowsAll(n.Node) })
@@ -200,7 +200,7 @@ func TestMembersKnowEachOthersMeta(t *testing.T) {
 		l.crash("a")
 		l.net.Isolate("a")
 		if a := l.start("a"); !knowsAll(a.Node) {
-			t.Errorf("after a restart alone: %+v", a.Members())
+			t.Errorf("after a restart alone: %+v", a.Witnesses())
 		}
 	})
 }

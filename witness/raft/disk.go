@@ -13,11 +13,11 @@ import (
 	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
-// ReadOnly reports whether the data directory takes no writes any more, as ext4
+// IsDiskReadOnly reports whether the data directory takes no writes any more, as ext4
 // arranges after an error of the disk. The node then keeps off its peers, so that
-// [Node.Contact] tells how old the state is, and goes on showing it. Starting it
+// [Node.ContactAge] tells how old the state is, and goes on showing it. Starting it
 // again would mend nothing and take that away, so it counts as healthy.
-func (n *Node) ReadOnly() bool { return n.stores.log.readOnly.Load() }
+func (n *Node) IsDiskReadOnly() bool { return n.stores.log.readOnly.Load() }
 
 // leaveReadOnly hands leadership over and leaves the peers.
 func (n *Node) leaveReadOnly(r *raft.Raft) {
@@ -76,7 +76,7 @@ func (n *Node) watchDisk(ctx context.Context) error {
 		age := n.stores.log.timer.age()
 		switch {
 		case retired: // until it is started again with another disk
-		case n.ReadOnly() || mountedReadOnly(n.opts.DataDir):
+		case n.IsDiskReadOnly() || mountedReadOnly(n.opts.DataDir):
 			n.stores.log.readOnly.Store(true)
 			retired = true
 			n.leaveReadOnly(n.rt())

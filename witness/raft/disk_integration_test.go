@@ -99,23 +99,23 @@ func TestLeaderWithAReadOnlyDisk(t *testing.T) {
 		lead := r.leader()
 		name := lead.name
 		put(t, lead.Node, "/before", "v")
-		must.NoError(t, lead.Healthy(t.Context()))
+		must.NoError(t, lead.CheckHealth(t.Context()))
 		breakFileSystem(t, disks[name])
 		began := time.Now()
 		if idle {
-			if err := lead.Healthy(t.Context()); err != nil {
+			if err := lead.CheckHealth(t.Context()); err != nil {
 				t.Error(err)
 			}
 		} else {
 			_, _ = lead.Propose(t.Context(), putCmd("/lost", "v", 0)) // whether it is depends on who is faster
 		}
-		until(t, "it takes no more part", func() bool { return lead.ReadOnly() && !lead.IsLeader() })
+		until(t, "it takes no more part", func() bool { return lead.IsDiskReadOnly() && !lead.IsLeader() })
 		if idle {
 			put(t, r.leader(name).Node, "/after", "v")
 			t.Logf("writes go on after %s", time.Since(began))
 		}
-		until(t, "it says that what it shows is old", func() bool { return lead.Contact() > 2*time.Second })
-		if err := lead.Healthy(t.Context()); err != nil {
+		until(t, "it says that what it shows is old", func() bool { return lead.ContactAge() > 2*time.Second })
+		if err := lead.CheckHealth(t.Context()); err != nil {
 			t.Errorf("it asks to be restarted, which mends nothing: %v", err)
 		}
 		if kv := lead.State().KV.Get("/before"); kv == nil || lead.State().KV.Get("/lost") != nil {

@@ -48,7 +48,7 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 	f := r.follower().name
 	r.put("/k", "v")
 	// Everybody has met everybody, so the disks are known.
-	until(t, "the members have met", func() bool { return r.allKnow(func(m Member) bool { return !m.Heard.IsZero() }) })
+	until(t, "the members have met", func() bool { return r.allKnow(func(m Witness) bool { return !m.LastContact.IsZero() }) })
 	r.stop(f)
 	must.NoError(t, os.RemoveAll(filepath.Join(r.dir, f)))
 	w := r.start(f) // same name, empty disk
@@ -72,7 +72,7 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 	delete(r.peers, f)
 	d := r.startAt("d", addr)
 	until(t, "the new member is taken in", func() bool {
-		err := r.leader().AddMember(t.Context(), "d", addr)
+		err := r.leader().AddWitness(t.Context(), "d", addr)
 		return err == nil || strings.Contains(err.Error(), "already a voting witness")
 	})
 	put(t, d.Node, "/joined", "v")

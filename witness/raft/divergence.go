@@ -296,7 +296,7 @@ func (n *Node) haltDiverged(why string) {
 	n.halt(health.ImpairedDiverged, why)
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	n.guard.record.Diverged = why
+	n.guard.record.DivergenceReason = why
 	if err := n.guard.record.save(); err != nil {
 		n.opts.Log.Error("do not restart this witness. Its copy of the replicated state is wrong. "+
 			"The witness could not mark that copy as wrong on disk, so it might serve the wrong state after a restart", "err", err)
@@ -306,7 +306,7 @@ func (n *Node) haltDiverged(why string) {
 func (r *rollbackGuard) isDiverged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.record.Diverged != ""
+	return r.record.DivergenceReason != ""
 }
 
 // InstallSnapshot implements raft.Transport. A disputed state is not sent to other witnesses,

@@ -40,7 +40,7 @@ func requireOutOfService(t *testing.T, r *running) {
 	leader, _ := r.Leader()
 	_, err := r.Propose(t.Context(), putCmd("/refused", "v", 0))
 	for what, wrong := range map[string]bool{
-		"is in service":      r.InService() || r.Serving().Err() == nil,
+		"is in service":      r.InService() || r.ServingContext().Err() == nil,
 		"leads":              r.IsLeader() || r.VerifyLeader(t.Context()) == nil,
 		"reports a quorum":   leader != "" || !r.IsStale(),
 		"answers a read":     r.Barrier(t.Context()) == nil,
@@ -57,7 +57,7 @@ func TestDivergedLeaderStopsAndIsReplaced(t *testing.T) {
 		l := newLab(t, nil, abc...)
 		l.put("/before", "v")
 		wrong, healthy := l.leader(), l.followers()
-		serving := []context.Context{healthy[0].Serving(), healthy[1].Serving()}
+		serving := []context.Context{healthy[0].ServingContext(), healthy[1].ServingContext()}
 		l.corrupt(wrong, change)
 		until(t, "the wrong witness halts", func() bool {
 			_, _ = healthy[0].Propose(t.Context(), putCmd("/busy", "v", 0)) // The indices keep moving.
@@ -81,7 +81,7 @@ func TestDivergedLeaderStopsAndIsReplaced(t *testing.T) {
 		must.Get(l.leader().ChangeMembership(t.Context(), member.Change{Op: member.OpRemove, Name: wrong.name}))(t)
 		l.stop(wrong.name)
 		l.start("d")
-		must.NoError(t, l.leader().AddMember(t.Context(), "d", "d"))
+		must.NoError(t, l.leader().AddWitness(t.Context(), "d", "d"))
 		l.put("/after", "v")
 		l.settle()
 	})

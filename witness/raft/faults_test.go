@@ -145,7 +145,7 @@ func TestHealth(t *testing.T) {
 		ask := func(r *running) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
-			return r.Healthy(ctx)
+			return r.CheckHealth(ctx)
 		}
 		lead := l.leader()
 		for range 3 { // with and without entries since the last question

@@ -92,10 +92,10 @@ func (n *Node) heard() time.Duration {
 	return never
 }
 
-// Replayed returns nil unless principals may be declared in a part of the log that this witness has not applied since its
+// CheckReplayed returns nil unless principals may be declared in a part of the log that this witness has not applied since its
 // start, and a no-quorum error otherwise: till then a state in which nobody is declared says nothing. With a leader it waits
 // for the log. Without one it looks into its own, so that a witness where nobody ever was declared still tells what it lacks.
-func (n *Node) Replayed(ctx context.Context) error {
+func (n *Node) CheckReplayed(ctx context.Context) error {
 	if n.current.Load() != nil {
 		return nil
 	}

@@ -77,7 +77,7 @@ func TestContactMeansCurrent(t *testing.T) {
 		seen := map[string]bool{}
 		for range size(6000, 20_000) {
 			for name, r := range l.live {
-				if r.Contact() > r.opts.ElectionTimeout {
+				if r.ContactAge() > r.opts.ElectionTimeout {
 					continue
 				}
 				seen[name] = true
@@ -111,7 +111,7 @@ func TestLeaderIsInTouchFromTheStart(t *testing.T) {
 			for _, r := range l.live {
 				if lead := r.inOffice(); lead != nil {
 					seen = seen || lead.term > term
-					if age := r.Contact(); age > 0 {
+					if age := r.ContactAge(); age > 0 {
 						t.Fatalf("%s leads since %s, and is %s old", r.name, time.Since(lead.began), age)
 					}
 				}
@@ -133,7 +133,7 @@ func TestSteppingDownIsNoContact(t *testing.T) {
 		time.Sleep(old.opts.ElectionTimeout) // less is shown as 0
 		for range 3000 {
 			time.Sleep(time.Millisecond)
-			if age := old.Contact(); age < time.Since(cut) {
+			if age := old.ContactAge(); age < time.Since(cut) {
 				t.Fatalf("cut off for %s, it says %s", time.Since(cut), age)
 			}
 		}
@@ -152,11 +152,11 @@ func TestNobodyIsLetInBeforeTheLogWasRead(t *testing.T) {
 			l.settle()
 			l.crash("a", "b")
 			a := l.start("a")
-			if err := a.Replayed(t.Context()); (err != nil) != declared {
+			if err := a.CheckReplayed(t.Context()); (err != nil) != declared {
 				t.Errorf("alone, somebody is declared: %v: %v", declared, err)
 			}
 			l.start("b")
-			until(t, "the log is read", func() bool { return a.Replayed(t.Context()) == nil })
+			until(t, "the log is read", func() bool { return a.CheckReplayed(t.Context()) == nil })
 			if a.State().HasPrincipals() != declared {
 				t.Error("it lets in before it knows whom")
 			}

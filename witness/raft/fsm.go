@@ -25,7 +25,7 @@ import (
 type published struct {
 	state   *witness.State
 	changed chan struct{} // closed when the next state is published
-	news    chan struct{} // see Node.News
+	news    chan struct{} // see Node.SignificantChange
 }
 
 // batch is what one round of applying caused, for the event goroutine.
@@ -98,7 +98,7 @@ func (m *fsm) publishLocked(s *witness.State, news bool) {
 const quietTime = 20 * time.Millisecond
 
 // routine commands are the daily traffic of etcd clients. They alone do not wake those who
-// wait for [Node.News], or the leader's loop would run for every write.
+// wait for [Node.SignificantChange], or the leader's loop would run for every write.
 func routine(cmd entry.Command) bool {
 	switch cmd.(type) {
 	case cluster.Txn, cluster.LeaseGrant, cluster.LeaseCheckpoint, lease.PositionBatch:

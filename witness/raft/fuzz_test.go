@@ -17,7 +17,7 @@ import (
 // lets nobody in who does not shake hands, and a call that is none costs a connection.
 func FuzzStranger(f *testing.F) {
 	var hello bytes.Buffer
-	must.NoError(f, writeHandshake(&hello, kindRPC, handshake{Version: protocolVersion, Cluster: "lab", From: "b", Disk: "2"}))
+	must.NoError(f, writeHandshake(&hello, kindRPC, handshake{Version: protocolVersion, Cluster: "lab", From: "b", DiskID: "2"}))
 	frame := bytes.NewBuffer(bytes.Clone(hello.Bytes()))
 	must.NoError(f, writeFrame(frame, 1, 4, []byte{0, 0, 1, 0}, []byte("echo"), []byte("x")))
 	f.Add(hello.Bytes())
@@ -29,7 +29,7 @@ func FuzzStranger(f *testing.F) {
 		p.trusts = func(string, *x509.Certificate) error { return nil }
 		p.halted = func() *health.Impairment { return nil }
 		p.self = func() handshake {
-			return handshake{Version: protocolVersion, Cluster: "lab", From: "a", Disk: "1"}
+			return handshake{Version: protocolVersion, Cluster: "lab", From: "a", DiskID: "1"}
 		}
 		client, server := net.Pipe()
 		go func() {
@@ -56,12 +56,12 @@ func FuzzStranger(f *testing.F) {
 
 func FuzzReadHandshake(f *testing.F) {
 	var b strings.Builder
-	must.NoError(f, writeHandshake(&b, kindRPC, handshake{From: "a", Disk: "1"}))
+	must.NoError(f, writeHandshake(&b, kindRPC, handshake{From: "a", DiskID: "1"}))
 	f.Add([]byte(b.String()))
 	f.Add([]byte{kindRaft, 0, 2, '{', '}'})
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		kind, g, err := readHandshake(strings.NewReader(string(raw)))
-		if err == nil && (kind != kindRaft && kind != kindRPC || g.From == "" || g.Disk == "") {
+		if err == nil && (kind != kindRaft && kind != kindRPC || g.From == "" || g.DiskID == "") {
 			t.Errorf("accepted %q", raw)
 		}
 	})

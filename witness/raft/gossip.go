@@ -91,7 +91,7 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	cfg.Events = hints{n.peers}
 	cfg.TCPTimeout = gossipTime
 	cfg.DeadNodeReclaimTime = time.Nanosecond // a witness that was killed may come back at another address
-	cfg.LogOutput = gossipLog{n.opts.Refused}
+	cfg.LogOutput = gossipLog{n.opts.OnConnRejected}
 	list, err := memberlist.Create(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("cannot listen for gossip from the other witnesses on %s. "+
@@ -119,8 +119,8 @@ const (
 // follow finds the gossip of witnesses that join later.
 func (g *gossip) follow(ctx context.Context) {
 	for retry.Sleep(ctx, gossipEvery) {
-		for _, m := range g.node.Members() {
-			if addr := m.Meta[MetaGossip]; addr != "" && !m.Gossip {
+		for _, m := range g.node.Witnesses() {
+			if addr := m.Meta[MetaGossip]; addr != "" && !m.GossipAlive {
 				_, _ = g.list.Join([]string{addr}) // it stays unknown, as a hint may
 			}
 		}

@@ -28,8 +28,8 @@ func TestGossipIsAHint(t *testing.T) {
 	}, abc...)
 	r.leader()
 	alive := func(n *Node) (count int) {
-		for _, m := range n.Members() {
-			if m.Gossip {
+		for _, m := range n.Witnesses() {
+			if m.GossipAlive {
 				count++
 			}
 		}
@@ -66,7 +66,7 @@ func TestASlowWitnessIsNoStranger(t *testing.T) {
 func TestGossipFollowsAWitnessThatWasKilled(t *testing.T) {
 	t.Parallel()
 	start := func(name, ip string) *gossip {
-		n := &Node{peers: &peerTable{known: map[string]*peerInfo{}}, opts: Options{Name: name, GossipListen: ip + ":0", Refused: func(string, net.Addr, error) {}}}
+		n := &Node{peers: &peerTable{known: map[string]*peerInfo{}}, opts: Options{Name: name, GossipListen: ip + ":0", OnConnRejected: func(string, net.Addr, error) {}}}
 		n.fsm, n.trust.list = newFSM(), new(trustList)
 		g := must.Get(n.startGossip(t.Context()))(t)
 		t.Cleanup(func() { _ = g.list.Shutdown() })
@@ -101,7 +101,7 @@ func FuzzGossip(f *testing.F) {
 	}
 	addr := ports.Addr(f)
 	o := Options{Name: "a", Cluster: "lab", GossipListen: addr, GossipKey: make([]byte, 32), Log: slog.New(slog.DiscardHandler)}
-	o.Refused = func(string, net.Addr, error) {}
+	o.OnConnRejected = func(string, net.Addr, error) {}
 	n := &Node{opts: o, peers: &peerTable{known: map[string]*peerInfo{}}}
 	n.fsm, n.trust.list = newFSM(), new(trustList)
 	ctx, cancel := context.WithCancel(context.Background())

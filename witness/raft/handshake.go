@@ -26,25 +26,25 @@ const maxHandshake = 4 << 10
 // On the wire it is the kind of the connection (one byte), a length (two bytes, big
 // endian) and this JSON. Unknown fields are ignored, so new ones need no new Version.
 type handshake struct {
-	Version   int    `json:"v"`
-	Cluster   string `json:"cluster"`
-	ClusterID uint64 `json:"cluster_id,omitempty"` // 0 = not known yet
-	From      string `json:"from"`
-	To        string `json:"to,omitempty"`     // empty = whoever listens there
-	Disk      string `json:"disk"`             // see identity
-	Refuse    string `json:"refuse,omitempty"` // in an answer: why the connection ends here
+	Version      int    `json:"v"`
+	Cluster      string `json:"cluster"`
+	ClusterID    uint64 `json:"cluster_id,omitempty"` // 0 = not known yet
+	From         string `json:"from"`
+	To           string `json:"to,omitempty"`     // empty = whoever listens there
+	DiskID       string `json:"disk"`             // see identity
+	RejectReason string `json:"refuse,omitempty"` // in an answer: why the connection ends here
 
-	At    string `json:"at,omitempty"`   // where it says that it is reached, see move.go
-	Probe bool   `json:"look,omitempty"` // it only wants to know who answers
+	AdvertiseAddr string `json:"at,omitempty"`   // where it says that it is reached, see move.go
+	Probe         bool   `json:"look,omitempty"` // it only wants to know who answers
 
 	// Halted is set in the response of a halted witness. Nothing else in that response is recorded.
 	Halted  *health.Impairment `json:"halted,omitempty"`
 	Binding binding            `json:"binding,omitzero"`
 
-	Starts   uint64    `json:"starts,omitempty"` // how often this witness was started, see bootRecord
-	Run      string    `json:"run,omitempty"`    // of this process
-	Resolved bool      `json:"sure,omitempty"`   // it went back and has asked: what was seen of it before is void
-	Seen     *lastSeen `json:"seen,omitempty"`   // what was seen of the other one
+	StartCount       uint64    `json:"starts,omitempty"` // how often this witness was started, see bootRecord
+	ProcessID        string    `json:"run,omitempty"`    // of this process
+	RollbackResolved bool      `json:"sure,omitempty"`   // it went back and has asked: what was seen of it before is void
+	Seen             *lastSeen `json:"seen,omitempty"`   // what was seen of the other one
 }
 
 const protocolVersion = 1
@@ -84,7 +84,7 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	if err := json.Unmarshal(raw, &g); err != nil {
 		return 0, g, fmt.Errorf("another witness sent an invalid handshake message: %w", err)
 	}
-	if g.From == "" || g.Disk == "" {
+	if g.From == "" || g.DiskID == "" {
 		return 0, g, errors.New("the handshake message from another witness has no witness name or disk ID")
 	}
 	return head[0], g, nil

@@ -140,7 +140,7 @@ func (l *lab) options(name, addr string) Options {
 		o.Listener, o.Dial = must.Get(l.net.Listen(addr))(l.t), l.net.Dialer(addr)
 		o.LogStore, o.StableStore, o.Snapshots = d.log, d.log, d.snaps
 	}
-	LAN(&o)
+	UseLANTimeouts(&o)
 	if l.tune != nil {
 		l.tune(&o)
 	}
@@ -267,8 +267,10 @@ func (l *lab) any(is func(*running) bool) bool {
 }
 
 // allKnow says whether every node knows that of every member.
-func (l *lab) allKnow(is func(Member) bool) bool {
-	return !l.any(func(r *running) bool { return slices.ContainsFunc(r.Members(), func(m Member) bool { return !is(m) }) })
+func (l *lab) allKnow(is func(Witness) bool) bool {
+	return !l.any(func(r *running) bool {
+		return slices.ContainsFunc(r.Witnesses(), func(m Witness) bool { return !is(m) })
+	})
 }
 
 // settle waits until all live nodes have applied the same entries, and compares their states.

@@ -25,11 +25,11 @@ type liveness struct {
 	raft, io atomic.Bool   // a question that has not been answered yet
 }
 
-// Healthy returns nil if this witness can do its part now: the loop of Raft
+// CheckHealth returns nil if this witness can do its part now: the loop of Raft
 // turns, and the disk finishes a write. It needs neither a leader nor the other
 // witnesses. Whoever feeds a watchdog, of systemd or of the machine, asks this
 // before each time; ctx bounds the answer.
-func (n *Node) Healthy(ctx context.Context) error {
+func (n *Node) CheckHealth(ctx context.Context) error {
 	r := n.rt()
 	if r == nil {
 		return nil // a long log is still being read, which is no fault
@@ -46,18 +46,18 @@ func (n *Node) Healthy(ctx context.Context) error {
 	if err := answersIn(ctx, &n.health.raft, turns); err != nil {
 		return fmt.Errorf("the Raft main loop is not responding: %w", err)
 	}
-	if n.ReadOnly() {
+	if n.IsDiskReadOnly() {
 		return nil
 	}
 	// The question itself may be what finds the disk read-only.
-	if err := answersIn(ctx, &n.health.io, n.writes); err != nil && !n.ReadOnly() {
+	if err := answersIn(ctx, &n.health.io, n.writes); err != nil && !n.IsDiskReadOnly() {
 		return fmt.Errorf("the disk is not responding: %w", err)
 	}
 	return nil
 }
 
-// Stalls counts how often the disk has hung since this node was opened.
-func (n *Node) Stalls() uint64 { return n.health.stalls.Load() }
+// DiskStalls counts how often the disk has hung since this node was opened.
+func (n *Node) DiskStalls() uint64 { return n.health.stalls.Load() }
 
 // writes proves that the disk answers. Entries that were written since the last time
 // are proof enough.

@@ -20,12 +20,12 @@ const helloEvery = 2 * time.Second
 // no majority, and would wear out the disk of an idle cluster. Nothing in it decides who
 // holds what.
 type helloMessage struct {
-	Meta   map[string]string `json:"meta,omitempty"`
-	Level  int               `json:"level"`            // witness.Level of its version
-	Index  uint64            `json:"index"`            // of the last applied entry
-	Term   uint64            `json:"term"`             // of that entry
-	Digest uint64            `json:"digest"`           // of the state after it
-	Hashes []fingerprint     `json:"hashes,omitempty"` // of recent states
+	Meta         map[string]string `json:"meta,omitempty"`
+	FeatureLevel int               `json:"level"`            // witness.Level of its version
+	Index        uint64            `json:"index"`            // of the last applied entry
+	Term         uint64            `json:"term"`             // of that entry
+	Digest       uint64            `json:"digest"`           // of the state after it
+	Hashes       []fingerprint     `json:"hashes,omitempty"` // of recent states
 
 	Disputed   bool                `json:"disputed,omitempty"`    // it waits for a majority to confirm its state
 	Processes  map[string]lastSeen `json:"processes,omitempty"`   // see learnProcesses
@@ -34,18 +34,18 @@ type helloMessage struct {
 
 	Elapsed entry.Time `json:"elapsed,omitempty"` // see elapsedClock; 0 = not sure
 
-	Gap *entry.QuorumGap `json:"gap,omitempty"` // its last long time without a majority
+	QuorumGap *entry.QuorumGap `json:"gap,omitempty"` // its last long time without a majority
 
 	RTT map[string]time.Duration `json:"rtt,omitempty"` // shortest round trips lately, by witness
 
-	Impaired *health.Impairment `json:"impaired,omitempty"` // why it cannot do its part
-	Peer     string             `json:"peer,omitempty"`     // where the others reach it, as far as it knows
-	Found    string             `json:"found,omitempty"`    // where it has found the other one, see foundAt
+	Impaired      *health.Impairment `json:"impaired,omitempty"` // why it cannot do its part
+	AdvertiseAddr string             `json:"peer,omitempty"`     // where the others reach it, as far as it knows
+	ObservedAddr  string             `json:"found,omitempty"`    // where it has found the other one, see foundAt
 }
 
 func (n *Node) ownHello(to string) helloMessage {
 	s := n.State()
-	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.rtts.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.transport.addr, Found: n.foundAt(to)}
+	h := helloMessage{Meta: n.opts.Meta, FeatureLevel: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.rtts.shortest(), QuorumGap: n.lastGap(), Impaired: n.selfImpaired(), AdvertiseAddr: n.transport.addr, ObservedAddr: n.foundAt(to)}
 	h.Term = s.Term
 	h.Disputed = n.disputed.Load()
 	h.Hashes = n.fsm.fingerprints.recentHashes()
@@ -123,7 +123,7 @@ func (n *Node) hearHello(name string, h helloMessage) {
 	}
 	if h.Index > 0 {
 		// Remembered in order to tell it later, should it come back with less.
-		n.peers.noteIndex(name, h.Index, n.Contact() < 2*n.opts.ElectionTimeout)
+		n.peers.noteIndex(name, h.Index, n.ContactAge() < 2*n.opts.ElectionTimeout)
 	}
 	if n.foundAt(name) != "" { // clients are sent there when the leader has agreed
 		h.Meta = n.peers.get(name).Meta

@@ -31,7 +31,7 @@ type identity struct {
 	Format  int    `json:"format"`
 	Node    string `json:"node"`
 	Cluster string `json:"cluster"`
-	Disk    string `json:"disk"`
+	DiskID  string `json:"disk"`
 	// ClusterID is what a restarted witness says of itself before it knows what of
 	// its log is confirmed: without it a new cluster would take it for a newcomer.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
@@ -56,7 +56,7 @@ func MemberIDOf(name string) uint64 {
 func claimDataDir(o *Options) (identity, error) {
 	// Stores in memory: each start is a new disk, and the peers treat it so.
 	if o.DataDir == "" {
-		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}, nil
+		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, DiskID: randomHex()}, nil
 	}
 	if err := atomicfile.MkdirAll(o.DataDir, 0o700); err != nil {
 		return identity{}, fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
@@ -107,7 +107,7 @@ func createIdentity(path string, o *Options) (identity, error) {
 		return identity{}, fmt.Errorf("data directory %s contains a Raft log but no %s. "+
 			"Restore that file, or empty the directory and join this witness under a new name", o.DataDir, identityFile)
 	}
-	id := identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}
+	id := identity{Format: 1, Node: o.Name, Cluster: o.Cluster, DiskID: randomHex()}
 	if err := writeJSON(path, id); err != nil {
 		return identity{}, fmt.Errorf("cannot write the identity file in the data directory: %w", err)
 	}

@@ -42,7 +42,7 @@ func (n *Node) selfImpaired() *health.Impairment {
 		i.Reason, i.Detail = "cannot write to its Raft log: "+(*err).Error(), (*err).Error()
 	case known && free < raftlog.NeedFree:
 		i.Cause, i.Reason = health.ImpairedDiskFull, fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB", free>>20, raftlog.NeedFree>>20)
-	case n.rt() != nil && n.Contact() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
+	case n.rt() != nil && n.ContactAge() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
 		i.Cause, i.Reason = health.ImpairedUnreachable, "is not receiving the Raft log, because no Raft leader can reach it"
 	default:
 		return nil
@@ -62,8 +62,8 @@ func (n *Node) handOverIfImpaired() {
 	if own == nil || own.Cause == health.ImpairedUnreachable {
 		return
 	}
-	for _, m := range n.Members() {
-		if m.Name != n.opts.Name && m.Voter && m.Impaired == nil && time.Since(m.Heard) < backWithin {
+	for _, m := range n.Witnesses() {
+		if m.Name != n.opts.Name && m.Voter && m.Impaired == nil && time.Since(m.LastContact) < backWithin {
 			n.handedOver = time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 			defer cancel()

@@ -13,7 +13,7 @@ import (
 // impairments returns what one witness knows of the others, and of itself.
 func impairments(n *running) map[string]string {
 	out := map[string]string{}
-	for _, m := range n.Members() {
+	for _, m := range n.Witnesses() {
 		if m.Impaired != nil {
 			out[m.Name] = m.Impaired.Cause
 		}

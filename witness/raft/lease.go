@@ -81,7 +81,7 @@ func (g *gapWatch) paused(now time.Time) time.Duration {
 // longestGap is the longest time between two ticks that is not a pause.
 func (n *Node) longestGap() time.Duration { return max(3*lease.Tick, n.opts.HeartbeatTimeout) }
 
-// keepContact has leadership proven often enough for [Node.Contact].
+// keepContact has leadership proven often enough for [Node.ContactAge].
 func (n *Node) keepContact(l *leadership) {
 	if time.Since(*n.verified.Load()) < n.opts.ElectionTimeout/2 {
 		return

@@ -13,8 +13,8 @@ import (
 // level: a version can be replaced by an older one while it is silent.
 const levelHeard = 3 * helloEvery
 
-// Settled ends the trial of this version.
-func (n *Node) Settled() { n.trial.Store(false) }
+// EndVersionTrial ends the trial of this version.
+func (n *Node) EndVersionTrial() { n.trial.Store(false) }
 
 // level is what this witness can promise to understand from now on.
 //
@@ -36,11 +36,11 @@ func (n *Node) raiseLevel(ctx context.Context) {
 	}
 	common := n.level()
 	// All, not a majority: every member applies every entry.
-	for _, m := range n.Members() {
-		if time.Since(m.Heard) > levelHeard {
+	for _, m := range n.Witnesses() {
+		if time.Since(m.LastContact) > levelHeard {
 			return // it may be an old one
 		}
-		common = min(common, m.Level)
+		common = min(common, m.FeatureLevel)
 	}
 	if common <= now {
 		return
@@ -53,8 +53,8 @@ func (n *Node) raiseLevel(ctx context.Context) {
 // notYet refuses what some witness would not understand.
 func (n *Node) notYet(need, now int) error {
 	var behind []string
-	for _, m := range n.Members() {
-		if m.Level < need {
+	for _, m := range n.Witnesses() {
+		if m.FeatureLevel < need {
 			behind = append(behind, m.Name)
 		}
 	}

@@ -147,9 +147,9 @@ func (n *Node) handler(method string) Handler {
 // It is a closed list so that no package adds a call without a line in docs/reference/permissions.md.
 var hosted = []string{"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life", "probe.renewal", "qnetd.alive", "report.sign"}
 
-// Calls lists the internal calls. Every witness may make all of them, and nobody else any:
+// RPCMethods lists the internal calls. Every witness may make all of them, and nobody else any:
 // see docs/reference/permissions.md.
-func Calls() []string {
+func RPCMethods() []string {
 	return slices.AppendSeq(slices.Clone(hosted), maps.Keys(new(Node).ownHandlers()))
 }
 

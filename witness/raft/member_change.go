@@ -25,9 +25,9 @@ import (
 // overlaps any majority after it, so there is no joint configuration. Each step looks at
 // the membership as it is, so a change that was interrupted can be repeated.
 type memberRequest struct {
-	Op     string             `json:"op"` // of the change, or one of the following
-	Change member.Change      `json:"change"`
-	Who    *entry.Attribution `json:"who,omitempty"`
+	Op          string             `json:"op"` // of the change, or one of the following
+	Change      member.Change      `json:"change"`
+	Attribution *entry.Attribution `json:"who,omitempty"`
 }
 
 const (
@@ -38,10 +38,10 @@ const (
 // catchUpTime bounds how long a new member may take to copy the log.
 const catchUpTime = 20 * time.Second
 
-// AddMember takes a witness in: first without a vote, and with one as soon as
+// AddWitness takes a witness in: first without a vote, and with one as soon as
 // it has the log. If it does not catch up in time it stays without a vote, the
 // error says so, and the call may be repeated.
-func (n *Node) AddMember(ctx context.Context, name, addr string) error {
+func (n *Node) AddWitness(ctx context.Context, name, addr string) error {
 	_, err := n.ChangeMembership(ctx, member.Change{Op: member.OpAdd, Name: name, Peer: addr})
 	return err
 }
@@ -88,7 +88,7 @@ func leaves(c *member.Change) bool {
 func (n *Node) askMember(ctx context.Context, req memberRequest, v *member.ChangeEvaluation) error {
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
-	req.Who = entry.AttributionFromContext(ctx)
+	req.Attribution = entry.AttributionFromContext(ctx)
 	raw, err := json.Marshal(req)
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func (n *Node) answerMember(ctx context.Context, _ string, raw []byte) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
-	v, err := n.applyMember(entry.WithAttribution(ctx, req.Who), l, req)
+	v, err := n.applyMember(entry.WithAttribution(ctx, req.Attribution), l, req)
 	if err != nil {
 		return nil, err
 	}
@@ -282,8 +282,8 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c m
 		h, err := n.hello(wait, c.Name)
 		// Its version is known only once it answers. It would stop at the first entry that
 		// it cannot read, so it is taken out again.
-		if now := n.State().FeatureLevel; err == nil && h.Level < now {
-			return errors.Join(tooOld(c.Name, h.Level, now), memberError(n.await(ctx, r.RemoveServer(id, 0, 0))))
+		if now := n.State().FeatureLevel; err == nil && h.FeatureLevel < now {
+			return errors.Join(tooOld(c.Name, h.FeatureLevel, now), memberError(n.await(ctx, r.RemoveServer(id, 0, 0))))
 		}
 		if err == nil && h.Index >= target {
 			return nil

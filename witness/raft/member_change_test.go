@@ -78,7 +78,7 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		if lost.Load() > 0 || held != leases || renewed.Load() < 5*leases {
 			t.Errorf("%d of %d leases held after %d renewals, %d clients lost theirs", held, leases, renewed.Load(), lost.Load())
 		}
-		if got := len(l.leader().Members()); got != 3 || s.WitnessRemovalIndex(dead) == 0 {
+		if got := len(l.leader().Witnesses()); got != 3 || s.WitnessRemovalIndex(dead) == 0 {
 			t.Errorf("%d members; %s removed at %d", got, dead, s.WitnessRemovalIndex(dead))
 		}
 		if got := l.events("^witness-(add|remove|promote|demote|update|lead):"); !regexp.MustCompile(`^witness-add:.*\nwitness-remove:.*\nwitness-promote:.*$`).MatchString(strings.Join(got, "\n")) {
@@ -107,12 +107,12 @@ func TestRemoveTheLeader(t *testing.T) {
 				_, err := lead.transport.dial(t.Context(), kindRPC, next.name, next.name)
 				return says(err, "was removed from this witness cluster")
 			})
-			if err := next.AddMember(t.Context(), gone, gone); !says(err, "witness.name") {
+			if err := next.AddWitness(t.Context(), gone, gone); !says(err, "witness.name") {
 				t.Errorf("%s was taken in again: %v", gone, err)
 			}
 			l.crash(gone)
 		}
-		if got := l.leader().Members(); len(got) != 1 {
+		if got := l.leader().Witnesses(); len(got) != 1 {
 			t.Errorf("members %+v", got)
 		}
 	})
@@ -127,7 +127,7 @@ func TestReplaceAtTheSameAddress(t *testing.T) {
 		change := member.Change{Op: member.OpReplace, Name: dead, Replacement: "d", Peer: dead}
 		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
 		l.settle()
-		if got := l.live["d"].Members(); len(got) != 3 {
+		if got := l.live["d"].Witnesses(); len(got) != 3 {
 			t.Errorf("members %+v", got)
 		}
 	})
@@ -136,7 +136,7 @@ func TestReplaceAtTheSameAddress(t *testing.T) {
 func TestRoundTripsAreKnownToAll(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		l.leader()
-		until(t, "every witness knows all round trips", func() bool { return l.allKnow(func(m Member) bool { return len(m.RTT) == 2 }) })
+		until(t, "every witness knows all round trips", func() bool { return l.allKnow(func(m Witness) bool { return len(m.RTT) == 2 }) })
 	})
 }
 
@@ -167,12 +167,12 @@ func TestAddAndRemoveMembers(t *testing.T) {
 		l.put("/k", "v")
 		f := l.follower()
 		d := l.start("d")
-		must.NoError(t, f.AddMember(t.Context(), "d", "d"))
+		must.NoError(t, f.AddWitness(t.Context(), "d", "d"))
 		l.settle()
-		if len(d.Members()) != 4 || d.State().KV.Get("/k") == nil {
-			t.Errorf("new member: %+v", d.Members())
+		if len(d.Witnesses()) != 4 || d.State().KV.Get("/k") == nil {
+			t.Errorf("new member: %+v", d.Witnesses())
 		}
-		if err := l.leader().AddMember(t.Context(), "e", "a"); entry.ErrorCode(err) != entry.CodeConflict {
+		if err := l.leader().AddWitness(t.Context(), "e", "a"); entry.ErrorCode(err) != entry.CodeConflict {
 			t.Errorf("an address in use was accepted: %v", err)
 		}
 		gone := "a"
@@ -180,7 +180,7 @@ func TestAddAndRemoveMembers(t *testing.T) {
 		l.crash(gone)
 		l.put("/k", "w")
 		l.settle()
-		if got := len(d.Members()); got != 3 {
+		if got := len(d.Witnesses()); got != 3 {
 			t.Errorf("%d members after a removal", got)
 		}
 	})
@@ -209,11 +209,11 @@ func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 
 		version = old
 		l.start("d")
-		err := l.leader().AddMember(t.Context(), "d", "d")
+		err := l.leader().AddWitness(t.Context(), "d", "d")
 		if entry.ErrorCode(err) != entry.CodeRefused {
 			t.Errorf("a witness of an older version is taken in: %v", err)
 		}
-		until(t, "it is no member any more", func() bool { return len(l.leader().Members()) == 3 })
+		until(t, "it is no member any more", func() bool { return len(l.leader().Witnesses()) == 3 })
 	})
 }
 
@@ -252,7 +252,7 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 func TestLevelWaitsForATrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		version, trial := entry.MaxFeatureLevel-1, false
-		l := newLab(t, func(o *Options) { o.level, o.Trial = new(version), trial }, abc...)
+		l := newLab(t, func(o *Options) { o.level, o.VersionOnTrial = new(version), trial }, abc...)
 		l.leader()
 		version = entry.MaxFeatureLevel
 		for _, name := range abc {
@@ -264,7 +264,7 @@ func TestLevelWaitsForATrial(t *testing.T) {
 		if got := l.leader().State().FeatureLevel; got != entry.MaxFeatureLevel-1 {
 			t.Errorf("level %d while c may go back", got)
 		}
-		l.live["c"].Settled()
+		l.live["c"].EndVersionTrial()
 		l.upgraded()
 	})
 }
@@ -306,11 +306,11 @@ func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
 		lead, down := l.leader(), l.follower().name
 		l.crash(down)
 		l.start("d")
-		if err := lead.AddMember(t.Context(), "d", "d"); err != nil || !lead.isMember("d") || lead.votes("d") {
+		if err := lead.AddWitness(t.Context(), "d", "d"); err != nil || !lead.isMember("d") || lead.votes("d") {
 			t.Fatalf("%v: %+v", err, lead.servers())
 		}
 		l.start(down)
-		until(t, "it votes", func() bool { return lead.AddMember(t.Context(), "d", "d") == nil && lead.votes("d") })
+		until(t, "it votes", func() bool { return lead.AddWitness(t.Context(), "d", "d") == nil && lead.votes("d") })
 	})
 }
 

@@ -16,39 +16,39 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// Member is one witness of the cluster.
-type Member struct {
-	Name     string
-	ID       uint64 // FNV-64a of the name
-	PeerAddr string
-	Meta     map[string]string // what it says about itself; remembered across restarts
-	Voter    bool
-	Heard    time.Time                // last direct contact; zero = none since this process started
-	Level    int                      // feature level that its version knows; 0 = not heard yet
-	RTT      map[string]time.Duration // shortest round trips that it measured lately, by witness
-	Gossip   bool                     // gossip believes it alive: a hint, never a reason
-	Impaired *health.Impairment       // why it cannot be relied on, though it may answer; nil = it can, or nobody knows
+// Witness is one witness of the cluster.
+type Witness struct {
+	Name         string
+	ID           uint64 // FNV-64a of the name
+	PeerAddr     string
+	Meta         map[string]string // what it says about itself; remembered across restarts
+	Voter        bool
+	LastContact  time.Time                // last direct contact; zero = none since this process started
+	FeatureLevel int                      // feature level that its version knows; 0 = not heard yet
+	RTT          map[string]time.Duration // shortest round trips that it measured lately, by witness
+	GossipAlive  bool                     // gossip believes it alive: a hint, never a reason
+	Impaired     *health.Impairment       // why it cannot be relied on, though it may answer; nil = it can, or nobody knows
 }
 
 // MemberID returns the numeric identity of this node.
 func (n *Node) MemberID() uint64 { return MemberIDOf(n.opts.Name) }
 
-// Members returns the witnesses of the cluster by name; before the first
+// Witnesses returns the witnesses of the cluster by name; before the first
 // contact, the initial peers.
-func (n *Node) Members() []Member {
-	var out []Member
+func (n *Node) Witnesses() []Witness {
+	var out []Witness
 	for _, s := range n.servers() {
-		m := Member{Name: string(s.ID), ID: MemberIDOf(string(s.ID)), PeerAddr: string(s.Address), Voter: s.Suffrage == raft.Voter}
+		m := Witness{Name: string(s.ID), ID: MemberIDOf(string(s.ID)), PeerAddr: string(s.Address), Voter: s.Suffrage == raft.Voter}
 		if m.Name == n.opts.Name {
-			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = maps.Clone(n.opts.Meta), time.Now(), true, n.level(), n.rtts.shortest()
+			m.Meta, m.LastContact, m.GossipAlive, m.FeatureLevel, m.RTT = maps.Clone(n.opts.Meta), time.Now(), true, n.level(), n.rtts.shortest()
 		} else {
 			p := n.peers.get(m.Name)
-			m.Meta, m.Heard, m.Gossip, m.Level, m.RTT = p.Meta, p.heard, p.alive, p.level, p.rtt
+			m.Meta, m.LastContact, m.GossipAlive, m.FeatureLevel, m.RTT = p.Meta, p.heard, p.alive, p.level, p.rtt
 		}
 		m.Impaired = n.impairment(m.Name, m.PeerAddr)
 		out = append(out, m)
 	}
-	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(out, func(a, b Witness) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 

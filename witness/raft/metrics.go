@@ -88,7 +88,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	}
 	// As seconds, "never" would be 292 years, and spoil every graph.
 	contact := -1.0
-	if c := m.node.Contact(); c != never {
+	if c := m.node.ContactAge(); c != never {
 		contact = c.Seconds()
 	}
 	digest, disk := float64(s.Digest()&(1<<48-1)), m.node.stores.log.timer.age().Seconds()

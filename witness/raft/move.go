@@ -70,7 +70,7 @@ func (p *transport) probe(ctx context.Context, name, addr string) (run string, e
 	if err == nil && (g.Halted != nil || latest.supersedes(g.Binding)) {
 		err = errors.New("this address belongs to a halted or replaced copy of the witness, which cannot vote")
 	}
-	return g.Run, err
+	return g.ProcessID, err
 }
 
 // locate looks for a witness at its old address and at its new one. run names the process that
@@ -113,20 +113,20 @@ func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bo
 func (n *Node) admit(g *handshake) error {
 	from, member := n.addressOf(g.From)
 	p := n.peers.get(g.From)
-	if !member || g.At == "" || g.At == from || p.Disk != "" && p.Disk != g.Disk { // another disk is refused as such
+	if !member || g.AdvertiseAddr == "" || g.AdvertiseAddr == from || p.DiskID != "" && p.DiskID != g.DiskID { // another disk is refused as such
 		return nil
 	}
 	w := p.elsewhere
 	// A probe takes up to lookTime and a witness opens several connections: the last
 	// result stands for a while.
-	if w.run == g.Run && (errors.Is(w.err, errCopy) || w.from == from && time.Since(w.when) < probeAgain) {
+	if w.run == g.ProcessID && (errors.Is(w.err, errCopy) || w.from == from && time.Since(w.when) < probeAgain) {
 		return w.err
 	}
-	w = relocation{run: g.Run, from: from, to: g.At}
-	w.moved, w.err = n.locate(context.Background(), g.From, g.Run, from, g.At)
+	w = relocation{run: g.ProcessID, from: from, to: g.AdvertiseAddr}
+	w.moved, w.err = n.locate(context.Background(), g.From, g.ProcessID, from, g.AdvertiseAddr)
 	// Only the leader is sure to have the present membership; others must be able to get it.
-	if other := n.nameAt(g.At); w.moved && other != "" && other != g.From && n.IsLeader() {
-		w.moved, w.err = false, fmt.Errorf("address %s belongs to witness %q", g.At, other)
+	if other := n.nameAt(g.AdvertiseAddr); w.moved && other != "" && other != g.From && n.IsLeader() {
+		w.moved, w.err = false, fmt.Errorf("address %s belongs to witness %q", g.AdvertiseAddr, other)
 	}
 	w.when = time.Now()
 	n.peers.update(g.From, func(p *peerInfo) { p.elsewhere = w })
@@ -137,14 +137,14 @@ func (n *Node) admit(g *handshake) error {
 // answers, may have changed since its handshake.
 func (n *Node) readmit(name string) {
 	if p := n.peers.get(name); time.Since(p.heard) < impairedAfter {
-		_ = n.admit(&handshake{From: name, Disk: p.Disk, Run: p.Seen.Run, At: routable(p.addr)}) // the book has the result
+		_ = n.admit(&handshake{From: name, DiskID: p.DiskID, ProcessID: p.Seen.ProcessID, AdvertiseAddr: routable(p.addr)}) // the book has the result
 	}
 }
 
 // foundAt returns where this node has found a witness that is not where the membership has it, or "".
 func (n *Node) foundAt(name string) string {
 	at, _ := n.addressOf(name)
-	if p := n.peers.get(name); p.elsewhere.moved && p.elsewhere.from == at && p.elsewhere.run == p.Seen.Run {
+	if p := n.peers.get(name); p.elsewhere.moved && p.elsewhere.from == at && p.elsewhere.run == p.Seen.ProcessID {
 		return p.elsewhere.to
 	}
 	return ""

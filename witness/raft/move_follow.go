@@ -90,7 +90,7 @@ func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c
 	// A leader that probes for itself knows its process by the run.
 	run := ""
 	if c.Name == n.opts.Name {
-		run = n.ownHandshake().Run
+		run = n.ownHandshake().ProcessID
 	}
 	moved, err := n.locate(ctx, c.Name, run, from, c.Peer)
 	if err == nil && !moved && !ordered {

@@ -32,7 +32,7 @@ func (l *lab) move(name, to string) {
 
 // knows why whether a node has a voter at this address, in all that it knows of it.
 func (r *running) knows(name, at string) bool {
-	for _, m := range r.Members() {
+	for _, m := range r.Witnesses() {
 		if told := r.State().MovedPeerAddress(name); m.Name == name {
 			return m.Voter && m.PeerAddr == at && m.Meta["client"] == at && (told == at || told == "" && at == name)
 		}
@@ -124,7 +124,7 @@ func TestAMoveIsRefused(t *testing.T) {
 				l := movers(t, "a", "b", "c", "d", "e")
 				lead, others := l.leader(), l.followers()
 				name, term := others[0].name, lead.rt().CurrentTerm()
-				seen := lead.peers.get(name).Seen.Run
+				seen := lead.peers.get(name).Seen.ProcessID
 				happens(l, name, others[1].name)
 				time.Sleep(20 * time.Second)
 				mover := l.live[name]
@@ -132,7 +132,7 @@ func TestAMoveIsRefused(t *testing.T) {
 					if _, err := lead.ChangeMembership(t.Context(), member.Change{Op: member.OpUpdate, Name: name, Peer: "copy"}); err == nil {
 						t.Error("a person could give the vote to the copy")
 					}
-					if lead.peers.get(name).Seen.Run != seen || len(impairments(lead)) > 0 {
+					if lead.peers.get(name).Seen.ProcessID != seen || len(impairments(lead)) > 0 {
 						t.Errorf("the copy is held against the original: %v", impairments(lead))
 					}
 					mover = clone
@@ -145,7 +145,7 @@ func TestAMoveIsRefused(t *testing.T) {
 					t.Errorf("it why of itself %+v", i)
 				}
 				if !lead.knows(name, name) || !others[2].knows(name, name) || lead.rt().CurrentTerm() != term {
-					t.Errorf("something has changed: %+v", lead.Members())
+					t.Errorf("something has changed: %+v", lead.Witnesses())
 				}
 			})
 		})

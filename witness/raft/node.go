@@ -52,7 +52,7 @@ type Node struct {
 	gossipKeys *memberlist.Keyring // nil if gossip is not encrypted
 	trust      trustStore
 	rtts       rttWindow
-	detection  atomic.Pointer[func(host string) time.Duration] // see SetDetection
+	detection  atomic.Pointer[func(host string) time.Duration] // see SetMeasuredDetection
 	memberLock chan struct{}                                   // held while a witness is moved or removed
 
 	// Time, for reports.
@@ -113,7 +113,7 @@ func Open(o Options) (*Node, error) {
 	}
 	// The floor outlives restarts: a witness that went back may be started again before it
 	// has caught up.
-	st.gate.set(m.Floor)
+	st.gate.set(m.VoteFloor)
 	ln := o.Listener
 	if ln == nil {
 		if ln, err = net.Listen("tcp", o.Listen); err != nil {
@@ -130,14 +130,14 @@ func Open(o Options) (*Node, error) {
 	}
 	n := &Node{opts: o, id: id, stores: st, cache: smallEntries{cache, st.log}, peers: book, fsm: newFSM(), opened: time.Now(), slot: make(chan struct{}, maxQueued), raftEnded: make(chan struct{})}
 	n.guard.record, n.guard.fatal = m, make(chan error, 1)
-	n.guard.settled = m.Rollback != nil && m.Rollback.Kept != "" // its log is about to get shorter than the others saw it
+	n.guard.settled = m.Rollback != nil && m.Rollback.SavedEntriesFile != "" // its log is about to get shorter than the others saw it
 	n.guard.generation, st.log.checkGeneration = generation, n.checkGeneration
 	n.service.changed = make(chan struct{}, 1)
 	n.service.serving, n.service.cancel = context.WithCancelCause(context.Background())
 	n.fsm.crash = n.crashAt
 	n.memberLock = make(chan struct{}, 1)
 	n.clusterID.Store(id.ClusterID)
-	n.trial.Store(o.Trial)
+	n.trial.Store(o.VersionOnTrial)
 	n.followed.Store(newFollowing())
 	n.declares = sync.OnceValue(n.logDeclares)
 	for method, h := range n.ownHandlers() {
@@ -199,8 +199,8 @@ func (n *Node) loadSafeguards(last uint64) error {
 		m.Version = version
 		m.VersionFrom = last
 	}
-	if m.Diverged != "" {
-		n.halt(health.ImpairedDiverged, m.Diverged)
+	if m.DivergenceReason != "" {
+		n.halt(health.ImpairedDiverged, m.DivergenceReason)
 		return nil
 	}
 	_, err := n.checkMachine() // This also saves the version.
@@ -222,7 +222,7 @@ func (n *Node) ownHandshake() handshake {
 	starts, run, sure, bound := n.guard.self()
 	return handshake{
 		Version: protocolVersion, Cluster: n.opts.Cluster, ClusterID: cmp.Or(n.State().ClusterID, n.clusterID.Load()),
-		From: n.opts.Name, Disk: n.id.Disk, Starts: starts, Run: run, Resolved: sure, At: routable(n.transport.addr),
+		From: n.opts.Name, DiskID: n.id.DiskID, StartCount: starts, ProcessID: run, RollbackResolved: sure, AdvertiseAddr: routable(n.transport.addr),
 		Binding: bound,
 	}
 }
@@ -272,5 +272,5 @@ func asNoQuorum(err error, format string, args ...any) error {
 	return &entry.Error{Code: entry.CodeNoQuorum, Msg: fmt.Sprintf(format, args...)}
 }
 
-// News is Changed without the routine of clients: writes and leases that cause no event and change no DNS answer.
-func (n *Node) News() <-chan struct{} { return n.fsm.cur.Load().news }
+// SignificantChange is Changed without the routine of clients: writes and leases that cause no event and change no DNS answer.
+func (n *Node) SignificantChange() <-chan struct{} { return n.fsm.cur.Load().news }

@@ -35,7 +35,7 @@ type Options struct {
 	// With Bootstrap an empty data directory starts as one of these voters.
 	Peers     map[string]string
 	Bootstrap bool
-	// Join lets an empty data directory wait until [Node.AddMember] on a member
+	// Join lets an empty data directory wait until [Node.AddWitness] on a member
 	// takes it in.
 	Join bool
 
@@ -43,9 +43,9 @@ type Options struct {
 	// so that certificates can be renewed. Every certificate must name its
 	// witness as package pki does. Nil: peers are believed.
 	TLS func() *tls.Config
-	// Refused is told of every connection that was not let in at a port, "peer" or
+	// OnConnRejected is told of every connection that was not let in at a port, "peer" or
 	// "gossip"; it must be quick. Default: a line in the log.
-	Refused func(port string, remote net.Addr, err error)
+	OnConnRejected func(port string, remote net.Addr, err error)
 
 	// The first three are Raft's. A follower that hears nothing for HeartbeatTimeout
 	// stands for election; a leader sends five to ten times as often. A leader that hears no
@@ -57,20 +57,20 @@ type Options struct {
 	LeaderLeaseTimeout time.Duration // default HeartbeatTimeout / 2
 	DiskTimeout        time.Duration // a log write older than this cuts the node off its peers; default 5 s
 
-	// Trial says that the version before may yet come back, and could not read a log of
-	// a new feature level: none is raised before [Node.Settled].
-	Trial bool
+	// VersionOnTrial says that the version before may yet come back, and could not read a log of
+	// a new feature level: none is raised before [Node.EndVersionTrial].
+	VersionOnTrial bool
 
-	// Generation asks the hypervisor for the ID that it changes when it restores or copies this
+	// VMGeneration asks the hypervisor for the ID that it changes when it restores or copies this
 	// machine; "" = not known. It is called before each vote and each write of the log. May be nil.
-	Generation func() string
-	// IgnoreGeneration is the owner's word that another generation means nothing here. It also
+	VMGeneration func() string
+	// IgnoreVMGeneration is the owner's word that another generation means nothing here. It also
 	// ends a wait that has no other reason.
-	IgnoreGeneration bool
+	IgnoreVMGeneration bool
 
-	// Machine returns the identifiers of this machine by name. If they or the path of DataDir change,
+	// MachineIdentity returns the identifiers of this machine by name. If they or the path of DataDir change,
 	// the witness does not vote until [ConfirmMove] is called. Nil disables that check.
-	Machine func() map[string][]string
+	MachineIdentity func() map[string][]string
 
 	Meta map[string]string // what the other members should know about this one, such as client URLs
 
@@ -94,9 +94,9 @@ type Options struct {
 	TrailingLogs      uint64 // log entries kept behind a snapshot; default 10240
 }
 
-// LAN sets the timeouts for witnesses within a few milliseconds of each other:
+// UseLANTimeouts sets the timeouts for witnesses within a few milliseconds of each other:
 // a dead leader is replaced, and writes go on, after about a second.
-func LAN(o *Options) { o.HeartbeatTimeout = 300 * time.Millisecond }
+func UseLANTimeouts(o *Options) { o.HeartbeatTimeout = 300 * time.Millisecond }
 
 // complete fills in the defaults and reports every fault at once.
 func (o *Options) complete() error {
@@ -114,8 +114,8 @@ func (o *Options) complete() error {
 	if o.wall == nil {
 		o.wall = time.Now
 	}
-	if o.Refused == nil {
-		o.Refused = func(port string, remote net.Addr, err error) {
+	if o.OnConnRejected == nil {
+		o.OnConnRejected = func(port string, remote net.Addr, err error) {
 			o.Log.Warn("rejected a connection", "port", port, "remote", remote, "err", err)
 		}
 	}

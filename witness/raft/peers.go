@@ -20,10 +20,10 @@ import (
 // The exported fields are members.json. Its loss costs no safety of Raft itself, only the
 // chance to notice a wiped or restored peer.
 type peerInfo struct {
-	Disk string            `json:"disk"` // as first met; see identity
-	Meta map[string]string `json:"meta,omitempty"`
-	Peer string            `json:"peer,omitempty"` // in the membership; for KnownPeers
-	Seen lastSeen          `json:"seen,omitzero"`  // what the peer is told of itself, to notice a rollback
+	DiskID string            `json:"disk"` // as first met; see identity
+	Meta   map[string]string `json:"meta,omitempty"`
+	Peer   string            `json:"peer,omitempty"` // in the membership; for KnownPeers
+	Seen   lastSeen          `json:"seen,omitzero"`  // what the peer is told of itself, to notice a rollback
 
 	heard time.Time                // last hello; zero since the start of this process
 	level int                      // feature level that its version knows, as of then
@@ -120,27 +120,27 @@ func (b *peerTable) amend(name string, change func(*peerInfo)) {
 
 // meet checks the disk of a peer against the one it had before, and notes its start.
 func (b *peerTable) meet(g *handshake) error {
-	name, disk := g.From, g.Disk
+	name, disk := g.From, g.DiskID
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.entry(name)
-	if p.Disk == disk {
+	if p.DiskID == disk {
 		// The count never sinks by a peer's mere word: the higher one is the evidence of
 		// its rollback. Only one that has dealt with that (Sure) begins anew.
-		if g.Run == p.Seen.Run || g.Starts <= p.Seen.Starts && !g.Resolved {
+		if g.ProcessID == p.Seen.ProcessID || g.StartCount <= p.Seen.StartCount && !g.RollbackResolved {
 			return nil
 		}
-		if p.Seen.Starts, p.Seen.Run = g.Starts, g.Run; g.Resolved {
+		if p.Seen.StartCount, p.Seen.ProcessID = g.StartCount, g.ProcessID; g.RollbackResolved {
 			p.Seen.Index = 0
 		}
 		return b.save()
 	}
-	if p.Disk != "" {
+	if p.DiskID != "" {
 		return fmt.Errorf("witness %q %w. Its disk ID is now %s instead of %s. "+
 			"It has lost the record of its votes, so it could vote twice in one Raft election. "+
-			"Remove it from the witness cluster and join it under a new name", name, errWithoutLog, disk, p.Disk)
+			"Remove it from the witness cluster and join it under a new name", name, errWithoutLog, disk, p.DiskID)
 	}
-	p.Disk, p.Seen = disk, lastSeen{Starts: g.Starts, Run: g.Run, Binding: g.Binding}
+	p.DiskID, p.Seen = disk, lastSeen{StartCount: g.StartCount, ProcessID: g.ProcessID, Binding: g.Binding}
 	return b.save()
 }
 
@@ -149,9 +149,9 @@ func (b *peerTable) heard(name, peer string, h helloMessage, own uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.entry(name)
-	p.heard, p.level, p.rtt, p.gap = time.Now(), h.Level, h.RTT, h.Gap
+	p.heard, p.level, p.rtt, p.gap = time.Now(), h.FeatureLevel, h.RTT, h.QuorumGap
 	p.trustIndex = h.TrustIndex
-	p.impaired, p.addr, p.found = h.Impaired, h.Peer, h.Found
+	p.impaired, p.addr, p.found = h.Impaired, h.AdvertiseAddr, h.ObservedAddr
 	p.noteProgress(h.Index, own, p.heard)
 	// An idle cluster writes nothing: hellos come every two seconds, for years.
 	if maps.Equal(p.Meta, h.Meta) && p.Peer == peer {
@@ -164,7 +164,7 @@ func (b *peerTable) heard(name, peer string, h helloMessage, own uint64) error {
 // seen returns what a peer is told of itself.
 func (b *peerTable) seen(name string) *lastSeen {
 	p := b.get(name)
-	p.Seen.Disk = p.Disk
+	p.Seen.DiskID = p.DiskID
 	return &p.Seen
 }
 

@@ -25,8 +25,8 @@ const recoveryFile = "recovery.json"
 
 // recovery is what the marker holds.
 type recovery struct {
-	Lost      []string `json:"lost"`
-	ClusterID uint64   `json:"cluster_id,omitempty"` // of the new life, from just before it is written
+	LostWitnesses []string `json:"lost"`
+	ClusterID     uint64   `json:"cluster_id,omitempty"` // of the new life, from just before it is written
 }
 
 // Restore makes an empty data directory that of the first witness of a cluster,
@@ -62,7 +62,7 @@ func Restore(o Options, s *witness.State) error {
 	if err = errors.Join(err, st.close()); err != nil {
 		return fmt.Errorf("cannot write the restored state: %w", err)
 	}
-	return writeJSON(path, identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex(), ClusterID: s.ClusterID})
+	return writeJSON(path, identity{Format: 1, Node: o.Name, Cluster: o.Cluster, DiskID: randomHex(), ClusterID: s.ClusterID})
 }
 
 // writeFirstSnapshot writes a snapshot after which this witness stands alone.
@@ -160,8 +160,8 @@ func interrupted(marker string, lost []string) (*recovery, error) {
 	}
 	// The membership is gone by now, so the marker is all that the names can be checked
 	// against.
-	if !slices.Equal(r.Lost, lost) {
-		return nil, fmt.Errorf("an earlier recovery was interrupted. To complete it, repeat it and list the same witnesses as lost: %s", strings.Join(r.Lost, ","))
+	if !slices.Equal(r.LostWitnesses, lost) {
+		return nil, fmt.Errorf("an earlier recovery was interrupted. To complete it, repeat it and list the same witnesses as lost: %s", strings.Join(r.LostWitnesses, ","))
 	}
 	return &r, nil
 }
@@ -179,7 +179,7 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 		if err := allNamed(had, o.Name, lost); err != nil {
 			return nil, err
 		}
-		if err := writeJSON(marker, recovery{Lost: lost}); err != nil {
+		if err := writeJSON(marker, recovery{LostWitnesses: lost}); err != nil {
 			return nil, fmt.Errorf("cannot start the recovery: %w", err)
 		}
 	}

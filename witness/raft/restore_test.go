@@ -39,8 +39,8 @@ func TestRestoredStateIsTheFirst(t *testing.T) {
 		x := r.run("x", must.Get(Open(fresh))(t))
 		until(t, "the restored witness leads alone", x.IsLeader)
 		put(t, x.Node, "/after", "v")
-		if got := x.State(); got.ClusterID != 99 || got.Incarnation != 1 || got.KV.Len() != 51 || got.Index <= s.Index || len(x.Members()) != 1 || got.Term <= s.Term {
-			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v", got.ClusterID, got.Incarnation, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Members())
+		if got := x.State(); got.ClusterID != 99 || got.Incarnation != 1 || got.KV.Len() != 51 || got.Index <= s.Index || len(x.Witnesses()) != 1 || got.Term <= s.Term {
+			t.Errorf("cluster %d, life %d, %d keys, index %d after %d, term %d after %d, members %v", got.ClusterID, got.Incarnation, got.KV.Len(), got.Index, s.Index, got.Term, s.Term, x.Witnesses())
 		}
 		// A witness of the old cluster is refused, and refuses.
 		conn := must.Get(net.Dial("tcp", n.transport.ln.Addr().String()))(t)
@@ -99,7 +99,7 @@ func TestRecoverASurvivor(t *testing.T) {
 	}
 	s := must.Get(Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")))(t)
 	// A crash at the very end: what is done is not done again.
-	must.NoError(t, writeJSON(filepath.Join(o.DataDir, recoveryFile), recovery{Lost: []string{"b", "c"}, ClusterID: s.ClusterID}))
+	must.NoError(t, writeJSON(filepath.Join(o.DataDir, recoveryFile), recovery{LostWitnesses: []string{"b", "c"}, ClusterID: s.ClusterID}))
 	if again, err := Recover(t.Context(), o, []string{"b", "c"}, failed); err != nil || again.Hash() != s.Hash() {
 		t.Fatalf("one more life begins: %v", err)
 	}
@@ -118,7 +118,7 @@ func TestRecoverForgetsWhatWasKept(t *testing.T) {
 	r.settle()
 	o := r.options("a", r.peers["a"])
 	r.stop(abc...)
-	must.NoError(t, writeJSON(filepath.Join(o.DataDir, bootRecordFile), bootRecord{Rollback: &rollback{Had: 4, Has: 2, Lost: 3, Settled: true, Kept: "lost"}}))
+	must.NoError(t, writeJSON(filepath.Join(o.DataDir, bootRecordFile), bootRecord{Rollback: &rollback{ExpectedIndex: 4, FoundIndex: 2, FirstLostIndex: 3, Resolved: true, SavedEntriesFile: "lost"}}))
 	must.Get(Recover(t.Context(), o, []string{"b", "c"}, begin("b", "c")))(t)
 	_ = must.Get(Open(o))(t).Close()
 }

@@ -31,19 +31,19 @@ const bootRecordFile = "memory.json"
 
 // bootRecord is the content of memoryFile.
 type bootRecord struct {
-	Starts     uint64   `json:"starts"` // how often this directory was started
-	Generation string   `json:"generation,omitempty"`
-	Floor      position `json:"floor,omitzero"` // see voteGate
-	// Confirmed is how far the log was known to be confirmed at the last orderly end.
-	Confirmed uint64 `json:"confirmed,omitempty"`
+	StartCount   uint64   `json:"starts"` // how often this directory was started
+	VMGeneration string   `json:"generation,omitempty"`
+	VoteFloor    position `json:"floor,omitzero"` // see voteGate
+	// CommitIndex is how far the log was known to be confirmed at the last orderly end.
+	CommitIndex uint64 `json:"confirmed,omitempty"`
 	// Rollback is there from the moment in which this witness knows that it went back until
 	// it is written down in the log.
 	Rollback *rollback `json:"rollback,omitempty"`
-	// Untold are earlier ones with a loss that the log does not know of yet.
-	Untold []*rollback `json:"untold,omitempty"`
+	// UnreportedRollbacks are earlier ones with a loss that the log does not know of yet.
+	UnreportedRollbacks []*rollback `json:"untold,omitempty"`
 
-	// Diverged says why the state of this witness is known to be wrong. It never serves again.
-	Diverged string `json:"diverged,omitempty"`
+	// DivergenceReason says why the state of this witness is known to be wrong. It never serves again.
+	DivergenceReason string `json:"diverged,omitempty"`
 
 	machineRecord
 	crashRecord
@@ -54,15 +54,15 @@ type bootRecord struct {
 
 // rollback says how far a witness went back.
 type rollback struct {
-	Had     uint64 `json:"had,omitempty"`     // the last entry that it had, as far as others know
-	Has     uint64 `json:"has"`               // the last entry that it was found with
-	Sign    string `json:"sign"`              // by which it was noticed, in words
-	Doubt   bool   `json:"doubt,omitempty"`   // the generation is the only sign
-	Moved   bool   `json:"moved,omitempty"`   // an operator has confirmed a move to this machine
-	Blind   bool   `json:"blind,omitempty"`   // too few of those that it asked were sure of their own memory
-	Settled bool   `json:"settled,omitempty"` // it has asked, and takes part again
-	Lost    uint64 `json:"lost,omitempty"`    // first of the confirmed entries up to Had that are lost
-	Kept    string `json:"kept,omitempty"`    // file with them: it was the others that went back
+	ExpectedIndex       uint64 `json:"had,omitempty"`     // the last entry that it had, as far as others know
+	FoundIndex          uint64 `json:"has"`               // the last entry that it was found with
+	Evidence            string `json:"sign"`              // by which it was noticed, in words
+	GenerationOnly      bool   `json:"doubt,omitempty"`   // the generation is the only sign
+	Moved               bool   `json:"moved,omitempty"`   // an operator has confirmed a move to this machine
+	TooFewReliablePeers bool   `json:"blind,omitempty"`   // too few of those that it asked were sure of their own memory
+	Resolved            bool   `json:"settled,omitempty"` // it has asked, and takes part again
+	FirstLostIndex      uint64 `json:"lost,omitempty"`    // first of the confirmed entries up to Had that are lost
+	SavedEntriesFile    string `json:"kept,omitempty"`    // file with them: it was the others that went back
 }
 
 // position is the end of a log, in the order in which Raft compares them.
@@ -79,10 +79,10 @@ func (p position) compare(q position) int {
 
 // lastSeen is what others have seen of a witness. It tells it so, and compares.
 type lastSeen struct {
-	Starts uint64 `json:"starts,omitempty"`
-	Run    string `json:"run,omitempty"`   // of the process
-	Index  uint64 `json:"index,omitempty"` // an entry that it had applied, so that its log had it
-	Disk   string `json:"disk,omitempty"`  // of which this was seen; only in a handshake
+	StartCount uint64 `json:"starts,omitempty"`
+	ProcessID  string `json:"run,omitempty"`   // of the process
+	Index      uint64 `json:"index,omitempty"` // an entry that it had applied, so that its log had it
+	DiskID     string `json:"disk,omitempty"`  // of which this was seen; only in a handshake
 
 	Binding binding `json:"binding,omitzero"` // the highest that was seen
 }
@@ -103,7 +103,7 @@ func openBootRecord(o *Options) (*bootRecord, error) {
 	}
 	// On the disk before any peer hears of this start, or a crash now would look like a
 	// rollback.
-	m.Starts++
+	m.StartCount++
 	return m, m.save()
 }
 
@@ -126,8 +126,8 @@ func (m *bootRecord) save() error {
 
 // note begins another rollback, and keeps a loss of which nobody was told yet.
 func (m *bootRecord) note(r *rollback) {
-	if old := m.Rollback; old != nil && (old.Lost > 0 || old.Blind) {
-		m.Untold = append(m.Untold, old)
+	if old := m.Rollback; old != nil && (old.FirstLostIndex > 0 || old.TooFewReliablePeers) {
+		m.UnreportedRollbacks = append(m.UnreportedRollbacks, old)
 	}
 	m.Rollback = r
 }
@@ -145,20 +145,20 @@ func (s *lastSeen) contradicts(m *bootRecord, last uint64) string {
 		return fmt.Sprintf("this witness previously had entry %d, but its Raft log now ends at entry %d", s.Index, last)
 	// Another process was seen with this count or a higher one: this start is not the
 	// first to use it. That finds a rollback even if no entry was written since the copy.
-	case s.Run != m.run && s.Starts >= m.Starts:
-		return fmt.Sprintf("this witness was started %d times before, but its data directory has recorded only %d starts", s.Starts, m.Starts-1)
+	case s.ProcessID != m.run && s.StartCount >= m.StartCount:
+		return fmt.Sprintf("this witness was started %d times before, but its data directory has recorded only %d starts", s.StartCount, m.StartCount-1)
 	}
 	return ""
 }
 
 // peerReport is what a witness answers to one that went back.
 type peerReport struct {
-	Term    uint64            `json:"term"`
-	Last    position          `json:"last"`
-	Back    bool              `json:"back,omitempty"`    // it went back itself
-	Present bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
-	Seen    lastSeen          `json:"seen"`              // of the one that asks
-	Voters  map[string]string `json:"voters"`            // name → address, as it knows them
+	Term       uint64            `json:"term"`
+	Last       position          `json:"last"`
+	RolledBack bool              `json:"back,omitempty"`    // it went back itself
+	HadQuorum  bool              `json:"present,omitempty"` // it was in touch with a majority when it last heard the one that asks
+	Seen       lastSeen          `json:"seen"`              // of the one that asks
+	Voters     map[string]string `json:"voters"`            // name → address, as it knows them
 }
 
 // inquiry is what a witness has found out from the others. It is pure.
@@ -208,9 +208,9 @@ func (q *inquiry) count() (missing []string, enough, present bool) {
 		case name == q.self:
 		case !answered:
 			missing = append(missing, name)
-		case !a.Back:
+		case !a.RolledBack:
 			sound++
-			present = present || a.Present
+			present = present || a.HadQuorum
 		}
 	}
 	// Of two voters the other one is enough: it was part of every majority.

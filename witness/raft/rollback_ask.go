@@ -65,7 +65,7 @@ func (r *rollbackGuard) failure() error {
 func (r *rollbackGuard) saveConfirmed(confirmed uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.record.Confirmed = confirmed
+	r.record.CommitIndex = confirmed
 	return r.record.save()
 }
 
@@ -73,7 +73,7 @@ func (r *rollbackGuard) saveConfirmed(confirmed uint64) error {
 func (r *rollbackGuard) self() (starts uint64, run string, sure bool, bound binding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.record.Starts, r.record.run, r.settled, r.record.Binding
+	return r.record.StartCount, r.record.run, r.settled, r.record.Binding
 }
 
 // rollbackPending says whether this witness has to ask before it may take part.
@@ -81,7 +81,7 @@ func (n *Node) rollbackPending() bool {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
 	r := n.guard.record.Rollback
-	return r != nil && !r.Settled
+	return r != nil && !r.Resolved
 }
 
 // rollbackStatus says what this witness still has to learn, for those who look at its health; "" if
@@ -93,7 +93,7 @@ func (n *Node) rollbackStatus() string {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
 	what := "was rolled back to an earlier state"
-	if r := n.guard.record.Rollback; r != nil && r.Doubt {
+	if r := n.guard.record.Rollback; r != nil && r.GenerationOnly {
 		what = "may have been rolled back (its VM generation ID changed)"
 	} else if r != nil && r.Moved {
 		what = "has moved to another machine"
@@ -108,12 +108,12 @@ func (n *Node) noteRollback(had, has uint64, sign string) {
 	m := n.guard.record
 	// Several peers report the same rollback. A mere doubt, though, is replaced by the
 	// proof.
-	if r := m.Rollback; r != nil && !r.Settled && !r.Doubt {
-		r.Had = max(r.Had, had)
+	if r := m.Rollback; r != nil && !r.Resolved && !r.GenerationOnly {
+		r.ExpectedIndex = max(r.ExpectedIndex, had)
 		return
 	}
 	n.guard.settled = false
-	m.note(&rollback{Had: had, Has: has, Sign: sign})
+	m.note(&rollback{ExpectedIndex: had, FoundIndex: has, Evidence: sign})
 	n.opts.Log.Error("this witness was rolled back to an earlier state, for example by a restored VM snapshot. "+
 		"It will compare its Raft log with the other witnesses before it votes", "sign", sign)
 	if err := m.save(); err != nil {
@@ -154,15 +154,15 @@ func (n *Node) meetPeer(kind byte, g *handshake) error {
 	if n.checkGeneration() != nil {
 		return errRollbackPending
 	}
-	replaced := n.peers.get(g.From).Seen.Run
+	replaced := n.peers.get(g.From).Seen.ProcessID
 	if err := n.peers.meet(g); err != nil {
 		return err
 	}
-	if n.peers.get(g.From).Seen.Run != replaced {
+	if n.peers.get(g.From).Seen.ProcessID != replaced {
 		n.disconnectReplaced(g.From)
 	}
 	// What was seen of another disk is not about this memory.
-	if g.Seen != nil && g.Seen.Disk == n.id.Disk && n.opts.DataDir != "" {
+	if g.Seen != nil && g.Seen.DiskID == n.id.DiskID && n.opts.DataDir != "" {
 		n.compare(g.From, g.Seen)
 	}
 	// Internal calls go on, since others that went back need this one's answer. Votes and
@@ -182,8 +182,8 @@ func (n *Node) compare(from string, s *lastSeen) {
 	last := end.Index
 	n.guard.mu.Lock()
 	why := s.contradicts(n.guard.record, last)
-	otherProcess := s.Run != n.guard.record.run
-	isLater := s.Starts >= n.guard.record.Starts
+	otherProcess := s.ProcessID != n.guard.record.run
+	isLater := s.StartCount >= n.guard.record.StartCount
 	// A report about an earlier process has been dealt with. A later process is a running copy.
 	if n.guard.settled && otherProcess && !isLater {
 		why = ""
@@ -325,7 +325,7 @@ func (n *Node) askReport(ctx context.Context, name, addr string) (peerReport, er
 // It is asked before Raft runs as well: witnesses that were put back together wait for
 // each other's answer.
 func (n *Node) reportFor(from string) peerReport {
-	a := peerReport{Last: n.stores.end(), Back: n.rollbackPending(), Voters: map[string]string{}}
+	a := peerReport{Last: n.stores.end(), RolledBack: n.rollbackPending(), Voters: map[string]string{}}
 	if r := n.rt(); r != nil {
 		a.Term = r.CurrentTerm()
 	} else {
@@ -337,7 +337,7 @@ func (n *Node) reportFor(from string) peerReport {
 		}
 	}
 	p := n.peers.get(from)
-	a.Present, a.Seen = p.present, p.Seen
+	a.HadQuorum, a.Seen = p.present, p.Seen
 	return a
 }
 
@@ -350,7 +350,7 @@ func (n *Node) answerRecall(_ context.Context, from string, _ []byte) ([]byte, e
 		return nil, fmt.Errorf("cannot read the end of the Raft log. Try again. Cause: %w", err)
 	}
 	n.guard.mu.Lock()
-	if floor := n.guard.record.Floor; floor.compare(a.Last) > 0 {
+	if floor := n.guard.record.VoteFloor; floor.compare(a.Last) > 0 {
 		a.Last = floor // it went back itself, and has not got again all that it may have acknowledged
 	}
 	n.guard.mu.Unlock()

@@ -7,10 +7,10 @@ import "fmt"
 // it remembers itself, since that sighting is up to a hello old. So the witness asks each time.
 
 func (o *Options) generation() string {
-	if o.Generation == nil || o.IgnoreGeneration {
+	if o.VMGeneration == nil || o.IgnoreVMGeneration {
 		return ""
 	}
-	return o.Generation()
+	return o.VMGeneration()
 }
 
 // compareGeneration holds the generation of this start against that of the last one. It comes
@@ -23,26 +23,26 @@ func (n *Node) compareGeneration() error {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
 	m, now := n.guard.record, n.guard.generation
-	asks := m.Rollback != nil && !m.Rollback.Settled
+	asks := m.Rollback != nil && !m.Rollback.Resolved
 	switch {
-	case n.opts.IgnoreGeneration && m.Generation != "":
-		if asks && m.Rollback.Doubt {
+	case n.opts.IgnoreVMGeneration && m.VMGeneration != "":
+		if asks && m.Rollback.GenerationOnly {
 			n.opts.Log.Warn("this witness is skipping the check for a restored VM snapshot. "+
-				"Its VM generation ID changed, but `hardware.ignore_vm_generation_id` is set", "sign", m.Rollback.Sign)
+				"Its VM generation ID changed, but `hardware.ignore_vm_generation_id` is set", "sign", m.Rollback.Evidence)
 			m.Rollback = nil
 		}
 	// An ID that cannot be read now is no change, and the last one is kept for the next
 	// start.
-	case now == "" || now == m.Generation:
+	case now == "" || now == m.VMGeneration:
 		return nil
 	// A witness without a log has promised nothing, as the first start of a cloned image.
-	case m.Generation != "" && last.Index > 0 && !asks:
+	case m.VMGeneration != "" && last.Index > 0 && !asks:
 		n.guard.settled = false
-		m.note(&rollback{Has: last.Index, Doubt: true, Sign: fmt.Sprintf("its VM generation ID changed from %s to %s", m.Generation, now)})
+		m.note(&rollback{FoundIndex: last.Index, GenerationOnly: true, Evidence: fmt.Sprintf("its VM generation ID changed from %s to %s", m.VMGeneration, now)})
 		n.opts.Log.Error("this witness may have been rolled back to a VM snapshot. "+
-			"It will compare its Raft log with the other witnesses before it votes", "sign", m.Rollback.Sign)
+			"It will compare its Raft log with the other witnesses before it votes", "sign", m.Rollback.Evidence)
 	}
-	m.Generation = now // in one write with the doubt
+	m.VMGeneration = now // in one write with the doubt
 	return m.save()
 }
 

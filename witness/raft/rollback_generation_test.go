@@ -16,7 +16,7 @@ import (
 func virtual(t *testing.T) (*lab, map[string]*atomic.Int32) {
 	ids := map[string]*atomic.Int32{"a": {}, "b": {}, "c": {}}
 	l := newLab(t, func(o *Options) {
-		o.Generation = func() string { return fmt.Sprintf("%036d", ids[o.Name].Load()) } // as long as a real one: events have a limit
+		o.VMGeneration = func() string { return fmt.Sprintf("%036d", ids[o.Name].Load()) } // as long as a real one: events have a limit
 	}, abc...)
 	l.put("/before", "v")
 	l.settle()
@@ -55,10 +55,12 @@ func TestGenerationStaysASignAfterAFalseOne(t *testing.T) {
 // No time passes between the restore and what the witness is asked to do.
 func TestGenerationChangesUnderARunningWitness(t *testing.T) {
 	each(t, map[string]func(*Node) error{
-		"vote":      func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
-		"entry":     func(n *Node) error { return n.stores.log.StoreLog(&raft.Log{Index: n.stores.end().Index + 1}) },
-		"handshake": func(n *Node) error { return n.meetPeer(kindRPC, &handshake{From: "c", Disk: n.peers.get("c").Disk}) },
-		"idle":      nil,
+		"vote":  func(n *Node) error { return n.stores.stable.Set(stableVoteFor, []byte("c")) },
+		"entry": func(n *Node) error { return n.stores.log.StoreLog(&raft.Log{Index: n.stores.end().Index + 1}) },
+		"handshake": func(n *Node) error {
+			return n.meetPeer(kindRPC, &handshake{From: "c", DiskID: n.peers.get("c").DiskID})
+		},
+		"idle": nil,
 	}, func(t *testing.T, do func(*Node) error) {
 		l, ids := virtual(t)
 		b := l.live["b"]
@@ -86,7 +88,7 @@ func TestGenerationsAllChangeInAPowerCut(t *testing.T) {
 			l.told("It is unknown whether entries were lost")
 		},
 		"the owner knows better": func(l *lab) {
-			l.tune = func(o *Options) { o.IgnoreGeneration = true }
+			l.tune = func(o *Options) { o.IgnoreVMGeneration = true }
 			for _, name := range []string{"a", "b"} {
 				l.outage(0, name)
 			}
@@ -121,7 +123,7 @@ func TestGenerationIgnoredAfterAProvenRestore(t *testing.T) {
 		l.start("b")
 		l.waits("b", "a")
 		l.crash("b", "c")
-		l.tune = func(o *Options) { o.IgnoreGeneration = true }
+		l.tune = func(o *Options) { o.IgnoreVMGeneration = true }
 		l.start("b")
 		l.waits("b", "a")
 	})

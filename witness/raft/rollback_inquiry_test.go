@@ -16,8 +16,8 @@ import (
 func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 	three := map[string]string{"a": "", "b": "", "c": ""}
 	five := map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}
-	sound, back := peerReport{}, peerReport{Back: true}
-	present := peerReport{Present: true}
+	sound, back := peerReport{}, peerReport{RolledBack: true}
+	present := peerReport{HadQuorum: true}
 	for name, c := range map[string]struct {
 		voters  map[string]string
 		answers map[string]peerReport
@@ -75,10 +75,10 @@ func TestSettleTwice(t *testing.T) {
 		a := peerReport{Term: 2, Last: position{2, index}, Voters: five}
 		must.NoError(t, n.resolveRollback(&inquiry{self: "a", answers: map[string]peerReport{"b": a, "c": a, "d": a}}))
 	}
-	if m := n.guard.record; m.Floor.Index != 9 || n.stores.gate.floor != m.Floor {
-		t.Errorf("the floor has sunk: %v, %v", m.Floor, n.stores.gate.floor)
+	if m := n.guard.record; m.VoteFloor.Index != 9 || n.stores.gate.floor != m.VoteFloor {
+		t.Errorf("the floor has sunk: %v, %v", m.VoteFloor, n.stores.gate.floor)
 	}
-	if u := n.guard.record.Untold; len(u) != 1 || u[0].Lost != 10 {
+	if u := n.guard.record.UnreportedRollbacks; len(u) != 1 || u[0].FirstLostIndex != 10 {
 		t.Errorf("the first loss is forgotten before it was told: %v", u)
 	}
 }
@@ -105,7 +105,7 @@ func TestFloorIsPassedOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, floor := newLab(t, nil, "a").leader(), position{Term: 9, Index: 900}
 		n.guard.mu.Lock()
-		n.guard.record.Floor = floor
+		n.guard.record.VoteFloor = floor
 		n.guard.mu.Unlock()
 		var got peerReport
 		if raw, err := n.answerRecall(t.Context(), "b", nil); err != nil || json.Unmarshal(raw, &got) != nil || got.Last != floor {

@@ -90,7 +90,7 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
 	m := n.guard.record
-	if m.Rollback != nil && m.Rollback.Kept != "" {
+	if m.Rollback != nil && m.Rollback.SavedEntriesFile != "" {
 		return errLostEntries // Raft tries again until it is stopped
 	}
 	last, err := n.stores.log.LastIndex() // behind what is known to be confirmed there may be more that was
@@ -111,7 +111,7 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 	if err := atomicfile.Write(path, out.Bytes(), 0o600); err != nil {
 		return fmt.Errorf("cannot save Raft log entries %d to %d, which the other witnesses have lost: %w", first, last, err)
 	}
-	m.note(&rollback{Had: confirmed, Has: first - 1, Lost: first, Settled: true, Kept: path})
+	m.note(&rollback{ExpectedIndex: confirmed, FoundIndex: first - 1, FirstLostIndex: first, Resolved: true, SavedEntriesFile: path})
 	n.opts.Log.Error(m.Rollback.text(n.opts.Name))
 	if err := m.save(); err != nil {
 		return err
@@ -124,19 +124,19 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 // the others lost start again.
 func (m *bootRecord) mayFollow(st *stores) error {
 	r := m.Rollback
-	st.log.confirm(m.Confirmed)
-	if r == nil || r.Kept == "" {
+	st.log.confirm(m.CommitIndex)
+	if r == nil || r.SavedEntriesFile == "" {
 		return nil
 	}
 	// The entries are in their file, so this time the leader may remove them. A snapshot
 	// cannot be cut like that.
-	st.log.confirmed.Store(min(st.log.confirmed.Load(), r.Has))
-	m.Confirmed = 0
-	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= r.Lost {
+	st.log.confirmed.Store(min(st.log.confirmed.Load(), r.FoundIndex))
+	m.CommitIndex = 0
+	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= r.FirstLostIndex {
 		return fmt.Errorf("this witness cannot start, because the other witnesses have lost Raft log entries. "+
 			"Its Raft snapshot still contains those entries, so its state differs from theirs. "+
 			"Entries %d to %d are saved in %s. "+
-			"Remove this witness from the witness cluster, empty its data directory, and join it under a new name", r.Lost, r.Had, r.Kept)
+			"Remove this witness from the witness cluster, empty its data directory, and join it under a new name", r.FirstLostIndex, r.ExpectedIndex, r.SavedEntriesFile)
 	}
 	return nil
 }

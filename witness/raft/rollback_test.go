@@ -68,7 +68,7 @@ func (l *lab) supervise() {
 				ready = false
 			default:
 				leader, _ := r.Leader()
-				ready = ready && leader != "" && r.Contact() < helloEvery
+				ready = ready && leader != "" && r.ContactAge() < helloEvery
 			}
 		}
 		return ready
@@ -82,7 +82,7 @@ func TestRestoredMachineDoesNotVote(t *testing.T) {
 		generation := map[string]string{"a": "1", "b": "1", "c": "1"}
 		l := newLab(t, func(o *Options) {
 			id := generation[o.Name]
-			o.Generation = func() string { return id }
+			o.VMGeneration = func() string { return id }
 		}, abc...)
 		l.put("/before", "v")
 		l.settle()

@@ -35,9 +35,9 @@ type haltedError struct{ reason health.Impairment }
 
 func (e haltedError) Error() string { return e.reason.Text() }
 
-// Serving returns a context that is cancelled when this witness goes out of service. Its cause says
+// ServingContext returns a context that is cancelled when this witness goes out of service. Its cause says
 // why, and what the operator must do. Once the witness has resumed, Serving returns a new context.
-func (n *Node) Serving() context.Context {
+func (n *Node) ServingContext() context.Context {
 	n.service.mu.Lock()
 	defer n.service.mu.Unlock()
 	return n.service.serving

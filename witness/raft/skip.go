@@ -40,8 +40,8 @@ var errSkipRequested = errors.New("this witness is stopping, because an operator
 type SkipRequest struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// Without names witnesses that are lost for good. The operator vouches for them.
-	Without []string `json:"without,omitempty"`
+	// LostWitnesses names witnesses that are lost for good. The operator vouches for them.
+	LostWitnesses []string `json:"without,omitempty"`
 }
 
 func (r *SkipRequest) position() position { return position{Term: r.Term, Index: r.Index} }
@@ -91,7 +91,7 @@ func RequestSkip(dataDir string, request SkipRequest) error {
 			"To skip the Raft log entry that caused the crash, use --index %d --term %d",
 			c.Entry.Index, c.Entry.Term)
 	}
-	if err := record.checkNeverApplied(request.position(), record.Confirmed); err != nil {
+	if err := record.checkNeverApplied(request.position(), record.CommitIndex); err != nil {
 		return err
 	}
 	return writeRequest(dataDir, skipRequestFile, request)
@@ -158,7 +158,7 @@ func (n *Node) forgetCrash(applied uint64) {
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
 	n.guard.record.Crashed = nil
-	n.guard.record.Confirmed = applied
+	n.guard.record.CommitIndex = applied
 	if err := n.guard.record.save(); err != nil {
 		n.opts.Log.Error("cannot clear the record of an earlier crash. The Raft log entry that caused the crash has now been applied", "err", err)
 	}
@@ -295,7 +295,7 @@ func (n *Node) pollSkip(ctx context.Context, request *SkipRequest) (missing []st
 		cancel()
 		// A witness that answers is not lost, whatever the operator has said.
 		answered := err == nil && json.Unmarshal(raw, &status) == nil
-		if answered || !slices.Contains(request.Without, name) {
+		if answered || !slices.Contains(request.LostWitnesses, name) {
 			statuses[name] = status
 		}
 	}

@@ -83,7 +83,7 @@ func TestEntryThatCrashesEveryWitnessIsSkipped(t *testing.T) {
 		// The decision survives restarts, and reaches a new witness through the log.
 		c.outage(time.Second, abc...)
 		c.start("d")
-		must.NoError(t, c.leader().AddMember(t.Context(), "d", "d"))
+		must.NoError(t, c.leader().AddWitness(t.Context(), "d", "d"))
 		c.settle()
 		must.Equal(t, c.live["d"].State().KV.Len(), 2)
 		must.Equal(t, len(c.crashes), 0)
@@ -93,7 +93,7 @@ func TestEntryThatCrashesEveryWitnessIsSkipped(t *testing.T) {
 func TestEntryIsSkippedWithoutALostWitness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrashingLab(t)
-		c.request.Without = []string{"c"}
+		c.request.LostWitnesses = []string{"c"}
 		must.NoError(t, errors.Join(c.skip("a"), c.skip("b")))
 		c.startAll("a", "b")
 		c.put("/after", "v")

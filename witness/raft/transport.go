@@ -59,7 +59,7 @@ type transport struct {
 	done  chan struct{}
 	lobby connlimit.Lobby // bounds connections that have not shown a witness's name yet
 	work  tasks
-	away  atomic.Pointer[string] // see Node.Away
+	away  atomic.Pointer[string] // see Node.SimulateOutage
 
 	mu       sync.Mutex
 	conns    map[*trackedConn]struct{} // all that are open, in both directions
@@ -99,7 +99,7 @@ func (c *trackedConn) Close() error {
 
 func newTransport(ln net.Listener, o *Options) *transport {
 	p := &transport{
-		ln: ln, dialer: o.Dial, tls: o.TLS, log: o.Log, refused: o.Refused,
+		ln: ln, dialer: o.Dial, tls: o.TLS, log: o.Log, refused: o.OnConnRejected,
 		raft:   make(chan net.Conn),
 		done:   make(chan struct{}),
 		conns:  map[*trackedConn]struct{}{},
@@ -174,7 +174,7 @@ func (p *transport) cutPeers(gone func(*peerCredentials) bool) {
 // authenticate checks that the other end may use the name in its handshake. It records the
 // credentials first, so that a concurrent revocation either fails the check or cuts the connection.
 func (c *trackedConn) authenticate(conn net.Conn, g *handshake) error {
-	peer := peerCredentials{name: g.From, starts: g.Starts, run: g.Run, binding: g.Binding}
+	peer := peerCredentials{name: g.From, starts: g.StartCount, run: g.ProcessID, binding: g.Binding}
 	if secure, ok := conn.(*tls.Conn); ok {
 		peer.cert = secure.ConnectionState().PeerCertificates[0]
 		if err := pki.CheckWitnessName(peer.cert, g.From); err != nil {
@@ -319,7 +319,7 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 		err = p.meet(kind, &g)
 	}
 	if err != nil {
-		self.Refuse = err.Error()
+		self.RejectReason = err.Error()
 	}
 	self.To = g.From
 	if werr := writeHandshake(conn, kind, self); werr != nil || err != nil {
@@ -415,8 +415,8 @@ func (p *transport) initiate(c *trackedConn, kind byte, name string) (net.Conn, 
 	if err == nil {
 		err = p.bind(&g) // A refusal may be the news that this witness was replaced.
 	}
-	if g.Refuse != "" {
-		return nil, refusedError(g.Refuse)
+	if g.RejectReason != "" {
+		return nil, refusedError(g.RejectReason)
 	}
 	if err != nil {
 		return nil, refusedError(err.Error())
@@ -460,5 +460,5 @@ func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.C
 	return l.transport.dial(ctx, kindRaft, l.transport.named(string(addr)), string(addr))
 }
 
-// Uses says how many places strangers have taken at the port between witnesses.
-func (n *Node) Uses() []connlimit.Use { return n.transport.lobby.Uses()[:1] }
+// QuotaUsage says how many places strangers have taken at the port between witnesses.
+func (n *Node) QuotaUsage() []connlimit.Use { return n.transport.lobby.Uses()[:1] }

@@ -26,7 +26,7 @@ func TestGarbageOnThePeerPort(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	for i := range 400 {
 		g := lead.ownHandshake()
-		g.From, g.To, g.Disk = fmt.Sprintf("ghost%d", i), lead.name, "00"
+		g.From, g.To, g.DiskID = fmt.Sprintf("ghost%d", i), lead.name, "00"
 		send(t, r.peers[lead.name], i%4, g, rnd)
 	}
 	put(t, lead.Node, "/after", "v")
@@ -58,8 +58,8 @@ func send(t *testing.T, addr string, how int, g handshake, rnd *rand.Rand) {
 			junk[0] %= 6 // a plausible kind of Raft request
 		}
 		must.NoError(t, writeHandshake(c, kind, g))
-		if _, answer, err := readHandshake(c); err != nil || answer.Refuse != "" {
-			t.Fatalf("handshake: %v %q", err, answer.Refuse)
+		if _, answer, err := readHandshake(c); err != nil || answer.RejectReason != "" {
+			t.Fatalf("handshake: %v %q", err, answer.RejectReason)
 		}
 	}
 	_, _ = c.Write(junk) // it may have been cut off already
@@ -71,8 +71,8 @@ func send(t *testing.T, addr string, how int, g handshake, rnd *rand.Rand) {
 }
 
 func TestHandshakeKeepsStrangersApart(t *testing.T) {
-	own := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "a", Disk: "1"}
-	ok := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "b", To: "a", Disk: "2"}
+	own := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "a", DiskID: "1"}
+	ok := handshake{Version: 1, Cluster: "x", ClusterID: 5, From: "b", To: "a", DiskID: "2"}
 	must.NoError(t, own.accepts(ok))
 	for _, tc := range []struct {
 		change func(*handshake)
@@ -119,7 +119,7 @@ func TestMutualTLS(t *testing.T) {
 		err = writeHandshake(c, kindRPC, g)
 		if err == nil {
 			var answer handshake
-			if _, answer, err = readHandshake(c); err == nil && answer.Refuse == "" {
+			if _, answer, err = readHandshake(c); err == nil && answer.RejectReason == "" {
 				t.Errorf("%s: accepted as b", name)
 			}
 		}

@@ -28,15 +28,15 @@ const (
 // restart, and it is passed on in hellos, because a witness that was away must accept a leader that
 // has joined in the meantime.
 type trustList struct {
-	Index   uint64            `json:"index"` // of the state that the list was made from
-	Removed []string          `json:"removed,omitempty"`
-	Exposed []string          `json:"exposed,omitempty"` // authorities whose key a removed witness has, in PEM
-	Keys    map[string]string `json:"keys,omitempty"`    // fingerprints of public keys, by witness
+	Index      uint64            `json:"index"` // of the state that the list was made from
+	Removed    []string          `json:"removed,omitempty"`
+	ExposedCAs []string          `json:"exposed,omitempty"` // authorities whose key a removed witness has, in PEM
+	Keys       map[string]string `json:"keys,omitempty"`    // fingerprints of public keys, by witness
 }
 
 func trustListOf(s *witness.State) *trustList {
-	list := &trustList{Index: s.Index, Removed: s.RemovedWitnessNames(), Exposed: s.ExposedCAs()}
-	if len(list.Exposed) == 0 {
+	list := &trustList{Index: s.Index, Removed: s.RemovedWitnessNames(), ExposedCAs: s.ExposedCAs()}
+	if len(list.ExposedCAs) == 0 {
 		return list
 	}
 	list.Keys = map[string]string{}
@@ -49,7 +49,7 @@ func trustListOf(s *witness.State) *trustList {
 }
 
 func (l *trustList) sameContent(other *trustList) bool {
-	return slices.Equal(l.Removed, other.Removed) && slices.Equal(l.Exposed, other.Exposed) && maps.Equal(l.Keys, other.Keys)
+	return slices.Equal(l.Removed, other.Removed) && slices.Equal(l.ExposedCAs, other.ExposedCAs) && maps.Equal(l.Keys, other.Keys)
 }
 
 type trustStore struct {
@@ -101,7 +101,7 @@ func (n *Node) checkTrusted(name string, cert *x509.Certificate) error {
 	if isRetired && !n.isMember(name) {
 		return fmt.Errorf("witness %q was removed from this witness cluster. To add it again, use an empty data directory and a new name", name)
 	}
-	if cert == nil || list.Keys[name] == pki.KeyFingerprint(cert) || !pki.SignedByAny(cert, list.Exposed) {
+	if cert == nil || list.Keys[name] == pki.KeyFingerprint(cert) || !pki.SignedByAny(cert, list.ExposedCAs) {
 		return nil
 	}
 	return fmt.Errorf("the certificate of witness %q was rejected: %w", name, pki.ErrNotRecorded)
@@ -111,7 +111,7 @@ func (n *Node) checkTrusted(name string, cert *x509.Certificate) error {
 func (n *Node) enforceTrust(ctx context.Context) {
 	var checked *trustList
 	for {
-		news := n.News()
+		news := n.SignificantChange()
 		if own := trustListOf(n.State()); !own.sameContent(n.trust.current()) {
 			n.adoptTrustList(own, !n.IsStale())
 		}

@@ -44,7 +44,7 @@ func (s *securedLab) record(name string) {
 func (s *securedLab) add(name string) {
 	s.record(name)
 	s.start(name)
-	must.NoError(s.t, s.leader().AddMember(s.t.Context(), name, name))
+	must.NoError(s.t, s.leader().AddWitness(s.t.Context(), name, name))
 }
 
 func (s *securedLab) remove(name string) {

@@ -277,12 +277,12 @@ func votersOf(r *raft.Raft) []string {
 	return out
 }
 
-// Contact returns the age of the last confirmed contact with a quorum, and so of
+// ContactAge returns the age of the last confirmed contact with a quorum, and so of
 // what [Node.State] shows: on a leader that has taken office, how long ago a round or
 // its first entry confirmed it, shown as 0 up to one election timeout; on all others, how long ago
 // the leader was heard, if the state has caught up since contact was last lost. A
 // very long time means never.
-func (n *Node) Contact() time.Duration {
+func (n *Node) ContactAge() time.Duration {
 	if n.IsLeader() {
 		if age := time.Since(*n.verified.Load()); age > n.opts.ElectionTimeout {
 			return age

@@ -10,24 +10,24 @@ import (
 // aliveWithin is how long a member may be silent before the leader gives its work to others.
 const aliveWithin = 5 * time.Second
 
-// Alive says whether the member was heard lately.
-func (m *Member) Alive() bool { return time.Since(m.Heard) < aliveWithin }
+// IsAlive says whether the member was heard lately.
+func (m *Witness) IsAlive() bool { return time.Since(m.LastContact) < aliveWithin }
 
 // Name returns the name of this witness.
 func (n *Node) Name() string { return n.opts.Name }
 
 // IsStale says whether the others may have decided what this witness does not know.
-func (n *Node) IsStale() bool { return n.Contact() > 2*n.opts.ElectionTimeout }
+func (n *Node) IsStale() bool { return n.ContactAge() > 2*n.opts.ElectionTimeout }
 
 // View is what a decision, or its explanation, is made from here and now.
 func (n *Node) View() witness.View {
 	v := witness.View{State: n.State(), Presence: host.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
 	if leader, _ := n.Leader(); leader == "" || n.IsStale() {
 		// At least 1 ns, as 0 means that nothing is lost.
-		v.NoQuorumFor = max(n.Contact(), 1)
+		v.NoQuorumFor = max(n.ContactAge(), 1)
 	}
 	v.Sites = map[string]string{}
-	for _, m := range n.Members() {
+	for _, m := range n.Witnesses() {
 		if !m.Voter {
 			v.NonVoters = append(v.NonVoters, m.Name)
 			continue
@@ -37,7 +37,7 @@ func (n *Node) View() witness.View {
 		if m.Impaired != nil {
 			v.Impaired = append(v.Impaired, *m.Impaired)
 		}
-		if m.Name != n.Name() && m.Alive() {
+		if m.Name != n.Name() && m.IsAlive() {
 			v.Alive = append(v.Alive, m.Name)
 		}
 		if n.isUnresponsive(m.Name) {
@@ -56,8 +56,10 @@ func (n *Node) isUnresponsive(name string) bool {
 	return name != n.Name() && n.IsLeader() && time.Since(n.peers.get(name).answered) > n.opts.HeartbeatTimeout
 }
 
-// SetDetection supplies [host.Presence.MeasuredDetection] for all later views.
-func (n *Node) SetDetection(measured func(host string) time.Duration) { n.detection.Store(&measured) }
+// SetMeasuredDetection supplies [host.Presence.MeasuredDetection] for all later views.
+func (n *Node) SetMeasuredDetection(measured func(host string) time.Duration) {
+	n.detection.Store(&measured)
+}
 
 // LastRenewal returns how long ago a client last renewed a lease with this leader.
 func (n *Node) LastRenewal(lease int64) (time.Duration, bool) {

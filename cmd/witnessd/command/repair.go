@@ -88,7 +88,7 @@ ever applied it, so their states stay identical and no client has seen its resul
 	var request raft.SkipRequest
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
-	c.Flags().StringSliceVar(&request.Without, "i-have-lost", nil,
+	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
 		"skip the entry without these permanently lost witnesses; safe only if they never ran a different Quorate version than the others")
 	cancel := c.Flags().Bool("cancel", false, "cancel the request to skip an entry, if the witnesses have not agreed on it yet")
 	force := c.Flags().Bool("force", false, "required if this witness has not crashed; the witness stops serving until the entry is skipped")
