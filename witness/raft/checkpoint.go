@@ -12,7 +12,7 @@ import (
 
 // mark commits what is left of leases that nobody renews.
 func (n *Node) mark(l *leadership, r *raft.Raft, rests []cluster.RemainingTTL) {
-	defer l.lease.SettleMarks(rests)
+	defer l.lease.FinishCheckpoints(rests)
 	// Not bounded in time: a renewal may only be answered by an entry behind this one.
 	if _, err := n.append(l.ctx, l, r, cluster.LeaseCheckpoint{Remaining: rests, Term: l.term}); err != nil {
 		n.opts.Log.Warn("cannot record the remaining TTL of leases that are not being renewed. "+
@@ -31,13 +31,13 @@ type unmarker struct {
 }
 
 type unmarking struct {
-	backs []lease.Unmark
+	backs []lease.CheckpointReset
 	done  chan struct{}
 	err   error
 }
 
 // unmark takes the mark of a lease back. It returns nil when that is committed.
-func (n *Node) unmark(ctx context.Context, l *leadership, back lease.Unmark) error {
+func (n *Node) unmark(ctx context.Context, l *leadership, back lease.CheckpointReset) error {
 	u := &l.unmarker
 	u.mu.Lock()
 	if u.next == nil {
@@ -80,7 +80,7 @@ func (n *Node) unmarkAll(l *leadership) {
 		if _, err := n.append(l.ctx, l, n.rt(), cmd); err != nil {
 			batch.err = errNotLeading
 		} else {
-			l.lease.Unmarked(batch.backs)
+			l.lease.FinishCheckpointResets(batch.backs)
 		}
 		close(batch.done)
 	}

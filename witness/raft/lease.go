@@ -18,7 +18,7 @@ import (
 // The loop watches itself: if it was not run for some ticks, neither were the
 // renewals, so every lease gets its full time again, as after an election.
 func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
-	tick := time.NewTicker(lease.Tick)
+	tick := time.NewTicker(lease.TickInterval)
 	defer tick.Stop()
 	var work panics.Jobs
 	defer work.Wait()
@@ -43,8 +43,8 @@ func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
 		default:
 			continue
 		}
-		ids, epochs := l.lease.Due(now, n.State())
-		rests := l.lease.Unrenewed(now, n.State())
+		ids, epochs := l.lease.StartExpiry(now, n.State())
+		rests := l.lease.StartCheckpoints(now, n.State())
 		if len(ids)+len(rests) == 0 {
 			<-busy
 			continue
@@ -79,7 +79,7 @@ func (g *gapWatch) paused(now time.Time) time.Duration {
 }
 
 // longestGap is the longest time between two ticks that is not a pause.
-func (n *Node) longestGap() time.Duration { return max(3*lease.Tick, n.opts.HeartbeatTimeout) }
+func (n *Node) longestGap() time.Duration { return max(3*lease.TickInterval, n.opts.HeartbeatTimeout) }
 
 // keepContact has leadership proven often enough for [Node.ContactAge].
 func (n *Node) keepContact(l *leadership) {
@@ -93,7 +93,7 @@ func (n *Node) keepContact(l *leadership) {
 // carries the term, and Apply ignores it under any other: only the leader that
 // watched the deadline may act on it. It is never forwarded.
 func (n *Node) expire(l *leadership, r *raft.Raft, end cluster.LeaseExpire, seen time.Time) {
-	defer l.lease.Settle(end.IDs)
+	defer l.lease.FinishExpiry(end.IDs)
 	ctx, cancel := context.WithTimeout(l.ctx, requestTime)
 	defer cancel()
 	if _, err := n.verify(ctx, l); err != nil {
@@ -134,10 +134,10 @@ func (n *Node) renew(ctx context.Context, l *leadership, id int64) (int64, error
 			continue
 		}
 		got := l.lease.Renew(now, n.State(), id)
-		if got.Unmark != nil {
+		if got.CheckpointReset != nil {
 			// The next leader would count from the mark. Once that is committed, prove
 			// leadership again: the entry may have taken a while.
-			if err := n.unmark(ctx, l, *got.Unmark); err != nil {
+			if err := n.unmark(ctx, l, *got.CheckpointReset); err != nil {
 				return 0, err
 			}
 			continue

@@ -93,7 +93,7 @@ func (n *Node) renewAll(ctx context.Context, l *leadership, ids []int64) (out re
 	var slow panics.Group
 	for i, id := range ids {
 		if now := time.Now(); now.Sub(start) <= n.opts.ElectionTimeout {
-			if got := l.lease.Renew(now, n.State(), id); got.Unmark == nil && got.Wait == nil {
+			if got := l.lease.Renew(now, n.State(), id); got.CheckpointReset == nil && got.Wait == nil {
 				out.TTLs[i] = got.TTL
 				continue
 			}

@@ -257,7 +257,7 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entr
 		if err := l.beginGrant(ctx, g.ID); err != nil {
 			return none, err
 		}
-		done = func() { l.lease.GrantEnd(g.ID) }
+		done = func() { l.lease.FinishGrant(g.ID) }
 	}
 	f, err := n.queue(ctx, l, r, cmd)
 	if err != nil {
@@ -314,7 +314,7 @@ func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd entry
 // beginGrant waits while a lease of the same id is being ended.
 func (l *leadership) beginGrant(ctx context.Context, id int64) error {
 	for {
-		wait := l.lease.GrantBegin(id)
+		wait := l.lease.StartGrant(id)
 		if wait == nil {
 			return nil
 		}

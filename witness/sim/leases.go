@@ -43,14 +43,14 @@ func (n *node) keepLeases() {
 	if w.now-n.due > longestGap && !w.opt.Break.IgnorePauses {
 		lessor.Resume(now, n.st) // paused: renewals were not served either
 	}
-	if ids, epochs := lessor.Due(now, n.st); len(ids) > 0 {
+	if ids, epochs := lessor.StartExpiry(now, n.st); len(ids) > 0 {
 		n.expire(cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: n.term})
 	}
-	if rests := lessor.Unrenewed(now, n.st); len(rests) > 0 {
+	if rests := lessor.StartCheckpoints(now, n.st); len(rests) > 0 {
 		w.report.Marks++
-		n.propose(cluster.LeaseCheckpoint{Remaining: rests, Term: n.term}, func(witness.Result) { lessor.SettleMarks(rests) })
+		n.propose(cluster.LeaseCheckpoint{Remaining: rests, Term: n.term}, func(witness.Result) { lessor.FinishCheckpoints(rests) })
 	}
-	due := w.now + max(lessor.Next(now, ttl), lease.Tick)
+	due := w.now + max(lessor.NextWait(now, ttl), lease.TickInterval)
 	if n.due > w.now && n.due <= due {
 		return // a look comes in time
 	}
@@ -71,10 +71,10 @@ func (n *node) expire(cmd cluster.LeaseExpire) {
 	n.w.after(n.w.delay(), &n.actor, func() {
 		late := n.w.now-seen > longestGap && !n.w.opt.Break.IgnorePauses
 		if n.lessor != lessor || late || !n.hasQuorum() {
-			lessor.Settle(cmd.IDs)
+			lessor.FinishExpiry(cmd.IDs)
 			return
 		}
-		n.propose(cmd, func(witness.Result) { lessor.Settle(cmd.IDs) })
+		n.propose(cmd, func(witness.Result) { lessor.FinishExpiry(cmd.IDs) })
 	})
 }
 
@@ -96,13 +96,13 @@ func (n *node) renew(id int64, reply func(ttl int64)) {
 		}
 		switch got := lessor.Renew(n.leaseClock(), n.st, id); {
 		case got.Wait != nil:
-			n.w.after(lease.Tick, &n.actor, again)
-		case got.Unmark != nil && !n.w.opt.Break.RenewMarked:
-			n.propose(cluster.LeaseCheckpoint{Term: n.term, Remaining: []cluster.RemainingTTL{got.Unmark.RemainingTTL}}, func(witness.Result) {
-				lessor.Unmarked([]lease.Unmark{*got.Unmark})
+			n.w.after(lease.TickInterval, &n.actor, again)
+		case got.CheckpointReset != nil && !n.w.opt.Break.RenewMarked:
+			n.propose(cluster.LeaseCheckpoint{Term: n.term, Remaining: []cluster.RemainingTTL{got.CheckpointReset.RemainingTTL}}, func(witness.Result) {
+				lessor.FinishCheckpointResets([]lease.CheckpointReset{*got.CheckpointReset})
 				again()
 			})
-		case got.Unmark == nil && got.TTL == 0:
+		case got.CheckpointReset == nil && got.TTL == 0:
 			reply(0)
 		default:
 			renewed, _ := n.st.KV.Lease(id)

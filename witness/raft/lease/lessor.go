@@ -2,7 +2,7 @@
 // renewal may be answered, and when to write down how long a lease has left.
 //
 // It reads no clock, proves no leadership and proposes nothing: package raft does, and so does the
-// simulator. Start at [Lessor.Promote], [Lessor.Renew] and [Lessor.Due].
+// simulator. Start at [Lessor.Promote], [Lessor.Renew] and [Lessor.StartExpiry].
 package lease
 
 import (
@@ -17,8 +17,8 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Tick is how often deadlines are looked at.
-const Tick = 200 * time.Millisecond
+// TickInterval is how often deadlines are looked at.
+const TickInterval = 200 * time.Millisecond
 
 // maxExpire bounds the leases that one entry ends.
 const maxExpire = 512
@@ -97,9 +97,9 @@ func (l *Lessor) arm(now time.Time, s *witness.State, marks bool) {
 	}
 }
 
-// Due returns the leases whose deadline has passed, with their epochs, and marks
+// StartExpiry returns the leases whose deadline has passed, with their epochs, and marks
 // them as expiring.
-func (l *Lessor) Due(now time.Time, s *witness.State) (ids []int64, epochs []uint64) {
+func (l *Lessor) StartExpiry(now time.Time, s *witness.State) (ids []int64, epochs []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, lease := range l.ripe(now, s) {
@@ -145,9 +145,9 @@ func (l *Lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
 	return out
 }
 
-// Next returns how long it is until Due or Unrenewed may find something among the leases that they have
+// NextWait returns how long it is until Due or Unrenewed may find something among the leases that they have
 // met, or most if that is less.
-func (l *Lessor) Next(now time.Time, most time.Duration) time.Duration {
+func (l *Lessor) NextWait(now time.Time, most time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.agenda.Wait(now, most)
@@ -169,8 +169,8 @@ func (l *Lessor) timerOf(now time.Time, s *witness.State, id int64) *timer {
 	return t
 }
 
-// Settle ends the expiring state of ids, whatever came of it.
-func (l *Lessor) Settle(ids []int64) {
+// FinishExpiry ends the expiring state of ids, whatever came of it.
+func (l *Lessor) FinishExpiry(ids []int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, id := range ids {
@@ -183,9 +183,9 @@ func (l *Lessor) Settle(ids []int64) {
 
 // Renewal is what became of the attempt to renew a lease.
 type Renewal struct {
-	TTL    int64           // 0: the lease is gone or dead
-	Wait   <-chan struct{} // not nil: not renewed yet; try again when it is closed
-	Unmark *Unmark         // not nil: renewed, but not to be answered before this is committed
+	TTL             int64            // 0: the lease is gone or dead
+	Wait            <-chan struct{}  // not nil: not renewed yet; try again when it is closed
+	CheckpointReset *CheckpointReset // not nil: renewed, but not to be answered before this is committed
 }
 
 // Renew moves the deadline of a lease. A lease about which an entry is under way
@@ -212,7 +212,7 @@ func (l *Lessor) Renew(now time.Time, s *witness.State, id int64) Renewal {
 		t.deadline, t.margin = d, 0
 	}
 	if t.marked {
-		return Renewal{Unmark: &Unmark{cluster.RemainingTTL{ID: id, Epoch: t.epoch}, t.marks}}
+		return Renewal{CheckpointReset: &CheckpointReset{cluster.RemainingTTL{ID: id, Epoch: t.epoch}, t.marks}}
 	}
 	return Renewal{TTL: lease.TTL}
 }
@@ -243,10 +243,10 @@ func (l *Lessor) LastRenewal(now time.Time, id int64) (time.Duration, bool) {
 	return now.Sub(t.acked), true
 }
 
-// GrantBegin keeps a new lease apart from the expiry of an old one that had the
+// StartGrant keeps a new lease apart from the expiry of an old one that had the
 // same id: an expiry entry behind the grant would end the new lease. It returns
 // a channel to wait on if the id is expiring.
-func (l *Lessor) GrantBegin(id int64) (wait <-chan struct{}) {
+func (l *Lessor) StartGrant(id int64) (wait <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if t := l.timers[id]; t != nil && t.expiring != nil {
@@ -256,8 +256,8 @@ func (l *Lessor) GrantBegin(id int64) (wait <-chan struct{}) {
 	return nil
 }
 
-// GrantEnd follows a GrantBegin that had not to wait, when the fate of the grant is known.
-func (l *Lessor) GrantEnd(id int64) {
+// FinishGrant follows a StartGrant that had not to wait, when the fate of the grant is known.
+func (l *Lessor) FinishGrant(id int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.granting[id]--; l.granting[id] == 0 {

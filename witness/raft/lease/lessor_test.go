@@ -43,17 +43,17 @@ func TestLessor(t *testing.T) {
 	l := New(time.Second)
 	l.Promote(t0, s)
 
-	if ids, _ := l.Due(at(10.9), s); len(ids) != 0 {
+	if ids, _ := l.StartExpiry(at(10.9), s); len(ids) != 0 {
 		t.Fatalf("due %v before TTL + election timeout after a promotion", ids)
 	}
-	if got := l.Renew(at(10.9), s, 1); got.TTL != 10 || got.Wait != nil || got.Unmark != nil {
+	if got := l.Renew(at(10.9), s, 1); got.TTL != 10 || got.Wait != nil || got.CheckpointReset != nil {
 		t.Fatalf("renewal: %d, %v", got.TTL, got.Wait)
 	}
-	ids, _ := l.Due(at(11), s)
+	ids, _ := l.StartExpiry(at(11), s)
 	if len(ids) != 1 || ids[0] != 2 {
 		t.Fatalf("due %v, want lease 2", ids)
 	}
-	if again, _ := l.Due(at(12), s); len(again) != 0 {
+	if again, _ := l.StartExpiry(at(12), s); len(again) != 0 {
 		t.Errorf("lease is due twice: %v", again)
 	}
 	got := l.Renew(at(12), s, 2)
@@ -61,22 +61,22 @@ func TestLessor(t *testing.T) {
 	if ttl != 0 || wait == nil {
 		t.Fatalf("renewal of an expiring lease: %d, %v; want to wait", got.TTL, got.Wait)
 	}
-	if l.GrantBegin(2) == nil {
+	if l.StartGrant(2) == nil {
 		t.Error("the id of an expiring lease was given away")
 	}
-	l.Settle(ids)
+	l.FinishExpiry(ids)
 	<-wait
-	if got := l.Renew(at(12), s, 2); got.TTL != 10 || got.Wait != nil || got.Unmark != nil {
+	if got := l.Renew(at(12), s, 2); got.TTL != 10 || got.Wait != nil || got.CheckpointReset != nil {
 		t.Errorf("after an expiry that failed: %d, %v", got.TTL, got.Wait)
 	}
-	if l.GrantBegin(2) != nil {
+	if l.StartGrant(2) != nil {
 		t.Error("grant has to wait for nothing")
 	}
-	if ids, _ := l.Due(at(60), s); len(ids) != 1 || ids[0] != 1 {
+	if ids, _ := l.StartExpiry(at(60), s); len(ids) != 1 || ids[0] != 1 {
 		t.Errorf("due %v while id 2 is being granted, want only 1", ids)
 	}
-	l.GrantEnd(2)
-	if ids, _ := l.Due(at(60), s); len(ids) != 1 || ids[0] != 2 {
+	l.FinishGrant(2)
+	if ids, _ := l.StartExpiry(at(60), s); len(ids) != 1 || ids[0] != 2 {
 		t.Errorf("due %v after the grant, want 2", ids)
 	}
 	if left, _, ok := l.Info(at(60), stateWith(t), 1); ok || left != 0 {
@@ -89,7 +89,7 @@ func TestLessorGivesFullTimeAfterAPause(t *testing.T) {
 	l.Promote(t0, s)
 	resumed := t0.Add(40 * time.Second)
 	l.Resume(resumed, s)
-	if ids, _ := l.Due(resumed.Add(10*time.Second), s); len(ids) != 0 {
+	if ids, _ := l.StartExpiry(resumed.Add(10*time.Second), s); len(ids) != 0 {
 		t.Errorf("due %v before a full TTL since the pause", ids)
 	}
 }
@@ -100,10 +100,10 @@ func TestDeadLeaseIsNeitherRenewedNorExpired(t *testing.T) {
 	c := *s
 	c.KV = dead
 	l := New(time.Second)
-	if got := l.Renew(time.Now(), &c, 1); got.TTL != 0 || got.Wait != nil || got.Unmark != nil {
+	if got := l.Renew(time.Now(), &c, 1); got.TTL != 0 || got.Wait != nil || got.CheckpointReset != nil {
 		t.Errorf("renewal of a dead lease: %d, %v", got.TTL, got.Wait)
 	}
-	if ids, _ := l.Due(time.Now().Add(time.Hour), &c); len(ids) != 0 {
+	if ids, _ := l.StartExpiry(time.Now().Add(time.Hour), &c); len(ids) != 0 {
 		t.Errorf("a dead lease is due again: %v", ids)
 	}
 	if left, _, ok := l.Info(time.Now(), &c, 1); left != 0 || !ok {
@@ -125,24 +125,24 @@ func TestLessorMarks(t *testing.T) {
 	l := New(time.Second)
 	l.Promote(t0, s)
 	l.Renew(at(3), s, 2)
-	if got := l.Unrenewed(at(3.7), s); len(got) != 0 {
+	if got := l.StartCheckpoints(at(3.7), s); len(got) != 0 {
 		t.Fatalf("marks %v before 3/8 of the TTL", got)
 	}
-	rests := l.Unrenewed(at(4), s)
+	rests := l.StartCheckpoints(at(4), s)
 	if len(rests) != 1 || rests[0].ID != 1 || rests[0].RemainingMS != 6000 {
 		t.Fatalf("marks %v; want lease 1 with 6 s, without the margin", rests)
 	}
 	if got := l.Renew(at(4), s, 1); got.Wait == nil {
 		t.Fatalf("renewed while the mark is being written: %+v", got)
 	}
-	if got := l.Unrenewed(at(5.9), s); len(got) != 0 {
+	if got := l.StartCheckpoints(at(5.9), s); len(got) != 0 {
 		t.Fatalf("two marks of one lease under way: %v", got)
 	}
 	s, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cluster.LeaseCheckpoint{Remaining: rests, Term: 1}})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
-	l.SettleMarks(rests)
+	l.FinishCheckpoints(rests)
 
 	// Another leader counts from the mark; without it, from the full time.
 	other := New(time.Second)
@@ -153,23 +153,23 @@ func TestLessorMarks(t *testing.T) {
 	if left, _, _ := other.Info(at(5), s, 2); left != 11*time.Second {
 		t.Errorf("the next leader gives %s to a lease without a mark", left)
 	}
-	if got := other.Renew(at(6), s, 1); got.Unmark == nil || got.TTL != 0 {
+	if got := other.Renew(at(6), s, 1); got.CheckpointReset == nil || got.TTL != 0 {
 		t.Errorf("the next leader answers a renewal before it takes the mark back: %+v", got)
 	}
 
 	// Here the renewal must take the mark back, too; and a mark that was written
 	// meanwhile is another one.
 	got := l.Renew(at(6), s, 1)
-	if got.Unmark == nil || got.TTL != 0 {
+	if got.CheckpointReset == nil || got.TTL != 0 {
 		t.Fatalf("renewal of a marked lease: %+v", got)
 	}
-	later := l.Unrenewed(at(9.8), s)
-	l.SettleMarks(later)
-	l.Unmarked([]Unmark{*got.Unmark})
-	if got = l.Renew(at(9.9), s, 1); got.Unmark == nil {
+	later := l.StartCheckpoints(at(9.8), s)
+	l.FinishCheckpoints(later)
+	l.FinishCheckpointResets([]CheckpointReset{*got.CheckpointReset})
+	if got = l.Renew(at(9.9), s, 1); got.CheckpointReset == nil {
 		t.Fatalf("the later mark was forgotten: %+v", got)
 	}
-	l.Unmarked([]Unmark{*got.Unmark})
+	l.FinishCheckpointResets([]CheckpointReset{*got.CheckpointReset})
 	if got = l.Renew(at(9.9), s, 1); got.TTL != 10 {
 		t.Errorf("renewal after the mark was taken back: %+v", got)
 	}
@@ -185,7 +185,7 @@ func TestLeasesAreLookedAtWhenTheyAreDue(t *testing.T) {
 	for id := range int64(1000) {
 		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cluster.LeaseGrant{ID: id + 1, TTL: 30 + 100*min(id, 1)}})
 	}
-	l.Due(now, s)
+	l.StartExpiry(now, s)
 	if early, late := l.agenda.Due(now.Add(10*time.Second)), l.agenda.Due(now.Add(30*time.Second)); len(early) != 0 || len(late) != 1 {
 		t.Errorf("%d leases would be looked at within 10 s, %d within 30", len(early), len(late))
 	}

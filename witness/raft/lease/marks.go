@@ -26,9 +26,9 @@ func eighths(n, ttl int64) time.Duration { return seconds(ttl) / 8 * time.Durati
 // the one that measured what is left, and the one that counts it down.
 func drift(ttl int64) time.Duration { return seconds(ttl) / 500 }
 
-// Unrenewed returns what to write about leases that were not renewed for long
-// enough. They cannot be renewed until SettleMarks.
-func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []cluster.RemainingTTL {
+// StartCheckpoints returns what to write about leases that were not renewed for long
+// enough. They cannot be renewed until FinishCheckpoints.
+func (l *Lessor) StartCheckpoints(now time.Time, s *witness.State) []cluster.RemainingTTL {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var out []cluster.RemainingTTL
@@ -53,9 +53,9 @@ func (l *Lessor) Unrenewed(now time.Time, s *witness.State) []cluster.RemainingT
 	return out
 }
 
-// SettleMarks allows renewals again, whatever came of the entry. They take the
+// FinishCheckpoints allows renewals again, whatever came of the entry. They take the
 // mark back first, with an entry that stands behind it in the log.
-func (l *Lessor) SettleMarks(rests []cluster.RemainingTTL) {
+func (l *Lessor) FinishCheckpoints(rests []cluster.RemainingTTL) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range rests {
@@ -66,14 +66,14 @@ func (l *Lessor) SettleMarks(rests []cluster.RemainingTTL) {
 	}
 }
 
-// Unmark takes a mark back, and all that were written before it.
-type Unmark struct {
+// CheckpointReset takes a mark back, and all that were written before it.
+type CheckpointReset struct {
 	cluster.RemainingTTL
 	marks int
 }
 
-// Unmarked records that marks were taken back.
-func (l *Lessor) Unmarked(backs []Unmark) {
+// FinishCheckpointResets records that marks were taken back.
+func (l *Lessor) FinishCheckpointResets(backs []CheckpointReset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, b := range backs {
