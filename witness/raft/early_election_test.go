@@ -23,7 +23,7 @@ func TestNoElectionWhileAllIsWell(t *testing.T) {
 		}},
 	}, func(t *testing.T, c scenario) {
 		l := newLab(t, c.tune, abc...)
-		l.net.Delay(c.delay)
+		l.net.SetDelay(c.delay)
 		l.leader()
 		l.settle()
 		lead, term := l.leader(), l.leader().Term()
@@ -53,7 +53,7 @@ func TestVanishedLeaderIsReplacedInTime(t *testing.T) {
 		"three, 5-50 ms": {[]string{"a", "b", "c"}, jitter(5, 5*time.Millisecond, 45*time.Millisecond, 0, 1), 2 * time.Second},
 	}, func(t *testing.T, c scenario) {
 		l := newLab(t, nil, c.nodes...)
-		l.net.Delay(c.delay)
+		l.net.SetDelay(c.delay)
 		var took []time.Duration
 		for range 25 {
 			l.settle()

@@ -62,7 +62,7 @@ func TestContactMeansCurrent(t *testing.T) {
 		},
 	}, func(t *testing.T, fault func(l *lab)) {
 		l := newLab(t, nil, abc...)
-		l.net.Delay(jitter(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
+		l.net.SetDelay(jitter(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
 		l.settle()
 		for range 100 {
 			l.put("/k", "v")
@@ -104,7 +104,7 @@ func TestLeaderIsInTouchFromTheStart(t *testing.T) {
 		"there was no majority before": func(l *lab, _ *running) { l.partition(time.Minute, abc...) },
 	}, func(t *testing.T, before func(*lab, *running)) {
 		l := newLab(t, nil, abc...)
-		l.net.Delay(jitter(7, 5*time.Millisecond, 5*time.Millisecond, 0, 1))
+		l.net.SetDelay(jitter(7, 5*time.Millisecond, 5*time.Millisecond, 0, 1))
 		before(l, l.upgraded())
 		term, seen := l.live["a"].rt().CurrentTerm(), false
 		for range 3000 {

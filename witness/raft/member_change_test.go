@@ -276,7 +276,7 @@ func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 		for lost := time.Duration(0); lost <= 600*time.Millisecond; lost += size(60*time.Millisecond, 20*time.Millisecond) {
 			t.Run(fmt.Sprint(op, " ", lost), func(t *testing.T) {
 				trio(t, func(t *testing.T, l *lab) {
-					l.net.Delay(func(_, _ string) time.Duration { return 10 * time.Millisecond })
+					l.net.SetDelay(func(_, _ string) time.Duration { return 10 * time.Millisecond })
 					lead, down := l.leader(), l.follower().name
 					l.crash(down)
 					l.start("d")

@@ -16,7 +16,7 @@ import (
 // movers is a lab whose nodes publish their address, on a network that takes some time.
 func movers(t *testing.T, names ...string) *lab {
 	l := newLab(t, func(o *Options) { o.Meta["client"] = o.Advertise }, names...)
-	l.net.Delay(func(_, _ string) time.Duration { return 10 * time.Millisecond })
+	l.net.SetDelay(func(_, _ string) time.Duration { return 10 * time.Millisecond })
 	l.upgraded()
 	time.Sleep(2 * helloEvery)
 	return l

@@ -119,10 +119,10 @@ func (n *Net) pair(from, to string) (a, b *Conn) {
 	return a, b
 }
 
-// Delay has everything that is sent from now on, over new connections and those
+// SetDelay has everything that is sent from now on, over new connections and those
 // that exist, take as long as f says; f may be called from any goroutine. What
 // is sent over one connection stays in order. Nil means no delay.
-func (n *Net) Delay(f func(from, to string) time.Duration) {
+func (n *Net) SetDelay(f func(from, to string) time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delay = f

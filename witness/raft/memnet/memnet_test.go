@@ -58,7 +58,7 @@ func TestDelayKeepsOrder(t *testing.T) {
 		c := must.Get(n.Dialer("a")(t.Context(), "b"))(t)
 		s := must.Get(ln.Accept())(t)
 		delay := 100 * time.Millisecond
-		n.Delay(func(from, to string) time.Duration { return delay })
+		n.SetDelay(func(from, to string) time.Duration { return delay })
 		start := time.Now()
 		_, _ = c.Write([]byte("one"))
 		delay = time.Millisecond // the second must not overtake
