@@ -81,7 +81,7 @@ func (n *Node) watchDisk(ctx context.Context) error {
 			retired = true
 			n.leaveReadOnly(n.rt())
 		case n.stores.log.stuck.Load():
-			return raftlog.ErrStuck
+			return raftlog.ErrSegmentCreate
 		// SD cards stall for seconds and recover: that costs the leadership. Only a stall
 		// that lasts costs the process.
 		case age > stallFactor*limit:

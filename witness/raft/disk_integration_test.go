@@ -163,7 +163,7 @@ func TestFullDiskEndsTheWitness(t *testing.T) {
 		select {
 		case err := <-n.done:
 			delete(r.live, "a")
-			if !errors.Is(err, raftlog.ErrStuck) || !strings.Contains(err.Error(), "Free up disk space") {
+			if !errors.Is(err, raftlog.ErrSegmentCreate) || !strings.Contains(err.Error(), "Free up disk space") {
 				t.Errorf("the witness ended with: %v", err)
 			}
 			return

@@ -118,7 +118,7 @@ func (l *lab) found(names []string, address func(name string) string) *lab {
 
 // fastDir is in memory if it can be: a witness syncs a dozen small files at each start.
 func fastDir(t *testing.T) string {
-	if free, _ := freeSpace("/dev/shm"); free > 4*raftlog.NeedFree {
+	if free, _ := freeSpace("/dev/shm"); free > 4*raftlog.MinFreeBytes {
 		if dir, err := os.MkdirTemp("/dev/shm", "quorate-"); err == nil {
 			t.Cleanup(func() { _ = os.RemoveAll(dir) })
 			return dir

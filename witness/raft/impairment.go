@@ -36,12 +36,12 @@ func (n *Node) selfImpaired() *health.Impairment {
 	switch {
 	case back != "":
 		i.Cause, i.Reason = health.ImpairedRolledBack, back
-	case err != nil && (errors.Is(*err, syscall.ENOSPC) || errors.Is(*err, syscall.EDQUOT) || errors.Is(*err, raftlog.ErrStuck)):
+	case err != nil && (errors.Is(*err, syscall.ENOSPC) || errors.Is(*err, syscall.EDQUOT) || errors.Is(*err, raftlog.ErrSegmentCreate)):
 		i.Cause, i.Reason, i.Detail = health.ImpairedDiskFull, "cannot write to its Raft log, because its disk is full", (*err).Error()
 	case err != nil:
 		i.Reason, i.Detail = "cannot write to its Raft log: "+(*err).Error(), (*err).Error()
-	case known && free < raftlog.NeedFree:
-		i.Cause, i.Reason = health.ImpairedDiskFull, fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB", free>>20, raftlog.NeedFree>>20)
+	case known && free < raftlog.MinFreeBytes:
+		i.Cause, i.Reason = health.ImpairedDiskFull, fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB", free>>20, raftlog.MinFreeBytes>>20)
 	case n.rt() != nil && n.ContactAge() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
 		i.Cause, i.Reason = health.ImpairedUnreachable, "is not receiving the Raft log, because no Raft leader can reach it"
 	default:

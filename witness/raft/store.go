@@ -48,7 +48,7 @@ func openStores(o *Options) (*stores, error) {
 			logs = disk
 		}
 		if s.stable == nil {
-			s.stable = disk.Stable()
+			s.stable = disk.StableStore()
 		}
 	}
 	s.log = &watchedLog{LogStore: logs, checkGeneration: func() error { return nil }}
@@ -152,7 +152,7 @@ func (l *watchedLog) StoreLogs(es []*raft.Log) error {
 	defer l.timer.begin()()
 	l.written.Add(uint64(len(es)))
 	err := l.notice(l.LogStore.StoreLogs(l.marked(es)))
-	if errors.Is(err, raftlog.ErrStuck) {
+	if errors.Is(err, raftlog.ErrSegmentCreate) {
 		l.stuck.Store(true)
 	}
 	if l.failed.Store(nil); err != nil {

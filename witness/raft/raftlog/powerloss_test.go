@@ -205,7 +205,7 @@ func openKind(kind, dir string) (raft.LogStore, raft.StableStore, func() error, 
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		return s, s.Stable(), s.Close, nil
+		return s, s.StableStore(), s.Close, nil
 	}
 	b, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(dir, "bolt"), NoSync: kind == "bolt-nosync",
@@ -398,10 +398,10 @@ func TestFullDiskLosesNothing(t *testing.T) {
 		err = s.StoreLog(c(last + 1))
 	}
 	last-- // the one that failed
-	if !errors.Is(err, ErrStuck) {
+	if !errors.Is(err, ErrSegmentCreate) {
 		t.Fatalf("after %d entries: %v", last, err)
 	}
-	if err := s.StoreLogs([]*raft.Log{c(last + 1)}); !errors.Is(err, ErrStuck) {
+	if err := s.StoreLogs([]*raft.Log{c(last + 1)}); !errors.Is(err, ErrSegmentCreate) {
 		t.Errorf("once more: %v", err)
 	}
 	holds(t, s, 1, last, c)

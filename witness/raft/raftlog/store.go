@@ -36,14 +36,14 @@ var segmentSize = 16 << 20
 // and closed, and lowered before entries are deleted.
 var floorKey = []byte("QuorateLogFloor")
 
-// NeedFree is how many bytes the log needs on its disk for the time to come: a segment is
+// MinFreeBytes is how many bytes the log needs on its disk for the time to come: a segment is
 // begun before the last one is given back.
-const NeedFree = 32 << 20
+const MinFreeBytes = 32 << 20
 
-// ErrStuck is returned by every write after raft-wal could not begin the next
+// ErrSegmentCreate is returned by every write after raft-wal could not begin the next
 // segment, as on a full disk. Nothing acknowledged is lost, but only opening
 // the log again, once there is room, helps.
-var ErrStuck = errors.New("cannot create the next Raft log segment. Free up disk space and restart this witness")
+var ErrSegmentCreate = errors.New("cannot create the next Raft log segment. Free up disk space and restart this witness")
 
 // Store is an open log. It implements raft.LogStore and raft.MonotonicLogStore.
 type Store struct {
@@ -191,8 +191,8 @@ func scan(store raft.LogStore) error {
 	return nil
 }
 
-// Stable returns the store of term and vote.
-func (s *Store) Stable() raft.StableStore { return s.stable }
+// StableStore returns the store of term and vote.
+func (s *Store) StableStore() raft.StableStore { return s.stable }
 
 // IsMonotonic implements raft.MonotonicLogStore: there are no gaps in the log.
 // Without it Raft would, after a snapshot from the leader, go on behind the gap.
@@ -244,7 +244,7 @@ func (s *Store) StoreLogs(ls []*raft.Log) error {
 	}
 	err := s.wal.StoreLogs(sealed)
 	if errors.Is(err, wal.ErrSealed) {
-		return ErrStuck
+		return ErrSegmentCreate
 	}
 	// raft-wal has synced when it returns. After an error the next write names the old
 	// index again.

@@ -119,9 +119,9 @@ func TestAppendAndReopen(t *testing.T) {
 	c := entries(3, 300)
 	s := reopened(t, mustOpen(t, dir), dir, 0, 0, c)
 	add(t, s, 1, 500, c, 7)
-	must.NoError(t, s.Stable().SetUint64([]byte("CurrentTerm"), 3))
+	must.NoError(t, s.StableStore().SetUint64([]byte("CurrentTerm"), 3))
 	s = reopened(t, s, dir, 1, 500, c)
-	if term, err := s.Stable().GetUint64([]byte("CurrentTerm")); err != nil || term != 3 {
+	if term, err := s.StableStore().GetUint64([]byte("CurrentTerm")); err != nil || term != 3 {
 		t.Errorf("term %d, %v", term, err)
 	}
 	add(t, s, 501, 600, c, 1)
