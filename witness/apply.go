@@ -85,7 +85,7 @@ func (tx *applier) WitnessRemoved(name string) {
 	tx.pools().ForgetResults(func(w string) bool { return w == name })
 }
 
-func (tx *applier) SecretsResealed() { tx.secrets().DropDataKeys() }
+func (tx *applier) SecretsResealed() { tx.secrets().DropUnusedDataKeys() }
 
 // WitnessMoved lets `ns` follow a witness, and returns in how many zones. That is a new
 // version of the configuration, so that a change that was planned before does not undo it.

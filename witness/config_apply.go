@@ -112,7 +112,7 @@ func (tx *applier) setConfig(cfg *Config) {
 }
 
 func (tx *applier) reseal(c secret.Reseal) {
-	if c.Base != tx.State.ConfigVersion {
+	if c.BaseVersion != tx.State.ConfigVersion {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the device secrets were not re-encrypted. "+
 			"The configuration has changed in the meantime, and is now at version %d",
 			tx.State.ConfigVersion)
@@ -131,7 +131,7 @@ func (tx *applier) reseal(c secret.Reseal) {
 	at := maps.Collect(cfg.Settings())
 	for _, item := range c.Settings {
 		settings, ok := at[item.Device]
-		if !ok || entry.SealedVersion(item.Value) != tx.State.KeyVersion() || tx.State.KeyVersion() == 0 {
+		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
 				"setting %s of device %s is not encrypted with the latest data key", item.Setting, item.Device)
 			return
@@ -151,6 +151,6 @@ func (tx *applier) reseal(c secret.Reseal) {
 	tx.Emit(entry.Event{
 		Kind: "resealed",
 		Message: message.New("config.resealed",
-			"version", tx.Entry.Index, "secrets", len(c.Settings), "key", tx.State.KeyVersion()),
+			"version", tx.Entry.Index, "secrets", len(c.Settings), "key", tx.State.DataKeyVersion()),
 	})
 }

@@ -101,8 +101,8 @@ func (g *nonsense) command() entry.Command {
 		return pick[entry.Command](g,
 			member.NodeKey{Node: pick(g, "w1", "w2", ""), PublicKey: pick(g, "p1", "p2")},
 			secret.DataKey{Version: uint64(g.rng.IntN(4)), Wrapped: []secret.WrappedKey{{Node: pick(g, "w1", "w2"), Key: "b"}}},
-			secret.SealKey{Version: uint64(g.rng.IntN(4)), Node: pick(g, "w1", "w2"), Public: pick(g, "p1", "p2"), Key: "b"},
-			secret.Reseal{Base: g.s.ConfigVersion, Settings: []secret.ResealedItem{{Device: "dh1", Setting: "password", Value: fmt.Sprintf("sealed:v%d:x", g.rng.IntN(4))}}})
+			secret.AddWrappedKey{Version: uint64(g.rng.IntN(4)), Node: pick(g, "w1", "w2"), PublicKey: pick(g, "p1", "p2"), Key: "b"},
+			secret.Reseal{BaseVersion: g.s.ConfigVersion, Settings: []secret.ResealedItem{{Device: "dh1", Setting: "password", Value: fmt.Sprintf("sealed:v%d:x", g.rng.IntN(4))}}})
 	case 17:
 		return cluster.Approve{Request: g.request(), By: pick(g, "x", "z", ""), Reason: "w", Deny: g.rng.IntN(4) == 0}
 	case 8, 9:

@@ -62,7 +62,7 @@ func (s *State) wire() {
 	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
 	s.Directory.Inventory, s.Scopes = hosts, s
 	s.Roster.Access = &s.Directory
-	s.Roster.Log, s.Trail.Log, s.Users = &s.Log, &s.Log, s
+	s.Roster.Log, s.Trail.Log, s.KeyUsers = &s.Log, &s.Log, s
 	s.Book.StandOn(&s.Registry, s.Config, &s.Directory)
 	s.Drills.StandOn(&s.Book, &s.Registry, s.Config)
 }

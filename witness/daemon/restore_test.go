@@ -30,7 +30,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	must.Write(t, key, private)
 	_, cfg := node("w1", "peers: {w1: \"127.0.0.1:1\"}")
 	s, stop := serve(t, cfg, quietly)
-	waitFor(t, "a leader with a data key", func() bool { return s.node.IsLeader() && s.node.State().KeyVersion() == 1 })
+	waitFor(t, "a leader with a data key", func() bool { return s.node.IsLeader() && s.node.State().DataKeyVersion() == 1 })
 	declared := witness.Config{
 		Backup:  witness.BackupSpec{Recipients: []string{public}},
 		Devices: []host.Device{{Name: "bmc", Driver: "manual", Settings: map[string]string{"password": "sesame"}}},

@@ -34,7 +34,7 @@ func (a *API) rotateSecrets(ctx context.Context, in *rotateInput) (api.SecretsBo
 }
 
 func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (api.SecretsBody, error) {
-	out := api.SecretsBody{Meta: a.meta(s), Version: s.KeyVersion(), Witnesses: []string{}}
+	out := api.SecretsBody{Meta: a.meta(s), Version: s.DataKeyVersion(), Witnesses: []string{}}
 	if keys := s.DataKeys(); len(keys) > 0 {
 		for _, b := range keys[len(keys)-1].Wrapped {
 			out.Witnesses = append(out.Witnesses, b.Node)

@@ -96,8 +96,8 @@ func TestRemovedNames(t *testing.T) {
 	l.Restart()
 	l.RefusedAs(entry.CodeRefused, "witness.name", member.RecordChange{Op: "add", Name: "c", Peer: "x:1"})
 	l.Do(member.NodeKey{Node: "c", PublicKey: "key"}) // it still runs
-	if s := l.State(); s.WitnessRemovalIndex("c") != 7 || s.NodePublic("c") != "" {
-		t.Errorf("it was removed at %d, and has the key %q", s.WitnessRemovalIndex("c"), s.NodePublic("c"))
+	if s := l.State(); s.WitnessRemovalIndex("c") != 7 || s.WitnessPublicKey("c") != "" {
+		t.Errorf("it was removed at %d, and has the key %q", s.WitnessRemovalIndex("c"), s.WitnessPublicKey("c"))
 	}
 	l.Must(member.RecordChange{Op: "add", Name: "d", Peer: "x:1"})
 }

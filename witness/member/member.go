@@ -107,11 +107,11 @@ func (NodeKey) CommandName() string { return "node-key" }
 
 const maxNodeKeys = 200
 
-// NodePublic returns the public key of a witness, or "".
-func (s *Roster) NodePublic(node string) string { k, _ := s.nodeKeys.Get(node); return k }
+// WitnessPublicKey returns the public key of a witness, or "".
+func (s *Roster) WitnessPublicKey(node string) string { k, _ := s.nodeKeys.Get(node); return k }
 
 func (tx Tx) nodeKey(c NodeKey) {
-	known := tx.State.NodePublic(c.Node)
+	known := tx.State.WitnessPublicKey(c.Node)
 	switch {
 	case tx.State.nodeKeys.Len() >= maxNodeKeys:
 		tx.Err = entry.Errorf(entry.CodeInvalid,

@@ -9,14 +9,14 @@ import (
 
 // Keyring has the data keys that are in use, each sealed to every witness.
 type Keyring struct {
-	Users Users
+	KeyUsers KeyUsers
 
 	dataKeys []DataKey // oldest first; replaced, never changed
 }
 
-// Users says who can open a data key, and what needs one. Other rooms answer.
-type Users interface {
-	NodePublic(node string) string
+// KeyUsers says who can open a data key, and what needs one. Other rooms answer.
+type KeyUsers interface {
+	WitnessPublicKey(node string) string
 	SealedValues() []string
 }
 
@@ -50,18 +50,18 @@ type (
 		Node string `json:"node"`
 		Key  string `json:"box"`
 	}
-	// SealKey seals a data key to one more witness.
-	SealKey struct {
-		Version uint64 `json:"version"`
-		Node    string `json:"node"`
-		Public  string `json:"public"` // that it was sealed to
-		Key     string `json:"box"`
+	// AddWrappedKey seals a data key to one more witness.
+	AddWrappedKey struct {
+		Version   uint64 `json:"version"`
+		Node      string `json:"node"`
+		PublicKey string `json:"public"` // that it was sealed to
+		Key       string `json:"box"`
 	}
 	// Reseal replaces secrets in the configuration by the same ones under
 	// another data key, or sealed instead of in clear. Nothing else changes.
 	Reseal struct {
-		Base     uint64         `json:"base"` // version of the configuration
-		Settings []ResealedItem `json:"settings"`
+		BaseVersion uint64         `json:"base"` // version of the configuration
+		Settings    []ResealedItem `json:"settings"`
 	}
 	// ResealedItem is one secret of a device or a provider.
 	ResealedItem struct {
@@ -74,9 +74,9 @@ type (
 func (c DataKey) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.data-key", "key", c.Version)
 }
-func (DataKey) CommandName() string { return "data-key" }
-func (SealKey) CommandName() string { return "seal-key" }
-func (Reseal) CommandName() string  { return "reseal" }
+func (DataKey) CommandName() string       { return "data-key" }
+func (AddWrappedKey) CommandName() string { return "seal-key" }
+func (Reseal) CommandName() string        { return "reseal" }
 
 // DataKeys returns the data keys that are in use, oldest first. The slice must
 // not be changed.
@@ -97,8 +97,8 @@ func (s *Keyring) WrappedKey(version uint64, node string) string {
 	return ""
 }
 
-// KeyVersion returns the version of the newest data key; 0 = there is none.
-func (s *Keyring) KeyVersion() uint64 {
+// DataKeyVersion returns the version of the newest data key; 0 = there is none.
+func (s *Keyring) DataKeyVersion() uint64 {
 	if n := len(s.dataKeys); n > 0 {
 		return s.dataKeys[n-1].Version
 	}
@@ -106,8 +106,8 @@ func (s *Keyring) KeyVersion() uint64 {
 }
 
 func (tx Tx) dataKey(c DataKey) {
-	if c.Version != tx.State.KeyVersion()+1 {
-		tx.Err = entry.Errorf(entry.CodeConflict, "another witness has just created a new key for encrypting secrets (data key %d)", tx.State.KeyVersion())
+	if c.Version != tx.State.DataKeyVersion()+1 {
+		tx.Err = entry.Errorf(entry.CodeConflict, "another witness has just created a new key for encrypting secrets (data key %d)", tx.State.DataKeyVersion())
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
@@ -118,7 +118,7 @@ func (tx Tx) dataKey(c DataKey) {
 	}
 	seen := map[string]bool{}
 	for _, b := range c.Wrapped {
-		if tx.State.Users.NodePublic(b.Node) == "" || b.Key == "" || len(b.Key) > entry.MaxKeyText || seen[b.Node] {
+		if tx.State.KeyUsers.WitnessPublicKey(b.Node) == "" || b.Key == "" || len(b.Key) > entry.MaxKeyText || seen[b.Node] {
 			tx.Err = entry.Errorf(entry.CodeInvalid, "the new key for encrypting secrets is invalid. "+
 				"It must be shared at most once with each witness, and only with witnesses that have published a public key")
 			return
@@ -137,13 +137,13 @@ func (tx Tx) dataKey(c DataKey) {
 	})
 }
 
-func (tx Tx) sealKey(c SealKey) {
+func (tx Tx) sealKey(c AddWrappedKey) {
 	for i := range tx.State.dataKeys {
 		k := tx.State.dataKeys[i]
 		if k.Version != c.Version {
 			continue
 		}
-		if tx.State.Users.NodePublic(c.Node) != c.Public || c.Public == "" || c.Key == "" || len(c.Key) > entry.MaxKeyText {
+		if tx.State.KeyUsers.WitnessPublicKey(c.Node) != c.PublicKey || c.PublicKey == "" || c.Key == "" || len(c.Key) > entry.MaxKeyText {
 			tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets with witness %s. "+
 				"Data key %d was not correctly encrypted with the public key of that witness", c.Node, c.Version)
 			return
@@ -164,13 +164,13 @@ func (tx Tx) sealKey(c SealKey) {
 		"Data key %d, which was meant for witness %s, does not exist", c.Version, c.Node)
 }
 
-// DropDataKeys forgets the old data keys that no secret is sealed with.
-func (tx Tx) DropDataKeys() {
+// DropUnusedDataKeys forgets the old data keys that no secret is sealed with.
+func (tx Tx) DropUnusedDataKeys() {
 	if len(tx.State.dataKeys) < 2 {
 		return
 	}
-	used := map[uint64]bool{tx.State.KeyVersion(): true}
-	for _, text := range tx.State.Users.SealedValues() {
+	used := map[uint64]bool{tx.State.DataKeyVersion(): true}
+	for _, text := range tx.State.KeyUsers.SealedValues() {
 		used[entry.SealedVersion(text)] = true
 	}
 	tx.State.dataKeys = slices.DeleteFunc(slices.Clone(tx.State.dataKeys), func(k DataKey) bool { return !used[k.Version] })

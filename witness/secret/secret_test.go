@@ -39,11 +39,11 @@ func TestDataKeysAreBounded(t *testing.T) {
 	l := memlog.Empty(t)
 	l.Must(member.NodeKey{Node: "w1", PublicKey: "p"})
 	for range 100 {
-		if err := l.Do(secret.DataKey{Version: l.State().KeyVersion() + 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}}).Err; err != nil && err.Code != entry.CodeExhausted {
+		if err := l.Do(secret.DataKey{Version: l.State().DataKeyVersion() + 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}}).Err; err != nil && err.Code != entry.CodeExhausted {
 			t.Fatal(err)
 		}
 	}
-	if n := len(l.State().DataKeys()); n > 20 || l.State().WrappedKey(l.State().KeyVersion(), "w1") != "b" {
+	if n := len(l.State().DataKeys()); n > 20 || l.State().WrappedKey(l.State().DataKeyVersion(), "w1") != "b" {
 		t.Errorf("%d data keys are kept, or the newest is not found", n)
 	}
 	if l.Must(witness.Configure{}); len(l.State().DataKeys()) != 1 {

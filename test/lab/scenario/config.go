@@ -112,14 +112,14 @@ func inDataKey(sc *Scenario, in input) {
 
 // inSealKey: `sealkey 1 w3 public box`.
 func inSealKey(sc *Scenario, in input) {
-	sc.apply(secret.SealKey{Version: uint64(sc.number(in.at(0))), Node: in.at(1), Public: in.at(2), Key: in.at(3)})
+	sc.apply(secret.AddWrappedKey{Version: uint64(sc.number(in.at(0))), Node: in.at(1), PublicKey: in.at(2), Key: in.at(3)})
 }
 
 // inReseal: `reseal device setting value`, on the present configuration unless
 // base says another.
 func inReseal(sc *Scenario, in input) {
 	sc.apply(secret.Reseal{
-		Base: uint64(in.num(sc, "base", int64(sc.State().ConfigVersion))), Settings: []secret.ResealedItem{{Device: in.at(0), Setting: in.at(1), Value: in.at(2)}},
+		BaseVersion: uint64(in.num(sc, "base", int64(sc.State().ConfigVersion))), Settings: []secret.ResealedItem{{Device: in.at(0), Setting: in.at(1), Value: in.at(2)}},
 	})
 }
 

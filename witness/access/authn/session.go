@@ -118,7 +118,7 @@ func (g *Authenticator) shown(r *http.Request) string {
 // open returns the session in a cookie, unless its time is over or it was signed out. It takes only the newest key: an older
 // one may be known to a witness that was removed.
 func (g *Authenticator) open(cookie string) (s session, ok bool) {
-	if cookie == "" || entry.SealedVersion(cookie) != g.opts.Node.State().KeyVersion() {
+	if cookie == "" || entry.SealedVersion(cookie) != g.opts.Node.State().DataKeyVersion() {
 		return s, false
 	}
 	plain, err := g.opts.Sealer.OpenText(g.place(), cookie)

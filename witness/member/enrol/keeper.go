@@ -199,7 +199,7 @@ func (k *CertManager) keep(ctx context.Context, a member.CA, key, gossip string)
 func (k *CertManager) reseal(ctx context.Context) error {
 	s := k.Node.State()
 	a := s.CA()
-	if a == nil || !k.Node.IsLeader() || entry.SealedVersion(a.Key) == s.KeyVersion() {
+	if a == nil || !k.Node.IsLeader() || entry.SealedVersion(a.Key) == s.DataKeyVersion() {
 		return nil
 	}
 	key, gossip, err := k.secrets(a)

@@ -30,7 +30,7 @@ type single struct {
 
 // SealText and OpenText seal with a version and nothing else.
 func (n *single) SealText(place, plain string) (string, error) {
-	return fmt.Sprintf("%s%d:%s", entry.SealedPrefix, n.State().KeyVersion(), base64.StdEncoding.EncodeToString([]byte(place+"\n"+plain))), nil
+	return fmt.Sprintf("%s%d:%s", entry.SealedPrefix, n.State().DataKeyVersion(), base64.StdEncoding.EncodeToString([]byte(place+"\n"+plain))), nil
 }
 
 func (n *single) OpenText(place, text string) (string, error) {

@@ -84,7 +84,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // next returns what is to be done now, or nil.
 func (k *Keeper) next(s *witness.State) (entry.Command, error) {
-	own := s.NodePublic(k.node.Name())
+	own := s.WitnessPublicKey(k.node.Name())
 	switch {
 	case own == "":
 		return member.NodeKey{Node: k.node.Name(), PublicKey: k.pair.text()}, nil
@@ -92,7 +92,7 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 		return nil, fmt.Errorf("witness %s cannot decrypt secrets. Its file secret.key does not match its published key. "+
 			"Restore the file, or join the witness under a new name with an empty data directory", k.node.Name())
 	}
-	version := s.KeyVersion()
+	version := s.DataKeyVersion()
 	if version == 0 {
 		if !k.node.IsLeader() {
 			return nil, nil
@@ -108,7 +108,7 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 			continue
 		}
 		for _, name := range k.node.View().Voters {
-			public := s.NodePublic(name)
+			public := s.WitnessPublicKey(name)
 			if public == "" || s.WrappedKey(sealed.Version, name) != "" {
 				continue
 			}
@@ -116,7 +116,7 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 			if err != nil {
 				return nil, fmt.Errorf("cannot encrypt the data key for witness %s: %w", name, err)
 			}
-			return secret.SealKey{Version: sealed.Version, Node: name, Public: public, Key: text}, nil
+			return secret.AddWrappedKey{Version: sealed.Version, Node: name, PublicKey: public, Key: text}, nil
 		}
 	}
 	if !k.node.IsLeader() {
@@ -145,9 +145,9 @@ func removedHolder(s *witness.State) (name string, found bool) {
 func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
 	var data key
 	_, _ = rand.Read(data[:]) // never fails
-	out := secret.DataKey{Version: s.KeyVersion() + 1, By: by}
+	out := secret.DataKey{Version: s.DataKeyVersion() + 1, By: by}
 	for _, name := range k.node.View().Voters {
-		public := s.NodePublic(name)
+		public := s.WitnessPublicKey(name)
 		if public == "" || s.WitnessRemovalIndex(name) != 0 {
 			continue
 		}
@@ -165,7 +165,7 @@ func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
 
 // resealed seals what is in clear, or under an older data key.
 func (k *Keeper) resealed(s *witness.State) (entry.Command, error) {
-	version := s.KeyVersion()
+	version := s.DataKeyVersion()
 	data, err := k.dataKey(s, version)
 	if err != nil {
 		return nil, err
@@ -179,7 +179,7 @@ func (k *Keeper) resealed(s *witness.State) (entry.Command, error) {
 	if now == k.seen { // or every entry of the log would cost a look at every device
 		return nil, nil
 	}
-	cmd, size := secret.Reseal{Base: s.ConfigVersion}, 0
+	cmd, size := secret.Reseal{BaseVersion: s.ConfigVersion}, 0
 	for place, settings := range s.Config.Settings() {
 		if size > resealBytes {
 			break // the next look finds the rest

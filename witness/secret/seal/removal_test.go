@@ -19,7 +19,7 @@ func TestRemovalReplacesTheDataKey(t *testing.T) {
 		before := must.Get(w3.DeriveKey("gossip"))(t)
 		c.Must(t, member.RecordChange{Op: member.OpRemove, Name: "w3"})
 		time.Sleep(time.Minute)
-		must.Equal(t, c.State().KeyVersion(), 2)
+		must.Equal(t, c.State().DataKeyVersion(), 2)
 		if _, err := w3.DeriveKey("gossip"); err == nil || reads(w3, "bmc1", "password", plainText) {
 			t.Error("the removed witness has the new data key")
 		}

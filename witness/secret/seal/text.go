@@ -12,11 +12,11 @@ import (
 // open it. It returns a no-quorum error while this witness has no data key.
 func (k *Keeper) SealText(place, plain string) (string, error) {
 	s := k.node.State()
-	data, err := k.dataKey(s, s.KeyVersion())
-	if s.KeyVersion() == 0 || err != nil {
+	data, err := k.dataKey(s, s.DataKeyVersion())
+	if s.DataKeyVersion() == 0 || err != nil {
 		return "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot encrypt secrets yet: " + errNoKey.Error()}
 	}
-	return sealValue(data, s.KeyVersion(), content{Setting: place, Value: plain})
+	return sealValue(data, s.DataKeyVersion(), content{Setting: place, Value: plain})
 }
 
 // OpenText opens what SealText has sealed on any witness.
@@ -32,7 +32,7 @@ func (k *Keeper) OpenText(place, text string) (string, error) {
 // with the data key.
 func (k *Keeper) DeriveKey(purpose string) ([]byte, error) {
 	s := k.node.State()
-	data, err := k.dataKey(s, s.KeyVersion())
+	data, err := k.dataKey(s, s.DataKeyVersion())
 	if err != nil {
 		return nil, err
 	}

@@ -104,16 +104,16 @@ func (k *Keeper) sealed(s *witness.State, present, place, setting, value string)
 	if entry.IsSealed(value) {
 		return value, nil // taken over from the present configuration
 	}
-	data, err := k.dataKey(s, s.KeyVersion())
-	if s.KeyVersion() == 0 || err != nil {
+	data, err := k.dataKey(s, s.DataKeyVersion())
+	if s.DataKeyVersion() == 0 || err != nil {
 		return "", errNoKey
 	}
-	if entry.SealedVersion(present) == s.KeyVersion() {
+	if entry.SealedVersion(present) == s.DataKeyVersion() {
 		if plain, err := openValue(data, place, setting, present); err == nil && plain == value {
 			return present, nil
 		}
 	}
-	return sealValue(data, s.KeyVersion(), content{place, setting, value})
+	return sealValue(data, s.DataKeyVersion(), content{place, setting, value})
 }
 
 // Rotate makes a new data key. The secrets are sealed with it by the leader

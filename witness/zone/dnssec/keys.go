@@ -97,7 +97,7 @@ func (z *Keys) Open(s *witness.State, name string) (keys []dnsfailover.SigningKe
 // Reseal seals those keys anew that are not sealed with the present data key.
 func (z *Keys) Reseal(_ context.Context, v witness.View, propose func(entry.Command)) {
 	for _, k := range v.State.ZoneKeys() {
-		if entry.SealedVersion(k.Private) == v.State.KeyVersion() {
+		if entry.SealedVersion(k.Private) == v.State.DataKeyVersion() {
 			continue
 		}
 		private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)

@@ -38,7 +38,7 @@ func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	if tries != 1 {
 		t.Errorf("%d tries while nothing has changed", tries)
 	}
-	st.Must(t, secret.SealKey{Version: 1, Node: "w2", Public: "two", Key: "box"})
+	st.Must(t, secret.AddWrappedKey{Version: 1, Node: "w2", PublicKey: "two", Key: "box"})
 	for range 5 {
 		st.Must(t, entry.Noop{})
 		d.View()
