@@ -30,7 +30,7 @@ func (p *parts) openAlerts() error {
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
 	p.courier = &send.Courier{
 		Node: p.node, Logged: p.watcher.Logged(), Lone: p.watcher.Lone(), Trio: p.cfg.Cluster, API: p.cfg.HTTP.Advertise,
-		Dial: dialProviders(p.cfg.Fencing.AllowLocal), Reveal: p.secrets.Reveal, Metrics: send.NewMetrics(p.reg), Log: p.log,
+		Dial: dialProviders(p.cfg.Fencing.AllowLocal), Reveal: p.secrets.DecryptSettings, Metrics: send.NewMetrics(p.reg), Log: p.log,
 	}
 	p.node.Handle(send.Method, p.courier.Answer)
 	p.table.Sources = append(p.table.Sources, p.courier.Conditions)
@@ -39,7 +39,7 @@ func (p *parts) openAlerts() error {
 
 // openChecks adds what the witnesses find by trying services themselves, and by measuring.
 func (p *parts) openChecks() {
-	p.checks = &check.Checker{Env: p.plans.Env, DialOwn: dialHosts, Reveal: p.secrets.Reveal}
+	p.checks = &check.Checker{Env: p.plans.Env, DialOwn: dialHosts, Reveal: p.secrets.DecryptSettings}
 	p.node.Handle(check.Method, p.checks.Answer)
 	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, Trips: p.trips, File: filepath.Join(p.cfg.DataDir, "baselines"), Log: p.log}
 	p.node.Handle(learner.Method, p.learner.Answer)

@@ -50,7 +50,7 @@ type parts struct {
 	node     *backend
 	rejected *rejected.Tracker
 	gate     *authn.Authenticator
-	secrets  *seal.Keeper
+	secrets  *seal.KeyManager
 	certs    *enrol.CertManager
 	trail    *trail.Trail
 	backups  *backup.Scheduler
@@ -135,7 +135,7 @@ func (p *parts) openRecords() (err error) {
 	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, DataDir: cfg.DataDir, Version: p.cfg.version, Identity: cfg.identity, Log: p.log}); err != nil {
 		return err
 	}
-	maker := &backup.Creator{Cluster: cfg.Cluster, Witness: cfg.Name, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}
+	maker := &backup.Creator{Cluster: cfg.Cluster, Witness: cfg.Name, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.ExportDataKeys, Sign: p.trail.Signer.Sign}
 	for _, key := range cfg.DNS.Keys {
 		maker.DNSKeyFiles = append(maker.DNSKeyFiles, key.File)
 	}
@@ -166,7 +166,7 @@ func (p *parts) openPlans() error {
 	if p.cfg.DNS.Listen != "" {
 		env.Names = ownNames{p}
 	}
-	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.Reveal}
+	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.DecryptSettings}
 	for _, secondary := range p.cfg.DNS.Transfer.Notify {
 		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
 	}
@@ -183,7 +183,7 @@ func (p *parts) openFencing() error {
 	p.life.Renewals = &probe.RenewalTracker{}
 	node.Handle(probe.LivenessMethod, p.life.HandleLiveness)
 	node.Handle(probe.RenewalMethod, p.life.HandleRenewal)
-	p.fencer = &fence.Fencer{Liveness: p.life, ShortageSince: p.life.Overload.ShortageSince, Drivers: drivers.All(cfg.Name, lines), DecryptSettings: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
+	p.fencer = &fence.Fencer{Liveness: p.life, ShortageSince: p.life.Overload.ShortageSince, Drivers: drivers.All(cfg.Name, lines), DecryptSettings: p.secrets.DecryptSettings, AllowLocal: cfg.Fencing.AllowLocal}
 	p.checker = &fence.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: fence.CheckTiming{Interval: cfg.Fencing.CheckInterval}}
 	return nil
 }

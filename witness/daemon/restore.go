@@ -61,7 +61,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	}
 	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
 	cmd := witness.Restore{Source: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Name}
-	if cmd.PublicKey, cmd.DataKeys, err = seal.Adopt(cfg.DataDir, cfg.Name, c.State, c.DataKeys); err != nil {
+	if cmd.PublicKey, cmd.DataKeys, err = seal.ImportDataKeys(cfg.DataDir, cfg.Name, c.State, c.DataKeys); err != nil {
 		return err
 	}
 	s, res, _ := c.State.Apply(rebirth(c.State, index, now, cmd))

@@ -71,7 +71,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	}
 	s, stop = serve(t, fresh, quietly)
 	waitFor(t, "the restored witness leads", s.node.IsLeader)
-	settings, err := s.secrets.Reveal("bmc", s.node.State().Config.Device("bmc").Settings)
+	settings, err := s.secrets.DecryptSettings("bmc", s.node.State().Config.Device("bmc").Settings)
 	if err != nil || settings["password"] != "sesame" || s.node.State().Incarnation != 1 {
 		t.Errorf("the secret of a device after a restore: %v", err)
 	}

@@ -20,7 +20,7 @@ import (
 
 // leaderRows is what a leader sees to that needs memory or the network. What follows from the state alone is in witness.Jobs.
 func (p *parts) leaderRows() []leader.Job {
-	updater := &external.Updater{Node: p.node, Reveal: p.secrets.Reveal, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
+	updater := &external.Updater{Node: p.node, Reveal: p.secrets.DecryptSettings, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
 	return []leader.Job{
 		leader.CompactionJob(p.node, etcdapi.DefaultQuota),
 		{Name: "zone keys", Interval: time.Minute, Reconcile: p.zoneKeys.Reseal},

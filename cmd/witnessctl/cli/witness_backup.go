@@ -179,7 +179,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 		for range s.Events(0) {
 			out.Events++
 		}
-		if out.Secrets, err = seal.Check(s.Config, content.DataKeys); err != nil {
+		if out.Secrets, err = seal.VerifySecrets(s.Config, content.DataKeys); err != nil {
 			return fmt.Errorf("the backup is not fully usable: %w", err)
 		}
 		if ca := s.CA(); ca != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Sealer seals with the key that all witnesses share, as seal.Keeper does.
+// Sealer seals with the key that all witnesses share, as seal.KeyManager does.
 type Sealer interface {
 	// SealText returns a no-quorum error while this witness has no key.
 	SealText(place, plain string) (string, error)

@@ -23,7 +23,7 @@ import (
 type pair struct {
 	*rig
 	other *rig
-	keys  *seal.Keeper
+	keys  *seal.KeyManager
 	anna  string
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// DataKeys returns all data keys in clear, for a backup that is encrypted to
+// ExportDataKeys returns all data keys in clear, for a backup that is encrypted to
 // somebody else: a new cluster has new witnesses, to which nothing is sealed.
-func (k *Keeper) DataKeys(s *witness.State) (map[uint64][]byte, error) {
+func (k *KeyManager) ExportDataKeys(s *witness.State) (map[uint64][]byte, error) {
 	out := map[uint64][]byte{}
 	for _, sealed := range s.DataKeys() {
 		data, err := k.dataKey(s, sealed.Version)
@@ -22,9 +22,9 @@ func (k *Keeper) DataKeys(s *witness.State) (map[uint64][]byte, error) {
 	return out, nil
 }
 
-// Adopt makes the key pair of a new witness in its data directory and seals the
+// ImportDataKeys makes the key pair of a new witness in its data directory and seals the
 // data keys of a backup to it.
-func Adopt(dir, node string, s *witness.State, keys map[uint64][]byte) (public string, sealed []secret.DataKey, err error) {
+func ImportDataKeys(dir, node string, s *witness.State, keys map[uint64][]byte) (public string, sealed []secret.DataKey, err error) {
 	p, err := loadPair(dir)
 	if err != nil {
 		return "", nil, err
@@ -51,9 +51,9 @@ func asKey(keys map[uint64][]byte, version uint64) (*key, error) {
 	return &data, nil
 }
 
-// Check opens every secret of a configuration with the data keys of a backup, and
+// VerifySecrets opens every secret of a configuration with the data keys of a backup, and
 // returns how many there are.
-func Check(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
+func VerifySecrets(cfg *witness.Config, keys map[uint64][]byte) (int, error) {
 	n := 0
 	for place, settings := range cfg.Settings() {
 		for _, name := range secretsOf(settings) {

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// Keeper seals and opens for one witness.
-type Keeper struct {
+// KeyManager seals and opens for one witness.
+type KeyManager struct {
 	node witness.Node
 	pair *pair
 	log  *slog.Logger
@@ -43,18 +43,18 @@ const (
 )
 
 // Open reads or makes the key pair of the witness in its data directory.
-func Open(dir string, node witness.Node, log *slog.Logger) (*Keeper, error) {
+func Open(dir string, node witness.Node, log *slog.Logger) (*KeyManager, error) {
 	p, err := loadPair(dir)
 	if err != nil {
 		return nil, err
 	}
-	return &Keeper{node: node, pair: p, log: log, keys: map[uint64]*key{}}, nil
+	return &KeyManager{node: node, pair: p, log: log, keys: map[uint64]*key{}}, nil
 }
 
 // Run publishes the witness's own key, sees to it that there is a data key, that
 // every voting witness is given it, and that no secret stays in clear or under
 // an old one. It returns when ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *KeyManager) Run(ctx context.Context) error {
 	for {
 		changed := k.node.Changed()
 		cmd, err := k.next(k.node.State())
@@ -83,7 +83,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // next returns what is to be done now, or nil.
-func (k *Keeper) next(s *witness.State) (entry.Command, error) {
+func (k *KeyManager) next(s *witness.State) (entry.Command, error) {
 	own := s.WitnessPublicKey(k.node.Name())
 	switch {
 	case own == "":
@@ -142,7 +142,7 @@ func removedHolder(s *witness.State) (name string, found bool) {
 
 // newKey makes the next data key, for the witnesses that vote now and have
 // published their keys. Others are given it when they do.
-func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
+func (k *KeyManager) newKey(s *witness.State, by string) (entry.Command, error) {
 	var data key
 	_, _ = rand.Read(data[:]) // never fails
 	out := secret.DataKey{Version: s.DataKeyVersion() + 1, By: by}
@@ -164,7 +164,7 @@ func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
 }
 
 // resealed seals what is in clear, or under an older data key.
-func (k *Keeper) resealed(s *witness.State) (entry.Command, error) {
+func (k *KeyManager) resealed(s *witness.State) (entry.Command, error) {
 	version := s.DataKeyVersion()
 	data, err := k.dataKey(s, version)
 	if err != nil {
@@ -210,7 +210,7 @@ func (k *Keeper) resealed(s *witness.State) (entry.Command, error) {
 }
 
 // dataKey returns a data key that was sealed to this witness.
-func (k *Keeper) dataKey(s *witness.State, version uint64) (*key, error) {
+func (k *KeyManager) dataKey(s *witness.State, version uint64) (*key, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if data := k.keys[version]; data != nil {

@@ -36,13 +36,13 @@ func (c *cluster) stored(t *testing.T) string {
 	return string(all)
 }
 
-func (c *cluster) keeper(t *testing.T, name string) *Keeper {
+func (c *cluster) keeper(t *testing.T, name string) *KeyManager {
 	t.Helper()
 	return must.Get(Open(t.TempDir(), c.Witness(name), slog.New(slog.DiscardHandler)))(t)
 }
 
 // start runs a keeper until the test ends.
-func (c *cluster) start(t *testing.T, name string) *Keeper {
+func (c *cluster) start(t *testing.T, name string) *KeyManager {
 	t.Helper()
 	k := c.keeper(t, name)
 	must.Run(t, k.Run)
@@ -60,14 +60,14 @@ func config() *witness.Config {
 }
 
 // reads says whether a witness can read the secret of a device, and that of the provider.
-func reads(k *Keeper, device, setting, want string) bool {
+func reads(k *KeyManager, device, setting, want string) bool {
 	cfg := k.node.State().Config
-	got, err := k.Reveal(device, cfg.Device(device).Settings)
-	dns, derr := k.Reveal(cfg.Providers[0].Place(), cfg.Providers[0].Settings)
+	got, err := k.DecryptSettings(device, cfg.Device(device).Settings)
+	dns, derr := k.DecryptSettings(cfg.Providers[0].Place(), cfg.Providers[0].Settings)
 	return err == nil && got[setting] == want && derr == nil && dns["token"] == plainText+"-dns"
 }
 
-func (c *cluster) put(t *testing.T, k *Keeper) {
+func (c *cluster) put(t *testing.T, k *KeyManager) {
 	t.Helper()
 	cfg := must.Get(k.Seal(t.Context(), config()))(t)
 	c.Must(t, witness.Configure{Config: *cfg})
@@ -76,7 +76,7 @@ func (c *cluster) put(t *testing.T, k *Keeper) {
 func TestSecretsAreNeverStoredInClear(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster("w1", "w2", "w3")
-		var ks []*Keeper
+		var ks []*KeyManager
 		for _, name := range c.View().Voters {
 			ks = append(ks, c.start(t, name))
 		}
@@ -108,10 +108,10 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 
 		// A secret cannot be put elsewhere.
 		moved := map[string]string{"password": dev.Settings["password"]}
-		if _, err := ks[0].Reveal("bmc2", moved); err == nil || !strings.Contains(err.Error(), "a different setting") {
+		if _, err := ks[0].DecryptSettings("bmc2", moved); err == nil || !strings.Contains(err.Error(), "a different setting") {
 			t.Errorf("a secret of another device: %v", err)
 		}
-		if _, err := ks[0].Reveal("bmc1", map[string]string{"password": dev.Settings["password"] + "AAAA"}); err == nil || strings.Contains(err.Error(), plainText) {
+		if _, err := ks[0].DecryptSettings("bmc1", map[string]string{"password": dev.Settings["password"] + "AAAA"}); err == nil || strings.Contains(err.Error(), plainText) {
 			t.Errorf("a damaged secret: %v", err)
 		}
 	})
@@ -142,7 +142,7 @@ func TestReplacementAndRotation(t *testing.T) {
 			t.Fatal(version, err)
 		}
 		time.Sleep(time.Minute)
-		for _, k := range []*Keeper{w1, w2, w4} {
+		for _, k := range []*KeyManager{w1, w2, w4} {
 			if !reads(k, "bmc1", "password", plainText) {
 				t.Errorf("after the rotation %s cannot read the secrets", k.node.Name())
 			}

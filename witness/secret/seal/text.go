@@ -10,7 +10,7 @@ import (
 // SealText seals something that is no setting of a device, such as the key of
 // the witnesses' authority. place names what it is, and must be said again to
 // open it. It returns a no-quorum error while this witness has no data key.
-func (k *Keeper) SealText(place, plain string) (string, error) {
+func (k *KeyManager) SealText(place, plain string) (string, error) {
 	s := k.node.State()
 	data, err := k.dataKey(s, s.DataKeyVersion())
 	if s.DataKeyVersion() == 0 || err != nil {
@@ -20,7 +20,7 @@ func (k *Keeper) SealText(place, plain string) (string, error) {
 }
 
 // OpenText opens what SealText has sealed on any witness.
-func (k *Keeper) OpenText(place, text string) (string, error) {
+func (k *KeyManager) OpenText(place, text string) (string, error) {
 	data, err := k.dataKey(k.node.State(), entry.SealedVersion(text))
 	if err != nil {
 		return "", err
@@ -30,7 +30,7 @@ func (k *Keeper) OpenText(place, text string) (string, error) {
 
 // DeriveKey returns a key of 32 bytes for one purpose. It is the same on all witnesses, and changes
 // with the data key.
-func (k *Keeper) DeriveKey(purpose string) ([]byte, error) {
+func (k *KeyManager) DeriveKey(purpose string) ([]byte, error) {
 	s := k.node.State()
 	data, err := k.dataKey(s, s.DataKeyVersion())
 	if err != nil {

@@ -24,7 +24,7 @@ func secretsOf(settings map[string]string) []string {
 	return out
 }
 
-func (k *Keeper) reveal(s *witness.State, device, setting, value string) (string, error) {
+func (k *KeyManager) reveal(s *witness.State, device, setting, value string) (string, error) {
 	if !entry.IsSealed(value) {
 		return value, nil
 	}
@@ -35,9 +35,9 @@ func (k *Keeper) reveal(s *witness.State, device, setting, value string) (string
 	return openValue(data, device, setting, value)
 }
 
-// Reveal returns the settings of a device, or of the place of a provider, with
+// DecryptSettings returns the settings of a device, or of the place of a provider, with
 // its secrets in clear. They are for a driver, and go nowhere else.
-func (k *Keeper) Reveal(device string, settings map[string]string) (map[string]string, error) {
+func (k *KeyManager) DecryptSettings(device string, settings map[string]string) (map[string]string, error) {
 	out := maps.Clone(settings)
 	for name, value := range settings {
 		plain, err := k.reveal(k.node.State(), device, name, value)
@@ -53,7 +53,7 @@ func (k *Keeper) Reveal(device string, settings map[string]string) (map[string]s
 // is the same as in the present configuration keeps its form, so that applying
 // a file again changes nothing. A new installation makes its data key in the
 // first seconds; Seal waits for it.
-func (k *Keeper) Seal(ctx context.Context, cfg *witness.Config) (*witness.Config, error) {
+func (k *KeyManager) Seal(ctx context.Context, cfg *witness.Config) (*witness.Config, error) {
 	ctx, cancel := context.WithTimeout(ctx, waitForKey)
 	defer cancel()
 	for {
@@ -74,7 +74,7 @@ func (k *Keeper) Seal(ctx context.Context, cfg *witness.Config) (*witness.Config
 
 var errNoKey = errors.New("it has not received the encryption key from another witness")
 
-func (k *Keeper) seal(s *witness.State, cfg *witness.Config) (*witness.Config, error) {
+func (k *KeyManager) seal(s *witness.State, cfg *witness.Config) (*witness.Config, error) {
 	var fault error
 	now := maps.Collect(s.Config.Settings())
 	out := cfg.WithSettings(func(place string, settings map[string]string) map[string]string {
@@ -100,7 +100,7 @@ func (k *Keeper) seal(s *witness.State, cfg *witness.Config) (*witness.Config, e
 
 // sealed returns the sealed form of a value: the present one, if it says the
 // same.
-func (k *Keeper) sealed(s *witness.State, present, place, setting, value string) (string, error) {
+func (k *KeyManager) sealed(s *witness.State, present, place, setting, value string) (string, error) {
 	if entry.IsSealed(value) {
 		return value, nil // taken over from the present configuration
 	}
@@ -118,7 +118,7 @@ func (k *Keeper) sealed(s *witness.State, present, place, setting, value string)
 
 // Rotate makes a new data key. The secrets are sealed with it by the leader
 // within seconds, and the old one is forgotten then.
-func (k *Keeper) Rotate(ctx context.Context, by string) (version uint64, err error) {
+func (k *KeyManager) Rotate(ctx context.Context, by string) (version uint64, err error) {
 	s := k.node.State()
 	cmd, err := k.newKey(s, by)
 	switch {
