@@ -264,9 +264,9 @@ func harm(t *testing.T, s *witness.State, seed uint64) {
 		return
 	}
 	rng := rand.New(rand.NewPCG(seed, 3))
-	h := &sim.Harm{Cluster: all[rng.IntN(len(all))].Name, Rand: rng, Since: s.Now}
+	h := &sim.HostileTenant{Cluster: all[rng.IntN(len(all))].Name, Rand: rng, Since: s.Now}
 	for range 2500 {
-		cmd := h.Next(s)
+		cmd := h.NextCommand(s)
 		next := applied(t, s, entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
 		if fault := h.Check(s, next, cmd); fault != "" {
 			t.Fatal(fault)

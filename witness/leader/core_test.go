@@ -16,7 +16,7 @@ import (
 func TestLoopOfAThousand(t *testing.T) {
 	c, asked := memlog.New(), 0
 	c.Freeze(time.Now())
-	c.Must(t, sim.Many(1000)...)
+	c.Must(t, sim.ManyClusterCommands(1000)...)
 	c.Must(t, memlog.DevicesTested(c.State()))
 	core := &leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { asked++; return 0, true }}
 	for range 100 {

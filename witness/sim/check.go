@@ -25,8 +25,8 @@ func (w *world) commit(index int, e *logEntry) {
 	if w.opt.Trace != nil {
 		w.traceEntry(e, events)
 	}
-	if w.opt.Applied != nil {
-		w.opt.Applied(prev, next)
+	if w.opt.OnApply != nil {
+		w.opt.OnApply(prev, next)
 	}
 	for _, v := range witness.CheckInvariants(prev, next) {
 		w.violation("%s", v)
@@ -59,7 +59,7 @@ func (w *world) commit(index int, e *logEntry) {
 	}
 	for _, c := range w.quorums {
 		if old, now := prev.Cluster(c.name), next.Cluster(c.name); old != nil && now.Epoch > old.Epoch {
-			w.report.Grants++
+			w.report.Promotions++
 		}
 	}
 	e.after, w.prev = next, next
@@ -123,7 +123,7 @@ func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 		w.checkReleased(c, next.LastRelease)
 	}
 	if next.Epoch > old.Epoch {
-		w.report.Grants++
+		w.report.Promotions++
 		for _, m := range c.members {
 			if m.writing && m.name != next.Primary {
 				w.violation("%s is granted to %s with epoch %d while %s writes", c.name, next.Primary, next.Epoch, m.name)
@@ -131,7 +131,7 @@ func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 		}
 	}
 	if next.PendingFence != nil && next.PendingFence.BlockedBy != "" && (old.PendingFence == nil || old.PendingFence.BlockedBy != next.PendingFence.BlockedBy) {
-		w.report.Held++
+		w.report.BlockedFailovers++
 	}
 }
 
@@ -141,7 +141,7 @@ func (w *world) checkReleased(c *database, r *cluster.Release) {
 		w.report.Fences++
 	}
 	if r.Evidence == host.EvidenceFeedsOff {
-		w.report.ByFeeds++
+		w.report.FencesByPDU++
 	}
 	for _, m := range c.members {
 		if m.name == r.Member && m.writing {

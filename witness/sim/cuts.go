@@ -17,18 +17,18 @@ var followTags = []struct {
 	{`"failover_priority":0,"nofailover":false`, true},
 }
 
-// Cut is how a cluster came through a cut between its primary and the witnesses.
-type Cut struct {
-	Followers int           // members that Patroni would have let lead
-	Off       bool          // the primary's host was powered off
-	Without   time.Duration // without a writer after the cut was over
-	Faults    []string
+// PartitionResult is how a cluster came through a cut between its primary and the witnesses.
+type PartitionResult struct {
+	Candidates    int           // members that Patroni would have let lead
+	PrimaryFenced bool          // the primary's host was powered off
+	Downtime      time.Duration // without a writer after the cut was over
+	Violations    []string
 }
 
-// RunCut takes an installation in which all is well, cuts the host of a primary off from all
+// RunPartition takes an installation in which all is well, cuts the host of a primary off from all
 // witnesses for 20 to 40 s, and lets nothing else happen. It is a fault if the primary
 // is powered off and nobody may follow, or if the cluster stays without a writer.
-func RunCut(seed uint64, opt Options) Cut {
+func RunPartition(seed uint64, opt Options) PartitionResult {
 	w := newWorld(seed, opt)
 	w.calm = true
 	for _, c := range w.clusters {
@@ -44,16 +44,16 @@ func RunCut(seed uint64, opt Options) Cut {
 	m := c.writer()
 	if m == nil {
 		w.violation("%s has no writer although nothing is wrong", c.name)
-		return Cut{Faults: w.report.Violations}
+		return PartitionResult{Violations: w.report.Violations}
 	}
-	out := Cut{}
+	out := PartitionResult{}
 	for _, o := range c.members {
 		if o != m && followTags[o.follow].may {
-			out.Followers++
+			out.Candidates++
 		}
 	}
 	long := w.between(20*time.Second, 40*time.Second)
-	w.trace("%s is cut off from all witnesses for %s; %d others may lead", m.host.name, long, out.Followers)
+	w.trace("%s is cut off from all witnesses for %s; %d others may lead", m.host.name, long, out.Candidates)
 	w.cutAll(m.host.place, 0, len(w.nodes), true)
 	w.topology()
 	w.runWhile(long, always)
@@ -61,15 +61,15 @@ func RunCut(seed uint64, opt Options) Cut {
 	w.topology()
 	healed := w.now
 	w.runWhile(settleTime, func() bool { return !w.settled() || c.writer() == nil })
-	out.Without = w.now - healed
-	out.Off = !m.host.on || w.nodes[0].st.Host(m.host.name).FencedIndex != 0 // It may have been powered on again automatically.
+	out.Downtime = w.now - healed
+	out.PrimaryFenced = !m.host.on || w.nodes[0].st.Host(m.host.name).FencedIndex != 0 // It may have been powered on again automatically.
 	switch {
-	case out.Off && out.Followers == 0:
+	case out.PrimaryFenced && out.Candidates == 0:
 		w.violation("%s was powered off, and nobody may follow %s", m.host.name, m.name)
 	case c.writer() == nil:
-		w.violation("%s has no writer %s after the cut: %s", c.name, out.Without, witness.Evaluate(w.leader().view(), c.name).Summary)
+		w.violation("%s has no writer %s after the cut: %s", c.name, out.Downtime, witness.Evaluate(w.leader().view(), c.name).Summary)
 	}
-	out.Faults = w.report.Violations
+	out.Violations = w.report.Violations
 	return out
 }
 

@@ -36,7 +36,7 @@ func (a *agent) acceptsWrites() bool { return a.role == driver.Primary }
 
 // checkServicePromotion checks the moment at which a service starts to accept writes.
 func (w *world) checkServicePromotion(promoted *agent) {
-	w.report.Grants++
+	w.report.Promotions++
 	s := promoted.service
 	for _, other := range s.agents {
 		if other != promoted && other.acceptsWrites() {

@@ -22,7 +22,7 @@ func (w *world) scheduleFault() {
 		if w.opt.Corosync {
 			list = quorumFaults
 		}
-		if w.opt.Slips {
+		if w.opt.MisconfigureDevice {
 			list = slipFaults
 		}
 		if w.opt.Sites {
@@ -176,7 +176,7 @@ func (w *world) losePower() {
 func (w *world) hang() {
 	h := w.hostOfWriter()
 	m := h.member
-	if !m.runs() || w.opt.Slips && h.cutOff() {
+	if !m.runs() || w.opt.MisconfigureDevice && h.cutOff() {
 		return
 	}
 	d := pick(w, 2*time.Second, 10*time.Second, 20*time.Second, 60*time.Second, time.Hour)
@@ -277,7 +277,7 @@ func (w *world) pressButton() {
 // powers it on before that has been recorded.
 func (w *world) confirm() {
 	for _, h := range w.hosts {
-		if (h.on && !w.opt.Break.ConfirmBlindly) || h.vouched || w.guardOn(h) == nil {
+		if (h.on && !w.opt.Bugs.ConfirmOffUnchecked) || h.vouched || w.guardOn(h) == nil {
 			continue
 		}
 		l := w.leader()
@@ -347,7 +347,7 @@ func (w *world) heal() {
 	}
 	w.healServices()
 	w.topology()
-	if w.opt.Slips {
+	if w.opt.MisconfigureDevice {
 		w.mendSlip()
 	}
 	w.after(0, nil, w.lookAfterHosts)

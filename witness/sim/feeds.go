@@ -82,7 +82,7 @@ func (h *machine) powerFeeds(n *node, report func(cluster.ActionResult)) {
 			off := readable[i] && !f.on
 			all, any = all && off, any || off
 		}
-		if all || any && w.opt.Break.BelieveOneFeed {
+		if all || any && w.opt.Bugs.TrustSingleFeed {
 			report(cluster.ActionResult{Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceFeedsOff, Reason: "both outlets read back"})
 			return
 		}
@@ -221,7 +221,7 @@ func (w *world) checkPlan(prev *witness.State, p *cluster.Decision) {
 	if r == nil || len(p.Actions) == 0 || p.Actions[0].Replaces != "" {
 		return
 	}
-	w.report.Orders++
+	w.report.PowerRequests++
 	name, _, ok := prev.MemberOn(r.Host)
 	if !ok {
 		return

@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Harm is the owner of one declared cluster, who wants to hurt the others with what it may send. It also keeps account
+// HostileTenant is the owner of one declared cluster, who wants to hurt the others with what it may send. It also keeps account
 // of what it has achieved, by the figures of docs/reference/limits.md and not by those of the state machine.
-type Harm struct {
+type HostileTenant struct {
 	Cluster string
 	Rand    *rand.Rand
 	Since   entry.Time // when it began
@@ -24,8 +24,8 @@ type Harm struct {
 	conns           uint64
 }
 
-// Next returns what it tries next. Ending the leases of others is left to whoever models the door that has to refuse it.
-func (h *Harm) Next(s *witness.State) entry.Command {
+// NextCommand returns what it tries next. Ending the leases of others is left to whoever models the door that has to refuse it.
+func (h *HostileTenant) NextCommand(s *witness.State) entry.Command {
 	spec, n := s.Cluster(h.Cluster).Spec, h.Rand.IntN
 	member := spec.Members[n(len(spec.Members))]
 	if spec.Kind == corosync.Name {
@@ -55,7 +55,7 @@ func (h *Harm) Next(s *witness.State) entry.Command {
 }
 
 // Check says what one of its entries has taken from others, or "". Its room for keys is seen by witness.CheckInvariants.
-func (h *Harm) Check(prev, next *witness.State, cmd entry.Command) string {
+func (h *HostileTenant) Check(prev, next *witness.State, cmd entry.Command) string {
 	for name, c := range next.Clusters() {
 		if name != h.Cluster && c != prev.Cluster(name) {
 			return fmt.Sprintf("%s has changed cluster %s", h.Cluster, name)

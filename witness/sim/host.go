@@ -125,7 +125,7 @@ func (h *machine) hurry() {
 func (h *machine) power(n *node, on bool, report func(cluster.ActionResult)) {
 	w := h.w
 	unknown := cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "no answer"}
-	if w.opt.Break.BelieveTimeouts {
+	if w.opt.Bugs.TrustFenceTimeouts {
 		unknown.Outcome, unknown.EvidenceKind = cluster.OutcomeConfirmed, host.EvidenceObservedOff
 	}
 	mode := h.bmc

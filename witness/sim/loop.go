@@ -42,7 +42,7 @@ func (n *node) look() {
 	if n.ready && !n.deciding {
 		n.decide(leader.Round{})
 	}
-	if !n.w.opt.Break.NeverFence {
+	if !n.w.opt.Bugs.NeverFence {
 		for _, a := range n.core.ClaimActions(n.st, n.ready) {
 			n.execute(a)
 		}
@@ -100,7 +100,7 @@ func (n *node) execute(a *cluster.Action) {
 			n.core.ReleaseAction(a.ID)
 			return
 		}
-		if a = n.st.Action(a.ID); a.Cancelable && !n.w.opt.Break.TellFirst { // it looks again when that may be committed
+		if a = n.st.Action(a.ID); a.Cancelable && !n.w.opt.Bugs.ExecuteBeforeCommit { // it looks again when that may be committed
 			n.forward(cluster.StartAction{Action: a.ID})
 			n.w.after(50*time.Millisecond, &n.actor, func() { n.execute(a) })
 			return
@@ -125,7 +125,7 @@ func (n *node) execute(a *cluster.Action) {
 // entitled confirms that this witness may touch a device now.
 func (n *node) entitled(a *cluster.Action) bool {
 	switch {
-	case n.w.opt.Break.ExecuteBlindly:
+	case n.w.opt.Bugs.ExecuteUnverified:
 		return true
 	case a.Executor == "":
 		return n.ready && n.hasQuorum()

@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Many returns the commands that make n guarded clusters c0, c1 …, for tests that count work. Member a of each, on host c0a,
+// ManyClusterCommands returns the commands that make n guarded clusters c0, c1 …, for tests that count work. Member a of each, on host c0a,
 // holds it by lease 1, 2 …; b is its replica. Their hosts have the addresses 10.0.x.y and 10.1.x.y.
-func Many(n int) []entry.Command {
+func ManyClusterCommands(n int) []entry.Command {
 	var cfg witness.Config
 	var keys []entry.Command
 	for i := range n {

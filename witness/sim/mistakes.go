@@ -113,7 +113,7 @@ func (w *world) bootCopy() {
 	clone.boots = w.report.Steps // Each copy has its own boot ID.
 	clone.machineID = pick(w, original.machineID, original.machineID, clone.name)
 	w.copy = clone
-	w.report.Copies++
+	w.report.ClonedHosts++
 	w.trace("mistake: a copy of %s boots", original.name)
 	for _, a := range original.agents {
 		copied := w.newAgent(a.service, clone, a.member)

@@ -24,7 +24,7 @@ func (w *world) declareWild(cfg *witness.Config) {
 	}
 	cfg.Clusters = append(cfg.Clusters, spec)
 	cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.1.1"}}}}
-	w.harm = &Harm{Cluster: wild, Rand: w.rng}
+	w.harm = &HostileTenant{Cluster: wild, Rand: w.rng}
 	w.after(time.Second, nil, w.doHarm)
 }
 
@@ -41,9 +41,9 @@ func (w *world) doHarm() {
 		}
 	}
 	for range 100 {
-		send(w.harm.Next(l.st))
+		send(w.harm.NextCommand(l.st))
 	}
-	if lease, ok := l.st.KV.Lease(w.someHost().member.lease); ok && (lease.Owner == wild || lease.Owner == "" || w.opt.Break.NoOwners) {
+	if lease, ok := l.st.KV.Lease(w.someHost().member.lease); ok && (lease.Owner == wild || lease.Owner == "" || w.opt.Bugs.IgnoreLeaseOwners) {
 		send(cluster.LeaseRevoke{ID: lease.ID})
 	}
 }
@@ -61,7 +61,7 @@ func (w *world) checkNeighbours(prev, next *witness.State, e *logEntry) {
 
 // excuse adds what a witness says of a host that it turns away, as probe.Reporter does.
 func (n *node) excuse(items []host.Observation, h *machine) []host.Observation {
-	down := n.w.now < h.excused && h.on && !n.w.opt.Break.HideRefusals
+	down := n.w.now < h.excused && h.on && !n.w.opt.Bugs.HideRejections
 	if down || n.excusing[h.place] {
 		items = append(items, host.Observation{Host: h.name, Kind: host.SignalRejected, Down: down})
 	}
@@ -69,10 +69,10 @@ func (n *node) excuse(items []host.Observation, h *machine) []host.Observation {
 	return items
 }
 
-// RunCrowd has all witnesses turn a healthy primary away for longer than its lease lasts, beside a wild neighbour. It must
+// RunOverload has all witnesses turn a healthy primary away for longer than its lease lasts, beside a wild neighbour. It must
 // stay on and lead again. Then it is turned away once more and dies: that must not keep its cluster from a new writer.
-func RunCrowd(seed uint64, opt Options) []string {
-	opt.Neighbour = true
+func RunOverload(seed uint64, opt Options) []string {
+	opt.HostileTenant = true
 	w := newWorld(seed, opt)
 	w.calm = true
 	always, c := func() bool { return true }, w.clusters[0]

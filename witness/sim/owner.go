@@ -45,7 +45,7 @@ func (n *node) startOwner() {
 }
 
 func (n *node) fresh() bool {
-	return n.own.met && n.w.now-n.own.contact < qContact || n.w.opt.Break.EchoBlindly
+	return n.own.met && n.w.now-n.own.contact < qContact || n.w.opt.Bugs.EchoWithoutLeader
 }
 
 func (n *node) reportLater() { n.w.after(qReport, &n.actor, n.report) }
@@ -91,7 +91,7 @@ func (n *node) gate() {
 	o := n.own
 	o.listening = n.fresh()
 	limit := corosync.PeerTimeout(uint32(qHeartbeat / time.Millisecond))
-	if n.w.opt.Break.PeerEarly {
+	if n.w.opt.Bugs.ExpireQdeviceEarly {
 		limit = limit * 2 / 3 // as stock corosync-qnetd
 	}
 	for _, c := range slices.Clone(o.conns) {
@@ -308,17 +308,17 @@ func (n *node) watchConnsLater(term uint64) {
 // watchConns ends what has expired.
 func (n *node) watchConns() {
 	w, o := n.w, n.own
-	if !w.opt.Break.IgnorePauses {
+	if !w.opt.Bugs.IgnorePauses {
 		o.watch.Advance(n.term, instant(w.now))
 	}
 	waits := o.watch.Timers(n.st, instant(w.now))
 	for i := range waits {
 		switch wait := &waits[i]; {
-		case wait.Owner == "" && w.opt.Break.VoidEarly:
+		case wait.Owner == "" && w.opt.Bugs.RevokeVoteEarly:
 			wait.Timeout = 0
-		case wait.Owner != "" && w.opt.Break.OwnerEarly:
+		case wait.Owner != "" && w.opt.Bugs.ExpireSessionsEarly:
 			wait.Timeout = qContact
-		case wait.Owner != "" && w.opt.Break.InheritSessions && !o.heard[wait.Owner]:
+		case wait.Owner != "" && w.opt.Bugs.InheritSessions && !o.heard[wait.Owner]:
 			wait.Age = time.Hour
 		}
 	}

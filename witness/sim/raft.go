@@ -234,7 +234,7 @@ func (n *node) replicate() {
 		m.follow(n)
 		reached = append(reached, m)
 	}
-	if len(reached)+1 < w.quorum() && !w.opt.Break.CommitAlone {
+	if len(reached)+1 < w.quorum() && !w.opt.Bugs.CommitWithoutQuorum {
 		w.after(w.between(200*time.Millisecond, 600*time.Millisecond), &n.actor, n.replicateLater)
 		return
 	}

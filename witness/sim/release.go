@@ -36,7 +36,7 @@ func (m *member) giveUp(revision int64) {
 
 // disturbRelease often adds a fault during a release, which random faults would rarely hit.
 func (w *world) disturbRelease(m *member) {
-	if w.calm || w.opt.Slips || w.chance(2) {
+	if w.calm || w.opt.MisconfigureDevice || w.chance(2) {
 		return
 	}
 	w.after(w.between(0, 100*time.Millisecond), nil, func() {

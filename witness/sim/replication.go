@@ -154,7 +154,7 @@ func (m *member) promote() {
 }
 
 func (m *member) feedWatchdog() {
-	if !m.cluster().sites.watchdog || m.w.opt.Break.NoWatchdog {
+	if !m.cluster().sites.watchdog || m.w.opt.Bugs.NoWatchdog {
 		return
 	}
 	m.fedAt = m.w.now
@@ -235,7 +235,7 @@ func (m *member) updateSync() {
 	listed := m.cluster().readKeys(m.seen).Sync.Standbys
 	behind := func(o *member) bool { return !slices.Equal(o.wal, m.wal) }
 	switch {
-	case !slices.Equal(picked, m.waitsFor) && m.w.opt.Break.IgnoreSyncKey:
+	case !slices.Equal(picked, m.waitsFor) && m.w.opt.Bugs.IgnoreSyncKey:
 		apply()
 	case !slices.Equal(picked, m.waitsFor):
 		m.writeSync(nil, 0, apply)

@@ -18,71 +18,71 @@ type Options struct {
 	// Corosync simulates a corosync cluster and its quorum device instead of Patroni
 	// clusters.
 	Corosync bool
-	// Slips declares one fence device wrongly, and breaks things only after all was well for a while.
-	Slips bool
+	// MisconfigureDevice declares one fence device wrongly, and breaks things only after all was well for a while.
+	MisconfigureDevice bool
 	// Sites simulates site failures of one cluster, with replication and clients that really write.
 	Sites bool
 	// Leases simulates lease clusters on shared hosts, with recovery plans and mistaken operators.
 	Leases bool
 	// Failsafe simulates one lease cluster through outages of the witnesses and site failures.
 	Failsafe bool
-	// Neighbour adds a cluster whose owner wants harm, beside those of Patroni.
-	Neighbour bool
-	Break     Break // rules that this run breaks on purpose
-	// Applied is shown the states before and after each committed entry; may be nil.
-	Applied func(prev, next *witness.State)
+	// HostileTenant adds a cluster whose owner wants harm, beside those of Patroni.
+	HostileTenant bool
+	Bugs          InjectedBugs // rules that this run breaks on purpose
+	// OnApply is shown the states before and after each committed entry; may be nil.
+	OnApply func(prev, next *witness.State)
 }
 
-// Break switches off one rule of the shell around the state machine. The
+// InjectedBugs switches off one rule of the shell around the state machine. The
 // simulator must notice each of them; a test says so.
-type Break struct {
-	BelieveTimeouts   bool // a power-off without an answer counts as proof
-	ExpireEarly       bool // leases end at two thirds of their time
-	ExpireWithoutMark bool // an expiry does not say which incarnation of a lease it means
-	RenewBlindly      bool // renewals are acknowledged without a quorum
-	RenewMarked       bool // renewals are acknowledged although the log still says how little the lease has left
-	InheritDeadlines  bool // a new leader gives leases only the rest that it guesses
-	IgnorePauses      bool // a leader that was paused goes on as if it had not been
-	ExecuteBlindly    bool // actions are executed without verified leadership
-	TellFirst         bool // devices are told before the entry that says so
-	CommitAlone       bool // the leader commits without a majority
-	NoGuard           bool // clusters behave as with fencing: none
-	ConfirmBlindly    bool // operators confirm "off" without looking
-	NeverFence        bool // nobody executes anything
+type InjectedBugs struct {
+	TrustFenceTimeouts     bool // a power-off without an answer counts as proof
+	ExpireEarly            bool // leases end at two thirds of their time
+	ExpireWithoutEpoch     bool // an expiry does not say which incarnation of a lease it means
+	RenewWithoutQuorum     bool // renewals are acknowledged without a quorum
+	RenewDespiteCheckpoint bool // renewals are acknowledged although the log still says how little the lease has left
+	InheritDeadlines       bool // a new leader gives leases only the rest that it guesses
+	IgnorePauses           bool // a leader that was paused goes on as if it had not been
+	ExecuteUnverified      bool // actions are executed without verified leadership
+	ExecuteBeforeCommit    bool // devices are told before the entry that says so
+	CommitWithoutQuorum    bool // the leader commits without a majority
+	NoLeaderKeyProtection  bool // clusters behave as with fencing: none
+	ConfirmOffUnchecked    bool // operators confirm "off" without looking
+	NeverFence             bool // nobody executes anything
 
-	EchoBlindly     bool // heartbeats of qdevice clients are answered without contact with the leader
-	PeerEarly       bool // a silent qdevice client is dead after 1.5 heartbeats, as in stock corosync-qnetd
-	OwnerEarly      bool // the sessions of a silent witness end before their clients give up
-	InheritSessions bool // a new leader takes all witnesses for silent since long ago
-	VoidEarly       bool // the ACK of a client that vanished ends at once
-	IgnoreLife      bool // signs of life void no proof and mark no device
-	ProveAnything   bool // every device counts as proven when something breaks, the wrong one too
-	BelieveOneFeed  bool // one of two outlets that is off proves the machine off
+	EchoWithoutLeader    bool // heartbeats of qdevice clients are answered without contact with the leader
+	ExpireQdeviceEarly   bool // a silent qdevice client is dead after 1.5 heartbeats, as in stock corosync-qnetd
+	ExpireSessionsEarly  bool // the sessions of a silent witness end before their clients give up
+	InheritSessions      bool // a new leader takes all witnesses for silent since long ago
+	RevokeVoteEarly      bool // the ACK of a client that vanished ends at once
+	IgnoreLiveness       bool // signs of life void no proof and mark no device
+	TrustUntestedDevices bool // every device counts as proven when something breaks, the wrong one too
+	TrustSingleFeed      bool // one of two outlets that is off proves the machine off
 
-	NoOwners     bool // anybody may end any lease
-	HideRefusals bool // witnesses do not say whom they turn away
+	IgnoreLeaseOwners bool // anybody may end any lease
+	HideRejections    bool // witnesses do not say whom they turn away
 
-	NoWatchdog      bool // a member reports a watchdog that never fires
-	HideRestarts    bool // a standby keeps its lease when its Patroni restarts
-	IgnoreSyncKey   bool // a primary stops waiting for a standby without changing /sync
-	DetachBlindly   bool // a standby is reported as detached while it still streams
-	FalseAssumption bool // Patroni hangs in a cluster that fails over on lease expiry alone
+	NoWatchdog        bool // a member reports a watchdog that never fires
+	HideRestarts      bool // a standby keeps its lease when its Patroni restarts
+	IgnoreSyncKey     bool // a primary stops waiting for a standby without changing /sync
+	ReportDetachEarly bool // a standby is reported as detached while it still streams
+	FalseAssumption   bool // Patroni hangs in a cluster that fails over on lease expiry alone
 }
 
 // Report tells how a run ended.
 type Report struct {
-	Seed      uint64
-	Steps     int
-	Time      time.Duration // simulated
-	Entries   int           // committed
-	Elections int
-	Grants    int
-	Fences    int // power-offs that were proven
-	Held      int // entries that recorded a hold
-	ByFeeds   int // of those, by the outlets
-	Orders    int // power actions that somebody asked for
-	Reboots   int // that went on after their off was proven
-	Marks     int // entries that recorded how long leases have left
+	Seed             uint64
+	Steps            int
+	Time             time.Duration // simulated
+	Entries          int           // committed
+	Elections        int
+	Promotions       int
+	Fences           int // power-offs that were proven
+	BlockedFailovers int // entries that recorded a hold
+	FencesByPDU      int // of those, by the outlets
+	PowerRequests    int // power actions that somebody asked for
+	Reboots          int // that went on after their off was proven
+	LeaseCheckpoints int // entries that recorded how long leases have left
 
 	// With Options.Sites: acknowledged commits, and promotions by the evidence that they rested on.
 	// ByQuorum is the part of BySync that had to wait for standbys to detach.
@@ -93,7 +93,7 @@ type Report struct {
 
 	// With Options.Leases: executions that were started, requests that the API refused for lack of
 	// permission, copies of hosts that were booted, and hosts that were found running after their "off".
-	Executions, Forbidden, Copies, FoundRunning int
+	Executions, Forbidden, ClonedHosts, FoundRunning int
 
 	// Failsafes counts how often a primary began to run on promises, and Reinstated how often such a
 	// primary got its expired lease back.
@@ -101,7 +101,7 @@ type Report struct {
 
 	Violations []string
 
-	Slip string // see Options.Slips
+	Misconfiguration string // see Options.MisconfigureDevice
 }
 
 // Run simulates one schedule. The same seed and options give the same report.
@@ -117,7 +117,7 @@ func Run(seed uint64, opt Options) Report {
 	}
 	opt.Steps = cmp.Or(opt.Steps, 1000)
 	w := newWorld(seed, opt)
-	if opt.Slips {
+	if opt.MisconfigureDevice {
 		w.makeSlip()
 		w.runWell()
 		opt.Steps += w.report.Steps
@@ -126,7 +126,7 @@ func Run(seed uint64, opt Options) Report {
 	if len(w.report.Violations) == 0 {
 		w.runHealed()
 	}
-	w.report.Time, w.report.Slip = w.now, string(w.slip)
+	w.report.Time, w.report.Misconfiguration = w.now, string(w.slip)
 	w.report.Entries = len(w.committed)
 	return w.report
 }
@@ -146,7 +146,7 @@ type world struct {
 	clusters []*database
 	quorums  []*quorumCluster
 	tool     *tool
-	harm     *Harm
+	harm     *HostileTenant
 	connSeq  uint64
 	bootSeq  uint64
 

@@ -55,7 +55,7 @@ func campaign(t *testing.T, n int, verify uint64, opt Options, enough func(Summa
 func TestSimulate(t *testing.T) {
 	n := *schedules
 	campaign(t, n, 4, Options{Steps: *steps}, func(sum Summary) bool {
-		return sum.Grants >= n && sum.Fences >= n/4 && sum.Elections >= n && min(sum.Held, sum.ByFeeds, sum.Orders, sum.Reboots) > 0
+		return sum.Promotions >= n && sum.Fences >= n/4 && sum.Elections >= n && min(sum.BlockedFailovers, sum.FencesByPDU, sum.PowerRequests, sum.Reboots) > 0
 	})
 }
 
@@ -63,7 +63,7 @@ func TestSimulate(t *testing.T) {
 func TestSimulateLeases(t *testing.T) {
 	n := *schedules / 20
 	campaign(t, n, 8, Options{Steps: *steps, Leases: true}, func(sum Summary) bool {
-		return min(sum.Fences, sum.Executions, sum.Forbidden, sum.Copies, sum.FoundRunning) > 0
+		return min(sum.Fences, sum.Executions, sum.Forbidden, sum.ClonedHosts, sum.FoundRunning) > 0
 	})
 }
 
@@ -71,7 +71,7 @@ func TestSimulateLeases(t *testing.T) {
 // sessions, leaders that watch the owners.
 func TestSimulateCorosync(t *testing.T) {
 	n := *schedules / 2
-	campaign(t, n, 8, Options{Steps: *steps, Corosync: true}, func(sum Summary) bool { return sum.Grants >= 3*n && sum.Elections >= n })
+	campaign(t, n, 8, Options{Steps: *steps, Corosync: true}, func(sum Summary) bool { return sum.Promotions >= 3*n && sum.Elections >= n })
 }
 
 // TestSlips: one mistake in an otherwise right declaration of 400 installations is known while all is well, if a reading can
@@ -79,11 +79,11 @@ func TestSimulateCorosync(t *testing.T) {
 func TestSlips(t *testing.T) {
 	kinds, fences := map[string]int{}, 0
 	for s := uint64(1); s <= 400; s++ { // enough to find two writers without the rule: see TestTeethProven
-		r := Run(s, Options{Slips: true})
+		r := Run(s, Options{MisconfigureDevice: true})
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d: %v", s, r.Violations)
 		}
-		kinds[r.Slip]++
+		kinds[r.Misconfiguration]++
 		fences += r.Fences
 	}
 	t.Logf("%v, %d power-offs proven", kinds, fences)
@@ -98,14 +98,14 @@ func TestCuts(t *testing.T) {
 	seeds, to := chosen(200)
 	spared, replaced := 0, 0
 	for _, s := range seeds {
-		cut := RunCut(s, Options{Trace: to})
-		for _, fault := range cut.Faults {
+		cut := RunPartition(s, Options{Trace: to})
+		for _, fault := range cut.Violations {
 			t.Errorf("seed %d: %s", s, fault)
 		}
 		switch {
-		case cut.Off:
+		case cut.PrimaryFenced:
 			replaced++
-		case cut.Followers == 0:
+		case cut.Candidates == 0:
 			spared++
 		}
 	}
@@ -137,7 +137,7 @@ func TestReplay(t *testing.T) {
 // tooth is a rule that is broken on purpose.
 type tooth struct {
 	name         string
-	br           Break
+	br           InjectedBugs
 	first, seeds uint64 // see noticed
 }
 
@@ -159,37 +159,37 @@ func noticed(t *testing.T, first, seeds uint64, opt Options) {
 // prove nothing by being content with the program.
 func TestTeeth(t *testing.T) {
 	for _, c := range []tooth{
-		{"believe timeouts", Break{BelieveTimeouts: true}, 118, 300},
-		{"expire early", Break{ExpireEarly: true}, 1, 300},
-		{"expire without mark", Break{ExpireWithoutMark: true}, 44, 3000},
-		{"renew blindly", Break{RenewBlindly: true}, 25, 1000},
-		{"renew marked", Break{RenewMarked: true}, 373, 3000},
-		{"inherit deadlines", Break{InheritDeadlines: true}, 7, 300},
-		{"ignore pauses", Break{IgnorePauses: true}, 35, 3000},
-		{"execute blindly", Break{ExecuteBlindly: true}, 976, 3000},
-		{"tell first", Break{TellFirst: true}, 2, 300},
-		{"commit alone", Break{CommitAlone: true}, 19, 300},
-		{"no guard", Break{NoGuard: true}, 8, 300},
-		{"confirm blindly", Break{ConfirmBlindly: true}, 967, 1000},
-		{"never fence", Break{NeverFence: true}, 1, 300},
-		{"believe one feed", Break{BelieveOneFeed: true}, 869, 3000},
+		{"believe timeouts", InjectedBugs{TrustFenceTimeouts: true}, 118, 300},
+		{"expire early", InjectedBugs{ExpireEarly: true}, 1, 300},
+		{"expire without mark", InjectedBugs{ExpireWithoutEpoch: true}, 44, 3000},
+		{"renew blindly", InjectedBugs{RenewWithoutQuorum: true}, 25, 1000},
+		{"renew marked", InjectedBugs{RenewDespiteCheckpoint: true}, 373, 3000},
+		{"inherit deadlines", InjectedBugs{InheritDeadlines: true}, 7, 300},
+		{"ignore pauses", InjectedBugs{IgnorePauses: true}, 35, 3000},
+		{"execute blindly", InjectedBugs{ExecuteUnverified: true}, 976, 3000},
+		{"tell first", InjectedBugs{ExecuteBeforeCommit: true}, 2, 300},
+		{"commit alone", InjectedBugs{CommitWithoutQuorum: true}, 19, 300},
+		{"no guard", InjectedBugs{NoLeaderKeyProtection: true}, 8, 300},
+		{"confirm blindly", InjectedBugs{ConfirmOffUnchecked: true}, 967, 1000},
+		{"never fence", InjectedBugs{NeverFence: true}, 1, 300},
+		{"believe one feed", InjectedBugs{TrustSingleFeed: true}, 869, 3000},
 	} {
-		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Break: c.br}) })
+		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Bugs: c.br}) })
 	}
 }
 
 // TestTeethSlips: without signs of life a wrong device makes two writers.
 func TestTeethSlips(t *testing.T) {
-	noticed(t, 35, 200, Options{Slips: true, Break: Break{IgnoreLife: true}})
+	noticed(t, 35, 200, Options{MisconfigureDevice: true, Bugs: InjectedBugs{IgnoreLiveness: true}})
 }
 
 // TestTeethProven: if devices that were never seen to follow their hosts counted as proven, a wrong one would make two writers.
 func TestTeethProven(t *testing.T) {
 	for i := range uint64(1000) {
 		s := (350+i)%1000 + 1 // beginning with the one that showed it last
-		r := Run(s, Options{Slips: true, Break: Break{ProveAnything: true}})
+		r := Run(s, Options{MisconfigureDevice: true, Bugs: InjectedBugs{TrustUntestedDevices: true}})
 		if at := slices.IndexFunc(r.Violations, func(v string) bool { return strings.Contains(v, "write") }); at >= 0 {
-			t.Logf("seed %d, %s: %s", s, r.Slip, r.Violations[at])
+			t.Logf("seed %d, %s: %s", s, r.Misconfiguration, r.Violations[at])
 			return
 		}
 	}
@@ -199,13 +199,13 @@ func TestTeethProven(t *testing.T) {
 // TestTeethCorosync is TestTeeth for the rules of the quorum device.
 func TestTeethCorosync(t *testing.T) {
 	for _, c := range []tooth{
-		{"echo blindly", Break{EchoBlindly: true}, 155, 3000},
-		{"peer early", Break{PeerEarly: true}, 19, 3000},
-		{"owner early", Break{OwnerEarly: true}, 2643, 3000},
-		{"inherit sessions", Break{InheritSessions: true}, 69, 3000},
-		{"void early", Break{VoidEarly: true}, 11, 3000},
+		{"echo blindly", InjectedBugs{EchoWithoutLeader: true}, 155, 3000},
+		{"peer early", InjectedBugs{ExpireQdeviceEarly: true}, 19, 3000},
+		{"owner early", InjectedBugs{ExpireSessionsEarly: true}, 2643, 3000},
+		{"inherit sessions", InjectedBugs{InheritSessions: true}, 69, 3000},
+		{"void early", InjectedBugs{RevokeVoteEarly: true}, 11, 3000},
 	} {
-		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Corosync: true, Break: c.br}) })
+		t.Run(c.name, func(t *testing.T) { noticed(t, c.first, c.seeds, Options{Corosync: true, Bugs: c.br}) })
 	}
 }
 

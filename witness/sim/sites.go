@@ -153,7 +153,7 @@ func (w *world) countEvidence(old, next *cluster.Cluster) {
 	if next.Epoch == old.Epoch {
 		return
 	}
-	w.report.Grants++
+	w.report.Promotions++
 	if next.LastRelease == nil || next.LastRelease.Member == next.Primary {
 		return
 	}
@@ -257,7 +257,7 @@ func (w *world) restartStandby() {
 	lease := m.lease
 	m.kill()
 	m.start()
-	if w.opt.Break.HideRestarts {
+	if w.opt.Bugs.HideRestarts {
 		m.lease = lease
 	}
 }
@@ -267,7 +267,7 @@ func (w *world) hangUnlessAssumed() { w.hangPatroni(w.hostOfWriter().member) }
 // hangPatroni stops Patroni, but not PostgreSQL, for a while. A cluster that fails over on lease
 // expiry alone assumes that this does not happen.
 func (w *world) hangPatroni(m *member) {
-	if !m.runs() || m.cluster().sites.assumed && !w.opt.Break.FalseAssumption {
+	if !m.runs() || m.cluster().sites.assumed && !w.opt.Bugs.FalseAssumption {
 		return
 	}
 	duration := pick(w, 8*time.Second, 25*time.Second, 90*time.Second)
@@ -294,7 +294,7 @@ func (n *node) probeFailovers() {
 			continue
 		}
 		result := cluster.MemberProbe{Witness: n.name, Cluster: db.name, Epoch: c.Epoch, Member: m.name, Position: int64(len(m.wal))}
-		detached := m.source == nil || n.w.opt.Break.DetachBlindly
+		detached := m.source == nil || n.w.opt.Bugs.ReportDetachEarly
 		switch {
 		case c.FormerPrimaryOn(m.host.name) != nil && m.writing:
 			result.Finding = cluster.ProbeWritable

@@ -19,19 +19,19 @@ func TestSiteFailures(t *testing.T) {
 // simulator must then find two primaries or a lost commit.
 func TestSiteFailuresNoticeFalseEvidence(t *testing.T) {
 	for name, c := range map[string]struct {
-		broken Break
+		broken InjectedBugs
 		first  uint64 // the seed that showed it last time, which is tried first
 	}{
-		"the watchdog does not fire":                 {Break{NoWatchdog: true}, 14},
-		"a restart of a standby is not visible":      {Break{HideRestarts: true}, 567},
-		"the primary drops a standby named in /sync": {Break{IgnoreSyncKey: true}, 19},
-		"a standby that streams counts as detached":  {Break{DetachBlindly: true}, 19},
-		"Patroni hangs despite the assumption":       {Break{FalseAssumption: true}, 31},
+		"the watchdog does not fire":                 {InjectedBugs{NoWatchdog: true}, 14},
+		"a restart of a standby is not visible":      {InjectedBugs{HideRestarts: true}, 567},
+		"the primary drops a standby named in /sync": {InjectedBugs{IgnoreSyncKey: true}, 19},
+		"a standby that streams counts as detached":  {InjectedBugs{ReportDetachEarly: true}, 19},
+		"Patroni hangs despite the assumption":       {InjectedBugs{FalseAssumption: true}, 31},
 	} {
 		t.Run(name, func(t *testing.T) {
 			harmful := func(v string) bool { return strings.Contains(v, "split-brain") || strings.Contains(v, "data loss") }
 			for seed := c.first; seed < c.first+3000; seed++ {
-				if r := Run(seed, Options{Sites: true, Break: c.broken}); slices.ContainsFunc(r.Violations, harmful) {
+				if r := Run(seed, Options{Sites: true, Bugs: c.broken}); slices.ContainsFunc(r.Violations, harmful) {
 					t.Logf("seed %d: %s", seed, r.Violations[0])
 					return
 				}

@@ -71,16 +71,18 @@ func (w *world) runWell() {
 	}
 	trust := w.prev.DeviceTrust(w.slipped.name, "bmc-"+w.slipped.name)
 	shows := w.slip == slipUnused || w.slip == slipSpareBMC
-	if (shows && trust.WrongReason == "" || trust.FollowsHost) && !w.opt.Break.IgnoreLife {
+	if (shows && trust.WrongReason == "" || trust.FollowsHost) && !w.opt.Bugs.IgnoreLiveness {
 		w.violation("%s of %s is not found while all is well: %+v", w.slip, w.slipped.name, trust)
 	}
-	if w.opt.Break.ProveAnything {
+	if w.opt.Bugs.TrustUntestedDevices {
 		w.proveDevices()
 	}
 }
 
 // hasWrongDevices reports whether a fence device may belong to another machine in this run.
-func (w *world) hasWrongDevices() bool { return w.opt.Slips || w.opt.Leases || w.opt.Failsafe }
+func (w *world) hasWrongDevices() bool {
+	return w.opt.MisconfigureDevice || w.opt.Leases || w.opt.Failsafe
+}
 
 // heard says whether any witness that works hears a host.
 func (n *node) heard(h *machine) bool {
@@ -90,7 +92,7 @@ func (n *node) heard(h *machine) bool {
 // believe voids a power-off after which the host is heard. heard says whether it was before.
 func (n *node) believe(h *machine, f cluster.ActionResult, heard bool) cluster.ActionResult {
 	switch {
-	case f.Outcome != cluster.OutcomeConfirmed || n.w.opt.Break.IgnoreLife:
+	case f.Outcome != cluster.OutcomeConfirmed || n.w.opt.Bugs.IgnoreLiveness:
 		return f
 	case !n.heard(h):
 		if heard && f.EvidenceKind == host.EvidenceObservedOff {
@@ -109,7 +111,7 @@ func (n *node) believe(h *machine, f cluster.ActionResult, heard bool) cluster.A
 
 // comparePower is what the regular check finds out about a BMC beside its host.
 func (n *node) comparePower(h *machine, items []host.Observation) []host.Observation {
-	if n.st.Config.Host(h.name) == nil || !n.heard(h) || n.w.opt.Break.IgnoreLife {
+	if n.st.Config.Host(h.name) == nil || !n.heard(h) || n.w.opt.Bugs.IgnoreLiveness {
 		return items
 	}
 	t := n.st.DeviceTrust(h.name, "bmc-"+h.name)
@@ -139,7 +141,7 @@ func (w *world) mendSlip() {
 func (w *world) proveDevices() {
 	var items []host.Observation
 	for _, h := range w.hosts {
-		if h.socket.host == h || w.opt.Break.ProveAnything && w.now >= wellTime {
+		if h.socket.host == h || w.opt.Bugs.TrustUntestedDevices && w.now >= wellTime {
 			items = append(items, host.Observation{Host: h.name, Kind: host.SignalPower, Device: "bmc-" + h.name, FollowsHost: true})
 		}
 	}

@@ -5,8 +5,8 @@ import "fmt"
 // Summary adds reports up.
 type Summary struct {
 	Report
-	Schedules int
-	Failed    []uint64 // seeds
+	Schedules   int
+	FailedSeeds []uint64 // seeds
 }
 
 // counter is one figure of a report, with the words that follow it in a summary.
@@ -19,13 +19,13 @@ func (r *Report) counters() []counter {
 	return []counter{
 		{&r.Entries, "entries"},
 		{&r.Elections, "elections"},
-		{&r.Grants, "promotions"},
+		{&r.Promotions, "promotions"},
 		{&r.Fences, "confirmed power-offs"},
-		{&r.ByFeeds, "of them by PDUs"},
-		{&r.Orders, "requested actions"},
+		{&r.FencesByPDU, "of them by PDUs"},
+		{&r.PowerRequests, "requested actions"},
 		{&r.Reboots, "reboots"},
-		{&r.Held, "blocked failovers"},
-		{&r.Marks, "lease checkpoints"},
+		{&r.BlockedFailovers, "blocked failovers"},
+		{&r.LeaseCheckpoints, "lease checkpoints"},
 		{&r.LateReleases, "late releases"},
 		{&r.Commits, "commits"},
 		{&r.BySync, "promotions on synchronous replication"},
@@ -34,7 +34,7 @@ func (r *Report) counters() []counter {
 		{&r.Assumed, "promotions on an assumption"},
 		{&r.Executions, "executions"},
 		{&r.Forbidden, "forbidden requests"},
-		{&r.Copies, "copied hosts"},
+		{&r.ClonedHosts, "copied hosts"},
 		{&r.FoundRunning, "fenced hosts found running"},
 		{&r.Failsafes, "entries into failsafe mode"},
 		{&r.Reinstated, "reinstated leases"},
@@ -51,7 +51,7 @@ func (s *Summary) Add(r Report) {
 		*totals[i].value += *c.value
 	}
 	if len(r.Violations) > 0 {
-		s.Failed = append(s.Failed, r.Seed)
+		s.FailedSeeds = append(s.FailedSeeds, r.Seed)
 	}
 }
 
@@ -63,5 +63,5 @@ func (s Summary) String() string {
 			text += fmt.Sprintf(" %d %s,", *c.value, c.label)
 		}
 	}
-	return fmt.Sprintf("%s %d schedules with violations", text, len(s.Failed))
+	return fmt.Sprintf("%s %d schedules with violations", text, len(s.FailedSeeds))
 }

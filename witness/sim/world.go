@@ -94,7 +94,7 @@ func (w *world) declare() witness.Config {
 			unproven: pick(w, cluster.UnconfirmedBlock, cluster.UnconfirmedBlock, cluster.UnconfirmedLeaseExpiry), guarded: !w.chance(12),
 		}
 		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, FastFailover: c.fast, FenceLimit: 1000}
-		if c.unproven == cluster.UnconfirmedLeaseExpiry && c.guarded && !w.opt.Break.NoGuard {
+		if c.unproven == cluster.UnconfirmedLeaseExpiry && c.guarded && !w.opt.Bugs.NoLeaderKeyProtection {
 			spec.OnUnconfirmedFencing = c.unproven
 			spec.SelfFencingMargin = entry.Duration(releaseAfter)
 		}
@@ -102,7 +102,7 @@ func (w *world) declare() witness.Config {
 		if c.unproven == cluster.UnconfirmedBlock && c.guarded {
 			spec.AcceptedEvidence = pick(w, nil, nil, []host.Evidence{host.EvidenceObservedOff, host.EvidenceFeedsOff}, []host.Evidence{host.EvidenceFeedsOff, host.EvidenceObservedOff, host.EvidenceOperator})
 		}
-		if !c.guarded || w.opt.Break.NoGuard {
+		if !c.guarded || w.opt.Bugs.NoLeaderKeyProtection {
 			spec.AcceptedEvidence = nil
 			c.fast, spec.FastFailover, spec.Fencing = cluster.FastFailoverOff, cluster.FastFailoverOff, cluster.FencingNone
 		}
@@ -129,7 +129,7 @@ func (w *world) declare() witness.Config {
 		w.clusters = append(w.clusters, c)
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}
-	if w.opt.Neighbour {
+	if w.opt.HostileTenant {
 		w.declareWild(&cfg)
 	}
 	return cfg

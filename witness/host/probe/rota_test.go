@@ -20,7 +20,7 @@ import (
 func TestProbesOfAThousand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
-		l.Must(t, sim.Many(1000)...)
+		l.Must(t, sim.ManyClusterCommands(1000)...)
 		var dials atomic.Int64
 		var cut atomic.Bool
 		r := &Reporter{Node: l, Sessions: &world{}, Log: slog.New(slog.DiscardHandler), Dial: func(context.Context, string, string) (net.Conn, error) {

@@ -30,7 +30,7 @@ var scenarios = []scenario{
 	{"failsafe", 15, sim.Options{Failsafe: true}},
 	{"patroni", 20, sim.Options{}},
 	{"sites", 10, sim.Options{Sites: true}},
-	{"slips", 5, sim.Options{Slips: true}},
+	{"slips", 5, sim.Options{MisconfigureDevice: true}},
 	{"corosync", 10, sim.Options{Corosync: true}},
 }
 
@@ -65,11 +65,11 @@ func main() {
 		}
 		sum := campaign(s, int(*total)*s.percent/100)
 		fmt.Printf("%s: %s\n", s.name, sum)
-		if len(sum.Failed) > 0 {
-			fmt.Printf("replay: make sim SCENARIO=%s SEED=%d\n", s.name, slices.Min(sum.Failed))
+		if len(sum.FailedSeeds) > 0 {
+			fmt.Printf("replay: make sim SCENARIO=%s SEED=%d\n", s.name, slices.Min(sum.FailedSeeds))
 		}
 		steps += sum.Steps
-		failed += len(sum.Failed)
+		failed += len(sum.FailedSeeds)
 	}
 	fmt.Printf("total: %d steps in %s, %d schedules with violations\n", steps, time.Since(began).Round(time.Second), failed)
 	os.Exit(min(failed, 1))
@@ -86,7 +86,7 @@ func run(s scenario, seed uint64, trace io.Writer) (report sim.Report) {
 	last := witness.New()
 	s.options.Verify = seed%8 == 0
 	s.options.Trace = trace
-	s.options.Applied = func(_, next *witness.State) { last = next }
+	s.options.OnApply = func(_, next *witness.State) { last = next }
 	report = sim.Run(seed, s.options)
 	if *digests {
 		fmt.Printf("%s %d %016x %s\n", s.name, seed, last.Digest(), last.Hash())

@@ -37,8 +37,8 @@ func TestNoChangeGoesUntold(t *testing.T) {
 		}
 	}
 	for seed := range uint64(20) {
-		sim.Run(seed, sim.Options{Applied: check})
-		sim.Run(seed, sim.Options{Applied: check, Corosync: true, Steps: 4000})
+		sim.Run(seed, sim.Options{OnApply: check})
+		sim.Run(seed, sim.Options{OnApply: check, Corosync: true, Steps: 4000})
 	}
 	if changes < 200 {
 		t.Errorf("%d changes prove too little", changes)
