@@ -179,7 +179,7 @@ type API struct {
 	entries   connlimit.Pace // see admitEntry
 	positions positions
 	uptimes   uptimes
-	mapped    atomic.Pointer[topology.Survey] // of the latest configuration that a map was made of
+	mapped    atomic.Pointer[topology.Analysis] // of the latest configuration that a map was made of
 
 	secret string // of the tokens against forgery
 

@@ -16,22 +16,22 @@ type mapInput struct {
 }
 
 func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (adminapi.MapBody, error) {
-	w := topology.Wish{Site: in.Site, Sees: a.sees(ctx, s)}
-	if w.Sees("", "") {
-		w.Sees, w.Witnesses = nil, a.b.NodeInfo().Witnesses
+	w := topology.MapOptions{Site: in.Site, CanView: a.sees(ctx, s)}
+	if w.CanView("", "") {
+		w.CanView, w.Witnesses = nil, a.b.NodeInfo().Witnesses
 	}
 	if in.Cluster != "" {
 		w.Clusters = []string{in.Cluster}
 	}
 	survey := a.mapped.Load()
 	if survey == nil || survey.Config != s.Config {
-		survey = topology.NewSurvey(s.Config)
+		survey = topology.Analyze(s.Config)
 		a.mapped.Store(survey)
 	}
-	m, err := survey.Map(s, w)
+	m, err := survey.BuildMap(s, w)
 	v := a.view(s)
 	var healths []health.Health
-	for _, name := range m.Drawn {
+	for _, name := range m.DrawnClusters {
 		healths = append(healths, v.Health(name))
 	}
 	return adminapi.MapBody{Map: m, Forecasts: a.scenarios(ctx, v, healths, len(healths))}, err

@@ -166,7 +166,7 @@ func (sc *scene) columns(g *grid, counts *row) {
 		g.columns = append(g.columns, &column{site, note, g.rails(site)})
 	}
 	for _, site := range sc.Config.Sites {
-		add(site.Name, textutil.Either(len(site.Networks) == 0 || sc.Sees != nil, "", "clients in "+strings.Join(site.Networks, ", ")))
+		add(site.Name, textutil.Either(len(site.Networks) == 0 || sc.CanView != nil, "", "clients in "+strings.Join(site.Networks, ", ")))
 	}
 	add("", "")
 	for _, site := range textutil.SortedKeys(drawn) { // where witnesses say that they stand

@@ -35,8 +35,8 @@ type thing struct{ kind, name string }
 
 func (t thing) String() string { return t.kind + " " + t.name }
 
-// Survey is what follows from one configuration. It may be shared, and is worth keeping: it takes longer than a map.
-type Survey struct {
+// Analysis is what follows from one configuration. It may be shared, and is worth keeping: it takes longer than a map.
+type Analysis struct {
 	Config *witness.Config
 
 	needs, neededBy map[string][]string    // by cluster
@@ -47,11 +47,11 @@ type Survey struct {
 	whole map[string]func() scene // for those who see everything, by site and for ""; made when it is first asked for
 }
 
-// NewSurvey looks at a valid configuration.
-func NewSurvey(cfg *witness.Config) *Survey {
-	v := &Survey{cfg.Indexed(), map[string][]string{}, map[string][]string{}, map[string][]string{}, map[string][]thing{}, cfg.FencingRisks(), map[string]func() scene{}}
+// Analyze looks at a valid configuration.
+func Analyze(cfg *witness.Config) *Analysis {
+	v := &Analysis{cfg.Indexed(), map[string][]string{}, map[string][]string{}, map[string][]string{}, map[string][]thing{}, cfg.FencingRisks(), map[string]func() scene{}}
 	for _, site := range append([]host.Site{{}}, cfg.Sites...) {
-		v.whole[site.Name] = sync.OnceValue(func() scene { return v.scene(Wish{Site: site.Name}) })
+		v.whole[site.Name] = sync.OnceValue(func() scene { return v.scene(MapOptions{Site: site.Name}) })
 	}
 	for i := range cfg.Clusters {
 		c := &cfg.Clusters[i]
@@ -67,7 +67,7 @@ func NewSurvey(cfg *witness.Config) *Survey {
 }
 
 // shared returns what none of some members can do without. What is not declared of a host is shared with no other.
-func (v *Survey) shared(members []cluster.MemberSpec) (all []thing) {
+func (v *Analysis) shared(members []cluster.MemberSpec) (all []thing) {
 	for i, m := range members {
 		h := v.Config.Host(m.Host)
 		own := []thing{{"host", h.Name}, {"site", h.Site}, {"feed", only(h.PowerFeeds)}, {"uplink", only(h.Uplinks)}}
@@ -131,7 +131,7 @@ func (sc *scene) findPoints() {
 	}
 	fencing := func(host string, clusters ...string) {
 		for _, r := range sc.ofHost[host] {
-			if sc.Sees == nil || r.Other == "" && sc.Sees("", host) {
+			if sc.CanView == nil || r.Other == "" && sc.CanView("", host) {
 				add(thing{r.Kind, r.Name}, StopsFencing, r.Text, host, clusters...)
 			}
 		}

@@ -1,7 +1,7 @@
 // Package topology makes the map: sites, witnesses, hosts, power, networks and dependencies as a drawing, with the single points
 // of failure marked. It is a function of the state, with whole numbers only, so that all witnesses make the same bytes.
 //
-// Start at [Survey.Map]. docs/concepts/site-failures.md is the page.
+// Start at [Survey.BuildMap]. docs/concepts/site-failures.md is the page.
 package topology
 
 import (
@@ -18,22 +18,22 @@ import (
 
 // Map is what a reader gets.
 type Map struct {
-	Drawing      Shape         `json:"drawing"`
-	SinglePoints []SinglePoint `json:"single_points" doc:"up to 50 single points of failure, the most severe first"`
-	Total        int           `json:"single_points_total"`
-	Text         string        `json:"text" doc:"a text summary of the drawing, including what is not shown"`
-	Sites        []string      `json:"sites" doc:"the sites by which the topology can be filtered"`
-	Drawn        []string      `json:"-"` // the clusters in the drawing
+	Drawing           Shape         `json:"drawing"`
+	SinglePoints      []SinglePoint `json:"single_points" doc:"up to 50 single points of failure, the most severe first"`
+	SinglePointsTotal int           `json:"single_points_total"`
+	Summary           string        `json:"text" doc:"a text summary of the drawing, including what is not shown"`
+	Sites             []string      `json:"sites" doc:"the sites by which the topology can be filtered"`
+	DrawnClusters     []string      `json:"-"` // the clusters in the drawing
 }
 
-// Wish says what a map is of, and for whom.
-type Wish struct {
+// MapOptions says what a map is of, and for whom.
+type MapOptions struct {
 	Clusters []string // only these, what they need, and what needs them; none = all
 	Site     string   // only clusters with a member there; "" = anywhere
 	// Witnesses are drawn, and judged with what is declared of them.
 	Witnesses []member.WitnessInfo
-	// Sees says whether the reader may know of a cluster or a host; nil = of everything.
-	Sees func(cluster, host string) bool
+	// CanView says whether the reader may know of a cluster or a host; nil = of everything.
+	CanView func(cluster, host string) bool
 }
 
 // Limits of one map. Of more than maxRows clusters, fewRows are drawn, and all are counted by site.
@@ -49,8 +49,8 @@ const (
 
 // scene is the part of a configuration that one map is about.
 type scene struct {
-	*Survey
-	Wish
+	*Analysis
+	MapOptions
 
 	clusters []*cluster.ClusterSpec // all that it is about
 	has      map[string]bool        // their names
@@ -63,10 +63,10 @@ type scene struct {
 	state *witness.State // set only in the copy that is drawn
 }
 
-// Map returns the map of a state whose configuration was surveyed. The error is not-found, for a cluster or site that
+// BuildMap returns the map of a state whose configuration was surveyed. The error is not-found, for a cluster or site that
 // there is not, or that the reader may not know of.
-func (v *Survey) Map(s *witness.State, w Wish) (Map, error) {
-	sc := scene{Survey: v, Wish: w}
+func (v *Analysis) BuildMap(s *witness.State, w MapOptions) (Map, error) {
+	sc := scene{Analysis: v, MapOptions: w}
 	m := Map{Sites: sc.sites()}
 	for _, name := range w.Clusters {
 		if v.Config.Cluster(name) == nil || !sc.sees(name, "") {
@@ -78,48 +78,50 @@ func (v *Survey) Map(s *witness.State, w Wish) (Map, error) {
 		return m, entry.Errorf(entry.CodeNotFound, "site %q does not exist. Configured sites: %s",
 			textutil.Short(w.Site), textutil.OrName(textutil.Some(m.Sites, 20), "none"))
 	}
-	if kept := v.whole[w.Site]; w.Sees == nil && len(w.Clusters) == 0 {
+	if kept := v.whole[w.Site]; w.CanView == nil && len(w.Clusters) == 0 {
 		sc = kept()
 	} else {
 		sc = v.scene(w)
 	}
 	sc.state, sc.Witnesses = s, w.Witnesses
 	own := sc.ofWitnesses()
-	m.SinglePoints, m.Total = append(own, sc.points...), len(own)+sc.total
-	m.SinglePoints = m.SinglePoints[:min(m.Total, maxPoints)]
+	m.SinglePoints, m.SinglePointsTotal = append(own, sc.points...), len(own)+sc.total
+	m.SinglePoints = m.SinglePoints[:min(m.SinglePointsTotal, maxPoints)]
 	grid := sc.grid(func(t thing) bool {
 		return sc.marks[t] || slices.ContainsFunc(own, func(p SinglePoint) bool { return t == thing{p.Kind, p.Name} })
 	})
 	for _, c := range sc.rows {
-		m.Drawn = append(m.Drawn, c.Name)
+		m.DrawnClusters = append(m.DrawnClusters, c.Name)
 	}
-	m.Text = sc.describe(grid, m.Total)
-	m.Drawing = grid.draw(m.Text)
+	m.Summary = sc.describe(grid, m.SinglePointsTotal)
+	m.Drawing = grid.draw(m.Summary)
 	return m, nil
 }
 
-func (v *Survey) scene(w Wish) scene {
-	sc := scene{Survey: v, Wish: w}
+func (v *Analysis) scene(w MapOptions) scene {
+	sc := scene{Analysis: v, MapOptions: w}
 	sc.narrow()
 	sc.findPoints()
 	sc.choose()
 	return sc
 }
 
-func (sc *scene) sees(cluster, host string) bool { return sc.Sees == nil || sc.Sees(cluster, host) }
+func (sc *scene) sees(cluster, host string) bool {
+	return sc.CanView == nil || sc.CanView(cluster, host)
+}
 
 func (sc *scene) siteOf(host string) string { return sc.Config.Host(host).Site }
 
 // sites returns those that the reader may know of, as they are declared.
 func (sc *scene) sites() []string {
 	known := map[string]bool{}
-	for i := 0; sc.Sees != nil && i < len(sc.Config.Hosts); i++ {
+	for i := 0; sc.CanView != nil && i < len(sc.Config.Hosts); i++ {
 		h := &sc.Config.Hosts[i]
-		known[h.Site] = known[h.Site] || sc.Sees("", h.Name)
+		known[h.Site] = known[h.Site] || sc.CanView("", h.Name)
 	}
 	out := []string{}
 	for _, site := range sc.Config.Sites {
-		if sc.Sees == nil || known[site.Name] {
+		if sc.CanView == nil || known[site.Name] {
 			out = append(out, site.Name)
 		}
 	}

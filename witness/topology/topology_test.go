@@ -64,9 +64,9 @@ func many(t testing.TB, n int) *witness.State {
 	return l.State()
 }
 
-func draw(t *testing.T, s *witness.State, w topology.Wish) (topology.Map, string) {
+func draw(t *testing.T, s *witness.State, w topology.MapOptions) (topology.Map, string) {
 	t.Helper()
-	m := must.Get(topology.NewSurvey(s.Config).Map(s, w))(t)
+	m := must.Get(topology.Analyze(s.Config).BuildMap(s, w))(t)
 	svg := m.Drawing.SVG()
 	must.NoError(t, xml.Unmarshal([]byte(svg), new(struct{})))
 	if *pictures != "" {
@@ -84,7 +84,7 @@ func points(m topology.Map) string {
 }
 
 func TestPicture(t *testing.T) {
-	m, svg := draw(t, shop(t).State(), topology.Wish{Witnesses: trio})
+	m, svg := draw(t, shop(t).State(), topology.MapOptions{Witnesses: trio})
 	must.Equal(t, points(m), "decisions uplink isp-1[]; service site north[queue shop]; service feed north-b[queue shop]; "+
 		"fencing site north[orders queue]; fencing site south[orders]; fencing device bmc3[queue]")
 	must.Equal(t, m.SinglePoints[2].Text, "all members of queue depend on feed north-b. If it fails, no member is left to take over, which also affects shop. Move one member to another feed")
@@ -96,7 +96,7 @@ func TestPicture(t *testing.T) {
 
 func TestReaderOfOneCluster(t *testing.T) {
 	s := shop(t).State()
-	w := topology.Wish{Sees: func(c, h string) bool { return c == "queue" || strings.HasPrefix(h, "app") }}
+	w := topology.MapOptions{CanView: func(c, h string) bool { return c == "queue" || strings.HasPrefix(h, "app") }}
 	m, _ := draw(t, s, w)
 	all := string(must.Get(json.Marshal(m))(t))
 	must.Contain(t, all, "app2", "north-b", "bmc3")
@@ -104,24 +104,24 @@ func TestReaderOfOneCluster(t *testing.T) {
 		must.Equal(t, strings.Contains(all, foreign), false, foreign)
 	}
 	for _, w.Clusters = range [][]string{{"shop"}, {"nothing"}} {
-		_, err := topology.NewSurvey(s.Config).Map(s, w)
+		_, err := topology.Analyze(s.Config).BuildMap(s, w)
 		must.Equal(t, entry.ErrorCode(err), entry.CodeNotFound)
 	}
 }
 
 func TestMany(t *testing.T) {
-	m, svg := draw(t, many(t, 12), topology.Wish{Witnesses: trio})
-	must.Equal(t, m.Text, "12 clusters and 3 witnesses, with 40 single points of failure.")
+	m, svg := draw(t, many(t, 12), topology.MapOptions{Witnesses: trio})
+	must.Equal(t, m.Summary, "12 clusters and 3 witnesses, with 40 single points of failure.")
 	must.Equal(t, strings.Index(svg, ">c003<") < strings.Index(svg, ">c009<"), true, "a cluster stands below what it needs")
 
 	s := many(t, 1000)
-	m, svg = draw(t, s, topology.Wish{Witnesses: trio})
+	m, svg = draw(t, s, topology.MapOptions{Witnesses: trio})
 	must.Contain(t, svg, "Not shown: 994 clusters", "1284 members", "142 clusters only at this site", ">c006<")
-	must.Equal(t, fmt.Sprint(m.Total, len(m.SinglePoints), len(m.SinglePoints[0].Clusters)), "3004 50 20")
-	m, svg = draw(t, s, topology.Wish{Clusters: []string{"c300"}})
-	must.Contain(t, m.Text+svg, "9 clusters, with", ">c001<", ">c902<")
-	m, _ = draw(t, s, topology.Wish{Site: "south"})
-	must.Contain(t, m.Text, "858 clusters with a member at south")
+	must.Equal(t, fmt.Sprint(m.SinglePointsTotal, len(m.SinglePoints), len(m.SinglePoints[0].Clusters)), "3004 50 20")
+	m, svg = draw(t, s, topology.MapOptions{Clusters: []string{"c300"}})
+	must.Contain(t, m.Summary+svg, "9 clusters, with", ">c001<", ">c902<")
+	m, _ = draw(t, s, topology.MapOptions{Site: "south"})
+	must.Contain(t, m.Summary, "858 clusters with a member at south")
 }
 
 func TestHostileNames(t *testing.T) {
@@ -138,7 +138,7 @@ func TestHostileNames(t *testing.T) {
 	}
 	cfg.Clusters = append(cfg.Clusters, c)
 	l.Must(witness.Configure{Config: cfg})
-	m, svg := draw(t, l.State(), topology.Wish{Witnesses: append(slices.Clone(trio), member.WitnessInfo{Name: hostile, Site: hostile})})
+	m, svg := draw(t, l.State(), topology.MapOptions{Witnesses: append(slices.Clone(trio), member.WitnessInfo{Name: hostile, Site: hostile})})
 	must.Contain(t, svg, "&lt;script&gt;", "and 3 more", ">WWWWW…W0<title>"+long+"0</title>")
 	must.Equal(t, strings.Contains(svg, "<script") || strings.Contains(svg, "href"), false)
 	must.Contain(t, string(must.Get(json.Marshal(m))(t)), `"href":"#/clusters/shop"`)
@@ -149,9 +149,9 @@ func TestHostileNames(t *testing.T) {
 
 func BenchmarkMap(b *testing.B) {
 	s := many(b, 1000)
-	survey := topology.NewSurvey(s.Config)
+	survey := topology.Analyze(s.Config)
 	for b.Loop() {
-		m := must.Get(survey.Map(s, topology.Wish{Witnesses: trio}))(b)
+		m := must.Get(survey.BuildMap(s, topology.MapOptions{Witnesses: trio}))(b)
 		b.ReportMetric(float64(len(must.Get(json.Marshal(m))(b))), "bytes")
 	}
 }

@@ -35,15 +35,15 @@ func (a *app) showMap(c *cobra.Command) action {
 			}
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintln(w, body.Text)
+			fmt.Fprintln(w, body.Summary)
 			t := &table{head: []string{"Single point of failure", "Stops", "Cause and remedy"}}
 			for _, p := range body.SinglePoints {
 				t.add(p.Kind+" "+p.Name, p.Stops, p.Text)
 			}
-			if body.Total > 0 {
+			if body.SinglePointsTotal > 0 {
 				t.write(w)
 			}
-			if more := body.Total - len(body.SinglePoints); more > 0 {
+			if more := body.SinglePointsTotal - len(body.SinglePoints); more > 0 {
 				fmt.Fprintf(w, "%d more single points of failure are not shown. Use --cluster or --site to narrow the list\n", more)
 			}
 			writeScenarios(w, body.Forecasts)

@@ -191,7 +191,7 @@ func (p *page) results(all []*drill.Result, none string) {
 
 func (p *page) topology(m *topology.Map) {
 	p.heading("Topology and single points of failure")
-	p.paragraph("Based on the configuration when the report was generated: %s", m.Text)
+	p.paragraph("Based on the configuration when the report was generated: %s", m.Summary)
 	p.add(block{Map: template.HTML(m.Drawing.SVG())})
 	var rows [][]string
 	for _, point := range m.SinglePoints {
@@ -202,7 +202,7 @@ func (p *page) topology(m *topology.Map) {
 			"or a watchdog, and can therefore fail over without fencing.")
 	}
 	p.table("Single point of failure|Affects|Details and recommendation", rows, "")
-	if more := m.Total - len(rows); more > 0 {
+	if more := m.SinglePointsTotal - len(rows); more > 0 {
 		p.paragraph("Not shown: %d more.", more)
 	}
 }

@@ -82,7 +82,7 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 	if err != nil {
 		return r, err
 	}
-	var wish topology.Wish
+	var wish topology.MapOptions
 	if r.Execution != nil {
 		wish.Clusters = slices.DeleteFunc(r.Execution.Clusters(), func(name string) bool { return s.Config.Cluster(name) == nil })
 	}
@@ -91,7 +91,7 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 			wish.Witnesses = append(wish.Witnesses, member.WitnessInfo{Name: g.Node, Alive: true, Voter: true})
 		}
 	}
-	m, err := topology.NewSurvey(s.Config).Map(s, wish)
+	m, err := topology.Analyze(s.Config).BuildMap(s, wish)
 	if err != nil {
 		return nil, err
 	}
