@@ -20,10 +20,10 @@ import (
 
 // The exit codes of exec, which has to leave the low ones to its command: as those of timeout(1), and EX_TEMPFAIL.
 const (
-	ExitNotGranted = 75
-	ExitLost       = 124
-	ExitExec       = 125
-	ExitNotFound   = 127
+	ExitLeaseNotAcquired = 75
+	ExitLeaseLost        = 124
+	ExitExecFailed       = 125
+	ExitNotFound         = 127
 )
 
 func execCommand() *cobra.Command {
@@ -63,7 +63,7 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 				err = errors.Join(err, errors.New("specify a lease and a command, as in `witness-agent exec --lease NAME -- COMMAND`"))
 			}
 			if err != nil {
-				return &exitError{ExitExec, err}
+				return &exitError{ExitExecFailed, err}
 			}
 			if _, err := exec.LookPath(argv[0]); errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 				return &exitError{ExitNotFound, err}
@@ -84,16 +84,16 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			code, err := e.Run(c.Context(), witnesses, escape.Logger(c.ErrOrStderr(), level, false))
 			switch {
 			case errors.Is(err, agent.ErrNotGranted):
-				code = ExitNotGranted
+				code = ExitLeaseNotAcquired
 			case errors.Is(err, agent.ErrLost):
-				code = ExitLost
+				code = ExitLeaseLost
 			case err != nil:
-				code = ExitExec
+				code = ExitExecFailed
 			}
 			return &exitError{code, err}
 		},
 	}
-	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &exitError{ExitExec, err} })
+	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &exitError{ExitExecFailed, err} })
 	f := c.Flags()
 	f.SetInterspersed(false)
 	f.StringVar(&e.Lease, "lease", "", "name of the lease")

@@ -30,9 +30,9 @@ func main() {
 
 // The exit codes. They are stable: units depend on them.
 const (
-	ExitOK    = 0
-	ExitError = 1 // wrong usage, bad input, an address that is taken
-	ExitNo    = 2 // can-take-over: this node could not; status: it does not hold the lease
+	ExitOK          = 0
+	ExitError       = 1 // wrong usage, bad input, an address that is taken
+	ExitCheckFailed = 2 // can-take-over: this node could not; status: it does not hold the lease
 )
 
 const exitHelp = `Exit codes:
@@ -62,7 +62,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	} else if err != nil {
 		usererror.Print(stderr, "witness-agent", err)
 		if errors.Is(err, errStranded) || errors.Is(err, errNotHeld) {
-			return ExitNo
+			return ExitCheckFailed
 		}
 		return ExitError
 	}
