@@ -22,17 +22,17 @@ import (
 
 // Options of a demo.
 type Options struct {
-	Out  io.Writer
-	Stay bool // do not kill anything; run until ctx ends
-	// Wait is how long the play waits for somebody to open the page. If somebody does, all stays running after it.
-	Wait  time.Duration
-	Start func(ctx context.Context, n Node) error
+	Out         io.Writer
+	SkipFailure bool // do not kill anything; run until ctx ends
+	// BrowserWait is how long the play waits for somebody to open the page. If somebody does, all stays running after it.
+	BrowserWait  time.Duration
+	StartWitness func(ctx context.Context, n WitnessConfig) error
 }
 
 // demo is one run of it.
 type demo struct {
 	opts    Options
-	nodes   []Node
+	nodes   []WitnessConfig
 	hosts   []*machine
 	api     *witnessAPI
 	clients *clients
@@ -86,9 +86,9 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 	d.clients = &clients{name: "primary.demo." + demoZone}
 	for i, n := range d.nodes {
 		// The witness at the site that fails comes last, so that requests do not wait for it.
-		d.api.servers = append(d.api.servers, d.nodes[(i+1)%len(d.nodes)].HTTP)
-		d.clients.servers = append(d.clients.servers, n.DNS)
-		w := &running{Node: n}
+		d.api.servers = append(d.api.servers, d.nodes[(i+1)%len(d.nodes)].HTTPAddr)
+		d.clients.servers = append(d.clients.servers, n.DNSAddr)
+		w := &running{WitnessConfig: n}
 		d.witnesses = append(d.witnesses, w)
 		d.wake(ctx, g, w)
 	}
@@ -106,17 +106,17 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 		return err
 	}
 	d.say("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs are tested.")
-	if d.opts.Stay {
+	if d.opts.SkipFailure {
 		return d.stay(ctx)
 	}
-	if d.opts.Wait > 0 {
-		d.say("Open the web UI to watch the failover. Otherwise it starts in %s.", d.opts.Wait)
-		_ = d.until(ctx, d.opts.Wait, "the web UI is opened", d.watched) // Opening it is optional.
+	if d.opts.BrowserWait > 0 {
+		d.say("Open the web UI to watch the failover. Otherwise it starts in %s.", d.opts.BrowserWait)
+		_ = d.until(ctx, d.opts.BrowserWait, "the web UI is opened", d.watched) // Opening it is optional.
 	}
 	if err := d.failSite(ctx); err != nil {
 		return err
 	}
-	if d.opts.Wait > 0 && d.opened.Load() {
+	if d.opts.BrowserWait > 0 && d.opened.Load() {
 		return d.stay(ctx)
 	}
 	d.say("\nUse `make run` to keep the demo running and cause failures yourself.")
@@ -136,7 +136,7 @@ func (d *demo) boot(ctx context.Context, g *errgroup.Group) error {
 	for i := range 2 {
 		m := &member{name: fmt.Sprintf("pg%d", i+1), addr: fmt.Sprintf("127.77.0.2%d", i+1), wakeUp: make(chan struct{}, 1)}
 		for j := range d.nodes { // The witness at its own site comes first.
-			m.endpoints = append(m.endpoints, "http://"+d.nodes[(i+j)%len(d.nodes)].Etcd)
+			m.endpoints = append(m.endpoints, "http://"+d.nodes[(i+j)%len(d.nodes)].EtcdAddr)
 		}
 		h, err := newHost(ctx, fmt.Sprintf("db%d", i+1), fmt.Sprintf("127.77.0.3%d", i+1), m)
 		if err != nil {
@@ -234,7 +234,7 @@ func (d *demo) request(ctx context.Context, path string, order any) error {
 
 func (d *demo) ready(ctx context.Context) error {
 	for _, n := range d.nodes {
-		one := witnessAPI{servers: []string{n.HTTP}}
+		one := witnessAPI{servers: []string{n.HTTPAddr}}
 		if err := one.do(ctx, "GET", "/readyz", nil, nil); err != nil {
 			return err
 		}
@@ -272,8 +272,8 @@ func (d *demo) until(ctx context.Context, limit time.Duration, what string, ok f
 // stay leaves everything running and lists commands to try.
 func (d *demo) stay(ctx context.Context) error {
 	d.say("\nThe demo keeps running until you press Ctrl-C. In another terminal:")
-	server := "http://" + d.nodes[1].HTTP
-	host, port, _ := net.SplitHostPort(d.nodes[1].DNS)
+	server := "http://" + d.nodes[1].HTTPAddr
+	host, port, _ := net.SplitHostPort(d.nodes[1].DNSAddr)
 	fmt.Fprintf(d.opts.Out, `
   export QUORATE_SERVER=%s
   bin/witnessctl status

@@ -30,7 +30,7 @@ func TestDemo(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	var out, logs bytes.Buffer
-	err := Run(ctx, Options{Out: &out, Start: func(ctx context.Context, n Node) error {
+	err := Run(ctx, Options{Out: &out, StartWitness: func(ctx context.Context, n WitnessConfig) error {
 		log := slog.New(slog.DiscardHandler)
 		if n.Name == "w1" {
 			log = slog.New(slog.NewTextHandler(&logs, nil))
@@ -60,7 +60,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	r, w := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
-		err := Run(ctx, Options{Out: w, Stay: true, Start: func(ctx context.Context, n Node) error {
+		err := Run(ctx, Options{Out: w, SkipFailure: true, StartWitness: func(ctx context.Context, n WitnessConfig) error {
 			return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: slog.New(slog.DiscardHandler)})
 		}})
 		_ = w.CloseWithError(io.EOF)

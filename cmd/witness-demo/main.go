@@ -50,8 +50,8 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 				wait = 15 * time.Second
 			}
 			return Run(cmd.Context(), Options{
-				Out: cli.Folded(cmd.OutOrStdout()), Stay: stay, Wait: wait,
-				Start: func(ctx context.Context, n Node) error {
+				Out: cli.Folded(cmd.OutOrStdout()), SkipFailure: stay, BrowserWait: wait,
+				StartWitness: func(ctx context.Context, n WitnessConfig) error {
 					return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: log})
 				},
 			})
@@ -63,18 +63,18 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 	return cmd
 }
 
-func demoConfig(n Node) daemon.Config {
+func demoConfig(n WitnessConfig) daemon.Config {
 	cfg := daemon.Config{
 		Name:           n.Name,
 		Site:           n.Site,
-		DataDir:        n.Data,
+		DataDir:        n.DataDir,
 		Peers:          n.Peers,
 		PlaintextPorts: []string{"peer", "http", "etcd"}, // All traffic stays on loopback.
 	}
-	cfg.Peer.Listen = n.Peer
-	cfg.Etcd.Listen = n.Etcd
-	cfg.HTTP.Listen = n.HTTP
-	cfg.DNS.Listen = n.DNS
+	cfg.Peer.Listen = n.PeerAddr
+	cfg.Etcd.Listen = n.EtcdAddr
+	cfg.HTTP.Listen = n.HTTPAddr
+	cfg.DNS.Listen = n.DNSAddr
 	cfg.Fencing.AllowLocal = true                // The simulated BMCs are on loopback too.
 	cfg.Fencing.CheckInterval = 10 * time.Second // A frozen BMC should appear in the status quickly.
 	cfg.Timing.Heartbeat = 300 * time.Millisecond

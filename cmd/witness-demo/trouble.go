@@ -17,7 +17,7 @@ import (
 
 // running is a witness that can be stopped, and started again with its data.
 type running struct {
-	Node
+	WitnessConfig
 	stop context.CancelFunc // nil while it is lost
 	done chan struct{}
 
@@ -34,7 +34,7 @@ func (d *demo) wake(ctx context.Context, g *errgroup.Group, w *running) {
 	w.stop, w.done = cancel, done
 	g.Go(func() error {
 		defer close(done)
-		err := d.opts.Start(own, w.Node)
+		err := d.opts.StartWitness(own, w.WitnessConfig)
 		if own.Err() != nil {
 			return nil
 		}
@@ -60,7 +60,7 @@ func (d *demo) serve(ctx context.Context, g *errgroup.Group) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
 		d.opened.Store(true)
-		http.Redirect(w, r, "http://"+d.nodes[1].HTTP+"/", http.StatusFound) // the help has the others lost
+		http.Redirect(w, r, "http://"+d.nodes[1].HTTPAddr+"/", http.StatusFound) // the help has the others lost
 	})
 	mux.HandleFunc("POST /{what}/{name}", func(w http.ResponseWriter, r *http.Request) {
 		d.troubling.Lock()
@@ -130,7 +130,7 @@ func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string
 // of their own that could be filtered.
 func (d *demo) cutSite(i int) (err error) {
 	w := d.witnesses[i]
-	addresses := []netip.Addr{netip.MustParseAddrPort(w.HTTP).Addr()}
+	addresses := []netip.Addr{netip.MustParseAddrPort(w.HTTPAddr).Addr()}
 	if i < len(d.hosts) {
 		h := d.hosts[i]
 		h.member.isCutOff.Store(true)

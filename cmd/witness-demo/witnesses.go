@@ -18,20 +18,20 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Node is what one witness of the demo is told.
-type Node struct {
-	Name, Site, Data      string
-	Peers                 map[string]string
-	Peer, Etcd, HTTP, DNS string // host:port to listen on
+// WitnessConfig is what one witness of the demo is told.
+type WitnessConfig struct {
+	Name, Site, DataDir                   string
+	Peers                                 map[string]string
+	PeerAddr, EtcdAddr, HTTPAddr, DNSAddr string // host:port to listen on
 }
 
 // plan makes three nodes on loopback addresses of their own, with free ports.
-func planNodes(ctx context.Context, dir string) ([]Node, error) {
+func planNodes(ctx context.Context, dir string) ([]WitnessConfig, error) {
 	peers := map[string]string{}
-	var nodes []Node
+	var nodes []WitnessConfig
 	for i := 1; i <= 3; i++ {
-		n := Node{Name: fmt.Sprintf("w%d", i), Site: fmt.Sprintf("site%d", i), Data: fmt.Sprintf("%s/w%d", dir, i), Peers: peers}
-		for _, addr := range []*string{&n.Peer, &n.Etcd, &n.HTTP, &n.DNS} {
+		n := WitnessConfig{Name: fmt.Sprintf("w%d", i), Site: fmt.Sprintf("site%d", i), DataDir: fmt.Sprintf("%s/w%d", dir, i), Peers: peers}
+		for _, addr := range []*string{&n.PeerAddr, &n.EtcdAddr, &n.HTTPAddr, &n.DNSAddr} {
 			port, held, err := ports.Reserve()
 			if err != nil {
 				return nil, fmt.Errorf("cannot reserve a port. The demo requires Linux and free TCP and UDP ports. Cause: %w", err)
@@ -39,7 +39,7 @@ func planNodes(ctx context.Context, dir string) ([]Node, error) {
 			context.AfterFunc(ctx, func() { _ = held.Close() })
 			*addr = fmt.Sprintf("127.77.0.1%d:%d", i, port)
 		}
-		peers[n.Name] = n.Peer
+		peers[n.Name] = n.PeerAddr
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
@@ -71,14 +71,14 @@ func (a *witnessAPI) do(ctx context.Context, method, path string, in, out any) e
 }
 
 // config declares the demo's hosts, BMCs, cluster and zone, with objectives and a drill.
-func config(hosts []*machine, nodes []Node) witness.Config {
+func config(hosts []*machine, nodes []WitnessConfig) witness.Config {
 	cfg := witness.Config{
 		Zones:  []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
 		Tiers:  []witness.Tier{{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: new(entry.Duration(time.Second))}},
 		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.Switchover, Cluster: "demo"}},
 	}
 	for i, n := range nodes {
-		ip, _, _ := net.SplitHostPort(n.DNS)
+		ip, _, _ := net.SplitHostPort(n.DNSAddr)
 		cfg.Sites = append(cfg.Sites, host.Site{Name: n.Site})
 		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{Name: fmt.Sprintf("ns%d.%s", i+1, demoZone), Address: ip})
 	}
