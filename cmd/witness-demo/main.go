@@ -50,7 +50,7 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 				wait = 15 * time.Second
 			}
 			return Run(cmd.Context(), Options{
-				Out: cli.Folded(cmd.OutOrStdout()), SkipFailure: stay, BrowserWait: wait,
+				Out: cli.NewWrappingWriter(cmd.OutOrStdout()), SkipFailure: stay, BrowserWait: wait,
 				StartWitness: func(ctx context.Context, n WitnessConfig) error {
 					return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: log})
 				},

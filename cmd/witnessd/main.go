@@ -20,7 +20,7 @@ import (
 var version = "dev"
 
 func main() {
-	if filepath.Base(os.Args[0]) == cli.Name { // On the appliance, witnessctl is a link to witnessd.
+	if filepath.Base(os.Args[0]) == cli.ProgramName { // On the appliance, witnessctl is a link to witnessd.
 		cli.Main(version)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -23,12 +23,12 @@ import (
 
 // review is what a reviewer has to know of one principal, or of another way in.
 type review struct {
-	Principal string   `json:"principal"`
-	Kind      string   `json:"kind"`
-	Roles     string   `json:"roles"`
-	Used      string   `json:"last_used"`
-	Reviewed  string   `json:"last_review"`
-	Notes     []string `json:"notes"`
+	Principal  string   `json:"principal"`
+	Kind       string   `json:"kind"`
+	Roles      string   `json:"roles"`
+	LastUsed   string   `json:"last_used"`
+	LastReview string   `json:"last_review"`
+	Notes      []string `json:"notes"`
 }
 
 func (a *app) review(c *cobra.Command) action {
@@ -59,7 +59,7 @@ func (a *app) review(c *cobra.Command) action {
 		return a.print(list, func(out io.Writer) {
 			t := &table{head: []string{"Principal", "Kind", "Roles", "Last used", "Last review", "Findings"}}
 			for _, r := range list {
-				t.add(r.Principal, r.Kind, r.Roles, r.Used, r.Reviewed, dash(strings.Join(r.Notes, "; ")))
+				t.add(r.Principal, r.Kind, r.Roles, r.LastUsed, r.LastReview, dash(strings.Join(r.Notes, "; ")))
 			}
 			t.write(out)
 			if certify {
@@ -104,9 +104,9 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 
 // inspect lists what a reviewer should check about a principal.
 func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration) review {
-	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), Used: usedAt(p.Used), Reviewed: "never", Notes: []string{}}
+	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), LastUsed: usedAt(p.Used), LastReview: "never", Notes: []string{}}
 	if !p.Reviewed.IsZero() {
-		r.Reviewed = when(p.Reviewed)[:10] + " by " + p.Reviewer
+		r.LastReview = when(p.Reviewed)[:10] + " by " + p.Reviewer
 	}
 	idle := func(used, made time.Time) bool { return now.Sub(used) > unused && now.Sub(made) > unused }
 	if idle(p.Used, p.Made) {
@@ -149,7 +149,7 @@ func days(d time.Duration) string { return count(int(d/(24*time.Hour)), "day") }
 func writeMarkdown(w io.Writer, list []review) {
 	fmt.Fprint(w, "| Principal | Kind | Roles | Last used | Last review | Findings |\n|---|---|---|---|---|---|\n")
 	for _, r := range list {
-		for _, text := range []string{r.Principal, r.Kind, r.Roles, r.Used, r.Reviewed, strings.Join(r.Notes, "; ")} {
+		for _, text := range []string{r.Principal, r.Kind, r.Roles, r.LastUsed, r.LastReview, strings.Join(r.Notes, "; ")} {
 			fmt.Fprintf(w, "| %s ", escape.Markdown(text))
 		}
 		fmt.Fprintln(w, "|")
@@ -158,7 +158,7 @@ func writeMarkdown(w io.Writer, list []review) {
 
 // right is a row of a review for what opens a door and is no principal.
 func right(name, kind, opens, used string, notes ...string) review {
-	return review{Principal: name, Kind: kind, Roles: opens, Used: used, Reviewed: "-", Notes: append([]string{}, notes...)}
+	return review{Principal: name, Kind: kind, Roles: opens, LastUsed: used, LastReview: "-", Notes: append([]string{}, notes...)}
 }
 
 // certificateNote words a certificate for a review.

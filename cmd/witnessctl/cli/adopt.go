@@ -283,7 +283,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 		faults = append(faults, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing: %s", h.Name, why))
 	}
 	if len(faults) > 0 {
-		return &exitError{code: ExitUnproven, err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
+		return &exitError{code: ExitUnconfirmed, err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
 			"Fix the BMC access and run the command again", errors.Join(faults...))}
 	}
 	return nil

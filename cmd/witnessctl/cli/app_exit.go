@@ -14,12 +14,12 @@ import (
 
 // The exit codes. They are stable: scripts depend on them.
 const (
-	ExitOK       = 0
-	ExitError    = 1 // anything else: wrong usage, bad input, no witness answers
-	ExitRefused  = 2 // a rule forbids it
-	ExitApproval = 3 // it waits for somebody's approval
-	ExitNoQuorum = 4 // the witnesses have no majority
-	ExitUnproven = 5 // a power-off ended, or went on for too long, without proof
+	ExitOK              = 0
+	ExitError           = 1 // anything else: wrong usage, bad input, no witness answers
+	ExitRefused         = 2 // a rule forbids it
+	ExitApprovalPending = 3 // it waits for somebody's approval
+	ExitNoQuorum        = 4 // the witnesses have no majority
+	ExitUnconfirmed     = 5 // a power-off ended, or went on for too long, without proof
 )
 
 // wordCodes are the exit codes of status --exit-code, beyond those of errors.
@@ -45,7 +45,7 @@ var exitCodes = map[api.Code]int{
 	api.CodeUnknown:   ExitRefused,
 	api.CodeGuarded:   ExitRefused,
 	api.CodeNoQuorum:  ExitNoQuorum,
-	api.CodeUnproven:  ExitUnproven,
+	api.CodeUnproven:  ExitUnconfirmed,
 }
 
 // exitError ends the program with a code and, unless it is nil, an error.
@@ -73,7 +73,7 @@ func (a *app) exit(err error) int {
 		}
 		a.reportAPI(err, apiErr)
 	case !errors.As(err, &exit) || exit.err != nil:
-		usererror.Print(a.err, Name, err)
+		usererror.Print(a.err, ProgramName, err)
 	}
 	return exitCode(err)
 }
@@ -114,7 +114,7 @@ func (a *app) reportAPI(err error, e *api.Error) {
 	} else {
 		before += "\n"
 	}
-	usererror.Print(a.err, Name, errors.New(before+summarize(e)+after))
+	usererror.Print(a.err, ProgramName, errors.New(before+summarize(e)+after))
 	if len(e.Faults) > 0 {
 		fmt.Fprintln(a.err, e.Faults.Error())
 		if e.Explain != "" {

@@ -148,9 +148,9 @@ func fit(width, least []int, cols int) []int {
 	return width
 }
 
-// Folded returns a writer that shows each line as the commands of witnessctl show theirs:
+// NewWrappingWriter returns a writer that shows each line as the commands of witnessctl show theirs:
 // on a terminal it fits the width.
-func Folded(out io.Writer) io.Writer {
+func NewWrappingWriter(out io.Writer) io.Writer {
 	if !isTerminal(out) {
 		return out
 	}

@@ -73,8 +73,8 @@ const (
 
 // failoverResults names the result of a failover for each exit code. Scripts depend on the names.
 var failoverResults = map[int]string{
-	ExitOK: "promoted", ExitError: "failed", ExitRefused: "refused", ExitApproval: "approval-required",
-	ExitNoQuorum: "no-quorum", ExitUnproven: "unconfirmed",
+	ExitOK: "promoted", ExitError: "failed", ExitRefused: "refused", ExitApprovalPending: "approval-required",
+	ExitNoQuorum: "no-quorum", ExitUnconfirmed: "unconfirmed",
 }
 
 // failoverReport is the output of `witnessctl failover`.
@@ -178,7 +178,7 @@ func failoverRefusal(format string, args ...any) error {
 func (f *failoverRun) blocked(c *adminapi.ClusterView) error {
 	f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), explainStep(c.Name))
 	f.report.Result = "blocked"
-	code := textutil.Either(c.Health.Cause == health.CauseFencingUnconfirmed, ExitUnproven, ExitRefused)
+	code := textutil.Either(c.Health.Cause == health.CauseFencingUnconfirmed, ExitUnconfirmed, ExitRefused)
 	return &exitError{code, fmt.Errorf("cannot fail over %s without an operator's action. Current state: %s", c.Name, c.Health.Reason)}
 }
 
@@ -299,7 +299,7 @@ func (f *failoverRun) unconfirmed(detail string) error {
 	r := &f.report
 	check := api.Remedy{Text: "to see the fence devices and their errors:", Run: "witnessctl fence status " + r.Host}
 	r.NextSteps = append(r.NextSteps, check)
-	return &exitError{ExitUnproven, fmt.Errorf("the power-off of %s is unconfirmed, and %s has not failed over. %s",
+	return &exitError{ExitUnconfirmed, fmt.Errorf("the power-off of %s is unconfirmed, and %s has not failed over. %s",
 		r.Host, r.Cluster, detail)}
 }
 

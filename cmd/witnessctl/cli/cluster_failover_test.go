@@ -207,7 +207,7 @@ func TestFailoverEndsIfThePrimaryKeepsItsLease(t *testing.T) {
 	}
 	isOver, err := f.outcome(&must.Get(f.overview(t.Context()))(t).Cluster)
 	must.Equal(t, isOver, true)
-	must.Equal(t, exitCode(err), ExitUnproven)
+	must.Equal(t, exitCode(err), ExitUnconfirmed)
 	must.Contain(t, err.Error(), "pg1 still has its lease")
 }
 

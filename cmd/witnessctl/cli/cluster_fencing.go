@@ -249,7 +249,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	how := &ordering{wait: true, timeout: t.timeout}
 	order.Key = how.idempotencyKey()
 	if err := t.app.order(ctx, how, "/v1/fences", order); err != nil {
-		if apiErr, ok := errors.AsType[*api.Error](err); ok && exitCodes[apiErr.Code] == ExitUnproven {
+		if apiErr, ok := errors.AsType[*api.Error](err); ok && exitCodes[apiErr.Code] == ExitUnconfirmed {
 			h.Result = fencingFailed
 			t.app.say("The test of %s failed. Its fence device may have powered off another machine, so check the other hosts.", h.Host)
 		}
@@ -261,7 +261,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	}
 	if _, isTested := firstLevel(after.Paths, h.Host); !isTested {
 		h.Result = fencingFailed
-		return &exitError{ExitUnproven, fmt.Errorf("the fence device %s is still untested. No witness saw %s go down during the power-off. "+
+		return &exitError{ExitUnconfirmed, fmt.Errorf("the fence device %s is still untested. No witness saw %s go down during the power-off. "+
 			"Run `witnessctl fence test %[2]s`, and check that the witnesses can reach the host",
 			strings.Join(h.Devices, ", "), h.Host)}
 	}

@@ -35,9 +35,9 @@ func (a *app) testHere(ctx context.Context, own ownAnswer, watch time.Duration) 
 	retry.Sleep(ctx, watch)
 	after, err := connectionsWith(ctx, former)
 	stayed := slices.DeleteFunc(after, func(c string) bool { return !slices.Contains(before, c) })
-	connections := resolverReport{Resolver: "local connections", Honours: len(stayed) == 0, Says: fmt.Sprintf("no connection to a member other than the primary stayed open (checked: %v)", former), Old: stayed}
+	connections := resolverReport{Resolver: "local connections", HonorsTTL: len(stayed) == 0, Result: fmt.Sprintf("no connection to a member other than the primary stayed open (checked: %v)", former), Stale: stayed}
 	if len(stayed) > 0 {
-		connections.Says = fmt.Sprintf("%s to a member other than the primary stayed open:\n  %s", count(len(stayed), "connection"), strings.Join(stayed, "\n  "))
+		connections.Result = fmt.Sprintf("%s to a member other than the primary stayed open:\n  %s", count(len(stayed), "connection"), strings.Join(stayed, "\n  "))
 	}
 	return []resolverReport{lookUpHere(ctx, own), connections}, err
 }
@@ -77,15 +77,15 @@ func lookUpHere(ctx context.Context, own ownAnswer) resolverReport {
 			gives = append(gives, addr)
 		}
 	}
-	switch r.Old = own.old(slices.Clone(gives)); {
+	switch r.Stale = own.old(slices.Clone(gives)); {
 	case errors.As(err, new(*exec.ExitError)):
-		r.Says = "returns no address"
+		r.Result = "returns no address"
 	case err != nil:
-		r.Says = fmt.Sprintf("could not be tested: %v", err)
-	case len(r.Old) > 0:
-		r.Says = own.stays(r.Old) + ". Check /etc/hosts, nscd and the resolvers in /etc/resolv.conf"
+		r.Result = fmt.Sprintf("could not be tested: %v", err)
+	case len(r.Stale) > 0:
+		r.Result = own.stays(r.Stale) + ". Check /etc/hosts, nscd and the resolvers in /etc/resolv.conf"
 	default:
-		r.Honours, r.Says = true, "returns "+strings.Join(gives, ", ")
+		r.HonorsTTL, r.Result = true, "returns "+strings.Join(gives, ", ")
 	}
 	return r
 }

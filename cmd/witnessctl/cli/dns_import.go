@@ -61,7 +61,7 @@ func (a *app) importRecords(c *cobra.Command) action {
 // imported is what an import found and did.
 type imported struct {
 	Zone    string            `json:"zone"`
-	LeftOut []string          `json:"skipped"`
+	Skipped []string          `json:"skipped"`
 	Changes []manifest.Change `json:"changes"`
 	Applied bool              `json:"applied"`
 	Version uint64            `json:"version"`
@@ -80,9 +80,9 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	if len(faults) > 0 {
 		return zoneFaults(name, faults)
 	}
-	done := imported{Zone: z.Name, LeftOut: []string{}, Version: version}
+	done := imported{Zone: z.Name, Skipped: []string{}, Version: version}
 	for _, n := range notes {
-		done.LeftOut = append(done.LeftOut, fmt.Sprintf("%s:%d: %s", name, n.Line, n.Msg))
+		done.Skipped = append(done.Skipped, fmt.Sprintf("%s:%d: %s", name, n.Line, n.Msg))
 	}
 	z.Records = view.Export(z) // so that only what says something else differs
 	old := *cfg
@@ -98,7 +98,7 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	done.Changes = append([]manifest.Change{}, manifest.Diff(&old, cfg)...)
 	human := a.format == formatTable
 	if human {
-		for _, line := range done.LeftOut {
+		for _, line := range done.Skipped {
 			fmt.Fprintln(a.out, escape.Line(line))
 		}
 		for _, ch := range done.Changes {

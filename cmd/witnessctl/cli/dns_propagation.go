@@ -30,13 +30,13 @@ type spreading struct {
 type lateIn struct {
 	Network netip.Prefix `json:"network"`
 	Late    int          `json:"late"`
-	Of      int          `json:"of"`
+	Total   int          `json:"of"`
 }
 
 type fetchedBy struct {
 	api.Fetch
-	From string `json:"from"` // the witness that was asked
-	Late bool   `json:"late"`
+	Witness string `json:"from"` // the witness that was asked
+	Late    bool   `json:"late"`
 }
 
 func (a *app) propagation(ctx context.Context, args []string) error {
@@ -109,7 +109,7 @@ func lateNetworks(resolvers []fetchedBy) []lateIn {
 		}
 		network, _ := addr.Prefix(bits)
 		n := seen[network]
-		n.Network, n.Of = network, n.Of+1
+		n.Network, n.Total = network, n.Total+1
 		if f.Late {
 			n.Late++
 		}
@@ -136,14 +136,14 @@ func writeSpreading(w io.Writer, changes []*spreading) {
 		}
 		fmt.Fprintf(w, "%s  %s changed (Raft log entry %d, previous TTL %d s): fetched by %s, %d of them after the previous TTL had expired (late)\n", when(s.Time), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
 		for _, n := range s.Late {
-			fmt.Fprintf(w, "  late in network %s: %d of %s\n", n.Network, n.Late, count(n.Of, "resolver"))
+			fmt.Fprintf(w, "  late in network %s: %d of %s\n", n.Network, n.Late, count(n.Total, "resolver"))
 		}
 		for _, f := range s.Resolvers {
 			mark := ""
 			if f.Late {
 				mark = " (late)"
 			}
-			fmt.Fprintf(w, "  after %5.1f s, resolver %s fetched the response from witness %s%s\n", f.After, f.Resolver, f.From, mark)
+			fmt.Fprintf(w, "  after %5.1f s, resolver %s fetched the response from witness %s%s\n", f.After, f.Resolver, f.Witness, mark)
 		}
 	}
 }

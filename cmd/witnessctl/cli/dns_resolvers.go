@@ -22,10 +22,10 @@ import (
 
 // resolverReport says whether a resolver, or this machine, follows a name.
 type resolverReport struct {
-	Resolver string   `json:"resolver"` // its address, "local lookup" or "local connections"
-	Honours  bool     `json:"honors_ttl"`
-	Says     string   `json:"result"`
-	Old      []string `json:"stale,omitempty"` // the addresses that it still gives, or the connections that are still there
+	Resolver  string   `json:"resolver"` // its address, "local lookup" or "local connections"
+	HonorsTTL bool     `json:"honors_ttl"`
+	Result    string   `json:"result"`
+	Stale     []string `json:"stale,omitempty"` // the addresses that it still gives, or the connections that are still there
 }
 
 // longestTest bounds how long resolvers are watched.
@@ -64,12 +64,12 @@ func (a *app) testResolvers(c *cobra.Command) action {
 		reports = append(reports, local...)
 		if err := a.print(reports, func(w io.Writer) {
 			for i, r := range reports {
-				fmt.Fprintf(w, "%s%s: %s\n", textutil.Either(i < len(*resolvers), "resolver ", ""), r.Resolver, r.Says)
+				fmt.Fprintf(w, "%s%s: %s\n", textutil.Either(i < len(*resolvers), "resolver ", ""), r.Resolver, r.Result)
 			}
 		}); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(reports, func(r resolverReport) bool { return !r.Honours }) {
+		if slices.ContainsFunc(reports, func(r resolverReport) bool { return !r.HonorsTTL }) {
 			return errors.New("at least one test did not pass, so clients may keep using an old address after a failover. " +
 				"See docs/guides/client-routing.md")
 		}
@@ -155,18 +155,18 @@ func testResolver(ctx context.Context, own ownAnswer, resolver string, watch tim
 		retry.Sleep(ctx, 500*time.Millisecond)
 	}
 	if len(samples) < 3 {
-		return resolverReport{Resolver: resolver, Says: fmt.Sprintf("could not be tested: %v", last)}
+		return resolverReport{Resolver: resolver, Result: fmt.Sprintf("could not be tested: %v", last)}
 	}
 	ok, says := judgeTTL(samples, own.ttl)
 	old := own.old(gives) // at the end, when the TTL is over twice
 	switch {
 	case len(old) == 0:
-		return resolverReport{Resolver: resolver, Honours: ok, Says: says}
+		return resolverReport{Resolver: resolver, HonorsTTL: ok, Result: says}
 	case ok:
 		says = "the resolver honors the TTL, so caching is not the cause. " +
 			"The resolver or an upstream server has its own record for the name, which overrides the witnesses' record"
 	}
-	return resolverReport{Resolver: resolver, Says: own.stays(old) + "; " + says, Old: old}
+	return resolverReport{Resolver: resolver, Result: own.stays(old) + "; " + says, Stale: old}
 }
 
 // judgeTTL says whether a resolver counts down from at most ttl, and fetches anew when that is

@@ -38,8 +38,8 @@ func TestResolversOfAllKinds(t *testing.T) {
 	} {
 		resolver := unbound(t, server.Addrs()[0], settings)
 		wg.Go(func() {
-			if r := testResolver(t.Context(), ownAnswer{name: "www.ttl.test", ttl: 5, ask: dns.TypeA}, resolver, 13*time.Second); !strings.Contains(r.Says, want) {
-				t.Errorf("%q: %s, want %s", settings, r.Says, want)
+			if r := testResolver(t.Context(), ownAnswer{name: "www.ttl.test", ttl: 5, ask: dns.TypeA}, resolver, 13*time.Second); !strings.Contains(r.Result, want) {
+				t.Errorf("%q: %s, want %s", settings, r.Result, want)
 			}
 		})
 	}

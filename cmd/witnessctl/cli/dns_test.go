@@ -30,7 +30,7 @@ func TestPropagationOverAllWitnesses(t *testing.T) {
 	var late []string
 	for _, f := range got[0].Resolvers {
 		if f.Late {
-			late = append(late, f.Resolver+" "+f.From)
+			late = append(late, f.Resolver+" "+f.Witness)
 		}
 	}
 	if len(got[0].Resolvers) != 6 || strings.Join(late, ", ") != "2001:db8:0:1::1 w1, 192.0.2.4 w2, 192.0.2.3 w1" {

@@ -220,11 +220,11 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		case r.FirstError != nil:
 			return &exitError{ExitRefused, fmt.Errorf("verification failed at line %d: %s", r.FirstError.Line, r.FirstError.Reason)}
 		case len(r.Gaps) > 0:
-			return &exitError{ExitUnproven, errors.New("no tampering was found, but some events are missing")}
+			return &exitError{ExitUnconfirmed, errors.New("no tampering was found, but some events are missing")}
 		case !r.IsComplete():
-			return &exitError{ExitUnproven, errors.New("no tampering was found, but the file is not fully covered by trusted signatures")}
+			return &exitError{ExitUnconfirmed, errors.New("no tampering was found, but the file is not fully covered by trusted signatures")}
 		case !r.Trusted:
-			return &exitError{ExitUnproven, errors.New("the file is consistent, but its origin is not verified. A forged file could contain its own keys. " +
+			return &exitError{ExitUnconfirmed, errors.New("the file is consistent, but its origin is not verified. A forged file could contain its own keys. " +
 				"Pass trusted keys with --keys (save them with `witnessctl audit keys -o json`)")}
 		}
 		return nil

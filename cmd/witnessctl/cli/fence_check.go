@@ -69,7 +69,7 @@ func (a *app) testHost(ctx context.Context, args []string) error {
 		return err
 	}
 	if !slices.ContainsFunc(tests, func(t fenceTest) bool { return t.Error == "" && t.ready() }) {
-		return &exitError{code: ExitUnproven, err: fmt.Errorf("none of the queried witnesses can power off %s. Fix the fence device errors above, and run the test again", host)}
+		return &exitError{code: ExitUnconfirmed, err: fmt.Errorf("none of the queried witnesses can power off %s. Fix the fence device errors above, and run the test again", host)}
 	}
 	return nil
 }

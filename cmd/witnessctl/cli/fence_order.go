@@ -229,7 +229,7 @@ func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
 	case r.Status == cluster.StatusDone:
 		return nil
 	case r.Status == cluster.StatusAwaitingApproval:
-		return &exitError{ExitApproval, fmt.Errorf("request %d is waiting for approval, and nothing has been changed yet. "+
+		return &exitError{ExitApprovalPending, fmt.Errorf("request %d is waiting for approval, and nothing has been changed yet. "+
 			"A second user must run `witnessctl fence approve %d --by NAME --reason TEXT`", r.ID, r.ID)}
 	case r.Status == cluster.StatusRefused:
 		fail.Code = api.CodeRefused
@@ -240,7 +240,7 @@ func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
 	default:
 		code := ExitError
 		if r.Kind != cluster.RequestSwitchover {
-			code = ExitUnproven
+			code = ExitUnconfirmed
 		}
 		return &exitError{code, fmt.Errorf("the %s of %s%s is still %s after %s. This command stopped waiting, but the request was not canceled. "+
 			"Follow the request with `witnessctl events --follow`", r.Kind, r.Host, r.Cluster, r.Status, timeout)}

@@ -15,8 +15,8 @@ import (
 	"syscall"
 )
 
-// Name is what the program is called.
-const Name = "witnessctl"
+// ProgramName is what the program is called.
+const ProgramName = "witnessctl"
 
 var version = "dev"
 

@@ -284,9 +284,9 @@ func (a *app) concludeExecution(body *api.ExecutionBody, left bool) error {
 	case !e.Open() && e.Why == "", e.State == recovery.Running && left && failed < 0:
 		return nil
 	case e.Paused != nil:
-		return &exitError{ExitApproval, fmt.Errorf("%s has paused execution %d. Resume it with `witnessctl execution resume %[2]d --reason TEXT`", e.Paused.By, e.ID)}
+		return &exitError{ExitApprovalPending, fmt.Errorf("%s has paused execution %d. Resume it with `witnessctl execution resume %[2]d --reason TEXT`", e.Paused.By, e.ID)}
 	case atGate(e):
-		return &exitError{ExitApproval, fmt.Errorf("execution %d is waiting for approval. An approver must run `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
+		return &exitError{ExitApprovalPending, fmt.Errorf("execution %d is waiting for approval. An approver must run `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
 	case e.Open() && (failed < 0 || !left):
 		return textutil.Either(left, nil, fmt.Errorf("the command stopped waiting, but execution %d is still %s", e.ID, e.State))
 	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.Open():

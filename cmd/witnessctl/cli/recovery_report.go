@@ -115,13 +115,13 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	case p.Bad != "":
 		return &exitError{ExitRefused, errors.New(p.Bad)}
 	case keys == nil:
-		return &exitError{ExitUnproven, errors.New("the report is consistent, but its origin is not verified. " +
+		return &exitError{ExitUnconfirmed, errors.New("the report is consistent, but its origin is not verified. " +
 			"A forged report could contain its own keys. Give the trusted keys with --keys")}
 	case len(p.Unknown) > 0:
-		return &exitError{ExitUnproven, errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
+		return &exitError{ExitUnconfirmed, errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
 			"This can happen after a witness was replaced. " +
 			"In that case, save the keys again with `witnessctl audit keys -o json`, or download the report again")}
 	}
-	return &exitError{ExitUnproven, fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, "+
+	return &exitError{ExitUnconfirmed, fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, "+
 		"but the report has only %d. No modification was found", len(p.Signed))}
 }

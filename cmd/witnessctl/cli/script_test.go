@@ -12,7 +12,7 @@ import (
 
 // TestMain is witnessctl too, when a script calls it so. That ends its errors with its exit code.
 func TestMain(m *testing.M) {
-	testscript.Main(awayFromHome{m}, map[string]func(){Name: func() {
+	testscript.Main(awayFromHome{m}, map[string]func(){ProgramName: func() {
 		if code := Run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr); code != ExitOK {
 			fmt.Fprintf(os.Stderr, "[exit %d]\n", code)
 			os.Exit(code)

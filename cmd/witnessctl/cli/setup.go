@@ -126,15 +126,15 @@ func (w *newWitness) writeConfig() error {
 	return pki.Replace(filepath.Join(w.Dir, daemonFile), []byte(b.String()), 0o644)
 }
 
-// First is the first witness of a cluster that has its identity from elsewhere: from a backup.
-type First struct{ Name, Address, Site, Cluster, Dir, Data string }
+// FirstWitness is the first witness of a cluster that has its identity from elsewhere: from a backup.
+type FirstWitness struct{ Name, Address, Site, Cluster, Dir, DataDir string }
 
 // WriteConfig writes the configuration that `init` would, and returns the name of its file.
-func (f *First) WriteConfig() (string, error) {
+func (f *FirstWitness) WriteConfig() (string, error) {
 	if err := errors.Join(pki.CheckName("witness name", f.Name), pki.CheckName("cluster", f.Cluster), os.MkdirAll(f.Dir, 0o755)); err != nil {
 		return "", err
 	}
-	w := &newWitness{Name: f.Name, Address: f.Address, Dir: f.Dir, site: f.Site, cluster: f.Cluster, data: f.Data, peers: map[string]string{f.Name: f.Address}}
+	w := &newWitness{Name: f.Name, Address: f.Address, Dir: f.Dir, site: f.Site, cluster: f.Cluster, data: f.DataDir, peers: map[string]string{f.Name: f.Address}}
 	return filepath.Join(f.Dir, daemonFile), w.writeConfig()
 }
 

@@ -29,10 +29,10 @@ type initOptions struct {
 
 // founded is what `witnessctl init` has made.
 type founded struct {
-	Cluster   string        `json:"cluster"`
-	Authority string        `json:"ca_fingerprint"` // SHA-256 of its certificate
-	Witnesses []*newWitness `json:"witnesses"`
-	Client    string        `json:"client"` // folder of the operator's certificate
+	Cluster       string        `json:"cluster"`
+	CAFingerprint string        `json:"ca_fingerprint"` // SHA-256 of its certificate
+	Witnesses     []*newWitness `json:"witnesses"`
+	Client        string        `json:"client"` // folder of the operator's certificate
 	// Invitations let further witnesses in, once each: there are two if the first one runs.
 	Invitations []string `json:"invitations,omitempty"`
 
@@ -180,7 +180,7 @@ func (o *initOptions) found(now time.Time) (*founded, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &founded{Cluster: o.cluster, Authority: pki.Fingerprint(ca.Cert), Witnesses: list, Client: o.client}
+	out := &founded{Cluster: o.cluster, CAFingerprint: pki.Fingerprint(ca.Cert), Witnesses: list, Client: o.client}
 	caKey, err := ca.KeyPEM()
 	if err != nil {
 		return nil, err
@@ -269,7 +269,7 @@ func clientFiles(dir, name string) pki.Files {
 
 // next tells what to do now.
 func (o *initOptions) next(w io.Writer, made *founded) {
-	fmt.Fprintf(w, "The CA of witness cluster %s has the SHA-256 fingerprint %s\n", made.Cluster, made.Authority)
+	fmt.Fprintf(w, "The CA of witness cluster %s has the SHA-256 fingerprint %s\n", made.Cluster, made.CAFingerprint)
 	if len(o.witnesses) == 0 {
 		first := made.Witnesses[0]
 		if first.service {

@@ -29,8 +29,8 @@ import (
 // joined is what `witnessctl join` has made.
 type joined struct {
 	*newWitness
-	Client  string   `json:"client,omitempty"`    // the configuration that it has left for witnessctl
-	Members []string `json:"witnesses,omitempty"` // the witnesses, if this one votes already
+	Client    string   `json:"client,omitempty"`    // the configuration that it has left for witnessctl
+	Witnesses []string `json:"witnesses,omitempty"` // the witnesses, if this one votes already
 }
 
 func (a *app) joinCommand() command {
@@ -78,7 +78,7 @@ func (a *app) join(c *cobra.Command) action {
 			if err := a.begin(ctx, w, s.wait, client, "is a voter", a.votes(w.Name, &body)); err != nil {
 				return err
 			}
-			made.Members = each(body.Members, func(m adminapi.NodeMember) string { return m.Name })
+			made.Witnesses = each(body.Members, func(m adminapi.NodeMember) string { return m.Name })
 		}
 		return a.print(made, func(out io.Writer) { made.next(out) })
 	}
@@ -87,7 +87,7 @@ func (a *app) join(c *cobra.Command) action {
 // next tells what there is now, and what to do.
 func (j *joined) next(out io.Writer) {
 	if j.service {
-		fmt.Fprintf(out, "Witness %s is now a voter in witness cluster %s. The witnesses are %s.\n", j.Name, j.cluster, strings.Join(j.Members, ", "))
+		fmt.Fprintf(out, "Witness %s is now a voter in witness cluster %s. The witnesses are %s.\n", j.Name, j.cluster, strings.Join(j.Witnesses, ", "))
 	} else {
 		fmt.Fprintf(out, "Witness %s is set up in %s for witness cluster %s. Start it with:\n\n  witnessd --config %s\n\n"+
 			"The other witnesses then add it automatically. Check the progress with `witnessctl status`.\n",

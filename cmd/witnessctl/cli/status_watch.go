@@ -103,7 +103,7 @@ func (w *onlooker) plain(ctx context.Context) error {
 		before := last
 		if err != nil {
 			if last = err.Error(); last != before {
-				usererror.Print(w.app.err, Name, err)
+				usererror.Print(w.app.err, ProgramName, err)
 			}
 			return true
 		}
@@ -152,7 +152,7 @@ func (w *onlooker) screen(ctx context.Context) error {
 		}
 		parts, log, clock := each(w.parts(), draw), draw(w.writeEvents), time.Now().Format("15:04:05 MST")
 		if err != nil {
-			parts, log = [][]string{draw(func(p io.Writer) { usererror.Print(p, Name, err) })}, nil
+			parts, log = [][]string{draw(func(p io.Writer) { usererror.Print(p, ProgramName, err) })}, nil
 		}
 		lines := frame(parts, log, cols, rows-1)
 		if coloured() {

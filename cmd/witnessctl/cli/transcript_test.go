@@ -126,18 +126,18 @@ func checkFirstLines(t testing.TB, args []string, stdout, stderr string) {
 	const limit = 100
 	var firstLines []string
 	for _, line := range strings.Split(stderr, "\n") {
-		if strings.HasPrefix(line, Name+": ") {
+		if strings.HasPrefix(line, ProgramName+": ") {
 			firstLines = append(firstLines, line)
 		}
 	}
-	if c, _, err := newRoot(&app{}).Find(args); err == nil && c.CommandPath() == Name+" status" {
+	if c, _, err := newRoot(&app{}).Find(args); err == nil && c.CommandPath() == ProgramName+" status" {
 		line, _, _ := strings.Cut(stdout, "\n")
 		firstLines = append(firstLines, line)
 	}
 	for _, line := range firstLines {
 		if n := utf8.RuneCountInString(line); n > limit {
 			t.Errorf("%s %s: the first line has %d characters, and the limit is %d:\n%s",
-				Name, strings.Join(args, " "), n, limit, line)
+				ProgramName, strings.Join(args, " "), n, limit, line)
 		}
 	}
 }

@@ -70,7 +70,7 @@ func (a *app) witnessVersions(ctx context.Context) ([]witnessVersion, error) {
 }
 
 func (r *versionReport) write(w io.Writer) {
-	fmt.Fprintln(w, Name, r.Client)
+	fmt.Fprintln(w, ProgramName, r.Client)
 	if len(r.Witnesses) == 0 {
 		return
 	}

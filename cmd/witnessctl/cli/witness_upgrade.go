@@ -40,9 +40,9 @@ type upgrade struct {
 
 // upgraded is what became of one witness.
 type upgraded struct {
-	Name    string `json:"name"`
-	Version string `json:"version"`
-	Before  string `json:"previous_version"`
+	Name            string `json:"name"`
+	Version         string `json:"version"`
+	PreviousVersion string `json:"previous_version"`
 }
 
 func (a *app) upgradeCommand() command {
@@ -81,7 +81,7 @@ func (a *app) upgradeAll(c *cobra.Command) action {
 		done, err := u.run(ctx, names)
 		return errors.Join(err, a.print(done, func(w io.Writer) {
 			for _, d := range done {
-				fmt.Fprintf(w, "%s now runs %s (previously %s)\n", d.Name, d.Version, d.Before)
+				fmt.Fprintf(w, "%s now runs %s (previously %s)\n", d.Name, d.Version, d.PreviousVersion)
 			}
 		}))
 	}

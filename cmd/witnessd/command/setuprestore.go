@@ -19,7 +19,7 @@ import (
 
 // restoreHereCommand is `restore` for a machine that has no configuration yet.
 func restoreHereCommand() *cobra.Command {
-	var first cli.First
+	var first cli.FirstWitness
 	var from string
 	c := &cobra.Command{
 		Use: "restore --name NAME --address ADDRESS", Short: "Create the configuration and Raft log of an appliance from a backup",
@@ -30,12 +30,12 @@ func restoreHereCommand() *cobra.Command {
 	c.Flags().StringVar(&first.Address, "address", "", "IP address of the witness")
 	c.Flags().StringVar(&first.Site, "site", "", "site of the witness")
 	c.Flags().StringVar(&first.Dir, "dir", settings.Founded, "new directory for the witness configuration")
-	c.Flags().StringVar(&first.Data, "data", "/var/lib/quorate", "data directory for the Raft log")
+	c.Flags().StringVar(&first.DataDir, "data", "/var/lib/quorate", "data directory for the Raft log")
 	c.Flags().StringVar(&from, "from", settings.Restoring, "directory that contains the backup and its key")
 	return c
 }
 
-func restoreHere(w io.Writer, first cli.First, from string) error {
+func restoreHere(w io.Writer, first cli.FirstWitness, from string) error {
 	keys := filepath.Join(from, settings.KeysFile)
 	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
 		keys = ""
