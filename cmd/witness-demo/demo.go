@@ -179,8 +179,8 @@ func (d *demo) awaitPair(ctx context.Context, primary *machine) error {
 			return err
 		}
 		isNotReady := func(m api.MemberView) bool { return !m.Ready || m.Fenced }
-		if c.Holder != name || slices.ContainsFunc(c.Members, isNotReady) {
-			err = fmt.Errorf("the primary is %q, and the members are %+v", c.Holder, c.Members)
+		if c.Primary != name || slices.ContainsFunc(c.Members, isNotReady) {
+			err = fmt.Errorf("the primary is %q, and the members are %+v", c.Primary, c.Members)
 		}
 		return errors.Join(err, d.hosts[0].fault(), d.hosts[1].fault(), d.clients.checkWritesTo(name))
 	})
@@ -215,7 +215,7 @@ func (d *demo) testFencing(ctx context.Context) error {
 
 // request sends a request to the witnesses and waits for its result.
 func (d *demo) request(ctx context.Context, path string, order any) error {
-	var body adminapi.RequestBody
+	var body adminapi.RequestStatusBody
 	if err := d.api.do(ctx, "POST", path, order, &body); err != nil {
 		return err
 	}

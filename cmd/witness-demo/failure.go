@@ -48,10 +48,10 @@ func (d *demo) failSite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if after.Release == nil || after.Release.Grade != api.GradeSync {
-		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), but it recorded: %+v", api.GradeSync, after.Release)
+	if after.LastRelease == nil || after.LastRelease.Grade != api.GradeSync {
+		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), but it recorded: %+v", api.GradeSync, after.LastRelease)
 	}
-	if err := d.printTimeline(run, cut, after.Release.Grade); err != nil {
+	if err := d.printTimeline(run, cut, after.LastRelease.Grade); err != nil {
 		return err
 	}
 	acks := d.clients.acks()
@@ -67,7 +67,7 @@ func (d *demo) failSite(ctx context.Context) error {
 // witness, and a leader would hand over first, which it could not do in a real failure.
 func (d *demo) moveRaftLeader(ctx context.Context) error {
 	return d.until(ctx, 30*time.Second, "the Raft leader is not at site1", func(ctx context.Context) error {
-		var members adminapi.MembersBody
+		var members adminapi.WitnessesBody
 		if err := d.api.do(ctx, "GET", "/v1/witnesses?consistent=true", nil, &members); err != nil {
 			return err
 		}

@@ -91,7 +91,7 @@ func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string
 		if err != nil {
 			return "", err
 		}
-		name = "db" + strings.TrimPrefix(c.Holder, "pg")
+		name = "db" + strings.TrimPrefix(c.Primary, "pg")
 	}
 	for _, h := range d.hosts {
 		switch {

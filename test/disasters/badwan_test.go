@@ -47,7 +47,7 @@ func TestBadWAN(t *testing.T) {
 	t.Logf("The link was bad for %s.", time.Since(start).Round(time.Second))
 
 	for name, after := range d.readViews(t) {
-		must.Equal(t, after.Holder, before[name].Holder, "as the primary of", name)
+		must.Equal(t, after.Primary, before[name].Primary, "as the primary of", name)
 		must.Equal(t, after.Epoch, before[name].Epoch, "as the epoch of", name)
 		must.Equal(t, after.PendingFence, nil, "as the pending fence of", name)
 	}

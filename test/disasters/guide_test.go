@@ -92,7 +92,7 @@ func (d *deployment) checkMembersReady(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if v.Holder == "" || v.PendingFence != nil {
+	if v.Primary == "" || v.PendingFence != nil {
 		return fmt.Errorf("%s has no primary: %s", name, v.Text)
 	}
 	for _, m := range v.Members {

@@ -235,7 +235,7 @@ func (s *series) failPrimary(t *testing.T) {
 // verifyRelease compares the recorded evidence with the scenario and with the forecast.
 func (s *series) verifyRelease(t *testing.T, old *patroni.Member, expected forecast.Scenario) {
 	t.Helper()
-	release := s.d.view(t).Release
+	release := s.d.view(t).LastRelease
 	if release == nil || release.Member != old.Name {
 		t.Fatalf("%s has failed, but the last release is %+v", old.Name, release)
 	}

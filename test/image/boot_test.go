@@ -153,7 +153,7 @@ func (m *vm) checkEtcd(ctx context.Context, t *testing.T, who *tls.Config) {
 
 // checkSettings makes the address of DHCP a fixed one: witness and network start anew.
 func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
-	var body adminapi.TrialBody
+	var body adminapi.SettingsTrialBody
 	text, err := m.ask(ctx, who, "POST", "/v1/appliance", `{"settings": {"address": "`+slirp+`/24"}}`)
 	must.NoError(t, errors.Join(err, json.Unmarshal([]byte(text), &body)))
 	err = lab.UntilEvery(ctx, bootBound, gently, "the end of the trial", func(ctx context.Context) error {

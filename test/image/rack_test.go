@@ -103,8 +103,8 @@ func (r *rack) votes(machines ...*vm) {
 			if err = errors.Join(err, json.Unmarshal([]byte(raw), &s)); err != nil {
 				return err
 			}
-			if s.Witnesses.Status != health.Protected || len(s.Members) != len(machines) {
-				return fmt.Errorf("%s: %+v", s.Witnesses.Reason, s.Members)
+			if s.WitnessHealth.Status != health.Protected || len(s.Witnesses) != len(machines) {
+				return fmt.Errorf("%s: %+v", s.WitnessHealth.Reason, s.Witnesses)
 			}
 			return nil
 		})

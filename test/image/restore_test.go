@@ -137,7 +137,7 @@ func (l *disaster) isBack(m *vm, life int) {
 	l.asDatabase([]*vm{m})
 	l.serves(m)
 	now := l.status(m)
-	if len(now.Members) != 1 || now.ClusterID == l.before.ClusterID || now.Index <= l.before.Index {
+	if len(now.Witnesses) != 1 || now.ClusterID == l.before.ClusterID || now.Index <= l.before.Index {
 		l.t.Fatalf("now: %+v\nbefore: %+v", now, l.before)
 	}
 	l.shows(l.client, m, fmt.Sprintf("new ID is %s (incarnation %d)", now.ClusterID, life), "events")

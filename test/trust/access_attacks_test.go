@@ -111,7 +111,7 @@ func (r *accessRig) escalation(t *testing.T) {
 	machine.want(403, "access.witness", "POST", "/v1/leader", `{}`)
 	machine.want(403, "access.witness", "POST", "/v1/fences", `{"op":"off","host":"crm1","reason":"x"}`)
 	// What somebody writes as their name stands beside who they are, and never in its place.
-	var out adminapi.RequestBody
+	var out adminapi.RequestStatusBody
 	if code, raw := fencer.call("POST", "/v1/fences", `{"op":"off","host":"crm2","by":"admin","reason":"x"}`, &out); code != 202 || out.Request.Principal != "crm-fencer" || out.Request.By != "crm-fencer (admin)" {
 		t.Errorf("%d %s", code, raw)
 	}
@@ -190,7 +190,7 @@ func (r *accessRig) twoTokens(t *testing.T) {
 	bot := r.principal("annas-bot", access.KindServiceAccount, "anna", api.Grant{Role: "admin"})
 	bob := r.principal("bob", access.KindUser, "", api.Grant{Role: "approver"})
 	for _, asker := range []string{anna, bot} {
-		var out adminapi.RequestBody
+		var out adminapi.RequestStatusBody
 		if code, raw := r.with(asker).call("POST", "/v1/fences", `{"op":"off","host":"pay2","reason":"x","wait":"60s"}`, &out); code != 202 || out.Request.Status != cluster.StatusAwaitingApproval {
 			t.Fatalf("%d %s", code, raw)
 		}

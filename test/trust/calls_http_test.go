@@ -41,7 +41,7 @@ var httpInputs = map[string]string{
 const leaseCall = `{"member":"c1","session":"0123456789","report":{}}`
 
 func (r *callsRig) httpDoor() door {
-	var order adminapi.RequestBody
+	var order adminapi.RequestStatusBody
 	for _, host := range []string{"pay1", "crm1"} {
 		if _, text := r.admin.call("POST", "/v1/fences", `{"op":"off","host":"`+host+`","reason":"test"}`, &order); order.Request == nil {
 			r.t.Fatal(text)

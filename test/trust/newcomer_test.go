@@ -68,7 +68,7 @@ func TestNewcomers(t *testing.T) {
 	ends("again", "witnessctl join "+good+" --name w7 --address 10.0.9.66", 2, "was already used by witness w4")
 	replaced := make(chan error, 1)
 	go func() {
-		_, err := ask[adminapi.MembersBody](r, "w1", "witnessctl witness replace w4 w7 10.0.9.66:7400 --timeout 1m")
+		_, err := ask[adminapi.WitnessesBody](r, "w1", "witnessctl witness replace w4 w7 10.0.9.66:7400 --timeout 1m")
 		replaced <- err
 	}()
 	r.until("the address is free", func() error {

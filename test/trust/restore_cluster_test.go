@@ -94,7 +94,7 @@ func TestRestoreCluster(t *testing.T) {
 	t.Logf("RESTORE seconds=%.1f serving=%.1f", time.Since(began).Seconds(), serving.Seconds())
 
 	after, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil || after.ClusterID == before.ClusterID || after.Config == 0 || after.Index <= 1000*before.Index {
+	if err != nil || after.ClusterID == before.ClusterID || after.ConfigVersion == 0 || after.Index <= 1000*before.Index {
 		t.Errorf("after: %+v, %v", after, err)
 	}
 	demo, err := ask[struct {
@@ -114,8 +114,8 @@ func TestRestoreCluster(t *testing.T) {
 	}
 	restore()
 	again, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.Witnesses.Status == health.Protected {
+	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.WitnessHealth.Status == health.Protected {
 		t.Errorf("the second restore: %+v, %v; the first one came to entry %d", again, err, after.Index)
 	}
-	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.Witnesses.Reason)
+	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.WitnessHealth.Reason)
 }

@@ -110,7 +110,7 @@ func (r *rig) voters(names ...string) {
 			return err
 		}
 		var got []string
-		for _, m := range s.Members {
+		for _, m := range s.Witnesses {
 			if m.Voter && m.Alive {
 				got = append(got, m.Name)
 			}

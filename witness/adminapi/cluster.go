@@ -25,32 +25,32 @@ type ClusterBody struct {
 // ClusterOverview is a cluster with what would happen to it now, and the means by which.
 type ClusterOverview struct {
 	api.Meta
-	Cluster  ClusterView       `json:"cluster"`
-	Lease    *api.HolderLease  `json:"lease,omitempty" doc:"the primary's lease; absent if there is no primary, and for corosync clusters"`
-	Forecast forecast.Forecast `json:"forecast"`
-	Paths    []api.PathView    `json:"paths" doc:"the fence devices of the members' hosts that the caller may see, ordered by fencing level"`
-	Names    []api.NameView    `json:"names" doc:"the current DNS responses of this witness for the cluster's roles"`
+	Cluster    ClusterView       `json:"cluster"`
+	Lease      *api.HolderLease  `json:"lease,omitempty" doc:"the primary's lease; absent if there is no primary, and for corosync clusters"`
+	Forecast   forecast.Forecast `json:"forecast"`
+	FencePaths []api.PathView    `json:"paths" doc:"the fence devices of the members' hosts that the caller may see, ordered by fencing level"`
+	DNSNames   []api.NameView    `json:"names" doc:"the current DNS responses of this witness for the cluster's roles"`
 }
 
-// RequestBody is what somebody asked for, and how far it is.
-type RequestBody struct {
+// RequestStatusBody is what somebody asked for, and how far it is.
+type RequestStatusBody struct {
 	api.Meta
 	api.Fate
 	Request       *api.Request `json:"request"`
 	Action        *api.Action  `json:"action,omitempty" doc:"the action that carries out the request, with its evidence"`
-	Off           *api.Action  `json:"off,omitempty" doc:"for a reboot whose power-on has started: the earlier power-off, with its evidence"`
+	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot whose power-on has started: the earlier power-off, with its evidence"`
 	Explain       string       `json:"explain,omitempty" doc:"a command that shows why the request was refused or failed"`
 	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`
 	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
 }
 
-// RoleAnswer says who has a role. Its HTTP status is what load balancers look
+// RoleCheckResponse says who has a role. Its HTTP status is what load balancers look
 // at: 200 for yes, 503 for no.
-type RoleAnswer struct {
+type RoleCheckResponse struct {
 	api.Meta
 	Cluster string   `json:"cluster"`
 	Role    string   `json:"role"`
-	Yes     bool     `json:"yes"`
+	HasRole bool     `json:"yes"`
 	Members []string `json:"members" doc:"the members that currently have the role"`
 	Epoch   uint64   `json:"epoch"`
 	Text    string   `json:"text" doc:"the reason for the result"`
@@ -58,32 +58,32 @@ type RoleAnswer struct {
 	Health health.Health `json:"health" doc:"the health status of the cluster"`
 }
 
-// RunBody is one failover, switchover or interruption.
-type RunBody struct {
+// TransitionBody is one failover, switchover or interruption.
+type TransitionBody struct {
 	api.Meta
-	Cluster string                  `json:"cluster"`
-	Run     report.TransitionDetail `json:"run"`
+	Cluster    string                  `json:"cluster"`
+	Transition report.TransitionDetail `json:"run"`
 }
 
 // ClusterView is a cluster as the API shows it.
 type ClusterView struct {
-	Name         string                `json:"name"`
-	Kind         string                `json:"kind"`
-	Health       health.Health         `json:"health" doc:"the health status of the cluster"`
-	Text         string                `json:"text" doc:"the same as health.reason"`
-	Epoch        uint64                `json:"epoch" doc:"increases with every promotion; use it as a fencing token"`
-	Holder       string                `json:"primary,omitempty" doc:"the member that is the primary"`
-	HolderHost   string                `json:"primary_host,omitempty"`
-	HeldFor      float64               `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, by the clock of the Raft log"`
-	Last         string                `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
-	Zone         string                `json:"zone,omitempty"`
-	Members      []api.MemberView      `json:"members"`
-	PendingFence *api.PendingFence     `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
-	Release      *api.Release          `json:"release,omitempty" doc:"how the last epoch ended"`
-	Run          *api.Run              `json:"run,omitempty" doc:"the failover or switchover in progress"`
-	Prepared     *api.Preparation      `json:"prepared,omitempty" doc:"present while the cluster's DNS names have a low TTL because a switchover was announced"`
-	Mode         api.Mode              `json:"mode,omitempty" enum:"sync,alone" doc:"for a lease cluster: the replication mode that the last primary reported; absent if asynchronous"`
-	Maintenance  *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
-	Failsafe     *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"for a lease cluster: whether the primary would keep running if all witnesses failed"`
-	Policy       cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
+	Name           string                `json:"name"`
+	Kind           string                `json:"kind"`
+	Health         health.Health         `json:"health" doc:"the health status of the cluster"`
+	Text           string                `json:"text" doc:"the same as health.reason"`
+	Epoch          uint64                `json:"epoch" doc:"increases with every promotion; use it as a fencing token"`
+	Primary        string                `json:"primary,omitempty" doc:"the member that is the primary"`
+	PrimaryHost    string                `json:"primary_host,omitempty"`
+	PrimaryFor     float64               `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, by the clock of the Raft log"`
+	LastPrimary    string                `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
+	Zone           string                `json:"zone,omitempty"`
+	Members        []api.MemberView      `json:"members"`
+	PendingFence   *api.PendingFence     `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
+	LastRelease    *api.Release          `json:"release,omitempty" doc:"how the last epoch ended"`
+	Transition     *api.Run              `json:"run,omitempty" doc:"the failover or switchover in progress"`
+	PreparedChange *api.Preparation      `json:"prepared,omitempty" doc:"present while the cluster's DNS names have a low TTL because a switchover was announced"`
+	Mode           api.Mode              `json:"mode,omitempty" enum:"sync,alone" doc:"for a lease cluster: the replication mode that the last primary reported; absent if asynchronous"`
+	Maintenance    *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
+	Failsafe       *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"for a lease cluster: whether the primary would keep running if all witnesses failed"`
+	Policy         cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
 }

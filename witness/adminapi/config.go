@@ -14,8 +14,8 @@ type ConfigBody struct {
 	Config  witness.Config `json:"config" doc:"the current configuration, with its secrets masked"`
 }
 
-// Applied is the answer to a configuration.
-type Applied struct {
+// ConfigApplyResponse is the answer to a configuration.
+type ConfigApplyResponse struct {
 	api.Meta
 	Applied bool              `json:"applied" doc:"false for a dry run, and if there were no changes"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
@@ -23,11 +23,11 @@ type Applied struct {
 	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change; each name must be confirmed"`
 }
 
-// Checked is the judgement of a configuration.
-type Checked struct {
+// ConfigCheckResponse is the judgement of a configuration.
+type ConfigCheckResponse struct {
 	api.Meta
 	Valid   bool              `json:"valid"`
-	Faults  api.ConfigErrors  `json:"errors"`
+	Errors  api.ConfigErrors  `json:"errors"`
 	Changes []manifest.Change `json:"changes" doc:"the differences from the current configuration"`
 	Losses  []host.Loss       `json:"losses" doc:"what running services would lose through this change; each name must be confirmed"`
 

@@ -8,8 +8,8 @@ import (
 // ZonesBody has the zones as they are declared.
 type ZonesBody struct {
 	api.Meta
-	Serial uint64          `json:"dns_index" doc:"the Raft log index of the last change to a DNS response"`
-	Zones  []zone.ZoneSpec `json:"zones"`
+	DNSIndex uint64          `json:"dns_index" doc:"the Raft log index of the last change to a DNS response"`
+	Zones    []zone.ZoneSpec `json:"zones"`
 }
 
 // ExternalRecord is a name in a zone of another name server.
@@ -24,5 +24,5 @@ type ExternalRecord struct {
 // ExternalRecordsBody has all external records.
 type ExternalRecordsBody struct {
 	api.Meta
-	Names []ExternalRecord `json:"names"`
+	Records []ExternalRecord `json:"names"`
 }

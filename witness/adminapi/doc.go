@@ -5,7 +5,7 @@
 // The bodies contain the configuration schema, such as [witness.Config], or a model that the server
 // computes, such as a health status. The configuration schema is deliberately shared between the
 // stored state, the YAML files and the API, so that a setting is defined in one place.
-// [RequestBody] and [EventsBody] are the complete forms of two bodies that package api has in a
+// [RequestStatusBody] and [EventsBody] are the complete forms of two bodies that package api has in a
 // shorter form.
 //
 // Importing this package links the state machine. Package client and the agents must therefore use

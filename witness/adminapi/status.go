@@ -11,32 +11,32 @@ import (
 // StatusBody is the witness cluster at a glance.
 type StatusBody struct {
 	api.Meta
-	Health    health.Health      `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
-	Witnesses health.Health      `json:"witness_health" doc:"the health status of the witness cluster"`
-	Words     map[string]int     `json:"status_counts" doc:"the number of clusters in each health status"`
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes of all"`
-	Site      string             `json:"site,omitempty"`
-	Version   string             `json:"version"`
-	Role      string             `json:"role" doc:"the Raft role of this witness"`
-	Leader    string             `json:"leader,omitempty"`
-	Term      uint64             `json:"term"`
-	ClusterID string             `json:"cluster_id" doc:"the ID of the witness cluster"`
-	Digest    string             `json:"digest" doc:"a hash of the state; it is the same on all witnesses that have the same index"`
-	Level     int                `json:"level" doc:"the active feature level, which the oldest witness version determined when the level was last raised"`
-	Config    uint64             `json:"config_version"`
-	LastEvent uint64             `json:"last_event" doc:"the sequence number of the newest event"`
-	Head      string             `json:"head,omitempty" doc:"the hash of the newest event, which also covers all earlier events"`
-	Machine   string             `json:"machine,omitempty" doc:"a one-line summary of this witness's hardware; GET /v1/hardware has the details"`
-	Members   []NodeMember       `json:"witnesses"`
-	Attention []api.Condition    `json:"conditions" doc:"current problems from GET /v1/conditions: up to 100 about clusters, hosts and DNS names, and up to 100 others"`
-	Room      []connlimit.Use    `json:"quotas,omitempty" doc:"the quota usage of this witness"`
-	Pending   []*api.Action      `json:"pending" doc:"the actions that have not finished yet"`
+	Health         health.Health      `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
+	WitnessHealth  health.Health      `json:"witness_health" doc:"the health status of the witness cluster"`
+	StatusCounts   map[string]int     `json:"status_counts" doc:"the number of clusters in each health status"`
+	Forecasts      []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes of all"`
+	Site           string             `json:"site,omitempty"`
+	Version        string             `json:"version"`
+	Role           string             `json:"role" doc:"the Raft role of this witness"`
+	Leader         string             `json:"leader,omitempty"`
+	Term           uint64             `json:"term"`
+	ClusterID      string             `json:"cluster_id" doc:"the ID of the witness cluster"`
+	Digest         string             `json:"digest" doc:"a hash of the state; it is the same on all witnesses that have the same index"`
+	FeatureLevel   int                `json:"level" doc:"the active feature level, which the oldest witness version determined when the level was last raised"`
+	ConfigVersion  uint64             `json:"config_version"`
+	LastEvent      uint64             `json:"last_event" doc:"the sequence number of the newest event"`
+	HeadHash       string             `json:"head,omitempty" doc:"the hash of the newest event, which also covers all earlier events"`
+	Machine        string             `json:"machine,omitempty" doc:"a one-line summary of this witness's hardware; GET /v1/hardware has the details"`
+	Witnesses      []WitnessInfo      `json:"witnesses"`
+	Conditions     []api.Condition    `json:"conditions" doc:"current problems from GET /v1/conditions: up to 100 about clusters, hosts and DNS names, and up to 100 others"`
+	Quotas         []connlimit.Use    `json:"quotas,omitempty" doc:"the quota usage of this witness"`
+	PendingActions []*api.Action      `json:"pending" doc:"the actions that have not finished yet"`
 
-	Former []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
+	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`
 }
 
-// MapBody is the map, as far as its reader may see. The witnesses are on it for those who may read about everything.
-type MapBody struct {
+// TopologyBody is the map, as far as its reader may see. The witnesses are on it for those who may read about everything.
+type TopologyBody struct {
 	api.Meta
 	topology.Map
 	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of each running cluster in the drawing"`
@@ -45,37 +45,37 @@ type MapBody struct {
 // Overview is the first screen, as far as its reader may see it.
 type Overview struct {
 	api.Meta
-	Health    health.Health  `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
-	Witnesses health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
-	Words     map[string]int `json:"status_counts" doc:"the number of clusters in each health status, regardless of the filters q and status"`
-	Leader    string         `json:"leader,omitempty"`
-	Members   []NodeMember   `json:"witnesses"`
-	Trips     []api.Trip     `json:"round_trips" doc:"the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission"`
+	Health        health.Health  `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
+	WitnessHealth health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
+	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status, regardless of the filters q and status"`
+	Leader        string         `json:"leader,omitempty"`
+	Witnesses     []WitnessInfo  `json:"witnesses"`
+	RoundTrips    []api.Trip     `json:"round_trips" doc:"the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission"`
 
-	Attention      []api.Condition `json:"conditions" doc:"the 20 most severe problems from GET /v1/conditions, most severe first"`
-	AttentionTotal int             `json:"conditions_total"`
-	Alerts         []api.OpenAlert `json:"alerts" doc:"up to 20 open alerts, unacknowledged ones first"`
-	AlertsTotal    int             `json:"alerts_total"`
-	Gates          []api.Gate      `json:"pending_approvals" doc:"all requests and plan steps that are waiting for approval"`
-	Running        []api.Activity  `json:"running" doc:"up to 20 plans, drills, failovers and switchovers that are in progress"`
-	RunningTotal   int             `json:"running_total"`
+	Conditions       []api.Condition `json:"conditions" doc:"the 20 most severe problems from GET /v1/conditions, most severe first"`
+	ConditionsTotal  int             `json:"conditions_total"`
+	Alerts           []api.OpenAlert `json:"alerts" doc:"up to 20 open alerts, unacknowledged ones first"`
+	AlertsTotal      int             `json:"alerts_total"`
+	PendingApprovals []api.Gate      `json:"pending_approvals" doc:"all requests and plan steps that are waiting for approval"`
+	Running          []api.Activity  `json:"running" doc:"up to 20 plans, drills, failovers and switchovers that are in progress"`
+	RunningTotal     int             `json:"running_total"`
 
-	Total    int       `json:"total" doc:"the number of services that match the filters q and status"`
-	Services []Service `json:"services" doc:"ordered by health status, worst first, and then by name"`
+	Total    int              `json:"total" doc:"the number of services that match the filters q and status"`
+	Services []ServiceSummary `json:"services" doc:"ordered by health status, worst first, and then by name"`
 }
 
-// Service is a cluster on one line.
-type Service struct {
-	Name    string                  `json:"name"`
-	Kind    string                  `json:"kind"`
-	Tier    string                  `json:"tier,omitempty"`
-	Holder  string                  `json:"primary,omitempty"`
-	Word    health.Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
-	Why     string                  `json:"reason" doc:"the reason for the health status, in one sentence"`
-	Outlook health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic in each failure scenario"`
-	RTO     float64                 `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
-	RPO     *float64                `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
-	Drill   *api.LastDrill          `json:"drill,omitempty" doc:"the last drill that ran; a drill that passed without measuring anything does not replace one with measurements"`
+// ServiceSummary is a cluster on one line.
+type ServiceSummary struct {
+	Name      string                  `json:"name"`
+	Kind      string                  `json:"kind"`
+	Tier      string                  `json:"tier,omitempty"`
+	Primary   string                  `json:"primary,omitempty"`
+	Status    health.Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
+	Reason    string                  `json:"reason" doc:"the reason for the health status, in one sentence"`
+	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic in each failure scenario"`
+	RTO       float64                 `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
+	RPO       *float64                `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
+	LastDrill *api.LastDrill          `json:"drill,omitempty" doc:"the last drill that ran; a drill that passed without measuring anything does not replace one with measurements"`
 }
 
 // ClusterScenarios is the forecast of one cluster for the three failure scenarios.

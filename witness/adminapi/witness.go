@@ -7,8 +7,8 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// NodeMember is one witness as another one sees it.
-type NodeMember = member.WitnessInfo
+// WitnessInfo is one witness as another one sees it.
+type WitnessInfo = member.WitnessInfo
 
 // HardwareBody is the machine under the witness that answers.
 type HardwareBody struct {
@@ -22,28 +22,28 @@ type ApplianceBody struct {
 	hw.Settings
 }
 
-// TrialBody says how a change does.
-type TrialBody struct {
+// SettingsTrialBody says how a change does.
+type SettingsTrialBody struct {
 	api.Meta
 	Trial *hw.Trial `json:"trial,omitempty" doc:"the change that is being tried; absent if the settings are unchanged"`
 }
 
-// MembersBody has the witnesses, and what a change of them leads to.
-type MembersBody struct {
+// WitnessesBody has the witnesses, and what a change of them leads to.
+type WitnessesBody struct {
 	api.Meta
-	Leader  string                   `json:"leader,omitempty"`
-	Members []NodeMember             `json:"witnesses"`
-	Verdict *member.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
+	Leader    string                   `json:"leader,omitempty"`
+	Witnesses []WitnessInfo            `json:"witnesses"`
+	Verdict   *member.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
 
-	Entrants []api.Entrant `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
+	PendingWitnesses []api.Entrant `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
 }
 
-// MemberCheck says how well the witnesses are placed.
-type MemberCheck struct {
+// PlacementCheckBody says how well the witnesses are placed.
+type PlacementCheckBody struct {
 	api.Meta
-	Quorum member.QuorumStatus           `json:"quorum"`
-	Trips  map[string]map[string]float64 `json:"round_trips" doc:"the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness"`
-	Risks  []member.PlacementRisk        `json:"risks"`
+	Quorum     member.QuorumStatus           `json:"quorum"`
+	RoundTrips map[string]map[string]float64 `json:"round_trips" doc:"the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness"`
+	Risks      []member.PlacementRisk        `json:"risks"`
 }
 
 // DriftBody is what is different between the witnesses.

@@ -71,7 +71,7 @@ func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 	}
 	info.HasQuorum = leader != "" && !b.IsStale()
 	for _, m := range b.Witnesses() {
-		info.Witnesses = append(info.Witnesses, adminapi.NodeMember{
+		info.Witnesses = append(info.Witnesses, adminapi.WitnessInfo{
 			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
 			Alive: m.IsAlive(), Site: m.Meta["site"], RoundTrips: m.RTT, Impaired: m.Impaired,
 		})

@@ -32,14 +32,14 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 	api := httpapi.New(httpapi.Options{
 		Backend: memapi.New(httpapi.NodeInfo{Name: "w1", HasQuorum: true}), ConfigChecks: drivers.ManifestChecks(fencer.CheckSettings), TestFenceDevices: declaredDevices("w1", fencer),
 	})
-	validate := func(lines ...string) adminapi.Checked {
+	validate := func(lines ...string) adminapi.ConfigCheckResponse {
 		t.Helper()
 		body := "devices:\n" + strings.Join(lines, "\n") + "\n"
 		req := httptest.NewRequest(http.MethodPost, "/v1/config/validate?devices=true", strings.NewReader(body))
 		req.Header.Set("Content-Type", "application/yaml")
 		w := httptest.NewRecorder()
 		api.ServeHTTP(w, req)
-		var out adminapi.Checked
+		var out adminapi.ConfigCheckResponse
 		if err := json.Unmarshal(w.Body.Bytes(), &out); err != nil || w.Code != http.StatusOK {
 			t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 		}
@@ -56,7 +56,7 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 	}
 	hosts := "hosts: [{name: db1, addresses: [10.0.0.1], fence: [{level: 1, device: one}]}, {name: db2, addresses: [10.0.0.2], fence: [{level: 1, device: %s}]}]"
 	swapped := []string{device("one", "redfish", "serial: SN-B"), device("two", "redfish", "serial: SN-A"), fmt.Sprintf(hosts, "two")}
-	if got := validate(swapped...); got.Valid || len(got.Faults) != 1 || got.Faults[0].Line != 2 || !strings.Contains(got.Faults[0].Msg, "another host (db2)") {
+	if got := validate(swapped...); got.Valid || len(got.Errors) != 1 || got.Errors[0].Line != 2 || !strings.Contains(got.Errors[0].Msg, "another host (db2)") {
 		t.Errorf("exchanged BMCs: %+v", got)
 	}
 	swapped[0] = device("one", "redfish", "serial: SN-B, hostname: db2.example.org")
@@ -75,7 +75,7 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 		"pdu":     {"redfish-outlet", "serial: PDU-8, outlets: A1", "PDU-7"},
 	} {
 		got := validate(device("good", "redfish", "serial: SN-A"), device("bad", c.driver, c.more))
-		if got.Valid || len(got.Faults) != 1 || got.Faults[0].Line != 3 || !strings.Contains(got.Faults[0].Msg, c.says) {
+		if got.Valid || len(got.Errors) != 1 || got.Errors[0].Line != 3 || !strings.Contains(got.Errors[0].Msg, c.says) {
 			t.Errorf("%s: %+v", what, got)
 		}
 	}

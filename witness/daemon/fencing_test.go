@@ -53,7 +53,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 		})
 	}
 	status, raw := c.call(2, "POST", "/v1/fences", `{"op":"reboot","host":"db1","by":"anna","reason":"test","key":"k","wait":"2m"}`)
-	var done adminapi.RequestBody
+	var done adminapi.RequestStatusBody
 	if err := json.Unmarshal(raw, &done); err != nil || status != http.StatusOK || done.Request.Status != "done" || done.Request.Off == "" {
 		t.Fatalf("reboot: %d %s (%v)", status, raw, err)
 	}
@@ -115,7 +115,7 @@ func TestRebootGoesOnElsewhere(t *testing.T) {
 	waitFor(t, "the machine is told to go off", func() bool { return len(bmc.Commands()) > 0 })
 	c.stop[leader]() // the machine needs 3 s more: the proof is for somebody else to find
 	c.eventually("the reboot is over", func() error {
-		var body adminapi.RequestBody
+		var body adminapi.RequestStatusBody
 		status, raw := c.call(other, "POST", "/v1/fences", strings.Replace(order, `"key"`, `"wait":"20s","key"`, 1))
 		if err := json.Unmarshal(raw, &body); err != nil || status != http.StatusOK || body.Request.Off == "" || body.Action.Kind != "fence-on" {
 			return fmt.Errorf("%d %s (%w)", status, raw, err)

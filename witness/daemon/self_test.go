@@ -38,8 +38,8 @@ func TestHardware(t *testing.T) {
 		}
 		status := get[adminapi.StatusBody](t, s, "/v1/status")
 		if !strings.Contains(status.Machine, "no watchdog armed") ||
-			!slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog is armed") }) {
-			t.Errorf("%q %+v", status.Machine, status.Attention)
+			!slices.ContainsFunc(status.Conditions, func(a api.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog is armed") }) {
+			t.Errorf("%q %+v", status.Machine, status.Conditions)
 		}
 		stop()
 		if got := lamp("trigger"); got != "mmc0" {
@@ -74,9 +74,9 @@ func TestDrift(t *testing.T) {
 		t.Errorf("with w3 away: %+v", found)
 	}
 	status := get[adminapi.StatusBody](t, c.nodes[0], "/v1/status")
-	if !slices.ContainsFunc(status.Attention, func(a api.Condition) bool {
+	if !slices.ContainsFunc(status.Conditions, func(a api.Condition) bool {
 		return strings.Contains(a.Text, "cannot compare w3 with the other witnesses")
 	}) {
-		t.Errorf("the status does not tell: %+v", status.Attention)
+		t.Errorf("the status does not tell: %+v", status.Conditions)
 	}
 }

@@ -45,7 +45,7 @@ func checkReach(_ context.Context, c *WitnessResponses) (out []api.Condition) {
 
 // howToStart is for a witness that does not answer. The others may know what kind of machine it is.
 func (c *WitnessResponses) howToStart(server string) string {
-	if c.Preferred != nil && slices.ContainsFunc(c.Preferred.Members, func(m adminapi.NodeMember) bool { return m.Appliance && m.API == server }) {
+	if c.Preferred != nil && slices.ContainsFunc(c.Preferred.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Appliance && m.API == server }) {
 		return "check the power, the network cable and the screen of that appliance"
 	}
 	return "start that witness (`journalctl -u witnessd` or the appliance screen shows why it stopped)"
@@ -58,16 +58,16 @@ func checkMember(_ context.Context, c *WitnessResponses) []api.Condition {
 	var out []api.Condition
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		name := c.Status[server].Node
-		if slices.ContainsFunc(c.Preferred.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
+		if slices.ContainsFunc(c.Preferred.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name }) {
 			continue
 		}
 		steps := []api.Remedy{{Text: "if the witness was removed or is not needed, stop it:", On: name, Run: "systemctl disable --now witnessd"}}
-		for _, m := range c.Status[server].Members {
+		for _, m := range c.Status[server].Witnesses {
 			if m.Name == name && m.Peer != "" {
 				steps = append(steps, api.Remedy{Text: "if it is a new witness that was never added, add it:", Run: "witnessctl witness add " + name + " " + m.Peer})
 			}
 		}
-		steps = health.AdaptForAppliances(steps, member.ApplianceNames(c.Status[server].Members))
+		steps = health.AdaptForAppliances(steps, member.ApplianceNames(c.Status[server].Witnesses))
 		out = append(out, api.Condition{Grave: true, Text: name + " is running, but does not belong to the witness cluster of the other witnesses", Do: steps})
 	}
 	return out
@@ -93,13 +93,13 @@ func checkConditions(_ context.Context, c *WitnessResponses) []api.Condition {
 	if c.Preferred == nil {
 		return nil
 	}
-	return c.Preferred.Attention
+	return c.Preferred.Conditions
 }
 
 // former says which witness has left the machine that a URL names.
 func (c *WitnessResponses) former(server string) (api.FormerAddress, bool) {
 	if u, err := url.Parse(server); err == nil && c.Preferred != nil {
-		for _, f := range slices.Backward(c.Preferred.Former) {
+		for _, f := range slices.Backward(c.Preferred.FormerAddresses) {
 			if member.CanonicalHost(f.Peer) == member.CanonicalHost(u.Hostname()) {
 				return f, true
 			}

@@ -14,14 +14,14 @@ import (
 // What the transcripts cannot show, since their witnesses are one.
 func TestClusterChecks(t *testing.T) {
 	m := func(names ...string) *adminapi.StatusBody {
-		s := &adminapi.StatusBody{Witnesses: health.Health{Status: health.Protected}}
+		s := &adminapi.StatusBody{WitnessHealth: health.Health{Status: health.Protected}}
 		for _, n := range names {
-			s.Members = append(s.Members, adminapi.NodeMember{Name: n, Voter: true, Alive: true})
+			s.Witnesses = append(s.Witnesses, adminapi.WitnessInfo{Name: n, Voter: true, Alive: true})
 		}
 		return s
 	}
 	left := m("a", "b", "c")
-	left.Former = []api.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400"}}
+	left.FormerAddresses = []api.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400"}}
 	for _, c := range []struct {
 		name string
 		c    WitnessResponses

@@ -66,7 +66,7 @@ func TestNobodySignsAsSomebodyElse(t *testing.T) {
 	d, _ := guarded(t)
 	order := func(who, body string) api.Request {
 		t.Helper()
-		return *want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", body, "Who", who).Request
+		return *want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", body, "Who", who).Request
 	}
 	if r := order("fencer", `{"op":"off","host":"db3","by":"admin","reason":"x"}`); r.By != "fencer (admin)" || r.Principal != "fencer" {
 		t.Errorf("%+v", r)

@@ -44,9 +44,9 @@ func (a *API) session(ctx context.Context, _ *struct{}) (adminapi.SessionBody, e
 	for i := range clusters {
 		clusters[i] = s.Config.Clusters[i].Name
 	}
-	out := adminapi.SessionBody{Meta: a.meta(s), Open: who.AuthDisabled, Name: who.Name, Kind: who.Kind, Way: who.AuthMethod, Until: apiconv.Time(who.ExpiresAt), CSRF: a.csrf(c.who), May: s.EffectivePermissions(who, clusters)}
+	out := adminapi.SessionBody{Meta: a.meta(s), AccessControlDisabled: who.AuthDisabled, Name: who.Name, Kind: who.Kind, AuthMethod: who.AuthMethod, Until: apiconv.Time(who.ExpiresAt), CSRF: a.csrf(c.who), Permissions: s.EffectivePermissions(who, clusters)}
 	if a.opts.Sessions != nil && !who.AuthDisabled {
-		out.Ways = api.SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.IssuerHost()}
+		out.AuthMethods = api.SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.IssuerHost()}
 	}
 	return out, nil
 }

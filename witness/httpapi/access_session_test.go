@@ -43,7 +43,7 @@ const (
 func TestSession(t *testing.T) {
 	d, token := gated(t)
 	stranger, order := want[adminapi.SessionBody](d, 200, "GET", "/v1/session", ""), `{"token":"`+token+`"}`
-	must.Equal(t, fmt.Sprint(stranger.Open, stranger.Name, stranger.May, stranger.Ways.Token), fmt.Sprint(false, "", map[string]int{}, true))
+	must.Equal(t, fmt.Sprint(stranger.AccessControlDisabled, stranger.Name, stranger.Permissions, stranger.AuthMethods.Token), fmt.Sprint(false, "", map[string]int{}, true))
 	has(t, d.expect(403, "POST", "/v1/session", order, "Origin", ownOrigin), "http.csrf")
 	d.expect(400, "POST", "/v1/session", `{"code":"x"}`)
 	res, raw := d.call("POST", "/v1/session", order, "Origin", ownOrigin, httpapi.HeaderCSRF, stranger.CSRF)

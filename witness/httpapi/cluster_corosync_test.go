@@ -57,8 +57,8 @@ func TestQuorumDevice(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 
-	want[adminapi.RoleAnswer](d, http.StatusOK, "GET", "/v1/clusters/files/role/primary/n1", "")
-	want[adminapi.RoleAnswer](d, http.StatusServiceUnavailable, "GET", "/v1/clusters/files/role/primary/n2", "")
+	want[adminapi.RoleCheckResponse](d, http.StatusOK, "GET", "/v1/clusters/files/role/primary/n1", "")
+	want[adminapi.RoleCheckResponse](d, http.StatusServiceUnavailable, "GET", "/v1/clusters/files/role/primary/n2", "")
 }
 
 func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {

@@ -136,7 +136,7 @@ func notProposed(err error) bool {
 
 // outcome answers how far a request is: 202 as long as it goes on or waits for
 // a second person.
-func (a *API) outcome(body adminapi.RequestBody, err error) (*requestOutput, error) {
+func (a *API) outcome(body adminapi.RequestStatusBody, err error) (*requestOutput, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -175,22 +175,22 @@ func (in *cancelInput) needs(s *witness.State) access.Permission {
 }
 
 // cancel answers 200 if the request has had no effect and will have none, whyever.
-func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestBody, error) {
+func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestStatusBody, error) {
 	s, err := a.read(ctx, true) // another witness may have taken the order a moment ago
 	if err == nil {
 		err = a.authorize(ctx, new(callerOf(ctx).op), in)
 	}
 	if err != nil {
-		return adminapi.RequestBody{}, err
+		return adminapi.RequestStatusBody{}, err
 	}
 	c, sig := callerOf(ctx), sign(ctx, in.Body.By, in.Body.Reason)
 	r := s.Request(in.ID)
 	if r == nil { // it may be there in a moment, and nobody has looked at who may take it back
-		return adminapi.RequestBody{}, noRequest(in.ID)
+		return adminapi.RequestStatusBody{}, noRequest(in.ID)
 	}
 	// Or a node that is to be powered off could take that back in the name of its neighbour.
 	if !c.who.AuthDisabled && c.who.Kind != access.KindUser && r.Principal != sig.principal {
-		return adminapi.RequestBody{}, a.forbid(c, access.Decision{Rule: "access.own-request", Reason: c.who.Name + " is a service account, so it can cancel only its own requests"})
+		return adminapi.RequestStatusBody{}, a.forbid(c, access.Decision{Rule: "access.own-request", Reason: c.who.Name + " is a service account, so it can cancel only its own requests"})
 	}
 	_, err = a.propose(ctx, cluster.CancelRequest{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
 	if entry.ErrorCode(err) == entry.CodeConflict {
@@ -199,9 +199,9 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestBody
 		if r := a.b.State().Request(in.ID); r != nil && !r.IsOpen() {
 			late.Effect = r.Effect()
 		}
-		return adminapi.RequestBody{}, late
+		return adminapi.RequestStatusBody{}, late
 	} else if err != nil {
-		return adminapi.RequestBody{}, err
+		return adminapi.RequestStatusBody{}, err
 	}
 	return a.await(ctx, in.ID, 0)
 }

@@ -33,7 +33,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", reboot, 202, "true")
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	send("fencer", reboot, 200, "true")
-	if got := want[adminapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != api.GradeObserved {
+	if got := want[adminapi.RequestStatusBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.PowerOff == nil || got.PowerOff.Grade != api.GradeObserved {
 		t.Errorf("a reboot without its proof: %+v", got)
 	}
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
@@ -90,7 +90,7 @@ func TestOrderWithoutMajority(t *testing.T) {
 func TestCancel(t *testing.T) {
 	d, _ := guarded(t)
 	order := func(who, path, body string) string {
-		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
+		got := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
 		if got.Effect != api.EffectPending || got.Deadline.Sub(got.Request.Time) != cluster.DefaultStartTimeout {
 			t.Errorf("%+v", got)
 		}

@@ -27,7 +27,7 @@ func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *cluster
 	}
 	standbys := a.standbys(s, c.Name)
 	v := a.view(s)
-	out := adminapi.ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), Paths: paths(v, c, a.sees(ctx, s)), Names: a.names(c)}
+	out := adminapi.ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), FencePaths: paths(v, c, a.sees(ctx, s)), DNSNames: a.names(c)}
 	a.playing.Lock()
 	defer a.playing.Unlock()
 	if err := ctx.Err(); err != nil { // its reader has left the queue

@@ -20,7 +20,7 @@ import (
 
 type requestOutput struct {
 	Status int
-	Body   adminapi.RequestBody
+	Body   adminapi.RequestStatusBody
 }
 
 type switchoverInput struct {
@@ -54,7 +54,7 @@ func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutp
 	}))
 }
 
-func (a *API) getRequest(ctx context.Context, in *requestInput) (adminapi.RequestBody, error) {
+func (a *API) getRequest(ctx context.Context, in *requestInput) (adminapi.RequestStatusBody, error) {
 	return a.waitFor(ctx, in.Wait, func() (uint64, error) {
 		_, err := a.read(ctx, in.Consistent)
 		return in.ID, err
@@ -62,21 +62,21 @@ func (a *API) getRequest(ctx context.Context, in *requestInput) (adminapi.Reques
 }
 
 // waitFor awaits the request that begin names. Who waits takes a place first: who is refused one has ordered nothing.
-func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (adminapi.RequestBody, error) {
+func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (adminapi.RequestStatusBody, error) {
 	d, err := parseWait(wait)
 	if err != nil {
-		return adminapi.RequestBody{}, err
+		return adminapi.RequestStatusBody{}, err
 	}
 	if d > 0 {
 		release, err := a.slot(ctx)
 		if err != nil {
-			return adminapi.RequestBody{}, err
+			return adminapi.RequestStatusBody{}, err
 		}
 		defer release()
 	}
 	id, err := begin()
 	if err != nil {
-		return adminapi.RequestBody{}, err
+		return adminapi.RequestStatusBody{}, err
 	}
 	return a.await(ctx, id, d)
 }
@@ -98,7 +98,7 @@ func (a *API) explain(r *cluster.Request) string {
 
 // await returns a request when it is over, or as it is after wait, for which the
 // caller has a place.
-func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminapi.RequestBody, error) {
+func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminapi.RequestStatusBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	var s *witness.State
@@ -108,10 +108,10 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminap
 		return r == nil || wait == 0 || !r.IsOpen() || r.Status == cluster.StatusAwaitingApproval // for a person: that may take long
 	})
 	if r == nil {
-		return adminapi.RequestBody{}, noRequest(id)
+		return adminapi.RequestStatusBody{}, noRequest(id)
 	}
 	m := a.meta(s)
-	return adminapi.RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), Off: apiconv.Action(s.Action(r.PowerOffAction)), Explain: a.explain(r)}, nil
+	return adminapi.RequestStatusBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), PowerOff: apiconv.Action(s.Action(r.PowerOffAction)), Explain: a.explain(r)}, nil
 }
 
 func noRequest(id uint64) error {
@@ -144,7 +144,7 @@ func (a *API) deny(ctx context.Context, in *approvalInput) (*requestOutput, erro
 	return &requestOutput{Status: http.StatusOK, Body: got}, err
 }
 
-func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (adminapi.RequestBody, error) {
+func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (adminapi.RequestStatusBody, error) {
 	return a.waitFor(ctx, in.Body.Wait, func() (uint64, error) {
 		sig := sign(ctx, in.Body.By, in.Body.Reason)
 		_, err := a.propose(ctx, cluster.Approve{

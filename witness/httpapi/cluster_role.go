@@ -41,7 +41,7 @@ type roleMemberInput struct {
 
 type roleOutput struct {
 	Status int
-	Body   adminapi.RoleAnswer
+	Body   adminapi.RoleCheckResponse
 }
 
 const roleSummary = "Check a member's role for a load balancer (200 if it has the role and is not fenced, otherwise 503)"
@@ -76,7 +76,7 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 			return nil, errorf(entry.CodeInvalid, "max_age: %q must be a duration with a unit, such as 30s", in.MaxAge)
 		}
 	}
-	out := adminapi.RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
+	out := adminapi.RoleCheckResponse{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
 	if !a.sees(ctx, s)(c.Name, "") { // the reason names hosts and fence devices, and what is wrong with them
 		out.Health = health.Health{Status: out.Health.Status, Cluster: c.Name, Reason: "for details, run `witnessctl cluster explain " + c.Name + "`"}
 	}
@@ -84,16 +84,16 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	for _, m := range members(s, c) {
 		if has(&m) {
 			out.Members = append(out.Members, m.Name)
-			out.Yes = out.Yes || in.member == "" || in.member == m.Name
+			out.HasRole = out.HasRole || in.member == "" || in.member == m.Name
 		}
 	}
 	out.Text = roleText(c, in, &out)
 	if n := a.b.NodeInfo(); limit > 0 && !n.HasQuorum && n.ContactAge > limit {
-		out.Yes = false
+		out.HasRole = false
 		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Its data must be at most %s old", ago(n.ContactAge), limit)
 	}
 	code := http.StatusOK
-	if !out.Yes {
+	if !out.HasRole {
 		code = http.StatusServiceUnavailable
 	}
 	return &roleOutput{Status: code, Body: out}, nil
@@ -120,11 +120,11 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 	}
 }
 
-func roleText(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleAnswer) string {
+func roleText(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleCheckResponse) string {
 	switch {
-	case out.Yes && in.member != "":
+	case out.HasRole && in.member != "":
 		return fmt.Sprintf("%s has the role %s in %s", in.member, in.Role, c.Name)
-	case out.Yes:
+	case out.HasRole:
 		return fmt.Sprintf("%s has a member with the role %s", c.Name, in.Role)
 	case in.Role == api.RolePrimary && len(out.Members) == 0:
 		return fmt.Sprintf("%s: %s", out.Health.Status, out.Health.Reason)

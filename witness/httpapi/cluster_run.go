@@ -25,7 +25,7 @@ func (in *runInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
-func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (adminapi.RunBody, error) {
+func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (adminapi.TransitionBody, error) {
 	var runs []*cluster.Transition
 	switch c, old := s.Cluster(in.Cluster), s.RemovedCluster(in.Cluster); {
 	case c != nil:
@@ -33,16 +33,16 @@ func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (admin
 	case old != nil:
 		runs = old.Transitions
 	default:
-		return adminapi.RunBody{}, noCluster(s, in.Cluster)
+		return adminapi.TransitionBody{}, noCluster(s, in.Cluster)
 	}
 	for _, run := range slices.Backward(runs) {
 		if run.ID == in.ID {
 			story, sees := report.NewTransitionDetail(&s.Registry, in.Cluster, run), a.sees(ctx, s)
 			story.Events = slices.DeleteFunc(story.Events, func(ev *api.Event) bool { return ev.Cluster != in.Cluster && !sees(ev.Cluster, ev.Host) })
-			return adminapi.RunBody{Cluster: in.Cluster, Run: story}, nil
+			return adminapi.TransitionBody{Cluster: in.Cluster, Transition: story}, nil
 		}
 	}
-	return adminapi.RunBody{}, errorf(entry.CodeNotFound, "%s has no failover or switchover with ID %d. List them with `witnessctl cluster history %[1]s`", in.Cluster, in.ID)
+	return adminapi.TransitionBody{}, errorf(entry.CodeNotFound, "%s has no failover or switchover with ID %d. List them with `witnessctl cluster history %[1]s`", in.Cluster, in.ID)
 }
 
 type runsInput struct {

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-func (d *demo) run(id uint64) adminapi.RunBody {
-	return want[adminapi.RunBody](d, http.StatusOK, "GET", fmt.Sprint("/v1/clusters/demo/runs/", id), "")
+func (d *demo) run(id uint64) adminapi.TransitionBody {
+	return want[adminapi.TransitionBody](d, http.StatusOK, "GET", fmt.Sprint("/v1/clusters/demo/runs/", id), "")
 }
 
 // The rules are those of the moment: after the failover nobody could evaluate them again.
@@ -26,7 +26,7 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	d.loseHolder()
 	id := d.mem.Demo().CurrentTransition().ID
 	d.settle(cluster.OutcomeUnknown, host.EvidenceUnknown, "no answer")
-	held := d.run(id).Run
+	held := d.run(id).Transition
 	must.Equal(t, held.Phase("blocked").Rule, "fence.unconfirmed")
 	must.Equal(t, held.Events[len(held.Events)-1].Kind, "blocked")
 
@@ -34,7 +34,7 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	d.mem.Grant(t, "pg2", 2)
 	d.apply(cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, By: "ann", Reason: "later"})
-	run := d.run(id).Run
+	run := d.run(id).Transition
 	must.Equal(t, slices.Contains(run.Rules, api.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "eligible=pg2,pg3 ineligible=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
 	var phases, events []string
 	for _, p := range run.Phases {
@@ -53,7 +53,7 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 		giveUp.Compare = []kv.Compare{{Key: []byte("/service/demo/leader"), Target: kv.CompareValue, Value: []byte(d.mem.Demo().Primary)}}
 		d.apply(cluster.Txn{Req: giveUp})
 		d.mem.Grant(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
-		must.Equal(t, len(d.run(id).Run.Rules) > 0, i < 9, i)
+		must.Equal(t, len(d.run(id).Transition.Rules) > 0, i < 9, i)
 	}
 	runs, all := want[api.RunList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Runs, d.mem.Demo().Transitions
 	must.Equal(t, fmt.Sprint(len(runs), runs[0].ID, runs[2].ID), fmt.Sprint(3, all[10].ID, all[8].ID))

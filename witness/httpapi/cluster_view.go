@@ -18,11 +18,11 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 	s, h := v.State, v.Health(c.Name)
 	out := adminapi.ClusterView{
 		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Reason, Epoch: c.Epoch,
-		Holder: c.Primary, HolderHost: c.PrimaryHost, Last: c.LastPrimary, Zone: c.Spec.Zone, Members: members(s, c),
-		PendingFence: apiconv.PendingFence(c.PendingFence), Release: apiconv.Release(c.LastRelease), Run: apiconv.Run(c.CurrentTransition()), Policy: *c.Spec,
+		Primary: c.Primary, PrimaryHost: c.PrimaryHost, LastPrimary: c.LastPrimary, Zone: c.Spec.Zone, Members: members(s, c),
+		PendingFence: apiconv.PendingFence(c.PendingFence), LastRelease: apiconv.Release(c.LastRelease), Transition: apiconv.Run(c.CurrentTransition()), Policy: *c.Spec,
 	}
 	if c.Primary != "" {
-		out.HeldFor = seconds(s.Now.Sub(c.PrimarySince))
+		out.PrimaryFor = seconds(s.Now.Sub(c.PrimarySince))
 	}
 	if record, ok := c.KindState.(*lease.State); ok {
 		out.Mode = record.Latest.Mode
@@ -39,7 +39,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 			m.Warnings = lease.Warnings(c, m.Name)
 		}
 	}
-	out.Prepared = preparation(v, c)
+	out.PreparedChange = preparation(v, c)
 	return out
 }
 

@@ -57,34 +57,34 @@ func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (ad
 	return adminapi.ConfigBody{Version: s.ConfigVersion, Config: s.Config.Redacted()}, nil
 }
 
-func (a *API) patchConfig(ctx context.Context, in *writeConfigInput) (adminapi.Applied, error) {
+func (a *API) patchConfig(ctx context.Context, in *writeConfigInput) (adminapi.ConfigApplyResponse, error) {
 	return a.change(ctx, &in.ChangeInput, in.declared().MergeInto)
 }
 
-func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (adminapi.Applied, error) {
+func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (adminapi.ConfigApplyResponse, error) {
 	return a.change(ctx, &in.ChangeInput, in.declared().Validate)
 }
 
-func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (adminapi.Applied, error) {
+func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (adminapi.ConfigApplyResponse, error) {
 	return a.change(ctx, &in.ChangeInput, func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors) {
 		return manifest.RemoveObjects(current, in.Name, checks)
 	})
 }
 
-func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked, error) {
+func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.ConfigCheckResponse, error) {
 	s := a.b.State()
 	may, limits := a.mayConfigure(ctx, s), manifest.FullLimits
 	if !may {
 		limits = manifest.ReaderLimits
 		if len(in.RawBody) > limits.MaxBytes {
-			return adminapi.Checked{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
+			return adminapi.ConfigCheckResponse{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
 				"Only an admin may validate more than %d bytes at once. Validate the files one by one", len(in.RawBody), limits.MaxBytes)
 		}
 		a.validating.Lock()
 		defer a.validating.Unlock()
 	}
 	d := manifest.ReadWithLimits(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
-	out := adminapi.Checked{Meta: a.meta(s), Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
+	out := adminapi.ConfigCheckResponse{Meta: a.meta(s), Errors: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
 	load, beside := d.MergeInto, s.Config
 	if in.Replace {
 		load, beside = d.Validate, &witness.Config{}
@@ -95,7 +95,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 	}
 	cfg, faults := load(s.Config, checks)
 	if cfg == nil {
-		out.Faults = append(out.Faults, faults...)
+		out.Errors = append(out.Errors, faults...)
 		return out, nil
 	}
 	// Unsealed, every secret looks like another one: a reader must not find out
@@ -107,22 +107,22 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 		}
 	}
 	if refused := witness.PreviewConfigure(s, cfg); refused != nil {
-		out.Faults = append(out.Faults, api.ConfigError{File: in.File, Msg: refused.Error()})
+		out.Errors = append(out.Errors, api.ConfigError{File: in.File, Msg: refused.Error()})
 		return out, nil
 	}
 	var doubts api.ConfigErrors
 	if in.Devices && may && a.opts.TestFenceDevices != nil {
-		out.Faults, doubts = a.askDevices(ctx, d, open, beside)
+		out.Errors, doubts = a.askDevices(ctx, d, open, beside)
 	}
 	if in.Receivers && may && a.opts.Receivers != nil {
 		faults, more := a.askReceivers(ctx, d, open, beside)
-		out.Faults, doubts = append(out.Faults, faults...), append(doubts, more...)
+		out.Errors, doubts = append(out.Errors, faults...), append(doubts, more...)
 	}
 	if in.Devices && may && a.opts.Checker != nil {
 		faults, more := a.tryChecks(ctx, d, open, beside)
-		out.Faults, doubts = append(out.Faults, faults...), append(doubts, more...)
+		out.Errors, doubts = append(out.Errors, faults...), append(doubts, more...)
 	}
-	if len(out.Faults) > 0 {
+	if len(out.Errors) > 0 {
 		return out, nil
 	}
 	out.Valid = true

@@ -28,7 +28,7 @@ type editor func(current *witness.Config, checks manifest.Checks) (*witness.Conf
 
 // change makes another configuration of the one that holds. What was merged with it, and compared to
 // it, is the base of the entry; if another one holds by then the change is made to that.
-func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (adminapi.Applied, error) {
+func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (adminapi.ConfigApplyResponse, error) {
 	var meant *[]host.Loss
 	for try := 1; ; try++ {
 		out, err := a.changeOnce(ctx, in, &meant, edit)
@@ -43,29 +43,29 @@ func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (adminap
 
 // changeOnce makes a change of the configuration that holds now. Names that were given confirm what is
 // lost at the first try, or at the version in Base, and not what somebody else has added since.
-func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Loss, edit editor) (adminapi.Applied, error) {
+func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Loss, edit editor) (adminapi.ConfigApplyResponse, error) {
 	s := a.b.State()
 	if err := in.check(s.ConfigVersion, true); err != nil { // also at the next try, if somebody else was faster
-		return adminapi.Applied{}, err
+		return adminapi.ConfigApplyResponse{}, err
 	}
 	cfg, faults := edit(s.Config, a.checks(s))
 	if cfg == nil {
-		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied:\n" + faults.Error(), Errors: faults}
+		return adminapi.ConfigApplyResponse{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied:\n" + faults.Error(), Errors: faults}
 	}
 	stale := in.BaseVersion != 0 && in.BaseVersion != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {
-		return adminapi.Applied{}, errorf(entry.CodeConflict, "nothing was applied, because the configuration has changed in the meantime. "+
+		return adminapi.ConfigApplyResponse{}, errorf(entry.CodeConflict, "nothing was applied, because the configuration has changed in the meantime. "+
 			"It is now at version %d and your change is based on %d. "+
 			"Review the change with `witnessctl apply --dry-run` and apply it again", s.ConfigVersion, in.BaseVersion)
 	}
 	cfg, err := a.seal(ctx, cfg)
 	if err != nil {
-		return adminapi.Applied{}, err
+		return adminapi.ConfigApplyResponse{}, err
 	}
-	out := adminapi.Applied{Meta: a.meta(s), Version: s.ConfigVersion, Changes: list(manifest.Diff(s.Config, cfg))}
+	out := adminapi.ConfigApplyResponse{Meta: a.meta(s), Version: s.ConfigVersion, Changes: list(manifest.Diff(s.Config, cfg))}
 	if len(out.Changes) > 0 {
 		if refused := witness.PreviewConfigure(s, cfg); refused != nil {
-			return adminapi.Applied{}, refused
+			return adminapi.ConfigApplyResponse{}, refused
 		}
 	}
 	out.Losses = list(s.ConfigLosses(cfg))
@@ -76,10 +76,10 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 		*meant = &out.Losses
 	}
 	if stale || !sameLosses(**meant, out.Losses) {
-		return adminapi.Applied{}, unconfirmed(&out, "nothing was applied, because the configuration has changed since you reviewed the change. Affected services", nil)
+		return adminapi.ConfigApplyResponse{}, unconfirmed(&out, "nothing was applied, because the configuration has changed since you reviewed the change. Affected services", nil)
 	}
 	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
-		return adminapi.Applied{}, unconfirmed(&out, "nothing was applied, because the change disrupts running services. Services that you must confirm by name", names)
+		return adminapi.ConfigApplyResponse{}, unconfirmed(&out, "nothing was applied, because the change disrupts running services. Services that you must confirm by name", names)
 	}
 	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: sign(ctx, in.By, "").by}
 	if len(out.Losses) > 0 {
@@ -87,7 +87,7 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	}
 	made, err := a.commit(ctx, s, cmd)
 	if err != nil {
-		return adminapi.Applied{}, err
+		return adminapi.ConfigApplyResponse{}, err
 	}
 	out.Meta, out.Applied, out.Version = a.meta(a.b.State()), true, made
 	return out, nil
@@ -100,7 +100,7 @@ func sameLosses(a, b []host.Loss) bool {
 
 // unconfirmed refuses a configuration, says what it would take from whom now, and how just that is
 // confirmed. Without names it means all of them.
-func unconfirmed(plan *adminapi.Applied, why string, names []string) error {
+func unconfirmed(plan *adminapi.ConfigApplyResponse, why string, names []string) error {
 	if len(names) == 0 {
 		names = host.UnconfirmedLosses(plan.Losses, nil)
 	}

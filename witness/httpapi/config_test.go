@@ -50,13 +50,13 @@ func TestWholeConfigurationNeedsTheWord(t *testing.T) {
 			t.Errorf("%+v", got)
 		}
 	}
-	if got := want[adminapi.Applied](d, 200, "PUT", "/v1/config?dry_run=1", "sites: [{name: x}]"); got.Applied || len(got.Losses) == 0 || got.Changes[0].Effect == "" {
+	if got := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?dry_run=1", "sites: [{name: x}]"); got.Applied || len(got.Losses) == 0 || got.Changes[0].Effect == "" {
 		t.Errorf("%+v", got)
 	}
 	if now := d.mem.State().ConfigVersion; now != before {
 		t.Errorf("configuration %d, was %d", now, before)
 	}
-	if got := want[adminapi.Applied](d, 200, "PUT", "/v1/config?confirm=demo", "sites: [{name: x}]"); !got.Applied || d.mem.State().Cluster("demo") != nil {
+	if got := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?confirm=demo", "sites: [{name: x}]"); !got.Applied || d.mem.State().Cluster("demo") != nil {
 		t.Errorf("%+v", got)
 	}
 }
@@ -183,7 +183,7 @@ func TestRecordsAreChecked(t *testing.T) {
 	const zone = "zones:\n- name: db.test\n  ns: [{name: ns, address: 10.0.0.1}]\n  records: |\n    www A 192.0.2.1\n"
 	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", "sites: [{nom: a}]\n"+zone+"    mail MX here\n").Errors.Error()
 	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: "here" is not valid for the field Pref of this MX record`)
-	good := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate?file=my.yaml", zone+"    app CNAME primary.pg\n")
+	good := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate?file=my.yaml", zone+"    app CNAME primary.pg\n")
 	if !good.Valid || len(good.Warnings) != 1 || !strings.HasPrefix(good.Warnings.Error(), "my.yaml:6: app.db.test. CNAME points to primary.pg.db.test.") {
 		t.Errorf("%+v", good)
 	}
@@ -217,9 +217,9 @@ func TestValidationIsNoOracle(t *testing.T) {
 	d.expect(http.StatusOK, "PATCH", "/v1/config", file("hunter2"), "Who", "admin")
 	for who, told := range map[string]bool{"admin": true, "viewer": false} {
 		changes := func(password string) int {
-			out := want[adminapi.Checked](d, http.StatusOK, "POST", "/v1/config/validate", file(password), "Who", who)
+			out := want[adminapi.ConfigCheckResponse](d, http.StatusOK, "POST", "/v1/config/validate", file(password), "Who", who)
 			if !out.Valid {
-				t.Fatal(out.Faults)
+				t.Fatal(out.Errors)
 			}
 			return len(out.Changes)
 		}
@@ -239,14 +239,14 @@ func TestConfig(t *testing.T) {
 	next := strings.Replace(string(old.Config), `"port":0`, `"port":5433`, 1)
 	next = strings.Replace(next, `"kind":"patroni"`, `"kind":"patroni","fast_failover":"observe"`, 1)
 
-	dry := want[adminapi.Applied](d, 200, "PUT", "/v1/config?dry_run=1&by=anna", next)
+	dry := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config?dry_run=1&by=anna", next)
 	if dry.Applied || dry.Version != old.Version || len(dry.Changes) != 1 || dry.Changes[0].String() != "~ cluster demo: fast_failover: (default) → observe" {
 		t.Errorf("dry run: %+v", dry)
 	}
 	if d.mem.State().ConfigVersion != old.Version {
 		t.Error("the dry run changed something")
 	}
-	done := want[adminapi.Applied](d, 200, "PUT", fmt.Sprintf("/v1/config?by=anna&base=%d", old.Version), next)
+	done := want[adminapi.ConfigApplyResponse](d, 200, "PUT", fmt.Sprintf("/v1/config?by=anna&base=%d", old.Version), next)
 	if !done.Applied || done.Version <= old.Version || d.mem.State().Config.Cluster("demo").FastFailover != "observe" {
 		t.Errorf("applied: %+v", done)
 	}
@@ -255,7 +255,7 @@ func TestConfig(t *testing.T) {
 	}
 	// The same again changes nothing and makes no entry.
 	before := d.mem.State().Index
-	if again := want[adminapi.Applied](d, 200, "PUT", "/v1/config", next); again.Applied || d.mem.State().Index != before {
+	if again := want[adminapi.ConfigApplyResponse](d, 200, "PUT", "/v1/config", next); again.Applied || d.mem.State().Index != before {
 		t.Errorf("again: %+v", again)
 	}
 	// A secret does not follow its device to another address.
@@ -272,12 +272,12 @@ func TestConfigFaults(t *testing.T) {
 	parts := []string{`my.yaml:1: unknown key "nom"`, `my.yaml:1: site has no name`, `my.yaml:3: unknown driver "telepathy". This witness supports redfish`}
 	has(t, got.Errors.Error(), parts...)
 	has(t, got.Message, parts...)
-	checked := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate", bad)
-	if checked.Valid || len(checked.Faults) != len(got.Errors) {
+	checked := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", bad)
+	if checked.Valid || len(checked.Errors) != len(got.Errors) {
 		t.Errorf("validate: %+v", checked)
 	}
 	raw := must.Get(manifest.Render(d.mem.State().Config))(t)
-	good := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate", string(raw))
+	good := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", string(raw))
 	if !good.Valid || len(good.Changes) != 0 {
 		t.Errorf("validate: %+v", good)
 	}
@@ -299,7 +299,7 @@ func TestDeviceSettingsAreChecked(t *testing.T) {
 	if len(got.Errors) != 3 || d.mem.State().ConfigVersion != before {
 		t.Errorf("%d faults, configuration %d, was %d", len(got.Errors), d.mem.State().ConfigVersion, before)
 	}
-	if checked := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate", bad); checked.Valid || len(checked.Faults) != 3 {
+	if checked := want[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate", bad); checked.Valid || len(checked.Errors) != 3 {
 		t.Errorf("%+v", checked)
 	}
 }

@@ -25,7 +25,7 @@ import (
 func TestClientTypesMatchTheResponses(t *testing.T) {
 	for _, pair := range [][2]any{
 		{api.Error{}, httpapi.Error{}},
-		{api.RequestBody{}, adminapi.RequestBody{}},
+		{api.RequestBody{}, adminapi.RequestStatusBody{}},
 		{api.Host{}, adminapi.HostView{}},
 		{api.Cluster{}, adminapi.ClusterView{}},
 		{api.EventsBody{}, adminapi.EventsBody{}},

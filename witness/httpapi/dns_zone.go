@@ -23,7 +23,7 @@ func (a *API) listZones(ctx context.Context, s *witness.State, _ *ReadInput) (ad
 			zones[i].Records = ""
 		}
 	}
-	return adminapi.ZonesBody{Serial: s.DNSIndex, Zones: zones}, nil
+	return adminapi.ZonesBody{DNSIndex: s.DNSIndex, Zones: zones}, nil
 }
 
 type zoneInput struct {
@@ -45,10 +45,10 @@ func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
 }
 
 func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.ExternalRecordsBody, error) {
-	out, sees := adminapi.ExternalRecordsBody{Names: []adminapi.ExternalRecord{}}, a.sees(ctx, s)
+	out, sees := adminapi.ExternalRecordsBody{Records: []adminapi.ExternalRecord{}}, a.sees(ctx, s)
 	for _, f := range s.ExternalRecords() {
 		if sees(f.Spec.Cluster, "") {
-			out.Names = append(out.Names, adminapi.ExternalRecord{
+			out.Records = append(out.Records, adminapi.ExternalRecord{
 				ExternalSpec: *f.Spec,
 				Values:       list(f.Values),
 				Done:         f.Done,

@@ -46,7 +46,7 @@ func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput)
 	}
 	wanted := a.wanted(ctx, s, in.EventFilter.has)
 	from := start(s, since, wanted)
-	out := adminapi.EventsBody{Meta: a.meta(s), Last: s.LastEventSeq(), Gap: from < oldest(s) || from > s.LastEventSeq()+1, Events: []*api.Event{}}
+	out := adminapi.EventsBody{Meta: a.meta(s), LastSeq: s.LastEventSeq(), Gap: from < oldest(s) || from > s.LastEventSeq()+1, Events: []*api.Event{}}
 	for _, ev := range s.Events(from) {
 		if !wanted(ev) {
 			continue

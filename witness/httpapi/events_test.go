@@ -146,8 +146,8 @@ func TestEventList(t *testing.T) {
 		{"?since=-99999999", 1000, last - 1999, false},
 	} {
 		got := call[adminapi.EventsBody](d, "/v1/events"+tc.query)
-		if got.Last != last || got.Gap != tc.gap || len(got.Events) != tc.n || tc.n > 0 && got.Events[0].Seq != tc.first {
-			t.Errorf("%q: last %d, gap %v, %d events", tc.query, got.Last, got.Gap, len(got.Events))
+		if got.LastSeq != last || got.Gap != tc.gap || len(got.Events) != tc.n || tc.n > 0 && got.Events[0].Seq != tc.first {
+			t.Errorf("%q: last %d, gap %v, %d events", tc.query, got.LastSeq, got.Gap, len(got.Events))
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestEventList(t *testing.T) {
 func TestGapsAreEvents(t *testing.T) {
 	d := newDemo(t)
 	url := d.listen()
-	order := want[adminapi.RequestBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
+	order := want[adminapi.RequestStatusBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	last, ofOrder := d.mem.State().LastEventSeq(), fmt.Sprint("/v1/fences/", order, "/events")
 	if rest := d.expect(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1)); strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {

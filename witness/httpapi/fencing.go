@@ -101,11 +101,11 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 		st := s.Host(spec.Name)
 		hv := adminapi.HostView{
 			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.IsOff(),
-			Devices: []api.DeviceView{}, Signals: apiconv.Each(st.Signals, apiconv.Signal), Pending: apiconv.Action(pending[spec.Name]),
+			Devices: []api.DeviceView{}, Signals: apiconv.Each(st.Signals, apiconv.Signal), PendingAction: apiconv.Action(pending[spec.Name]),
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.IsOff() {
-			hv.Grade, hv.FencedFor = st.Evidence, seconds(s.Now.Sub(st.FencedAt))
+			hv.FencedEvidence, hv.FencedFor = st.Evidence, seconds(s.Now.Sub(st.FencedAt))
 		}
 		hv.Evidence = corosync.FenceEvidence(&s.Registry, spec.Name, now)
 		if c, n := corosync.NodeOn(&s.Registry, spec.Name); n != nil {
@@ -113,7 +113,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 		}
 		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.ReadyWitnesses(spec.Name)), apiconv.Each(st.FencePaths, apiconv.FencePath)
 		hv.Trust = apiconv.Each(st.Trust, apiconv.DeviceTrust)
-		hv.TakesOff, hv.Warnings = seconds(st.MedianPowerOffTime()), []string{}
+		hv.PowerOffSeconds, hv.Warnings = seconds(st.MedianPowerOffTime()), []string{}
 		for _, r := range risks[spec.Name] {
 			hv.Warnings = append(hv.Warnings, r.Text)
 		}

@@ -71,7 +71,7 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	if refused != nil {
 		return nil, refused
 	}
-	return &requestOutput{Status: http.StatusOK, Body: adminapi.RequestBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), DryRunSummary: describe(&v, &ver)}}, nil
+	return &requestOutput{Status: http.StatusOK, Body: adminapi.RequestStatusBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), DryRunSummary: describe(&v, &ver)}}, nil
 }
 
 type fenceHistoryInput struct {

@@ -23,13 +23,13 @@ func TestDryRunChangesNothing(t *testing.T) {
 	before := d.mem.State()
 	for host, part := range map[string]string{"db3": "would be executed by the Raft leader", "db1": "rejected by rule fence.primary"} {
 		for _, op := range []string{"off", "reboot"} {
-			got := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
+			got := want[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
 			if !strings.Contains(got.DryRunSummary, part) || got.Preview == nil || len(got.Preview.Findings) < 2 {
 				t.Errorf("%s of %s: %q, %+v", op, host, got.DryRunSummary, got.Preview)
 			}
 		}
 	}
-	on := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", `{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
+	on := want[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences", `{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
 	if !strings.Contains(on.DryRunSummary, "would be executed by the Raft leader") {
 		t.Errorf("on: %q", on.DryRunSummary)
 	}
@@ -80,10 +80,10 @@ func TestApproval(t *testing.T) {
 		d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
 		settle := func() { d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice") }
 
-		first := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
+		first := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
 		settle()
 		// Even a patient client is told at once that a person has to come first.
-		again := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
+		again := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
 		if again.Request.ID != first.Request.ID || again.Request.Status != cluster.StatusAwaitingApproval || again.Action != nil {
 			t.Fatalf("%+v", again)
 		}
@@ -93,9 +93,9 @@ func TestApproval(t *testing.T) {
 		}
 		want[httpapi.Error](d, http.StatusBadRequest, "POST", path+"approve", `{"by":"bert","reason":" "}`)
 		want[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/requests/9999/approve", `{"by":"bert","reason":"x"}`)
-		want[adminapi.RequestBody](d, http.StatusAccepted, "POST", path+"approve", `{"by":"bert","reason":"I see smoke"}`)
+		want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", path+"approve", `{"by":"bert","reason":"I see smoke"}`)
 		settle()
-		done := want[adminapi.RequestBody](d, http.StatusOK, "GET", strings.TrimSuffix(path, "/"), "")
+		done := want[adminapi.RequestStatusBody](d, http.StatusOK, "GET", strings.TrimSuffix(path, "/"), "")
 		if done.Request.Status != cluster.StatusDone || len(done.Request.Approvals) != 1 || done.Request.Approvals[0].By != "bert" {
 			t.Errorf("%+v", done.Request)
 		}
@@ -111,8 +111,8 @@ func TestApproval(t *testing.T) {
 func TestFollowOneFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		other := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"on","host":"db2","by":"a","reason":"b"}`)
-		mine := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"reboot","host":"db3","by":"a","reason":"b"}`)
+		other := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"on","host":"db2","by":"a","reason":"b"}`)
+		mine := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"reboot","host":"db3","by":"a","reason":"b"}`)
 		streams := map[uint64]chan string{}
 		for _, id := range []uint64{mine.Request.ID, other.Request.ID} {
 			streams[id] = make(chan string, 1)
@@ -154,7 +154,7 @@ func TestFollowOneFence(t *testing.T) {
 func TestOrderThatComesTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
+		got := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
 		d.mem.Advance(31 * time.Second)
 		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "read twice")
 		r := d.mem.State().Request(got.Request.ID)

@@ -82,12 +82,12 @@ func TestProtectionLadder(t *testing.T) {
 			}
 		})
 		got := call[adminapi.StatusBody](d, "/v1/status")
-		if got.Witnesses.Status != want {
-			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.Witnesses.Status, got.Witnesses.Reason, want)
+		if got.WitnessHealth.Status != want {
+			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.WitnessHealth.Status, got.WitnessHealth.Reason, want)
 		}
 	}
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
-	if got := call[adminapi.StatusBody](d, "/v1/status"); got.Witnesses.Status != health.Down || !got.ReadOnly {
+	if got := call[adminapi.StatusBody](d, "/v1/status"); got.WitnessHealth.Status != health.Down || !got.ReadOnly {
 		t.Errorf("without quorum: %+v", got)
 	}
 }

@@ -16,10 +16,10 @@ type NodeInfo struct {
 	Role       string // leader, follower, candidate
 	Leader     string // "" when none is known
 	Term       uint64
-	Index      uint64                // last applied entry
-	ContactAge time.Duration         // age of the last contact with a quorum
-	HasQuorum  bool                  // whether that contact is recent enough to act on
-	Witnesses  []adminapi.NodeMember // all witnesses, itself included
+	Index      uint64                 // last applied entry
+	ContactAge time.Duration          // age of the last contact with a quorum
+	HasQuorum  bool                   // whether that contact is recent enough to act on
+	Witnesses  []adminapi.WitnessInfo // all witnesses, itself included
 
 	HeartbeatTimeout time.Duration // after which a silent leader counts as dead
 }
@@ -34,7 +34,7 @@ func (n *NodeInfo) TimeWithoutQuorum() time.Duration {
 
 // away names another voter on which this witness cannot count, or none.
 func (n *NodeInfo) away() string {
-	if i := slices.IndexFunc(n.Witnesses, func(m adminapi.NodeMember) bool { return m.Name != n.Name && m.Voter && !m.IsHealthy() }); i >= 0 {
+	if i := slices.IndexFunc(n.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name != n.Name && m.Voter && !m.IsHealthy() }); i >= 0 {
 		return n.Witnesses[i].Name
 	}
 	return ""

@@ -22,15 +22,15 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 	out := adminapi.StatusBody{
 		Meta: a.meta(s), Site: n.Site, Version: n.Version, Role: n.Role, Leader: n.Leader, Term: n.Term,
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
-		Level: s.FeatureLevel, Config: s.ConfigVersion, LastEvent: s.LastEventSeq(), Head: s.HeadHash(), Members: list(n.Witnesses),
-		Words:   map[string]int{},
-		Pending: slices.DeleteFunc(apiconv.Each(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
+		FeatureLevel: s.FeatureLevel, ConfigVersion: s.ConfigVersion, LastEvent: s.LastEventSeq(), HeadHash: s.HeadHash(), Witnesses: list(n.Witnesses),
+		StatusCounts:   map[string]int{},
+		PendingActions: slices.DeleteFunc(apiconv.Each(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
-	out.Witnesses = v.WitnessHealth()
-	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.ApplianceNames(n.Witnesses))
+	out.WitnessHealth = v.WitnessHealth()
+	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, member.ApplianceNames(n.Witnesses))
 	if sees("", "") {
-		out.Former = apiconv.Each(s.FormerAddresses(member.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
+		out.FormerAddresses = apiconv.Each(s.FormerAddresses(member.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
 			out.Machine = new(a.opts.Hardware()).Text()
 		}
@@ -43,19 +43,19 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 		}
 		h := judged[name]
 		clusters = append(clusters, h)
-		out.Words[string(h.Status)]++
+		out.StatusCounts[string(h.Status)]++
 	}
-	out.Health = health.Overall(out.Witnesses, clusters)
+	out.Health = health.Overall(out.WitnessHealth, clusters)
 	clusters = highestFirst(clusters, func(h *health.Health) int { return h.Status.Rank() })
 	out.Forecasts = a.scenarios(ctx, v, clusters, maxForecasts)
-	out.Room = a.room(ctx, sees)
+	out.Quotas = a.room(ctx, sees)
 	listed := map[bool]int{}
 	attention := slices.DeleteFunc(a.conditions(ctx, v, judged, sees), func(c alert.Condition) bool {
 		served := c.Cluster != "" || c.Host != "" || c.DNS != ""
 		listed[served]++
 		return listed[served] > maxAttention
 	})
-	out.Attention = apiconv.Each(attention, apiconv.Condition)
+	out.Conditions = apiconv.Each(attention, apiconv.Condition)
 	return out, nil
 }
 

@@ -15,7 +15,7 @@ type mapInput struct {
 	Site    string `query:"site" doc:"only clusters with a member at this site"`
 }
 
-func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (adminapi.MapBody, error) {
+func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (adminapi.TopologyBody, error) {
 	w := topology.MapOptions{Site: in.Site, CanView: a.sees(ctx, s)}
 	if w.CanView("", "") {
 		w.CanView, w.Witnesses = nil, a.b.NodeInfo().Witnesses
@@ -34,5 +34,5 @@ func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (admin
 	for _, name := range m.DrawnClusters {
 		healths = append(healths, v.Health(name))
 	}
-	return adminapi.MapBody{Map: m, Forecasts: a.scenarios(ctx, v, healths, len(healths))}, err
+	return adminapi.TopologyBody{Map: m, Forecasts: a.scenarios(ctx, v, healths, len(healths))}, err
 }

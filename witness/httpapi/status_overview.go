@@ -31,29 +31,29 @@ const maxListed = 20
 func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput) (adminapi.Overview, error) {
 	n, sees, all := a.b.NodeInfo(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
 	v := a.view(all.state)
-	out := adminapi.Overview{Meta: a.meta(v.State), Witnesses: v.WitnessHealth(), Words: map[string]int{}, Leader: n.Leader, Members: list(n.Witnesses), Trips: []api.Trip{}}
-	out.Witnesses.NextSteps = health.AdaptForAppliances(out.Witnesses.NextSteps, member.ApplianceNames(n.Witnesses))
+	out := adminapi.Overview{Meta: a.meta(v.State), WitnessHealth: v.WitnessHealth(), StatusCounts: map[string]int{}, Leader: n.Leader, Witnesses: list(n.Witnesses), RoundTrips: []api.Trip{}}
+	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, member.ApplianceNames(n.Witnesses))
 	healths, conditions := all.healths, all.conditions
 	if sees("", "") {
-		out.Trips = trips(n.Witnesses)
+		out.RoundTrips = trips(n.Witnesses)
 	} else {
 		healths = only(healths, func(h health.Health) bool { return sees(h.Cluster, "") })
 		conditions = only(conditions, func(c *alert.Condition) bool { return visible(c, sees) })
 		conditions = worstFirst(conditions, condition.Room(n.Name, a.room(ctx, sees)))
 	}
-	out.Health = health.Overall(out.Witnesses, healths)
-	out.Attention, out.AttentionTotal = []api.Condition{}, len(conditions)
+	out.Health = health.Overall(out.WitnessHealth, healths)
+	out.Conditions, out.ConditionsTotal = []api.Condition{}, len(conditions)
 	for _, c := range conditions[:min(len(conditions), maxListed)] {
-		out.Attention = append(out.Attention, apiconv.Condition(*c))
+		out.Conditions = append(out.Conditions, apiconv.Condition(*c))
 	}
 	out.Alerts, out.AlertsTotal = openAlerts(v.State, sees)
-	out.Gates = gates(ctx, v, sees)
+	out.PendingApprovals = gates(ctx, v, sees)
 	out.Running, out.RunningTotal = running(v.State, all.changing, sees)
 
-	out.Services = []adminapi.Service{}
+	out.Services = []adminapi.ServiceSummary{}
 	part, limit := strings.ToLower(in.Query), cmp.Or(in.Limit, 50)
 	for _, h := range healths {
-		out.Words[string(h.Status)]++
+		out.StatusCounts[string(h.Status)]++
 		if !among(in.Status, h.Status) || part != "" && !strings.Contains(strings.ToLower(h.Cluster), part) {
 			continue
 		}
@@ -79,32 +79,32 @@ func only[T any](all []T, wanted func(T) bool) []T {
 	return out
 }
 
-func service(s *witness.State, h health.Health, last *drill.Result, sees func(cluster, host string) bool) adminapi.Service {
+func service(s *witness.State, h health.Health, last *drill.Result, sees func(cluster, host string) bool) adminapi.ServiceSummary {
 	c := s.Cluster(h.Cluster)
 	aim := s.Config.Objectives(c.Spec)
-	out := adminapi.Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Primary, Word: h.Status, Why: h.Reason, RTO: seconds(aim.RTO)}
+	out := adminapi.ServiceSummary{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Primary: c.Primary, Status: h.Status, Reason: h.Reason, RTO: seconds(aim.RTO)}
 	if aim.RPO != nil {
 		out.RPO = new(seconds(*aim.RPO))
 	}
-	out.Outlook = h.Scenarios
+	out.Scenarios = h.Scenarios
 	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
 		return out
 	}
-	out.Drill = &api.LastDrill{Name: last.Drill, Time: apiconv.Time(last.Wall), Result: last.Verdict}
+	out.LastDrill = &api.LastDrill{Name: last.Drill, Time: apiconv.Time(last.Wall), Result: last.Verdict}
 	if s.Execution(last.ID) != nil {
-		out.Drill.Execution = last.ID
+		out.LastDrill.Execution = last.ID
 	}
 	if last.Measured {
-		out.Drill.RTO = new(seconds(last.RecoveryTime))
+		out.LastDrill.RTO = new(seconds(last.RecoveryTime))
 	}
 	if last.Counted {
-		out.Drill.RPO = new(seconds(last.LostTime))
+		out.LastDrill.RPO = new(seconds(last.LostTime))
 	}
 	return out
 }
 
 // trips are rounded, or each new measurement would be a change.
-func trips(members []adminapi.NodeMember) []api.Trip {
+func trips(members []adminapi.WitnessInfo) []api.Trip {
 	out := []api.Trip{}
 	for i, from := range members {
 		for _, to := range members[i+1:] {

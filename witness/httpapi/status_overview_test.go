@@ -39,16 +39,16 @@ func TestOverviewHasTheWorstFirst(t *testing.T) {
 		for _, s := range o.Services {
 			out += s.Name + " "
 		}
-		return fmt.Sprint(out, o.Total, o.Words)
+		return fmt.Sprint(out, o.Total, o.StatusCounts)
 	}
 	must.Equal(t, names("?limit=2"), "c000 c001 201 map[down:200 partial:1]")
 	must.Equal(t, names("?offset=199"), "c199 demo 201 map[down:200 partial:1]")
 	must.Equal(t, names("?q=C19&offset=8&status=down,suspect"), "c198 c199 10 map[down:200 partial:1]")
 	d.loseHolder()
 	o := d.overview("viewer", "?status=failover")
-	must.Equal(t, fmt.Sprint(o.Total, len(o.Attention), o.AttentionTotal > 200, o.Attention[0].Cluster, o.Running[0].Cluster), fmt.Sprint(1, 20, true, "demo", "demo"))
+	must.Equal(t, fmt.Sprint(o.Total, len(o.Conditions), o.ConditionsTotal > 200, o.Conditions[0].Cluster, o.Running[0].Cluster), fmt.Sprint(1, 20, true, "demo", "demo"))
 	cutOff(d)
-	has(t, d.overview("viewer", "?q=demo").Services[0].Why, "may be outdated", "last known status was failover")
+	has(t, d.overview("viewer", "?q=demo").Services[0].Reason, "may be outdated", "last known status was failover")
 }
 
 func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
@@ -65,11 +65,11 @@ func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
 	d.apply(alert.Acknowledge{Alert: d.mem.State().Index, Who: entry.Attribution{By: "anna"}})
 
 	own := d.overview("bot", "")
-	must.Equal(t, fmt.Sprint(own.Words, own.Total, own.RunningTotal, own.Gates[0].Clusters, own.Gates[0].Left, own.Alerts[0].AcknowledgedBy), "map[failover:1] 1 1 [demo] 900anna")
+	must.Equal(t, fmt.Sprint(own.StatusCounts, own.Total, own.RunningTotal, own.PendingApprovals[0].Clusters, own.PendingApprovals[0].Left, own.Alerts[0].AcknowledgedBy), "map[failover:1] 1 1 [demo] 900anna")
 	now := d.overview("other", "")
-	now.Meta, now.Attention[0].Since = alone.Meta, alone.Attention[0].Since
+	now.Meta, now.Conditions[0].Since = alone.Meta, alone.Conditions[0].Since
 	must.Equal(t, fmt.Sprint(now), fmt.Sprint(alone))
-	must.Equal(t, fmt.Sprint(now.Words, now.AttentionTotal), "map[down:1] 1")
+	must.Equal(t, fmt.Sprint(now.StatusCounts, now.ConditionsTotal), "map[down:1] 1")
 }
 
 func TestAnApprovalIsOfferedOnlyToWhomTheGateWouldTake(t *testing.T) {
@@ -83,7 +83,7 @@ func TestAnApprovalIsOfferedOnlyToWhomTheGateWouldTake(t *testing.T) {
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	d.apply(d.mem.View().Recovery(time.Now()).Due()...)
 	for who, offered := range map[string]string{"approver": "true true [ask]", "admin": "false true []", "viewer": "false false []"} {
-		gates, one := d.overview(who, "").Gates, want[api.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)
+		gates, one := d.overview(who, "").PendingApprovals, want[api.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)
 		must.Equal(t, fmt.Sprint(gates[0].MayAgree, gates[1].MayAgree, one.MayAgree), offered, who)
 	}
 }

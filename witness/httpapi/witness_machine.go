@@ -58,10 +58,10 @@ type Appliance interface {
 
 const trialLimit = 180 // seconds
 
-func trial[I any](f func(context.Context, *I) (*hw.Trial, error)) func(context.Context, *body[I]) (adminapi.TrialBody, error) {
-	return func(ctx context.Context, in *body[I]) (adminapi.TrialBody, error) {
+func trial[I any](f func(context.Context, *I) (*hw.Trial, error)) func(context.Context, *body[I]) (adminapi.SettingsTrialBody, error) {
+	return func(ctx context.Context, in *body[I]) (adminapi.SettingsTrialBody, error) {
 		t, err := f(ctx, &in.Body)
-		return adminapi.TrialBody{Trial: t}, err
+		return adminapi.SettingsTrialBody{Trial: t}, err
 	}
 }
 

@@ -57,19 +57,19 @@ func (in *addMemberInput) target(*witness.State) access.Target {
 	return access.Target{Witness: in.Body.Name}
 }
 
-func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.MembersBody, error) {
+func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.WitnessesBody, error) {
 	out := a.members(nil)
 	if a.sees(ctx, s)("", "") {
-		out.Entrants = apiconv.Each(s.PendingWitnesses(a.memberNames(), time.Now().UnixMilli()), apiconv.Entrant)
+		out.PendingWitnesses = apiconv.Each(s.PendingWitnesses(a.memberNames(), time.Now().UnixMilli()), apiconv.Entrant)
 	}
 	return out, nil
 }
 
-func (a *API) addMember(ctx context.Context, in *addMemberInput) (adminapi.MembersBody, error) {
+func (a *API) addMember(ctx context.Context, in *addMemberInput) (adminapi.WitnessesBody, error) {
 	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpAdd, Name: in.Body.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.MembersBody, error) {
+func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.WitnessesBody, error) {
 	return a.changeMember(ctx, api.MemberOrder{
 		By:       in.By,
 		Reason:   in.Reason,
@@ -78,15 +78,15 @@ func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.Membe
 	}, member.Change{Op: member.OpRemove, Name: in.Name})
 }
 
-func (a *API) replaceMember(ctx context.Context, in *namedInput[api.NewMember]) (adminapi.MembersBody, error) {
+func (a *API) replaceMember(ctx context.Context, in *namedInput[api.NewMember]) (adminapi.WitnessesBody, error) {
 	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpReplace, Name: in.Name, Replacement: in.Body.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) updateMember(ctx context.Context, in *namedInput[api.AddressOrder]) (adminapi.MembersBody, error) {
+func (a *API) updateMember(ctx context.Context, in *namedInput[api.AddressOrder]) (adminapi.WitnessesBody, error) {
 	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpUpdate, Name: in.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) setVote(ctx context.Context, in *namedInput[api.VoteOrder]) (adminapi.MembersBody, error) {
+func (a *API) setVote(ctx context.Context, in *namedInput[api.VoteOrder]) (adminapi.WitnessesBody, error) {
 	op := member.OpDemote
 	if in.Body.Vote {
 		op = member.OpPromote
@@ -94,11 +94,11 @@ func (a *API) setVote(ctx context.Context, in *namedInput[api.VoteOrder]) (admin
 	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: op, Name: in.Name})
 }
 
-func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.MembersBody, error) {
+func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.WitnessesBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
-		return adminapi.MembersBody{}, err
+		return adminapi.WitnessesBody{}, err
 	}
 	led := member.RecordChange{Op: member.OpTransferLeadership, Name: cmp.Or(in.Body.To, a.b.NodeInfo().Leader, "unknown"), By: sign(ctx, "", "").by}
 	if _, err := a.propose(ctx, led); err != nil {
@@ -107,9 +107,9 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.Members
 	return a.changed(ctx, nil), nil
 }
 
-func (a *API) members(v *member.ChangeEvaluation) adminapi.MembersBody {
+func (a *API) members(v *member.ChangeEvaluation) adminapi.WitnessesBody {
 	n := a.b.NodeInfo()
-	return adminapi.MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Witnesses), Verdict: v}
+	return adminapi.WitnessesBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Witnesses: list(n.Witnesses), Verdict: v}
 }
 
 func (a *API) memberNames() []string {
@@ -120,7 +120,7 @@ func (a *API) memberNames() []string {
 	return out
 }
 
-func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Change) (adminapi.MembersBody, error) {
+func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Change) (adminapi.WitnessesBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
@@ -130,13 +130,13 @@ func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Chan
 	}
 	v, err := do(ctx, c)
 	if err != nil {
-		return adminapi.MembersBody{}, err
+		return adminapi.WitnessesBody{}, err
 	}
 	return a.changed(ctx, &v), nil
 }
 
 // changed is members after a change, which the leader has made: this witness may not have heard of it yet.
-func (a *API) changed(ctx context.Context, v *member.ChangeEvaluation) adminapi.MembersBody {
+func (a *API) changed(ctx context.Context, v *member.ChangeEvaluation) adminapi.WitnessesBody {
 	if _, err := a.read(ctx, true); err != nil {
 		a.log.Debug("the list of witnesses in the response may be outdated", "err", err) // it is done all the same
 	}

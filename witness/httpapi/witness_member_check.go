@@ -10,9 +10,9 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (adminapi.MemberCheck, error) {
+func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (adminapi.PlacementCheckBody, error) {
 	n := a.b.NodeInfo()
-	out := adminapi.MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(member.VoterPlacementRisks(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout))}
+	out := adminapi.PlacementCheckBody{RoundTrips: map[string]map[string]float64{}, Risks: list(member.VoterPlacementRisks(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout))}
 	var seats []member.Witness
 	for _, m := range n.Witnesses {
 		seats = append(seats, member.Witness{Name: m.Name, Voter: m.Voter, Alive: m.IsHealthy()})
@@ -20,7 +20,7 @@ func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (a
 		for to, d := range m.RoundTrips {
 			row[to] = d.Round(10 * time.Microsecond).Seconds()
 		}
-		out.Trips[m.Name] = row
+		out.RoundTrips[m.Name] = row
 	}
 	out.Quorum = member.QuorumOf(seats)
 	return out, nil

@@ -42,14 +42,14 @@ func TestMembers(t *testing.T) {
 
 	want[httpapi.Error](d, http.StatusNotFound, "DELETE", "/v1/witnesses/w3", "")
 	d.serve(httpapi.Options{Membership: m})
-	if got := call[adminapi.MembersBody](d, "/v1/witnesses"); got.Leader != "w1" || len(got.Members) != 3 {
+	if got := call[adminapi.WitnessesBody](d, "/v1/witnesses"); got.Leader != "w1" || len(got.Witnesses) != 3 {
 		t.Errorf("members: %+v", got)
 	}
-	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/witnesses", `{"name":"w4","peer":"10.1.0.4:7001"}`)
-	want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", "")
-	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/witnesses/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
-	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/witnesses/w3/vote", `{"vote":false,"override":["witness.spare"]}`)
-	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3?dry_run=true", ""); got.Verdict == nil || got.Verdict.Rule != "witness.spare" {
+	want[adminapi.WitnessesBody](d, http.StatusOK, "POST", "/v1/witnesses", `{"name":"w4","peer":"10.1.0.4:7001"}`)
+	want[adminapi.WitnessesBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", "")
+	want[adminapi.WitnessesBody](d, http.StatusOK, "POST", "/v1/witnesses/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
+	want[adminapi.WitnessesBody](d, http.StatusOK, "POST", "/v1/witnesses/w3/vote", `{"vote":false,"override":["witness.spare"]}`)
+	if got := want[adminapi.WitnessesBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3?dry_run=true", ""); got.Verdict == nil || got.Verdict.Rule != "witness.spare" {
 		t.Errorf("a dry run answers %+v", got.Verdict)
 	}
 	want[httpapi.Error](d, http.StatusConflict, "POST", "/v1/witnesses", `{"name":"full","peer":"10.1.0.4:7001"}`)
@@ -85,7 +85,7 @@ func (l *late) NodeInfo() httpapi.NodeInfo {
 func TestChangeIsSeenInItsAnswer(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Backend: &late{Backend: d.mem}, Membership: &fakeMembership{}})
-	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", ""); len(got.Members) != 2 {
-		t.Errorf("after w3 was removed: %+v", got.Members)
+	if got := want[adminapi.WitnessesBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", ""); len(got.Witnesses) != 2 {
+		t.Errorf("after w3 was removed: %+v", got.Witnesses)
 	}
 }

@@ -25,9 +25,9 @@ const orderOff = `{"op":"off","host":%q,"by":"anna@ops","reason":"smoke","key":%
 func TestFenceAndWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		done := make(chan adminapi.RequestBody)
+		done := make(chan adminapi.RequestStatusBody)
 		go func() {
-			done <- want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
+			done <- want[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
 		}()
 		synctest.Wait()
 		d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "the BMC says Off, twice")
@@ -37,7 +37,7 @@ func TestFenceAndWait(t *testing.T) {
 		}
 
 		// The same key is the same order, and it is over.
-		again := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
+		again := want[adminapi.RequestStatusBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
 		if again.Request.ID != body.Request.ID {
 			t.Errorf("the same key made request %d after %d", again.Request.ID, body.Request.ID)
 		}
@@ -52,16 +52,16 @@ func TestWaitEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		began := time.Now()
-		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", "20s"))
+		got := want[adminapi.RequestStatusBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", "20s"))
 		if waited := time.Since(began); waited != 20*time.Second || got.Request.Status != cluster.StatusPending {
 			t.Errorf("after %s: %+v", waited, got.Request)
 		}
 		path := fmt.Sprintf("/v1/requests/%d", got.Request.ID)
-		if r := want[adminapi.RequestBody](d, http.StatusOK, "GET", path, ""); r.Request.Status != cluster.StatusPending {
+		if r := want[adminapi.RequestStatusBody](d, http.StatusOK, "GET", path, ""); r.Request.Status != cluster.StatusPending {
 			t.Errorf("%+v", r.Request)
 		}
 		began = time.Now()
-		want[adminapi.RequestBody](d, http.StatusOK, "GET", path+"?wait=30s", "")
+		want[adminapi.RequestStatusBody](d, http.StatusOK, "GET", path+"?wait=30s", "")
 		if waited := time.Since(began); waited != 30*time.Second {
 			t.Errorf("waited %s", waited)
 		}

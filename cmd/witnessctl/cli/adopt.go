@@ -118,12 +118,12 @@ func (a *app) witnessAddresses(ctx context.Context) ([]string, error) {
 
 // locateWitnesses returns the IP addresses of the witnesses, and the site of each one that has a site.
 func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites map[string]string, err error) {
-	var body adminapi.MembersBody
+	var body adminapi.WitnessesBody
 	if err := a.get(ctx, "/v1/witnesses", nil, &body); err != nil {
 		return nil, nil, err
 	}
 	sites = map[string]string{}
-	for _, m := range body.Members {
+	for _, m := range body.Witnesses {
 		u, err := url.Parse(m.API)
 		if err != nil || u.Hostname() == "" {
 			return nil, nil, fmt.Errorf("cannot adopt the cluster, because the address of witness %s is unknown. The witness may be down. "+

@@ -153,7 +153,7 @@ func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 		return fmt.Errorf("the rollback stopped, because the witnesses cannot confirm which server is the primary. "+
 			"Continuing could cause split-brain. The agents keep running. Cause: %w", err)
 	}
-	isFirstPrimary := view.Epoch == 1 && cmp.Or(view.Holder, view.Last) == p.primary.report.Name
+	isFirstPrimary := view.Epoch == 1 && cmp.Or(view.Primary, view.LastPrimary) == p.primary.report.Name
 	if view.Epoch == 0 || isFirstPrimary {
 		return nil
 	}

@@ -166,7 +166,7 @@ func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	primary, replica := p.primary.report.Name, memberView(view, p.replica.report.Name)
 	switch {
-	case view.Holder != primary || view.Epoch != 1:
+	case view.Primary != primary || view.Epoch != 1:
 		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s", primary, view.Health.Reason)
 	case !replica.Ready:
 		return fmt.Errorf("replica %s could not take over if the primary failed: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Reason))

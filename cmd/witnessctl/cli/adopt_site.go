@@ -29,7 +29,7 @@ func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
 	if err != nil {
 		return err
 	}
-	var witnesses adminapi.MembersBody
+	var witnesses adminapi.WitnessesBody
 	if err := a.get(ctx, "/v1/witnesses", nil, &witnesses); err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
 		}
 	}
 	if isTerminal(a.stdin) {
-		if err := a.promptSites(found, witnesses.Members); err != nil {
+		if err := a.promptSites(found, witnesses.Witnesses); err != nil {
 			return err
 		}
 	}
@@ -53,7 +53,7 @@ func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
 }
 
 // promptSites asks for the site of each host that has none. An empty answer leaves it unset.
-func (a *app) promptSites(found *adopt.Cluster, witnesses []adminapi.NodeMember) error {
+func (a *app) promptSites(found *adopt.Cluster, witnesses []adminapi.WitnessInfo) error {
 	var known []string
 	for _, w := range witnesses {
 		if w.Site != "" && !slices.Contains(known, w.Site) {

@@ -50,7 +50,7 @@ func TestPromptSitesOffersTheWitnessSites(t *testing.T) {
 	var prompts strings.Builder
 	a := &app{stdin: strings.NewReader("south\n"), err: &prompts}
 	found := &adopt.Cluster{Config: witness.Config{Hosts: []host.Host{{Name: "pg1", Site: "north"}, {Name: "pg2"}}}}
-	must.NoError(t, a.promptSites(found, []adminapi.NodeMember{{Site: "north"}, {Site: "south"}, {Site: "south"}}))
+	must.NoError(t, a.promptSites(found, []adminapi.WitnessInfo{{Site: "north"}, {Site: "south"}, {Site: "south"}}))
 	if found.Host("pg2").Site != "south" || !strings.HasSuffix(prompts.String(), "are at north, south): ") {
 		t.Errorf("prompts %q, hosts %+v", prompts.String(), found.Config.Hosts)
 	}

@@ -90,7 +90,7 @@ func (c clientConfig) save(path string) error {
 
 // learn keeps the list of witnesses in the client's configuration up to date, so
 // that a command finds one when the first is down.
-func (a *app) learn(members []adminapi.NodeMember) {
+func (a *app) learn(members []adminapi.WitnessInfo) {
 	if a.client == nil || a.client.path == "" || !slices.Equal(a.servers, a.client.Servers) {
 		return // somebody has named the witnesses
 	}

@@ -137,7 +137,7 @@ func writeClusters(w io.Writer, clusters []adminapi.ClusterView) {
 	for i := range clusters {
 		c := &clusters[i]
 		members := each(c.Members, func(m api.MemberView) string { return brief(c, m) })
-		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Status), strings.Join(members, ", "),
+		t.add(c.Name, dash(c.Primary), fmt.Sprint(c.Epoch), string(c.Health.Status), strings.Join(members, ", "),
 			outlookLabel(c.Health.Scenarios))
 	}
 	t.write(w)
@@ -201,8 +201,8 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		}
 	}
 	holder := "none"
-	if c.Holder != "" {
-		holder = fmt.Sprintf("%s on %s for %s", c.Holder, dash(c.HolderHost), since(c.HeldFor))
+	if c.Primary != "" {
+		holder = fmt.Sprintf("%s on %s for %s", c.Primary, dash(c.PrimaryHost), since(c.PrimaryFor))
 	}
 	p := c.Policy
 	fmt.Fprintf(w, "primary     %s, epoch %d\n", holder, c.Epoch)
@@ -226,25 +226,25 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	if l := body.Lease; l != nil {
 		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, textutil.Either(c.PendingFence == nil, "", ", expired or revoked"))
 	}
-	for _, p := range body.Paths {
+	for _, p := range body.FencePaths {
 		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, textutil.Either(p.Device == "", "no fence device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Word, p.Text)))
 	}
-	for _, n := range body.Names {
+	for _, n := range body.DNSNames {
 		answer := textutil.Either(len(n.Values) == 0, "(no records)", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
 		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, textutil.Because(n.Text))
 	}
-	if p := c.Prepared; p != nil {
+	if p := c.PreparedChange; p != nil {
 		until := "until it is cleared"
 		if p.Left > 0 {
 			until = "for another " + since(p.Left)
 		}
 		fmt.Fprintf(w, "dns ttl     lowered %s, by %s%s\n", until, p.By, givenReason(p.Reason))
 	}
-	if r := c.Release; r != nil {
+	if r := c.LastRelease; r != nil {
 		fmt.Fprintf(w, "old primary %s, was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
 	}
-	if c.Run != nil {
-		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)
+	if c.Transition != nil {
+		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n", c.Transition.Kind, c.Transition.ID, c.Name, c.Transition.ID)
 	}
 	if f := &body.Forecast; f.Outcome != forecast.InProgress && f.Outcome != forecast.AlreadyDown { // or it would repeat the first line
 		writeClusterForecast(w, c.Name, f, c.Health.NextSteps)

@@ -63,11 +63,11 @@ func (a *app) history(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		body, err := fetch[adminapi.RunBody](ctx, a, path("clusters", args[0], "runs", fmt.Sprint(run.ID)))
+		body, err := fetch[adminapi.TransitionBody](ctx, a, path("clusters", args[0], "runs", fmt.Sprint(run.ID)))
 		if err != nil {
 			return err
 		}
-		return a.print(body.Run, func(w io.Writer) { writeStory(w, h.Cluster, &body.Run) })
+		return a.print(body.Transition, func(w io.Writer) { writeStory(w, h.Cluster, &body.Transition) })
 	}
 }
 

@@ -135,7 +135,7 @@ func (f *failoverRun) progress(write func(io.Writer)) {
 
 func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) error {
 	c := &view.Cluster
-	f.report.PreviousPrimary, f.report.Epoch = cmp.Or(c.Holder, c.Last), c.Epoch
+	f.report.PreviousPrimary, f.report.Epoch = cmp.Or(c.Primary, c.LastPrimary), c.Epoch
 	hasOnePrimary := witness.Traits(&c.Policy).SinglePrimary
 	if hasOnePrimary && !hasActivePrimary(c) && c.Health.Status != health.Failover {
 		return f.blocked(c)
@@ -160,13 +160,13 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 
 // hasActivePrimary reports whether a primary has a valid lease and is not being fenced already.
 func hasActivePrimary(c *adminapi.ClusterView) bool {
-	return c.Holder != "" && c.PendingFence == nil && c.Health.Status != health.Failover
+	return c.Primary != "" && c.PendingFence == nil && c.Health.Status != health.Failover
 }
 
 // isPrimaryFailing reports whether the primary itself is unresponsive or unhealthy. A cluster can also
 // be suspect for other reasons, such as an unreachable replica.
 func isPrimaryFailing(c *adminapi.ClusterView) bool {
-	isUnhealthy := func(m api.MemberView) bool { return m.Name == c.Holder && !m.Ready }
+	isUnhealthy := func(m api.MemberView) bool { return m.Name == c.Primary && !m.Ready }
 	return c.Health.Cause == health.CausePrimaryUnresponsive || slices.ContainsFunc(c.Members, isUnhealthy)
 }
 
@@ -195,7 +195,7 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 		Run:  "witnessctl switchover " + c.Name + " --reason 'planned switchover'",
 	}}
 	// A user who may not see the host gets no paths. The witnesses then judge the fence devices alone.
-	paths := slices.DeleteFunc(slices.Clone(view.Paths), func(p api.PathView) bool { return p.Host != c.HolderHost })
+	paths := slices.DeleteFunc(slices.Clone(view.FencePaths), func(p api.PathView) bool { return p.Host != c.PrimaryHost })
 	isUsable := func(p api.PathView) bool { return p.Word == "tested" || p.Word == "untested" }
 	canFence := len(paths) == 0 || slices.ContainsFunc(paths, isUsable)
 	switch {
@@ -209,9 +209,9 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 			"If the primary fails, a failover can start only after the primary has lost its lease",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
-		check := api.Remedy{Text: "to see the fence devices and their errors:", Run: "witnessctl fence status " + c.HolderHost}
+		check := api.Remedy{Text: "to see the fence devices and their errors:", Run: "witnessctl fence status " + c.PrimaryHost}
 		return append(switchover, check),
-			failoverRefusal("cannot fail over %s. The primary's host %s has no working fence device", c.Name, c.HolderHost)
+			failoverRefusal("cannot fail over %s. The primary's host %s has no working fence device", c.Name, c.PrimaryHost)
 	case view.Forecast.Outcome != forecast.Failover:
 		return append(slices.Clone(c.Health.NextSteps), explainStep(c.Name)),
 			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
@@ -219,10 +219,10 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. "+
 			"The cluster is suspect for this reason: %s. Pass --force to power off %s anyway",
-			c.Holder, c.Health.Reason, c.HolderHost)
+			c.Primary, c.Health.Reason, c.PrimaryHost)
 	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
-			"Use a switchover, or pass --force to power off %s anyway", c.Holder, c.Name, c.HolderHost)
+			"Use a switchover, or pass --force to power off %s anyway", c.Primary, c.Name, c.PrimaryHost)
 	}
 	return nil, nil
 }
@@ -230,12 +230,12 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 // fence shows the consequences, asks for confirmation, and powers off the host of the primary.
 func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview) error {
 	a, c := f.app, &view.Cluster
-	request := api.FenceRequest{Op: "off", Host: c.HolderHost, By: a.by, Reason: a.reason, Override: []string{primaryRule}}
+	request := api.FenceRequest{Op: "off", Host: c.PrimaryHost, By: a.by, Reason: a.reason, Override: []string{primaryRule}}
 	request.Failover = &api.FailoverTarget{Cluster: c.Name, Epoch: c.Epoch}
 	if err := f.check(ctx, view, request); err != nil {
 		return err
 	}
-	f.report.Host, f.report.Candidates = c.HolderHost, view.Forecast.Candidates
+	f.report.Host, f.report.Candidates = c.PrimaryHost, view.Forecast.Candidates
 	if scenarios := view.Forecast.Scenarios; len(scenarios) > 0 {
 		f.report.DataLoss = scenarios[0].LossText
 	}
@@ -253,7 +253,7 @@ func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview)
 
 	f.progress(func(w io.Writer) { fmt.Fprintf(w, "Fencing %s.\n", request.Host) })
 	request.Key = f.order.idempotencyKey()
-	var body adminapi.RequestBody
+	var body adminapi.RequestStatusBody
 	err := a.send(ctx, post("/v1/fences", request).repeatable(), &body)
 	if ended, ok := errors.AsType[*api.Error](err); ok && ended.Code == api.CodeUnproven {
 		// The power-off failed before the witness responded. The error lacks the outcome, so follow fetches it.
@@ -278,7 +278,7 @@ func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview)
 }
 
 // mayHavePoweredOff reports whether a request has failed although the host may be off.
-func mayHavePoweredOff(body *adminapi.RequestBody) bool {
+func mayHavePoweredOff(body *adminapi.RequestStatusBody) bool {
 	isUnknown := body.Action != nil && body.Action.Outcome == string(cluster.OutcomeUnknown)
 	return isUnknown && body.Request.Status == cluster.StatusFailed
 }
@@ -310,7 +310,7 @@ func (f *failoverRun) check(ctx context.Context, view *adminapi.ClusterOverview,
 		return err
 	}
 	request.DryRun, request.Reason = true, cmp.Or(strings.TrimSpace(request.Reason), "dry run")
-	var body adminapi.RequestBody
+	var body adminapi.RequestStatusBody
 	if err := f.app.send(ctx, post("/v1/fences", request).repeatable(), &body); err != nil {
 		return err
 	}
@@ -329,7 +329,7 @@ func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 	fmt.Fprintf(w, "Power off:           %s, which runs the primary %s, without a shutdown\n", r.Host, r.PreviousPrimary)
 	fmt.Fprintf(w, "New primary:         %s\n", strings.Join(r.Candidates, " or "))
 	fmt.Fprintf(w, "Expected data loss:  %s\n", cmp.Or(r.DataLoss, "unknown"))
-	if devices, isTested := firstLevel(view.Paths, r.Host); len(devices) > 0 && !isTested {
+	if devices, isTested := firstLevel(view.FencePaths, r.Host); len(devices) > 0 && !isTested {
 		ttl := ""
 		if view.Lease != nil {
 			ttl = " (TTL " + textutil.Span(time.Duration(view.Lease.TTL)*time.Second) + ")"
@@ -398,7 +398,7 @@ func (f *failoverRun) awaitPromotion(ctx context.Context) error {
 func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) {
 	r := &f.report
 	isReady := slices.ContainsFunc(c.Members, func(m api.MemberView) bool { return m.Promoted && m.Ready })
-	if c.Holder != r.PreviousPrimary || c.Epoch != r.Epoch {
+	if c.Primary != r.PreviousPrimary || c.Epoch != r.Epoch {
 		f.leaseDeadline = time.Time{} // The old epoch has ended, so the power-off is no longer in question.
 	}
 	switch {
@@ -409,15 +409,15 @@ func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) 
 			return false, nil
 		}
 		return true, f.unconfirmed(fmt.Sprintf("The primary %s still has its lease, so %s is probably running. "+
-			"Check that the fence device works and controls this host", c.Holder, r.Host))
+			"Check that the fence device works and controls this host", c.Primary, r.Host))
 	case !hasActivePrimary(c) || !isReady:
 		return false, nil
-	case c.Holder == r.PreviousPrimary && c.Epoch == r.Epoch:
-		return true, fmt.Errorf("%s did not fail over. %s is still the primary", c.Name, c.Holder)
-	case c.Holder == r.PreviousPrimary:
-		return true, fmt.Errorf("%s did not fail over. %s has become the primary again", c.Name, c.Holder)
+	case c.Primary == r.PreviousPrimary && c.Epoch == r.Epoch:
+		return true, fmt.Errorf("%s did not fail over. %s is still the primary", c.Name, c.Primary)
+	case c.Primary == r.PreviousPrimary:
+		return true, fmt.Errorf("%s did not fail over. %s has become the primary again", c.Name, c.Primary)
 	}
-	r.Primary, r.Epoch = c.Holder, c.Epoch
+	r.Primary, r.Epoch = c.Primary, c.Epoch
 	if r.Host != "" {
 		r.NextSteps = []api.Remedy{{
 			Text: "to power on the host of the old primary again:",

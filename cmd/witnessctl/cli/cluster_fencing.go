@@ -165,12 +165,12 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 		return nil, fmt.Errorf("cannot test %s automatically, because Pacemaker moves its resources. Put one node at a time in standby "+
 			"and run `witnessctl fence reboot HOST`", t.cluster)
 	}
-	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Holder}
+	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Primary}
 	var last []fencingHost
 	for _, m := range view.Cluster.Members {
 		h := fencingHost{Host: m.Host, Member: m.Name, Result: fencingPending}
 		var isTested bool
-		if h.Devices, isTested = firstLevel(view.Paths, m.Host); isTested {
+		if h.Devices, isTested = firstLevel(view.FencePaths, m.Host); isTested {
 			h.Result = fencingEarlier
 		}
 		switch {
@@ -219,7 +219,7 @@ func (t *fencingTest) run(ctx context.Context, report *fencingReport) error {
 		if err != nil {
 			return err
 		}
-		if view.Cluster.Holder == h.Member {
+		if view.Cluster.Primary == h.Member {
 			if err := t.switchOver(ctx, ""); err != nil {
 				return err
 			}
@@ -259,7 +259,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	if err != nil {
 		return err
 	}
-	if _, isTested := firstLevel(after.Paths, h.Host); !isTested {
+	if _, isTested := firstLevel(after.FencePaths, h.Host); !isTested {
 		h.Result = fencingFailed
 		return &exitError{ExitUnconfirmed, fmt.Errorf("the fence device %s is still untested. No witness saw %s go down during the power-off. "+
 			"Run `witnessctl fence test %[2]s`, and check that the witnesses can reach the host",
@@ -275,7 +275,7 @@ func isRateLimit(rule string) bool { return rule == "fence.blast-radius" || rule
 func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest) error {
 	order.DryRun = true
 	return t.await(ctx, "the limit on power-offs to allow a test", func() (string, error) {
-		var body adminapi.RequestBody
+		var body adminapi.RequestStatusBody
 		if err := t.app.send(ctx, post("/v1/fences", order).repeatable(), &body); err != nil {
 			return "", err
 		}
@@ -326,7 +326,7 @@ func (t *fencingTest) awaitAllRunning(ctx context.Context) (view *adminapi.Clust
 		if view, err = t.overview(ctx); err != nil {
 			return "", err
 		}
-		if view.Cluster.Holder == "" || view.Cluster.PendingFence != nil {
+		if view.Cluster.Primary == "" || view.Cluster.PendingFence != nil {
 			return t.cluster + " has no running primary", nil
 		}
 		for _, m := range view.Cluster.Members {

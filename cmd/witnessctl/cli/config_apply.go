@@ -44,7 +44,7 @@ func (ch *change) flags(c *cobra.Command) {
 
 // carriedOut is the command that does what a dry run has shown, and nothing else: another
 // version of the configuration in between is refused.
-func (ch *change) carriedOut(plan *adminapi.Applied) string {
+func (ch *change) carriedOut(plan *adminapi.ConfigApplyResponse) string {
 	words := append(strings.Fields(ch.given.CommandPath()), ch.given.Flags().Args()...)
 	ch.given.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
@@ -136,7 +136,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 	c.path, c.again = "/v1/config", true
 	c.wait = api.OutcomeTime + time.Duration(len(c.body)>>20)*timePerMiB
 	names := c.query
-	send := func(dry bool) (*adminapi.Applied, error) {
+	send := func(dry bool) (*adminapi.ConfigApplyResponse, error) {
 		q := query("by", a.by, "confirm", strings.Join(ch.yes, ","))
 		maps.Copy(q, names)
 		if ch.base != 0 {
@@ -146,7 +146,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 			q.Set("dry_run", "1")
 		}
 		c.query = q
-		var done adminapi.Applied
+		var done adminapi.ConfigApplyResponse
 		err := a.send(ctx, c, &done)
 		return &done, inFiles(err, d, c.body)
 	}
@@ -205,7 +205,7 @@ func (a *app) askFor(name string) bool {
 }
 
 // writePlan shows each change with what it means, and what runs and loses something by it.
-func writePlan(w io.Writer, plan *adminapi.Applied) {
+func writePlan(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 	for i, c := range plan.Changes {
 		fmt.Fprintln(w, c)
 		if i+1 == len(plan.Changes) || plan.Changes[i+1].Effect != c.Effect {
@@ -291,7 +291,7 @@ func (a *app) patch(ctx context.Context, cfg *witness.Config, base uint64, q url
 		return 0, err
 	}
 	q.Set("base", strconv.FormatUint(base, 10))
-	var done adminapi.Applied
+	var done adminapi.ConfigApplyResponse
 	err = a.send(ctx, call{method: http.MethodPatch, path: "/v1/config", query: q, body: raw, kind: "application/yaml", again: true}, &done)
 	return done.Version, err
 }

@@ -124,7 +124,7 @@ func (a *app) validate(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		checked := adminapi.Checked{Valid: true, Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
+		checked := adminapi.ConfigCheckResponse{Valid: true, Errors: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
 		left := "Use --online to also check it against the current configuration and the running clusters."
 		if online {
 			left = "The witnesses would accept this configuration."
@@ -166,7 +166,7 @@ func alone(d *manifest.Manifest) error {
 const devicesTime = 40 * time.Second
 
 // ask lets a witness look at files beside what is declared there.
-func (a *app) ask(ctx context.Context, d *manifest.Manifest, checked *adminapi.Checked) error {
+func (a *app) ask(ctx context.Context, d *manifest.Manifest, checked *adminapi.ConfigCheckResponse) error {
 	raw, err := rendered(d)
 	if err != nil {
 		return err
@@ -178,9 +178,9 @@ func (a *app) ask(ctx context.Context, d *manifest.Manifest, checked *adminapi.C
 	if err := a.send(ctx, look, checked); err != nil {
 		return inFiles(err, d, raw)
 	}
-	checked.Faults, checked.Warnings = d.LocateErrors(checked.Faults, raw), d.LocateErrors(checked.Warnings, raw)
+	checked.Errors, checked.Warnings = d.LocateErrors(checked.Errors, raw), d.LocateErrors(checked.Warnings, raw)
 	if !checked.Valid {
-		return &api.Error{Meta: checked.Meta, Code: api.CodeInvalid, Message: checked.Faults.Error(), Faults: checked.Faults}
+		return &api.Error{Meta: checked.Meta, Code: api.CodeInvalid, Message: checked.Errors.Error(), Faults: checked.Errors}
 	}
 	return nil
 }

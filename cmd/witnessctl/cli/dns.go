@@ -140,7 +140,7 @@ func writeZones(w io.Writer, body *adminapi.ZonesBody) {
 func writeExternal(w io.Writer, body *adminapi.ExternalRecordsBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Name", "Record", "Provider", "Cluster or pool", "Addresses", "In sync", "Reason"}}
-	for _, f := range body.Names {
+	for _, f := range body.Records {
 		t.add(f.Name, f.Record+"."+f.Zone, f.Provider, f.Cluster+f.Pool, dash(strings.Join(f.Values, ", ")), yesNo(f.Done), dash(f.Reason))
 	}
 	t.write(w)

@@ -148,10 +148,10 @@ func writeFences(w io.Writer, b *adminapi.FencesBody) {
 			runs = h.Cluster + "/" + h.Member
 		}
 		switch {
-		case h.Pending != nil:
-			fenced = h.Pending.Kind + " in progress"
+		case h.PendingAction != nil:
+			fenced = h.PendingAction.Kind + " in progress"
 		case h.Fenced:
-			fenced = fmt.Sprintf("%s for %s", h.Grade, since(h.FencedFor))
+			fenced = fmt.Sprintf("%s for %s", h.FencedEvidence, since(h.FencedFor))
 		}
 		var devices, silent []string
 		for _, d := range h.Devices {
@@ -162,7 +162,7 @@ func writeFences(w io.Writer, b *adminapi.FencesBody) {
 				silent = append(silent, s.Witness+" ("+s.Kind+")")
 			}
 		}
-		t.add(h.Name, dash(h.Site), runs, fenced, dash(strings.Join(devices, ", ")), fencers(h), took(h.TakesOff), dash(strings.Join(silent, ", ")))
+		t.add(h.Name, dash(h.Site), runs, fenced, dash(strings.Join(devices, ", ")), fencers(h), took(h.PowerOffSeconds), dash(strings.Join(silent, ", ")))
 	}
 	t.write(w)
 	writePaths(w, b)

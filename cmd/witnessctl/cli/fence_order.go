@@ -48,7 +48,7 @@ func (a *app) power(op string) func(*cobra.Command) action {
 }
 
 // writePreview shows what a dry run found.
-func writePreview(w io.Writer, body *adminapi.RequestBody) {
+func writePreview(w io.Writer, body *adminapi.RequestStatusBody) {
 	fmt.Fprintf(w, "dry run: %s\n", body.DryRunSummary)
 	t := &table{head: []string{"Rule", "Result", "Details"}}
 	for _, f := range body.Preview.Findings {
@@ -58,11 +58,11 @@ func writePreview(w io.Writer, body *adminapi.RequestBody) {
 }
 
 // answer is a word about a request: approve, deny or cancel.
-func (a *app) answer(ctx context.Context, request, verb string) (*adminapi.RequestBody, error) {
+func (a *app) answer(ctx context.Context, request, verb string) (*adminapi.RequestStatusBody, error) {
 	if _, err := strconv.ParseUint(request, 10, 64); err != nil {
 		return nil, errors.New("REQUEST must be a request number. Run `witnessctl events` to find the number")
 	}
-	var body adminapi.RequestBody
+	var body adminapi.RequestStatusBody
 	return &body, a.send(ctx, post(path("requests", request, verb), api.ApprovalOrder{By: a.by, Reason: a.reason}), &body)
 }
 
@@ -162,7 +162,7 @@ func (o *ordering) idempotencyKey() string { return cmp.Or(o.key, rand.Text()) }
 // order sends a request and follows it to its end. It has an idempotency key, which makes it safe to
 // send it to another witness when the first one does not answer.
 func (a *app) order(ctx context.Context, o *ordering, target string, order any) error {
-	var body adminapi.RequestBody
+	var body adminapi.RequestStatusBody
 	if err := a.send(ctx, post(target, order).repeatable(), &body); err != nil {
 		return err
 	}
@@ -178,7 +178,7 @@ func (a *app) order(ctx context.Context, o *ordering, target string, order any) 
 }
 
 // conclude waits for the end of a request, and makes it that of the program.
-func (a *app) conclude(ctx context.Context, timeout time.Duration, body *adminapi.RequestBody) error {
+func (a *app) conclude(ctx context.Context, timeout time.Duration, body *adminapi.RequestStatusBody) error {
 	if err := a.follow(ctx, timeout, body); err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (a *app) conclude(ctx context.Context, timeout time.Duration, body *adminap
 
 // follow waits for the end of a request; a witness that dies meanwhile is
 // replaced by the next one.
-func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.RequestBody) error {
+func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.RequestStatusBody) error {
 	until := time.Now().Add(timeout)
 	id := body.Request.ID
 	for body.Request.Open() && body.Request.Status != cluster.StatusAwaitingApproval {
@@ -203,7 +203,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.
 			return nil
 		}
 		wait := min(left, pollTime)
-		var next adminapi.RequestBody
+		var next adminapi.RequestStatusBody
 		err := a.send(ctx, call{
 			method: http.MethodGet, path: path("requests", fmt.Sprint(id)), again: true, wait: wait,
 			query: url.Values{"wait": {wait.Round(time.Millisecond).String()}, "consistent": {"1"}},
@@ -222,7 +222,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.
 }
 
 // verdict turns the end of a request into an exit code.
-func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
+func verdict(body *adminapi.RequestStatusBody, timeout time.Duration) error {
 	r := body.Request
 	fail := &api.Error{Meta: body.Meta, Fate: body.Fate, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
 	switch {

@@ -220,19 +220,19 @@ func (a *app) invitations(out *[]string) func(context.Context) error {
 }
 
 // votes finds out whether a witness has a vote.
-func (a *app) votes(name string, body *adminapi.MembersBody) func(context.Context) error {
+func (a *app) votes(name string, body *adminapi.WitnessesBody) func(context.Context) error {
 	return func(ctx context.Context) error {
-		*body = adminapi.MembersBody{}
+		*body = adminapi.WitnessesBody{}
 		if err := a.get(ctx, "/v1/witnesses", nil, body); err != nil {
 			return err
 		}
-		i := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
+		i := slices.IndexFunc(body.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
 		switch {
 		case i < 0:
 			return errors.New("the other witnesses have not added this witness yet. They must be able to reach its TCP port " + peerPort)
-		case !body.Members[i].Voter:
-			if down := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Voter && !m.IsHealthy() }); down >= 0 {
-				return fmt.Errorf("this witness cannot become a voter while %s is down. Bring %[1]s back, or run `witnessctl witness remove %[1]s`", body.Members[down].Name)
+		case !body.Witnesses[i].Voter:
+			if down := slices.IndexFunc(body.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Voter && !m.IsHealthy() }); down >= 0 {
+				return fmt.Errorf("this witness cannot become a voter while %s is down. Bring %[1]s back, or run `witnessctl witness remove %[1]s`", body.Witnesses[down].Name)
 			}
 			return errors.New("this witness is not a voter yet, because it is still copying the Raft log")
 		}

@@ -74,11 +74,11 @@ func (a *app) join(c *cobra.Command) action {
 			a.say("warning: the witness is set up, but witnessctl could not be configured on this machine: %v", err) // the witness is set up all the same
 		}
 		if w.service {
-			var body adminapi.MembersBody
+			var body adminapi.WitnessesBody
 			if err := a.begin(ctx, w, s.wait, client, "is a voter", a.votes(w.Name, &body)); err != nil {
 				return err
 			}
-			made.Witnesses = each(body.Members, func(m adminapi.NodeMember) string { return m.Name })
+			made.Witnesses = each(body.Witnesses, func(m adminapi.WitnessInfo) string { return m.Name })
 		}
 		return a.print(made, func(out io.Writer) { made.next(out) })
 	}

@@ -63,7 +63,7 @@ func (a *app) status(c *cobra.Command) action {
 		if err := a.get(ctx, "/v1/status", nil, &s); err != nil {
 			return err
 		}
-		a.learn(s.Members)
+		a.learn(s.Witnesses)
 		if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil {
 			return err
 		}
@@ -116,7 +116,7 @@ func healthLabel(h *health.Health) string {
 func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 	writeNeeds(w, s)
 	t := &table{head: []string{"Witness", "Role", "Alive", "Vote", "Peer", "API"}}
-	for _, m := range s.Members {
+	for _, m := range s.Witnesses {
 		role := "follower"
 		switch {
 		case m.Name == s.Leader:
@@ -127,20 +127,20 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 		t.add(m.Name, role, aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
 	}
 	t.write(w)
-	if len(s.Room) > 0 {
-		u := slices.MaxFunc(s.Room, func(x, y connlimit.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
+	if len(s.Quotas) > 0 {
+		u := slices.MaxFunc(s.Quotas, func(x, y connlimit.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
 		fmt.Fprintf(w, "highest quota usage on %s: %s on the %s port (%.0f%%)\n", s.Node, u.What, u.Port, 100*u.Ratio())
 	}
 	if s.Machine != "" {
 		fmt.Fprintf(w, "hardware of %s: %s\n", s.Node, s.Machine)
 	}
 	writeScenarios(w, s.Forecasts)
-	if running := s.Words[string(health.Protected)] + s.Words[string(health.Partial)] + s.Words[string(health.Unfenced)] +
-		s.Words[string(health.Unprotected)]; running > len(s.Forecasts) {
+	if running := s.StatusCounts[string(health.Protected)] + s.StatusCounts[string(health.Partial)] + s.StatusCounts[string(health.Unfenced)] +
+		s.StatusCounts[string(health.Unprotected)]; running > len(s.Forecasts) {
 		fmt.Fprintf(w, "%d more clusters are not shown. Run `witnessctl cluster list` to see all of them\n", running-len(s.Forecasts))
 	}
-	fmt.Fprintf(w, "clusters: %s\n", wordCounts(s.Words))
-	fmt.Fprintf(w, "reported by %s: Raft index %d, term %d, configuration version %d, state hash %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
+	fmt.Fprintf(w, "clusters: %s\n", wordCounts(s.StatusCounts))
+	fmt.Fprintf(w, "reported by %s: Raft index %d, term %d, configuration version %d, state hash %s\n", s.Node, s.Index, s.Term, s.ConfigVersion, s.Digest)
 }
 
 // wordCounts says how many clusters have which word.
@@ -153,7 +153,7 @@ func wordCounts(of map[string]int) string {
 }
 
 // aliveWord says whether a witness does its part, or what keeps it from that.
-func aliveWord(m *adminapi.NodeMember) string {
+func aliveWord(m *adminapi.WitnessInfo) string {
 	if m.Impaired != nil {
 		return m.Impaired.Cause
 	}
@@ -164,12 +164,12 @@ func aliveWord(m *adminapi.NodeMember) string {
 func writeNeeds(w io.Writer, s *adminapi.StatusBody) {
 	writeHealth(w, &s.Health)
 	readOnlyNote(w, &s.Meta)
-	for i := range s.Attention {
-		if at := &s.Attention[i]; !headline(&s.Health, at) {
+	for i := range s.Conditions {
+		if at := &s.Conditions[i]; !headline(&s.Health, at) {
 			writeAttention(w, at)
 		}
 	}
-	for _, p := range s.Pending {
+	for _, p := range s.PendingActions {
 		fmt.Fprintf(w, "… %s of %s is in progress (action %s)\n", p.Kind, p.Host, p.ID)
 	}
 }

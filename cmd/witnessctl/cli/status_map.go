@@ -25,7 +25,7 @@ func (a *app) showMap(c *cobra.Command) action {
 	name := c.Flags().String("cluster", "", "show only this cluster, its dependencies, and the clusters that depend on it")
 	site, file := c.Flags().String("site", "", "show only clusters with a member at this site"), c.Flags().String("svg", "", "write the diagram to this SVG file")
 	return func(ctx context.Context, _ []string) error {
-		var body adminapi.MapBody
+		var body adminapi.TopologyBody
 		if err := a.get(ctx, "/v1/topology", query("cluster", *name, "site", *site), &body); err != nil {
 			return err
 		}

@@ -40,7 +40,7 @@ func (v *picture) writeHead(w io.Writer) {
 }
 
 func (v *picture) writeWitnesses(w io.Writer) {
-	names := each(v.Members, func(m adminapi.NodeMember) string {
+	names := each(v.Witnesses, func(m adminapi.WitnessInfo) string {
 		switch {
 		case m.Impaired != nil:
 			return m.Name + " " + strings.ToUpper(m.Impaired.Cause)
@@ -49,13 +49,13 @@ func (v *picture) writeWitnesses(w io.Writer) {
 		}
 		return m.Name + textutil.Either(m.Name == v.Leader, " (leader)", "")
 	})
-	trips := each(v.Trips, func(t api.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
+	trips := each(v.RoundTrips, func(t api.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
 	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), textutil.Either(len(trips) > 0, "; round-trip times: ", ""), strings.Join(trips, ", "))
-	fmt.Fprintf(w, "clusters: %s\n", wordCounts(v.Words))
+	fmt.Fprintf(w, "clusters: %s\n", wordCounts(v.StatusCounts))
 }
 
 func (v *picture) writeGates(w io.Writer) {
-	for _, g := range v.Gates {
+	for _, g := range v.PendingApprovals {
 		approve := textutil.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
 		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.Left)*time.Second))
 		doctor.WriteRemedies(w, []api.Remedy{{Text: "a second user must approve or deny this. To approve:", Run: "witnessctl " + approve + " --reason 'reviewed and approved'"}})
@@ -75,23 +75,23 @@ func (v *picture) writeUnderWay(w io.Writer) {
 }
 
 func (v *picture) writeAttention(w io.Writer) {
-	for i := range v.Attention {
-		if at := &v.Attention[i]; !headline(&v.Health, at) && at.Kind != alert.Approval { // that is a gate
+	for i := range v.Conditions {
+		if at := &v.Conditions[i]; !headline(&v.Health, at) && at.Kind != alert.Approval { // that is a gate
 			writeAttention(w, at)
 		}
 	}
-	writeMore(w, v.AttentionTotal-len(v.Attention), "witnessctl doctor")
+	writeMore(w, v.ConditionsTotal-len(v.Conditions), "witnessctl doctor")
 }
 
 func (v *picture) writeServices(w io.Writer) {
 	t := &table{head: []string{"Cluster", "Primary", "Health", "Objectives", "Last drill"}}
 	for _, s := range v.Services {
 		drill := "-"
-		if d := s.Drill; d != nil {
+		if d := s.LastDrill; d != nil {
 			drill = d.Time.Local().Format(time.DateOnly) + " " + d.Result + textutil.Because(recoveryFigures(d.RTO, d.RPO))
 		}
 		aims := recoveryFigures(textutil.Either(s.RTO > 0, &s.RTO, nil), s.RPO)
-		t.add(s.Name, dash(s.Holder), string(s.Word), dash(aims), drill)
+		t.add(s.Name, dash(s.Primary), string(s.Status), dash(aims), drill)
 	}
 	t.write(w)
 	writeMore(w, v.Total-len(v.Services), "--limit, --name or --status")
@@ -117,14 +117,14 @@ func writeMore(w io.Writer, n int, where string) {
 
 // same is what has to differ for a change. Ages always move on, also in what is said of a cluster, or without a quorum.
 func (v picture) same() string {
-	v.Meta, v.Trips, v.Health.Reason = api.Meta{ReadOnly: v.ReadOnly}, nil, ""
-	v.Attention, v.Gates = slices.Clone(v.Attention), slices.Clone(v.Gates)
-	for i := range v.Attention {
-		at := &v.Attention[i]
+	v.Meta, v.RoundTrips, v.Health.Reason = api.Meta{ReadOnly: v.ReadOnly}, nil, ""
+	v.Conditions, v.PendingApprovals = slices.Clone(v.Conditions), slices.Clone(v.PendingApprovals)
+	for i := range v.Conditions {
+		at := &v.Conditions[i]
 		at.Since, at.Text = time.Time{}, textutil.Either(at.Cluster != "" || v.ReadOnly, at.Kind, at.Text)
 	}
-	for i := range v.Gates {
-		v.Gates[i].Left = 0
+	for i := range v.PendingApprovals {
+		v.PendingApprovals[i].Left = 0
 	}
 	var b strings.Builder
 	v.write(&b)

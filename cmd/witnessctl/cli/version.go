@@ -58,7 +58,7 @@ func (a *app) witnessVersions(ctx context.Context) ([]witnessVersion, error) {
 	if err := a.send(ctx, request, &status); err != nil {
 		return nil, err
 	}
-	return each(status.Members, func(m adminapi.NodeMember) witnessVersion {
+	return each(status.Witnesses, func(m adminapi.WitnessInfo) witnessVersion {
 		switch {
 		case m.Name == status.Node:
 			return witnessVersion{Name: m.Name, Reachable: true, Version: status.Version}

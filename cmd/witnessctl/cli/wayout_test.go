@@ -301,9 +301,9 @@ func (w *walker) membership(args []string) {
 	w.mem.Describe(func(n *httpapi.NodeInfo) {
 		switch args[1] {
 		case "remove":
-			n.Witnesses = slices.DeleteFunc(n.Witnesses, func(m adminapi.NodeMember) bool { return m.Name == args[2] })
+			n.Witnesses = slices.DeleteFunc(n.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == args[2] })
 		case "promote":
-			n.Witnesses[slices.IndexFunc(n.Witnesses, func(m adminapi.NodeMember) bool { return m.Name == args[2] })].Voter = true
+			n.Witnesses[slices.IndexFunc(n.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == args[2] })].Voter = true
 		}
 	})
 }
@@ -347,7 +347,7 @@ func (w *walker) fails(what string) bool {
 		w.connects("n1")
 	case "w4 is removed, and stays":
 		w.mem.Describe(func(n *httpapi.NodeInfo) {
-			n.Witnesses = append(n.Witnesses, adminapi.NodeMember{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
+			n.Witnesses = append(n.Witnesses, adminapi.WitnessInfo{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
 		})
 		w.apply(member.RecordChange{Op: member.OpRemove, Name: "w4", By: "anna", Reason: "it is old"})
 	case "w3 has no vote":

@@ -62,20 +62,20 @@ The exit code is 2 if the change was refused, and 1 if it was rolled back.`,
 
 // at returns a client of one witness.
 func (a *app) at(ctx context.Context, name string) (*app, error) {
-	var body adminapi.MembersBody
+	var body adminapi.WitnessesBody
 	if err := a.get(ctx, "/v1/witnesses", nil, &body); err != nil {
 		return nil, err
 	}
-	a.learn(body.Members)
-	i := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
+	a.learn(body.Witnesses)
+	i := slices.IndexFunc(body.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
-	if body.Members[i].API == "" {
+	if body.Witnesses[i].API == "" {
 		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have not reached %[1]s since their last start. "+
 			"Use --server to give the address of %[1]s", name)
 	}
-	return a.only(body.Members[i].API), nil
+	return a.only(body.Witnesses[i].API), nil
 }
 
 func (a *app) showAppliance(ctx context.Context, args []string) error {
@@ -136,7 +136,7 @@ func (a *app) changeAppliance(c *cobra.Command) action {
 }
 
 func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsOrder) error {
-	var body adminapi.TrialBody
+	var body adminapi.SettingsTrialBody
 	there, err := a.at(ctx, name)
 	if err == nil {
 		err = there.send(ctx, post("/v1/appliance", order), &body)
@@ -153,8 +153,8 @@ func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsO
 		return errors.Join(a.print(body, func(io.Writer) {}), errors.New(trialText(name, t)))
 	}
 	moved := t != nil && t.State == hw.TrialKept && t.Address != ""
-	if members := new(adminapi.MembersBody); moved && there.get(ctx, "/v1/witnesses", nil, members) == nil {
-		a.learn(members.Members)
+	if members := new(adminapi.WitnessesBody); moved && there.get(ctx, "/v1/witnesses", nil, members) == nil {
+		a.learn(members.Witnesses)
 	}
 	return a.print(body, func(w io.Writer) {
 		if fmt.Fprintln(w, trialText(name, t)); moved {
@@ -164,7 +164,7 @@ func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsO
 }
 
 // confirmTrial asks the witness, at its new address and its old one, until it has kept a change or gone back.
-func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (adminapi.TrialBody, error) {
+func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (adminapi.SettingsTrialBody, error) {
 	if u, err := url.Parse(a.servers[0]); err == nil && t.Address != "" {
 		u.Host = net.JoinHostPort(t.Address, u.Port())
 		a.servers = []string{u.String(), a.servers[0]}
@@ -173,10 +173,10 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (admina
 	defer cancel()
 	for began, said := time.Now(), ""; ; {
 		if !retry.Sleep(ctx, time.Second) {
-			return adminapi.TrialBody{}, fmt.Errorf("the witness was not confirmed healthy, so the appliance rolls the change back. "+
+			return adminapi.SettingsTrialBody{}, fmt.Errorf("the witness was not confirmed healthy, so the appliance rolls the change back. "+
 				"For details, check `witnessctl events` and the appliance's console. Cause: %w", ctx.Err())
 		}
-		var body adminapi.TrialBody
+		var body adminapi.SettingsTrialBody
 		var apiErr *api.Error
 		why := "the appliance is unreachable"
 		switch err := a.send(ctx, post("/v1/appliance/confirm", api.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {

@@ -108,7 +108,7 @@ func (a *app) memberChange(order func(o api.MemberOrder, args []string) call) fu
 			o.By, o.Reason = a.by, a.reason
 			change := order(o, args)
 			change.wait = memberWait
-			var body adminapi.MembersBody
+			var body adminapi.WitnessesBody
 			if err := a.send(ctx, change, &body); err != nil {
 				return err
 			}
@@ -163,7 +163,7 @@ func (a *app) moveLeader(ctx context.Context, args []string) error {
 }
 
 // printVerdict shows the witnesses after a change, or what a change would do.
-func (a *app) printVerdict(body *adminapi.MembersBody, dry bool) error {
+func (a *app) printVerdict(body *adminapi.WitnessesBody, dry bool) error {
 	v := body.Verdict
 	if !dry || v == nil {
 		if v != nil && a.format == formatTable {
@@ -199,14 +199,14 @@ func (a *app) printVerdict(body *adminapi.MembersBody, dry bool) error {
 	return &exitError{ExitRefused, errors.New(text)}
 }
 
-func writeMembers(w io.Writer, body *adminapi.MembersBody) {
+func writeMembers(w io.Writer, body *adminapi.WitnessesBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Witness", "Leader", "Alive", "Vote", "Peer", "API"}}
-	for _, m := range body.Members {
+	for _, m := range body.Witnesses {
 		t.add(m.Name, yesNo(m.Name == body.Leader), aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
 	}
 	t.write(w)
-	writeEntrants(w, body.Entrants)
+	writeEntrants(w, body.PendingWitnesses)
 }
 
 func (a *app) invite(c *cobra.Command) action {

@@ -11,7 +11,7 @@ import (
 )
 
 func (a *app) checkMembers(ctx context.Context, _ []string) error {
-	var body adminapi.MemberCheck
+	var body adminapi.PlacementCheckBody
 	if err := a.get(ctx, "/v1/witnesses/check", nil, &body); err != nil {
 		return err
 	}
@@ -26,17 +26,17 @@ func (a *app) checkMembers(ctx context.Context, _ []string) error {
 	return nil
 }
 
-func writeMemberCheck(w io.Writer, body *adminapi.MemberCheck) {
+func writeMemberCheck(w io.Writer, body *adminapi.PlacementCheckBody) {
 	readOnlyNote(w, &body.Meta)
 	s := body.Quorum
 	fmt.Fprintf(w, "%d of %d voters are reachable. The quorum is %d, so %d more can fail.\n", s.Alive, s.Voters, s.Majority, max(s.FailureTolerance, 0))
-	names := slices.Sorted(maps.Keys(body.Trips))
+	names := slices.Sorted(maps.Keys(body.RoundTrips))
 	t := &table{head: append([]string{"Round trip from"}, names...)}
 	for _, from := range names {
 		row := []string{from}
 		for _, to := range names {
 			cell := "-"
-			if ms := 1000 * body.Trips[from][to]; ms > 0 {
+			if ms := 1000 * body.RoundTrips[from][to]; ms > 0 {
 				cell = fmt.Sprintf("%.2f ms", ms)
 			}
 			row = append(row, cell)

@@ -94,7 +94,7 @@ func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
 		return done, err
 	}
 	for {
-		var m *adminapi.NodeMember
+		var m *adminapi.WitnessInfo
 		err := u.persist(ctx, func() (err error) {
 			m, err = u.deliver(ctx, names, done)
 			return err
@@ -109,14 +109,14 @@ func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
 	}
 }
 
-func (u *upgrade) runs(m adminapi.NodeMember) bool {
+func (u *upgrade) runs(m adminapi.WitnessInfo) bool {
 	return release.Number(m.Version) == u.version
 }
 
 func (u *upgrade) look(ctx context.Context) (*adminapi.StatusBody, error) {
 	s, err := fetch[adminapi.StatusBody](ctx, u.app, "/v1/status")
 	if err == nil {
-		u.learn(s.Members)
+		u.learn(s.Witnesses)
 	}
 	return s, err
 }
@@ -144,18 +144,18 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 // outcome reads in a status what became of a witness that has started the new version so
 // long ago.
 func (u *upgrade) outcome(s *adminapi.StatusBody, name string, ago time.Duration) (done bool, err error) {
-	i := slices.IndexFunc(s.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
-	if i < 0 || !s.Members[i].IsHealthy() {
+	i := slices.IndexFunc(s.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
+	if i < 0 || !s.Witnesses[i].IsHealthy() {
 		return false, nil
 	}
-	if m := s.Members[i]; !u.runs(m) {
+	if m := s.Witnesses[i]; !u.runs(m) {
 		if ago < leaveTime {
 			return false, nil
 		}
 		return false, fmt.Errorf("witness %s runs version %s instead of %s. The installation failed or was rolled back. "+
 			"Check the witness's console for the cause. The remaining witnesses were not upgraded", name, m.Version, u.version)
 	}
-	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Witnesses.Status == health.Protected), nil
+	return s.Witnesses[i].Voter && (len(s.Witnesses) == 1 && s.Leader != "" || s.WitnessHealth.Status == health.Protected), nil
 }
 
 // unanswered says that no witness has said no.
@@ -193,7 +193,7 @@ func (u *upgrade) persist(ctx context.Context, step func() error) error {
 
 // next returns the witness whose turn it is, or nil if all is done. It goes by what the
 // witnesses say now: the leader may be another one, and a run before this one may have begun.
-func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*adminapi.NodeMember, error) {
+func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*adminapi.WitnessInfo, error) {
 	s, err := u.look(ctx)
 	if err != nil {
 		return nil, err
@@ -202,12 +202,12 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*a
 		return nil, errors.New("the witnesses have no Raft leader")
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(s.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
+		if !slices.ContainsFunc(s.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name }) {
 			return nil, final{fmt.Errorf("witness %q does not exist", name)}
 		}
 	}
-	var turn *adminapi.NodeMember
-	for _, m := range s.Members {
+	var turn *adminapi.WitnessInfo
+	for _, m := range s.Witnesses {
 		switch {
 		case len(names) > 0 && !slices.Contains(names, m.Name):
 		case !m.Alive || m.API == "":
@@ -219,14 +219,14 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*a
 			turn = &m
 		}
 	}
-	if turn != nil && len(s.Members) > 1 && s.Witnesses.Status != health.Protected {
-		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s", turn.Name, s.Witnesses.Reason)
+	if turn != nil && len(s.Witnesses) > 1 && s.WitnessHealth.Status != health.Protected {
+		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s", turn.Name, s.WitnessHealth.Reason)
 	}
 	return turn, nil
 }
 
 // deliver has the next witness start the new version, and returns it.
-func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) (*adminapi.NodeMember, error) {
+func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) (*adminapi.WitnessInfo, error) {
 	m, err := u.next(ctx, names, done)
 	if m == nil {
 		return nil, err

@@ -97,7 +97,7 @@ func newFleet(t *testing.T, at int, lost bool) *fleet {
 		t.Cleanup(server.Close)
 		f.servers = append(f.servers, server.URL)
 		f.Describe(func(n *httpapi.NodeInfo) {
-			n.Witnesses = append(n.Witnesses, adminapi.NodeMember{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
+			n.Witnesses = append(n.Witnesses, adminapi.WitnessInfo{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
 		})
 	}
 	return f
@@ -139,8 +139,8 @@ func TestUpgradeAgain(t *testing.T) {
 func TestUpgradeGoneBack(t *testing.T) {
 	u := &upgrade{version: "0.3.0"}
 	status := func(version string, alive bool, protection health.Status) *adminapi.StatusBody {
-		s := &adminapi.StatusBody{Witnesses: health.Health{Status: protection}}
-		s.Members = []adminapi.NodeMember{{Name: "w1", Version: "v0.2.0", Alive: true, Voter: true}, {Name: "w2", Version: version, Alive: alive, Voter: true}}
+		s := &adminapi.StatusBody{WitnessHealth: health.Health{Status: protection}}
+		s.Witnesses = []adminapi.WitnessInfo{{Name: "w1", Version: "v0.2.0", Alive: true, Voter: true}, {Name: "w2", Version: version, Alive: alive, Voter: true}}
 		return s
 	}
 	for _, c := range []struct {

@@ -188,7 +188,7 @@ func (d *deployment) waitReady(t *testing.T) *pairs.Member {
 				return nil, fmt.Errorf("not ready: %+v", m)
 			}
 		}
-		i := slices.IndexFunc(d.members, func(m *pairs.Member) bool { return m.Name == o.Cluster.Holder })
+		i := slices.IndexFunc(d.members, func(m *pairs.Member) bool { return m.Name == o.Cluster.Primary })
 		if i < 0 || o.Cluster.PendingFence != nil {
 			return nil, fmt.Errorf("no primary: %s", o.Cluster.Text)
 		}

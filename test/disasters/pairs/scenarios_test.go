@@ -129,7 +129,7 @@ func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence ho
 	t.Helper()
 	release := lab.Await(t, lab.Bound, "the release", func(ctx context.Context) (*api.Release, error) {
 		o, err := d.queryOverview(ctx)
-		return o.Cluster.Release, err
+		return o.Cluster.LastRelease, err
 	})
 	if release == nil || release.Member != old.Name || host.Evidence(release.Grade) != evidence {
 		t.Fatalf("want %s released as %s, but the last release is %+v", old.Name, evidence, release)

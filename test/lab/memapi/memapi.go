@@ -50,7 +50,7 @@ func New(info httpapi.NodeInfo) *Backend {
 func Trio(port int) *Backend {
 	info := httpapi.NodeInfo{Name: "w1", Site: "north", Version: "0.1.0", Role: "leader", Leader: "w1", Term: 3, HasQuorum: true}
 	for i := 1; i <= 3; i++ {
-		info.Witnesses = append(info.Witnesses, adminapi.NodeMember{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
+		info.Witnesses = append(info.Witnesses, adminapi.WitnessInfo{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
 	}
 	return New(info)
 }

@@ -43,7 +43,7 @@ func newFixtureOf(t *testing.T, config string) *fixture {
 	t.Helper()
 	w := &fixture{t: t, mem: memapi.New(httpapi.NodeInfo{
 		Name: "w1", Role: "leader", Leader: "w1", Term: 3, HasQuorum: true,
-		Witnesses: []adminapi.NodeMember{{Name: "w1", Alive: true, Voter: true}},
+		Witnesses: []adminapi.WitnessInfo{{Name: "w1", Alive: true, Voter: true}},
 	})}
 	w.mem.Declare(t, config)
 	w.server = httptest.NewServer(httpapi.New(httpapi.Options{Backend: w.mem}))
