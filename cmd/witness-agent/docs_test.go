@@ -16,7 +16,7 @@ func TestDocumentedCommandsExist(t *testing.T) { docs.CheckCommands(t, newRoot()
 func TestExampleFilesAreValid(t *testing.T) {
 	docs.CheckExamples(t, "agent", func(file string) error {
 		raw := must.Read(t, file)
-		config, configErr := agent.Parse(raw)
+		config, configErr := agent.ParseConfig(raw)
 		_, tasksErr := parseTasks(raw)
 		_, clientErr := leaseclient.New(leaseclient.Config{Witnesses: config.Client.Witnesses})
 		return errors.Join(configErr, tasksErr, clientErr)

@@ -65,12 +65,12 @@ func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.Cod
 	if err != nil {
 		return drbd.Refused, "DRBD is not allowed to write, because the agent's configuration cannot be read: " + err.Error()
 	}
-	config, _ := agent.Parse(raw) // its faults are those of the next start, and no reason to stay frozen
+	config, _ := agent.ParseConfig(raw) // its faults are those of the next start, and no reason to stay frozen
 	name = cmp.Or(name, h.Resource)
 	var member string
 	h.Held = func() (uint64, error) {
-		s, _, err := agent.ReadState(config.StateDir, name)
-		if member = s.Member; !s.Holds {
+		s, _, err := agent.ReadLeaseState(config.StateDir, name)
+		if member = s.Member; !s.HoldsLease {
 			return 0, cmp.Or(err, fmt.Errorf("%w the lease %s", errNotHeld, name))
 		}
 		return s.Epoch, nil

@@ -55,7 +55,7 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 				config.Witnesses = strings.Split(env, ",")
 			}
 			host, _ := os.Hostname()
-			e.Member, e.Namespace = cmp.Or(e.Member, strings.Split(host, ".")[0]), !plain
+			e.Member, e.UsePIDNamespace = cmp.Or(e.Member, strings.Split(host, ".")[0]), !plain
 			config.CA, config.Cert, config.Key = cmp.Or(config.CA, os.Getenv("QUORATE_CA")), cmp.Or(config.Cert, os.Getenv("QUORATE_CERT")), cmp.Or(config.Key, os.Getenv("QUORATE_KEY"))
 			config.Token = os.Getenv("QUORATE_TOKEN")
 			witnesses, err := leaseclient.New(config)
@@ -68,7 +68,7 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			if _, err := exec.LookPath(argv[0]); errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 				return &exitError{ExitNotFound, err}
 			}
-			e.Keeper = func() *exec.Cmd {
+			e.NewSupervisor = func() *exec.Cmd {
 				cmd := self(c, append([]string{"keep"}, argv...)...)
 				cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 				return cmd
@@ -76,16 +76,16 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			e.Client = config
 			e.StateDir = cmp.Or(e.StateDir, os.Getenv("QUORATE_STATE_DIR"), defaultExecStateDir())
 			e.Releaser = self(c, "release")
-			e.Started = closeStdout
+			e.OnStarted = closeStdout
 			level := slog.LevelWarn
 			if verbose {
 				level = slog.LevelInfo
 			}
 			code, err := e.Run(c.Context(), witnesses, escape.Logger(c.ErrOrStderr(), level, false))
 			switch {
-			case errors.Is(err, agent.ErrNotGranted):
+			case errors.Is(err, agent.ErrLeaseNotAcquired):
 				code = ExitLeaseNotAcquired
-			case errors.Is(err, agent.ErrLost):
+			case errors.Is(err, agent.ErrLeaseLost):
 				code = ExitLeaseLost
 			case err != nil:
 				code = ExitExecFailed
@@ -98,7 +98,7 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 	f.SetInterspersed(false)
 	f.StringVar(&e.Lease, "lease", "", "name of the lease")
 	f.StringVar(&e.Member, "member", "", "name under which this host is listed as a member of the cluster (default: the short host name)")
-	f.DurationVar(&e.Wait, "wait", 0, "how long to wait while another member holds the lease, as in --wait=10m (without a value: no limit)")
+	f.DurationVar(&e.AcquireTimeout, "wait", 0, "how long to wait while another member holds the lease, as in --wait=10m (without a value: no limit)")
 	f.Lookup("wait").NoOptDefVal = "876000h"
 	f.StringSliceVar(&config.Witnesses, "witness", nil, "URLs of the witnesses, separated by commas (environment: QUORATE_SERVER)")
 	f.StringVar(&config.CA, "ca", "", "PEM file with the CA certificate of the witnesses (environment: QUORATE_CA)")

@@ -39,11 +39,11 @@ Exit codes, as defined by OCF:
 		RunE: func(c *cobra.Command, args []string) error {
 			name, dir := os.Getenv("OCF_RESKEY_lease"), cmp.Or(os.Getenv("OCF_RESKEY_state_dir"), "/var/lib/witness-agent")
 			r := pacemaker.Resource{Lease: name, Holds: func() error {
-				s, _, err := agent.ReadState(dir, name)
+				s, _, err := agent.ReadLeaseState(dir, name)
 				if errors.Is(err, os.ErrNotExist) {
 					return fmt.Errorf("witness-agent has no state file for the lease %s. "+
 						"Check that the agent is running with that lease, and that its `state_dir` is %s", name, dir)
-				} else if err == nil && !s.Holds {
+				} else if err == nil && !s.HoldsLease {
 					return fmt.Errorf("this node does not hold the lease %s", name)
 				}
 				return err

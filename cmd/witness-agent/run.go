@@ -46,7 +46,7 @@ Exit codes:
 			if err != nil {
 				return fmt.Errorf("cannot read the agent's configuration: %w", err)
 			}
-			config, faults := agent.Parse(raw)
+			config, faults := agent.ParseConfig(raw)
 			witnesses, err := leaseclient.New(config.Client)
 			tasks, more := parseTasks(raw)
 			if err := errors.Join(faults, more, err); err != nil {
@@ -66,7 +66,7 @@ Exit codes:
 				if err != nil {
 					return err
 				}
-				healthy = a.Healthy
+				healthy = a.CheckHealth
 				run = func(ctx context.Context) error { return a.Run(ctx, self(c, "release")) }
 			}
 			alive, stop := context.WithCancel(context.WithoutCancel(c.Context()))
@@ -100,7 +100,7 @@ func guardCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return agent.ServeGuard(log)
+		return agent.ServeSelfFencing(log)
 	}}
 	c.Flags().StringVarP(&output, "output", "o", "text", "log format: text or json")
 	return c

@@ -38,7 +38,7 @@ Exit codes:
 				if err != nil && (c.Flags().Changed("config") || !errors.Is(err, os.ErrNotExist)) {
 					return fmt.Errorf("cannot read the agent's configuration. To check the lease without that file, use --state-dir. Cause: %w", err)
 				}
-				config, _ := agent.Parse(raw) // its faults are those of the next start
+				config, _ := agent.ParseConfig(raw) // its faults are those of the next start
 				if dir = config.StateDir; dir == "" {
 					return fmt.Errorf("%s is not valid YAML. Fix the file, or specify the agent's state directory with --state-dir", path)
 				}
@@ -65,17 +65,17 @@ func status(c *cobra.Command, dir string, leases []string, output string) error 
 	}
 	var lacks []string
 	for _, name := range leases {
-		s, left, err := agent.ReadState(dir, name)
+		s, left, err := agent.ReadLeaseState(dir, name)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("cannot read the state of the lease %s: %w", name, err)
 		}
-		if !s.Holds {
+		if !s.HoldsLease {
 			lacks = append(lacks, name)
 		}
 		if output == "json" {
 			_ = json.NewEncoder(escape.Writer(c.OutOrStdout(), escape.Quoted)).Encode(
-				map[string]any{"lease": name, "member": s.Member, "epoch": s.Epoch, "holds": s.Holds, "seconds_left": left.Seconds()})
-		} else if s.Holds {
+				map[string]any{"lease": name, "member": s.Member, "epoch": s.Epoch, "holds": s.HoldsLease, "seconds_left": left.Seconds()})
+		} else if s.HoldsLease {
 			fmt.Fprintln(c.OutOrStdout(), escape.Line(fmt.Sprintf("%s holds the lease %s in epoch %d for at least another %.1f s", s.Member, name, s.Epoch, left.Seconds())))
 		}
 	}

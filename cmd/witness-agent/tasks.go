@@ -20,8 +20,8 @@ func parseTasks(raw []byte) ([]*task.Config, error) {
 		Tasks []*task.Config       `yaml:"tasks"`
 		Rest  map[string]yaml.Node `yaml:",inline"`
 	}
-	err := agent.Decode(raw, &file)
-	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") { // agent.Parse has said so
+	err := agent.DecodeStrict(raw, &file)
+	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") { // agent.ParseConfig has said so
 		return nil, nil
 	}
 	return file.Tasks, errors.Join(err, task.Check(file.Tasks))

@@ -129,7 +129,7 @@ func loadWitnessd(t *testing.T, document []byte) (any, error) {
 func loadAgent(t *testing.T, document []byte) (any, error) {
 	var file struct{ Tasks []*task.Config }
 	must.NoError(t, yaml.Unmarshal(document, &file))
-	config, err := agent.Parse(document)
+	config, err := agent.ParseConfig(document)
 	return []any{config, file.Tasks}, errors.Join(err, task.Check(file.Tasks))
 }
 

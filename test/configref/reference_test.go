@@ -81,7 +81,7 @@ func TestEveryAgentDriverIsDescribed(t *testing.T) {
 		}
 	}
 	got := acceptedValues(want, func(name string) error {
-		_, err := agent.Parse(fmt.Appendf(nil, "leases: [{name: shop, member: db1, %s: {}}]", name))
+		_, err := agent.ParseConfig(fmt.Appendf(nil, "leases: [{name: shop, member: db1, %s: {}}]", name))
 		return err
 	})
 	if !slices.Equal(got, want) {

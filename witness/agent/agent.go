@@ -28,7 +28,7 @@ type Agent struct {
 	log     *slog.Logger
 }
 
-// Open waits until the state's folder is free, and starts the guard by a command that calls [ServeGuard].
+// Open waits until the state's folder is free, and starts the guard by a command that calls [ServeSelfFencing].
 func Open(ctx context.Context, c *Config, witnesses *leaseclient.Client, command *exec.Cmd, log *slog.Logger) (*Agent, error) {
 	locked, err := lock(ctx, c.StateDir, log)
 	if err != nil {
@@ -49,7 +49,7 @@ func Open(ctx context.Context, c *Config, witnesses *leaseclient.Client, command
 	a.socket = listenFailsafe(c.Failsafe, log)
 	for _, l := range c.Leases {
 		h := &holder{Lease: l, witnesses: witnesses, guard: a.guard, stopLimit: c.Guard.StopTimeout, log: log.With("lease", l.Name)}
-		store := &disk{dir: c.StateDir, state: State{Lease: l.Name, Member: l.Member}}
+		store := &disk{dir: c.StateDir, state: LeaseState{Lease: l.Name, Member: l.Member}}
 		before, rebooted, err := store.load()
 		if err != nil {
 			return nil, err
@@ -101,8 +101,8 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 	return errors.Join(faults...)
 }
 
-// Healthy fails if the loop of a lease hangs.
-func (a *Agent) Healthy(ctx context.Context) error {
+// CheckHealth fails if the loop of a lease hangs.
+func (a *Agent) CheckHealth(ctx context.Context) error {
 	for _, h := range a.holders {
 		select {
 		case h.events <- func(time.Duration) {}:
@@ -115,10 +115,10 @@ func (a *Agent) Healthy(ctx context.Context) error {
 	return nil
 }
 
-// ServeGuard is the life of the guard's process.
-func ServeGuard(log *slog.Logger) error {
+// ServeSelfFencing is the life of the guard's process.
+func ServeSelfFencing(log *slog.Logger) error {
 	return guard.Serve(func(raw []byte) (guard.Config, guard.Stop, error) {
-		c, err := Parse(raw)
+		c, err := ParseConfig(raw)
 		leases := map[string]*Lease{}
 		for _, l := range c.Leases {
 			leases[l.Name] = l

@@ -33,8 +33,8 @@ type command struct {
 	over          uint64     // the last term that was disarmed
 }
 
-// Tell sets the kernel's timer.
-func (c *command) Tell(_ context.Context, o guard.Order) error {
+// Send sets the kernel's timer.
+func (c *command) Send(_ context.Context, o guard.Order) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -68,10 +68,10 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	signal.Notify(passed, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
 	c.store.update(func(r *execRecord) { r.MayRun = true })
 	k, err := guard.StartKept(func() *exec.Cmd {
-		cmd := c.Keeper()
+		cmd := c.NewSupervisor()
 		cmd.Env = append(os.Environ(), hook.Scope{Member: c.Member, Holder: h}.Env()...)
 		return cmd
-	}, c.Namespace)
+	}, c.UsePIDNamespace)
 	if err != nil {
 		c.store.update(func(r *execRecord) { r.MayRun = false })
 		c.end(err)
@@ -81,11 +81,11 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	c.kept.Store(k)
 	c.tellKeeper()
 	c.mu.Unlock()
-	c.Started()
+	c.OnStarted()
 	if k.Namespace {
-		c.store.update(func(r *execRecord) { r.Keeper = findProcess(k.PID) })
+		c.store.update(func(r *execRecord) { r.Supervisor = findProcess(k.PID) })
 	}
-	if c.Namespace && !k.Namespace {
+	if c.UsePIDNamespace && !k.Namespace {
 		c.log.Warn("cannot create a PID namespace. Child processes of the command may survive if witness-agent is killed. " +
 			"Use --no-namespace to accept this risk and hide this warning")
 	}

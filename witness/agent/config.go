@@ -59,7 +59,7 @@ func row[C any](open func(C) (driver.Driver, error)) maker {
 		if err != nil {
 			return nil, err
 		}
-		if err := Decode(raw, &c); err != nil {
+		if err := DecodeStrict(raw, &c); err != nil {
 			return nil, errors.New(lineNumber.ReplaceAllString(err.Error(), ""))
 		}
 		return open(c)
@@ -81,8 +81,8 @@ var (
 	fileName   = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 )
 
-// Decode reads YAML, and refuses the settings that its target does not have.
-func Decode(raw []byte, into any) error {
+// DecodeStrict reads YAML, and refuses the settings that its target does not have.
+func DecodeStrict(raw []byte, into any) error {
 	d := yaml.NewDecoder(bytes.NewReader(raw))
 	d.KnownFields(true)
 	err := d.Decode(into)
@@ -94,10 +94,10 @@ func Decode(raw []byte, into any) error {
 	return settings.CheckZeros(raw, into)
 }
 
-// Parse reads a configuration and makes its drivers. It touches nothing, and returns all faults at once.
-func Parse(raw []byte) (*Config, error) {
+// ParseConfig reads a configuration and makes its drivers. It touches nothing, and returns all faults at once.
+func ParseConfig(raw []byte) (*Config, error) {
 	c := &Config{raw: raw}
-	err := Decode(raw, c)
+	err := DecodeStrict(raw, c)
 	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") {
 		return c, err
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestAllFaultsAtOnce(t *testing.T) {
-	_, err := agent.Parse([]byte(`
+	_, err := agent.ParseConfig([]byte(`
 witneses: [https://w]
 reset: halt
 watchdog: /tmp/dog
@@ -30,5 +30,5 @@ leases:
 }
 
 func TestConfigurationOfThePage(t *testing.T) {
-	must.Get(agent.Parse([]byte(lab.Example(t, "custom-services/agent.yaml"))))(t)
+	must.Get(agent.ParseConfig([]byte(lab.Example(t, "custom-services/agent.yaml"))))(t)
 }

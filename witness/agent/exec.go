@@ -19,8 +19,8 @@ import (
 
 // Why [Exec] has no exit code of its command.
 var (
-	ErrNotGranted = errors.New("the command was not run")
-	ErrLost       = errors.New("the command was stopped, because the lease was lost or is being moved to another member")
+	ErrLeaseNotAcquired = errors.New("the command was not run")
+	ErrLeaseLost        = errors.New("the command was stopped, because the lease was lost or is being moved to another member")
 )
 
 const (
@@ -36,15 +36,15 @@ const (
 
 // Exec is a command that may run only under a lease.
 type Exec struct {
-	Lease, Member string
-	Wait          time.Duration    // for the lease; 0 = not for one that somebody else holds
-	Keeper        func() *exec.Cmd // calls [guard.Keep] with the command
-	Namespace     bool             // of its own, where that is allowed
+	Lease, Member   string
+	AcquireTimeout  time.Duration    // for the lease; 0 = not for one that somebody else holds
+	NewSupervisor   func() *exec.Cmd // calls [guard.Keep] with the command
+	UsePIDNamespace bool             // of its own, where that is allowed
 
-	Client   leaseclient.Config // of the client that is passed to Run
-	StateDir string             // in which the session is kept until it is released
-	Releaser *exec.Cmd          // calls [ServeReleaser]
-	Started  func()             // is called once the command is running
+	Client    leaseclient.Config // of the client that is passed to Run
+	StateDir  string             // in which the session is kept until it is released
+	Releaser  *exec.Cmd          // calls [ServeReleaser]
+	OnStarted func()             // is called once the command is running
 }
 
 // Run returns the command's exit code once the command has exited. It returns before the lease can
@@ -66,7 +66,7 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	if err != nil {
 		return 0, err
 	}
-	limit := guard.Now() + cmp.Or(e.Wait, execPatience)
+	limit := guard.Now() + cmp.Or(e.AcquireTimeout, execPatience)
 	waiting, cancel := context.WithTimeout(ctx, limit-guard.Now())
 	defer cancel()
 	if err := store.releaseAbandoned(waiting, witnesses, from); err != nil {
@@ -82,8 +82,8 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 		}
 		switch {
 		case a.Holds || c.kept.Load() != nil:
-		case e.Wait == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
-			end(fmt.Errorf("%w: %s", ErrNotGranted, why))
+		case e.AcquireTimeout == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
+			end(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, why))
 		case leaseclient.Rule(err) == "" && client.Final(err), client.Everywhere(err, client.Rejected):
 			end(err)
 		}
@@ -103,11 +103,11 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	}
 	switch k := c.kept.Load(); {
 	case k == nil && errors.Is(context.Cause(ctx), context.Canceled):
-		return 0, fmt.Errorf("%w, because the agent was interrupted", ErrNotGranted)
+		return 0, fmt.Errorf("%w, because the agent was interrupted", ErrLeaseNotAcquired)
 	case k == nil:
 		return 0, context.Cause(ctx)
 	case c.lost.Load(), k.Code == 128+int(syscall.SIGKILL) && k.End >= time.Duration(c.strike.Load()) && outer.Err() == nil:
-		return 0, ErrLost
+		return 0, ErrLeaseLost
 	default:
 		return k.Code, nil
 	}

@@ -31,12 +31,12 @@ type execRecord struct {
 	Lease     string   `json:"lease"`
 	Member    string   `json:"member"`
 	Session   string   `json:"session"`
-	Boot      string   `json:"boot"`
+	BootID    string   `json:"boot"`
 
 	// MayRun reports that the command was started and has not been seen to exit.
 	MayRun bool `json:"may_run,omitempty"`
-	// Keeper is the first process of the command's PID namespace. It is nil without a namespace.
-	Keeper *process `json:"keeper,omitempty"`
+	// Supervisor is the first process of the command's PID namespace. It is nil without a namespace.
+	Supervisor *process `json:"keeper,omitempty"`
 }
 
 // process identifies a process within one boot, even if its PID is used again.
@@ -76,7 +76,7 @@ type execStore struct {
 func openExecStore(e *Exec, log *slog.Logger) (*execStore, error) {
 	boot, _, err := epoch.Clock()
 	s := &execStore{dir: e.StateDir, log: log}
-	s.record = execRecord{Witnesses: e.Client.Witnesses, Lease: e.Lease, Member: e.Member, Boot: boot}
+	s.record = execRecord{Witnesses: e.Client.Witnesses, Lease: e.Lease, Member: e.Member, BootID: boot}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		s.fail(err)
 	}
@@ -95,7 +95,7 @@ func (s *execStore) update(change func(*execRecord)) {
 	before := s.record
 	change(&s.record)
 	isNewSession := before.Session != s.record.Session
-	isChanged := isNewSession || before.MayRun != s.record.MayRun || before.Keeper != s.record.Keeper
+	isChanged := isNewSession || before.MayRun != s.record.MayRun || before.Supervisor != s.record.Supervisor
 	switch {
 	case s.failed || !isChanged:
 	case s.record.Session == "":
@@ -186,17 +186,17 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 	if !ok {
 		return nil
 	}
-	mayRun := old.MayRun && old.Boot == s.record.Boot
-	if mayRun && old.Keeper == nil {
+	mayRun := old.MayRun && old.BootID == s.record.BootID
+	if mayRun && old.Supervisor == nil {
 		// Without a PID namespace, children of the command may have survived. Only fencing stops them.
 		_ = os.Remove(path)
 		return nil
 	}
 	call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: old.Member, Session: old.Session}, Leave: true}
 	call.Report.Why = "the previous agent process exited"
-	pending := pendingRelease{Lease: old.Lease, Call: from.addTo(call)}
+	pending := pendingRelease{Lease: old.Lease, Request: from.addTo(call)}
 	for ctx.Err() == nil {
-		if mayRun && old.Keeper.isRunning() {
+		if mayRun && old.Supervisor.isRunning() {
 			err = errors.New("the command that the previous witness-agent process started is still running")
 		} else if err = pending.send(ctx, witnesses); err == nil {
 			_ = os.Remove(path)
@@ -207,7 +207,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		retry.Sleep(ctx, releasePause)
 	}
 	return fmt.Errorf("%w. A previous witness-agent process on this host exited without releasing the lease. "+
-		"The attempt to release it now timed out. Cause: %w", ErrNotGranted, errors.Join(err, ctx.Err()))
+		"The attempt to release it now timed out. Cause: %w", ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
 }
 
 // readAbandoned locks and reads a record. It returns false if the record's agent is running, or if

@@ -42,9 +42,9 @@ func TestTheNextExecReleasesOnlyWhatHasStopped(t *testing.T) {
 		agentRuns, want bool
 	}{
 		"the command has exited":     {edit: func(*execRecord) {}, want: true},
-		"its namespace is gone":      {edit: func(r *execRecord) { r.MayRun, r.Keeper = true, gone }, want: true},
-		"the machine has rebooted":   {edit: func(r *execRecord) { r.MayRun, r.Boot = true, "earlier" }, want: true},
-		"its namespace still exists": {edit: func(r *execRecord) { r.MayRun, r.Keeper = true, running }},
+		"its namespace is gone":      {edit: func(r *execRecord) { r.MayRun, r.Supervisor = true, gone }, want: true},
+		"the machine has rebooted":   {edit: func(r *execRecord) { r.MayRun, r.BootID = true, "earlier" }, want: true},
+		"its namespace still exists": {edit: func(r *execRecord) { r.MayRun, r.Supervisor = true, running }},
 		"it had no namespace":        {edit: func(r *execRecord) { r.MayRun = true }},
 		"it is of another member":    {edit: func(r *execRecord) { r.Member = "b" }},
 		"its agent is running":       {edit: func(*execRecord) {}, agentRuns: true},
@@ -85,7 +85,7 @@ func TestTheReleaserChecksTheServiceFirst(t *testing.T) {
 			must.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o700))
 		}
 		call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: "a", Session: "0123456789"}, Leave: true}
-		job := releaseJob{Client: config, Releases: []pendingRelease{{Lease: "job", Call: call}}}
+		job := releaseJob{Client: config, Releases: []pendingRelease{{Lease: "job", Request: call}}}
 		job.AgentConfig = fmt.Appendf(nil,
 			"state_dir: %s\nreset: none\nleases: [{name: job, member: a, script: {command: [%[1]s/service]}}]", dir)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second+time.Duration(want)*time.Minute)

@@ -131,13 +131,13 @@ type failsafeLink struct {
 // promiseFile is the file LEASE.promise in the state directory. It contains a secret.
 type promiseFile struct {
 	core.Promises
-	Boot string `json:"boot"` // The boot whose clock the promise uses.
+	BootID string `json:"boot"` // The boot whose clock the promise uses.
 }
 
 // openFailsafe restores the promises of an earlier agent. They also bind an agent with
 // `failsafe: off`.
 func (h *holder) openFailsafe(socket *failsafeSocket, store *disk) error {
-	link := failsafeLink{socket: socket, inbox: make(chan datagram, inboxSize), path: store.path(".promise"), boot: store.state.Boot}
+	link := failsafeLink{socket: socket, inbox: make(chan datagram, inboxSize), path: store.path(".promise"), boot: store.state.BootID}
 	var file promiseFile
 	raw, err := os.ReadFile(link.path)
 	if err == nil {
@@ -150,7 +150,7 @@ func (h *holder) openFailsafe(socket *failsafeSocket, store *disk) error {
 	}
 	h.failsafe = link
 	h.core.FailsafePort = socket.port()
-	h.core.RestorePromises(guard.Now(), file.Promises, file.Boot != link.boot)
+	h.core.RestorePromises(guard.Now(), file.Promises, file.BootID != link.boot)
 	return nil
 }
 
@@ -158,7 +158,7 @@ func (l *failsafeLink) save(p core.Promises) error {
 	if l.path == "" {
 		return nil
 	}
-	raw, err := json.Marshal(promiseFile{Promises: p, Boot: l.boot})
+	raw, err := json.Marshal(promiseFile{Promises: p, BootID: l.boot})
 	if err != nil {
 		return err
 	}

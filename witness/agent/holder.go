@@ -23,7 +23,7 @@ type holder struct {
 	*Lease
 	witnesses *leaseclient.Client
 	guard     interface {
-		Tell(context.Context, guard.Order) error
+		Send(context.Context, guard.Order) error
 	}
 	stopLimit time.Duration
 	log       *slog.Logger
@@ -57,7 +57,7 @@ func (h *holder) unreleased() []pendingRelease {
 	if call == nil {
 		return nil
 	}
-	return []pendingRelease{{Lease: h.Name, Call: h.origin.addTo(*call)}}
+	return []pendingRelease{{Lease: h.Name, Request: h.origin.addTo(*call)}}
 }
 
 // run returns an error if it has to leave a service that may still write.
@@ -152,7 +152,7 @@ func (h *holder) arm(a *core.Arm) error {
 	if a.First {
 		o.Scope = &scope
 	}
-	return h.guard.Tell(ctx, o)
+	return h.guard.Send(ctx, o)
 }
 
 func (h *holder) armed(now time.Duration, a *core.Arm, err error) {

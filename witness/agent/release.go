@@ -41,16 +41,16 @@ const (
 
 // pendingRelease is a release that no witness has answered.
 type pendingRelease struct {
-	Lease string          `json:"lease"`
-	Call  api.ReleaseCall `json:"call"`
+	Lease   string          `json:"lease"`
+	Request api.ReleaseCall `json:"call"`
 }
 
 // send makes one attempt. It returns nil if the session needs no further release.
 func (p *pendingRelease) send(ctx context.Context, witnesses *leaseclient.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
-	from := origin{machine: p.Call.Machine, boot: p.Call.Boot}
-	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Call))
+	from := origin{machine: p.Request.Machine, boot: p.Request.Boot}
+	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Request))
 	rule := leaseclient.Rule(err)
 	if rule == api.RuleEnded || client.Final(err) && rule != api.RuleDeferred {
 		return nil
@@ -138,7 +138,7 @@ func ServeReleaser(ctx context.Context, input io.Reader) error {
 	}
 	attempt := func() { job.releaseCommand(ctx, witnesses) }
 	if job.AgentConfig != nil {
-		config, err := Parse(job.AgentConfig)
+		config, err := ParseConfig(job.AgentConfig)
 		if err != nil {
 			return err
 		}
@@ -169,7 +169,7 @@ func (j *releaseJob) releaseCommand(ctx context.Context, witnesses *leaseclient.
 func (j *releaseJob) releaseServices(ctx context.Context, witnesses *leaseclient.Client, config *Config) {
 	j.Releases = slices.DeleteFunc(j.Releases, func(p pendingRelease) bool {
 		session, _ := os.ReadFile(filepath.Join(config.StateDir, p.Lease+".session"))
-		return string(session) != p.Call.Session
+		return string(session) != p.Request.Session
 	})
 	locked, err := os.Open(filepath.Join(config.StateDir, "lock"))
 	if err != nil {
@@ -198,15 +198,15 @@ func (j *releaseJob) releaseServices(ctx context.Context, witnesses *leaseclient
 // because an operator may have promoted the service by hand during the outage.
 func releaseService(ctx context.Context, witnesses *leaseclient.Client, config *Config, p *pendingRelease) bool {
 	l := config.Leases[slices.IndexFunc(config.Leases, func(l *Lease) bool { return l.Name == p.Lease })]
-	scope := hook.Scope{Member: l.Member, Holder: driver.Holder{Lease: l.Name, Epoch: p.Call.Epoch}}
+	scope := hook.Scope{Member: l.Member, Holder: driver.Holder{Lease: l.Name, Epoch: p.Request.Epoch}}
 	limited, cancel := context.WithTimeout(hook.With(ctx, scope), releaseLimit)
 	defer cancel()
 	status, err := l.Driver.Status(limited)
 	if err != nil || status.Role != driver.Replica && status.Role != driver.Stopped {
 		return false
 	}
-	p.Call.Report.Position = status.Position
-	p.Call.Report.Ready = p.Call.Report.Ready && status.Role == driver.Replica
+	p.Request.Report.Position = status.Position
+	p.Request.Report.Ready = p.Request.Report.Ready && status.Role == driver.Replica
 	err = p.send(ctx, witnesses)
 	return err == nil || client.Everywhere(err, client.Rejected)
 }

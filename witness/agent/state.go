@@ -16,37 +16,37 @@ import (
 	"github.com/quorate/quorate/witness/epoch"
 )
 
-// State is the file LEASE.json in the state's folder.
-type State struct {
-	Lease  string        `json:"lease"`
-	Member string        `json:"member"`
-	Epoch  uint64        `json:"epoch"`
-	Holds  bool          `json:"holds"`
-	End    time.Duration `json:"end"`  // of the lease: nanoseconds of CLOCK_BOOTTIME
-	Boot   string        `json:"boot"` // the id of the boot of that clock
-	Open   bool          `json:"open"` // the service may have taken writes in an epoch that is not released
+// LeaseState is the file LEASE.json in the state's folder.
+type LeaseState struct {
+	Lease          string        `json:"lease"`
+	Member         string        `json:"member"`
+	Epoch          uint64        `json:"epoch"`
+	HoldsLease     bool          `json:"holds"`
+	Expiry         time.Duration `json:"end"`  // of the lease: nanoseconds of CLOCK_BOOTTIME
+	BootID         string        `json:"boot"` // the id of the boot of that clock
+	MayHaveWritten bool          `json:"open"` // the service may have taken writes in an epoch that is not released
 }
 
-// ReadState returns what the agent has last written of a lease, with Holds only if that is still so. left is for how long.
-func ReadState(dir, lease string) (s State, left time.Duration, err error) {
+// ReadLeaseState returns what the agent has last written of a lease, with Holds only if that is still so. left is for how long.
+func ReadLeaseState(dir, lease string) (s LeaseState, left time.Duration, err error) {
 	raw, err := os.ReadFile(filepath.Join(dir, lease+".json"))
 	if err == nil {
 		err = json.Unmarshal(raw, &s)
 	}
 	boot, now, unknown := epoch.Clock() // after the file, which may be read slowly
-	if err = errors.Join(err, unknown); err != nil || s.Boot != boot {
-		s.Open = true // the file is not synced, and may have said more
-	} else if s.Holds && now < s.End {
-		return s, s.End - now, nil
+	if err = errors.Join(err, unknown); err != nil || s.BootID != boot {
+		s.MayHaveWritten = true // the file is not synced, and may have said more
+	} else if s.HoldsLease && now < s.Expiry {
+		return s, s.Expiry - now, nil
 	}
-	s.Holds = false
+	s.HoldsLease = false
 	return s, 0, err
 }
 
 // disk keeps the record of a lease. The session is a secret, and has to outlive a power loss: it has a file of its own.
 type disk struct {
 	dir   string
-	state State
+	state LeaseState
 	saved core.Record
 	begun bool
 }
@@ -58,10 +58,10 @@ func (d *disk) load() (r core.Record, rebooted bool, err error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return r, false, err
 	}
-	s, _, unread := ReadState(d.dir, d.state.Lease)
-	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, Open: s.Open && len(session) > 0}
-	d.state.Boot, _, err = epoch.Clock()
-	return d.saved, s.Boot != d.state.Boot && !errors.Is(unread, os.ErrNotExist), err
+	s, _, unread := ReadLeaseState(d.dir, d.state.Lease)
+	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, Open: s.MayHaveWritten && len(session) > 0}
+	d.state.BootID, _, err = epoch.Clock()
+	return d.saved, s.BootID != d.state.BootID && !errors.Is(unread, os.ErrNotExist), err
 }
 
 func (d *disk) save(r core.Record) error {
@@ -73,7 +73,7 @@ func (d *disk) save(r core.Record) error {
 			return err
 		}
 	}
-	d.state.Epoch, d.state.Holds, d.state.End, d.state.Open = r.Epoch, r.Holds, r.End, r.Open
+	d.state.Epoch, d.state.HoldsLease, d.state.Expiry, d.state.MayHaveWritten = r.Epoch, r.Holds, r.End, r.Open
 	raw, err := json.Marshal(d.state)
 	if err == nil {
 		err = os.WriteFile(d.path(".next"), append(raw, '\n'), 0o644)

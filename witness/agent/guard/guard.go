@@ -103,8 +103,8 @@ func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Guard, error) {
 	return g, nil
 }
 
-// Tell returns nil once the guard has confirmed an order.
-func (g *Guard) Tell(ctx context.Context, o Order) error {
+// Send returns nil once the guard has confirmed an order.
+func (g *Guard) Send(ctx context.Context, o Order) error {
 	answer := make(chan reply, 1)
 	g.mu.Lock()
 	g.last++

@@ -151,7 +151,7 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	if err != nil {
 		return err
 	}
-	config, err := agent.Parse(raw)
+	config, err := agent.ParseConfig(raw)
 	if err != nil {
 		return fmt.Errorf("%s is invalid: %w", agentConfigPath, err)
 	}
