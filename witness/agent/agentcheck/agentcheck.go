@@ -21,15 +21,15 @@ import (
 	"github.com/quorate/quorate/witness/client"
 )
 
-// Limit is how long the witnesses are waited for. HAProxy waits for an agent as long as its agent-inter, which must be longer.
-const Limit = 800 * time.Millisecond
+// QueryTimeout is how long the witnesses are waited for. HAProxy waits for an agent as long as its agent-inter, which must be longer.
+const QueryTimeout = 800 * time.Millisecond
 
 // The answers, in the words of HAProxy's manual (agent-check). "maint" and not "down": it is the one state in which a server can
 // begin (disabled), and that no health check ends.
 const (
-	Use    = "ready"
-	Leave  = "maint"
-	AsItIs = ""
+	ResponseReady     = "ready"
+	ResponseMaint     = "maint"
+	ResponseUnchanged = ""
 )
 
 const mostKnown = 100_000 // questions; whoever reaches the port can invent them
@@ -52,7 +52,7 @@ type verdict struct {
 	Cluster  string `json:"cluster"` // "" in an error
 	Index    uint64 `json:"index"`
 	ReadOnly bool   `json:"read_only"`
-	Yes      bool   `json:"yes"`
+	HasRole  bool   `json:"yes"`
 	Text     string `json:"text"`
 }
 
@@ -76,14 +76,14 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 			defer conn.Close()
 			_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
 			line, _ := bufio.NewReader(io.LimitReader(conn, 256)).ReadString('\n')
-			fmt.Fprintln(conn, s.Answer(ctx, line))
+			fmt.Fprintln(conn, s.Respond(ctx, line))
 		}()
 	}
 }
 
-// Answer returns Use or Leave for "CLUSTER ROLE MEMBER". While no witness answers it repeats itself, so that their loss takes no
-// primary down; it returns AsItIs only if none ever did.
-func (s *Server) Answer(ctx context.Context, line string) string {
+// Respond returns Use or Leave for "CLUSTER ROLE MEMBER". While no witness answers it repeats itself, so that their loss takes no
+// primary down; it returns ResponseUnchanged only if none ever did.
+func (s *Server) Respond(ctx context.Context, line string) string {
 	line = strings.TrimSpace(line)
 	var heard []verdict
 	err := errors.New(`invalid agent check request. In haproxy.cfg, use agent-send "CLUSTER primary MEMBER\n"`)
@@ -101,17 +101,17 @@ func (s *Server) Answer(ctx context.Context, line string) string {
 		if now.fault = fmt.Sprint(err); was.fault == "" {
 			s.Log.Warn("cannot determine the member's role, so the HAProxy server for this member keeps its current state", "request", line, "err", now.fault)
 		}
-	} else if now.Yes != was.Yes || was.Cluster == "" || was.fault != "" {
-		s.Log.Info(now.Text, "request", line, "use", now.Yes, "index", now.Index)
+	} else if now.HasRole != was.HasRole || was.Cluster == "" || was.fault != "" {
+		s.Log.Info(now.Text, "request", line, "use", now.HasRole, "index", now.Index)
 	}
 	s.known[line] = now
 	switch {
 	case now.Cluster == "":
-		return AsItIs
-	case now.Yes:
-		return Use
+		return ResponseUnchanged
+	case now.HasRole:
+		return ResponseReady
 	}
-	return Leave
+	return ResponseMaint
 }
 
 // newest is the verdict of the latest state. A witness that is cut off never takes back what was known; one with a quorum may, as
@@ -135,7 +135,7 @@ func (s *Server) askAll(ctx context.Context, path string) (heard []verdict, faul
 	results := make(chan result, len(s.Witnesses))
 	for _, w := range s.Witnesses {
 		go func() { // the slowest runs to its end, or its connection would be made anew each time
-			ctx, cancel := context.WithTimeout(ctx, Limit)
+			ctx, cancel := context.WithTimeout(ctx, QueryTimeout)
 			defer cancel()
 			v, err := s.ask(ctx, strings.TrimSuffix(w, "/"), path)
 			results <- result{v, err}

@@ -31,7 +31,7 @@ func TestNewest(t *testing.T) {
 func TestNoQuestion(t *testing.T) {
 	s := &Server{Witnesses: []string{"http://127.0.0.1:1"}, Log: slog.New(slog.DiscardHandler)}
 	for _, line := range []string{"", "shop a", ".. primary a", "shop primary a?x=1", "shop primary a/../b"} {
-		if got := s.Answer(t.Context(), line); got != AsItIs {
+		if got := s.Respond(t.Context(), line); got != ResponseUnchanged {
 			t.Errorf("%q: %q", line, got)
 		}
 	}
