@@ -55,7 +55,7 @@ func Open(ctx context.Context, c *Config, witnesses *leaseclient.Client, command
 			return nil, err
 		}
 		h.origin, h.store = from, store
-		h.open(a.guard.Promise, core.Setup{Before: before, Rebooted: rebooted})
+		h.open(a.guard.Promise, core.Config{Previous: before, Rebooted: rebooted})
 		if err := h.openFailsafe(a.socket, store); err != nil {
 			return nil, err
 		}

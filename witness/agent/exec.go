@@ -88,7 +88,7 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 			end(err)
 		}
 	}
-	h.open(guard.Promise{Guard: api.GuardSoftware, Within: execWithin}, core.Setup{Linger: execLinger})
+	h.open(guard.Promise{Guard: api.GuardSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
 	if err := h.run(ctx); err != nil {
 		return 0, err
 	}

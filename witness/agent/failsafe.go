@@ -40,7 +40,7 @@ type failsafeSocket struct{ conn *net.UDPConn }
 
 // datagram is a failsafe message that has not been authenticated yet.
 type datagram struct {
-	core.Message
+	core.FailsafeMessage
 	from netip.AddrPort
 }
 
@@ -95,7 +95,7 @@ func (s *failsafeSocket) serve(holders []*holder) (stop func()) {
 				return
 			}
 			d := datagram{from: from}
-			if err != nil || json.Unmarshal(buffer[:n], &d.Message) != nil {
+			if err != nil || json.Unmarshal(buffer[:n], &d.FailsafeMessage) != nil {
 				continue
 			}
 			select {
@@ -109,7 +109,7 @@ func (s *failsafeSocket) serve(holders []*holder) (stop func()) {
 
 // send ignores errors, because the primary reports a standby that does not reply. The deadline keeps
 // a full socket buffer from blocking the loop of a lease.
-func (s *failsafeSocket) send(m core.Message, to netip.AddrPort) {
+func (s *failsafeSocket) send(m core.FailsafeMessage, to netip.AddrPort) {
 	raw, err := json.Marshal(m)
 	if s == nil || err != nil {
 		return
@@ -184,11 +184,11 @@ func rootCause(err error) error {
 }
 
 // sendRequests sends the primary's failsafe requests, and logs when failsafe mode begins and ends.
-func (h *holder) sendRequests(requests []core.Request) {
+func (h *holder) sendRequests(requests []core.FailsafeRequest) {
 	for _, r := range requests {
 		for _, text := range r.Addresses {
 			if address, err := netip.ParseAddr(text); err == nil {
-				h.failsafe.socket.send(r.Message, netip.AddrPortFrom(address, r.Port))
+				h.failsafe.socket.send(r.FailsafeMessage, netip.AddrPortFrom(address, r.Port))
 			}
 		}
 	}
@@ -204,7 +204,7 @@ func (h *holder) sendRequests(requests []core.Request) {
 }
 
 func (h *holder) receive(d datagram) {
-	if reply := h.core.Receive(guard.Now(), d.Message, h.failsafe.save); reply != nil {
+	if reply := h.core.HandleFailsafeMessage(guard.Now(), d.FailsafeMessage, h.failsafe.save); reply != nil {
 		h.failsafe.socket.send(*reply, d.from)
 	}
 }

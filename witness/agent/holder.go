@@ -42,10 +42,10 @@ type holder struct {
 }
 
 // open completes s with what `run` and `exec` have in common, and creates the core.
-func (h *holder) open(p guard.Promise, s core.Setup) {
-	s.Lease, s.Member, s.Timeout = h.Name, h.Member, h.Timeout
+func (h *holder) open(p guard.Promise, s core.Config) {
+	s.Lease, s.Member, s.JobTimeout = h.Name, h.Member, h.Timeout
 	s.BusyTimeout = h.BusyTimeout
-	s.Guard, s.Within = p.Guard, p.Within
+	s.SelfFencing, s.SelfFencingTimeout = p.Guard, p.Within
 	s.NewSession = rand.Text
 	h.core, h.said = core.New(guard.Now(), s), map[string]string{}
 	h.events, h.ended = make(chan func(time.Duration)), make(chan struct{})
@@ -53,7 +53,7 @@ func (h *holder) open(p guard.Promise, s core.Setup) {
 
 // unreleased returns the release that no witness has answered when run has returned, if there is one.
 func (h *holder) unreleased() []pendingRelease {
-	call := h.core.Unreleased(guard.Now())
+	call := h.core.PendingRelease(guard.Now())
 	if call == nil {
 		return nil
 	}
@@ -70,12 +70,12 @@ func (h *holder) run(ctx context.Context) error {
 		unsavedPromises := h.savePromises()
 		now := guard.Now()
 		step := h.core.Next(now)
-		h.openUntil.Store(int64(h.core.OpenUntil()))
+		h.openUntil.Store(int64(h.core.WritableUntil()))
 		unsaved := h.save()
-		if h.core.Unable = cmp.Or(unsaved, unsavedPromises); step.Exit {
-			return h.core.Stuck()
+		if h.core.LocalErr = cmp.Or(unsaved, unsavedPromises); step.Exit {
+			return h.core.StopError()
 		}
-		if step.Cancel {
+		if step.CancelJob {
 			cancel()
 		}
 		if a := step.Arm; a != nil {
@@ -89,8 +89,8 @@ func (h *holder) run(ctx context.Context) error {
 			cancel = stop
 			h.begin(func() func(time.Duration) {
 				defer stop()
-				r := core.Result{Err: unsaved, Untouched: true}
-				if j.Verb != core.Promote || unsaved == nil {
+				r := core.JobResult{Err: unsaved, DriverNotCalled: true}
+				if j.Kind != core.JobPromote || unsaved == nil {
 					r = h.work(job, j)
 				}
 				return func(now time.Duration) { h.done(now, j, r) }
@@ -98,13 +98,13 @@ func (h *holder) run(ctx context.Context) error {
 		}
 		if c := step.Call; c != nil {
 			h.begin(func() func(time.Duration) {
-				ctx, cancel := context.WithTimeout(context.Background(), c.Limit)
+				ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 				defer cancel()
 				a, err := h.witnesses.Call(ctx, h.Name, c.Verb, h.origin.addTo(c.Body))
 				return func(now time.Duration) { h.answered(now, c, a, err) }
 			})
 		}
-		h.sendRequests(step.Send)
+		h.sendRequests(step.FailsafeRequests)
 		select {
 		case event := <-h.events:
 			event(guard.Now())
@@ -112,8 +112,8 @@ func (h *holder) run(ctx context.Context) error {
 			h.receive(d)
 		case <-leave:
 			leave = nil
-			h.core.Leave(guard.Now())
-		case <-time.After(step.Wake - guard.Now()):
+			h.core.StartShutdown(guard.Now())
+		case <-time.After(step.WakeAt - guard.Now()):
 		}
 	}
 }
@@ -144,30 +144,30 @@ func (h *holder) scope(of driver.Holder) hook.Scope {
 	return hook.Scope{Member: h.Member, Holder: of}
 }
 
-func (h *holder) arm(a *core.Arm) error {
-	ctx, cancel := context.WithTimeout(context.Background(), a.Strike-guard.Now())
+func (h *holder) arm(a *core.ArmRequest) error {
+	ctx, cancel := context.WithTimeout(context.Background(), a.Deadline-guard.Now())
 	defer cancel()
 	scope := h.scope(driver.Holder{Lease: h.Name, Member: h.Member, Epoch: a.Epoch})
-	o := guard.Order{Lease: h.Name, Term: a.Term, Strike: a.Strike}
-	if a.First {
+	o := guard.Order{Lease: h.Name, Term: a.Term, Strike: a.Deadline}
+	if a.FirstInTerm {
 		o.Scope = &scope
 	}
 	return h.guard.Send(ctx, o)
 }
 
-func (h *holder) armed(now time.Duration, a *core.Arm, err error) {
-	if h.core.OpenUntil() != 0 { // else the order to disarm may have been first
+func (h *holder) armed(now time.Duration, a *core.ArmRequest, err error) {
+	if h.core.WritableUntil() != 0 { // else the order to disarm may have been first
 		h.fault("guard", "cannot arm self-fencing", err)
 	}
-	h.core.Armed(now, a, err)
+	h.core.HandleArmResult(now, a, err)
 }
 
 func (h *holder) answered(now time.Duration, c *core.Call, a api.LeaseResponse, err error) {
 	if h.fault("call", "the request to "+c.Verb+" the lease failed", err); err != nil {
-		h.core.Failed(now, leaseclient.Rule(err))
+		h.core.HandleCallError(now, leaseclient.Rule(err))
 	} else {
 		h.updateCluster(a)
-		h.core.Answered(now, a)
+		h.core.HandleResponse(now, a)
 		h.say("answer", slog.LevelInfo, a.Why)
 	}
 	if h.heard != nil {
@@ -195,14 +195,14 @@ func (h *holder) updateCluster(a api.LeaseResponse) {
 	}
 }
 
-func (h *holder) done(now time.Duration, j *core.Job, r core.Result) {
-	if j.Verb != core.Look || !h.core.Cancelled() {
-		h.fault(string(j.Verb), jobMessages[j.Verb].failed, r.Err)
+func (h *holder) done(now time.Duration, j *core.Job, r core.JobResult) {
+	if j.Kind != core.JobStatus || !h.core.IsJobCanceled() {
+		h.fault(string(j.Kind), jobMessages[j.Kind].failed, r.Err)
 	}
-	if r.Lost != "" {
-		h.say("lost", slog.LevelError, "this member had data that the primary lacks: "+r.Lost)
+	if r.LostWrites != "" {
+		h.say("lost", slog.LevelError, "this member had data that the primary lacks: "+r.LostWrites)
 	}
-	h.core.Done(now, r)
+	h.core.HandleJobResult(now, r)
 }
 
 // fault logs an error when it begins, and not every time.

@@ -59,7 +59,7 @@ func (d *disk) load() (r core.Record, rebooted bool, err error) {
 		return r, false, err
 	}
 	s, _, unread := ReadLeaseState(d.dir, d.state.Lease)
-	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, Open: s.MayHaveWritten && len(session) > 0}
+	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, MayHaveWritten: s.MayHaveWritten && len(session) > 0}
 	d.state.BootID, _, err = epoch.Clock()
 	return d.saved, s.BootID != d.state.BootID && !errors.Is(unread, os.ErrNotExist), err
 }
@@ -73,7 +73,7 @@ func (d *disk) save(r core.Record) error {
 			return err
 		}
 	}
-	d.state.Epoch, d.state.HoldsLease, d.state.Expiry, d.state.MayHaveWritten = r.Epoch, r.Holds, r.End, r.Open
+	d.state.Epoch, d.state.HoldsLease, d.state.Expiry, d.state.MayHaveWritten = r.Epoch, r.HoldsLease, r.Expiry, r.MayHaveWritten
 	raw, err := json.Marshal(d.state)
 	if err == nil {
 		err = os.WriteFile(d.path(".next"), append(raw, '\n'), 0o644)

@@ -16,48 +16,48 @@ import (
 )
 
 // jobMessages has the log messages for the result of each job. A job whose success is not logged has no done message.
-var jobMessages = map[core.Verb]struct{ done, failed string }{
-	core.Look:     {failed: "cannot check the status of the service"},
-	core.Start:    {"started the service", "cannot start the service"},
-	core.Promote:  {"promoted the service to primary", "cannot promote the service"},
-	core.Follow:   {"configured the service to replicate from the primary", "cannot configure the service to replicate from the primary"},
-	core.Down:     {"demoted the service", "cannot demote or stop the service"},
-	core.Disarm:   {failed: "cannot disarm self-fencing"},
-	core.Alone:    {"the primary no longer waits for a replica before it acknowledges writes", "cannot turn off synchronous replication"},
-	core.NotAlone: {"the primary now waits for a replica before it acknowledges writes", "cannot turn on synchronous replication"},
+var jobMessages = map[core.JobKind]struct{ done, failed string }{
+	core.JobStatus:     {failed: "cannot check the status of the service"},
+	core.JobStart:      {"started the service", "cannot start the service"},
+	core.JobPromote:    {"promoted the service to primary", "cannot promote the service"},
+	core.JobFollow:     {"configured the service to replicate from the primary", "cannot configure the service to replicate from the primary"},
+	core.JobDemote:     {"demoted the service", "cannot demote or stop the service"},
+	core.JobDisarm:     {failed: "cannot disarm self-fencing"},
+	core.JobSetAlone:   {"the primary no longer waits for a replica before it acknowledges writes", "cannot turn off synchronous replication"},
+	core.JobClearAlone: {"the primary now waits for a replica before it acknowledges writes", "cannot turn on synchronous replication"},
 }
 
 // work does a job, beside the loop.
-func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
+func (h *holder) work(parent context.Context, j *core.Job) (r core.JobResult) {
 	parent = hook.With(parent, h.scope(j.Holder))
-	ctx, cancel := context.WithTimeout(parent, j.Limit)
+	ctx, cancel := context.WithTimeout(parent, j.DemoteTimeout)
 	defer cancel()
-	switch j.Verb {
-	case core.Look:
+	switch j.Kind {
+	case core.JobStatus:
 		r.Status, r.Err = h.Driver.Status(ctx)
-	case core.Start:
+	case core.JobStart:
 		r.Err = h.Driver.Start(ctx)
-	case core.Follow:
-		r.Lost, r.Err = h.Driver.Follow(ctx, j.Holder)
-	case core.Promote:
-		r.Untouched = true
-		r.Err = h.promote(ctx, j, &r.Untouched)
-	case core.Alone, core.NotAlone:
+	case core.JobFollow:
+		r.LostWrites, r.Err = h.Driver.Follow(ctx, j.Holder)
+	case core.JobPromote:
+		r.DriverNotCalled = true
+		r.Err = h.promote(ctx, j, &r.DriverNotCalled)
+	case core.JobSetAlone, core.JobClearAlone:
 		r.Err = errors.New("the driver does not support synchronous replication")
 		if d, ok := h.Driver.(driver.Synchronous); ok {
-			r.Err = d.SetAlone(ctx, j.Verb == core.Alone)
+			r.Err = d.SetAlone(ctx, j.Kind == core.JobSetAlone)
 		}
-	case core.Down:
+	case core.JobDemote:
 		// Beside the work: a log that blocks must not keep the service open.
-		go h.log.Log(ctx, textutil.Either(j.Why == core.Ends, slog.LevelInfo, slog.LevelWarn), "stepping down: "+j.Why)
+		go h.log.Log(ctx, textutil.Either(j.Reason == core.ReasonShutdown, slog.LevelInfo, slog.LevelWarn), "stepping down: "+j.Reason)
 		if r.Killed, r.Err = h.down(parent, ctx, j); r.Err == nil {
 			h.disarm(j)
 		}
-	case core.Disarm:
+	case core.JobDisarm:
 		h.disarm(j)
 	}
-	if r.Err == nil && j.Verb != core.Look && j.Verb != core.Disarm {
-		h.log.Info(jobMessages[j.Verb].done, "epoch", j.Holder.Epoch)
+	if r.Err == nil && j.Kind != core.JobStatus && j.Kind != core.JobDisarm {
+		h.log.Info(jobMessages[j.Kind].done, "epoch", j.Holder.Epoch)
 	}
 	return r
 }
@@ -105,7 +105,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 
 // down demotes the service while inTime lasts, and stops it if that fails. killed reports the latter.
 func (h *holder) down(parent, inTime context.Context, j *core.Job) (killed bool, err error) {
-	if !j.Stopped {
+	if !j.AlreadyStopped {
 		if err = inTime.Err(); err == nil {
 			err = h.Driver.Demote(inTime)
 		}

@@ -78,14 +78,14 @@ func (a *agent) start() {
 	a.down = false
 	a.guard.down = false
 	a.endpoint = a.w.rng.IntN(len(a.w.nodes))
-	a.core = core.New(a.now(), core.Setup{
-		Lease:    a.service.name,
-		Member:   a.member,
-		Guard:    a.service.guard,
-		Within:   2,
-		Timeout:  10 * time.Second,
-		Before:   a.saved,
-		Rebooted: a.savedBoot != a.host.bootID(),
+	a.core = core.New(a.now(), core.Config{
+		Lease:              a.service.name,
+		Member:             a.member,
+		SelfFencing:        a.service.guard,
+		SelfFencingTimeout: 2,
+		JobTimeout:         10 * time.Second,
+		Previous:           a.saved,
+		Rebooted:           a.savedBoot != a.host.bootID(),
 		NewSession: func() string {
 			a.w.leaseID++
 			return fmt.Sprint("session-", a.w.leaseID)
@@ -124,7 +124,7 @@ func (a *agent) setRole(role driver.Role) {
 // turn starts whatever the core asks for, as the loop of the real agent does.
 func (a *agent) turn() {
 	w := a.w
-	a.core.Unable = a.core.SavePromises(a.now(), a.savePromises)
+	a.core.LocalErr = a.core.SavePromises(a.now(), a.savePromises)
 	step := a.core.Next(a.now())
 	a.saved = a.core.Record()
 	a.savedBoot = a.host.bootID()
@@ -135,59 +135,59 @@ func (a *agent) turn() {
 	}
 	if arm := step.Arm; arm != nil {
 		w.after(time.Millisecond, &a.actor, func() {
-			a.armGuard(arm.Strike)
-			a.core.Armed(a.now(), arm, nil)
+			a.armGuard(arm.Deadline)
+			a.core.HandleArmResult(a.now(), arm, nil)
 			a.turn()
 		})
 	}
 	if call := step.Call; call != nil {
 		a.call(call)
 	}
-	a.sendRequests(step.Send)
+	a.sendRequests(step.FailsafeRequests)
 	if job := step.Job; job != nil {
 		finish := func() {
-			a.core.Done(a.now(), a.work(job))
+			a.core.HandleJobResult(a.now(), a.work(job))
 			a.turn()
 		}
 		// Most status checks take no time, which keeps idle agents cheap.
-		if job.Verb == core.Look && !w.chance(8) {
+		if job.Kind == core.JobStatus && !w.chance(8) {
 			finish()
 			return
 		}
 		w.after(w.between(10*time.Millisecond, 600*time.Millisecond), &a.actor, finish)
 	}
-	if a.wakeAt > a.now() && a.wakeAt <= step.Wake && a.wakeLife == a.life {
+	if a.wakeAt > a.now() && a.wakeAt <= step.WakeAt && a.wakeLife == a.life {
 		return
 	}
-	a.wakeAt, a.wakeLife = step.Wake, a.life
-	w.after(a.until(step.Wake), &a.actor, func() {
-		if a.wakeAt == step.Wake {
+	a.wakeAt, a.wakeLife = step.WakeAt, a.life
+	w.after(a.until(step.WakeAt), &a.actor, func() {
+		if a.wakeAt == step.WakeAt {
 			a.turn()
 		}
 	})
 }
 
 // work does one job on the service.
-func (a *agent) work(job *core.Job) core.Result {
-	switch job.Verb {
-	case core.Look:
-		return core.Result{Status: driver.Status{Role: a.role, Unfit: a.unfit, StartsReadOnly: true}}
-	case core.Start:
+func (a *agent) work(job *core.Job) core.JobResult {
+	switch job.Kind {
+	case core.JobStatus:
+		return core.JobResult{Status: driver.Status{Role: a.role, Unfit: a.unfit, StartsReadOnly: true}}
+	case core.JobStart:
 		if a.role == driver.Stopped {
 			a.setRole(driver.Replica)
 		}
-	case core.Promote:
-		if a.core.Cancelled() || a.now() >= a.core.OpenUntil() {
-			return core.Result{Err: errors.New("the lease has ended")}
+	case core.JobPromote:
+		if a.core.IsJobCanceled() || a.now() >= a.core.WritableUntil() {
+			return core.JobResult{Err: errors.New("the lease has ended")}
 		}
 		a.setRole(driver.Primary)
-	case core.Down, core.Disarm:
-		if a.role == driver.Primary && job.Verb == core.Down {
+	case core.JobDemote, core.JobDisarm:
+		if a.role == driver.Primary && job.Kind == core.JobDemote {
 			a.setRole(driver.Replica)
 		}
 		a.strikeAt = 0
 	}
-	return core.Result{}
+	return core.JobResult{}
 }
 
 // armGuard sets the time at which the guard stops the service. A software guard can hang together
@@ -216,7 +216,7 @@ func (a *agent) armGuard(strikeAt time.Duration) {
 // copies of the request may still take effect at any later time.
 func (a *agent) call(call *core.Call) {
 	w, said := a.w, a.said(call)
-	deadline, life, finished := w.now+call.Limit, a.life, false
+	deadline, life, finished := w.now+call.Timeout, a.life, false
 	var ask func(n *node)
 	ask = func(n *node) {
 		respond := func(answer api.LeaseResponse, err *entry.Error) {
@@ -226,9 +226,9 @@ func (a *agent) call(call *core.Call) {
 			finished = true
 			a.endpoint = n.id
 			if err != nil {
-				a.core.Failed(a.now(), err.Rule)
+				a.core.HandleCallError(a.now(), err.Rule)
 			} else {
-				a.core.Answered(a.now(), answer)
+				a.core.HandleResponse(a.now(), answer)
 			}
 			a.turn()
 		}
@@ -246,7 +246,7 @@ func (a *agent) call(call *core.Call) {
 				ask(w.nodes[(n.id+1)%len(w.nodes)])
 			default:
 				finished = true
-				a.core.Failed(a.now(), "")
+				a.core.HandleCallError(a.now(), "")
 				a.turn()
 			}
 		})

@@ -62,14 +62,14 @@ func (a *agent) savePromises(p core.Promises) error {
 }
 
 // sendRequests delivers failsafe requests to the agents at their addresses, and the replies back.
-func (a *agent) sendRequests(requests []core.Request) {
+func (a *agent) sendRequests(requests []core.FailsafeRequest) {
 	w := a.w
 	for _, request := range requests {
 		for _, standby := range a.service.agents {
 			if standby.down || !slices.Contains(request.Addresses, standby.host.address) {
 				continue
 			}
-			w.send(a.host.place, standby.host.place, &standby.actor, func() { standby.receive(request.Message, a) })
+			w.send(a.host.place, standby.host.place, &standby.actor, func() { standby.receive(request.FailsafeMessage, a) })
 		}
 	}
 	if a.core.InFailsafeMode() && !a.inFailsafe {
@@ -79,9 +79,9 @@ func (a *agent) sendRequests(requests []core.Request) {
 	a.inFailsafe = a.core.InFailsafeMode()
 }
 
-func (a *agent) receive(m core.Message, from *agent) {
+func (a *agent) receive(m core.FailsafeMessage, from *agent) {
 	w := a.w
-	if reply := a.core.Receive(a.now(), m, a.savePromises); reply != nil {
+	if reply := a.core.HandleFailsafeMessage(a.now(), m, a.savePromises); reply != nil {
 		w.after(a.service.replyDelay, nil, func() {
 			w.send(a.host.place, from.host.place, &from.actor, func() { from.receive(*reply, a) })
 		})

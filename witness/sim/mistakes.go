@@ -81,7 +81,7 @@ func (w *world) crashAgent() {
 func (w *world) restartAgent() {
 	if a := w.someAgent(); a.runs() {
 		w.trace("%s is restarted", a)
-		a.core.Leave(a.now())
+		a.core.StartShutdown(a.now())
 		a.turn()
 	}
 }

@@ -13,10 +13,10 @@ import (
 
 // Call is a question to the witnesses.
 type Call struct {
-	Verb  string // acquire, renew or release
-	Body  api.ReleaseCall
-	Limit time.Duration // for which the answer is waited for
-	sent  time.Duration
+	Verb    string // acquire, renew or release
+	Body    api.ReleaseCall
+	Timeout time.Duration // for which the answer is waited for
+	sent    time.Duration
 }
 
 func (c *Core) nextWord(now time.Duration) *Call {
@@ -24,7 +24,7 @@ func (c *Core) nextWord(now time.Duration) *Call {
 	if t != nil && (t.stuck != nil || t.phase == closing && now >= t.end) {
 		return nil // silence lets the witnesses have the host powered off
 	}
-	call := &Call{Verb: "acquire", Limit: max(c.ttl/2, 2*time.Second), sent: now}
+	call := &Call{Verb: "acquire", Timeout: max(c.ttl/2, 2*time.Second), sent: now}
 	call.Body.LeaseCall = api.LeaseCall{Member: c.Member, Session: c.session, Report: c.report(now)}
 	news := differ(call.Body.Report, c.told)
 	switch {
@@ -59,7 +59,7 @@ func differ(a, b api.MemberReport) bool {
 }
 
 func (c *Core) report(now time.Duration) api.MemberReport {
-	r := api.MemberReport{Position: c.status.Position, After: c.after, Lost: cut(c.lost), Seq: c.told.Seq, Guard: c.Guard, Within: c.Within}
+	r := api.MemberReport{Position: c.status.Position, After: c.after, Lost: cut(c.lost), Seq: c.told.Seq, Guard: c.SelfFencing, Within: c.SelfFencingTimeout}
 	r.StartsReadOnly = c.status.StartsReadOnly
 	r.Why = cut(c.unready(now))
 	r.Ready = r.Why == ""
@@ -105,8 +105,8 @@ func (c *Core) unready(now time.Duration) string {
 		return "the service was made read-only while the cluster was in maintenance mode"
 	case t != nil:
 		return ""
-	case c.Unable != nil:
-		return c.Unable.Error()
+	case c.LocalErr != nil:
+		return c.LocalErr.Error()
 	case c.trouble != "":
 		return c.trouble
 	case c.status.Role == "":
@@ -121,8 +121,8 @@ func (c *Core) unready(now time.Duration) string {
 	return c.status.Unfit
 }
 
-// Failed takes a call without an answer. rule is that of the refusal, if it was one.
-func (c *Core) Failed(now time.Duration, rule string) {
+// HandleCallError takes a call without an answer. rule is that of the refusal, if it was one.
+func (c *Core) HandleCallError(now time.Duration, rule string) {
 	c.expire(now)
 	call := c.call
 	c.contacted = true
@@ -161,8 +161,8 @@ func (c *Core) released(now time.Duration, ended bool) {
 	}
 }
 
-// Answered takes the answer to the call.
-func (c *Core) Answered(now time.Duration, a api.LeaseResponse) {
+// HandleResponse takes the answer to the call.
+func (c *Core) HandleResponse(now time.Duration, a api.LeaseResponse) {
 	c.expire(now)
 	call := c.call
 	c.call, c.refused = nil, false

@@ -186,12 +186,12 @@ func TestMaintenanceModeAllowsASwitchoverButNoFailover(t *testing.T) {
 
 // The witnesses take a renewal from another boot for the call of a copy, and raise an alert.
 func TestARebootedAgentDoesNotRenewItsOldSession(t *testing.T) {
-	before := core.Record{Session: "of the last boot", Epoch: 1, Open: true}
-	c := core.New(0, core.Setup{Before: before, Rebooted: true, NewSession: rand.Text})
+	before := core.Record{Session: "of the last boot", Epoch: 1, MayHaveWritten: true}
+	c := core.New(0, core.Config{Previous: before, Rebooted: true, NewSession: rand.Text})
 	if step := c.Next(0); step.Call != nil || step.Job == nil {
 		t.Fatalf("the agent must check its service before it calls the witnesses: %+v", step)
 	}
-	c.Done(0, core.Result{Status: driver.Status{Role: driver.Stopped}})
+	c.HandleJobResult(0, core.JobResult{Status: driver.Status{Role: driver.Stopped}})
 	if call := c.Next(0).Call; call == nil || call.Verb != "release" {
 		t.Fatalf("the first call is %+v, want a release", call)
 	}

@@ -16,38 +16,38 @@ const (
 	patience   = 3                // failed checks in a row after which a primary reports that it is not ready
 )
 
-// Ends is why an agent steps down after [Core.Leave].
-const Ends = "the agent is shutting down"
+// ReasonShutdown is why an agent steps down after [Core.StartShutdown].
+const ReasonShutdown = "the agent is shutting down"
 
-// Setup is what a [Core] begins with.
-type Setup struct {
-	Lease, Member string
-	Guard         api.Guard
-	Within        int64         // seconds, as in [lease.Report]
-	Timeout       time.Duration // of start, promote and follow
+// Config is what a [Core] begins with.
+type Config struct {
+	Lease, Member      string
+	SelfFencing        api.Guard
+	SelfFencingTimeout int64         // seconds, as in [lease.Report]
+	JobTimeout         time.Duration // of start, promote and follow
 	// BusyTimeout is how long a primary may be busy before another member may take over.
 	BusyTimeout time.Duration
 	// Linger, if it is not 0, limits how long a leaving agent waits for the answer to its release. The
 	// agent then also exits before its lease expires, so that its caller learns of the loss in time.
-	Linger     time.Duration
-	NewSession func() string
-	Rebooted   bool   // the machine has started since Before
-	Before     Record // as the last agent left it
+	ReleaseTimeout time.Duration
+	NewSession     func() string
+	Rebooted       bool   // the machine has started since Before
+	Previous       Record // as the last agent left it
 }
 
 // Record is what has to be on disk before a step is taken.
 type Record struct {
-	Session string        // "" until the witnesses know it, and after it was left
-	Epoch   uint64        // the last that was heard of
-	Open    bool          // the service may have taken writes in an epoch that is not released
-	Holds   bool          // until End
-	End     time.Duration // of the lease
+	Session        string        // "" until the witnesses know it, and after it was left
+	Epoch          uint64        // the last that was heard of
+	MayHaveWritten bool          // the service may have taken writes in an epoch that is not released
+	HoldsLease     bool          // until End
+	Expiry         time.Duration // of the lease
 }
 
 // Core is the state of the agent of one lease.
 type Core struct {
-	Setup
-	Unable error // why the agent itself could promote nothing; its shell sets it
+	Config
+	LocalErr error // why the agent itself could promote nothing; its shell sets it
 
 	session string
 	joined  bool // the witnesses know the session
@@ -135,15 +135,15 @@ const (
 )
 
 // New returns the core of an agent that starts now.
-func New(now time.Duration, s Setup) *Core {
-	c := &Core{Setup: s, session: s.Before.Session, joined: s.Before.Session != "", ttl: assumedTTL}
-	c.answer.Epoch = s.Before.Epoch
+func New(now time.Duration, s Config) *Core {
+	c := &Core{Config: s, session: s.Previous.Session, joined: s.Previous.Session != "", ttl: assumedTTL}
+	c.answer.Epoch = s.Previous.Epoch
 	// After a new start a look is enough. A driver that cannot stop would else have the machine reset at each.
-	if s.Before.Open && !s.Rebooted {
+	if s.Previous.MayHaveWritten && !s.Rebooted {
 		c.stray(now, "the previous agent process may have left the service writable")
 	} else if c.joined {
-		c.begin(term{phase: closed, used: s.Before.Open, otherBoot: s.Rebooted})
-		if s.Before.Open {
+		c.begin(term{phase: closed, used: s.Previous.MayHaveWritten, otherBoot: s.Rebooted})
+		if s.Previous.MayHaveWritten {
 			c.term.failure = "the host restarted"
 		}
 	}
@@ -155,8 +155,8 @@ func New(now time.Duration, s Setup) *Core {
 	return c
 }
 
-// Leave begins a planned end: demote, release, leave.
-func (c *Core) Leave(now time.Duration) {
+// StartShutdown begins a planned end: demote, release, leave.
+func (c *Core) StartShutdown(now time.Duration) {
 	if c.leaving {
 		return
 	}
@@ -165,19 +165,19 @@ func (c *Core) Leave(now time.Duration) {
 		c.begin(term{phase: closed})
 		c.nextCall = now
 	}
-	c.close(now, Ends)
+	c.close(now, ReasonShutdown)
 	c.term.release, c.term.leave = c.joined, true
 }
 
 // releaseDeadline returns when a leaving agent stops waiting for the answer to its release.
 func (c *Core) releaseDeadline(now time.Duration) time.Duration {
-	if c.Linger == 0 {
+	if c.ReleaseTimeout == 0 {
 		return now + c.ttl
 	}
 	if t := c.term; t != nil && t.used {
-		return min(now+c.Linger, c.strikeAt(t.end))
+		return min(now+c.ReleaseTimeout, c.strikeAt(t.end))
 	}
-	return now + c.Linger
+	return now + c.ReleaseTimeout
 }
 
 // mayRelease reports whether the service is known to accept no writes at the end of a term.
@@ -189,8 +189,8 @@ func (c *Core) mayRelease() bool {
 	return c.fresh || !t.used
 }
 
-// Unreleased returns the release that an agent that has exited still owes the witnesses, or nil.
-func (c *Core) Unreleased(now time.Duration) *api.ReleaseCall {
+// PendingRelease returns the release that an agent that has exited still owes the witnesses, or nil.
+func (c *Core) PendingRelease(now time.Duration) *api.ReleaseCall {
 	if !c.joined || !c.mayRelease() {
 		return nil
 	}
@@ -208,9 +208,9 @@ func (c *Core) Record() Record {
 		r.Session = c.session
 	}
 	if t := c.term; t != nil {
-		r.Open = t.used
+		r.MayHaveWritten = t.used
 		if t.epoch != 0 && t.phase < closed && !t.lapsed {
-			r.Holds, r.End = true, t.end
+			r.HoldsLease, r.Expiry = true, t.end
 		}
 	}
 	return r
@@ -258,8 +258,8 @@ func (c *Core) lapse(now time.Duration, why string) {
 func (c *Core) demoteAt(end time.Duration) time.Duration { return end - c.ttl/5 }
 func (c *Core) strikeAt(end time.Duration) time.Duration { return end - c.ttl/20 }
 
-// OpenUntil is when the service must begin to stop taking writes; 0 if it may take none. A renewal counts once the guard knows it.
-func (c *Core) OpenUntil() time.Duration {
+// WritableUntil is when the service must begin to stop taking writes; 0 if it may take none. A renewal counts once the guard knows it.
+func (c *Core) WritableUntil() time.Duration {
 	t := c.term
 	if t == nil || t.phase >= closing {
 		return 0
@@ -271,7 +271,7 @@ func (c *Core) OpenUntil() time.Duration {
 }
 
 func (c *Core) expire(now time.Duration) {
-	if until := c.OpenUntil(); until != 0 && now >= until {
+	if until := c.WritableUntil(); until != 0 && now >= until {
 		if t := c.term; t.arming && now < c.demoteAt(t.end) {
 			c.fail(now, "the self-fencing process is not responding")
 		}

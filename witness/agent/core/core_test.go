@@ -137,7 +137,7 @@ func TestSchedules(t *testing.T) {
 					m.core, m.strike, m.role, m.hung, m.rebooted = nil, 0, driver.Stopped, false, true
 				case 7:
 					if m.core != nil {
-						m.core.Leave(w.now)
+						m.core.StartShutdown(w.now)
 					}
 				}
 				w.pass(tick + time.Duration(w.Int64N(int64(ttl))))

@@ -35,9 +35,9 @@ type peer struct {
 	missed   int           // The requests that were sent since its last reply.
 }
 
-// Request is a failsafe message to a standby. It may be lost, delayed or duplicated.
-type Request struct {
-	Message
+// FailsafeRequest is a failsafe message to a standby. It may be lost, delayed or duplicated.
+type FailsafeRequest struct {
+	FailsafeMessage
 	Addresses []string
 	Port      uint16
 }
@@ -100,29 +100,31 @@ func (c *Core) nextRound() time.Duration {
 
 // nextRequests returns the failsafe requests that are due. While the lease is being renewed, they
 // ask for no promise and only check that the standbys can be reached.
-func (c *Core) nextRequests(now time.Duration) []Request {
+func (c *Core) nextRequests(now time.Duration) []FailsafeRequest {
 	if due := c.nextRound(); due == 0 || now < due {
 		return nil
 	}
 	f := &c.failsafe
 	f.lastRound = now
-	var requests []Request
+	var requests []FailsafeRequest
 	for i := range f.peers {
 		p := &f.peers[i]
 		p.missed++
-		m := Message{Lease: c.Lease, Standby: p.Member, Sent: now}
+		m := FailsafeMessage{Lease: c.Lease, Standby: p.Member, Sent: now}
 		if now >= c.overdueAt() {
 			m.Duration = c.ttl + c.selfFencingTime()
 		}
-		requests = append(requests, Request{Message: m.signed(p.Key), Addresses: p.Addresses, Port: p.Port})
+		requests = append(requests, FailsafeRequest{FailsafeMessage: m.signed(p.Key), Addresses: p.Addresses, Port: p.Port})
 	}
 	return requests
 }
 
-func (c *Core) selfFencingTime() time.Duration { return time.Duration(c.Within) * time.Second }
+func (c *Core) selfFencingTime() time.Duration {
+	return time.Duration(c.SelfFencingTimeout) * time.Second
+}
 
 // takeReply extends the deadline as far as the promises of all standbys allow.
-func (c *Core) takeReply(now time.Duration, reply Message) {
+func (c *Core) takeReply(now time.Duration, reply FailsafeMessage) {
 	c.expire(now)
 	f := &c.failsafe
 	i := slices.IndexFunc(f.peers, func(p peer) bool { return p.Member == reply.Standby })
@@ -148,7 +150,7 @@ func (c *Core) takeReply(now time.Duration, reply Message) {
 
 // promisedDeadline counts from the request. The standby counts from a later moment, when it received
 // the request, so its promise outlasts this deadline however long the reply took.
-func (c *Core) promisedDeadline(now time.Duration, reply Message) time.Duration {
+func (c *Core) promisedDeadline(now time.Duration, reply FailsafeMessage) time.Duration {
 	return min(reply.Sent, now) + reply.Duration - c.selfFencingTime()
 }
 

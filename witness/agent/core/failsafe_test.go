@@ -19,11 +19,11 @@ type failsafeMember struct {
 	pending *core.Call
 	disk    core.Promises
 	diskErr error
-	jobs    []core.Verb
+	jobs    []core.JobKind
 }
 
 func newFailsafeMember(name string) *failsafeMember {
-	setup := core.Setup{Lease: "db", Member: name, Within: 2, NewSession: func() string { return "session-1" }}
+	setup := core.Config{Lease: "db", Member: name, SelfFencingTimeout: 2, NewSession: func() string { return "session-1" }}
 	return &failsafeMember{Core: core.New(0, setup), status: driver.Status{Role: driver.Replica}}
 }
 
@@ -36,37 +36,37 @@ func (m *failsafeMember) save(p core.Promises) error {
 
 // run steps through a span of time and returns the last failsafe request. The witnesses are
 // unreachable if answer is nil.
-func (m *failsafeMember) run(from, to time.Duration, answer *api.LeaseResponse) (request core.Message) {
+func (m *failsafeMember) run(from, to time.Duration, answer *api.LeaseResponse) (request core.FailsafeMessage) {
 	for now := from; now < to; now += 100 * time.Millisecond {
 		_ = m.SavePromises(now, m.save) // The tests observe the effect of an error.
 		step := m.Next(now)
 		if step.Arm != nil {
-			m.Armed(now, step.Arm, nil)
+			m.HandleArmResult(now, step.Arm, nil)
 		}
 		if job := step.Job; job != nil {
-			m.jobs = append(m.jobs, job.Verb)
-			if job.Verb == core.Promote {
+			m.jobs = append(m.jobs, job.Kind)
+			if job.Kind == core.JobPromote {
 				m.status.Role = driver.Primary
 			}
-			m.Done(now, core.Result{Status: m.status})
+			m.HandleJobResult(now, core.JobResult{Status: m.status})
 		}
 		if step.Call != nil {
 			m.pending = step.Call
 			if answer == nil {
-				m.Failed(now, "")
+				m.HandleCallError(now, "")
 			} else {
-				m.Answered(now, *answer)
+				m.HandleResponse(now, *answer)
 			}
 		}
-		for _, r := range step.Send {
-			request = r.Message
+		for _, r := range step.FailsafeRequests {
+			request = r.FailsafeMessage
 		}
 	}
 	return request
 }
 
 // failsafePair returns a primary whose renewal is overdue at 8 s, its standby, and its request.
-func failsafePair(t *testing.T) (primary, standby *failsafeMember, request core.Message) {
+func failsafePair(t *testing.T) (primary, standby *failsafeMember, request core.FailsafeMessage) {
 	t.Helper()
 	primary, standby = newFailsafeMember("a"), newFailsafeMember("b")
 	primary.run(0, time.Second, &api.LeaseResponse{TTL: 10, Again: 0.1, Do: api.AdviceAcquire})
@@ -91,19 +91,19 @@ func failsafePair(t *testing.T) (primary, standby *failsafeMember, request core.
 func TestOnlyAnAuthenticReplyExtendsTheDeadline(t *testing.T) {
 	primary, standby, request := failsafePair(t)
 	const now = 8 * time.Second
-	reply := *standby.Receive(now, request, standby.save)
+	reply := *standby.HandleFailsafeMessage(now, request, standby.save)
 	reflected, longer, later := request, reply, reply
 	reflected.Reply = true
 	longer.Duration += time.Hour
 	later.Sent = now
-	before := primary.Record().End
-	for _, forged := range []core.Message{reflected, longer, later, {Lease: "db", Standby: "b", Reply: true, Sent: now}} {
-		if primary.Receive(now, forged, primary.save); primary.Record().End != before {
+	before := primary.Record().Expiry
+	for _, forged := range []core.FailsafeMessage{reflected, longer, later, {Lease: "db", Standby: "b", Reply: true, Sent: now}} {
+		if primary.HandleFailsafeMessage(now, forged, primary.save); primary.Record().Expiry != before {
 			t.Fatalf("the deadline was extended by %+v", forged)
 		}
 	}
-	primary.Receive(now+time.Second, reply, primary.save)
-	if got, want := primary.Record().End, request.Sent+10*time.Second; got != want {
+	primary.HandleFailsafeMessage(now+time.Second, reply, primary.save)
+	if got, want := primary.Record().Expiry, request.Sent+10*time.Second; got != want {
 		t.Errorf("the deadline is %s, want %s: one ttl after the request was sent", got, want)
 	}
 }
@@ -112,25 +112,25 @@ func TestAPromiseIsOnDiskBeforeItIsGiven(t *testing.T) {
 	_, standby, request := failsafePair(t)
 	forged := request
 	forged.Duration += time.Hour
-	if standby.Receive(time.Minute, forged, standby.save) != nil || standby.disk.Until != 0 {
+	if standby.HandleFailsafeMessage(time.Minute, forged, standby.save) != nil || standby.disk.Until != 0 {
 		t.Errorf("a forged request was accepted: %+v", standby.disk)
 	}
 	standby.diskErr = errors.New("no space left on device")
-	if standby.Receive(time.Minute, request, standby.save) != nil {
+	if standby.HandleFailsafeMessage(time.Minute, request, standby.save) != nil {
 		t.Error("a promise was given although it could not be saved")
 	}
 	standby.diskErr = nil
-	if standby.Receive(time.Minute, request, standby.save) == nil || standby.disk.Until != time.Minute+request.Duration {
+	if standby.HandleFailsafeMessage(time.Minute, request, standby.save) == nil || standby.disk.Until != time.Minute+request.Duration {
 		t.Errorf("the promise is not on disk: %+v", standby.disk)
 	}
-	if standby.Receive(time.Hour, request, standby.save); standby.disk.Until != 0 {
+	if standby.HandleFailsafeMessage(time.Hour, request, standby.save); standby.disk.Until != 0 {
 		t.Errorf("a replayed request has renewed the promise: %+v", standby.disk)
 	}
 }
 
 func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 	_, standby, request := failsafePair(t)
-	standby.Receive(8*time.Second, request, standby.save)
+	standby.HandleFailsafeMessage(8*time.Second, request, standby.save)
 	stop := &api.LeaseResponse{TTL: 10, Epoch: 1, Holder: "a", Do: api.AdviceWait, Failsafe: &api.FailsafeAnswer{Generation: 5, Stop: true}}
 	standby.diskErr = errors.New("read-only file system")
 	standby.run(10*time.Second, 11*time.Second, stop)
@@ -142,7 +142,7 @@ func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 5 || got.Remaining.Std() != 10*time.Second {
 		t.Errorf("want generation 5 and the 10 s that were left, got %+v", got)
 	}
-	if standby.Receive(12*time.Second, request, standby.save) != nil {
+	if standby.HandleFailsafeMessage(12*time.Second, request, standby.save) != nil {
 		t.Error("the standby still answers")
 	}
 }
@@ -152,11 +152,11 @@ func TestAPrimaryInFailsafeModeDoesNotGoAlone(t *testing.T) {
 	primary, standby, request := failsafePair(t)
 	primary.status.Sync = driver.Stuck
 	for now := 8 * time.Second; now < time.Minute; now += 2 * time.Second {
-		primary.Receive(now, *standby.Receive(now, request, standby.save), primary.save)
+		primary.HandleFailsafeMessage(now, *standby.HandleFailsafeMessage(now, request, standby.save), primary.save)
 		request = primary.run(now, now+2*time.Second, nil)
 	}
 	for _, verb := range primary.jobs {
-		if verb == core.Alone || verb == core.Down {
+		if verb == core.JobSetAlone || verb == core.JobDemote {
 			t.Fatalf("the primary ran the job %q", verb)
 		}
 	}

@@ -10,49 +10,49 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Verb names a job.
-type Verb string
+// JobKind names a job.
+type JobKind string
 
 // The jobs. Most are the method of [driver.Driver] of that name.
 const (
-	Look     Verb = "status"
-	Start    Verb = "start"
-	Promote  Verb = "promote"
-	Follow   Verb = "follow"
-	Down     Verb = "demote" // Demote within the limit, else Stop; then the guard is disarmed
-	Disarm   Verb = "disarm" // Down of a service that was never promoted
-	Alone    Verb = "alone"
-	NotAlone Verb = "not-alone"
+	JobStatus     JobKind = "status"
+	JobStart      JobKind = "start"
+	JobPromote    JobKind = "promote"
+	JobFollow     JobKind = "follow"
+	JobDemote     JobKind = "demote" // Demote within the limit, else Stop; then the guard is disarmed
+	JobDisarm     JobKind = "disarm" // Down of a service that was never promoted
+	JobSetAlone   JobKind = "alone"
+	JobClearAlone JobKind = "not-alone"
 )
 
 // Job is something to do with the service.
 type Job struct {
-	Verb   Verb
-	Term   uint64
-	Holder driver.Holder
-	Limit  time.Duration // of Down: not above 0 if it is too late for Demote
-	Why    string        // of Down
-	// Stopped tells Down that the service was just found stopped. An administrator may be starting it
+	Kind          JobKind
+	Term          uint64
+	Holder        driver.Holder
+	DemoteTimeout time.Duration // of Down: not above 0 if it is too late for Demote
+	Reason        string        // of Down
+	// AlreadyStopped tells Down that the service was just found stopped. An administrator may be starting it
 	// again, so it must not be killed.
-	Stopped bool
-	over    uint64
-	used    bool // the term, before Promote
+	AlreadyStopped bool
+	over           uint64
+	used           bool // the term, before Promote
 	// inMaintenance means that the job began before the agent had learned of the end of maintenance mode.
 	inMaintenance bool
 }
 
-// Result is what came of a job.
-type Result struct {
-	Status    driver.Status // of Look
-	Lost      string        // of Follow
-	Untouched bool          // Promote has failed before the driver was called
-	Killed    bool          // Down had to stop the service, because Demote failed
-	Err       error
+// JobResult is what came of a job.
+type JobResult struct {
+	Status          driver.Status // of Look
+	LostWrites      string        // of Follow
+	DriverNotCalled bool          // Promote has failed before the driver was called
+	Killed          bool          // Down had to stop the service, because Demote failed
+	Err             error
 }
 
 func (c *Core) nextWork(now time.Duration) *Job {
 	t, a := c.term, c.answer
-	j := &Job{Limit: c.Timeout, over: c.over, inMaintenance: a.Maintenance}
+	j := &Job{DemoteTimeout: c.JobTimeout, over: c.over, inMaintenance: a.Maintenance}
 	j.Holder = driver.Holder{Lease: c.Lease, Member: a.Holder, Epoch: a.Epoch, Port: a.Port, Base: a.Base}
 	if len(a.Addresses) > 0 {
 		j.Holder.Address = a.Addresses[0]
@@ -65,20 +65,20 @@ func (c *Core) nextWork(now time.Duration) *Job {
 	case t != nil && t.phase == closing && !rested, t != nil && t.phase == granted && t.armed == 0:
 		return nil
 	case t != nil && t.phase == closing && !t.used:
-		j.Verb = Disarm
+		j.Kind = JobDisarm
 	case t != nil && t.phase == closing:
-		j.Verb, j.Why, j.Limit = Down, t.why, c.strikeAt(cmp.Or(t.armed, t.end))-now
-		j.Stopped = t.stopped
+		j.Kind, j.Reason, j.DemoteTimeout = JobDemote, t.why, c.strikeAt(cmp.Or(t.armed, t.end))-now
+		j.AlreadyStopped = t.stopped
 		if t.stubborn {
-			j.Limit = 0
+			j.DemoteTimeout = 0
 		}
 	case t != nil && t.phase == granted:
-		j.Verb, j.used, t.used = Promote, t.used, true
+		j.Kind, j.used, t.used = JobPromote, t.used, true
 	case !c.fresh, now >= c.nextLook && !(rested && c.due(now) != ""):
-		j.Verb, j.Limit = Look, short
+		j.Kind, j.DemoteTimeout = JobStatus, short
 	case rested && c.due(now) != "":
-		if j.Verb = c.due(now); t != nil {
-			j.Limit = short
+		if j.Kind = c.due(now); t != nil {
+			j.DemoteTimeout = short
 		}
 	default:
 		return nil
@@ -87,24 +87,24 @@ func (c *Core) nextWork(now time.Duration) *Job {
 }
 
 // due is what the last look calls for.
-func (c *Core) due(now time.Duration) Verb {
+func (c *Core) due(now time.Duration) JobKind {
 	t, s := c.term, c.status
 	switch {
 	case t != nil && (t.phase != serving || t.epoch == 0):
 	case t != nil && s.Sync == driver.Stuck && t.alone:
-		return Alone
+		return JobSetAlone
 	case t != nil && s.Sync == driver.Joined:
-		return NotAlone
+		return JobClearAlone
 	case t != nil:
 	case s.Role == driver.Stopped && c.contacted && !c.answer.Maintenance:
-		return Start
+		return JobStart
 	case s.Role != driver.Replica || c.answer.Do != api.AdviceFollow:
 	case c.followed != c.answer.Epoch:
-		return Follow
+		return JobFollow
 	case c.answer.Maintenance:
 	case s.Position != nil && now >= c.connected+2*c.ttl:
 		// Not sooner: if the holder has died, a replica that is set up anew may drop what it has received.
-		return Follow
+		return JobFollow
 	}
 	return ""
 }
@@ -112,34 +112,34 @@ func (c *Core) due(now time.Duration) Verb {
 // needless says whether a running job stands in the way.
 func (c *Core) needless(j *Job) bool {
 	t := c.term
-	switch j.Verb {
-	case Down, Disarm:
+	switch j.Kind {
+	case JobDemote, JobDisarm:
 		return false
-	case Follow:
+	case JobFollow:
 		return t != nil || c.answer.Do != api.AdviceFollow || c.answer.Epoch != j.Holder.Epoch
-	case Start:
+	case JobStart:
 		return c.leaving
 	}
-	return t != nil && (t.phase == closing || t.phase == granted && j.Verb == Look)
+	return t != nil && (t.phase == closing || t.phase == granted && j.Kind == JobStatus)
 }
 
-// Cancelled says whether the running job was told to end.
-func (c *Core) Cancelled() bool { return c.needless(c.job) }
+// IsJobCanceled says whether the running job was told to end.
+func (c *Core) IsJobCanceled() bool { return c.needless(c.job) }
 
-// Stuck returns an error while the service cannot be taken down.
-func (c *Core) Stuck() error {
+// StopError returns an error while the service cannot be taken down.
+func (c *Core) StopError() error {
 	if c.term == nil || c.term.stuck == nil {
 		return nil
 	}
 	return fmt.Errorf("the service of %s could not be stopped and may still accept writes: %w", c.Lease, c.term.stuck)
 }
 
-// Done takes the result of the job.
-func (c *Core) Done(now time.Duration, r Result) {
+// HandleJobResult takes the result of the job.
+func (c *Core) HandleJobResult(now time.Duration, r JobResult) {
 	c.expire(now)
 	j, t := c.job, c.term
 	cancelled := c.needless(j)
-	if c.job = nil; j.Verb == Look {
+	if c.job = nil; j.Kind == JobStatus {
 		if !cancelled {
 			c.saw(now, j, r)
 		}
@@ -149,19 +149,19 @@ func (c *Core) Done(now time.Duration, r Result) {
 	if r.Err != nil && !cancelled {
 		c.nextJob = now + min(c.ttl/3, time.Second)
 	}
-	switch j.Verb {
-	case Start:
+	switch j.Kind {
+	case JobStart:
 		if c.followed, c.trouble = 0, ""; r.Err != nil {
 			c.trouble = "the service failed to start: " + r.Err.Error()
 		}
-	case Follow:
-		c.lost, c.connected, c.nextJob = cmp.Or(r.Lost, c.lost), now, now+min(c.ttl/3, time.Second)
+	case JobFollow:
+		c.lost, c.connected, c.nextJob = cmp.Or(r.LostWrites, c.lost), now, now+min(c.ttl/3, time.Second)
 		if r.Err == nil {
 			c.followed, c.linkError, c.status.Source = j.Holder.Epoch, "", ""
 		} else if !cancelled {
 			c.linkError = r.Err.Error()
 		}
-	case Down, Disarm:
+	case JobDemote, JobDisarm:
 		if t.stuck = r.Err; t.stuck != nil {
 			t.lapsed = true
 			return
@@ -170,12 +170,12 @@ func (c *Core) Done(now time.Duration, r Result) {
 			t.failure = "the service could not be demoted, so the agent killed it"
 		}
 		t.phase, c.followed, c.over, c.giveUp = closed, 0, max(c.over, t.epoch), c.releaseDeadline(now)
-	case Alone:
+	case JobSetAlone:
 		if r.Err != nil { // The request may still take effect. No replica can take over meanwhile.
 			t.aloneUntil = now + 6*c.ttl
 		}
-	case Promote:
-		if r.Untouched { // so the other copies are as good as before
+	case JobPromote:
+		if r.DriverNotCalled { // so the other copies are as good as before
 			t.used = j.used
 		}
 		// The service is demoted and checked all the same, before the witnesses hear of this.
@@ -188,7 +188,7 @@ func (c *Core) Done(now time.Duration, r Result) {
 	}
 }
 
-func (c *Core) saw(now time.Duration, j *Job, r Result) {
+func (c *Core) saw(now time.Duration, j *Job, r JobResult) {
 	was, instance := c.status.Role, c.status.Instance
 	c.status, c.fresh, c.nextLook = r.Status, true, now+min(c.ttl/3, time.Second)
 	if j.over < c.over {

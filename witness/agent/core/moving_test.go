@@ -11,22 +11,22 @@ import (
 
 // Its grant is followed by Promote, which leaves it alone: the witnesses must not have heard "sync" by then.
 func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
-	c := core.New(0, core.Setup{Lease: "db", Member: "a", NewSession: func() string { return "session-1" }})
+	c := core.New(0, core.Config{Lease: "db", Member: "a", NewSession: func() string { return "session-1" }})
 	var last api.MemberReport
 	for now := time.Second; now < 5*time.Second; now += 100 * time.Millisecond {
 		s := c.Next(now)
 		if s.Arm != nil {
-			c.Armed(now, s.Arm, nil)
+			c.HandleArmResult(now, s.Arm, nil)
 		}
 		if s.Job != nil {
-			c.Done(now, core.Result{Status: driver.Status{Role: driver.Primary, Sync: driver.InSync}})
+			c.HandleJobResult(now, core.JobResult{Status: driver.Status{Role: driver.Primary, Sync: driver.InSync}})
 		}
 		if s.Call != nil {
 			last = s.Call.Body.Report
 			if !last.Primary && !last.MayBePrimary {
 				t.Errorf("this report lets the replica get the first lease: %+v", last)
 			}
-			c.Answered(now, api.LeaseResponse{TTL: 10, Again: 0.2, Do: api.AdviceAcquire})
+			c.HandleResponse(now, api.LeaseResponse{TTL: 10, Again: 0.2, Do: api.AdviceAcquire})
 		}
 	}
 	if !last.Primary || last.Mode != api.ModeAlone {

@@ -15,8 +15,8 @@ import (
 // Invariant: a promise is on disk before the primary is told, and the key is gone from the disk
 // before the witnesses are told that there will be no more promises.
 
-// Message is a failsafe request of the primary, or a standby's reply that repeats the request.
-type Message struct {
+// FailsafeMessage is a failsafe request of the primary, or a standby's reply that repeats the request.
+type FailsafeMessage struct {
 	Lease   string `json:"lease"`
 	Standby string `json:"standby"`
 	Reply   bool   `json:"reply,omitempty"`
@@ -29,14 +29,14 @@ type Message struct {
 	MAC      []byte        `json:"mac"`
 }
 
-func (m Message) signed(key string) Message {
+func (m FailsafeMessage) signed(key string) FailsafeMessage {
 	mac := hmac.New(sha256.New, []byte(key))
 	fmt.Fprintf(mac, "%q %q %t %d %d", m.Lease, m.Standby, m.Reply, m.Sent, m.Duration)
 	m.MAC = mac.Sum(nil)
 	return m
 }
 
-func (m Message) isSignedWith(key string) bool {
+func (m FailsafeMessage) isSignedWith(key string) bool {
 	return key != "" && hmac.Equal(m.MAC, m.signed(key).MAC)
 }
 
@@ -88,9 +88,9 @@ func (c *Core) SavePromises(now time.Duration, save func(Promises) error) error 
 	return nil
 }
 
-// Receive takes a failsafe message from the network, which may be forged. It returns the reply to
+// HandleFailsafeMessage takes a failsafe message from the network, which may be forged. It returns the reply to
 // send, or nil. A promise is returned only after save has stored it.
-func (c *Core) Receive(now time.Duration, m Message, save func(Promises) error) *Message {
+func (c *Core) HandleFailsafeMessage(now time.Duration, m FailsafeMessage, save func(Promises) error) *FailsafeMessage {
 	if m.Reply {
 		c.takeReply(now, m)
 		return nil

@@ -47,8 +47,8 @@ func TestAloneOnlyOnceTheWitnessesKnow(t *testing.T) {
 func TestLeavingHandsOverAtOnce(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()
-		holder.core.Leave(w.now)
-		if w.pass(ttl / 2); holder.core != nil || holder.disk.Session != "" || holder.disk.Open || holder.role != driver.Replica {
+		holder.core.StartShutdown(w.now)
+		if w.pass(ttl / 2); holder.core != nil || holder.disk.Session != "" || holder.disk.MayHaveWritten || holder.role != driver.Replica {
 			w.Errorf("it has not left: %+v", *holder)
 		}
 		w.wants(replica, 2)
@@ -59,7 +59,7 @@ func TestADemotionIsLookedAt(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()
 		holder.deaf = true
-		holder.core.Leave(w.now)
+		holder.core.StartShutdown(w.now)
 		w.pass(2 * ttl)
 		w.wants(replica, 2)
 	})
@@ -83,7 +83,7 @@ func TestAPromotionThatNeverRanBarsNobody(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()
 		replica.timid = true
-		holder.core.Leave(w.now)
+		holder.core.StartShutdown(w.now)
 		w.pass(ttl)
 		w.start(holder)
 		w.pass(ttl)
@@ -142,10 +142,10 @@ func TestACallerSeesTheLossBeforeTheLeaseExpires(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, _ := w.whole()
 		agent := holder.core
-		agent.Linger, holder.cut = ttl, w.now+time.Hour
+		agent.ReleaseTimeout, holder.cut = ttl, w.now+time.Hour
 		for range ttl / tick {
 			if w.pass(tick); holder.role != driver.Primary {
-				agent.Leave(w.now) // The command of an exec has exited.
+				agent.StartShutdown(w.now) // The command of an exec has exited.
 			}
 			if holder.core == nil {
 				break
@@ -154,7 +154,7 @@ func TestACallerSeesTheLossBeforeTheLeaseExpires(t *testing.T) {
 		if holder.core != nil || w.cluster().LacksLivePrimary() {
 			w.Fatalf("the agent has exited: %t; the lease has expired: %t", holder.core == nil, w.cluster().LacksLivePrimary())
 		}
-		if call := agent.Unreleased(w.now); call == nil || call.Epoch != 1 || !call.Leave {
+		if call := agent.PendingRelease(w.now); call == nil || call.Epoch != 1 || !call.Leave {
 			w.Errorf("the release that is left to do: %+v", call)
 		}
 	})

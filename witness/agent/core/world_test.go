@@ -101,7 +101,7 @@ func (w *world) delay() time.Duration {
 func (w *world) start(m *machine) {
 	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
 	m.spent, m.frozen = 0, 0
-	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: api.GuardSoftware, Within: 1, Timeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
+	m.core = core.New(w.now, core.Config{Lease: "db", Member: m.name, SelfFencing: api.GuardSoftware, SelfFencingTimeout: 1, JobTimeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Previous: m.disk, Rebooted: m.rebooted})
 	if m.rebooted {
 		m.boots++
 	}
@@ -117,35 +117,35 @@ func (w *world) step(m *machine) {
 		return
 	}
 	s := c.Next(w.now)
-	if m.disk, m.cancelled = c.Record(), s.Cancel; s.Exit {
+	if m.disk, m.cancelled = c.Record(), s.CancelJob; s.Exit {
 		m.core = nil
 	}
-	if m.disk.End > m.heard+ttl {
-		w.Fatalf("%s: %s counts on its lease until %s, and was last heard at %s", w.now, m.name, m.disk.End, m.heard)
+	if m.disk.Expiry > m.heard+ttl {
+		w.Fatalf("%s: %s counts on its lease until %s, and was last heard at %s", w.now, m.name, m.disk.Expiry, m.heard)
 	}
 	if a := s.Arm; a != nil {
 		err := errors.New("its time is over")
-		if a.Term > m.spent && (a.First || m.strike != 0) {
-			m.strike, err = a.Strike, nil
+		if a.Term > m.spent && (a.FirstInTerm || m.strike != 0) {
+			m.strike, err = a.Deadline, nil
 		}
-		w.tell(m, c, func() { c.Armed(w.now, a, err) })
+		w.tell(m, c, func() { c.HandleArmResult(w.now, a, err) })
 	}
-	if j := s.Job; j != nil && j.Verb == core.Promote && m.stalls {
+	if j := s.Job; j != nil && j.Kind == core.JobPromote && m.stalls {
 		w.later = append(w.later, func() bool {
 			if m.cancelled {
-				c.Done(w.now, core.Result{Err: driver.ErrNotPromoted})
+				c.HandleJobResult(w.now, core.JobResult{Err: driver.ErrNotPromoted})
 			}
 			return m.cancelled
 		})
 	} else if j != nil {
 		// A look is as old as it can be, and an order takes effect as late.
-		seen, d := w.status(m), min(w.delay(), max(j.Limit, 0))
+		seen, d := w.status(m), min(w.delay(), max(j.DemoteTimeout, 0))
 		w.after(d, func() {
 			w.tell(m, c, func() {
-				if j.Verb != core.Look {
+				if j.Kind != core.JobStatus {
 					seen = w.work(m, j)
 				}
-				c.Done(w.now, seen)
+				c.HandleJobResult(w.now, seen)
 			})
 		})
 	}
@@ -162,7 +162,7 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 			w.tell(m, c, do)
 		}
 	}
-	w.after(call.Limit, func() { end(func() { c.Failed(w.now, "") }) })
+	w.after(call.Timeout, func() { end(func() { c.HandleCallError(w.now, "") }) })
 	call.Body.Machine, call.Body.Boot = m.name, fmt.Sprint(m.boots)
 	call.Body.Uptime = api.Duration(w.now)
 	var body any = call.Body.LeaseCall
@@ -184,9 +184,9 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 			w.Fatalf("%s: %s", call.Verb, res.Body)
 		case w.now < m.cut || w.oneIn(20):
 		case res.Code != http.StatusOK:
-			w.after(w.delay(), func() { end(func() { c.Failed(w.now, refusal.Rule) }) })
+			w.after(w.delay(), func() { end(func() { c.HandleCallError(w.now, refusal.Rule) }) })
 		default:
-			w.after(w.delay(), func() { end(func() { c.Answered(w.now, a) }) })
+			w.after(w.delay(), func() { end(func() { c.HandleResponse(w.now, a) }) })
 		}
 	}
 	for i := range time.Duration(5) { // the client asks anew while nobody answers
@@ -211,60 +211,60 @@ func (w *world) copies(m *machine) bool {
 	return from != nil && from.role == driver.Primary && m.role == driver.Replica && !m.hung && !from.hung && w.now >= w.apart && from.rows.Covers(m.rows)
 }
 
-func (w *world) status(m *machine) core.Result {
+func (w *world) status(m *machine) core.JobResult {
 	if m.checkErr != nil {
-		return core.Result{Err: m.checkErr}
+		return core.JobResult{Err: m.checkErr}
 	}
 	s := driver.Status{Role: m.role, Unfit: m.unfit, Instance: fmt.Sprint(m.starts)}
 	switch near := w.copies(w.peer(m)) && w.peer(m).rows.Covers(m.rows); {
 	case m.hung || w.oneIn(40):
-		return core.Result{Err: errors.New("no answer")}
+		return core.JobResult{Err: errors.New("no answer")}
 	case m.role == driver.Stopped:
-		return core.Result{Status: s}
+		return core.JobResult{Status: s}
 	case w.copies(m):
 		s.Source = m.source.address
 	case m.role == driver.Primary && w.sync:
 		s.Sync = map[[2]bool]driver.Sync{{true, true}: driver.InSync, {true, false}: driver.Stuck, {false, true}: driver.Joined, {false, false}: driver.Lonely}[[2]bool{m.waits, near}]
 	}
 	s.Position = maps.Clone(m.rows)
-	return core.Result{Status: s}
+	return core.JobResult{Status: s}
 }
 
-func (w *world) work(m *machine, j *core.Job) core.Result {
-	failed := core.Result{Err: errors.New("it has failed")}
+func (w *world) work(m *machine, j *core.Job) core.JobResult {
+	failed := core.JobResult{Err: errors.New("it has failed")}
 	switch {
-	case j.Verb == core.Down && w.oneIn(15):
+	case j.Kind == core.JobDemote && w.oneIn(15):
 		return failed
-	case j.Verb == core.Down || j.Verb == core.Disarm:
-		if m.strike, m.spent = 0, j.Term; j.Verb == core.Down && (m.hung || j.Limit <= 0) {
+	case j.Kind == core.JobDemote || j.Kind == core.JobDisarm:
+		if m.strike, m.spent = 0, j.Term; j.Kind == core.JobDemote && (m.hung || j.DemoteTimeout <= 0) {
 			m.role, m.hung = driver.Stopped, false
-		} else if j.Verb == core.Down && m.role == driver.Primary && !m.deaf {
+		} else if j.Kind == core.JobDemote && m.role == driver.Primary && !m.deaf {
 			m.role = driver.Replica
 		}
-		return core.Result{}
-	case m.hung || m.cancelled || m.role == driver.Stopped && j.Verb != core.Start:
+		return core.JobResult{}
+	case m.hung || m.cancelled || m.role == driver.Stopped && j.Kind != core.JobStart:
 		return failed
-	case j.Verb == core.Start && m.role == driver.Stopped:
+	case j.Kind == core.JobStart && m.role == driver.Stopped:
 		m.startService()
-	case j.Verb == core.Promote && m.timid:
-		return core.Result{Err: failed.Err, Untouched: true}
-	case j.Verb == core.Promote && w.now >= m.core.OpenUntil():
+	case j.Kind == core.JobPromote && m.timid:
+		return core.JobResult{Err: failed.Err, DriverNotCalled: true}
+	case j.Kind == core.JobPromote && w.now >= m.core.WritableUntil():
 		return failed
-	case j.Verb == core.Promote:
+	case j.Kind == core.JobPromote:
 		m.role, m.epoch, m.source, m.waits = driver.Primary, j.Holder.Epoch, nil, false
 		m.promotions++
-	case j.Verb == core.Follow:
+	case j.Kind == core.JobFollow:
 		m.source = w.peer(m)
 		for history, n := range m.rows {
 			m.rows[history] = min(n, m.source.rows[history])
 		}
-	case j.Verb == core.Alone || j.Verb == core.NotAlone:
-		m.waits = j.Verb == core.NotAlone
+	case j.Kind == core.JobSetAlone || j.Kind == core.JobClearAlone:
+		m.waits = j.Kind == core.JobClearAlone
 	}
 	if w.oneIn(25) { // though it was done
 		return failed
 	}
-	return core.Result{}
+	return core.JobResult{}
 }
 
 func (w *world) cluster() *cluster.Cluster { return w.State().Cluster("db") }
