@@ -18,7 +18,9 @@ import (
 
 func drbdCommand() *cobra.Command {
 	var path, name string
-	handler := func() drbd.Handler { return drbd.Handler{Resource: os.Getenv("DRBD_RESOURCE"), Marks: drbd.Marks} }
+	handler := func() drbd.Handler {
+		return drbd.Handler{Resource: os.Getenv("DRBD_RESOURCE"), MarkerDir: drbd.DefaultMarkerDir}
+	}
 	fence := &cobra.Command{
 		Use: "fence-peer", Short: "Decide whether DRBD may write without its peer",
 		Long: `DRBD calls this handler when a Primary loses its peer, and before it promotes a disconnected Secondary.
@@ -60,22 +62,22 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 	return c
 }
 
-func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.Code, string) {
+func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.ExitCode, string) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return drbd.Refused, "DRBD is not allowed to write, because the agent's configuration cannot be read: " + err.Error()
+		return drbd.ExitRefused, "DRBD is not allowed to write, because the agent's configuration cannot be read: " + err.Error()
 	}
 	config, _ := agent.ParseConfig(raw) // its faults are those of the next start, and no reason to stay frozen
 	name = cmp.Or(name, h.Resource)
 	var member string
-	h.Held = func() (uint64, error) {
+	h.HeldEpoch = func() (uint64, error) {
 		s, _, err := agent.ReadLeaseState(config.StateDir, name)
 		if member = s.Member; !s.HoldsLease {
 			return 0, cmp.Or(err, fmt.Errorf("%w the lease %s", errNotHeld, name))
 		}
 		return s.Epoch, nil
 	}
-	h.Other = func(ctx context.Context) (string, error) {
+	h.OtherAloneHolder = func(ctx context.Context) (string, error) {
 		witnesses, err := leaseclient.New(config.Client)
 		if err != nil || member == "" {
 			return "", err

@@ -18,20 +18,20 @@ import (
 	"time"
 )
 
-// Marks is the folder in which the file RESOURCE.alone has the epoch, from the verbs promote and alone of the agent's script
+// DefaultMarkerDir is the folder in which the file RESOURCE.alone has the epoch, from the verbs promote and alone of the agent's script
 // until not-alone or demote.
-const Marks = "/run/quorate-storage"
+const DefaultMarkerDir = "/run/quorate-storage"
 
-// Code is an exit code of fence-peer, as drbd.conf(5) and conn_try_outdate_peer in the kernel have them.
+// ExitCode is an exit code of fence-peer, as drbd.conf(5) and conn_try_outdate_peer in the kernel have them.
 //
 // There is none for 5, "the peer cannot be reached": DRBD goes on writing after it, on both sides of a cut.
-type Code int
+type ExitCode int
 
 // The codes.
 const (
-	Refused      Code = 1 // any but 3 to 7: a Primary stays frozen, a Secondary is not promoted
-	PeerOutdated Code = 4 // go on
-	PeerPrimary  Code = 6 // refused, and DRBD marks its own disk as outdated
+	ExitRefused      ExitCode = 1 // any but 3 to 7: a Primary stays frozen, a Secondary is not promoted
+	ExitPeerOutdated ExitCode = 4 // go on
+	ExitPeerPrimary  ExitCode = 6 // refused, and DRBD marks its own disk as outdated
 )
 
 const (
@@ -44,36 +44,36 @@ const (
 
 // Handler answers DRBD for one resource. It changes nothing at the witnesses, and may run many times at once.
 type Handler struct {
-	Resource string // DRBD_RESOURCE
-	Marks    string // see [Marks]
-	// Held returns the epoch if this machine surely holds the lease now, and else why not.
-	Held func() (epoch uint64, err error)
-	// Other asks the witnesses for another member that holds the lease and writes alone; "" if there is none.
-	Other func(context.Context) (member string, err error)
+	Resource  string // DRBD_RESOURCE
+	MarkerDir string // see [Marks]
+	// HeldEpoch returns the epoch if this machine surely holds the lease now, and else why not.
+	HeldEpoch func() (epoch uint64, err error)
+	// OtherAloneHolder asks the witnesses for another member that holds the lease and writes alone; "" if there is none.
+	OtherAloneHolder func(context.Context) (member string, err error)
 }
 
 // FencePeer returns the exit code, and a sentence for the log. On the holder it waits for the mark while the lease lasts.
-func (h Handler) FencePeer(ctx context.Context) (Code, string) {
+func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 	mark, err := h.mark()
 	if err != nil {
-		return Refused, err.Error()
+		return ExitRefused, err.Error()
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for {
 		marked, _ := os.ReadFile(mark) // first, so that the look at the lease is the last thing before the answer
-		epoch, err := h.Held()
+		epoch, err := h.HeldEpoch()
 		if err != nil {
 			return h.refuse(ctx, err)
 		}
 		if strings.TrimSpace(string(marked)) == strconv.FormatUint(epoch, 10) {
-			return PeerOutdated, fmt.Sprintf("the DRBD resource %s continues without its peer in epoch %d. "+
+			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %s continues without its peer in epoch %d. "+
 				"No other member can acquire the lease until the peer is in sync again", h.Resource, epoch)
 		}
 		select {
 		case <-time.After(look):
 		case <-ctx.Done():
-			return Refused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
+			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
 				"This host holds the lease, but the agent must first confirm that no other member can take over. "+
 				"The agent writes that confirmation to %[1]s, and has not done so in time. "+
 				"If I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd "+
@@ -83,19 +83,19 @@ func (h Handler) FencePeer(ctx context.Context) (Code, string) {
 }
 
 // refuse outdates the own copy only if that is known to be behind: the standby of a holder that has just died is the one to take over.
-func (h Handler) refuse(ctx context.Context, why error) (Code, string) {
+func (h Handler) refuse(ctx context.Context, why error) (ExitCode, string) {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	other, err := h.Other(ctx)
+	other, err := h.OtherAloneHolder(ctx)
 	switch {
 	case err != nil:
-		return Refused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
+		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
 			"Querying the witnesses for the lease holder failed: %v", h.Resource, why, err)
 	case other != "":
-		return PeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. %s holds the lease and is writing without replicating to this host. "+
+		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. %s holds the lease and is writing without replicating to this host. "+
 			"Reconnect the DRBD resource", h.Resource, other)
 	}
-	return Refused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
+	return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
 		"To move the lease to this host, use `witnessctl switchover`", h.Resource, why)
 }
 
@@ -116,5 +116,5 @@ func (h Handler) mark() (string, error) {
 	if h.Resource == "" || strings.Contains(h.Resource, "/") {
 		return "", fmt.Errorf("DRBD_RESOURCE is %q, which is not a resource name. This command must be called by DRBD as a handler in drbd.conf", h.Resource)
 	}
-	return filepath.Join(h.Marks, h.Resource+".alone"), nil
+	return filepath.Join(h.MarkerDir, h.Resource+".alone"), nil
 }

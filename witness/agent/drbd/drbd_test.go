@@ -19,26 +19,26 @@ func TestFencePeer(t *testing.T) {
 		mark         string
 		marked, held time.Duration // from when, until when
 		ask          func(context.Context) (string, error)
-		want         Code
+		want         ExitCode
 		after        time.Duration
 	}{
-		"the holder is alone already":  {"7\n", 0, never, silent, PeerOutdated, 0},
-		"it waits for the witnesses":   {"7\n", 3 * time.Second, never, silent, PeerOutdated, 3 * time.Second},
-		"they cannot be asked":         {"7\n", never, 8 * time.Second, silent, Refused, 8*time.Second + askLimit},
-		"the mark outlives the lease":  {"7\n", 0, 0, nobody, Refused, 0},
-		"the mark is of another epoch": {"6\n", 0, never, nobody, Refused, patience},
-		"the other one writes":         {"7\n", never, time.Second, other, PeerPrimary, time.Second},
+		"the holder is alone already":  {"7\n", 0, never, silent, ExitPeerOutdated, 0},
+		"it waits for the witnesses":   {"7\n", 3 * time.Second, never, silent, ExitPeerOutdated, 3 * time.Second},
+		"they cannot be asked":         {"7\n", never, 8 * time.Second, silent, ExitRefused, 8*time.Second + askLimit},
+		"the mark outlives the lease":  {"7\n", 0, 0, nobody, ExitRefused, 0},
+		"the mark is of another epoch": {"6\n", 0, never, nobody, ExitRefused, patience},
+		"the other one writes":         {"7\n", never, time.Second, other, ExitPeerPrimary, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				began, h := time.Now(), Handler{Resource: "r0", Marks: t.TempDir(), Other: c.ask}
-				write := func() { must.Write(t, h.Marks+"/r0.alone", c.mark) }
+				began, h := time.Now(), Handler{Resource: "r0", MarkerDir: t.TempDir(), OtherAloneHolder: c.ask}
+				write := func() { must.Write(t, h.MarkerDir+"/r0.alone", c.mark) }
 				if c.marked == 0 {
 					write()
 				} else {
 					defer time.AfterFunc(c.marked-1, write).Stop()
 				}
-				h.Held = func() (uint64, error) {
+				h.HeldEpoch = func() (uint64, error) {
 					if time.Since(began) >= c.held {
 						return 7, errors.New("the lease has ended")
 					}
@@ -54,14 +54,14 @@ func TestFencePeer(t *testing.T) {
 
 func TestUnfencePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := Handler{Resource: "r0", Marks: t.TempDir(), Held: func() (uint64, error) { return 7, nil }}
-		must.Write(t, h.Marks+"/r0.alone", "7")
+		h := Handler{Resource: "r0", MarkerDir: t.TempDir(), HeldEpoch: func() (uint64, error) { return 7, nil }}
+		must.Write(t, h.MarkerDir+"/r0.alone", "7")
 		must.NoError(t, errors.Join(h.UnfencePeer(), h.UnfencePeer()))
-		if got, why := h.FencePeer(t.Context()); got != Refused {
+		if got, why := h.FencePeer(t.Context()); got != ExitRefused {
 			t.Errorf("the next loss of the peer does not wait for the witnesses: %s", why)
 		}
 		h.Resource = ""
-		if got, _ := h.FencePeer(t.Context()); got != Refused || h.UnfencePeer() == nil {
+		if got, _ := h.FencePeer(t.Context()); got != ExitRefused || h.UnfencePeer() == nil {
 			t.Error("no resource is taken for one")
 		}
 	})
