@@ -119,9 +119,9 @@ func (c *command) running() *guard.Kept {
 
 func (c *command) Status(context.Context) (driver.Status, error) {
 	if c.running() != nil || c.kept.Load() != nil && !c.demoted.Load() { // its end is no failure: the agent leaves
-		return driver.Status{Role: driver.Primary, StartsReadOnly: true}, nil
+		return driver.Status{Role: driver.RolePrimary, StartsReadOnly: true}, nil
 	}
-	return driver.Status{Role: driver.Replica, StartsReadOnly: true}, nil
+	return driver.Status{Role: driver.RoleReplica, StartsReadOnly: true}, nil
 }
 
 func (c *command) Start(context.Context) error                           { return nil }

@@ -142,7 +142,7 @@ func (l *Lease) check(seen map[string]bool) (faults []string) {
 			for line := range strings.SplitSeq(err.Error(), "\n") {
 				faults = append(faults, name+": "+line)
 			}
-		} else if d, ok := l.Driver.(driver.Named); ok {
+		} else if d, ok := l.Driver.(driver.LeaseAware); ok {
 			d.SetLease(l.Name)
 		}
 	}

@@ -202,11 +202,11 @@ func releaseService(ctx context.Context, witnesses *leaseclient.Client, config *
 	limited, cancel := context.WithTimeout(hook.With(ctx, scope), releaseLimit)
 	defer cancel()
 	status, err := l.Driver.Status(limited)
-	if err != nil || status.Role != driver.Replica && status.Role != driver.Stopped {
+	if err != nil || status.Role != driver.RoleReplica && status.Role != driver.RoleStopped {
 		return false
 	}
 	p.Request.Report.Position = status.Position
-	p.Request.Report.Ready = p.Request.Report.Ready && status.Role == driver.Replica
+	p.Request.Report.Ready = p.Request.Report.Ready && status.Role == driver.RoleReplica
 	err = p.send(ctx, witnesses)
 	return err == nil || client.Everywhere(err, client.Rejected)
 }

@@ -9,7 +9,7 @@ import (
 
 // tend gives a driver time for its chores. They run beside the jobs, which must never wait for them.
 func (h *holder) tend(ctx context.Context) {
-	d, ok := h.Driver.(driver.Tender)
+	d, ok := h.Driver.(driver.Reconciler)
 	for failed := false; ok; {
 		select {
 		case <-ctx.Done():
@@ -19,7 +19,7 @@ func (h *holder) tend(ctx context.Context) {
 		case <-time.After(time.Second):
 		}
 		turn, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := d.Tend(turn)
+		err := d.Reconcile(turn)
 		cancel()
 		if err != nil && !failed && ctx.Err() == nil {
 			h.log.Warn("a periodic check or repair of the service failed, and will be retried", "err", err)

@@ -48,12 +48,12 @@ type agent struct {
 	guard    actor
 	strikeAt time.Duration // when the guard stops the service; 0 while it is not armed
 
-	role  driver.Role // of the service; it accepts writes exactly while this is driver.Primary
+	role  driver.Role // of the service; it accepts writes exactly while this is driver.RolePrimary
 	unfit string
 }
 
 func (w *world) newAgent(s *service, h *machine, member string) *agent {
-	a := &agent{w: w, service: s, host: h, member: member, role: driver.Stopped}
+	a := &agent{w: w, service: s, host: h, member: member, role: driver.RoleStopped}
 	a.down = true
 	s.agents = append(s.agents, a)
 	h.agents = append(h.agents, a)
@@ -103,7 +103,7 @@ func (a *agent) stop() {
 	a.kill()
 	a.guard.kill()
 	a.strikeAt = 0
-	a.setRole(driver.Stopped)
+	a.setRole(driver.RoleStopped)
 }
 
 func (a *agent) restartLater() {
@@ -116,7 +116,7 @@ func (a *agent) setRole(role driver.Role) {
 	}
 	a.role = role
 	a.w.trace("%s is %s", a, role)
-	if role == driver.Primary {
+	if role == driver.RolePrimary {
 		a.w.checkServicePromotion(a)
 	}
 }
@@ -171,19 +171,19 @@ func (a *agent) turn() {
 func (a *agent) work(job *core.Job) core.JobResult {
 	switch job.Kind {
 	case core.JobStatus:
-		return core.JobResult{Status: driver.Status{Role: a.role, Unfit: a.unfit, StartsReadOnly: true}}
+		return core.JobResult{Status: driver.Status{Role: a.role, IneligibleReason: a.unfit, StartsReadOnly: true}}
 	case core.JobStart:
-		if a.role == driver.Stopped {
-			a.setRole(driver.Replica)
+		if a.role == driver.RoleStopped {
+			a.setRole(driver.RoleReplica)
 		}
 	case core.JobPromote:
 		if a.core.IsJobCanceled() || a.now() >= a.core.WritableUntil() {
 			return core.JobResult{Err: errors.New("the lease has ended")}
 		}
-		a.setRole(driver.Primary)
+		a.setRole(driver.RolePrimary)
 	case core.JobDemote, core.JobDisarm:
-		if a.role == driver.Primary && job.Kind == core.JobDemote {
-			a.setRole(driver.Replica)
+		if a.role == driver.RolePrimary && job.Kind == core.JobDemote {
+			a.setRole(driver.RoleReplica)
 		}
 		a.strikeAt = 0
 	}
@@ -198,7 +198,7 @@ func (a *agent) armGuard(strikeAt time.Duration) {
 	w.after(a.until(strikeAt), &a.guard, func() {
 		if a.strikeAt == strikeAt {
 			a.strikeAt = 0
-			a.setRole(driver.Stopped)
+			a.setRole(driver.RoleStopped)
 		}
 	})
 	if a.service.guard != api.GuardWatchdog {

@@ -32,7 +32,7 @@ func (w *world) intentOf(r *cluster.Request) *intent {
 	return w.intents[r.ID]
 }
 
-func (a *agent) acceptsWrites() bool { return a.role == driver.Primary }
+func (a *agent) acceptsWrites() bool { return a.role == driver.RolePrimary }
 
 // checkServicePromotion checks the moment at which a service starts to accept writes.
 func (w *world) checkServicePromotion(promoted *agent) {

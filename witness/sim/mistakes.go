@@ -30,7 +30,7 @@ var leaseFaults = []func(*world){
 func (w *world) someAgent() *agent {
 	agents := pick(w, w.services...).agents
 	for _, a := range agents {
-		if a.role == driver.Primary && !w.chance(3) {
+		if a.role == driver.RolePrimary && !w.chance(3) {
 			return a
 		}
 	}

@@ -48,7 +48,7 @@ type service struct {
 // writer returns the machine on which the service accepts writes, or nil.
 func (s *service) writer() *machine {
 	for _, a := range s.agents {
-		if a.role == driver.Primary {
+		if a.role == driver.RolePrimary {
 			return a.host
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 func (n *node) tend() {
 	n.t.Helper()
-	n.do(n.Synchronous.(driver.Tender).Tend)
+	n.do(n.Synchronous.(driver.Reconciler).Reconcile)
 }
 
 func TestDemotionEndsWhatIsInItsWay(t *testing.T) {
@@ -61,7 +61,7 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 	bystander := a.Host.Spawn(t, lab.Command{Argv: []string{"sleep", "3600"}})
 	lab.Write(t, a.Dir, "pid", fmt.Sprintln(bystander.PID))
 	a.do(a.Stop)
-	if st := a.status(); st.Role != driver.Stopped || bystander.Ended() {
+	if st := a.status(); st.Role != driver.RoleStopped || bystander.Ended() {
 		t.Errorf("%+v; the process of the pid file has ended: %t", st, bystander.Ended())
 	}
 	a.do(a.Start)

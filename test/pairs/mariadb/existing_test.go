@@ -81,7 +81,7 @@ func TestGaleraIsNamedAndNotStarted(t *testing.T) {
 	a, _ := two(t, "wsrep_on = ON", "")
 	err := a.Start(t.Context())
 	must.NoError(t, lab.Has(fmt.Sprint(err), "Galera", "not supported", "Nothing was changed"))
-	if st := a.status(); st.Role != driver.Stopped {
+	if st := a.status(); st.Role != driver.RoleStopped {
 		t.Errorf("%+v", st)
 	}
 }

@@ -39,7 +39,7 @@ func TestPromotionAppliesWhatWasReceived(t *testing.T) {
 	if err := b.Promote(briefly(t), driver.Holder{}); err == nil {
 		t.Fatal("it was promoted before it had applied all")
 	}
-	if st := b.status(); st.Role != driver.Replica || st.Unfit != "" || lab.Has(st.Position.String(), acknowledged) != nil {
+	if st := b.status(); st.Role != driver.RoleReplica || st.IneligibleReason != "" || lab.Has(st.Position.String(), acknowledged) != nil {
 		t.Fatalf("%+v, and %v was acknowledged", st, acknowledged)
 	}
 	must.NoError(t, locked("UNLOCK TABLES"))
@@ -88,8 +88,8 @@ func TestReplicaGoesAndComes(t *testing.T) {
 	must.NoError(t, <-sent)
 	a.write(3)
 	// The frozen replica is still connected, and all was sent to it.
-	for _, want := range []driver.Sync{driver.Lonely, driver.Catching} {
-		if got := []driver.Sync{a.status().Sync, a.status().Sync}; got[0] != want || got[1] != want {
+	for _, want := range []driver.SyncState{driver.SyncAlone, driver.SyncCatchingUp} {
+		if got := []driver.SyncState{a.status().Sync, a.status().Sync}; got[0] != want || got[1] != want {
 			t.Errorf("%v, want %s", got, want)
 		}
 		must.NoError(t, a.SetAlone(t.Context(), false))

@@ -15,7 +15,7 @@ import (
 // condition is a statement about a status.
 type condition func(driver.Status) bool
 
-func fit(st driver.Status) bool        { return st.Unfit == "" && st.NoFailover == "" }
+func fit(st driver.Status) bool        { return st.IneligibleReason == "" && st.NoFailover == "" }
 func replicated(st driver.Status) bool { return st.Unreplicated == "" }
 func linked(st driver.Status) bool     { return st.Source != "" && st.LinkError == "" }
 func inSync(st driver.Status) bool     { return st.Sync == driver.InSync }
@@ -23,7 +23,7 @@ func notInSync(st driver.Status) bool  { return st.Sync != driver.InSync }
 func noWarnings(st driver.Status) bool { return len(st.Warnings) == 0 }
 
 func unfit(words ...string) condition {
-	return func(st driver.Status) bool { return lab.Has(st.Unfit, words...) == nil }
+	return func(st driver.Status) bool { return lab.Has(st.IneligibleReason, words...) == nil }
 }
 
 func warns(words ...string) condition {
@@ -42,7 +42,7 @@ func noFailover(words ...string) condition {
 func (n *node) check(ctx context.Context, conditions []condition) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	tendErr := n.Synchronous.(driver.Tender).Tend(ctx)
+	tendErr := n.Synchronous.(driver.Reconciler).Reconcile(ctx)
 	st, err := n.Status(ctx)
 	if err != nil {
 		return err

@@ -44,7 +44,7 @@ func restartAfterAFullDisk(t *testing.T, isChecked bool) {
 	a.waitForInfo("aof_rewrite_in_progress", "0")
 
 	a.signal(syscall.SIGTERM)
-	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 	ctx, cancel := context.WithTimeout(t.Context(), lab.Bound/4)
 	defer cancel()
 	must.NoError(t, a.Start(ctx))
@@ -78,10 +78,10 @@ func TestStartQuotesWhyTheDataCannotBeLoaded(t *testing.T) {
 	must.NoError(t, a.Start(t.Context()))
 	a.promote(1)
 	a.signal(syscall.SIGTERM)
-	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 	const file = "appendonlydir/appendonly.aof.1.incr.aof"
 	lab.Write(t, a.dir, file, strings.Repeat("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", 5000)+"not a command\r\n")
 	_ = a.Start(t.Context()) // The first attempt returns while the server is still loading.
-	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 	must.NoError(t, lab.Has(fmt.Sprint(a.Start(t.Context())), "Bad file format"))
 }

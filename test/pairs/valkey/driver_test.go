@@ -106,11 +106,11 @@ func (n *node) status(want func(driver.Status) bool) driver.Status {
 	n.t.Helper()
 	return lab.Await(n.t, lab.Bound, "the status of "+n.name, func(ctx context.Context) (driver.Status, error) {
 		s, err := n.Status(ctx)
-		return s, cmp.Or(err, n.Driver.(driver.Tender).Tend(ctx), lab.Unless(want(s), s))
+		return s, cmp.Or(err, n.Driver.(driver.Reconciler).Reconcile(ctx), lab.Unless(want(s), s))
 	})
 }
 
-func fit(s driver.Status) bool { return s.Unfit == "" && s.Role != driver.Stopped }
+func fit(s driver.Status) bool { return s.IneligibleReason == "" && s.Role != driver.RoleStopped }
 
 func (n *node) promote(epoch uint64) driver.Holder {
 	h := driver.Holder{Member: n.name, Epoch: epoch, Address: n.ip, Port: n.cluster.Self.Port, Base: n.status(fit).Position}
@@ -145,7 +145,7 @@ func (n *node) signal(s syscall.Signal) {
 
 func (n *node) crash() {
 	n.signal(syscall.SIGKILL)
-	n.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	n.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
 func TestPlannedMove(t *testing.T) {
@@ -182,11 +182,11 @@ func TestServerThatStartsAsAPrimary(t *testing.T) {
 	a.crash()
 	a.config.Start = a.config.Start[:2]
 	lab.Local(t).Run(t, a.config.Start...) // as by Restart=always
-	a.status(func(s driver.Status) bool { return strings.Contains(s.Unfit, "restarted as a primary") })
-	a.status(func(s driver.Status) bool { return s.Role == driver.Replica })
+	a.status(func(s driver.Status) bool { return strings.Contains(s.IneligibleReason, "restarted as a primary") })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
 	a.crash()
 	must.NoError(t, lab.Has(fmt.Sprint(must.Get(valkey.New(a.config))(t).Start(t.Context())), "configured to start as a primary"))
-	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
 func TestLoss(t *testing.T) {
@@ -231,19 +231,19 @@ func offset(n *node) string {
 
 func TestSynchronous(t *testing.T) {
 	a, b := nodes(t, "", valkey.Config{Synchronous: true})
-	is := func(want driver.Sync) { a.status(func(s driver.Status) bool { return s.Sync == want }) }
+	is := func(want driver.SyncState) { a.status(func(s driver.Status) bool { return s.Sync == want }) }
 	h := a.promote(1)
-	is(driver.Lonely)
+	is(driver.SyncAlone)
 	b.follow(h)
 	a.do("SET", "k", "v")
-	is(driver.Joined)
+	is(driver.SyncRejoined)
 	b.signal(syscall.SIGSTOP)
 	a.do("SET", "k", "alone")
 	must.NoError(t, a.Driver.(driver.Synchronous).SetAlone(t.Context(), false))
 	if s := a.status(fit); s.Sync == driver.InSync {
 		t.Error("in sync with a replica that lacks a write")
 	}
-	is(driver.Stuck)
+	is(driver.SyncStalled)
 	b.signal(syscall.SIGCONT)
 	is(driver.InSync)
 }
@@ -253,9 +253,11 @@ func TestFullDiskIsAliveAndStops(t *testing.T) {
 	a.promote(1)
 	must.NoError(t, os.MkdirAll(filepath.Join(a.dir, "dump.rdb", "in the way"), 0o755))
 	a.do("BGSAVE")
-	a.status(func(s driver.Status) bool { return s.Role == driver.Primary && strings.Contains(s.Unfit, "MISCONF") })
+	a.status(func(s driver.Status) bool {
+		return s.Role == driver.RolePrimary && strings.Contains(s.IneligibleReason, "MISCONF")
+	})
 	must.NoError(t, a.Stop(t.Context()))
-	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
 func TestHungServerWithoutItsSocketStops(t *testing.T) {

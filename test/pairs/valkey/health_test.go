@@ -106,7 +106,7 @@ func TestBusyServer(t *testing.T) {
 			client := a.connection()
 			must.NoError(t, errors.Join(client.Send(c.command[0].(string), c.command[1:]...), client.Flush()))
 			a.fails(driver.ErrBusy, c.text)
-			a.status(func(s driver.Status) bool { return s.Role == driver.Primary })
+			a.status(func(s driver.Status) bool { return s.Role == driver.RolePrimary })
 		})
 	}
 }
@@ -119,7 +119,7 @@ func TestLoadingPrimaryIsBusy(t *testing.T) {
 	client := a.connection()
 	must.NoError(t, errors.Join(client.Send("DEBUG", "RELOAD"), client.Flush()))
 	a.fails(driver.ErrBusy, "loading")
-	a.status(func(s driver.Status) bool { return s.Role == driver.Primary && s.Unfit == "" })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RolePrimary && s.IneligibleReason == "" })
 }
 
 func TestPausedPrimaryCanBeDemoted(t *testing.T) {
@@ -127,7 +127,7 @@ func TestPausedPrimaryCanBeDemoted(t *testing.T) {
 	a.do("CLIENT", "PAUSE", 600_000, "WRITE")
 	a.fails(driver.ErrBusy, "Writes are paused")
 	must.NoError(t, a.Demote(t.Context()))
-	a.status(func(s driver.Status) bool { return s.Role == driver.Replica })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
 }
 
 func TestUnreachableMemberIsUnfit(t *testing.T) {
@@ -147,7 +147,7 @@ func TestUnreachableMemberIsUnfit(t *testing.T) {
 }
 
 func TestFullDiskMakesEitherRoleUnfit(t *testing.T) {
-	for _, role := range []driver.Role{driver.Primary, driver.Replica} {
+	for _, role := range []driver.Role{driver.RolePrimary, driver.RoleReplica} {
 		t.Run(string(role), func(t *testing.T) {
 			disk := t.TempDir()
 			must.NoError(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=1m"))
@@ -155,13 +155,13 @@ func TestFullDiskMakesEitherRoleUnfit(t *testing.T) {
 			a := newNode(t, lab.Loopback(t), 1, "appendonly yes\ndir "+disk, valkey.Config{})
 			must.NoError(t, a.Start(t.Context()))
 			a.status(fit)
-			if role == driver.Primary {
+			if role == driver.RolePrimary {
 				a.promote(1)
 			}
 			if os.WriteFile(filepath.Join(disk, "filler"), make([]byte, 2<<20), 0o600) == nil {
 				t.Fatal("the disk is not full")
 			}
-			if role == driver.Primary {
+			if role == driver.RolePrimary {
 				a.unfit("No space left on device")
 			} else {
 				a.unfit("is full")
@@ -213,7 +213,7 @@ func TestFailedPromotionSaysWhetherTheServerWasOpened(t *testing.T) {
 			if name == "hung" {
 				b.signal(syscall.SIGCONT)
 			}
-			if role := b.check().Role; role == driver.Primary {
+			if role := b.check().Role; role == driver.RolePrimary {
 				t.Error("the server is a primary")
 			}
 		})
@@ -281,7 +281,7 @@ func TestInspectChangesNothing(t *testing.T) {
 	a.do("REPLICAOF", "NO", "ONE")
 	a.do("CONFIG", "SET", "replica-read-only", "no")
 	s := must.Get(valkey.Inspect(t.Context(), valkey.Config{Socket: a.config.Socket}, a.cluster))(t)
-	if s.Role != driver.Primary || s.Unfit != "" || len(s.Warnings) != 1 {
+	if s.Role != driver.RolePrimary || s.IneligibleReason != "" || len(s.Warnings) != 1 {
 		t.Errorf("Inspect returns %+v", s)
 	}
 	setting := must.Get(redis.Strings(a.do("CONFIG", "GET", "replica-read-only"), nil))(t)

@@ -34,12 +34,12 @@ func synchronousPair(t *testing.T, settings string) (a, b *node) {
 
 func (n *node) becomeSynchronous() {
 	n.t.Helper()
-	n.syncIs(driver.Joined)
+	n.syncIs(driver.SyncRejoined)
 	must.NoError(n.t, n.Driver.(driver.Synchronous).SetAlone(n.t.Context(), false))
 	n.syncIs(driver.InSync)
 }
 
-func (n *node) syncIs(want driver.Sync) driver.Status {
+func (n *node) syncIs(want driver.SyncState) driver.Status {
 	n.t.Helper()
 	return n.status(func(s driver.Status) bool { return s.Sync == want })
 }
@@ -53,7 +53,7 @@ func (n *node) holder() driver.Holder {
 func (n *node) restart(signal syscall.Signal) driver.Status {
 	n.t.Helper()
 	n.signal(signal)
-	n.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	n.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 	must.NoError(n.t, n.Start(n.t.Context()))
 	n.status(fit)
 	return n.check()
@@ -67,7 +67,7 @@ func (n *node) check() driver.Status {
 
 func (n *node) unfit(text string) driver.Status {
 	n.t.Helper()
-	return n.status(func(s driver.Status) bool { return strings.Contains(s.Unfit, text) })
+	return n.status(func(s driver.Status) bool { return strings.Contains(s.IneligibleReason, text) })
 }
 
 func (n *node) linkError(text string) driver.Status {
@@ -79,8 +79,8 @@ func (n *node) linkError(text string) driver.Status {
 func (n *node) warns(text string) driver.Status {
 	n.t.Helper()
 	s := n.status(func(s driver.Status) bool { return strings.Contains(strings.Join(s.Warnings, "\n"), text) })
-	if s.Unfit != "" {
-		n.t.Errorf("%s is unfit: %s", n.name, s.Unfit)
+	if s.IneligibleReason != "" {
+		n.t.Errorf("%s is unfit: %s", n.name, s.IneligibleReason)
 	}
 	return s
 }

@@ -114,7 +114,7 @@ func TestRestoredPrimaryIsBehindItsReplica(t *testing.T) {
 	a.do("SET", "k", "after the backup")
 	b.waitFor(a)
 	a.signal(syscall.SIGTERM)
-	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 	must.NoError(t, errors.Join(os.RemoveAll(aof), os.Rename(backup, aof)))
 	must.NoError(t, a.Start(t.Context()))
 	a.status(fit)

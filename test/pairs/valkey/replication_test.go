@@ -30,7 +30,7 @@ func TestOutsideReplicaEndsSynchronousReplication(t *testing.T) {
 				named = fmt.Sprint(b.ip, ":", port+1)
 			}
 			c.do("REPLICAOF", a.ip, port)
-			if s := a.warns(named); s.Sync != driver.Catching {
+			if s := a.warns(named); s.Sync != driver.SyncCatchingUp {
 				t.Errorf("with an outside replica, the state is %s", s.Sync)
 			}
 
@@ -83,7 +83,7 @@ func TestMinReplicasChangedAtRuntime(t *testing.T) {
 	t.Run("more replicas than exist", func(t *testing.T) {
 		a, _ := synchronousPair(t, "")
 		a.do("CONFIG", "SET", "min-replicas-to-write", 2)
-		a.syncIs(driver.Stuck)
+		a.syncIs(driver.SyncStalled)
 	})
 	t.Run("changed back between two checks", func(t *testing.T) {
 		a, b := synchronousPair(t, "min-replicas-max-lag 10")
@@ -91,7 +91,7 @@ func TestMinReplicasChangedAtRuntime(t *testing.T) {
 		a.do("CONFIG", "SET", "min-replicas-to-write", 0)
 		a.do("SET", "k", "acknowledged without WAIT")
 		a.do("CONFIG", "SET", "min-replicas-to-write", 1)
-		a.syncIs(driver.Catching)
+		a.syncIs(driver.SyncCatchingUp)
 		b.do("CLIENT", "UNPAUSE")
 		a.syncIs(driver.InSync)
 	})
@@ -273,7 +273,7 @@ func TestPositionSurvivesACleanRestart(t *testing.T) {
 				}
 				before := a.check()
 				a.signal(syscall.SIGTERM)
-				a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+				a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 				a.restartAgent()
 				must.NoError(t, a.Start(t.Context()))
 				if after := a.status(fit); !after.Position.Covers(before.Position) || after.Instance == before.Instance {
@@ -353,11 +353,11 @@ func TestRestartedPrimaryCoversItsReplica(t *testing.T) {
 			if c.both {
 				b.waitForInfo("aof_rewrite_in_progress", "0") // It refuses to exit while it writes its first file.
 				b.signal(syscall.SIGTERM)
-				b.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+				b.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 				must.NoError(t, b.Start(t.Context()))
 			}
 			a.signal(c.signal)
-			a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+			a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 			must.NoError(t, a.Start(t.Context()))
 			a.status(fit)
 			if own, replica := a.check().Position, b.check().Position; own.Covers(replica) != c.covers {

@@ -68,14 +68,14 @@ func (c *Core) report(now time.Duration) api.MemberReport {
 	if t := c.term; t != nil {
 		r.Primary, r.Mode = t.phase == serving, t.mode
 		// In a release, ready says that the position is all that was written.
-		r.Ready = r.Ready || t.phase == closed && t.used && t.epoch != 0 && c.fresh && c.status.Role == driver.Replica
+		r.Ready = r.Ready || t.phase == closed && t.used && t.epoch != 0 && c.fresh && c.status.Role == driver.RoleReplica
 	} else if c.follows() {
 		r.Follows = c.followed
 	}
 	// A primary that was running before its agent is reported as Primary only once it is guarded.
 	// Until then, its replica must not get the first lease.
 	hasLease := c.term != nil && c.term.epoch != 0
-	isReadOnly := c.status.Role == driver.Replica || c.status.Role == driver.Stopped
+	isReadOnly := c.status.Role == driver.RoleReplica || c.status.Role == driver.RoleStopped
 	r.MayBePrimary = !hasLease && !isReadOnly && !r.Primary
 	return r
 }
@@ -84,7 +84,7 @@ func (c *Core) report(now time.Duration) api.MemberReport {
 func cut(text string) string { return textutil.Truncate(text, api.MaxText) }
 
 func (c *Core) follows() bool {
-	return c.followed != 0 && c.followed == c.answer.Epoch && c.status.Role == driver.Replica && slices.Contains(c.answer.Addresses, c.status.Source)
+	return c.followed != 0 && c.followed == c.answer.Epoch && c.status.Role == driver.RoleReplica && slices.Contains(c.answer.Addresses, c.status.Source)
 }
 
 // unready says why this member should not hold the lease.
@@ -100,7 +100,7 @@ func (c *Core) unready(now time.Duration) string {
 	case t != nil && t.epoch == 0 && t.armed == 0:
 		return "self-fencing is not armed yet"
 	case t != nil && c.bad >= patience: // the witnesses move the lease if somebody can take it
-		return cmp.Or(c.status.Unfit, c.trouble)
+		return cmp.Or(c.status.IneligibleReason, c.trouble)
 	case t != nil && t.readOnly:
 		return "the service was made read-only while the cluster was in maintenance mode"
 	case t != nil:
@@ -111,14 +111,14 @@ func (c *Core) unready(now time.Duration) string {
 		return c.trouble
 	case c.status.Role == "":
 		return "the service has not been checked yet"
-	case c.status.Role == driver.Primary:
+	case c.status.Role == driver.RolePrimary:
 		return "the service is running as a primary without the lease"
-	case c.status.Role != driver.Replica:
+	case c.status.Role != driver.RoleReplica:
 		return "the service is " + string(c.status.Role)
 	case now < c.cool:
 		return "the member failed recently, and waits before it tries to become the primary again. Cause: " + c.cooling
 	}
-	return c.status.Unfit
+	return c.status.IneligibleReason
 }
 
 // HandleCallError takes a call without an answer. rule is that of the refusal, if it was one.
@@ -208,7 +208,7 @@ func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 	case t == nil && a.Holds:
 		c.begin(term{epoch: a.Epoch, end: end, release: true})
 		c.bad, c.lost, c.followed = 0, "", 0
-	case t == nil && movingIn && c.fresh && c.status.Role == driver.Primary:
+	case t == nil && movingIn && c.fresh && c.status.Role == driver.RolePrimary:
 		// It is guarded from now on: it may be granted by a call whose answer is lost.
 		c.begin(term{phase: serving, end: end, used: true, release: true, leave: true})
 	case t == nil, t.phase == closed, t.lapsed:
@@ -224,7 +224,7 @@ func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 	switch {
 	case a.Do != api.AdviceRelease || c.term == nil:
 	case c.bad >= patience:
-		c.fail(now, cmp.Or(c.status.Unfit, c.trouble))
+		c.fail(now, cmp.Or(c.status.IneligibleReason, c.trouble))
 	case c.term.phase < serving && a.RollBack:
 		c.fail(now, a.Why)
 	default:
@@ -235,7 +235,7 @@ func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 // judge finds a service that takes writes without a term. One that ran before the agent came is left alone until the witnesses
 // have been heard, and for good if nobody has ever held the lease.
 func (c *Core) judge(now time.Duration) {
-	if c.term == nil && c.fresh && c.status.Role == driver.Primary && (c.answer.Epoch != 0 || c.answer.Holder != "") {
+	if c.term == nil && c.fresh && c.status.Role == driver.RolePrimary && (c.answer.Epoch != 0 || c.answer.Holder != "") {
 		c.stray(now, "the service accepts writes without holding the lease")
 	}
 }

@@ -41,7 +41,7 @@ func (c *Core) noteSignOfLife(now time.Duration, err error) {
 // gains nothing otherwise.
 func (c *Core) serve(now time.Duration, t *term, answers bool) {
 	s := c.status
-	isHealthy := answers && s.Unfit == ""
+	isHealthy := answers && s.IneligibleReason == ""
 	if c.bad++; isHealthy || c.unchecked != "" {
 		c.bad = 0
 	}
@@ -49,7 +49,7 @@ func (c *Core) serve(now time.Duration, t *term, answers bool) {
 	case s.Idle:
 		c.close(now, "the resource manager (Pacemaker) no longer wants to run the service on this host")
 	case !answers:
-	case s.Role != driver.Primary:
+	case s.Role != driver.RolePrimary:
 		c.losePrimaryRole(now, t)
 	default:
 		t.phase = serving
@@ -75,7 +75,7 @@ func (c *Core) replicationMode(now time.Duration, t *term) api.Mode {
 // losePrimaryRole handles a primary that is found stopped or read-only.
 func (c *Core) losePrimaryRole(now time.Duration, t *term) {
 	s := c.status
-	isStopped := s.Role == driver.Stopped
+	isStopped := s.Role == driver.RoleStopped
 	isSameInstance := !isStopped && s.Instance != "" && s.Instance == t.instance
 	switch {
 	case c.answer.Maintenance && isSameInstance:

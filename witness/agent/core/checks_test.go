@@ -69,7 +69,7 @@ func TestAHungPrimaryWithoutASuccessorIsLeftAlone(t *testing.T) {
 func TestACrashIsRecordedAsAFailover(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		primary, replica := w.whole()
-		primary.role = driver.Stopped
+		primary.role = driver.RoleStopped
 		w.pass(ttl)
 		w.wants(replica, 2)
 		run := w.cluster().Transitions[0]
@@ -122,8 +122,8 @@ func TestARestartInMaintenanceModeDoesNotMoveThePrimary(t *testing.T) {
 		w.setMaintenance(true)
 		w.pass(ttl / 2)
 		w.wantsHealth(health.Unprotected, "maintenance mode")
-		primary.role = driver.Stopped
-		if w.pass(10 * ttl); primary.role != driver.Stopped || replica.role != driver.Replica {
+		primary.role = driver.RoleStopped
+		if w.pass(10 * ttl); primary.role != driver.RoleStopped || replica.role != driver.RoleReplica {
 			w.Fatalf("the primary is %s and the replica is %s", primary.role, replica.role)
 		}
 		primary.startService()
@@ -155,8 +155,8 @@ func TestAPrimaryStaysReadOnlyInMaintenanceMode(t *testing.T) {
 		primary, _ := w.whole()
 		w.setMaintenance(true)
 		w.pass(ttl / 2)
-		primary.role = driver.Replica
-		if w.pass(10 * ttl); primary.role != driver.Replica {
+		primary.role = driver.RoleReplica
+		if w.pass(10 * ttl); primary.role != driver.RoleReplica {
 			w.Fatal("the agent has undone the administrator's change")
 		}
 		w.wantsHealth(health.Suspect, "read-only")
@@ -174,7 +174,7 @@ func TestMaintenanceModeAllowsASwitchoverButNoFailover(t *testing.T) {
 		w.pass(2 * ttl)
 		w.wants(second, 2)
 		second.core = nil
-		if w.pass(5 * ttl); first.role != driver.Replica {
+		if w.pass(5 * ttl); first.role != driver.RoleReplica {
 			w.Fatal("the cluster has failed over")
 		}
 		w.wantsHealth(health.Down, "maintenance mode")
@@ -191,7 +191,7 @@ func TestARebootedAgentDoesNotRenewItsOldSession(t *testing.T) {
 	if step := c.Next(0); step.Call != nil || step.Job == nil {
 		t.Fatalf("the agent must check its service before it calls the witnesses: %+v", step)
 	}
-	c.HandleJobResult(0, core.JobResult{Status: driver.Status{Role: driver.Stopped}})
+	c.HandleJobResult(0, core.JobResult{Status: driver.Status{Role: driver.RoleStopped}})
 	if call := c.Next(0).Call; call == nil || call.Verb != "release" {
 		t.Fatalf("the first call is %+v, want a release", call)
 	}
@@ -209,7 +209,7 @@ func TestACrashSoonAfterMaintenanceFailsOver(t *testing.T) {
 				w.pass(ttl / 100)
 			}
 		}
-		primary.role = driver.Stopped
+		primary.role = driver.RoleStopped
 		w.pass(2 * ttl)
 		w.wants(replica, 2)
 	})

@@ -39,7 +39,7 @@ func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 			LeaseSpec: cluster.LeaseSpec{TTL: entry.Duration(ttl), SelfFencing: string(api.GuardSoftware)},
 		}
 		for i, name := range []string{"a", "b"} {
-			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.Stopped, rows: api.Position{"0": 0}}
+			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.RoleStopped, rows: api.Position{"0": 0}}
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: "s", Addresses: []string{m.address}})
 			w.machines[i], spec.Members = m, append(spec.Members, cluster.MemberSpec{Name: name, Host: name})
 		}
@@ -70,7 +70,7 @@ func (w *world) pass(d time.Duration) {
 			}
 		}
 		for _, m := range w.machines {
-			if m.role == driver.Primary {
+			if m.role == driver.RolePrimary {
 				w.write(m, w.peer(m))
 			}
 		}
@@ -94,7 +94,7 @@ func (w *world) write(m, peer *machine) {
 
 func (w *world) wants(holder *machine, promotions int) {
 	w.Helper()
-	if c := w.cluster(); c.Primary != holder.name || holder.role != driver.Primary || w.machines[0].promotions+w.machines[1].promotions != promotions {
+	if c := w.cluster(); c.Primary != holder.name || holder.role != driver.RolePrimary || w.machines[0].promotions+w.machines[1].promotions != promotions {
 		w.Fatalf("want %s after %d promotions; the holder is %q: %+v, %+v", holder.name, promotions, c.Primary, *w.machines[0], *w.machines[1])
 	}
 }
@@ -104,7 +104,7 @@ func (w *world) whole() (holder, replica *machine) {
 	w.start(w.machines[0])
 	w.start(w.machines[1])
 	w.pass(ttl)
-	if holder = w.machines[0]; holder.role != driver.Primary {
+	if holder = w.machines[0]; holder.role != driver.RolePrimary {
 		holder = w.machines[1]
 	}
 	w.wants(holder, 1)
@@ -126,15 +126,15 @@ func TestSchedules(t *testing.T) {
 				case 2:
 					m.core = nil
 				case 3:
-					m.role, m.hung = driver.Stopped, false
+					m.role, m.hung = driver.RoleStopped, false
 				case 4:
-					m.hung = m.role != driver.Stopped && !m.hung
+					m.hung = m.role != driver.RoleStopped && !m.hung
 				case 5:
 					w.apart = until
 				case 6:
 					m.unfit = map[string]string{"": "its disk is full"}[m.unfit]
 				case 8:
-					m.core, m.strike, m.role, m.hung, m.rebooted = nil, 0, driver.Stopped, false, true
+					m.core, m.strike, m.role, m.hung, m.rebooted = nil, 0, driver.RoleStopped, false, true
 				case 7:
 					if m.core != nil {
 						m.core.StartShutdown(w.now)

@@ -24,7 +24,7 @@ type failsafeMember struct {
 
 func newFailsafeMember(name string) *failsafeMember {
 	setup := core.Config{Lease: "db", Member: name, SelfFencingTimeout: 2, NewSession: func() string { return "session-1" }}
-	return &failsafeMember{Core: core.New(0, setup), status: driver.Status{Role: driver.Replica}}
+	return &failsafeMember{Core: core.New(0, setup), status: driver.Status{Role: driver.RoleReplica}}
 }
 
 func (m *failsafeMember) save(p core.Promises) error {
@@ -46,7 +46,7 @@ func (m *failsafeMember) run(from, to time.Duration, answer *api.LeaseResponse) 
 		if job := step.Job; job != nil {
 			m.jobs = append(m.jobs, job.Kind)
 			if job.Kind == core.JobPromote {
-				m.status.Role = driver.Primary
+				m.status.Role = driver.RolePrimary
 			}
 			m.HandleJobResult(now, core.JobResult{Status: m.status})
 		}
@@ -150,7 +150,7 @@ func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 // The witnesses would otherwise promote a standby that lacks acknowledged writes.
 func TestAPrimaryInFailsafeModeDoesNotGoAlone(t *testing.T) {
 	primary, standby, request := failsafePair(t)
-	primary.status.Sync = driver.Stuck
+	primary.status.Sync = driver.SyncStalled
 	for now := 8 * time.Second; now < time.Minute; now += 2 * time.Second {
 		primary.HandleFailsafeMessage(now, *standby.HandleFailsafeMessage(now, request, standby.save), primary.save)
 		request = primary.run(now, now+2*time.Second, nil)

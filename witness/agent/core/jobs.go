@@ -91,14 +91,14 @@ func (c *Core) due(now time.Duration) JobKind {
 	t, s := c.term, c.status
 	switch {
 	case t != nil && (t.phase != serving || t.epoch == 0):
-	case t != nil && s.Sync == driver.Stuck && t.alone:
+	case t != nil && s.Sync == driver.SyncStalled && t.alone:
 		return JobSetAlone
-	case t != nil && s.Sync == driver.Joined:
+	case t != nil && s.Sync == driver.SyncRejoined:
 		return JobClearAlone
 	case t != nil:
-	case s.Role == driver.Stopped && c.contacted && !c.answer.Maintenance:
+	case s.Role == driver.RoleStopped && c.contacted && !c.answer.Maintenance:
 		return JobStart
-	case s.Role != driver.Replica || c.answer.Do != api.AdviceFollow:
+	case s.Role != driver.RoleReplica || c.answer.Do != api.AdviceFollow:
 	case c.followed != c.answer.Epoch:
 		return JobFollow
 	case c.answer.Maintenance:
@@ -199,8 +199,8 @@ func (c *Core) saw(now time.Duration, j *Job, r JobResult) {
 		// A service that hangs still starts the same way, and its host is likely to be fenced next.
 		c.status = driver.Status{StartsReadOnly: c.status.StartsReadOnly, Instance: instance}
 		c.trouble = describeFailedCheck(r.Err)
-	case c.status.Role == driver.Stopped:
-		if c.followed = 0; was != driver.Stopped {
+	case c.status.Role == driver.RoleStopped:
+		if c.followed = 0; was != driver.RoleStopped {
 			c.trouble = ""
 		}
 	default:
@@ -220,7 +220,7 @@ func (c *Core) saw(now time.Duration, j *Job, r JobResult) {
 		if isResumed && r.Err == nil && t.phase == serving {
 			c.maintenanceUntil = 0
 		}
-	} else if t != nil && t.phase == closed && t.used && c.status.Role == driver.Primary { // nothing is released on a driver's word alone
+	} else if t != nil && t.phase == closed && t.used && c.status.Role == driver.RolePrimary { // nothing is released on a driver's word alone
 		c.stray(now, "the service still accepts writes after its demotion")
 		again := c.term
 		again.failure = cmp.Or(t.failure, again.failure)

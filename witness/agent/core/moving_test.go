@@ -19,7 +19,7 @@ func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
 			c.HandleArmResult(now, s.Arm, nil)
 		}
 		if s.Job != nil {
-			c.HandleJobResult(now, core.JobResult{Status: driver.Status{Role: driver.Primary, Sync: driver.InSync}})
+			c.HandleJobResult(now, core.JobResult{Status: driver.Status{Role: driver.RolePrimary, Sync: driver.InSync}})
 		}
 		if s.Call != nil {
 			last = s.Call.Body.Report

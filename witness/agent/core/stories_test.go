@@ -22,7 +22,7 @@ func TestALongCutDemotesBeforeTheGuardStrikes(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()
 		holder.cut = w.now + time.Hour
-		if w.pass(3 * ttl); holder.role != driver.Replica {
+		if w.pass(3 * ttl); holder.role != driver.RoleReplica {
 			w.Errorf("the old holder is %s", holder.role)
 		}
 		w.wants(replica, 2)
@@ -48,7 +48,7 @@ func TestLeavingHandsOverAtOnce(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()
 		holder.core.StartShutdown(w.now)
-		if w.pass(ttl / 2); holder.core != nil || holder.disk.Session != "" || holder.disk.MayHaveWritten || holder.role != driver.Replica {
+		if w.pass(ttl / 2); holder.core != nil || holder.disk.Session != "" || holder.disk.MayHaveWritten || holder.role != driver.RoleReplica {
 			w.Errorf("it has not left: %+v", *holder)
 		}
 		w.wants(replica, 2)
@@ -70,7 +70,7 @@ func TestAServiceThatBootsAsPrimaryIsDemotedBeforeTheRelease(t *testing.T) {
 		holder, _ := w.whole()
 		holder.strike, holder.rebooted = 0, true
 		w.start(holder)
-		if w.pass(ttl / 2); holder.role == driver.Primary || w.cluster().Epoch != 1 {
+		if w.pass(ttl / 2); holder.role == driver.RolePrimary || w.cluster().Epoch != 1 {
 			w.Errorf("before its lease has expired, it is %s in epoch %d", holder.role, w.cluster().Epoch)
 		}
 		if w.pass(2 * ttl); w.cluster().Epoch != 2 {
@@ -114,10 +114,10 @@ func TestAHungServiceIsStopped(t *testing.T) {
 
 func TestAPrimaryMovesIn(t *testing.T) {
 	play(t, 1, func(w *world, a, b *machine) {
-		a.role, b.role, b.cut = driver.Replica, driver.Primary, w.now+2*ttl
+		a.role, b.role, b.cut = driver.RoleReplica, driver.RolePrimary, w.now+2*ttl
 		w.start(b)
 		for i := range 100 { // without witnesses at first, and then without its replica's report
-			if w.pass(4 * tick); b.role != driver.Primary {
+			if w.pass(4 * tick); b.role != driver.RolePrimary {
 				w.Fatalf("it was demoted in turn %d", i)
 			} else if i == 70 {
 				w.start(a)
@@ -130,8 +130,8 @@ func TestAPrimaryMovesIn(t *testing.T) {
 func TestAPrimaryWithoutTheLeaseIsDemoted(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, replica := w.whole()
-		replica.role, replica.cut = driver.Primary, w.now+time.Hour
-		if w.pass(ttl / 2); replica.role != driver.Replica {
+		replica.role, replica.cut = driver.RolePrimary, w.now+time.Hour
+		if w.pass(ttl / 2); replica.role != driver.RoleReplica {
 			w.Errorf("it is %s", replica.role)
 		}
 		w.wants(holder, 1)
@@ -144,7 +144,7 @@ func TestACallerSeesTheLossBeforeTheLeaseExpires(t *testing.T) {
 		agent := holder.core
 		agent.ReleaseTimeout, holder.cut = ttl, w.now+time.Hour
 		for range ttl / tick {
-			if w.pass(tick); holder.role != driver.Primary {
+			if w.pass(tick); holder.role != driver.RolePrimary {
 				agent.StartShutdown(w.now) // The command of an exec has exited.
 			}
 			if holder.core == nil {
@@ -164,7 +164,7 @@ func TestAMemoryCopyStepsDownAtItsFirstCall(t *testing.T) {
 	play(t, 1, func(w *world, _, _ *machine) {
 		holder, _ := w.whole()
 		holder.address = "192.0.2.99"
-		if w.pass(ttl / 2); holder.role != driver.Replica || w.cluster().Primary != holder.name {
+		if w.pass(ttl / 2); holder.role != driver.RoleReplica || w.cluster().Primary != holder.name {
 			w.Errorf("the copy is %s, and the holder is %q", holder.role, w.cluster().Primary)
 		}
 	})

@@ -110,7 +110,7 @@ func (w *world) start(m *machine) {
 
 func (w *world) step(m *machine) {
 	if m.strike != 0 && (w.now >= m.strike || m.core == nil) {
-		m.role, m.hung, m.strike = driver.Stopped, false, 0
+		m.role, m.hung, m.strike = driver.RoleStopped, false, 0
 	}
 	c := m.core
 	if c == nil || w.now < m.frozen {
@@ -208,23 +208,23 @@ func (w *world) peer(m *machine) *machine {
 // copies says whether a replica receives now.
 func (w *world) copies(m *machine) bool {
 	from := m.source
-	return from != nil && from.role == driver.Primary && m.role == driver.Replica && !m.hung && !from.hung && w.now >= w.apart && from.rows.Covers(m.rows)
+	return from != nil && from.role == driver.RolePrimary && m.role == driver.RoleReplica && !m.hung && !from.hung && w.now >= w.apart && from.rows.Covers(m.rows)
 }
 
 func (w *world) status(m *machine) core.JobResult {
 	if m.checkErr != nil {
 		return core.JobResult{Err: m.checkErr}
 	}
-	s := driver.Status{Role: m.role, Unfit: m.unfit, Instance: fmt.Sprint(m.starts)}
+	s := driver.Status{Role: m.role, IneligibleReason: m.unfit, Instance: fmt.Sprint(m.starts)}
 	switch near := w.copies(w.peer(m)) && w.peer(m).rows.Covers(m.rows); {
 	case m.hung || w.oneIn(40):
 		return core.JobResult{Err: errors.New("no answer")}
-	case m.role == driver.Stopped:
+	case m.role == driver.RoleStopped:
 		return core.JobResult{Status: s}
 	case w.copies(m):
 		s.Source = m.source.address
-	case m.role == driver.Primary && w.sync:
-		s.Sync = map[[2]bool]driver.Sync{{true, true}: driver.InSync, {true, false}: driver.Stuck, {false, true}: driver.Joined, {false, false}: driver.Lonely}[[2]bool{m.waits, near}]
+	case m.role == driver.RolePrimary && w.sync:
+		s.Sync = map[[2]bool]driver.SyncState{{true, true}: driver.InSync, {true, false}: driver.SyncStalled, {false, true}: driver.SyncRejoined, {false, false}: driver.SyncAlone}[[2]bool{m.waits, near}]
 	}
 	s.Position = maps.Clone(m.rows)
 	return core.JobResult{Status: s}
@@ -237,21 +237,21 @@ func (w *world) work(m *machine, j *core.Job) core.JobResult {
 		return failed
 	case j.Kind == core.JobDemote || j.Kind == core.JobDisarm:
 		if m.strike, m.spent = 0, j.Term; j.Kind == core.JobDemote && (m.hung || j.DemoteTimeout <= 0) {
-			m.role, m.hung = driver.Stopped, false
-		} else if j.Kind == core.JobDemote && m.role == driver.Primary && !m.deaf {
-			m.role = driver.Replica
+			m.role, m.hung = driver.RoleStopped, false
+		} else if j.Kind == core.JobDemote && m.role == driver.RolePrimary && !m.deaf {
+			m.role = driver.RoleReplica
 		}
 		return core.JobResult{}
-	case m.hung || m.cancelled || m.role == driver.Stopped && j.Kind != core.JobStart:
+	case m.hung || m.cancelled || m.role == driver.RoleStopped && j.Kind != core.JobStart:
 		return failed
-	case j.Kind == core.JobStart && m.role == driver.Stopped:
+	case j.Kind == core.JobStart && m.role == driver.RoleStopped:
 		m.startService()
 	case j.Kind == core.JobPromote && m.timid:
 		return core.JobResult{Err: failed.Err, DriverNotCalled: true}
 	case j.Kind == core.JobPromote && w.now >= m.core.WritableUntil():
 		return failed
 	case j.Kind == core.JobPromote:
-		m.role, m.epoch, m.source, m.waits = driver.Primary, j.Holder.Epoch, nil, false
+		m.role, m.epoch, m.source, m.waits = driver.RolePrimary, j.Holder.Epoch, nil, false
 		m.promotions++
 	case j.Kind == core.JobFollow:
 		m.source = w.peer(m)
@@ -270,6 +270,6 @@ func (w *world) work(m *machine, j *core.Job) core.JobResult {
 func (w *world) cluster() *cluster.Cluster { return w.State().Cluster("db") }
 
 func (m *machine) startService() {
-	m.role, m.source = driver.Replica, nil
+	m.role, m.source = driver.RoleReplica, nil
 	m.starts++
 }

@@ -37,15 +37,15 @@ type Synchronous interface {
 	SetAlone(ctx context.Context, alone bool) error
 }
 
-// Tender is a driver with chores that belong to no change of role.
-type Tender interface {
+// Reconciler is a driver with chores that belong to no change of role.
+type Reconciler interface {
 	Driver
-	// Tend is called about once a second, beside the other methods. Its error is logged, and changes nothing.
-	Tend(ctx context.Context) error
+	// Reconcile is called about once a second, beside the other methods. Its error is logged, and changes nothing.
+	Reconcile(ctx context.Context) error
 }
 
-// Named is a driver that has to know its lease. It is told once, before any other call.
-type Named interface {
+// LeaseAware is a driver that has to know its lease. It is told once, before any other call.
+type LeaseAware interface {
 	SetLease(name string)
 }
 
@@ -87,10 +87,10 @@ type Status struct {
 	// Instance changes whenever the service restarts. It is empty if the driver cannot tell.
 	Instance string
 
-	// Unfit says why the service cannot serve as the primary: its data has diverged, it cannot commit,
+	// IneligibleReason says why the service cannot serve as the primary: its data has diverged, it cannot commit,
 	// or clients cannot reach it. An unfit replica is never promoted. An unfit primary hands over if
 	// another member can take over, and keeps running otherwise.
-	Unfit string
+	IneligibleReason string
 	// Warnings name questionable settings. They are shown to the operator, and never move the primary
 	// or block a failover.
 	Warnings []string
@@ -109,7 +109,7 @@ type Status struct {
 
 	// Sync is set by the primary of a [Synchronous] driver. [InSync] must be verified: only members
 	// acknowledge writes, and one of them has every acknowledged write.
-	Sync Sync
+	Sync SyncState
 	// Unreplicated says why a primary may have writes that its replicas lack although their positions
 	// do not show it, as after a reset of its log. No other member is promoted while it is set.
 	Unreplicated string
@@ -137,21 +137,21 @@ type Role string
 
 // The roles.
 const (
-	Stopped Role = "stopped"
-	Replica Role = "replica" // or anything else that is ready and takes no writes
-	Primary Role = "primary"
+	RoleStopped Role = "stopped"
+	RoleReplica Role = "replica" // or anything else that is ready and takes no writes
+	RolePrimary Role = "primary"
 )
 
-// Sync is how far a primary's replicas have what it acknowledges.
-type Sync string
+// SyncState is how far a primary's replicas have what it acknowledges.
+type SyncState string
 
 // The states; "" is a service that is set up to be asynchronous.
 const (
-	InSync   Sync = "in-sync"  // it waits for a replica, and one has all that was ever acknowledged
-	Catching Sync = "catching" // it waits for a replica, which may still lack something of before
-	Stuck    Sync = "stuck"    // it waits, and no replica answers: time for SetAlone(true)
-	Lonely   Sync = "lonely"   // it does not wait, and no replica is near
-	Joined   Sync = "joined"   // it does not wait, and a replica is near: time for SetAlone(false)
+	InSync         SyncState = "in-sync"  // it waits for a replica, and one has all that was ever acknowledged
+	SyncCatchingUp SyncState = "catching" // it waits for a replica, which may still lack something of before
+	SyncStalled    SyncState = "stuck"    // it waits, and no replica answers: time for SetAlone(true)
+	SyncAlone      SyncState = "lonely"   // it does not wait, and no replica is near
+	SyncRejoined   SyncState = "joined"   // it does not wait, and a replica is near: time for SetAlone(false)
 )
 
 // Holder is who holds the lease: this machine for Promote, another one for Follow.

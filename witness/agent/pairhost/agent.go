@@ -168,7 +168,7 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	if err != nil {
 		return fmt.Errorf("the agent cannot query the server: %w", err)
 	}
-	if isPrimary := status.Role == driver.Primary; isPrimary != h.request.Self.IsPrimary() {
+	if isPrimary := status.Role == driver.RolePrimary; isPrimary != h.request.Self.IsPrimary() {
 		f.Problemf("The server's role changed to %s during the adoption. Find out why before you try again.", status.Role)
 	}
 	addStatus(f, status)
@@ -185,10 +185,10 @@ func endpointOf(s *pairproto.Server) api.Endpoint {
 
 // addStatus adds the result of a driver's checks.
 func addStatus(f *pairproto.Findings, status driver.Status) {
-	if status.Unfit != "" {
-		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.Unfit, "."))
+	if status.IneligibleReason != "" {
+		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.IneligibleReason, "."))
 	}
-	if status.NoFailover != "" && status.Role == driver.Primary {
+	if status.NoFailover != "" && status.Role == driver.RolePrimary {
 		f.Warnf("After a failover, this server could not become the primary again: %s.", strings.TrimSuffix(status.NoFailover, "."))
 	} else if status.NoFailover != "" {
 		f.Problemf("The server would never be promoted in a failover: %s.", strings.TrimSuffix(status.NoFailover, "."))

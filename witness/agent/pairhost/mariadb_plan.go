@@ -78,7 +78,7 @@ func (s *mariadbServer) plan(ctx context.Context, p *plan) error {
 	problems, warnings, err := mariadb.Preview(ctx, s.driverConfig(), s.db, planned, options)
 	addStatus(&p.Findings, driver.Status{Warnings: warnings})
 	for _, problem := range problems {
-		addStatus(&p.Findings, driver.Status{Unfit: problem})
+		addStatus(&p.Findings, driver.Status{IneligibleReason: problem})
 	}
 	return err
 }

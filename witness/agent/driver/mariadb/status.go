@@ -86,7 +86,7 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 func (s *server) status(ctx context.Context) (driver.Status, error) {
 	st, err := s.lookLocal(ctx)
 	if errors.Is(err, errStopped) {
-		return driver.Status{Role: driver.Stopped}, nil
+		return driver.Status{Role: driver.RoleStopped}, nil
 	} else if err != nil {
 		return driver.Status{}, err
 	}
@@ -98,7 +98,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 	if err != nil {
 		return driver.Status{}, err
 	}
-	out := driver.Status{Role: driver.Replica, Instance: st.instance, Position: merge(st.received(), n.Inherited)}
+	out := driver.Status{Role: driver.RoleReplica, Instance: st.instance, Position: merge(st.received(), n.Inherited)}
 	if len(out.Position) == 0 { // An empty copy has a history at 0, which every other position covers.
 		out.Position[st.ownHistory()] = 0
 	}
@@ -118,7 +118,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 		out.Unreplicated = clip(s.unreplicated(ctx, st, n))
 	}
 	if st.primary() {
-		out.Role = driver.Primary
+		out.Role = driver.RolePrimary
 		out.Unreachable = s.reachability.Unreachable()
 		out.WritesBlocked = s.checkGlobalLock(st)
 		if filter := st.replicationFilter(); filter != "" {
@@ -132,7 +132,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 		out.Sync, warnings = s.checkSync(ctx, st, n, counters, out.Unreplicated == "")
 		out.Warnings = append(out.Warnings, warnings...)
 	}
-	out.Unfit = clip(strings.Join(slices.DeleteFunc(unfit, func(text string) bool { return text == "" }), ". "))
+	out.IneligibleReason = clip(strings.Join(slices.DeleteFunc(unfit, func(text string) bool { return text == "" }), ". "))
 	for i, warning := range out.Warnings {
 		out.Warnings[i] = clip(warning)
 	}

@@ -73,7 +73,7 @@ func evidence(st state, counters row, members []api.Endpoint) string {
 
 // checkSync determines the state of synchronous replication on a primary. complete is false if the
 // replicas may lack writes that their positions do not show.
-func (s *server) checkSync(ctx context.Context, st state, n note, counters row, complete bool) (driver.Sync, []string) {
+func (s *server) checkSync(ctx context.Context, st state, n note, counters row, complete bool) (driver.SyncState, []string) {
 	cluster := s.cluster()
 	s.mu.Lock()
 	w := s.watch
@@ -94,9 +94,9 @@ func (s *server) checkSync(ctx context.Context, st state, n note, counters row, 
 	w.proof = ""
 	switch {
 	case st.waits() && stuck:
-		return driver.Stuck, nil
+		return driver.SyncStalled, nil
 	case clients == 0:
-		return driver.Lonely, nil
+		return driver.SyncAlone, nil
 	case st.waitsStrictly() && complete && proof == proven:
 		w.proof = proof
 		return driver.InSync, nil
@@ -105,19 +105,19 @@ func (s *server) checkSync(ctx context.Context, st state, n note, counters row, 
 	warnings := found.warnings(clients)
 	switch {
 	case !st.waits() && found.caughtUp && complete:
-		return driver.Joined, warnings
+		return driver.SyncRejoined, warnings
 	case !st.waits():
-		return driver.Lonely, warnings
+		return driver.SyncAlone, warnings
 	case !st.waitsStrictly() && cluster.Maintenance:
-		return driver.Catching, append(warnings, "Replication is not synchronous because an "+
+		return driver.SyncCatchingUp, append(warnings, "Replication is not synchronous because an "+
 			"rpl_semi_sync_master_* setting was changed. The agent restores the setting when maintenance mode ends")
 	case !st.waitsStrictly():
-		return driver.Joined, warnings // SetAlone restores the settings.
+		return driver.SyncRejoined, warnings // SetAlone restores the settings.
 	case found.caughtUp && found.acknowledging >= clients && complete:
 		w.proof = proof
 		return driver.InSync, nil
 	}
-	return driver.Catching, warnings
+	return driver.SyncCatchingUp, warnings
 }
 
 // survey is what a primary has learned about its replicas.

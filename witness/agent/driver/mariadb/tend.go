@@ -12,9 +12,9 @@ import (
 
 const allEvents = "SELECT db, name, definer, status FROM mysql.event"
 
-// Tend does the periodic work that is not part of a role change. Status changes nothing, so Tend also
+// Reconcile does the periodic work that is not part of a role change. Status changes nothing, so Tend also
 // records what must not be forgotten. In maintenance mode it makes no repairs.
-func (s *server) Tend(ctx context.Context) error {
+func (s *server) Reconcile(ctx context.Context) error {
 	st, err := s.lookLocal(ctx)
 	if err != nil {
 		return nil // Status reports the error.

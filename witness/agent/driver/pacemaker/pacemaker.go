@@ -51,9 +51,9 @@ func (p *pacemaker) SetLease(name string) { p.lease, p.marks = name, marksOf(nam
 // a holder that cannot stop that would reset its machine.
 func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
 	wish := p.isWanted() // first: a start ends its wish after it has made its mark
-	s, runs := driver.Status{Role: driver.Replica}, !p.lacks(active)
+	s, runs := driver.Status{Role: driver.RoleReplica}, !p.lacks(active)
 	if runs || p.has(held) {
-		s.Role = driver.Primary
+		s.Role = driver.RolePrimary
 	}
 	s.Idle = p.Ticket == "" && !runs && (!wish || p.has(spent))
 	if p.Ticket == "" && runs {
@@ -64,12 +64,12 @@ func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
 	c, err := p.look(limited)
 	switch {
 	case err != nil && !runs && !wish: // one that starts the resource lives, however slow it is
-		s.Unfit = err.Error()
+		s.IneligibleReason = err.Error()
 	case err != nil:
 	case runs:
-		s.Unfit = c.failed(p.node, p.lease)
+		s.IneligibleReason = c.failed(p.node, p.lease)
 	default:
-		s.Unfit = c.unfit(p.node, p.lease, p.Ticket)
+		s.IneligibleReason = c.unfit(p.node, p.lease, p.Ticket)
 	}
 	return s, nil
 }

@@ -73,18 +73,18 @@ func (s script) Follow(ctx context.Context, _ driver.Holder) (string, error) {
 
 func (s script) Status(ctx context.Context) (driver.Status, error) {
 	out, err := s.run(ctx, "monitor")
-	status := driver.Status{Role: driver.Replica, Source: value(out, "source"), Unfit: value(out, "unfit"), Sync: driver.Sync(value(out, "sync"))}
+	status := driver.Status{Role: driver.RoleReplica, Source: value(out, "source"), IneligibleReason: value(out, "unfit"), Sync: driver.SyncState(value(out, "sync"))}
 	status.StartsReadOnly = value(out, "starts") == "read-only"
 	switch hook.Code(err) {
 	case 0:
 	case promoted:
-		status.Role = driver.Primary
+		status.Role = driver.RolePrimary
 	case notRunning:
-		return driver.Status{Role: driver.Stopped}, nil
+		return driver.Status{Role: driver.RoleStopped}, nil
 	default:
 		return driver.Status{}, err
 	}
-	if !slices.Contains([]driver.Sync{"", driver.InSync, driver.Catching, driver.Stuck, driver.Lonely, driver.Joined}, status.Sync) {
+	if !slices.Contains([]driver.SyncState{"", driver.InSync, driver.SyncCatchingUp, driver.SyncStalled, driver.SyncAlone, driver.SyncRejoined}, status.Sync) {
 		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. "+
 			"The value must be in-sync, catching, stuck, lonely or joined (see docs/guides/custom-services.md)", s[0], status.Sync)
 	}

@@ -33,7 +33,7 @@ func TestStatus(t *testing.T) {
 		"monitor) ;; position) echo h:1; false":           "position` failed: exit code 1",
 	} {
 		status, err := open(t, cases).Status(t.Context())
-		got := fmt.Sprintf("{%s %s %s %s %s}", status.Role, status.Position, status.Unfit, status.Source, status.Sync)
+		got := fmt.Sprintf("{%s %s %s %s %s}", status.Role, status.Position, status.IneligibleReason, status.Source, status.Sync)
 		if err != nil {
 			got = err.Error()
 		}

@@ -90,7 +90,7 @@ const cannotPersist = "the server rejects writes because it cannot write to its 
 // it accepts writes.
 func checkPersistence(st state, r *report) {
 	if hasCode(st.pingErr, "MISCONF") {
-		if r.Unfit == "" {
+		if r.IneligibleReason == "" {
 			r.reject(cannotPersist, st.pingErr)
 		}
 		return

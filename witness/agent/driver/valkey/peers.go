@@ -19,9 +19,9 @@ type peer struct {
 	state  state // The last answer: INFO, the ports, the mark and the connection to its source.
 }
 
-// Tend queries the other members, and looks for the reason if a replica's link is down. It changes
+// Reconcile queries the other members, and looks for the reason if a replica's link is down. It changes
 // nothing. Status uses the results, and so never waits for another host.
-func (s *server) Tend(ctx context.Context) error {
+func (s *server) Reconcile(ctx context.Context) error {
 	s.mu.Lock()
 	last := s.last
 	paused := time.Now().Before(s.peersPaused)

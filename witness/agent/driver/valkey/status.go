@@ -25,11 +25,11 @@ func (r *report) blockWrites(format string, args ...any) {
 
 // reject marks the server as unfit. Any reason after the first becomes a warning.
 func (r *report) reject(format string, args ...any) {
-	if r.Unfit != "" {
+	if r.IneligibleReason != "" {
 		r.warn(format, args...)
 		return
 	}
-	r.Unfit = fmt.Sprintf(format, args...)
+	r.IneligibleReason = fmt.Sprintf(format, args...)
 }
 
 // Inspect checks a server like Status, but writes no key and changes no setting. It needs no start
@@ -92,7 +92,7 @@ func (s *server) stoppedOr(ctx context.Context, err error) (driver.Status, error
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last = nil
-	return driver.Status{Role: driver.Stopped}, nil
+	return driver.Status{Role: driver.RoleStopped}, nil
 }
 
 // closeRestartedPrimary demotes at once, because a replica is about to copy the server.
@@ -102,7 +102,7 @@ func (s *server) closeRestartedPrimary(ctx context.Context, st state) (driver.St
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
 		return driver.Status{}, fmt.Errorf("%s. The server could not be demoted: %s", problem, err.Error())
 	}
-	return driver.Status{Role: driver.Primary, Position: st.position(), Instance: st.run(), Unfit: problem}, nil
+	return driver.Status{Role: driver.RolePrimary, Position: st.position(), Instance: st.run(), IneligibleReason: problem}, nil
 }
 
 func (s *server) checkPrimary(ctx context.Context, st *state, r *report) error {
@@ -142,12 +142,12 @@ func (s *server) checkReplica(ctx context.Context, st state, r *report) error {
 func (s *server) describe(ctx context.Context, st state, r *report) {
 	r.Instance = st.run()
 	if st.isPrimary() {
-		r.Role = driver.Primary
+		r.Role = driver.RolePrimary
 		r.Position = st.durablePosition()
 		r.Unreachable = s.reachability.Unreachable()
 		s.warnOfOtherReplicas(st, r)
 	} else {
-		r.Role = driver.Replica
+		r.Role = driver.RoleReplica
 		r.Position, r.HasAllWrites = s.replicaPosition(st)
 		s.describeReplica(st, r)
 	}

@@ -134,7 +134,7 @@ func (s *server) syncGeneration() uint64 {
 }
 
 // updateSync returns the state of synchronous replication. The generation is from before st was read.
-func (s *server) updateSync(st state, generation uint64) driver.Sync {
+func (s *server) updateSync(st state, generation uint64) driver.SyncState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	members, others := s.splitReplicas(st)
@@ -147,15 +147,15 @@ func (s *server) updateSync(st state, generation uint64) driver.Sync {
 	rejectsWrites := st.info.number("min_slaves_good_slaves") < st.settings.number("min-replicas-to-write")
 	switch {
 	case !waits && hasMember(func(r replica) bool { return r.lag <= 1 && r.offset > 0 }):
-		return driver.Joined
+		return driver.SyncRejoined
 	case !waits:
-		return driver.Lonely
+		return driver.SyncAlone
 	case rejectsWrites, !hasMember(func(r replica) bool { return r.lag <= maxLag }):
-		return driver.Stuck
+		return driver.SyncStalled
 	case verifiable && hasMember(func(r replica) bool { return r.offset >= s.sync.required.offset }):
 		return driver.InSync
 	}
-	return driver.Catching
+	return driver.SyncCatchingUp
 }
 
 func (t *syncTracker) update(st state, verifiable bool, now time.Time) {
