@@ -357,7 +357,7 @@ func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *pairproto.Fi
 		}
 	}
 	if j.AgentStarted {
-		failures = append(failures, mariadb.Release(ctx, s.driverConfig(), s.db))
+		failures = append(failures, mariadb.Unmanage(ctx, s.driverConfig(), s.db))
 	}
 	if j.Link != nil {
 		failures = append(failures, s.restoreLink(ctx, j))

@@ -90,7 +90,7 @@ func (s *mariadbServer) driverConfig() mariadb.Config {
 		Socket:         s.socket,
 		DataDir:        filepath.Clean(s.variables["datadir"]),
 		Synchronous:    s.request.Synchronous,
-		Events:         primary.Settings["event_scheduler"] == "ON",
+		EventScheduler: primary.Settings["event_scheduler"] == "ON",
 		ReplicaClients: s.request.ReplicaClients,
 	}
 }
@@ -306,7 +306,7 @@ func (s *mariadbServer) planDriver(p *plan) {
 			"password_file": p.addSecret(clusterFile(r, "-replication.password"), r.ReplicationPassword+"\n"),
 		},
 		"synchronous":     config.Synchronous,
-		"event_scheduler": config.Events,
+		"event_scheduler": config.EventScheduler,
 	}
 	if len(config.ReplicaClients) > 0 {
 		p.driver["replica_clients"] = config.ReplicaClients

@@ -20,15 +20,15 @@ type Config struct {
 	PasswordFile string   `yaml:"password_file"` // none: the server knows the user by the socket
 	DataDir      string   `yaml:"datadir"`       // /var/lib/mysql
 	DefaultsFile string   `yaml:"defaults_file"` // if the server is started with --defaults-file
-	Start        []string `yaml:"start"`         // systemctl start mariadb; it must not stay in the foreground
+	StartCommand []string `yaml:"start"`         // systemctl start mariadb; it must not stay in the foreground
 
 	Replication Replication `yaml:"replication"`
 	// Synchronous has the primary wait for a replica before it acknowledges a commit.
 	Synchronous bool `yaml:"synchronous"`
-	// Patience is how long commits wait for a silent replica before the primary asks to go on alone; 3s.
-	Patience time.Duration `yaml:"synchronous_timeout"`
-	// Events runs the event scheduler on the primary.
-	Events bool `yaml:"event_scheduler"`
+	// SynchronousTimeout is how long commits wait for a silent replica before the primary asks to go on alone; 3s.
+	SynchronousTimeout time.Duration `yaml:"synchronous_timeout"`
+	// EventScheduler runs the event scheduler on the primary.
+	EventScheduler bool `yaml:"event_scheduler"`
 	// ReplicaClients lists the addresses and networks that may connect while the server is not the
 	// primary. All other clients are rejected during that time.
 	ReplicaClients []string `yaml:"replica_clients"`
@@ -47,9 +47,9 @@ type Replication struct {
 // New validates a configuration and changes nothing. The error lists all problems.
 func New(c Config) (driver.Driver, error) {
 	c.Socket, c.User = cmp.Or(c.Socket, "/run/mysqld/mysqld.sock"), cmp.Or(c.User, "root")
-	c.DataDir, c.Patience = cmp.Or(c.DataDir, "/var/lib/mysql"), cmp.Or(c.Patience, 3*time.Second)
-	if len(c.Start) == 0 {
-		c.Start = []string{"systemctl", "start", "mariadb"}
+	c.DataDir, c.SynchronousTimeout = cmp.Or(c.DataDir, "/var/lib/mysql"), cmp.Or(c.SynchronousTimeout, 3*time.Second)
+	if len(c.StartCommand) == 0 {
+		c.StartCommand = []string{"systemctl", "start", "mariadb"}
 	}
 	var faults []error
 	need := func(ok bool, format string, args ...any) {
@@ -61,7 +61,7 @@ func New(c Config) (driver.Driver, error) {
 	need(r.User != "" && r.PasswordFile != "", "replication.user and replication.password_file are required")
 	need((r.Cert == "") == (r.Key == ""), "replication.cert and replication.key must be set together")
 	need(r.Cert == "" || r.CA != "", "replication.cert requires replication.ca, which turns on TLS")
-	need(c.Patience >= 100*time.Millisecond, "synchronous_timeout is %s, but must be at least 100ms", c.Patience)
+	need(c.SynchronousTimeout >= 100*time.Millisecond, "synchronous_timeout is %s, but must be at least 100ms", c.SynchronousTimeout)
 	paths := []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key}
 	for _, path := range paths {
 		need(path == "" || filepath.IsAbs(path), "%s must be an absolute path", path)

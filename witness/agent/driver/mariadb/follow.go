@@ -44,7 +44,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 		return "", s.updateNote(func(n *note) { n.Epoch = 0 })
 	}
 	isReplicating := st.fetching() && st.applying() && st.usesGTID()
-	if isReplicating && checked && n.Broken == "" {
+	if isReplicating && checked && n.FollowError == "" {
 		return "", nil
 	}
 
@@ -64,7 +64,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	}
 	// After a promotion that was cancelled, only the I/O thread is stopped. The applier may be blocked
 	// or far behind, so replication resumes without waiting for it.
-	interrupted := n.StoppedIn == st.instance && !n.Led && st.link["Slave_IO_Running"] == "No"
+	interrupted := n.StoppedIn == st.instance && !n.WasPromoted && st.link["Slave_IO_Running"] == "No"
 	if interrupted && sameSource && st.applying() {
 		return s.join(ctx, st, n, h, source, st.received(), func() error {
 			return s.run(ctx, "START SLAVE "+st.connection()+" IO_THREAD")
@@ -87,7 +87,7 @@ func (s *server) checkCanFollow(ctx context.Context, st state, n note) error {
 	if problem := skipProblem(st, n); problem != "" {
 		return errors.New(problem)
 	}
-	if !n.Led {
+	if !n.WasPromoted {
 		return nil
 	}
 	reason, err := s.findBreak(ctx, st, n)
@@ -118,15 +118,15 @@ func (s *server) join(
 	}
 	// The note is written first, because the next step discards the relay log.
 	next := note{
-		Epoch:     h.Epoch,
-		Address:   h.Address,
-		Owes:      position(heads(primary.applied())),
-		Own:       mine[st.ownHistory()],
-		Inherited: n.Inherited,
-		Broken:    n.Broken,
-		StartedIn: st.instance,
-		StoppedIn: st.instance,
-		TLS:       existingTLS(st, n),
+		Epoch:           h.Epoch,
+		Address:         h.Address,
+		CatchUpPosition: position(heads(primary.applied())),
+		LastOwnSeq:      mine[st.ownHistory()],
+		Inherited:       n.Inherited,
+		FollowError:     n.FollowError,
+		StartedIn:       st.instance,
+		StoppedIn:       st.instance,
+		TLS:             existingTLS(st, n),
 	}
 	if err := s.updateNote(func(n *note) { *n = next }); err != nil {
 		return "", err
@@ -137,7 +137,7 @@ func (s *server) join(
 	if err := s.updateNote(func(n *note) { n.StoppedIn, n.TLS = "", nil }); err != nil {
 		return "", err
 	}
-	now, err := s.awaitReplication(ctx, next.Owes)
+	now, err := s.awaitReplication(ctx, next.CatchUpPosition)
 	refusal := cmp.Or(now.link["Last_IO_Error"], now.link["Last_SQL_Error"])
 	switch {
 	case err != nil:
@@ -151,7 +151,7 @@ func (s *server) join(
 	}
 	return "", s.updateNote(func(n *note) {
 		n.Inherited = merge(next.Inherited, inherited(mine, theirs))
-		n.Broken = ""
+		n.FollowError = ""
 	})
 }
 
@@ -170,14 +170,14 @@ func lookAtPrimary(ctx context.Context, source peerConn, h driver.Holder) (state
 
 // markBroken keeps the member from being promoted, also while no primary can be queried.
 func (s *server) markBroken(problem string) error {
-	return errors.Join(errors.New(problem), s.updateNote(func(n *note) { n.Broken = problem }))
+	return errors.Join(errors.New(problem), s.updateNote(func(n *note) { n.FollowError = problem }))
 }
 
 // halt stops replication, and returns a state that no longer changes.
 func (s *server) halt(ctx context.Context, st state, n note) (state, error) {
 	var err error
 	switch {
-	case n.Led:
+	case n.WasPromoted:
 		err = s.removeLink(ctx, st)
 	case st.link == nil, st.halted():
 	default:

@@ -40,7 +40,7 @@ func TestOptionsAtStart(t *testing.T) {
 }
 
 func TestAllFaultsAtOnce(t *testing.T) {
-	_, err := New(Config{DataDir: "data", Patience: 1, Replication: Replication{Cert: "/c"}})
+	_, err := New(Config{DataDir: "data", SynchronousTimeout: 1, Replication: Replication{Cert: "/c"}})
 	if lines := strings.Count(fmt.Sprint(err), "\n") + 1; lines != 5 {
 		t.Errorf("%d faults, want 5: %v", lines, err)
 	}

@@ -136,8 +136,8 @@ func (s *server) findBreak(ctx context.Context, st state, n note) (string, error
 	if filter := s.binlogFilter(ctx, st); filter != "" {
 		return filter + " kept writes out of its binary log", nil
 	}
-	if n.Break != "" && !n.Marked {
-		return n.Break, nil
+	if n.BinlogGapReason != "" && !n.MarkerCreated {
+		return n.BinlogGapReason, nil
 	}
 	if n.Anchor == nil || st.vars["log_bin"] != "ON" {
 		return "", nil
@@ -152,7 +152,7 @@ func (s *server) findBreak(ctx context.Context, st state, n note) (string, error
 // unreplicated returns the value of [driver.Status.Unreplicated].
 func (s *server) unreplicated(ctx context.Context, st state, n note) string {
 	reason, err := s.findBreak(ctx, st, n)
-	if reason = cmp.Or(reason, n.Break); reason == "" && err != nil {
+	if reason = cmp.Or(reason, n.BinlogGapReason); reason == "" && err != nil {
 		return "The replicas may lack writes. The agent cannot check whether the primary's binary log was reset: " + err.Error()
 	} else if reason == "" {
 		return ""
@@ -181,7 +181,7 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 	}
 	update := func(change func(*note)) error {
 		return s.updateNote(func(n *note) {
-			if n.Led {
+			if n.WasPromoted {
 				change(n)
 			}
 		})
@@ -191,7 +191,7 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 		if !st.primary() && s.binlogFilter(ctx, st) != "" {
 			return nil
 		}
-		if err := update(func(n *note) { n.Break, n.Marked = reason, false }); err != nil {
+		if err := update(func(n *note) { n.BinlogGapReason, n.MarkerCreated = reason, false }); err != nil {
 			return err
 		}
 		if !st.primary() || s.binlogFilter(ctx, st) != "" {
@@ -205,7 +205,7 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 			return err
 		}
 		return update(func(n *note) {
-			n.Marked = n.Break == reason // Another break may have been found in the meantime.
+			n.MarkerCreated = n.BinlogGapReason == reason // Another break may have been found in the meantime.
 			n.Anchor = next
 			n.Inherited = merge(n.Inherited, before)
 		})
@@ -215,15 +215,15 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 			return err
 		}
 	}
-	if !n.Marked {
+	if !n.MarkerCreated {
 		return nil
 	}
 	if rebuilt, err := s.replicasHaveMarker(ctx, st, n); !rebuilt {
 		return err
 	}
 	return update(func(n *note) {
-		if n.Marked {
-			n.Break, n.Marked = "", false
+		if n.MarkerCreated {
+			n.BinlogGapReason, n.MarkerCreated = "", false
 		}
 	})
 }

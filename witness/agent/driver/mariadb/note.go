@@ -23,16 +23,16 @@ type note struct {
 	// Epoch is the epoch whose primary this member was checked against, and Address its address.
 	Epoch   uint64 `json:"epoch,omitempty"`
 	Address string `json:"address,omitempty"`
-	// Owes is the position that the primary had then. The replica is not caught up before it.
-	Owes api.Position `json:"owes,omitempty"`
-	// Own is the number of the last transaction that this server had written itself at that time.
-	Own uint64 `json:"own,omitempty"`
+	// CatchUpPosition is the position that the primary had then. The replica is not caught up before it.
+	CatchUpPosition api.Position `json:"owes,omitempty"`
+	// LastOwnSeq is the number of the last transaction that this server had written itself at that time.
+	LastOwnSeq uint64 `json:"own,omitempty"`
 	// Inherited is described at [inherited].
 	Inherited api.Position `json:"inherited,omitempty"`
-	// Led reports that the member has been promoted since. A source that it still names is obsolete.
-	Led bool `json:"led,omitempty"`
-	// Broken says why the member cannot follow the primary. A successful Follow clears it.
-	Broken string `json:"broken,omitempty"`
+	// WasPromoted reports that the member has been promoted since. A source that it still names is obsolete.
+	WasPromoted bool `json:"led,omitempty"`
+	// FollowError says why the member cannot follow the primary. A successful Follow clears it.
+	FollowError string `json:"broken,omitempty"`
 
 	// StartedIn and StoppedIn are the server instance in which the agent started replication, or
 	// stopped it. They distinguish a stop by an administrator from a restart and from the agent's own.
@@ -44,17 +44,17 @@ type note struct {
 	// Filter is a replication filter that was set when the replica had applied FilteredAt.
 	Filter     string       `json:"filter,omitempty"`
 	FilteredAt api.Position `json:"filtered_at,omitempty"`
-	// Skipped says why the replica may lack changes that its position counts. It is never cleared.
-	Skipped string `json:"skipped,omitempty"`
+	// SkipReason says why the replica may lack changes that its position counts. It is never cleared.
+	SkipReason string `json:"skipped,omitempty"`
 	// Audit is the point up to which the replica is known not to have skipped a transaction.
 	Audit *auditPoint `json:"audit,omitempty"`
 
 	// Anchor identifies the binary log of a primary.
 	Anchor *anchor `json:"anchor,omitempty"`
-	// Break says why the binary log of a primary does not contain all of its writes. Marked reports
+	// BinlogGapReason says why the binary log of a primary does not contain all of its writes. Marked reports
 	// that a history marker has been created since. Both are cleared when all replicas have the marker.
-	Break  string `json:"break,omitempty"`
-	Marked bool   `json:"marked,omitempty"`
+	BinlogGapReason string `json:"break,omitempty"`
+	MarkerCreated   bool   `json:"marked,omitempty"`
 }
 
 func (s *server) readNote() (n note, err error) {

@@ -42,9 +42,9 @@ func Preview(
 	return problems, append(s.settingWarnings(st, file), warnings...), err
 }
 
-// Release opens a server to clients again after its agent has been stopped for good, and drops the
+// Unmanage opens a server to clients again after its agent has been stopped for good, and drops the
 // agent's table. It does not change read_only.
-func Release(ctx context.Context, c Config, db *sql.DB) error {
+func Unmanage(ctx context.Context, c Config, db *sql.DB) error {
 	s := &server{Config: c, db: db}
 	st, err := look(ctx, db)
 	if err != nil {

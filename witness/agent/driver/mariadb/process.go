@@ -153,7 +153,7 @@ func (s *server) Start(ctx context.Context) error {
 			return err
 		}
 		s.closeStopped(ctx)
-		cmd := exec.CommandContext(ctx, s.Config.Start[0], s.Config.Start[1:]...)
+		cmd := exec.CommandContext(ctx, s.Config.StartCommand[0], s.Config.StartCommand[1:]...)
 		cmd.WaitDelay = 100 * time.Millisecond // the server may have kept the command's output
 		if out, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 			return fmt.Errorf("`%s` failed (%w): %s", cmd, err, strings.TrimSpace(string(out)))

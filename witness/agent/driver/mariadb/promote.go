@@ -47,7 +47,7 @@ func (s *server) preparePromotion(ctx context.Context, st state) error {
 	if err != nil {
 		return err
 	}
-	follows := st.link != nil && !n.Led
+	follows := st.link != nil && !n.WasPromoted
 	if follows && !st.primary() {
 		if err := s.drainDespiteLocks(ctx); err != nil {
 			return err
@@ -58,8 +58,8 @@ func (s *server) preparePromotion(ctx context.Context, st state) error {
 			return err
 		}
 	}
-	if !n.Led {
-		next := note{Led: true, Inherited: inherited, TLS: existingTLS(st, n), Skipped: n.Skipped}
+	if !n.WasPromoted {
+		next := note{WasPromoted: true, Inherited: inherited, TLS: existingTLS(st, n), SkipReason: n.SkipReason}
 		next.Anchor, _ = s.newAnchor(st) // Tend tries again, and reports the error.
 		if err := s.updateNote(func(n *note) { *n = next }); err != nil {
 			return err

@@ -135,11 +135,11 @@ func (c Config) settingWarnings(st state, file row) (warnings []string) {
 		warnings = append(warnings, "Crash recovery with init_rpl_role=SLAVE can roll back acknowledged commits. "+
 			"Set innodb_flush_log_at_trx_commit=3")
 	}
-	if st.vars["event_scheduler"] == "ON" && !c.Events {
+	if st.vars["event_scheduler"] == "ON" && !c.EventScheduler {
 		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. "+
 			"Set `event_scheduler: true` in agent.yaml")
 	}
-	if st.vars["event_scheduler"] == "DISABLED" && c.Events {
+	if st.vars["event_scheduler"] == "DISABLED" && c.EventScheduler {
 		warnings = append(warnings, "Scheduled events cannot run on this server. Remove event_scheduler=DISABLED and restart the server")
 	}
 	doesNotAcknowledge := st.fetching() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"

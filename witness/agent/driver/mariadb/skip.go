@@ -52,7 +52,7 @@ func (st state) replicationFilter() string {
 // skipProblem says why a replica skips changes or has skipped some, or returns "".
 func skipProblem(st state, n note) string {
 	filter := st.replicationFilter()
-	skipped := cmp.Or(n.Skipped, skippedUnderFilter(st, n))
+	skipped := cmp.Or(n.SkipReason, skippedUnderFilter(st, n))
 	switch {
 	case skipped != "" && filter != "":
 		return skipped + ". Remove the setting " + filter + rebuild
@@ -78,7 +78,7 @@ func (s *server) trackSkips(ctx context.Context) error {
 	}
 	defer s.linking.Unlock()
 	st, n, err := s.lookWithNote(ctx)
-	if err != nil || n.Led || n.Skipped != "" {
+	if err != nil || n.WasPromoted || n.SkipReason != "" {
 		return err
 	}
 	filter := st.replicationFilter()
@@ -94,10 +94,10 @@ func (s *server) trackSkips(ctx context.Context) error {
 		skipped, point, err = s.auditRestart(ctx, st, n)
 	}
 	return cmp.Or(s.updateNote(func(n *note) {
-		if n.Led {
+		if n.WasPromoted {
 			return
 		}
-		n.Skipped, n.Audit = cmp.Or(n.Skipped, skipped), point
+		n.SkipReason, n.Audit = cmp.Or(n.SkipReason, skipped), point
 		if filter == "" {
 			n.Filter, n.FilteredAt = "", nil
 		} else if n.Filter == "" {

@@ -114,7 +114,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 	if noteErr != nil {
 		unfit = append(unfit, noteErr.Error())
 	}
-	if st.primary() || n.Led {
+	if st.primary() || n.WasPromoted {
 		out.Unreplicated = clip(s.unreplicated(ctx, st, n))
 	}
 	if st.primary() {
@@ -154,7 +154,7 @@ const (
 
 // judgeReplica fills in the fields that describe replication, and returns why the replica is unfit.
 func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver.Status) (unfit string) {
-	linked := st.link != nil && !n.Led
+	linked := st.link != nil && !n.WasPromoted
 	if linked {
 		out.NoFailover = stoppedByAdministrator(st, n)
 		if !st.fetching() {
@@ -167,10 +167,10 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 	}
 	// The witnesses require a replica to regain the highest position that it has reported. A rebuild
 	// removes errant transactions, so the position must not count them.
-	if own := st.ownHistory(); linked && n.Own > 0 && errantTransaction(st) != "" {
-		out.Position[own] = max(n.Own, position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"])[own])
+	if own := st.ownHistory(); linked && n.LastOwnSeq > 0 && errantTransaction(st) != "" {
+		out.Position[own] = max(n.LastOwnSeq, position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"])[own])
 	}
-	if problem := cmp.Or(n.Broken, skipProblem(st, n)); problem != "" || n.Led {
+	if problem := cmp.Or(n.FollowError, skipProblem(st, n)); problem != "" || n.WasPromoted {
 		return problem
 	}
 	if filter := s.binlogFilter(ctx, st); filter != "" {
@@ -182,7 +182,7 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 	if problem := errantTransaction(st); problem != "" {
 		return problem
 	}
-	caughtUp := out.Position.Covers(n.Owes)
+	caughtUp := out.Position.Covers(n.CatchUpPosition)
 	restarted := !st.hasReplicated(n) || n.StartedIn != "" && n.StartedIn != st.instance
 	switch {
 	case !st.applying() && st.link["Last_SQL_Error"] != "":
@@ -213,7 +213,7 @@ func errantTransaction(st state) string {
 // stoppedByAdministrator describes a replication thread that was stopped neither by an error, nor by
 // a restart of the server, nor by the agent. It returns "" if there is none.
 func stoppedByAdministrator(st state, n note) string {
-	stoppedByAgent := n.Led || n.StoppedIn == st.instance
+	stoppedByAgent := n.WasPromoted || n.StoppedIn == st.instance
 	if st.link == nil || stoppedByAgent || !st.hasReplicated(n) {
 		return ""
 	}

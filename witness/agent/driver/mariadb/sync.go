@@ -89,7 +89,7 @@ func (s *server) checkSync(ctx context.Context, st state, n note, counters row, 
 	}
 	clients, _ := strconv.Atoi(counters["Rpl_semi_sync_master_clients"]) // The server wrote the number.
 	gaveUp := counters["Rpl_semi_sync_master_status"] != "ON"
-	stuck := clients == 0 || gaveUp || time.Since(w.moved) >= s.Patience
+	stuck := clients == 0 || gaveUp || time.Since(w.moved) >= s.SynchronousTimeout
 	proof, proven := evidence(st, counters, cluster.Peers), w.proof
 	w.proof = ""
 	switch {

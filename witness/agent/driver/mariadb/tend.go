@@ -30,7 +30,7 @@ func (s *server) Reconcile(ctx context.Context) error {
 	if st.primary() {
 		defer s.connectToPeers(ctx, st, n) // It comes last, because it waits for members that are down.
 	}
-	if n.Led {
+	if n.WasPromoted {
 		err = s.tendHistory(ctx, st, n)
 	} else if !st.primary() {
 		err = errors.Join(s.trackSkips(ctx), s.rememberEarlierPrimaries(st), s.compareWithSource(ctx, st, n))
@@ -59,7 +59,7 @@ func (s *server) rememberEarlierPrimaries(st state) error {
 		return number == head(st.applied(), history)
 	})
 	return s.updateNote(func(n *note) {
-		if n.Epoch != 0 && n.Broken == "" {
+		if n.Epoch != 0 && n.FollowError == "" {
 			n.Inherited = merge(n.Inherited, earlier)
 		}
 	})
@@ -72,7 +72,7 @@ func (s *server) finishPromotion(ctx context.Context) error {
 	}
 	defer s.linking.Unlock()
 	st, n, err := s.lookWithNote(ctx)
-	if err != nil || !n.Led {
+	if err != nil || !n.WasPromoted {
 		return err
 	}
 	return s.removeLink(ctx, st)
@@ -81,7 +81,7 @@ func (s *server) finishPromotion(ctx context.Context) error {
 // compareWithSource checks that a replica still shares the history of its source, and copies the
 // states of the source's events.
 func (s *server) compareWithSource(ctx context.Context, st state, n note) error {
-	if st.link == nil || n.Broken != "" {
+	if st.link == nil || n.FollowError != "" {
 		return nil
 	}
 	ctx, cancel := share(ctx, 2*time.Second)
@@ -93,8 +93,8 @@ func (s *server) compareWithSource(ctx context.Context, st state, n note) error 
 	problem, err := s.compareMarkers(ctx, source)
 	if problem != "" {
 		return s.updateNote(func(now *note) {
-			if now.Epoch == n.Epoch && !now.Led {
-				now.Broken = problem
+			if now.Epoch == n.Epoch && !now.WasPromoted {
+				now.FollowError = problem
 			}
 		})
 	}
@@ -113,7 +113,7 @@ func (s *server) findOwnWrite(ctx context.Context, st state, n note, source *sql
 	own := st.ownHistory()
 	last := st.applied()[own]
 	overtaken := last <= head(position(st.vars["gtid_slave_pos"]), own)
-	if n.Epoch == 0 || last <= n.Own || !overtaken {
+	if n.Epoch == 0 || last <= n.LastOwnSeq || !overtaken {
 		return nil
 	}
 	theirs, err := look(ctx, source)
@@ -124,9 +124,9 @@ func (s *server) findOwnWrite(ctx context.Context, st state, n note, source *sql
 		switch {
 		case now.Epoch != n.Epoch:
 		case theirs.applied()[own] >= last: // The replica has fetched its own transactions again.
-			now.Own = last
-		case now.Skipped == "":
-			now.Skipped = fmt.Sprintf("Transaction %s-%d was written directly on this replica", own, last)
+			now.LastOwnSeq = last
+		case now.SkipReason == "":
+			now.SkipReason = fmt.Sprintf("Transaction %s-%d was written directly on this replica", own, last)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func (s *server) allowPurge(ctx context.Context, st state) error {
 // copyEventStates marks the events that are disabled on the source as DISABLED, so that a promotion does
 // not enable them. Replication stores every event as SLAVESIDE_DISABLED.
 func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) error {
-	if !s.Events || !st.fetching() {
+	if !s.EventScheduler || !st.fetching() {
 		return nil
 	}
 	theirs, err := query(ctx, source, allEvents)
@@ -173,7 +173,7 @@ func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) 
 }
 
 func (c Config) runsEvents(st state) bool {
-	return c.Events && st.vars["event_scheduler"] != "DISABLED"
+	return c.EventScheduler && st.vars["event_scheduler"] != "DISABLED"
 }
 
 // enableEvents enables the replicated events. It names each definer, because ALTER EVENT would otherwise

@@ -101,10 +101,10 @@ func (s *server) recordUnlogged(ctx context.Context, st state, table string) err
 	}
 	reason := table + " was changed without binary logging (sql_log_bin=0)"
 	return s.updateNote(func(n *note) {
-		if n.Led {
-			n.Break, n.Marked = reason, false
-		} else if n.Skipped == "" && st.link != nil {
-			n.Skipped = "This member's data may differ from the primary's because " + reason
+		if n.WasPromoted {
+			n.BinlogGapReason, n.MarkerCreated = reason, false
+		} else if n.SkipReason == "" && st.link != nil {
+			n.SkipReason = "This member's data may differ from the primary's because " + reason
 		}
 	})
 }
