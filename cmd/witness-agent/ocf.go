@@ -38,7 +38,7 @@ Exit codes, as defined by OCF:
 		Example: "  witness-agent ocf meta-data\n  OCF_RESKEY_lease=shop witness-agent ocf monitor", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			name, dir := os.Getenv("OCF_RESKEY_lease"), cmp.Or(os.Getenv("OCF_RESKEY_state_dir"), "/var/lib/witness-agent")
-			r := pacemaker.Resource{Lease: name, Holds: func() error {
+			r := pacemaker.Resource{Lease: name, CheckLeaseHeld: func() error {
 				s, _, err := agent.ReadLeaseState(dir, name)
 				if errors.Is(err, os.ErrNotExist) {
 					return fmt.Errorf("witness-agent has no state file for the lease %s. "+
@@ -52,7 +52,7 @@ Exit codes, as defined by OCF:
 			limit, _ := strconv.Atoi(os.Getenv("OCF_RESKEY_CRM_meta_timeout"))
 			ctx, cancel := context.WithTimeout(c.Context(), time.Duration(cmp.Or(limit, 180_000))*time.Millisecond*9/10)
 			defer cancel()
-			code, err := r.Do(ctx, args[0], c.OutOrStdout())
+			code, err := r.RunAction(ctx, args[0], c.OutOrStdout())
 			if err != nil {
 				fmt.Fprintln(c.ErrOrStderr(), "ocf-exit-reason:"+escape.Line(err.Error()))
 			}

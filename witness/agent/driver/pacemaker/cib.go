@@ -31,7 +31,7 @@ type cib struct {
 type node struct {
 	Name      string `xml:"uname,attr"`
 	Join      string `xml:"join,attr"`
-	Lasting   pairs  `xml:"instance_attributes>nvpair"`
+	Permanent pairs  `xml:"instance_attributes>nvpair"`
 	Transient pairs  `xml:"transient_attributes>instance_attributes>nvpair"`
 }
 
@@ -115,7 +115,7 @@ func (c *cib) resource(lease string) (g group, at int) {
 
 // unfit says why Pacemaker would not, or must not, run things on this node. It knows no bans.
 func (c *cib) unfit(name, lease, ticket string) string {
-	lasting, state := named(c.Nodes, name).Lasting, named(c.States, name)
+	lasting, state := named(c.Nodes, name).Permanent, named(c.States, name)
 	g, at := c.resource(lease)
 	switch {
 	case state.Join != "member":

@@ -33,26 +33,26 @@ func TestOnlyStopEndsADemotion(t *testing.T) {
 			t.Fatalf("%s: %d, want %d", action, got, code)
 		}
 	}
-	want("start", Failure) // granted, but not promoted
+	want("start", OCFErrGeneric) // granted, but not promoted
 	must.NoError(t, p.Promote(t.Context(), driver.Holder{}))
 	holds = errors.New("the agent was killed, and has left its mark")
-	want("start", Failure)
-	want("monitor", NotRunning)
+	want("start", OCFErrGeneric)
+	want("monitor", OCFNotRunning)
 	holds = nil
-	want("start", Success)
-	want("stop", Success)
-	want("start", Failure) // a restart needs a new epoch: the agent may have seen the stop
+	want("start", OCFSuccess)
+	want("stop", OCFSuccess)
+	want("start", OCFErrGeneric) // a restart needs a new epoch: the agent may have seen the stop
 	must.NoError(t, errors.Join(demote(), p.Promote(t.Context(), driver.Holder{})))
-	want("start", Success)
-	want("monitor", Success)
+	want("start", OCFSuccess)
+	want("monitor", OCFSuccess)
 	if demote() == nil {
 		t.Fatal("demoted while the resource runs")
 	}
-	want("monitor", Failure)
-	want("stop", Success)
+	want("monitor", OCFErrGeneric)
+	want("stop", OCFSuccess)
 	must.NoError(t, demote())
-	want("start", Failure)
-	want("promote", Unimplemented)
+	want("start", OCFErrGeneric)
+	want("promote", OCFErrUnimplemented)
 }
 
 // A start that has seen the lease is overtaken by a whole demotion.

@@ -11,11 +11,11 @@ import (
 
 // The exit codes of a resource agent (OCF Resource Agent API 1.1).
 const (
-	Success       = 0
-	Failure       = 1
-	Unimplemented = 3
-	NotConfigured = 6
-	NotRunning    = 7
+	OCFSuccess          = 0
+	OCFErrGeneric       = 1
+	OCFErrUnimplemented = 3
+	OCFErrConfigured    = 6
+	OCFNotRunning       = 7
 )
 
 //go:embed metadata.xml
@@ -23,12 +23,12 @@ var metadata string
 
 // Resource is ocf:quorate:lease on this node. It never talks to the witnesses: the agent does, also while Pacemaker does not.
 type Resource struct {
-	Lease string
-	Holds func() error // nil while this machine surely holds the lease, as the agent has written it down
+	Lease          string
+	CheckLeaseHeld func() error // nil while this machine surely holds the lease, as the agent has written it down
 }
 
-// Do carries out an action, and returns its exit code and what is wrong. start waits until the context ends.
-func (r Resource) Do(ctx context.Context, action string, out io.Writer) (int, error) {
+// RunAction carries out an action, and returns its exit code and what is wrong. start waits until the context ends.
+func (r Resource) RunAction(ctx context.Context, action string, out io.Writer) (int, error) {
 	return r.do(ctx, marksOf(r.Lease), action, out)
 }
 
@@ -38,10 +38,10 @@ func (r Resource) do(ctx context.Context, m marks, action string, out io.Writer)
 	case action == "meta-data":
 		_, err = io.WriteString(out, metadata)
 	case action != "start" && action != "stop" && action != "monitor" && action != "validate-all":
-		return Unimplemented, fmt.Errorf("unknown action %q. Use start, stop, monitor, validate-all or meta-data", action)
+		return OCFErrUnimplemented, fmt.Errorf("unknown action %q. Use start, stop, monitor, validate-all or meta-data", action)
 	case !valid && action == "stop": // it has never started; a stop that fails would have the node fenced
 	case !valid:
-		return NotConfigured, fmt.Errorf("the parameter lease=%q is not valid. Set it to the name of the lease in agent.yaml", r.Lease)
+		return OCFErrConfigured, fmt.Errorf("the parameter lease=%q is not valid. Set it to the name of the lease in agent.yaml", r.Lease)
 	case action == "start":
 		err = r.start(ctx, m)
 	case action == "stop":
@@ -50,19 +50,19 @@ func (r Resource) do(ctx context.Context, m marks, action string, out io.Writer)
 		}
 		err = m.clear(active)
 	case action == "monitor" && m.lacks(active):
-		return NotRunning, nil
+		return OCFNotRunning, nil
 	case action == "monitor":
 		err = r.may(m)
 	}
 	if err != nil {
-		return Failure, err
+		return OCFErrGeneric, err
 	}
-	return Success, nil
+	return OCFSuccess, nil
 }
 
 // may returns nil while things may run. The mark alone would outlive an agent that was killed with its guard.
 func (r Resource) may(m marks) error {
-	if err := r.Holds(); err != nil {
+	if err := r.CheckLeaseHeld(); err != nil {
 		return err
 	}
 	if !m.has(held) {
