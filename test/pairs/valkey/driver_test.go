@@ -39,7 +39,7 @@ func newNode(t *testing.T, l *lab.Lab, i int, settings string, c valkey.Config) 
 	n := &node{t: t, config: c, name: fmt.Sprint("n", i), dir: dir}
 	n.ip = l.Add(t, n.name, i).IP()
 	n.config.Socket = dir + "/s"
-	n.config.Start = append(configure(t, dir, n.ip, settings), parked...)
+	n.config.StartCommand = append(configure(t, dir, n.ip, settings), parked...)
 	n.restartAgent()
 	t.Cleanup(func() { must.NoError(t, cmp.Or(n.Stop(context.Background()), os.RemoveAll(dir))) })
 	return n
@@ -180,8 +180,8 @@ func TestServerThatStartsAsAPrimary(t *testing.T) {
 	a, _ := nodes(t, "", valkey.Config{})
 	a.promote(1)
 	a.crash()
-	a.config.Start = a.config.Start[:2]
-	lab.Local(t).Run(t, a.config.Start...) // as by Restart=always
+	a.config.StartCommand = a.config.StartCommand[:2]
+	lab.Local(t).Run(t, a.config.StartCommand...) // as by Restart=always
 	a.status(func(s driver.Status) bool { return strings.Contains(s.IneligibleReason, "restarted as a primary") })
 	a.status(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
 	a.crash()

@@ -268,7 +268,7 @@ func TestUnsupportedServersAreLeftAlone(t *testing.T) {
 	} {
 		t.Run(want, func(t *testing.T) {
 			a := newNode(t, lab.Loopback(t), 1, "", valkey.Config{})
-			lab.Local(t).Run(t, append(a.config.Start[:2:2], option...)...)
+			lab.Local(t).Run(t, append(a.config.StartCommand[:2:2], option...)...)
 			a.fails(driver.ErrRefused, want)
 			must.NoError(t, lab.Has(fmt.Sprint(a.Promote(t.Context(), a.holder())), want))
 			must.NoError(t, lab.Has(fmt.Sprint(a.Demote(t.Context())), want))

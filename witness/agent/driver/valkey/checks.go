@@ -68,7 +68,7 @@ func (s *server) probeCommands(ctx context.Context, version string) (commandChec
 	renamed := map[any]bool{}
 	for i, required := range requirements {
 		name := required.probe[0]
-		unused := name == "BGSAVE" && s.Discard
+		unused := name == "BGSAVE" && s.DiscardDivergedData
 		if !isUnavailable(replies[i]) || renamed[name] || unused {
 			continue
 		}

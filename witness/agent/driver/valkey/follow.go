@@ -74,7 +74,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	if lost = st.describeLoss(primary.state, h); diverged.ownWrites && !diverged.resyncing {
 		lost = "any writes that did not come from the primary. Such writes are possible because " + diverged.reason
 	}
-	if lost != "" && !s.Discard {
+	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, h.Epoch)
 		if err != nil {
 			return "", fmt.Errorf("cannot start replication, because saving a snapshot failed. "+

@@ -66,10 +66,10 @@ func (s *server) Start(ctx context.Context) error {
 	if pid, err := s.pid(ctx); err != nil || pid != 0 {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, s.Config.Start[0], s.Config.Start[1:]...)
+	cmd := exec.CommandContext(ctx, s.Config.StartCommand[0], s.Config.StartCommand[1:]...)
 	cmd.WaitDelay = shutdownTimeout // The server may keep the output open.
 	if out, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return fmt.Errorf("%s: %w: %s", strings.Join(s.Config.Start, " "), err, strings.TrimSpace(string(out)))
+		return fmt.Errorf("%s: %w: %s", strings.Join(s.Config.StartCommand, " "), err, strings.TrimSpace(string(out)))
 	}
 	st, err := s.waitForStart(ctx)
 	if err != nil {

@@ -25,8 +25,8 @@ type Config struct {
 	Socket string `yaml:"socket"`
 	// Address is the server's local IP address and port. It is used if there is no Socket.
 	Address string `yaml:"address"`
-	// Start is a command that starts the server with `--replicaof 127.0.0.1 0` and then exits.
-	Start []string `yaml:"start"`
+	// StartCommand is a command that starts the server with `--replicaof 127.0.0.1 0` and then exits.
+	StartCommand []string `yaml:"start"`
 	// User and the password in PasswordFile must be valid on all members. The default user is
 	// `default`. Without a file, the agent does not authenticate.
 	User         string `yaml:"user"`
@@ -36,8 +36,8 @@ type Config struct {
 	// Synchronous makes the primary refuse writes without a replica, until the witnesses have
 	// recorded that it is alone.
 	Synchronous bool `yaml:"synchronous"`
-	// Discard lets a former primary replicate without first saving the data that its successor lacks.
-	Discard bool `yaml:"discard_diverged_data"`
+	// DiscardDivergedData lets a former primary replicate without first saving the data that its successor lacks.
+	DiscardDivergedData bool `yaml:"discard_diverged_data"`
 }
 
 // commandName returns the name under which the server knows a command.
@@ -56,7 +56,7 @@ func (c *Config) validate() error {
 		errs = append(errs, fmt.Errorf("socket: %q is not an absolute path. "+
 			"Use the server's unixsocket, such as /run/valkey/valkey-server.sock", c.Socket))
 	}
-	if len(c.Start) == 0 {
+	if len(c.StartCommand) == 0 {
 		errs = append(errs, errors.New("start: the setting is missing. "+
 			"Set it to the command that starts the server, such as [systemctl, start, valkey-server]"))
 	}
