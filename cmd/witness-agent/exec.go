@@ -131,7 +131,7 @@ func closeStdout() {
 
 func keepCommand() *cobra.Command {
 	return &cobra.Command{Use: "keep", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(1), RunE: func(_ *cobra.Command, argv []string) error {
-		code, err := guard.Keep(argv)
+		code, err := guard.Supervise(argv)
 		return &exitError{code, err}
 	}}
 }

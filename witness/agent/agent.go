@@ -21,7 +21,7 @@ import (
 // Agent is the leases of one configuration, with their guard.
 type Agent struct {
 	config  *Config
-	guard   *guard.Guard
+	guard   *guard.Process
 	lock    *os.File // open as long as the process lives
 	holders []*holder
 	socket  *failsafeSocket
@@ -55,7 +55,7 @@ func Open(ctx context.Context, c *Config, witnesses *leaseclient.Client, command
 			return nil, err
 		}
 		h.origin, h.store = from, store
-		h.open(a.guard.Promise, core.Config{Previous: before, Rebooted: rebooted})
+		h.open(a.guard.Guarantee, core.Config{Previous: before, Rebooted: rebooted})
 		if err := h.openFailsafe(a.socket, store); err != nil {
 			return nil, err
 		}
@@ -71,8 +71,8 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 	defer leave(nil)
 	defer a.socket.serve(a.holders)()
 	go func() {
-		<-a.guard.Gone()
-		leave(guard.ErrGone)
+		<-a.guard.Exited()
+		leave(guard.ErrExited)
 	}()
 	faults := make([]error, len(a.holders))
 	var all sync.WaitGroup
@@ -80,13 +80,13 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 		all.Go(func() { faults[i] = h.run(ctx) })
 	}
 	all.Wait()
-	if errors.Is(context.Cause(ctx), guard.ErrGone) {
+	if errors.Is(context.Cause(ctx), guard.ErrExited) {
 		if errors.Join(faults...) != nil {
-			faults = append(faults, guard.Reset(a.config.Guard))
+			faults = append(faults, guard.ResetHost(a.config.Guard))
 		}
 		faults = append(faults, fmt.Errorf("the agent stopped, because %w. "+
 			"Without that process, the agent cannot safely run a primary, so it stepped down from its leases. "+
-			"Start the agent again", guard.ErrGone))
+			"Start the agent again", guard.ErrExited))
 	}
 	wait, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
 	defer cancel()
@@ -117,7 +117,7 @@ func (a *Agent) CheckHealth(ctx context.Context) error {
 
 // ServeSelfFencing is the life of the guard's process.
 func ServeSelfFencing(log *slog.Logger) error {
-	return guard.Serve(func(raw []byte) (guard.Config, guard.Stop, error) {
+	return guard.Serve(func(raw []byte) (guard.Config, guard.StopFunc, error) {
 		c, err := ParseConfig(raw)
 		leases := map[string]*Lease{}
 		for _, l := range c.Leases {

@@ -27,14 +27,14 @@ type command struct {
 	end           context.CancelCauseFunc
 	ended         func() error
 	strike        atomic.Int64
-	kept          atomic.Pointer[guard.Kept]
+	kept          atomic.Pointer[guard.SupervisedCommand]
 	lost, demoted atomic.Bool
 	mu            sync.Mutex // for over and the alarm
 	over          uint64     // the last term that was disarmed
 }
 
 // Send sets the kernel's timer.
-func (c *command) Send(_ context.Context, o guard.Order) error {
+func (c *command) Send(_ context.Context, o guard.Request) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -67,7 +67,7 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	passed := make(chan os.Signal, 4)
 	signal.Notify(passed, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
 	c.store.update(func(r *execRecord) { r.MayRun = true })
-	k, err := guard.StartKept(func() *exec.Cmd {
+	k, err := guard.StartSupervised(func() *exec.Cmd {
 		cmd := c.NewSupervisor()
 		cmd.Env = append(os.Environ(), hook.Scope{Member: c.Member, Holder: h}.Env()...)
 		return cmd
@@ -82,10 +82,10 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	c.tellKeeper()
 	c.mu.Unlock()
 	c.OnStarted()
-	if k.Namespace {
+	if k.HasPIDNamespace {
 		c.store.update(func(r *execRecord) { r.Supervisor = findProcess(k.PID) })
 	}
-	if c.UsePIDNamespace && !k.Namespace {
+	if c.UsePIDNamespace && !k.HasPIDNamespace {
 		c.log.Warn("cannot create a PID namespace. Child processes of the command may survive if witness-agent is killed. " +
 			"Use --no-namespace to accept this risk and hide this warning")
 	}
@@ -104,7 +104,7 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	return nil
 }
 
-func (c *command) running() *guard.Kept {
+func (c *command) running() *guard.SupervisedCommand {
 	k := c.kept.Load()
 	if k == nil {
 		return nil
@@ -128,12 +128,14 @@ func (c *command) Start(context.Context) error                           { retur
 func (c *command) Follow(context.Context, driver.Holder) (string, error) { return "", nil }
 
 func (c *command) Demote(ctx context.Context) error {
-	return c.down(ctx, func(k *guard.Kept) { k.Signal(syscall.SIGTERM) })
+	return c.down(ctx, func(k *guard.SupervisedCommand) { k.Signal(syscall.SIGTERM) })
 }
 
-func (c *command) Stop(ctx context.Context) error { return c.down(ctx, (*guard.Kept).Kill) }
+func (c *command) Stop(ctx context.Context) error {
+	return c.down(ctx, (*guard.SupervisedCommand).Kill)
+}
 
-func (c *command) down(ctx context.Context, how func(*guard.Kept)) error {
+func (c *command) down(ctx context.Context, how func(*guard.SupervisedCommand)) error {
 	c.demoted.Store(true)
 	k := c.running()
 	if k == nil {

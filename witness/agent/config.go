@@ -102,7 +102,7 @@ func ParseConfig(raw []byte) (*Config, error) {
 		return c, err
 	}
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
-	faults, seen := []error{err, c.Guard.Check(), c.Failsafe.check()}, map[string]bool{}
+	faults, seen := []error{err, c.Guard.Validate(), c.Failsafe.check()}, map[string]bool{}
 	if len(c.Leases)+len(c.Tasks) == 0 {
 		faults = append(faults, errors.New("the configuration has no leases and no tasks. Add at least one lease or task"))
 	}

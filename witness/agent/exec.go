@@ -38,7 +38,7 @@ const (
 type Exec struct {
 	Lease, Member   string
 	AcquireTimeout  time.Duration    // for the lease; 0 = not for one that somebody else holds
-	NewSupervisor   func() *exec.Cmd // calls [guard.Keep] with the command
+	NewSupervisor   func() *exec.Cmd // calls [guard.Supervise] with the command
 	UsePIDNamespace bool             // of its own, where that is allowed
 
 	Client    leaseclient.Config // of the client that is passed to Run
@@ -88,7 +88,7 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 			end(err)
 		}
 	}
-	h.open(guard.Promise{Guard: api.GuardSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
+	h.open(guard.Guarantee{Guard: api.GuardSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
 	if err := h.run(ctx); err != nil {
 		return 0, err
 	}
@@ -106,9 +106,9 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 		return 0, fmt.Errorf("%w, because the agent was interrupted", ErrLeaseNotAcquired)
 	case k == nil:
 		return 0, context.Cause(ctx)
-	case c.lost.Load(), k.Code == 128+int(syscall.SIGKILL) && k.End >= time.Duration(c.strike.Load()) && outer.Err() == nil:
+	case c.lost.Load(), k.ExitCode == 128+int(syscall.SIGKILL) && k.ExitedAt >= time.Duration(c.strike.Load()) && outer.Err() == nil:
 		return 0, ErrLeaseLost
 	default:
-		return k.Code, nil
+		return k.ExitCode, nil
 	}
 }

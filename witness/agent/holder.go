@@ -23,7 +23,7 @@ type holder struct {
 	*Lease
 	witnesses *leaseclient.Client
 	guard     interface {
-		Send(context.Context, guard.Order) error
+		Send(context.Context, guard.Request) error
 	}
 	stopLimit time.Duration
 	log       *slog.Logger
@@ -42,7 +42,7 @@ type holder struct {
 }
 
 // open completes s with what `run` and `exec` have in common, and creates the core.
-func (h *holder) open(p guard.Promise, s core.Config) {
+func (h *holder) open(p guard.Guarantee, s core.Config) {
 	s.Lease, s.Member, s.JobTimeout = h.Name, h.Member, h.Timeout
 	s.BusyTimeout = h.BusyTimeout
 	s.SelfFencing, s.SelfFencingTimeout = p.Guard, p.Within
@@ -148,7 +148,7 @@ func (h *holder) arm(a *core.ArmRequest) error {
 	ctx, cancel := context.WithTimeout(context.Background(), a.Deadline-guard.Now())
 	defer cancel()
 	scope := h.scope(driver.Holder{Lease: h.Name, Member: h.Member, Epoch: a.Epoch})
-	o := guard.Order{Lease: h.Name, Term: a.Term, Strike: a.Deadline}
+	o := guard.Request{Lease: h.Name, Term: a.Term, Strike: a.Deadline}
 	if a.FirstInTerm {
 		o.Scope = &scope
 	}

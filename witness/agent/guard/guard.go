@@ -17,15 +17,15 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Promise is what a guard is good for, as the witnesses are told.
-type Promise struct {
+// Guarantee is what a guard is good for, as the witnesses are told.
+type Guarantee struct {
 	Guard  api.Guard
 	Within int64    // seconds
 	Lacks  []string // what it could not get from the kernel
 }
 
-// Order is what a guard is told about one term of a lease. A term that was struck or disarmed takes no more orders.
-type Order struct {
+// Request is what a guard is told about one term of a lease. A term that was struck or disarmed takes no more orders.
+type Request struct {
 	Lease  string
 	Term   uint64        // rises
 	Strike time.Duration `json:",omitempty"` // arms: when the service is stopped, by [Now]
@@ -36,13 +36,13 @@ type Order struct {
 
 type request struct {
 	ID uint64
-	Order
+	Request
 }
 
 type reply struct {
 	ID      uint64
-	Err     string   `json:",omitempty"`
-	Promise *Promise `json:",omitempty"`
+	Err     string     `json:",omitempty"`
+	Promise *Guarantee `json:",omitempty"`
 }
 
 // The files that a guard inherits.
@@ -52,12 +52,12 @@ const (
 	lockFile
 )
 
-// ErrGone means that the guard has ended.
-var ErrGone = errors.New("the self-fencing process has exited")
+// ErrExited means that the guard has ended.
+var ErrExited = errors.New("the self-fencing process has exited")
 
-// Guard is a running guard, as the agent sees it.
-type Guard struct {
-	Promise
+// Process is a running guard, as the agent sees it.
+type Process struct {
+	Guarantee
 	process *os.Process
 	orders  *os.File
 	gone    chan struct{}
@@ -69,7 +69,7 @@ type Guard struct {
 
 // Start runs a command that calls [Serve], in a session of its own, and hands it its setup. The guard keeps the lock open, so
 // that a new agent begins only after the old guard has done its work.
-func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Guard, error) {
+func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Process, error) {
 	theirOrders, orders, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -82,13 +82,13 @@ func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Guard, error) {
 	if err := errors.Join(cmd.Start(), theirOrders.Close(), theirReplies.Close()); err != nil {
 		return nil, fmt.Errorf("cannot start the self-fencing process: %w", err)
 	}
-	g := &Guard{process: cmd.Process, orders: orders, gone: make(chan struct{}), waiting: map[uint64]chan reply{}}
-	in, first := json.NewDecoder(replies), reply{Err: ErrGone.Error()}
+	g := &Process{process: cmd.Process, orders: orders, gone: make(chan struct{}), waiting: map[uint64]chan reply{}}
+	in, first := json.NewDecoder(replies), reply{Err: ErrExited.Error()}
 	if json.NewEncoder(orders).Encode(setup) != nil || in.Decode(&first) != nil || first.Promise == nil {
 		_, _, _ = orders.Close(), replies.Close(), cmd.Wait()
 		return nil, errors.New(first.Err)
 	}
-	g.Promise = *first.Promise
+	g.Guarantee = *first.Promise
 	go func() {
 		for r := (reply{}); in.Decode(&r) == nil; r = (reply{}) {
 			g.mu.Lock()
@@ -104,7 +104,7 @@ func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Guard, error) {
 }
 
 // Send returns nil once the guard has confirmed an order.
-func (g *Guard) Send(ctx context.Context, o Order) error {
+func (g *Process) Send(ctx context.Context, o Request) error {
 	answer := make(chan reply, 1)
 	g.mu.Lock()
 	g.last++
@@ -124,17 +124,17 @@ func (g *Guard) Send(ctx context.Context, o Order) error {
 		}
 		return nil
 	case <-g.gone:
-		return ErrGone
+		return ErrExited
 	case <-ctx.Done():
 		return fmt.Errorf("the self-fencing process is not responding: %w", ctx.Err())
 	}
 }
 
-// Gone is closed when the guard has ended.
-func (g *Guard) Gone() <-chan struct{} { return g.gone }
+// Exited is closed when the guard has ended.
+func (g *Process) Exited() <-chan struct{} { return g.gone }
 
 // Close tells the guard that its agent ends, and waits for it as long as the context lasts. It stops what is still armed.
-func (g *Guard) Close(ctx context.Context) {
+func (g *Process) Close(ctx context.Context) {
 	_, _ = g.orders.Close(), g.process.Signal(syscall.SIGCONT)
 	select {
 	case <-g.gone:

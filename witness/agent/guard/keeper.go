@@ -21,18 +21,18 @@ import (
 // kernel kills the agent's child, the keeper; and since that is the first process of a PID namespace, all others in there.
 // The timer cannot be the keeper's: the first process ignores the SIGKILL of its own timer (sig_task_ignored in kernel/signal.c).
 
-// Kept is a command under its keeper, as the agent sees it.
-type Kept struct {
-	Namespace bool          // else the keeper has to find and kill what is left, and must live for that
-	PID       int           // of the keeper
-	Done      chan struct{} // closed when the command and all that it has started are gone
-	Code      int           // of the command, 128 + N for signal N; valid after Done
-	End       time.Duration // when it ended, by [Now]; valid after Done
-	orders    *os.File
+// SupervisedCommand is a command under its keeper, as the agent sees it.
+type SupervisedCommand struct {
+	HasPIDNamespace bool          // else the keeper has to find and kill what is left, and must live for that
+	PID             int           // of the keeper
+	Done            chan struct{} // closed when the command and all that it has started are gone
+	ExitCode        int           // of the command, 128 + N for signal N; valid after Done
+	ExitedAt        time.Duration // when it ended, by [Now]; valid after Done
+	orders          *os.File
 }
 
-// StartKept starts a command that calls [Keep]: in a namespace if that is wished and allowed. This process must have no other child.
-func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
+// StartSupervised starts a command that calls [Keep]: in a namespace if that is wished and allowed. This process must have no other child.
+func StartSupervised(keeper func() *exec.Cmd, namespace bool) (*SupervisedCommand, error) {
 	theirs, ours, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return nil, err
 	}
-	k, started := &Kept{Namespace: namespace, Done: make(chan struct{}), orders: ours}, make(chan error)
+	k, started := &SupervisedCommand{HasPIDNamespace: namespace, Done: make(chan struct{}), orders: ours}, make(chan error)
 	start := func(attr syscall.SysProcAttr) (*exec.Cmd, error) {
 		cmd := keeper()
 		cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{theirs}, &attr
@@ -53,7 +53,7 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 		if namespace {
 			cmd, err = start(syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL})
 		}
-		if k.Namespace = err == nil; err != nil {
+		if k.HasPIDNamespace = err == nil; err != nil {
 			cmd, err = start(syscall.SysProcAttr{Pdeathsig: syscall.SIGCONT}) // it may be stopped, and has work to do then
 		}
 		if err == nil {
@@ -61,7 +61,7 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 		}
 		if started <- err; err == nil {
 			_ = cmd.Wait()
-			k.Code, k.End = code(cmd.ProcessState.Sys().(syscall.WaitStatus)), Now()
+			k.ExitCode, k.ExitedAt = code(cmd.ProcessState.Sys().(syscall.WaitStatus)), Now()
 			killChildren()
 			close(k.Done)
 		}
@@ -77,10 +77,10 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 func hurry() { _, _ = lockMemory(), realTime() }
 
 // Signal goes to the command.
-func (k *Kept) Signal(s syscall.Signal) { k.tell(order{Signal: int64(s)}) }
+func (k *SupervisedCommand) Signal(s syscall.Signal) { k.tell(order{Signal: int64(s)}) }
 
 // KillAt gives the keeper a deadline of its own, by [Now]: a frozen or starved agent may be slow even to die.
-func (k *Kept) KillAt(at time.Duration) { k.tell(order{KillAt: at}) }
+func (k *SupervisedCommand) KillAt(at time.Duration) { k.tell(order{KillAt: at}) }
 
 // order is what a keeper reads.
 type order struct {
@@ -88,13 +88,13 @@ type order struct {
 	KillAt time.Duration
 }
 
-func (k *Kept) tell(o order) { _ = binary.Write(k.orders, binary.NativeEndian, o) }
+func (k *SupervisedCommand) tell(o order) { _ = binary.Write(k.orders, binary.NativeEndian, o) }
 
 // Kill ends the keeper, and with it everything.
-func (k *Kept) Kill() { signalChildren() }
+func (k *SupervisedCommand) Kill() { signalChildren() }
 
-// Keep is the life of the keeper. It returns the exit code of the command, or 126 if that cannot be run.
-func Keep(argv []string) (int, error) {
+// Supervise is the life of the keeper. It returns the exit code of the command, or 126 if that cannot be run.
+func Supervise(argv []string) (int, error) {
 	runtime.LockOSThread()
 	syscall.CloseOnExec(ordersFile)
 	_ = os.WriteFile("/proc/self/comm", []byte("witness-keeper"), 0)

@@ -103,8 +103,8 @@ func realTime() (err error) {
 	return err
 }
 
-// Until returns a context whose Err looks at the clock itself. A process that wakes from a stop may run before its timers do.
-func Until(ctx context.Context, end func() time.Duration) (context.Context, context.CancelFunc) {
+// WithBootDeadline returns a context whose Err looks at the clock itself. A process that wakes from a stop may run before its timers do.
+func WithBootDeadline(ctx context.Context, end func() time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	return until{ctx, cancel, end}, cancel
 }

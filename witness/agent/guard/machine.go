@@ -21,8 +21,8 @@ type Config struct {
 	StopTimeout     time.Duration `yaml:"stop_timeout"`     // that time
 }
 
-// Check fills in the defaults, and returns all faults.
-func (c *Config) Check() error {
+// Validate fills in the defaults, and returns all faults.
+func (c *Config) Validate() error {
 	c.Reset = cmp.Or(c.Reset, "sysrq")
 	c.StopTimeout = cmp.Or(c.StopTimeout, 3*time.Second)
 	// A site failover waits for twice this time. It is longer than StopTimeout, so that a service
@@ -47,7 +47,7 @@ func (c *Config) Check() error {
 
 // machine is the real kernel.
 type machine struct {
-	promise Promise
+	promise Guarantee
 	dog     *hw.Dog
 	fed     time.Duration
 	sysrq   *os.File
@@ -82,7 +82,7 @@ func openMachine(c Config) (m *machine, err error) {
 	if err := mayReset(c); err != nil {
 		return nil, err
 	}
-	m = &machine{promise: Promise{Guard: api.GuardSoftware, Within: int64((c.StopTimeout + time.Second - 1) / time.Second), Lacks: Harden()}}
+	m = &machine{promise: Guarantee{Guard: api.GuardSoftware, Within: int64((c.StopTimeout + time.Second - 1) / time.Second), Lacks: Harden()}}
 	// A stopped process does nothing, but a timer of the kernel can make it go on.
 	if m.alarm, err = NewAlarm(syscall.SIGCONT); err != nil {
 		return nil, err
@@ -134,8 +134,8 @@ func (m *machine) close() error {
 	return m.dog.Close()
 }
 
-// Reset resets the machine by sysrq, if the configuration says so: for an agent that has lost its guard and cannot stop a service.
-func Reset(c Config) error {
+// ResetHost resets the machine by sysrq, if the configuration says so: for an agent that has lost its guard and cannot stop a service.
+func ResetHost(c Config) error {
 	if err := mayReset(c); err != nil || c.Reset != "sysrq" {
 		return err
 	}

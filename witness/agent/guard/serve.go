@@ -13,11 +13,11 @@ import (
 	"github.com/quorate/quorate/witness/agent/hook"
 )
 
-// Stop takes the service of a lease down, and returns nil only if it can surely not write.
-type Stop func(ctx context.Context, lease string) error
+// StopFunc takes the service of a lease down, and returns nil only if it can surely not write.
+type StopFunc func(ctx context.Context, lease string) error
 
 // Serve is the life of the process that [Start] has started. It ends when the agent has, and nothing is armed any more.
-func Serve(prepare func(setup []byte) (Config, Stop, error), log *slog.Logger) error {
+func Serve(prepare func(setup []byte) (Config, StopFunc, error), log *slog.Logger) error {
 	for fd := ordersFile; fd <= lockFile; fd++ {
 		syscall.CloseOnExec(fd)
 	}
@@ -58,7 +58,7 @@ func Serve(prepare func(setup []byte) (Config, Stop, error), log *slog.Logger) e
 
 // watch has the deadlines.
 type watch struct {
-	stop    Stop
+	stop    StopFunc
 	limit   time.Duration
 	posts   map[string]*post
 	struck  chan *post
@@ -68,7 +68,7 @@ type watch struct {
 
 // post is the last term of a lease.
 type post struct {
-	Order
+	Request
 	group    int
 	over     bool          // it takes no more orders
 	danger   bool          // the service may write
@@ -78,7 +78,7 @@ type post struct {
 	waiting  []uint64      // orders to disarm
 }
 
-func newWatch(stop Stop, limit time.Duration, replies chan<- reply, log *slog.Logger) *watch {
+func newWatch(stop StopFunc, limit time.Duration, replies chan<- reply, log *slog.Logger) *watch {
 	return &watch{stop: stop, limit: limit, posts: map[string]*post{}, struck: make(chan *post), replies: replies, log: log}
 }
 
@@ -151,7 +151,7 @@ func (w *watch) take(r request, now time.Duration) {
 	p := w.posts[r.Lease]
 	if p == nil || p.Term < r.Term && !p.striking {
 		// The agent begins a term only when the last one is down, even if that order was overtaken.
-		p = &post{Order: Order{Lease: r.Lease, Term: r.Term}}
+		p = &post{Request: Request{Lease: r.Lease, Term: r.Term}}
 		w.posts[r.Lease] = p
 	}
 	switch {

@@ -51,9 +51,9 @@ func (b *bench) stop(ctx context.Context, _ string) error {
 	}
 }
 
-func (b *bench) tell(o Order, taken bool) {
+func (b *bench) tell(o Request, taken bool) {
 	b.Helper()
-	b.orders <- request{Order: o}
+	b.orders <- request{Request: o}
 	if r := <-b.replies; (r.Err == "") != taken {
 		b.Errorf("at %s, %+v: %q", b.now(), o, r.Err)
 	}
@@ -61,7 +61,7 @@ func (b *bench) tell(o Order, taken bool) {
 
 func TestWatch(t *testing.T) {
 	const s = time.Second
-	arm := func(term uint64, at time.Duration) Order { return Order{Lease: "l", Term: term, Strike: at} }
+	arm := func(term uint64, at time.Duration) Request { return Request{Lease: "l", Term: term, Strike: at} }
 	for name, c := range map[string]struct {
 		story              func(b *bench) // after it was armed for 5 s, at 1 s
 		works              time.Duration
@@ -71,12 +71,12 @@ func TestWatch(t *testing.T) {
 		"a renewal moves it":          {story: func(b *bench) { b.tell(arm(1, 9*s), true); b.tell(arm(1, 7*s), true) }, stopped: 9 * s, fed: 20 * s},
 		"a late one does not":         {story: func(b *bench) { time.Sleep(4 * s); b.tell(arm(1, 30*s), false) }, stopped: 5 * s, fed: 20 * s},
 		"the next term is its own":    {story: func(b *bench) { time.Sleep(5 * s); b.tell(arm(2, 30*s), true); b.tell(arm(1, 40*s), false) }, stopped: 5 * s, fed: 20 * s},
-		"disarmed for good":           {story: func(b *bench) { b.tell(Order{Lease: "l", Term: 1, Disarm: true}, true); b.tell(arm(1, 9*s), false) }, fed: 20 * s},
+		"disarmed for good":           {story: func(b *bench) { b.tell(Request{Lease: "l", Term: 1, Disarm: true}, true); b.tell(arm(1, 9*s), false) }, fed: 20 * s},
 		"the agent is gone":           {story: func(b *bench) { close(b.orders); b.orders = nil }, stopped: s, fed: s},
 		"a slow stop":                 {story: func(*bench) {}, works: 7 * s, stopped: 5 * s, fed: 20 * s},
 		"no stop":                     {story: func(*bench) {}, works: 25 * s, stopped: 5 * s, fed: 5*s - tick, dead: 8 * s},
-		"another lease feeds nothing": {story: func(b *bench) { b.tell(Order{Lease: "m", Term: 1, Strike: 30 * s}, true) }, works: 25 * s, stopped: 5 * s, fed: 5*s - tick, dead: 8 * s},
-		"the agent was faster":        {story: func(b *bench) { time.Sleep(5 * s); b.tell(Order{Lease: "l", Term: 1, Disarm: true}, true) }, works: 25 * s, stopped: 5 * s, fed: 20 * s},
+		"another lease feeds nothing": {story: func(b *bench) { b.tell(Request{Lease: "m", Term: 1, Strike: 30 * s}, true) }, works: 25 * s, stopped: 5 * s, fed: 5*s - tick, dead: 8 * s},
+		"the agent was faster":        {story: func(b *bench) { time.Sleep(5 * s); b.tell(Request{Lease: "l", Term: 1, Disarm: true}, true) }, works: 25 * s, stopped: 5 * s, fed: 20 * s},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -114,11 +114,11 @@ func TestALaboratoryIsNeverReset(t *testing.T) {
 
 func TestWatchdogOutlastsAStop(t *testing.T) {
 	c := Config{Watchdog: "/dev/watchdog0", StopTimeout: 10 * time.Second}
-	if err := c.Check(); err != nil || c.WatchdogTimeout != 11*time.Second {
+	if err := c.Validate(); err != nil || c.WatchdogTimeout != 11*time.Second {
 		t.Errorf("the default is %s: %v", c.WatchdogTimeout, err)
 	}
 	c.WatchdogTimeout = 4 * time.Second
-	if c.Check() == nil {
+	if c.Validate() == nil {
 		t.Error("a watchdog that fires during a stop is accepted")
 	}
 }
