@@ -140,7 +140,7 @@ func (l *Lease) demoted(ctx context.Context, log *slog.Logger) {
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*3/4)
 		defer cancel()
 	}
-	if err := hook.Shell(ctx, l.Hooks.Demoted); err != nil {
+	if err := hook.RunShell(ctx, l.Hooks.Demoted); err != nil {
 		go log.Warn("the `demoted` hook failed", "err", err)
 	}
 }

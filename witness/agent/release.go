@@ -199,7 +199,7 @@ func (j *releaseJob) releaseServices(ctx context.Context, witnesses *leaseclient
 func releaseService(ctx context.Context, witnesses *leaseclient.Client, config *Config, p *pendingRelease) bool {
 	l := config.Leases[slices.IndexFunc(config.Leases, func(l *Lease) bool { return l.Name == p.Lease })]
 	scope := hook.Scope{Member: l.Member, Holder: driver.Holder{Lease: l.Name, Epoch: p.Request.Epoch}}
-	limited, cancel := context.WithTimeout(hook.With(ctx, scope), releaseLimit)
+	limited, cancel := context.WithTimeout(hook.WithScope(ctx, scope), releaseLimit)
 	defer cancel()
 	status, err := l.Driver.Status(limited)
 	if err != nil || status.Role != driver.RoleReplica && status.Role != driver.RoleStopped {

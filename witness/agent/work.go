@@ -29,7 +29,7 @@ var jobMessages = map[core.JobKind]struct{ done, failed string }{
 
 // work does a job, beside the loop.
 func (h *holder) work(parent context.Context, j *core.Job) (r core.JobResult) {
-	parent = hook.With(parent, h.scope(j.Holder))
+	parent = hook.WithScope(parent, h.scope(j.Holder))
 	ctx, cancel := context.WithTimeout(parent, j.DemoteTimeout)
 	defer cancel()
 	switch j.Kind {
@@ -88,7 +88,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 		defer cancel()
 		return h.guard.Send(ctx, guard.Request{Lease: h.Name, Term: j.Term, Group: &group})
 	}
-	ctx, cancel := guard.WithBootDeadline(hook.With(ctx, scope), func() time.Duration { return time.Duration(h.openUntil.Load()) })
+	ctx, cancel := guard.WithBootDeadline(hook.WithScope(ctx, scope), func() time.Duration { return time.Duration(h.openUntil.Load()) })
 	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 	if err := h.Driver.Promote(ctx, holder); err != nil {
 		return err
 	}
-	if err := hook.Shell(ctx, h.Hooks.Promoted); err != nil {
+	if err := hook.RunShell(ctx, h.Hooks.Promoted); err != nil {
 		return fmt.Errorf("the `promoted` hook failed: %w", err)
 	}
 	return nil

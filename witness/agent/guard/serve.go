@@ -189,7 +189,7 @@ func (w *watch) strike(p *post, now time.Duration) {
 	}
 	first, before, ctx := !p.over, p.err, context.Background()
 	if p.Scope != nil {
-		ctx = hook.With(ctx, *p.Scope)
+		ctx = hook.WithScope(ctx, *p.Scope)
 	}
 	p.over, p.striking = true, true
 	why := "the agent did not report a lease renewal in time"
@@ -206,7 +206,7 @@ func (w *watch) strike(p *post, now time.Duration) {
 		if group > 1 { // else it could open the service after the stop, which is worth a try all the same
 			half, cancel := context.WithTimeout(ctx, w.limit/2)
 			defer cancel()
-			err = hook.Gone(half, group)
+			err = hook.WaitForGroupExit(half, group)
 		}
 		err = errors.Join(err, w.stop(ctx, p.Lease))
 		if p.err = err; err != nil && before == nil {

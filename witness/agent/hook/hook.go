@@ -35,8 +35,10 @@ type Scope struct {
 
 type scopeKey struct{}
 
-// With returns a context whose commands run in the scope.
-func With(ctx context.Context, s Scope) context.Context { return context.WithValue(ctx, scopeKey{}, s) }
+// WithScope returns a context whose commands run in the scope.
+func WithScope(ctx context.Context, s Scope) context.Context {
+	return context.WithValue(ctx, scopeKey{}, s)
+}
 
 // Env is the scope as variables of the environment. docs/guides/custom-services.md lists them.
 func (s Scope) Env() []string {
@@ -50,20 +52,20 @@ func (s Scope) Env() []string {
 	}, s.More...)
 }
 
-// Error is a command that ended by itself, but not with 0.
-type Error struct {
-	Code int
-	Said string // the end of its standard error
+// ExitError is a command that ended by itself, but not with 0.
+type ExitError struct {
+	Code   int
+	Stderr string // the end of its standard error
 }
 
 // Error has the code, and what the command said.
-func (e *Error) Error() string {
-	return strings.TrimSuffix(fmt.Sprintf("exit code %d: %s", e.Code, e.Said), ": ")
+func (e *ExitError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("exit code %d: %s", e.Code, e.Stderr), ": ")
 }
 
-// Code returns the exit code that an error of [Run] stands for: 0 for nil, -1 if the command did not end by itself.
-func Code(err error) int {
-	if e, ok := errors.AsType[*Error](err); ok {
+// ExitCode returns the exit code that an error of [Run] stands for: 0 for nil, -1 if the command did not end by itself.
+func ExitCode(err error) int {
+	if e, ok := errors.AsType[*ExitError](err); ok {
 		return e.Code
 	} else if err != nil {
 		return -1
@@ -71,8 +73,8 @@ func Code(err error) int {
 	return 0
 }
 
-// Shell runs a line with /bin/sh. An empty one succeeds.
-func Shell(ctx context.Context, line string) error {
+// RunShell runs a line with /bin/sh. An empty one succeeds.
+func RunShell(ctx context.Context, line string) error {
 	if line == "" {
 		return nil
 	}
@@ -114,7 +116,7 @@ func capture(ctx context.Context, most int64, argv []string) (string, error) {
 	exit, ended := errors.AsType[*exec.ExitError](err)
 	switch {
 	case ended && exit.Exited():
-		err = &Error{exit.ExitCode(), escape.Line(strings.TrimSpace(tail(files[1], 300)))}
+		err = &ExitError{exit.ExitCode(), escape.Line(strings.TrimSpace(tail(files[1], 300)))}
 	case err != nil && ctx.Err() != nil:
 		err = fmt.Errorf("the command did not finish in time: %w", ctx.Err())
 	}
@@ -138,7 +140,7 @@ func run(ctx context.Context, cmd *exec.Cmd, scope Scope) error {
 	}
 	_ = gate.Close()
 	if err = cmd.Wait(); err != nil && ctx.Err() != nil { // for as long as it takes: the guard has the deadline
-		_ = Gone(context.Background(), cmd.Process.Pid)
+		_ = WaitForGroupExit(context.Background(), cmd.Process.Pid)
 	}
 	_ = scope.Watch(context.WithoutCancel(ctx), 0)
 	if refused != nil {
@@ -147,8 +149,8 @@ func run(ctx context.Context, cmd *exec.Cmd, scope Scope) error {
 	return err
 }
 
-// Gone waits until a process group that was killed has nothing but zombies: a mount, say, goes on inside the kernel.
-func Gone(ctx context.Context, group int) error {
+// WaitForGroupExit waits until a process group that was killed has nothing but zombies: a mount, say, goes on inside the kernel.
+func WaitForGroupExit(ctx context.Context, group int) error {
 	member := func(file string) bool {
 		raw, _ := os.ReadFile(file)
 		f := bytes.Fields(raw[bytes.LastIndexByte(raw, ')')+1:])

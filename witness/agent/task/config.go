@@ -126,7 +126,7 @@ func (c *Config) runCommand(ctx context.Context, work api.Task) (api.TaskOutcome
 	name := work.Step.Command
 	failure := func(subject string, err error) error {
 		const format = "%s failed with exit code %d. The error output is in the log of witness-agent on %s"
-		return private{fmt.Sprintf(format, subject, hook.Code(err), c.Host), err}
+		return private{fmt.Sprintf(format, subject, hook.ExitCode(err), c.Host), err}
 	}
 	if _, err := hook.Run(ctx, c.Commands[name]...); err != nil {
 		return api.TaskOutcome{}, failure(name, err)

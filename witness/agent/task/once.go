@@ -54,7 +54,7 @@ func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
 		return w.failed("%s was not run, because the agent cannot write its task journal: %v", name, err)
 	}
 	w.log.Info("starting a recovery plan step", "job", name, "execution", work.Execution, "step", work.Step.ID)
-	out, err := j.do(hook.With(ctx, w.scope(work)), work)
+	out, err := j.do(hook.WithScope(ctx, w.scope(work)), work)
 	if p, ok := errors.AsType[secretive](err); ok {
 		w.log.Warn("the command of a recovery plan step failed", "job", name, "err", p.Private())
 	}
@@ -96,7 +96,7 @@ func (w *Worker) bury() {
 	for _, r := range w.journal.unfinished() {
 		if group := w.journal.orphan(r.Key); group != 0 && syscall.Kill(-group, syscall.SIGKILL) == nil {
 			ctx, cancel := context.WithTimeout(context.Background(), tidyTime)
-			_ = hook.Gone(ctx, group)
+			_ = hook.WaitForGroupExit(ctx, group)
 			cancel()
 		}
 		_ = w.journal.note(r.Key, 0)

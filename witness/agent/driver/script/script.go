@@ -65,7 +65,7 @@ func (s script) SetAlone(ctx context.Context, alone bool) error {
 
 func (s script) Follow(ctx context.Context, _ driver.Holder) (string, error) {
 	out, err := s.run(ctx, "follow")
-	if hook.Code(err) == unimplemented {
+	if hook.ExitCode(err) == unimplemented {
 		return "", nil
 	}
 	return value(out, "lost"), err
@@ -75,7 +75,7 @@ func (s script) Status(ctx context.Context) (driver.Status, error) {
 	out, err := s.run(ctx, "monitor")
 	status := driver.Status{Role: driver.RoleReplica, Source: value(out, "source"), IneligibleReason: value(out, "unfit"), Sync: driver.SyncState(value(out, "sync"))}
 	status.StartsReadOnly = value(out, "starts") == "read-only"
-	switch hook.Code(err) {
+	switch hook.ExitCode(err) {
 	case 0:
 	case promoted:
 		status.Role = driver.RolePrimary
@@ -88,7 +88,7 @@ func (s script) Status(ctx context.Context) (driver.Status, error) {
 		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. "+
 			"The value must be in-sync, catching, stuck, lonely or joined (see docs/guides/custom-services.md)", s[0], status.Sync)
 	}
-	if out, err = s.run(ctx, "position"); hook.Code(err) == unimplemented {
+	if out, err = s.run(ctx, "position"); hook.ExitCode(err) == unimplemented {
 		return status, nil
 	} else if err == nil {
 		status.Position, err = position(out)

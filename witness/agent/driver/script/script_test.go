@@ -52,7 +52,7 @@ func TestOnlyTheScriptKnowsHowItsServiceStarts(t *testing.T) {
 func TestFollow(t *testing.T) {
 	h := driver.Holder{Lease: "l", Member: "b", Epoch: 7, Address: "10.0.0.2", Port: 99}
 	d := open(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_PRIMARY $QUORATE_PRIMARY_ADDRESS:$QUORATE_PRIMARY_PORT"; exit 1`)
-	if lost, err := d.Follow(hook.With(t.Context(), hook.Scope{Member: "a", Holder: h}), h); lost != "l a 7 b 10.0.0.2:99" || err == nil {
+	if lost, err := d.Follow(hook.WithScope(t.Context(), hook.Scope{Member: "a", Holder: h}), h); lost != "l a 7 b 10.0.0.2:99" || err == nil {
 		t.Errorf("%q, %v", lost, err)
 	}
 	must.Get(open(t, "start) ").Follow(t.Context(), h))(t)
@@ -78,7 +78,7 @@ func TestALateVerbIsKilledWithItsChildren(t *testing.T) {
 
 func TestNothingRunsThatTheGuardRefuses(t *testing.T) {
 	file := t.TempDir() + "/ran"
-	ctx := hook.With(t.Context(), hook.Scope{Watch: func(context.Context, int) error { return os.ErrDeadlineExceeded }})
+	ctx := hook.WithScope(t.Context(), hook.Scope{Watch: func(context.Context, int) error { return os.ErrDeadlineExceeded }})
 	err := open(t, "promote) touch "+file).Promote(ctx, driver.Holder{})
 	if _, missing := os.Stat(file); err == nil || missing == nil {
 		t.Errorf("%v, %v", err, missing)

@@ -113,7 +113,7 @@ func (c *Config) Clear(ctx context.Context) error {
 	if err == nil { // those to another node are of a later move
 		_, err = tool(ctx, "cibadmin", "--delete-all", "--force", fmt.Sprintf("--xpath=//rsc_location[starts-with(@id,'%s')][rule/expression/@value='%s']", prefix, self))
 	}
-	if err != nil && hook.Code(err) != 105 { // CRM_EX_NOSUCH
+	if err != nil && hook.ExitCode(err) != 105 { // CRM_EX_NOSUCH
 		return fmt.Errorf("cannot remove the temporary Pacemaker constraints %s*. They expire when the timeout of the "+
 			"recovery plan step has passed. Cause: %w", prefix, err)
 	}

@@ -48,7 +48,7 @@ func (c *Config) runs(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	_, err := c.run(ctx, "test", fmt.Sprintf("/proc/%d/cwd", pid), "-ef", c.in("data"))
-	if hook.Code(err) == 1 {
+	if hook.ExitCode(err) == 1 {
 		return false, nil
 	}
 	return err == nil, err
@@ -82,10 +82,10 @@ type discreet struct {
 }
 
 func (d discreet) Error() string {
-	if e, ok := errors.AsType[*hook.Error](d.cause); ok && damage.MatchString(e.Said) {
-		return d.what + ": " + damage.FindString(e.Said)
+	if e, ok := errors.AsType[*hook.ExitError](d.cause); ok && damage.MatchString(e.Stderr) {
+		return d.what + ": " + damage.FindString(e.Stderr)
 	}
-	return fmt.Sprintf("%s (exit code %d). PostgreSQL's error is in the log of witness-agent", d.what, hook.Code(d.cause))
+	return fmt.Sprintf("%s (exit code %d). PostgreSQL's error is in the log of witness-agent", d.what, hook.ExitCode(d.cause))
 }
 
 // Private is for the log of this machine alone.

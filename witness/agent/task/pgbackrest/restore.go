@@ -182,7 +182,7 @@ func (c *Config) start(ctx context.Context, b *backup) error {
 	for err == nil {
 		if _, err := c.run(ctx, c.program(b.version, "pg_isready"), "--host="+c.in(""), "--port=5432", "--username="+c.User, "--dbname=postgres"); err == nil {
 			return nil
-		} else if hook.Code(err) > 2 {
+		} else if hook.ExitCode(err) > 2 {
 			return err
 		}
 		time.Sleep(100 * time.Millisecond)
