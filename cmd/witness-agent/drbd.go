@@ -82,7 +82,7 @@ func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.Exi
 		if err != nil || member == "" {
 			return "", err
 		}
-		alone, err := witnesses.Alone(ctx, name)
+		alone, err := witnesses.AloneHolder(ctx, name)
 		if alone == member {
 			alone = ""
 		}

@@ -76,7 +76,7 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	h := &holder{Lease: &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: c}, witnesses: witnesses, guard: c, stopLimit: time.Second, log: log}
 	h.origin, h.store = from, store
 	h.heard = func(a api.LeaseResponse, err error) {
-		taken, why := leaseclient.Rule(err) == api.RuleTaken, a.Why
+		taken, why := leaseclient.RefusalRule(err) == api.RuleTaken, a.Why
 		if err != nil {
 			why = err.Error()
 		}
@@ -84,7 +84,7 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 		case a.Holds || c.kept.Load() != nil:
 		case e.AcquireTimeout == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
 			end(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, why))
-		case leaseclient.Rule(err) == "" && client.Final(err), client.Everywhere(err, client.Rejected):
+		case leaseclient.RefusalRule(err) == "" && client.Final(err), client.Everywhere(err, client.Rejected):
 			end(err)
 		}
 	}

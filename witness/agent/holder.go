@@ -164,7 +164,7 @@ func (h *holder) armed(now time.Duration, a *core.ArmRequest, err error) {
 
 func (h *holder) answered(now time.Duration, c *core.Call, a api.LeaseResponse, err error) {
 	if h.fault("call", "the request to "+c.Verb+" the lease failed", err); err != nil {
-		h.core.HandleCallError(now, leaseclient.Rule(err))
+		h.core.HandleCallError(now, leaseclient.RefusalRule(err))
 	} else {
 		h.updateCluster(a)
 		h.core.HandleResponse(now, a)
@@ -209,8 +209,8 @@ func (h *holder) done(now time.Duration, j *core.Job, r core.JobResult) {
 func (h *holder) fault(subject, what string, err error) {
 	if err == nil {
 		delete(h.said, subject)
-	} else if h.said[subject] != what+leaseclient.Rule(err) {
-		h.said[subject] = what + leaseclient.Rule(err)
+	} else if h.said[subject] != what+leaseclient.RefusalRule(err) {
+		h.said[subject] = what + leaseclient.RefusalRule(err)
 		h.log.Warn(what, "err", err)
 	}
 }

@@ -51,7 +51,7 @@ func (p *pendingRelease) send(ctx context.Context, witnesses *leaseclient.Client
 	defer cancel()
 	from := origin{machine: p.Request.Machine, boot: p.Request.Boot}
 	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Request))
-	rule := leaseclient.Rule(err)
+	rule := leaseclient.RefusalRule(err)
 	if rule == api.RuleEnded || client.Final(err) && rule != api.RuleDeferred {
 		return nil
 	}

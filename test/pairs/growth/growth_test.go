@@ -96,7 +96,7 @@ func (c *counts) member(ctx context.Context, leases *leaseclient.Client, name, m
 		sent := time.Now()
 		r.Position = api.Position{"0-1": n}
 		a, err := leases.Call(ctx, name, verb, call)
-		if c.calls.Add(1); leaseclient.Rule(err) == api.RuleEnded {
+		if c.calls.Add(1); leaseclient.RefusalRule(err) == api.RuleEnded {
 			c.ended.Add(1)
 			settled()
 			return

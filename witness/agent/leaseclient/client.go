@@ -62,8 +62,8 @@ func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseCa
 	return a, err
 }
 
-// Token returns the signed token of the member, if that holds the lease in this epoch.
-func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (string, error) {
+// EpochToken returns the signed token of the member, if that holds the lease in this epoch.
+func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint64) (string, error) {
 	var body api.EpochBody
 	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
 	if err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"/token?"+query.Encode(), nil, &body); err != nil {
@@ -76,8 +76,8 @@ func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (
 	return body.Token, nil
 }
 
-// Alone returns the holder if a quorum knows that it acknowledges writes by itself, so that all other copies are behind; else "".
-func (c *Client) Alone(ctx context.Context, name string) (string, error) {
+// AloneHolder returns the holder if a quorum knows that it acknowledges writes by itself, so that all other copies are behind; else "".
+func (c *Client) AloneHolder(ctx context.Context, name string) (string, error) {
 	var body struct{ Cluster api.Cluster }
 	err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)
 	if err != nil || body.Cluster.Mode != api.ModeAlone {
@@ -94,10 +94,10 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte, out a
 	return json.Unmarshal(escape.Strings(raw), out)
 }
 
-// Rule returns the rule by which the witnesses refused a call, such as [lease.RuleEnded], or "".
+// RefusalRule returns the rule by which the witnesses refused a call, such as [lease.RuleEnded], or "".
 // A refusal of the caller's address counts only if every witness has given it, because the caller may
 // reach each witness from another address.
-func Rule(err error) string {
+func RefusalRule(err error) string {
 	first, ok := errors.AsType[*api.Error](err)
 	if !ok {
 		return ""
