@@ -105,7 +105,7 @@ func (p *pairAdoption) issueCredentials(ctx context.Context) error {
 			return err
 		}
 		h.request.Witnesses = answer.Servers
-		h.request.Authority = answer.CA
+		h.request.CA = answer.CA
 		h.request.Credential = pairproto.Credential{Certificate: answer.Cert, Key: string(secret)}
 		h.request.ReplicationPassword = replicationPassword
 	}

@@ -77,7 +77,7 @@ func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan)
 	}
 	config := agentConfig{
 		Witnesses: r.Witnesses,
-		CA:        p.addSecret(clusterFile(r, "-ca.pem"), r.Authority),
+		CA:        p.addSecret(clusterFile(r, "-ca.pem"), r.CA),
 		Cert:      p.addSecret(clusterFile(r, ".pem"), r.Credential.Certificate),
 		Key:       p.addSecret(clusterFile(r, ".key"), r.Credential.Key),
 		Watchdog:  planWatchdog(r, p),

@@ -65,7 +65,7 @@ type Request struct {
 	// ReplicationPassword is the password of the MariaDB account that the adoption creates.
 	ReplicationPassword string     `json:"replication_password,omitempty"`
 	Witnesses           []string   `json:"witnesses,omitempty"` // URLs
-	Authority           string     `json:"authority,omitempty"` // The CA certificate, in PEM.
+	CA                  string     `json:"authority,omitempty"` // The CA certificate, in PEM.
 	Credential          Credential `json:"credential,omitzero"`
 }
 
