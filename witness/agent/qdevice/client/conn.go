@@ -181,8 +181,8 @@ func (c *Conn) Receive() (wire.Message, error) {
 	return m, nil
 }
 
-// TLS tells whether the connection is encrypted.
-func (c *Conn) TLS() bool { _, is := c.net.(*tls.Conn); return is }
+// IsTLS tells whether the connection is encrypted.
+func (c *Conn) IsTLS() bool { _, is := c.net.(*tls.Conn); return is }
 
 // RemoteAddr is the server's address.
 func (c *Conn) RemoteAddr() net.Addr { return c.net.RemoteAddr() }

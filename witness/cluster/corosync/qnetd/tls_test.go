@@ -76,7 +76,7 @@ func TestTLS(t *testing.T) {
 				t.Error("a client without a certificate is let in over TLS")
 			}
 			c := must.Get(enter(t, s, p, "labcluster"))(t)
-			if !c.TLS() {
+			if !c.IsTLS() {
 				t.Error("the session is not encrypted")
 			}
 			if q := n.quorum().Node(1).Session; !q.TLS || !q.Verified {
