@@ -42,10 +42,10 @@ const margin = time.Second
 // Before its first echo request qdevice holds a vote for two intervals.
 const prompt = margin / 2
 
-// Heartbeat is the interval that the proxy announces to the witnesses for a
+// UpstreamHeartbeat is the interval that the proxy announces to the witnesses for a
 // qdevice with the given one: twice the announced interval is never less than
 // qdevice may hold a vote after the last request that a witness has received.
-func Heartbeat(local, lease time.Duration) time.Duration {
+func UpstreamHeartbeat(local, lease time.Duration) time.Duration {
 	// The worst case: an echo is answered in the last moment of the lease, and the proxy
 	// stops. qdevice gives up two intervals after that request, which is echoDelay old.
 	hold := 2*local + max(0, lease-echoDelay(local)) + margin
@@ -72,50 +72,50 @@ type Event interface{ event() }
 
 // Events. ID is the number of a connection to a witness, given out by [Dial].
 type (
-	LocalMessage struct{ Message wire.Message }
-	LocalClosed  struct{ Why string }
-	Ready        struct{ ID int } // connected, and through PREINIT and TLS
-	UpMessage    struct {
+	LocalMessage    struct{ Message wire.Message }
+	LocalClosed     struct{ Reason string }
+	UpstreamReady   struct{ ID int } // connected, and through PREINIT and TLS
+	UpstreamMessage struct {
 		ID      int
 		Message wire.Message
 	}
-	UpClosed struct { // also: not connected at all
-		ID  int
-		Why string
+	UpstreamClosed struct { // also: not connected at all
+		ID     int
+		Reason string
 	}
 )
 
-func (LocalMessage) event() {}
-func (LocalClosed) event()  {}
-func (Ready) event()        {}
-func (UpMessage) event()    {}
-func (UpClosed) event()     {}
+func (LocalMessage) event()    {}
+func (LocalClosed) event()     {}
+func (UpstreamReady) event()   {}
+func (UpstreamMessage) event() {}
+func (UpstreamClosed) event()  {}
 
 // Action is something to do: one of the structs below.
 type Action interface{ action() }
 
 // Actions.
 type (
-	SendLocal  struct{ Message wire.Message }
-	CloseLocal struct{ Why string } // the core is done after this step
-	Dial       struct{ ID, Witness int }
-	SendUp     struct {
+	SendLocal    struct{ Message wire.Message }
+	CloseLocal   struct{ Cause string } // the core is done after this step
+	DialUpstream struct{ ID, Witness int }
+	SendUpstream struct {
 		ID      int
 		Message wire.Message
 	}
-	CloseUp struct{ ID int }
-	Note    struct { // for the log
-		Text string
-		Bad  bool
+	CloseUpstream struct{ ID int }
+	LogMessage    struct { // for the log
+		Text    string
+		Warning bool
 	}
 )
 
-func (SendLocal) action()  {}
-func (CloseLocal) action() {}
-func (Dial) action()       {}
-func (SendUp) action()     {}
-func (CloseUp) action()    {}
-func (Note) action()       {}
+func (SendLocal) action()     {}
+func (CloseLocal) action()    {}
+func (DialUpstream) action()  {}
+func (SendUpstream) action()  {}
+func (CloseUpstream) action() {}
+func (LogMessage) action()    {}
 
 // Core is one connection of qdevice, from its beginning to its end. Time is a
 // duration since any fixed moment, and never goes back.
@@ -174,19 +174,19 @@ func (c *Core) take(e Event) {
 		c.local.heard = c.now
 		c.fromLocal(e.Message)
 	case LocalClosed:
-		c.end(e.Why)
-	case Ready:
+		c.end(e.Reason)
+	case UpstreamReady:
 		// Here and below: events of a link that was dropped may still be on their way.
 		if l := c.link(e.ID); l != nil && l.state == dialling {
 			l.state = ready
 		}
-	case UpMessage:
+	case UpstreamMessage:
 		if l := c.link(e.ID); l != nil {
 			c.fromWitness(l, e.Message)
 		}
-	case UpClosed:
+	case UpstreamClosed:
 		if l := c.link(e.ID); l != nil {
-			c.lost(l, e.Why)
+			c.lost(l, e.Reason)
 		}
 	}
 }
@@ -230,16 +230,16 @@ func (c *Core) racing(suspected *link) bool {
 
 // end ends everything, qdevice's connection first: it casts a NACK then.
 func (c *Core) end(why string) {
-	c.do(CloseLocal{Why: why})
+	c.do(CloseLocal{Cause: why})
 	for _, l := range c.links {
-		c.do(CloseUp{ID: l.id})
+		c.do(CloseUpstream{ID: l.id})
 	}
 	c.links = nil
 	c.done = true
 }
 
-// Next is when Step must be called at the latest, event or not.
-func (c *Core) Next() time.Duration {
+// NextDeadline is when Step must be called at the latest, event or not.
+func (c *Core) NextDeadline() time.Duration {
 	// This mirrors expire and work, case by case. The + 1 is for their strict comparisons:
 	// a step at the limit itself would do nothing, and be asked for again.
 	next := c.local.heard + c.silence() + 1
@@ -274,8 +274,8 @@ func (c *Core) Next() time.Duration {
 
 func (c *Core) do(a Action)              { c.out = append(c.out, a) }
 func (c *Core) sendLocal(m wire.Message) { c.do(SendLocal{Message: m}) }
-func (c *Core) note(f string, a ...any)  { c.do(Note{Text: fmt.Sprintf(f, a...)}) }
-func (c *Core) warn(f string, a ...any)  { c.do(Note{Text: fmt.Sprintf(f, a...), Bad: true}) }
+func (c *Core) note(f string, a ...any)  { c.do(LogMessage{Text: fmt.Sprintf(f, a...)}) }
+func (c *Core) warn(f string, a ...any)  { c.do(LogMessage{Text: fmt.Sprintf(f, a...), Warning: true}) }
 func (c *Core) link(id int) *link        { return c.find(func(l *link) bool { return l.id == id }) }
 
 func (c *Core) live() *link { return c.find(func(l *link) bool { return l.state == live }) }

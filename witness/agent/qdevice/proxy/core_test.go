@@ -16,7 +16,7 @@ import (
 func TestHeartbeat(t *testing.T) {
 	for local := minHeartbeat; local <= maxHeartbeat; local += 250 * time.Millisecond {
 		for _, lease := range []time.Duration{MinLease, DefaultLease, MaxLease} {
-			announced := Heartbeat(local, lease)
+			announced := UpstreamHeartbeat(local, lease)
 			// The last answer leaves echoDelay after the request; qdevice gives up two
 			// intervals after the request.
 			// Before its first request it gives up two intervals after its INIT_REPLY.
@@ -29,7 +29,7 @@ func TestHeartbeat(t *testing.T) {
 			}
 		}
 	}
-	if got := Heartbeat(8*time.Second, DefaultLease); got != 9500*time.Millisecond {
+	if got := UpstreamHeartbeat(8*time.Second, DefaultLease); got != 9500*time.Millisecond {
 		t.Errorf("with corosync's default %v is announced", got)
 	}
 }
@@ -81,7 +81,7 @@ func TestTakeOver(t *testing.T) {
 			// A membership whose answer never comes.
 			r.local(wire.NodeList{Seq: 7, List: wire.ListMembership, Ring: ring2, Nodes: []wire.NodeInfo{{NodeID: 1}}})
 			if how == "refused" {
-				r.step(UpClosed{first, "reset"})
+				r.step(UpstreamClosed{first, "reset"})
 			} else {
 				r.pass(3 * time.Second) // no answer to anything
 			}
@@ -90,7 +90,7 @@ func TestTakeOver(t *testing.T) {
 			if !ok || r.closed() != "" {
 				t.Fatalf("dialled %v, closed %q", dialled, r.closed())
 			}
-			r.step(Ready{second})
+			r.step(UpstreamReady{second})
 			init := inits(t, r.toUp(second))
 			if !init.Hold || init.HeartbeatMS != 9500 || init.Ring != ring2 {
 				t.Errorf("INIT to the second: %+v", init)
@@ -161,7 +161,7 @@ func TestLeaseEnds(t *testing.T) {
 	r := newRig(t, 3)
 	id := r.start(true)
 	r.idle(id, 4*time.Second) // the last confirmation is of a request at 3 or 4 s
-	r.step(UpClosed{id, "reset"})
+	r.step(UpstreamClosed{id, "reset"})
 	r.pass(2 * time.Second)
 	r.local(wire.NewEchoRequest(1)) // to be answered after the end
 	r.pass(DefaultLease - 3*time.Second - time.Millisecond)
@@ -202,7 +202,7 @@ func TestWithoutThePromise(t *testing.T) {
 	if len(r.dialled()) != 0 {
 		t.Errorf("others are tried: %v", r.dialled())
 	}
-	r.step(UpClosed{id, "reset"})
+	r.step(UpstreamClosed{id, "reset"})
 	if !r.c.Done() || !strings.Contains(r.closed(), "does not keep the quorum device's vote") {
 		t.Errorf("%+v", r.out)
 	}

@@ -42,7 +42,7 @@ const redial = 500 * time.Millisecond
 
 func (l *link) nextSeq() uint32 { l.seq++; return l.seq }
 
-func (c *Core) sendUp(l *link, m wire.Message) { c.do(SendUp{ID: l.id, Message: m}) }
+func (c *Core) sendUp(l *link, m wire.Message) { c.do(SendUpstream{ID: l.id, Message: m}) }
 
 // beat asks the witness for a confirmation now and then.
 //
@@ -83,7 +83,7 @@ func (c *Core) race(suspected *link) {
 			l := &link{id: c.next, witness: w, seq: 2} // the handshake has used up 1 and 2
 			c.next++
 			c.links = append(c.links, l)
-			c.do(Dial{ID: l.id, Witness: w})
+			c.do(DialUpstream{ID: l.id, Witness: w})
 		}
 	}
 	l := c.find(func(l *link) bool { return l.state == ready })
@@ -100,7 +100,7 @@ func (c *Core) race(suspected *link) {
 	// Node, algorithm and tie breaker are qdevice's; only the timing is the proxy's.
 	init := *c.local.init
 	init.Seq, init.Hold = l.nextSeq(), true
-	init.HeartbeatMS = uint32(Heartbeat(c.local.heartbeat, c.config.Lease).Milliseconds())
+	init.HeartbeatMS = uint32(UpstreamHeartbeat(c.local.heartbeat, c.config.Lease).Milliseconds())
 	// The ring of qdevice's own INIT may be long gone.
 	if c.local.membership != nil {
 		init.Ring = c.local.membership.Ring
@@ -119,7 +119,7 @@ func (c *Core) stopRace() {
 }
 
 func (c *Core) drop(l *link) {
-	c.do(CloseUp{ID: l.id})
+	c.do(CloseUpstream{ID: l.id})
 	c.links = slices.DeleteFunc(c.links, func(x *link) bool { return x == l })
 }
 

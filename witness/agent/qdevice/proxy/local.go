@@ -124,7 +124,7 @@ func (c *Core) localInit(m wire.Init) {
 	case c.local.init != nil:
 		c.end("corosync-qdevice sent the handshake message INIT twice")
 	// The upper limit is for what the witnesses will be told, which is longer.
-	case heartbeat < minHeartbeat || Heartbeat(heartbeat, c.config.Lease) > maxHeartbeat:
+	case heartbeat < minHeartbeat || UpstreamHeartbeat(heartbeat, c.config.Lease) > maxHeartbeat:
 		c.refuse(m, wire.InvalidHeartbeatInterval)
 	default:
 		c.local.init, c.local.heartbeat = &m, heartbeat

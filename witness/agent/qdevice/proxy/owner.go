@@ -13,10 +13,10 @@ import (
 	"strings"
 )
 
-// OwnerIsRoot takes a connection only from a process of root, or of the user
+// CheckPeerUser takes a connection only from a process of root, or of the user
 // that the proxy itself runs as. A local connection speaks for the node: with
 // TLS the key for that is readable by root alone, and it shall stay so.
-func OwnerIsRoot(nc net.Conn) error {
+func CheckPeerUser(nc net.Conn) error {
 	remote, err := netip.ParseAddrPort(nc.RemoteAddr().String())
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ func TestOwnerIsRoot(t *testing.T) {
 		defer out.Close()
 		in := must.Get(l.Accept())(t)
 		defer in.Close()
-		if err := OwnerIsRoot(in); err != nil {
+		if err := CheckPeerUser(in); err != nil {
 			t.Errorf("a connection of our own (user %d): %v", os.Getuid(), err)
 		}
 	}

@@ -21,9 +21,9 @@ type Proxy struct {
 	Lease     time.Duration // see [DefaultLease]; longer bridges more, and delays a failover
 	Log       *slog.Logger
 
-	// Trusted says whether a connection may be that of qdevice; nil is
-	// [OwnerIsRoot].
-	Trusted func(net.Conn) error
+	// Authorize says whether a connection may be that of qdevice; nil is
+	// [CheckPeerUser].
+	Authorize func(net.Conn) error
 	// Dial connects to a witness; nil is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 
@@ -56,8 +56,8 @@ func (p *Proxy) Open() error {
 	if len(faults) > 0 {
 		return errors.Join(faults...)
 	}
-	if p.Trusted == nil {
-		p.Trusted = OwnerIsRoot
+	if p.Authorize == nil {
+		p.Authorize = CheckPeerUser
 	}
 	if p.Dial == nil {
 		p.Dial = func(ctx context.Context, address string) (net.Conn, error) {
@@ -97,7 +97,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 		}
 		// Before the old session is touched, or any user of the machine could end it by
 		// connecting.
-		if err := p.Trusted(nc); err != nil {
+		if err := p.Authorize(nc); err != nil {
 			p.Log.Warn("refused a local connection that could not be verified as coming from corosync-qdevice", "remote", nc.RemoteAddr(), "err", err)
 			_ = nc.Close()
 			continue

@@ -85,7 +85,7 @@ func (w *watched) random() {
 			step = time.Duration(w.rnd.Int64N(int64(9 * time.Second)))
 		}
 		for end := w.now + step; !w.c.Done(); {
-			w.now = min(end, w.c.Next())
+			w.now = min(end, w.c.NextDeadline())
 			w.step(nil)
 			w.look(nil, false)
 			if w.now >= end {
@@ -144,10 +144,10 @@ func (w *watched) fromWitness(id int) {
 	var e Event
 	switch state := w.state[id]; {
 	case w.rnd.IntN(60) == 0:
-		e = UpClosed{id, "test"}
+		e = UpstreamClosed{id, "test"}
 		delete(w.state, id)
 	case state == "dialled":
-		e = Ready{id}
+		e = UpstreamReady{id}
 		w.state[id] = "ready"
 	case state == "asked":
 		m := reply(w.inits[id].Seq, w.rnd.IntN(20) != 0)
@@ -156,21 +156,21 @@ func (w *watched) fromWitness(id int) {
 		} else {
 			w.state[id] = "session"
 		}
-		e = UpMessage{id, m}
+		e = UpstreamMessage{id, m}
 	case state == "session" && w.rnd.IntN(4) == 0, state == "had":
 		w.voteSeq++
-		e = UpMessage{id, wire.VoteInfo{Seq: w.voteSeq, Vote: wire.Vote(1 + w.rnd.IntN(5)), Ring: ring2}}
+		e = UpstreamMessage{id, wire.VoteInfo{Seq: w.voteSeq, Vote: wire.Vote(1 + w.rnd.IntN(5)), Ring: ring2}}
 	case state == "session" && len(w.beats[id]) > 0 && w.rnd.IntN(2) == 0:
 		w.confirmed = max(w.confirmed, w.beats[id][0].at)
-		e = UpMessage{id, wire.NewEchoRequest(w.beats[id][0].seq).Reply()}
+		e = UpstreamMessage{id, wire.NewEchoRequest(w.beats[id][0].seq).Reply()}
 		w.beats[id] = w.beats[id][1:]
 	case state == "session" && len(w.pending[id]) > 0:
-		e = UpMessage{id, w.answer(w.pending[id][0])}
+		e = UpstreamMessage{id, w.answer(w.pending[id][0])}
 		w.pending[id] = w.pending[id][1:]
 	default:
 		return
 	}
-	if up, is := e.(UpMessage); is && w.state[id] == "session" {
+	if up, is := e.(UpstreamMessage); is && w.state[id] == "session" {
 		if m, is := up.Message.(wire.InitReply); is && m.Code == wire.NoError {
 			w.confirmed = max(w.confirmed, w.askedAt[id])
 		}
@@ -203,11 +203,11 @@ func (w *watched) look(e Event, given bool) {
 	var nacked bool
 	for _, a := range w.out {
 		switch a := a.(type) {
-		case Dial:
+		case DialUpstream:
 			w.state[a.ID] = "dialled"
-		case CloseUp:
+		case CloseUpstream:
 			delete(w.state, a.ID)
-		case SendUp:
+		case SendUpstream:
 			w.sent(a, e)
 		case SendLocal:
 			if m, is := a.Message.(wire.InitReply); is && m.Code == wire.NoError {
@@ -225,7 +225,7 @@ func (w *watched) look(e Event, given bool) {
 				}
 			case wire.VoteInfo:
 				w.told = append(w.told, m.Seq)
-				if up, is := e.(UpMessage); is {
+				if up, is := e.(UpstreamMessage); is {
 					if info, is := up.Message.(wire.VoteInfo); is {
 						w.gave[m.Seq] = vote{link: up.ID, upstream: info.Seq}
 					}
@@ -243,7 +243,7 @@ func (w *watched) look(e Event, given bool) {
 	}
 }
 
-func (w *watched) sent(a SendUp, e Event) {
+func (w *watched) sent(a SendUpstream, e Event) {
 	switch m := a.Message.(type) {
 	case wire.Init:
 		for id, s := range w.state {
@@ -272,7 +272,7 @@ func (w *watched) sent(a SendUp, e Event) {
 
 // voteOf is the vote in an event, and the connection it came by.
 func voteOf(e Event) (wire.Vote, int) {
-	if up, is := e.(UpMessage); is {
+	if up, is := e.(UpstreamMessage); is {
 		return voteIn(up.Message), up.ID
 	}
 	return 0, -1

@@ -28,8 +28,8 @@ func newRig(t *testing.T, witnesses int) *rig {
 func (r *rig) step(e Event) {
 	r.t.Helper()
 	r.out = r.c.Step(r.now, e)
-	if !r.c.Done() && r.c.Next() <= r.now {
-		r.t.Fatalf("at %v, after %T: nothing is left to do, but the next step is at %v", r.now, e, r.c.Next())
+	if !r.c.Done() && r.c.NextDeadline() <= r.now {
+		r.t.Fatalf("at %v, after %T: nothing is left to do, but the next step is at %v", r.now, e, r.c.NextDeadline())
 	}
 }
 
@@ -40,7 +40,7 @@ func (r *rig) pass(d time.Duration) {
 	for end := r.now + d; ; {
 		r.now = end
 		if !r.c.Done() {
-			r.now = min(end, r.c.Next())
+			r.now = min(end, r.c.NextDeadline())
 		}
 		r.step(nil)
 		all = append(all, r.out...)
@@ -55,7 +55,7 @@ func (r *rig) local(m wire.Message) { r.t.Helper(); r.step(LocalMessage{m}) }
 
 func (r *rig) up(id int, m wire.Message) {
 	r.t.Helper()
-	r.step(UpMessage{id, m})
+	r.step(UpstreamMessage{id, m})
 }
 
 // toLocal are the messages to qdevice of the last step or pass.
@@ -73,7 +73,7 @@ func (r *rig) toLocal() []wire.Message {
 func (r *rig) toUp(id int) []wire.Message {
 	var out []wire.Message
 	for _, a := range r.out {
-		if s, is := a.(SendUp); is && s.ID == id {
+		if s, is := a.(SendUpstream); is && s.ID == id {
 			out = append(out, s.Message)
 		}
 	}
@@ -83,7 +83,7 @@ func (r *rig) toUp(id int) []wire.Message {
 func (r *rig) dialled() map[int]int { // witness → id
 	out := map[int]int{}
 	for _, a := range r.out {
-		if d, is := a.(Dial); is {
+		if d, is := a.(DialUpstream); is {
 			out[d.Witness] = d.ID
 		}
 	}
@@ -93,7 +93,7 @@ func (r *rig) dialled() map[int]int { // witness → id
 func (r *rig) closed() string {
 	for _, a := range r.out {
 		if cl, is := a.(CloseLocal); is {
-			return cl.Why
+			return cl.Cause
 		}
 	}
 	return ""
@@ -135,7 +135,7 @@ func (r *rig) ask() (id int, init wire.Init) {
 		r.t.Fatalf("no witness is dialled: %+v", r.out)
 	}
 	r.local(clientInit())
-	r.step(Ready{id})
+	r.step(UpstreamReady{id})
 	return id, inits(r.t, r.toUp(id))
 }
 
@@ -145,7 +145,7 @@ func (r *rig) start(hold bool) int {
 	r.t.Helper()
 	r.local(wire.Preinit{Seq: 1, Cluster: "lab"})
 	id := r.dialled()[0]
-	r.step(Ready{id}) // before INIT, unlike in ask
+	r.step(UpstreamReady{id}) // before INIT, unlike in ask
 	r.local(clientInit())
 	init := inits(r.t, r.toUp(id))
 	r.up(id, reply(init.Seq, hold))

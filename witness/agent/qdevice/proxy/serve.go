@@ -22,7 +22,7 @@ const (
 
 // connected brings a connection to a witness to the session that dialled it.
 type connected struct {
-	Ready
+	UpstreamReady
 	conn *client.Conn
 }
 
@@ -86,7 +86,7 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for !s.core.Done() {
-		timer.Reset(s.core.Next() - time.Since(s.start))
+		timer.Reset(s.core.NextDeadline() - time.Since(s.start))
 		var e Event
 		if len(s.late) > 0 {
 			e, s.late = s.late[0], s.late[1:]
@@ -104,7 +104,7 @@ func (p *Proxy) Serve(ctx context.Context, nc net.Conn) {
 				_ = c.conn.Close()
 				continue
 			}
-			u.conn, e = c.conn, c.Ready
+			u.conn, e = c.conn, c.UpstreamReady
 			go s.readUp(c.ID, c.conn)
 			go s.writeUp(c.ID, u)
 		}
@@ -124,22 +124,22 @@ func (s *serving) do(a Action) {
 			s.late = append(s.late, LocalClosed{"corosync-qdevice is not reading the proxy's messages"})
 		}
 	case CloseLocal:
-		s.p.Log.Info("closing the connection to corosync-qdevice", "reason", a.Why)
-	case Dial:
+		s.p.Log.Info("closing the connection to corosync-qdevice", "reason", a.Cause)
+	case DialUpstream:
 		ctx, cancel := context.WithCancel(s.ctx)
 		s.ups[a.ID] = &up{cancel: cancel, ctx: ctx, out: make(chan wire.Message, maxQueue)}
 		go s.dial(ctx, a)
-	case SendUp:
+	case SendUpstream:
 		if u := s.ups[a.ID]; u != nil && !queue(u.out, a.Message) {
-			s.late = append(s.late, UpClosed{a.ID, "the witness is not reading the proxy's messages"})
+			s.late = append(s.late, UpstreamClosed{a.ID, "the witness is not reading the proxy's messages"})
 		}
-	case CloseUp:
+	case CloseUpstream:
 		if u := s.ups[a.ID]; u != nil {
 			u.close()
 			delete(s.ups, a.ID)
 		}
-	case Note:
-		if a.Bad {
+	case LogMessage:
+		if a.Warning {
 			s.p.Log.Warn(a.Text, "witnesses", s.p.Witnesses)
 		} else {
 			s.p.Log.Info(a.Text, "witnesses", s.p.Witnesses)
@@ -165,7 +165,7 @@ func (s *serving) writeUp(id int, u *up) {
 			return
 		case m := <-u.out:
 			if err := u.conn.Send(m); err != nil {
-				s.post(UpClosed{id, err.Error()})
+				s.post(UpstreamClosed{id, err.Error()})
 				return
 			}
 		}
@@ -229,7 +229,7 @@ func (s *serving) readLocal() {
 }
 
 // dial gives up after a lease: a witness that takes longer is of no use to this session.
-func (s *serving) dial(ctx context.Context, a Dial) {
+func (s *serving) dial(ctx context.Context, a DialUpstream) {
 	ctx, cancel := context.WithTimeout(ctx, s.p.Lease)
 	defer cancel()
 	nc, err := s.p.Dial(ctx, s.p.Witnesses[a.Witness])
@@ -238,10 +238,10 @@ func (s *serving) dial(ctx context.Context, a Dial) {
 		conn, err = client.Handshake(ctx, nc, s.p.Cluster, s.p.TLS, 1)
 	}
 	if err != nil {
-		s.post(UpClosed{a.ID, err.Error()})
+		s.post(UpstreamClosed{a.ID, err.Error()})
 		return
 	}
-	if !s.post(connected{Ready{a.ID}, conn}) {
+	if !s.post(connected{UpstreamReady{a.ID}, conn}) {
 		_ = conn.Close()
 	}
 }
@@ -250,10 +250,10 @@ func (s *serving) readUp(id int, conn *client.Conn) {
 	for {
 		m, err := conn.Receive()
 		if err != nil {
-			s.post(UpClosed{id, err.Error()})
+			s.post(UpstreamClosed{id, err.Error()})
 			return
 		}
-		if !s.post(UpMessage{id, m}) {
+		if !s.post(UpstreamMessage{id, m}) {
 			return
 		}
 	}
