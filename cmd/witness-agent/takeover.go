@@ -35,7 +35,7 @@ Exit codes:
 				return fmt.Errorf("--output must be text or json, not %q", output)
 			}
 			node, stranded, err := takeover.Simulate(c.Context())
-			stranded = slices.DeleteFunc(stranded, func(id string) bool { return slices.Contains(ignore, strings.TrimSuffix(id, takeover.Promoted)) })
+			stranded = slices.DeleteFunc(stranded, func(id string) bool { return slices.Contains(ignore, strings.TrimSuffix(id, takeover.PromotedSuffix)) })
 			switch {
 			case err != nil:
 				return err

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 )
 
-// Promoted follows the name of a resource whose promoted role would be lost.
-const Promoted = " (promoted)"
+// PromotedSuffix follows the name of a resource whose promoted role would be lost.
+const PromotedSuffix = " (promoted)"
 
 // Simulate returns the name of this node, and the resources that would run no more if only it were left.
 func Simulate(ctx context.Context) (self string, stranded []string, err error) {
@@ -109,7 +109,7 @@ func (e *element) running(lost []string) (ids []string) {
 		id, _, _ := strings.Cut(e.ID, ":") // the instance of a clone
 		// Master is the name of the role before Pacemaker 2.1.
 		if ids = append(ids, id); e.Role == "Promoted" || e.Role == "Master" {
-			ids = append(ids, id+Promoted)
+			ids = append(ids, id+PromotedSuffix)
 		}
 	}
 	for i, id := range ids {
