@@ -24,7 +24,7 @@ func parseTasks(raw []byte) ([]*task.Config, error) {
 	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") { // agent.ParseConfig has said so
 		return nil, nil
 	}
-	return file.Tasks, errors.Join(err, task.Check(file.Tasks))
+	return file.Tasks, errors.Join(err, task.ValidateConfigs(file.Tasks))
 }
 
 // startTasks lets a worker listen for each task. end returns when all have ended what they were doing.
@@ -37,7 +37,7 @@ func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log 
 	}
 	for _, t := range tasks {
 		// Connections of its own: those that wait must not be in the way of a renewal.
-		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{Hedge: task.Hedge, KeepAlive: true})
+		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{Hedge: task.HedgeDelay, KeepAlive: true})
 		var w *task.Worker
 		if err == nil {
 			w, err = task.Open(t, c.StateDir, witnesses, log)

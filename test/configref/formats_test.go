@@ -130,7 +130,7 @@ func loadAgent(t *testing.T, document []byte) (any, error) {
 	var file struct{ Tasks []*task.Config }
 	must.NoError(t, yaml.Unmarshal(document, &file))
 	config, err := agent.ParseConfig(document)
-	return []any{config, file.Tasks}, errors.Join(err, task.Check(file.Tasks))
+	return []any{config, file.Tasks}, errors.Join(err, task.ValidateConfigs(file.Tasks))
 }
 
 // prose is a default that is explained in words.

@@ -23,25 +23,25 @@ const (
 
 // Barman says how Barman is asked on this machine. Called by root, it becomes its own user.
 type Barman struct {
-	Server string `yaml:"server"`
-	File   string `yaml:"config"` // default: Barman's own
+	Server     string `yaml:"server"`
+	ConfigFile string `yaml:"config"` // default: Barman's own
 }
 
 func (b *Barman) faults() (faults []string) {
 	if !textutil.GoodName(b.Server) || b.Server[0] == '-' || b.Server == "all" {
 		faults = append(faults, "barman.server: must be the name of a single Barman server")
 	}
-	if b.File != "" && !filepath.IsAbs(b.File) {
+	if b.ConfigFile != "" && !filepath.IsAbs(b.ConfigFile) {
 		faults = append(faults, "barman.config: must be an absolute path")
 	}
 	return faults
 }
 
-// Newest returns the last backup that can be restored, and when it ended. One that still waits for its WAL cannot.
-func (b *Barman) Newest(ctx context.Context) (label string, ended time.Time, err error) {
+// LatestBackup returns the last backup that can be restored, and when it ended. One that still waits for its WAL cannot.
+func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
 	argv := []string{"barman", "--format=json"}
-	if b.File != "" {
-		argv = append(argv, "--config="+b.File)
+	if b.ConfigFile != "" {
+		argv = append(argv, "--config="+b.ConfigFile)
 	}
 	raw, err := hook.Output(ctx, append(argv, "list-backups", b.Server)...)
 	if err != nil {

@@ -34,8 +34,8 @@ type Config struct {
 	Confirm map[string][]string `yaml:"confirm"`
 }
 
-// Check fills in the defaults, and returns all faults at once. It touches nothing.
-func Check(all []*Config) error {
+// ValidateConfigs fills in the defaults, and returns all faults at once. It touches nothing.
+func ValidateConfigs(all []*Config) error {
 	var faults []error
 	seen := map[string]bool{}
 	for i, c := range all {
@@ -152,7 +152,7 @@ func (c *Config) restore(ctx context.Context, work api.Task) (api.TaskOutcome, e
 // secretive is an error whose cause is for the log of this machine alone.
 type secretive interface {
 	error
-	Private() error
+	PrivateCause() error
 }
 
 type private struct {
@@ -162,5 +162,5 @@ type private struct {
 
 func (p private) Error() string { return p.public }
 
-// Private is the cause.
-func (p private) Private() error { return p.cause }
+// PrivateCause is the cause.
+func (p private) PrivateCause() error { return p.cause }

@@ -29,7 +29,7 @@ type journal struct {
 type record struct {
 	Key     string           `json:"key"`
 	Job     string           `json:"job"`
-	Began   time.Time        `json:"began"`
+	Started time.Time        `json:"began"`
 	Outcome *api.TaskOutcome `json:"outcome,omitempty"` // nil until it has ended
 }
 
@@ -88,7 +88,7 @@ func (j *journal) unfinished() (out []*record) {
 		case !ours || r == nil || err != nil: // one that cannot be read keeps its step from running
 		case r.Outcome == nil:
 			out = append(out, r)
-		case time.Since(r.Began) > kept:
+		case time.Since(r.Started) > kept:
 			_ = os.Remove(j.path(key, ".json"))
 		}
 	}

@@ -49,14 +49,14 @@ func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
 	case ctx.Err() != nil:
 		return w.failed("%s was not run, because the step's timeout had already expired", name)
 	}
-	r = &record{Key: work.Key, Job: name, Began: time.Now()}
+	r = &record{Key: work.Key, Job: name, Started: time.Now()}
 	if err := w.journal.write(r); err != nil {
 		return w.failed("%s was not run, because the agent cannot write its task journal: %v", name, err)
 	}
 	w.log.Info("starting a recovery plan step", "job", name, "execution", work.Execution, "step", work.Step.ID)
 	out, err := j.do(hook.WithScope(ctx, w.scope(work)), work)
 	if p, ok := errors.AsType[secretive](err); ok {
-		w.log.Warn("the command of a recovery plan step failed", "job", name, "err", p.Private())
+		w.log.Warn("the command of a recovery plan step failed", "job", name, "err", p.PrivateCause())
 	}
 	switch {
 	case err == nil:
@@ -65,7 +65,7 @@ func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
 		out.Text = w.failed("%v", err).Text
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		out.Text = w.failed("%s timed out and was killed after %s. Check what the command has already changed, "+
-			"and increase the step's timeout", name, textutil.Span(time.Since(r.Began))).Text
+			"and increase the step's timeout", name, textutil.Span(time.Since(r.Started))).Text
 	case errors.Is(context.Cause(ctx), errOver):
 		out.Text = w.failed("%s was killed, because %v", name, errOver).Text
 	default:

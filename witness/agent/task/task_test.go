@@ -194,7 +194,7 @@ func TestOutcomesOfOthers(t *testing.T) {
 }
 
 func TestAllFaultsAtOnce(t *testing.T) {
-	err := Check([]*Config{nil, {
+	err := ValidateConfigs([]*Config{nil, {
 		Cluster: "web", Commands: map[string][]string{"a b": {"ls"}}, Pacemaker: &pacemaker.Config{Resources: []string{`a"`}},
 		PgBackRest: &pgbackrest.Config{Scratch: "/a b", Settings: map[string]string{"archive_mode": "on"}},
 	}})

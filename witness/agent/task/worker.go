@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// Hedge is for [client.Options]. After it the agent waits at the next witness too, and so at all: one that hangs delays no task.
-	Hedge = 300 * time.Millisecond
+	// HedgeDelay is for [client.Options]. After it the agent waits at the next witness too, and so at all: one that hangs delays no task.
+	HedgeDelay = 300 * time.Millisecond
 	// waitTime is how long a witness is asked to wait for news.
 	waitTime = 15 * time.Second
 	// pause lies between a failed call and the next.
@@ -57,7 +57,7 @@ func (w *Worker) Run(ctx context.Context) {
 	if w.PgBackRest != nil {
 		all.Go(func() { w.reportBackups(ctx, w.PgBackRest.Newest) })
 	} else if w.Barman != nil {
-		all.Go(func() { w.reportBackups(ctx, w.Barman.Newest) })
+		all.Go(func() { w.reportBackups(ctx, w.Barman.LatestBackup) })
 	}
 	running, said := map[string]context.CancelCauseFunc{}, ""
 	for ctx.Err() == nil {

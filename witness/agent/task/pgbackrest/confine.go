@@ -88,5 +88,5 @@ func (d discreet) Error() string {
 	return fmt.Sprintf("%s (exit code %d). PostgreSQL's error is in the log of witness-agent", d.what, hook.ExitCode(d.cause))
 }
 
-// Private is for the log of this machine alone.
-func (d discreet) Private() error { return d.cause }
+// PrivateCause is for the log of this machine alone.
+func (d discreet) PrivateCause() error { return d.cause }
