@@ -76,7 +76,7 @@ func (c *Config) check(seen map[string]bool) (faults []string) {
 		}
 	}
 	if c.Pacemaker != nil {
-		faults = append(faults, c.Pacemaker.Faults()...)
+		faults = append(faults, c.Pacemaker.ValidationErrors()...)
 	}
 	if c.PgBackRest != nil {
 		faults = append(faults, c.PgBackRest.Faults()...)
@@ -106,7 +106,7 @@ const jobMove = "pacemaker:move"
 func (c *Config) jobs() map[string]job {
 	all := map[string]job{}
 	if p := c.Pacemaker; p != nil {
-		all[jobMove] = job{p.Move, p.Clear}
+		all[jobMove] = job{p.Move, p.ClearConstraints}
 	}
 	if p := c.PgBackRest; p != nil {
 		all[api.CommandBackup] = job{do: p.Backup}

@@ -28,8 +28,8 @@ type Config struct {
 
 var resourceID = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9._-]*$`)
 
-// Faults returns what is wrong with it.
-func (c *Config) Faults() (faults []string) {
+// ValidationErrors returns what is wrong with it.
+func (c *Config) ValidationErrors() (faults []string) {
 	if len(c.Resources) == 0 {
 		faults = append(faults, "pacemaker.resources: must list the primitives, groups or promotable clones to move")
 	}
@@ -107,8 +107,8 @@ func (c *Config) prepare(ctx context.Context, w api.Task, until time.Time) (m mo
 	return m, c.foresee(ctx, cib, s.now, m.self, until)
 }
 
-// Clear takes away the constraints by which a move has drawn resources to this node. They end by themselves with its time limit.
-func (c *Config) Clear(ctx context.Context) error {
+// ClearConstraints takes away the constraints by which a move has drawn resources to this node. They end by themselves with its time limit.
+func (c *Config) ClearConstraints(ctx context.Context) error {
 	self, err := tool(ctx, "crm_node", "--name")
 	if err == nil { // those to another node are of a later move
 		_, err = tool(ctx, "cibadmin", "--delete-all", "--force", fmt.Sprintf("--xpath=//rsc_location[starts-with(@id,'%s')][rule/expression/@value='%s']", prefix, self))
