@@ -29,7 +29,7 @@ func open(t *testing.T) *site {
 	l := lab.Open(t)
 	s := &site{t: t, host: l.Add(t, "db", 21), dir: filepath.Join(l.DataDir(), "db")}
 	s.host.Run(t, "install", "-d", "-o", "postgres", s.dir)
-	s.Config = &pgbackrest.Config{Stanza: "shop", Scratch: l.DataDir(), File: lab.Write(t, s.dir, "pgbackrest.conf", strings.ReplaceAll(`[global]
+	s.Config = &pgbackrest.Config{Stanza: "shop", ScratchDir: l.DataDir(), ConfigFile: lab.Write(t, s.dir, "pgbackrest.conf", strings.ReplaceAll(`[global]
 repo1-path=DIR/repo
 lock-path=DIR/lock
 log-level-file=off
@@ -43,10 +43,10 @@ recovery-option=archive_cleanup_command=touch DIR/touched
 pg1-path=DIR/data
 pg1-socket-path=DIR
 `, "DIR", s.dir))}
-	if faults := s.Faults(); faults != nil {
+	if faults := s.ValidationErrors(); faults != nil {
 		t.Fatal(faults)
 	}
-	t.Cleanup(func() { must.NoError(t, s.Tidy(context.Background())) })
+	t.Cleanup(func() { must.NoError(t, s.CleanUp(context.Background())) })
 	s.sh(`mkdir space; initdb -N -k --wal-segsize=1 -X $PWD/wal data
 echo "fsync=off
 listen_addresses=''
@@ -61,7 +61,7 @@ psql -c "create tablespace space location '$PWD/space'" -c 'create table t (n in
 func (s *site) sh(script string) string {
 	s.t.Helper()
 	return must.Get(s.host.Exec(s.t.Context(), lab.Command{User: "postgres", Dir: s.dir, Argv: []string{"sh", "-ec", "PATH=" + lab.PostgreSQL(s.t) + ":$PATH\n" + script}, Env: []string{
-		"PGHOST=" + s.dir, "PGBACKREST_STANZA=shop", "PGBACKREST_CONFIG=" + s.File,
+		"PGHOST=" + s.dir, "PGBACKREST_STANZA=shop", "PGBACKREST_CONFIG=" + s.ConfigFile,
 	}}))(s.t)
 }
 
@@ -79,7 +79,7 @@ func (s *site) does(job func(context.Context, api.Task) (api.TaskOutcome, error)
 	if s.t.Log(text); ok != (err == nil) || lab.Has(text, says...) != nil {
 		s.t.Fatalf("want success %t with %q", ok, says)
 	}
-	must.NoError(s.t, s.Tidy(s.t.Context()))
+	must.NoError(s.t, s.CleanUp(s.t.Context()))
 }
 
 func TestHoleInTheChain(t *testing.T) {
@@ -97,7 +97,7 @@ func TestHoleInTheChain(t *testing.T) {
 	}
 	s.does(s.Restore, false, "has a gap. 1 segment")
 	s.does(s.Backup, true, "has a gap. 1 segment")
-	s.Check = "select count(*) = 3 from t"
+	s.CheckQuery = "select count(*) = 3 from t"
 	s.does(s.Restore, true, "missing=0")
 }
 
@@ -111,15 +111,15 @@ func TestRestoreTouchesNothing(t *testing.T) {
 	s.sh("pg_ctl -D data stop")
 	const production = "find data wal space repo touched -type f -printf '%p %T@\n' 2>/dev/null | sort"
 	before := s.sh(production)
-	s.Check = "select count(*) = 2 from t"
+	s.CheckQuery = "select count(*) = 2 from t"
 	s.does(s.Restore, true, "missing=0", "no new timeline")
-	if _, err := os.Stat(filepath.Join(s.Scratch, "quorate-restore-shop")); err == nil || s.sh(production) != before {
+	if _, err := os.Stat(filepath.Join(s.ScratchDir, "quorate-restore-shop")); err == nil || s.sh(production) != before {
 		t.Error("the copy is left, or production has changed")
 	}
-	s.Check = "select count(*) = 3 from t"
+	s.CheckQuery = "select count(*) = 3 from t"
 	s.does(s.Restore, false, "did not return true")
 
-	s.Check = fmt.Sprintf(`\! touch %s/00000003.history; echo t`, strings.TrimSpace(s.sh("echo $PWD/repo/archive/shop/*-1")))
+	s.CheckQuery = fmt.Sprintf(`\! touch %s/00000003.history; echo t`, strings.TrimSpace(s.sh("echo $PWD/repo/archive/shop/*-1")))
 	s.does(s.Restore, false, "00000003.history appeared in the WAL archive")
 }
 
@@ -132,19 +132,19 @@ func TestWhatComesAfterTheBackup(t *testing.T) {
 	s.does(s.Restore, false, "Read-only file system")
 
 	s.does(s.Backup, true)
-	s.Check = "select ('row ' || n)::int = 1 from t"
+	s.CheckQuery = "select ('row ' || n)::int = 1 from t"
 	if _, err := s.Restore(t.Context(), api.Task{}); lab.Has(fmt.Sprint(err), "failed the check_query") != nil || strings.Contains(err.Error(), "row 1") {
 		t.Errorf("want a failure that quotes no row: %v", err)
 	}
-	must.NoError(t, s.Tidy(t.Context()))
+	must.NoError(t, s.CleanUp(t.Context()))
 
 	s.write()
 	s.sh(`file=$(ls repo/archive/shop/*/*/*-* | tail -1); dd if=/dev/zero of=$file bs=8k count=1 conv=notrunc`)
 	s.does(s.Restore, false, "stopped early")
 
 	// As after a power loss, when production has got the number that the copy had.
-	s.host.Run(t, "install", "-D", "-m", "644", "-t", filepath.Join(s.Scratch, "quorate-restore-shop/data"), s.dir+"/data/PG_VERSION", s.dir+"/data/postmaster.pid")
-	must.NoError(t, s.Tidy(t.Context()))
+	s.host.Run(t, "install", "-D", "-m", "644", "-t", filepath.Join(s.ScratchDir, "quorate-restore-shop/data"), s.dir+"/data/PG_VERSION", s.dir+"/data/postmaster.pid")
+	must.NoError(t, s.CleanUp(t.Context()))
 	s.sh("psql -c select")
 }
 

@@ -79,7 +79,7 @@ func (c *Config) check(seen map[string]bool) (faults []string) {
 		faults = append(faults, c.Pacemaker.ValidationErrors()...)
 	}
 	if c.PgBackRest != nil {
-		faults = append(faults, c.PgBackRest.Faults()...)
+		faults = append(faults, c.PgBackRest.ValidationErrors()...)
 	}
 	if c.Barman != nil {
 		faults = append(faults, c.Barman.faults()...)
@@ -110,8 +110,8 @@ func (c *Config) jobs() map[string]job {
 	}
 	if p := c.PgBackRest; p != nil {
 		all[api.CommandBackup] = job{do: p.Backup}
-		if p.Scratch != "" {
-			all[api.CommandRestore] = job{c.restore, p.Tidy}
+		if p.ScratchDir != "" {
+			all[api.CommandRestore] = job{c.restore, p.CleanUp}
 		}
 	}
 	for name := range c.Commands {
@@ -142,7 +142,7 @@ func (c *Config) runCommand(ctx context.Context, work api.Task) (api.TaskOutcome
 }
 
 func (c *Config) restore(ctx context.Context, work api.Task) (api.TaskOutcome, error) {
-	if !pgbackrest.Confined() && slices.ContainsFunc(work.Members, func(m api.TaskMember) bool { return m.Host == c.Host }) {
+	if !pgbackrest.CanSandbox() && slices.ContainsFunc(work.Members, func(m api.TaskMember) bool { return m.Host == c.Host }) {
 		return api.TaskOutcome{}, errors.New("the restore test was not run, because it could overwrite live database files on this host. " +
 			"Run the agent as root so that it can isolate the test, or assign the step to another host")
 	}

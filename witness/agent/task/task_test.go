@@ -196,7 +196,7 @@ func TestOutcomesOfOthers(t *testing.T) {
 func TestAllFaultsAtOnce(t *testing.T) {
 	err := ValidateConfigs([]*Config{nil, {
 		Cluster: "web", Commands: map[string][]string{"a b": {"ls"}}, Pacemaker: &pacemaker.Config{Resources: []string{`a"`}},
-		PgBackRest: &pgbackrest.Config{Scratch: "/a b", Settings: map[string]string{"archive_mode": "on"}},
+		PgBackRest: &pgbackrest.Config{ScratchDir: "/a b", Settings: map[string]string{"archive_mode": "on"}},
 	}})
 	must.NoError(t, lab.Has(fmt.Sprint(err), "task 1: cluster:", "at least one of the keys `commands`", `"a b" is not a valid name`, "absolute path of a program", "valid resource ID", "stanza:", "scratch_dir:", `"archive_mode"`))
 }

@@ -55,7 +55,7 @@ func (w *Worker) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	if w.PgBackRest != nil {
-		all.Go(func() { w.reportBackups(ctx, w.PgBackRest.Newest) })
+		all.Go(func() { w.reportBackups(ctx, w.PgBackRest.LatestBackup) })
 	} else if w.Barman != nil {
 		all.Go(func() { w.reportBackups(ctx, w.Barman.LatestBackup) })
 	}

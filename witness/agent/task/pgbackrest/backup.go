@@ -23,20 +23,20 @@ import (
 
 // Config says how pgBackRest is called on this machine.
 type Config struct {
-	Stanza string `yaml:"stanza"`
-	File   string `yaml:"config"` // default: pgBackRest's own
-	Repo   int    `yaml:"repo"`   // default 1
-	User   string `yaml:"user"`   // of this machine, and PostgreSQL's superuser; default postgres
+	Stanza     string `yaml:"stanza"`
+	ConfigFile string `yaml:"config"` // default: pgBackRest's own
+	Repo       int    `yaml:"repo"`   // default 1
+	User       string `yaml:"user"`   // of this machine, and PostgreSQL's superuser; default postgres
 
-	Scratch  string            `yaml:"scratch_dir"` // a folder with room for a copy of the database; without it there is no restore
-	BinDir   string            `yaml:"bin_dir"`     // of PostgreSQL; default: where Debian or the PGDG's RPMs have the backup's version
-	Database string            `yaml:"database"`    // that Check is asked in; default postgres
-	Check    string            `yaml:"check_query"` // SQL that has to give true in the copy
-	Settings map[string]string `yaml:"settings"`    // of the copy's PostgreSQL, which has none of production's
+	ScratchDir string            `yaml:"scratch_dir"` // a folder with room for a copy of the database; without it there is no restore
+	BinDir     string            `yaml:"bin_dir"`     // of PostgreSQL; default: where Debian or the PGDG's RPMs have the backup's version
+	Database   string            `yaml:"database"`    // that Check is asked in; default postgres
+	CheckQuery string            `yaml:"check_query"` // SQL that has to give true in the copy
+	Settings   map[string]string `yaml:"settings"`    // of the copy's PostgreSQL, which has none of production's
 }
 
-// Faults fills in the defaults, and returns what is wrong with it.
-func (c *Config) Faults() (faults []string) {
+// ValidationErrors fills in the defaults, and returns what is wrong with it.
+func (c *Config) ValidationErrors() (faults []string) {
 	c.Repo, c.User, c.Database = cmp.Or(c.Repo, 1), cmp.Or(c.User, "postgres"), cmp.Or(c.Database, "postgres")
 	if !textutil.GoodName(c.Stanza) {
 		faults = append(faults, "pgbackrest.stanza: must be the name of a stanza")
@@ -44,7 +44,7 @@ func (c *Config) Faults() (faults []string) {
 	if c.Repo < 1 {
 		faults = append(faults, "pgbackrest.repo: must be a repository number of 1 or higher")
 	}
-	for _, p := range [][2]string{{"config", c.File}, {"scratch_dir", c.Scratch}, {"bin_dir", c.BinDir}} {
+	for _, p := range [][2]string{{"config", c.ConfigFile}, {"scratch_dir", c.ScratchDir}, {"bin_dir", c.BinDir}} {
 		if p[1] != "" && !plainPath.MatchString(p[1]) {
 			faults = append(faults, "pgbackrest."+p[0]+": must be an absolute path that contains only letters, digits and the characters / . _ + -")
 		}
@@ -149,8 +149,8 @@ func (c *Config) latest(ctx context.Context) (*backup, error) {
 	return b, nil
 }
 
-// Newest returns the last backup of any type, and when it ended.
-func (c *Config) Newest(ctx context.Context) (label string, ended time.Time, err error) {
+// LatestBackup returns the last backup of any type, and when it ended.
+func (c *Config) LatestBackup(ctx context.Context) (label string, ended time.Time, err error) {
 	b, err := c.latest(ctx)
 	if err != nil {
 		return "", ended, err
@@ -163,8 +163,8 @@ func (c *Config) repo() string { return fmt.Sprint("--repo=", c.Repo) }
 // common is how each call of pgBackRest begins. Its errors go to standard error, whatever its configuration says.
 func (c *Config) common() []string {
 	argv := []string{"pgbackrest", "--stanza=" + c.Stanza, "--log-level-console=off", "--log-level-stderr=error"}
-	if c.File != "" {
-		argv = append(argv, "--config="+c.File)
+	if c.ConfigFile != "" {
+		argv = append(argv, "--config="+c.ConfigFile)
 	}
 	return argv
 }

@@ -8,7 +8,7 @@ import (
 
 func TestIncludeIsRefused(t *testing.T) {
 	c := Config{Stanza: "shop", Settings: map[string]string{"include": "/a", "include_dir": "/a", "include_if_exists": "/a", "work_mem": "1MB"}}
-	if faults := c.Faults(); len(faults) != 3 {
+	if faults := c.ValidationErrors(); len(faults) != 3 {
 		t.Error(faults)
 	}
 }

@@ -25,13 +25,13 @@ $mounts
 END
 exec "$@"`
 
-// Confined says whether the copy can write to its own folder alone. That takes root.
-func Confined() bool { return os.Geteuid() == 0 }
+// CanSandbox says whether the copy can write to its own folder alone. That takes root.
+func CanSandbox() bool { return os.Geteuid() == 0 }
 
 // confine goes before the command that starts the copy. WAL names a tablespace that is younger than the backup by its whole path,
 // and no option maps that: the copy would replay into production's files.
 func (c *Config) confine() []string {
-	if !Confined() {
+	if !CanSandbox() {
 		return nil
 	}
 	// A slave, so that what the machine unmounts does not stay mounted here.

@@ -36,7 +36,7 @@ var sealed = map[string]string{
 }
 
 // Restore restores the latest backup with all its WAL into the scratch folder, starts that copy, and reads all of it.
-// [Config.Tidy] stops and removes the copy.
+// [Config.CleanUp] stops and removes the copy.
 func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, err error) {
 	b, err := c.latest(ctx)
 	if err != nil {
@@ -53,7 +53,7 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	if out.Findings = append(out.Findings, chain); chain.Verdict == api.VerdictNo {
 		return out, errors.New(chain.Text + ". Take a new full backup")
 	}
-	if err := errors.Join(c.Tidy(ctx), c.prepare()); err != nil {
+	if err := errors.Join(c.CleanUp(ctx), c.prepare()); err != nil {
 		return out, err
 	}
 	recovered := func(ctx context.Context, b *backup) error {
@@ -96,8 +96,8 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	return out, nil
 }
 
-// Tidy stops the copy if it runs, and removes it.
-func (c *Config) Tidy(ctx context.Context) error {
+// CleanUp stops the copy if it runs, and removes it.
+func (c *Config) CleanUp(ctx context.Context) error {
 	if runs, err := c.runs(ctx); err != nil {
 		return fmt.Errorf("the restored copy was not removed after the restore test: %w", err)
 	} else if runs {
@@ -115,7 +115,7 @@ func (c *Config) Tidy(ctx context.Context) error {
 }
 
 func (c *Config) in(name string) string {
-	return filepath.Join(c.Scratch, "quorate-restore-"+c.Stanza, name)
+	return filepath.Join(c.ScratchDir, "quorate-restore-"+c.Stanza, name)
 }
 
 func (c *Config) account() (*user.User, error) {
@@ -203,10 +203,10 @@ func (c *Config) read(ctx context.Context, b *backup) error {
 	if _, err := c.run(ctx, append([]string{c.program(b.version, "pg_dumpall"), "--file=/dev/null", "--no-sync"}, login...)...); err != nil {
 		return discreet{"the restored copy of " + b.Label + " cannot be read", err}
 	}
-	if c.Check == "" {
+	if c.CheckQuery == "" {
 		return nil
 	}
-	got, err := c.run(ctx, append([]string{c.program(b.version, "psql"), "-XAtq", "--dbname=" + c.Database, "--command=" + c.Check}, login...)...)
+	got, err := c.run(ctx, append([]string{c.program(b.version, "psql"), "-XAtq", "--dbname=" + c.Database, "--command=" + c.CheckQuery}, login...)...)
 	fails := "the restored copy of " + b.Label + " failed the check_query in agent.yaml"
 	if err != nil {
 		return discreet{fails, err}
