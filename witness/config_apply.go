@@ -69,7 +69,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		return
 	}
 	if names := host.UnconfirmedLosses(tx.State.ConfigLosses(cfg), cmd.ConfirmedLosses); len(names) > 0 {
-		tx.Err = entry.Refusedf(api.RuleConfirm,
+		tx.Err = entry.Refusedf(api.RuleConfigConfirm,
 			"the configuration was not applied. It would disrupt these services or weaken their protection: %s. "+
 				"To apply it anyway, confirm each service by name",
 			strings.Join(names, ", "))

@@ -184,7 +184,7 @@ func orders() []entry.Entry {
 		member.ApplianceUpdate{Node: "w1", Step: member.VersionRolledBack, Version: "2", PreviousVersion: "1", By: "anna", KeyID: "k", Reason: "x"},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", IdempotencyKey: "k", KeyPerPrincipal: true}, ArrivedAt: entry.Time(30 * time.Second)},
 		lease.MemberUpdate{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.MemberReport{Position: copied}},
-		lease.MemberUpdate{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.MemberReport{Ready: true, Position: copied, SelfFencing: api.GuardWatchdog, SelfFencingTimeout: 2}},
+		lease.MemberUpdate{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.MemberReport{Ready: true, Position: copied, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 2}},
 		lease.MemberUpdate{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true, Mode: api.ModeSync, Seq: 1, LostWrites: "x"}},
 		lease.PositionBatch{Items: []lease.MemberUpdate{{Lease: "db", Member: "b", Session: 8, Report: lease.MemberReport{Position: api.Position{"h": 2}, Follows: 1}}}},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.RuleBehind}, By: "anna", Reason: "x", Principal: "anna"}},

@@ -198,7 +198,7 @@ func (d *demo) testFencing(ctx context.Context) error {
 		if err := d.awaitPair(ctx, primary); err != nil {
 			return err
 		}
-		move := api.SwitchoverOrder{To: standby.member.name, By: "demo", Reason: "fencing test"}
+		move := api.SwitchoverRequest{To: standby.member.name, By: "demo", Reason: "fencing test"}
 		// The standby may be out of /sync for a moment after its reboot.
 		err := d.until(ctx, 30*time.Second, "the switchover is done", func(ctx context.Context) error {
 			return d.request(ctx, "/v1/clusters/demo/switchover", move)
@@ -221,13 +221,13 @@ func (d *demo) request(ctx context.Context, path string, order any) error {
 	}
 	err := d.until(ctx, 30*time.Second, "the request finishes", func(ctx context.Context) error {
 		err := d.api.do(ctx, "GET", fmt.Sprintf("/v1/requests/%d?consistent=true", body.Request.ID), nil, &body)
-		if err == nil && body.Request.Open() {
+		if err == nil && body.Request.IsOpen() {
 			return fmt.Errorf("the status of the request is %s", body.Request.Status)
 		}
 		return err
 	})
 	if err == nil && body.Request.Status != cluster.StatusDone {
-		return errors.New(body.Request.Msg)
+		return errors.New(body.Request.Message)
 	}
 	return err
 }

@@ -48,10 +48,10 @@ func (d *demo) failSite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if after.LastRelease == nil || after.LastRelease.Grade != api.GradeSync {
-		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), but it recorded: %+v", api.GradeSync, after.LastRelease)
+	if after.LastRelease == nil || after.LastRelease.Evidence != api.EvidenceSyncReplication {
+		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), but it recorded: %+v", api.EvidenceSyncReplication, after.LastRelease)
 	}
-	if err := d.printTimeline(run, cut, after.LastRelease.Grade); err != nil {
+	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err
 	}
 	acks := d.clients.acks()
@@ -82,13 +82,13 @@ func (d *demo) moveRaftLeader(ctx context.Context) error {
 func (d *demo) sayAt(at time.Duration, text string) { d.say("%5.1f s  %s", at.Seconds(), text) }
 
 // awaitFailover waits until a member acknowledges commits, and returns the record of its promotion.
-func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Run, err error) {
+func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Transition, err error) {
 	err = d.until(ctx, time.Minute, member+" accepts writes", func(ctx context.Context) error {
 		if err := d.clients.checkWritesTo(member); err != nil {
 			return err
 		}
 		var doc struct {
-			Runs []*api.Run `json:"runs"`
+			Runs []*api.Transition `json:"runs"`
 		}
 		if err := d.api.do(ctx, "GET", "/v1/clusters/demo/history?consistent=true", nil, &doc); err != nil {
 			return err
@@ -104,7 +104,7 @@ func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Run, 
 }
 
 // printTimeline prints the main phases of a failover with the times that the witnesses recorded.
-func (d *demo) printTimeline(run *api.Run, cut time.Time, evidence api.Grade) error {
+func (d *demo) printTimeline(run *api.Transition, cut time.Time, evidence api.Evidence) error {
 	for _, step := range []struct{ phase, text string }{
 		{"decided", "The other two witnesses agree that pg1 is unreachable, and revoke its lease."},
 		{"released", fmt.Sprintf("The power-off is unconfirmed, but pg1 cannot commit without pg2. Evidence: %s.", evidence)},

@@ -49,7 +49,7 @@ func fence(witnesses *client.Client, host, requester string) error {
 	if err != nil {
 		return fmt.Errorf("%s may still be running: %w", host, err)
 	}
-	fmt.Println("fenced:", result.Request.Msg)
+	fmt.Println("fenced:", result.Request.Message)
 
 	for event, err := range witnesses.Events(ctx, before) {
 		if err != nil {

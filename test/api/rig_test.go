@@ -109,7 +109,7 @@ func (r *rig) url(path string) string { return r.Nodes[0].URL() + path }
 // principal declares an access.KindUser or an access.KindServiceAccount, and returns a token of theirs. r.Issue makes a certificate.
 func (r *rig) principal(name, kind string, roles ...api.Grant) string {
 	r.t.Helper()
-	order := must.Get(json.Marshal(api.PrincipalOrder{Kind: kind, Roles: append([]api.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
+	order := must.Get(json.Marshal(api.PrincipalRequest{Kind: kind, Roles: append([]api.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
 	url := r.url("/v1/access/principals/" + name)
 	var made api.TokenBody
 	must.NoError(r.t, r.admin().OK(r.t.Context(), "PUT", url, string(order), nil))

@@ -65,7 +65,7 @@ func (d *deployment) cutOffHungPrimary(t *testing.T, old *patroni.Member, eviden
 	d.wan.Cut(t, d.siteOf[old.Host])
 	first := d.waitSuccessor(t, old)
 	t.Logf("%s was cut off, outage %.1f s", old.Name, first.At.Sub(cutAt).Seconds())
-	must.Equal(t, host.Evidence(d.view(t).LastRelease.Grade), evidence, "as the evidence")
+	must.Equal(t, host.Evidence(d.view(t).LastRelease.Evidence), evidence, "as the evidence")
 	lab.Sleep(t, loopWait) // Clients at both sites now try to commit at the same time.
 
 	if d.watchdog {
@@ -206,7 +206,7 @@ func TestQuorumCommit(t *testing.T) {
 	old.Signal(syscall.SIGSTOP)
 	d.lab.Split(t, []*lab.Host{old.Host, bmc}, append(d.store.Hosts(), d.cluster.Replica(old).Host))
 	t.Logf("%s kept one standby, outage %.1f s", old.Name, d.waitSuccessor(t, old).At.Sub(cutAt).Seconds())
-	must.Equal(t, host.Evidence(d.view(t).LastRelease.Grade), host.EvidenceSyncReplication, "as the evidence")
+	must.Equal(t, host.Evidence(d.view(t).LastRelease.Evidence), host.EvidenceSyncReplication, "as the evidence")
 	lab.Sleep(t, loopWait)
 	requireNotInRecovery(t, old)
 	d.reconnect(t, old)

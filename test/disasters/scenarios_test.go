@@ -239,10 +239,10 @@ func (s *series) verifyRelease(t *testing.T, old *patroni.Member, expected forec
 	if release == nil || release.Member != old.Name {
 		t.Fatalf("%s has failed, but the last release is %+v", old.Name, release)
 	}
-	s.evidences = append(s.evidences, host.Evidence(release.Grade))
+	s.evidences = append(s.evidences, host.Evidence(release.Evidence))
 	s.forecasts = append(s.forecasts, expected.Seconds)
-	must.Equal(t, host.Evidence(release.Grade), s.evidence, "as the evidence")
-	must.Equal(t, expected.Evidence, host.Evidence(release.Grade), "as the evidence in the forecast")
+	must.Equal(t, host.Evidence(release.Evidence), s.evidence, "as the evidence")
+	must.Equal(t, expected.Evidence, host.Evidence(release.Evidence), "as the evidence in the forecast")
 	// With a synchronous standby, stopAndVerify checks that no row is lost.
 	if s.d.synchronous != "" && (expected.Loss == nil || *expected.Loss != 0) {
 		t.Errorf("the forecast does not promise that no data is lost: %s", expected.Summary)

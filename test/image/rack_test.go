@@ -219,7 +219,7 @@ func (r *rack) founding() []image.File {
 
 // invite returns a token for a new witness.
 func (r *rack) invite(name string) string {
-	var answer api.InviteAnswer
+	var answer api.InviteResponse
 	r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "witness", "invite", name) })
 	return answer.Token
 }

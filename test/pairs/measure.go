@@ -41,7 +41,7 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	p.Witnesses.Ctl(t, "switchover", Lease, "--by", "anna", "--reason", "a test")
 	measured := p.awaitMeasurement(t, epoch)
 	p.compareDurations(t, "RTO of the switchover", measured, measured.RecoveryTime.Std(), p.Client.Outage(began))
-	if loss := measured.Loss; loss.Transactions != 0 || loss.Survived == 0 || loss.AtLeast {
+	if loss := measured.Loss; loss.Transactions != 0 || loss.Survived == 0 || loss.IsLowerBound {
 		t.Errorf("the switchover is reported with the loss %+v", loss)
 	}
 
@@ -85,7 +85,7 @@ func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 		err := p.Witnesses.Get(ctx, "/v1/executions", &body)
 		for _, e := range body.Executions {
 			for _, step := range e.Steps {
-				if e.Aims[0].Epoch == epoch && step.Kind == recovery.StepVerify && step.Over() {
+				if e.Targets[0].Epoch == epoch && step.Kind == recovery.StepVerify && step.HasEnded() {
 					return step, nil
 				}
 			}
@@ -93,10 +93,10 @@ func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 		return nil, cmp.Or(err, lab.Unless(false, body))
 	})
 	t.Log(step.Outcome.Text)
-	if !step.Outcome.OK || step.Outcome.Measured == nil || step.Outcome.Measured.Loss == nil {
+	if !step.Outcome.OK || step.Outcome.Measurement == nil || step.Outcome.Measurement.Loss == nil {
 		t.Fatalf("RTO and RPO were not measured: %+v", step.Outcome)
 	}
-	return step.Outcome.Measured
+	return step.Outcome.Measurement
 }
 
 // compareDurations allows for the interval of both clients at both ends, and for scheduling delays.

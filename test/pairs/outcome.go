@@ -65,7 +65,7 @@ func (o *outcome) violations() []string {
 			report("the host of %s was powered off although the cluster uses self-fencing", member)
 		}
 	}
-	if o.release != nil && host.Evidence(o.release.Grade).ConfirmsPowerOff() && !o.victimOff {
+	if o.release != nil && host.Evidence(o.release.Evidence).ConfirmsPowerOff() && !o.victimOff {
 		report("the witnesses have recorded that %s is off, but its BMC reports that it is on", o.victim)
 	}
 	if o.bystanderStopped {
@@ -89,7 +89,7 @@ func (o *outcome) violations() []string {
 
 	// The forecast names the evidence only for the failure that its scenario describes exactly.
 	if o.fault.Scenario != "" && o.resumed && o.losesPrimary() {
-		if r := o.release; r == nil || r.Epoch != o.epoch || host.Evidence(r.Grade) != o.forecast.Evidence {
+		if r := o.release; r == nil || r.Epoch != o.epoch || host.Evidence(r.Evidence) != o.forecast.Evidence {
 			report("the forecast named the evidence %s, but epoch %d ended with %+v", o.forecast.Evidence, o.epoch, r)
 		}
 	}

@@ -49,7 +49,7 @@ func TestViolations(t *testing.T) {
 		{changes{manual, brief}, "required an operator"},
 		{changes{noFailover}, "an automatic failover was forecast"},
 		{changes{func(o *outcome) { o.forecast.Candidates = []string{"c"} }}, "the forecast named [c]"},
-		{changes{func(o *outcome) { o.release.Grade = "assumed" }}, "the evidence observed-off"},
+		{changes{func(o *outcome) { o.release.Evidence = "assumed" }}, "the evidence observed-off"},
 		{changes{loss}, "no loss was forecast"},
 		{changes{loss, asynchronous, func(o *outcome) { o.fault.Planned = true }}, "did not fail"},
 	} {
@@ -60,7 +60,7 @@ func TestViolations(t *testing.T) {
 				Outcome: forecast.Automatic, Candidates: []string{"b"}, Evidence: host.EvidenceObservedOff, Loss: new(0.0),
 			},
 			successor: "b", resumed: true, poweredOff: []string{"a"}, victimOff: true,
-			release: &api.Release{Epoch: 7, Grade: api.GradeObserved},
+			release: &api.Release{Epoch: 7, Evidence: api.EvidenceObservedOff},
 		}
 		for _, change := range c.changes {
 			change(&o)

@@ -207,7 +207,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 		}
 	}
 	old := s.leader(t)
-	before := s.waitRun(t, "the history", func(*api.Run) bool { return true })
+	before := s.waitRun(t, "the history", func(*api.Transition) bool { return true })
 	var overview adminapi.ClusterOverview
 	must.NoError(t, s.witnesses.Get(t.Context(), "/v1/clusters/"+scope+"/overview", &overview))
 	late := newLateness()
@@ -220,11 +220,11 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	slack := late.stop()
 	o.stop()
 	measured := o.outageAt(start).Duration()
-	shown, within := run.Outage.Std(), run.Within.Std()
+	shown, within := run.Outage.Std(), run.OutageUncertainty.Std()
 	line := fmt.Sprintf("| %s | %.2f s | %.2f s, or up to %.2f less | %+.2f s |", f.name, measured.Seconds(), shown.Seconds(), within.Seconds(), (shown - measured).Seconds())
 	t.Logf("%s\n%s took over; the forecast was: %s", line, run.To, overview.Forecast.Summary)
 	for _, p := range run.Phases {
-		t.Logf("%8.3f s (%.3f) %s: %s", p.Offset.Seconds(), p.Within.Seconds(), p.Name, p.Text)
+		t.Logf("%8.3f s (%.3f) %s: %s", p.Offset.Seconds(), p.Uncertainty.Seconds(), p.Name, p.Text)
 	}
 	if (shown - measured).Abs() > closeEnough+slack {
 		t.Errorf("the history says %s, a client saw %s; this machine was late by up to %s", shown, measured, slack)
@@ -239,9 +239,9 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 const shortest = 100 * time.Millisecond
 
 // waitOutage waits for a run after the one before, until both ends of its outage are known.
-func (s *stack) waitOutage(t *testing.T, before *api.Run) *api.Run {
+func (s *stack) waitOutage(t *testing.T, before *api.Transition) *api.Transition {
 	t.Helper()
-	return s.waitRun(t, "a new run with a known outage", func(r *api.Run) bool {
+	return s.waitRun(t, "a new run with a known outage", func(r *api.Transition) bool {
 		if r == nil || before != nil && r.ID == before.ID {
 			return false
 		}

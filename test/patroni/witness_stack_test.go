@@ -128,10 +128,10 @@ func (s *stack) assertPowered(t *testing.T, since time.Time, but *Member) {
 }
 
 // waitRun waits until the newest run of the cluster, which is nil before the first, is as wanted.
-func (s *stack) waitRun(t *testing.T, what string, want func(*api.Run) bool) *api.Run {
+func (s *stack) waitRun(t *testing.T, what string, want func(*api.Transition) bool) *api.Transition {
 	t.Helper()
-	return lab.Await(t, bound, what, func(ctx context.Context) (newest *api.Run, err error) {
-		var body struct{ Runs []*api.Run }
+	return lab.Await(t, bound, what, func(ctx context.Context) (newest *api.Transition, err error) {
+		var body struct{ Runs []*api.Transition }
 		if err = s.witnesses.Get(ctx, "/v1/clusters/"+scope+"/history?consistent=true", &body); len(body.Runs) > 0 {
 			newest = body.Runs[len(body.Runs)-1]
 		}
@@ -140,14 +140,14 @@ func (s *stack) waitRun(t *testing.T, what string, want func(*api.Run) bool) *ap
 }
 
 // lastRun waits until the newest run is over and returns it.
-func (s *stack) lastRun(t *testing.T) *api.Run {
+func (s *stack) lastRun(t *testing.T) *api.Transition {
 	t.Helper()
-	return s.waitRun(t, "the end of the run", func(r *api.Run) bool { return r != nil && r.State != "running" && r.State != "blocked" })
+	return s.waitRun(t, "the end of the run", func(r *api.Transition) bool { return r != nil && r.State != "running" && r.State != "blocked" })
 }
 
 // assertPhases fails the test unless the run completed and has the named phases
 // in this order, others between them or not.
-func assertPhases(t *testing.T, run *api.Run, kind string, names ...string) {
+func assertPhases(t *testing.T, run *api.Transition, kind string, names ...string) {
 	t.Helper()
 	if run.Kind != kind || run.State != "completed" {
 		t.Errorf("the run is a %s that is %s, want a completed %s", run.Kind, run.State, kind)

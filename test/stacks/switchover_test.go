@@ -86,11 +86,11 @@ func (s *stack) reportedRTO(t *testing.T, mode string) time.Duration {
 			return nil, err
 		}
 		e := body.Execution
-		return e, lab.Unless(e.Mode == mode && e.Step("verify-shop").Over(), e.Mode)
+		return e, lab.Unless(e.Mode == mode && e.Step("verify-shop").HasEnded(), e.Mode)
 	})
 	shown := s.Ctl(t, "execution", "show", fmt.Sprint(e.ID))
 	lab.Write(t, s.Lab.LogDir(), fmt.Sprintf("execution-%d.txt", e.ID), shown)
-	measured := e.Step("verify-shop").Outcome.Measured
+	measured := e.Step("verify-shop").Outcome.Measurement
 	hasFailed := slices.ContainsFunc(e.Steps, func(step *api.ExecutionStep) bool { return step.State == recovery.Failed })
 	if hasFailed || measured == nil || measured.Caveat != "" {
 		t.Fatalf("a step has failed, or the RTO is not confirmed:\n%s", shown)

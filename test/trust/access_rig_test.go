@@ -57,8 +57,8 @@ func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 	}
 	r.eventually("the first admin", func() error {
 		for i := range r.http {
-			var who api.WhoBody
-			if code, raw := r.admin.at(i).call("GET", "/v1/access/me", "", &who); code != 200 || who.Who.Name != name || who.ReadOnly {
+			var who api.CallerBody
+			if code, raw := r.admin.at(i).call("GET", "/v1/access/me", "", &who); code != 200 || who.Caller.Name != name || who.ReadOnly {
 				return fmt.Errorf("%d %s", code, raw)
 			}
 		}
@@ -168,7 +168,7 @@ func (c *caller) want(status int, rule, method, path, body string) {
 // principal declares somebody and returns a token of theirs.
 func (r *accessRig) principal(name, kind, owner string, roles ...api.Grant) string {
 	r.t.Helper()
-	order := must.Get(json.Marshal(api.PrincipalOrder{Kind: kind, Owner: owner, Roles: roles, Reason: "test"}))(r.t)
+	order := must.Get(json.Marshal(api.PrincipalRequest{Kind: kind, Owner: owner, Roles: roles, Reason: "test"}))(r.t)
 	r.admin.want(200, "", "PUT", "/v1/access/principals/"+name, string(order))
 	return r.token(name)
 }

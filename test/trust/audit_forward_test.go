@@ -136,8 +136,8 @@ func (a *auditTrio) forwarded(r *rsyslog, first uint64) uint64 {
 		if err != nil {
 			return err
 		}
-		if len(body.Collectors) != 1 || body.Collectors[0].Seq != body.Last {
-			return fmt.Errorf("%d events, taken: %+v", body.Last, body.Collectors)
+		if len(body.Collectors) != 1 || body.Collectors[0].Seq != body.LastSeq {
+			return fmt.Errorf("%d events, taken: %+v", body.LastSeq, body.Collectors)
 		}
 		if first == 0 {
 			raw, err := os.ReadFile(r.file)
@@ -148,7 +148,7 @@ func (a *auditTrio) forwarded(r *rsyslog, first uint64) uint64 {
 				return fmt.Errorf("nothing was received: %v %.300q", err, raw)
 			}
 		}
-		return r.complete(first, body.Last)
+		return r.complete(first, body.LastSeq)
 	})
 	return first
 }

@@ -105,8 +105,8 @@ func (a *auditTrio) archived(n *lab.Node) {
 	a.t.Helper()
 	a.eventually(n.Name+" has archived all", func() error {
 		body, err := a.audit(n)
-		if err == nil && (body.Archived != body.Last || body.Archived == 0 || len(body.Signers) != 3) {
-			err = fmt.Errorf("%d of %d events, %d signers", body.Archived, body.Last, len(body.Signers))
+		if err == nil && (body.ArchivedSeq != body.LastSeq || body.ArchivedSeq == 0 || len(body.Signers) != 3) {
+			err = fmt.Errorf("%d of %d events, %d signers", body.ArchivedSeq, body.LastSeq, len(body.Signers))
 		}
 		return err
 	})

@@ -144,9 +144,9 @@ func (r *rig) setUp(flags string) {
 // invite returns a token. Until the authority is in the state there is none.
 func (r *rig) invite(flags string) string {
 	r.t.Helper()
-	var got api.InviteAnswer
+	var got api.InviteResponse
 	r.until("an invitation", func() (err error) {
-		got, err = ask[api.InviteAnswer](r, "w1", "witnessctl witness invite"+flags)
+		got, err = ask[api.InviteResponse](r, "w1", "witnessctl witness invite"+flags)
 		return err
 	})
 	return got.Token

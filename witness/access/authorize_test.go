@@ -190,7 +190,7 @@ func TestDeclaredByAnotherName(t *testing.T) {
 		Members:     []cluster.MemberSpec{{Name: "pg1", Host: "lone"}},
 		PatroniSpec: cluster.PatroniSpec{Scope: "demo"},
 	})
-	l.RefusedAs(entry.CodeRefused, api.RuleConfirm, witness.Configure{Config: cfg})
+	l.RefusedAs(entry.CodeRefused, api.RuleConfigConfirm, witness.Configure{Config: cfg})
 	l.Must(l.Principal("patroni", access.KindServiceAccount, "cluster:demo", "cluster:shop"))
 	l.Must(witness.Configure{Config: cfg})
 	if got, _ := l.State().WritableKeyPrefixes(access.Caller{Name: "patroni", Kind: access.KindServiceAccount}); !slices.Equal(got, []string{"/service/demo/"}) {

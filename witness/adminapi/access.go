@@ -16,6 +16,6 @@ type SessionBody struct {
 	AuthMethod            string                         `json:"auth_method,omitempty"`
 	Until                 time.Time                      `json:"until,omitzero" doc:"when the session expires"`
 	CSRF                  string                         `json:"csrf" doc:"the value of the Quorate-CSRF header, which a browser must send with every method except GET"`
-	AuthMethods           api.SignInWays                 `json:"auth_methods"`
+	AuthMethods           api.AuthMethods                `json:"auth_methods"`
 	Permissions           map[access.Permission][]string `json:"permissions" doc:"for each permission that the user has, the clusters to which it applies, or * for all"`
 }

@@ -12,7 +12,7 @@ import (
 // ClusterList has the clusters that its reader may see.
 type ClusterList struct {
 	api.Meta
-	api.More
+	api.Pagination
 	Clusters []ClusterView `json:"clusters"`
 }
 
@@ -25,17 +25,17 @@ type ClusterBody struct {
 // ClusterOverview is a cluster with what would happen to it now, and the means by which.
 type ClusterOverview struct {
 	api.Meta
-	Cluster    ClusterView       `json:"cluster"`
-	Lease      *api.HolderLease  `json:"lease,omitempty" doc:"the primary's lease; absent if there is no primary, and for corosync clusters"`
-	Forecast   forecast.Forecast `json:"forecast"`
-	FencePaths []api.PathView    `json:"paths" doc:"the fence devices of the members' hosts that the caller may see, ordered by fencing level"`
-	DNSNames   []api.NameView    `json:"names" doc:"the current DNS responses of this witness for the cluster's roles"`
+	Cluster    ClusterView         `json:"cluster"`
+	Lease      *api.PrimaryLease   `json:"lease,omitempty" doc:"the primary's lease; absent if there is no primary, and for corosync clusters"`
+	Forecast   forecast.Forecast   `json:"forecast"`
+	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the members' hosts that the caller may see, ordered by fencing level"`
+	DNSNames   []api.DNSNameView   `json:"names" doc:"the current DNS responses of this witness for the cluster's roles"`
 }
 
 // RequestStatusBody is what somebody asked for, and how far it is.
 type RequestStatusBody struct {
 	api.Meta
-	api.Fate
+	api.RequestOutcome
 	Request       *api.Request `json:"request"`
 	Action        *api.Action  `json:"action,omitempty" doc:"the action that carries out the request, with its evidence"`
 	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot whose power-on has started: the earlier power-off, with its evidence"`
@@ -80,9 +80,9 @@ type ClusterView struct {
 	Members        []api.MemberView      `json:"members"`
 	PendingFence   *api.PendingFence     `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
 	LastRelease    *api.Release          `json:"release,omitempty" doc:"how the last epoch ended"`
-	Transition     *api.Run              `json:"run,omitempty" doc:"the failover or switchover in progress"`
-	PreparedChange *api.Preparation      `json:"prepared,omitempty" doc:"present while the cluster's DNS names have a low TTL because a switchover was announced"`
-	Mode           api.Mode              `json:"mode,omitempty" enum:"sync,alone" doc:"for a lease cluster: the replication mode that the last primary reported; absent if asynchronous"`
+	Transition     *api.Transition       `json:"run,omitempty" doc:"the failover or switchover in progress"`
+	PreparedChange *api.DNSPreparation   `json:"prepared,omitempty" doc:"present while the cluster's DNS names have a low TTL because a switchover was announced"`
+	Mode           api.ReplicationMode   `json:"mode,omitempty" enum:"sync,alone" doc:"for a lease cluster: the replication mode that the last primary reported; absent if asynchronous"`
 	Maintenance    *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
 	Failsafe       *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"for a lease cluster: whether the primary would keep running if all witnesses failed"`
 	Policy         cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`

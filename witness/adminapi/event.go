@@ -5,7 +5,7 @@ import "github.com/quorate/quorate/witness/api"
 // EventsBody is a part of the history.
 type EventsBody struct {
 	api.Meta
-	api.More
+	api.Pagination
 	LastSeq uint64       `json:"last" doc:"the sequence number of the newest event"`
 	Gap     bool         `json:"gap" doc:"some events after the requested sequence number are no longer stored, or that sequence number does not exist"`
 	Events  []*api.Event `json:"events" doc:"oldest first; the default limit is 1000"`

@@ -33,7 +33,7 @@ type HostView struct {
 // FencesBody has the hosts, and what was done to their power.
 type FencesBody struct {
 	api.Meta
-	api.More
+	api.Pagination
 	Hosts   []HostView    `json:"hosts"`
 	Actions []*api.Action `json:"actions" doc:"the most recent power actions, newest last"`
 }

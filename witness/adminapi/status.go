@@ -45,20 +45,20 @@ type TopologyBody struct {
 // Overview is the first screen, as far as its reader may see it.
 type Overview struct {
 	api.Meta
-	Health        health.Health  `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
-	WitnessHealth health.Health  `json:"witness_health" doc:"the health status of the witness cluster"`
-	StatusCounts  map[string]int `json:"status_counts" doc:"the number of clusters in each health status, regardless of the filters q and status"`
-	Leader        string         `json:"leader,omitempty"`
-	Witnesses     []WitnessInfo  `json:"witnesses"`
-	RoundTrips    []api.Trip     `json:"round_trips" doc:"the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission"`
+	Health        health.Health   `json:"health" doc:"the overall health status: the worst of the witness cluster and all clusters"`
+	WitnessHealth health.Health   `json:"witness_health" doc:"the health status of the witness cluster"`
+	StatusCounts  map[string]int  `json:"status_counts" doc:"the number of clusters in each health status, regardless of the filters q and status"`
+	Leader        string          `json:"leader,omitempty"`
+	Witnesses     []WitnessInfo   `json:"witnesses"`
+	RoundTrips    []api.RoundTrip `json:"round_trips" doc:"the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission"`
 
-	Conditions       []api.Condition `json:"conditions" doc:"the 20 most severe problems from GET /v1/conditions, most severe first"`
-	ConditionsTotal  int             `json:"conditions_total"`
-	Alerts           []api.OpenAlert `json:"alerts" doc:"up to 20 open alerts, unacknowledged ones first"`
-	AlertsTotal      int             `json:"alerts_total"`
-	PendingApprovals []api.Gate      `json:"pending_approvals" doc:"all requests and plan steps that are waiting for approval"`
-	Running          []api.Activity  `json:"running" doc:"up to 20 plans, drills, failovers and switchovers that are in progress"`
-	RunningTotal     int             `json:"running_total"`
+	Conditions       []api.Condition       `json:"conditions" doc:"the 20 most severe problems from GET /v1/conditions, most severe first"`
+	ConditionsTotal  int                   `json:"conditions_total"`
+	Alerts           []api.OpenAlert       `json:"alerts" doc:"up to 20 open alerts, unacknowledged ones first"`
+	AlertsTotal      int                   `json:"alerts_total"`
+	PendingApprovals []api.PendingApproval `json:"pending_approvals" doc:"all requests and plan steps that are waiting for approval"`
+	Running          []api.Activity        `json:"running" doc:"up to 20 plans, drills, failovers and switchovers that are in progress"`
+	RunningTotal     int                   `json:"running_total"`
 
 	Total    int              `json:"total" doc:"the number of services that match the filters q and status"`
 	Services []ServiceSummary `json:"services" doc:"ordered by health status, worst first, and then by name"`

@@ -35,7 +35,7 @@ type WitnessesBody struct {
 	Witnesses []WitnessInfo            `json:"witnesses"`
 	Verdict   *member.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
 
-	PendingWitnesses []api.Entrant `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
+	PendingWitnesses []api.PendingWitness `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
 }
 
 // PlacementCheckBody says how well the witnesses are placed.

@@ -76,19 +76,19 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	h := &holder{Lease: &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: c}, witnesses: witnesses, guard: c, stopLimit: time.Second, log: log}
 	h.origin, h.store = from, store
 	h.heard = func(a api.LeaseResponse, err error) {
-		taken, why := leaseclient.RefusalRule(err) == api.RuleTaken, a.Why
+		taken, why := leaseclient.RefusalRule(err) == api.RuleLeaseTaken, a.Reason
 		if err != nil {
 			why = err.Error()
 		}
 		switch {
-		case a.Holds || c.kept.Load() != nil:
+		case a.HoldsLease || c.kept.Load() != nil:
 		case e.AcquireTimeout == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
 			end(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, why))
 		case leaseclient.RefusalRule(err) == "" && client.Final(err), client.Everywhere(err, client.Rejected):
 			end(err)
 		}
 	}
-	h.open(guard.Guarantee{Guard: api.GuardSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
+	h.open(guard.Guarantee{Guard: api.SelfFencingSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
 	if err := h.run(ctx); err != nil {
 		return 0, err
 	}

@@ -192,8 +192,8 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		_ = os.Remove(path)
 		return nil
 	}
-	call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: old.Member, Session: old.Session}, Leave: true}
-	call.Report.Why = "the previous agent process exited"
+	call := api.ReleaseRequest{LeaseRequest: api.LeaseRequest{Member: old.Member, Session: old.Session}, EndSession: true}
+	call.Report.Reason = "the previous agent process exited"
 	pending := pendingRelease{Lease: old.Lease, Request: from.addTo(call)}
 	for ctx.Err() == nil {
 		if mayRun && old.Supervisor.isRunning() {

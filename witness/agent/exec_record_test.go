@@ -84,7 +84,7 @@ func TestTheReleaserChecksTheServiceFirst(t *testing.T) {
 		for name, content := range map[string]string{"service": script, "lock": "", "job.session": "0123456789"} {
 			must.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o700))
 		}
-		call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: "a", Session: "0123456789"}, Leave: true}
+		call := api.ReleaseRequest{LeaseRequest: api.LeaseRequest{Member: "a", Session: "0123456789"}, EndSession: true}
 		job := releaseJob{Client: config, Releases: []pendingRelease{{Lease: "job", Request: call}}}
 		job.AgentConfig = fmt.Appendf(nil,
 			"state_dir: %s\nreset: none\nleases: [{name: job, member: a, script: {command: [%[1]s/service]}}]", dir)

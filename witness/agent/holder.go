@@ -168,7 +168,7 @@ func (h *holder) answered(now time.Duration, c *core.Call, a api.LeaseResponse, 
 	} else {
 		h.updateCluster(a)
 		h.core.HandleResponse(now, a)
-		h.say("answer", slog.LevelInfo, a.Why)
+		h.say("answer", slog.LevelInfo, a.Reason)
 	}
 	if h.heard != nil {
 		h.heard(a, err)

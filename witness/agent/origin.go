@@ -49,9 +49,9 @@ func digest(parts ...string) string {
 }
 
 // addTo returns a call with the origin, and with the machine's current uptime and addresses.
-func (o origin) addTo(call api.ReleaseCall) api.ReleaseCall {
-	call.Machine = o.machine
-	call.Boot = o.boot
+func (o origin) addTo(call api.ReleaseRequest) api.ReleaseRequest {
+	call.MachineID = o.machine
+	call.BootID = o.boot
 	call.Uptime = api.Duration(guard.Now().Truncate(time.Millisecond))
 	call.Addresses = localAddresses()
 	return call

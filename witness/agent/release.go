@@ -41,18 +41,18 @@ const (
 
 // pendingRelease is a release that no witness has answered.
 type pendingRelease struct {
-	Lease   string          `json:"lease"`
-	Request api.ReleaseCall `json:"call"`
+	Lease   string             `json:"lease"`
+	Request api.ReleaseRequest `json:"call"`
 }
 
 // send makes one attempt. It returns nil if the session needs no further release.
 func (p *pendingRelease) send(ctx context.Context, witnesses *leaseclient.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, releaseLimit)
 	defer cancel()
-	from := origin{machine: p.Request.Machine, boot: p.Request.Boot}
+	from := origin{machine: p.Request.MachineID, boot: p.Request.BootID}
 	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Request))
 	rule := leaseclient.RefusalRule(err)
-	if rule == api.RuleEnded || client.Final(err) && rule != api.RuleDeferred {
+	if rule == api.RuleLeaseEnded || client.Final(err) && rule != api.RuleLeaseDeferred {
 		return nil
 	}
 	return err

@@ -76,6 +76,6 @@ func (b *Board) Monthly(now time.Time) []Condition {
 		return nil
 	}
 	c := New(AlertsUnheeded, r.Month, "no operator acknowledged %d of the %s in %s. Unacknowledged alerts: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
-	c.Do = []api.Remedy{{Text: "review these alerts, fix recurring causes, and lower the severity of alerts that need no action:", Run: "witnessctl alert review " + r.Month}}
+	c.Do = []api.Remedy{{Text: "review these alerts, fix recurring causes, and lower the severity of alerts that need no action:", Command: "witnessctl alert review " + r.Month}}
 	return []Condition{c}
 }

@@ -8,24 +8,24 @@ import (
 
 // Alert groups the conditions that have one cause.
 type Alert struct {
-	ID         uint64          `json:"id" doc:"the Raft log index at which the alert was raised"`
-	Version    uint64          `json:"version" doc:"the Raft log index of the alert's last update or acknowledgment"`
-	Root       string          `json:"root" doc:"the subject of the condition that is the root cause"`
-	Severity   string          `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
-	Rank       int             `json:"rank" doc:"ranks the worst recent condition; a condition with a higher rank causes a new notification"`
-	Flapping   bool            `json:"flapping,omitempty" doc:"the problem keeps appearing and disappearing, and the alert stays open meanwhile"`
-	Worst      []Condition     `json:"conditions" doc:"up to ten conditions as of the last update, most severe first"`
-	Subjects   []string        `json:"subjects,omitempty" doc:"the subjects of all conditions that have belonged to the alert; absent once it is resolved"`
-	Clusters   []string        `json:"clusters,omitempty" doc:"all affected clusters"`
-	Tiers      []string        `json:"tiers,omitempty"`
-	Since      time.Time       `json:"since,omitzero"`
-	Raised     time.Time       `json:"raised,omitzero"`
-	Ended      time.Time       `json:"resolved,omitzero"`
-	Notice     int             `json:"notification" doc:"the number of the latest notification; it increases with each change that receivers are notified of"`
-	Why        string          `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"the type of the latest notification"`
-	Stages     []AlertStage    `json:"stages" doc:"one entry for when the alert was raised, and one for each time it worsened or was escalated"`
-	Ack        *AlertAck       `json:"acknowledged,omitempty"`
-	Deliveries []AlertDelivery `json:"deliveries,omitempty"`
+	ID               uint64          `json:"id" doc:"the Raft log index at which the alert was raised"`
+	Version          uint64          `json:"version" doc:"the Raft log index of the alert's last update or acknowledgment"`
+	RootCause        string          `json:"root" doc:"the subject of the condition that is the root cause"`
+	Severity         string          `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
+	Rank             int             `json:"rank" doc:"ranks the worst recent condition; a condition with a higher rank causes a new notification"`
+	Flapping         bool            `json:"flapping,omitempty" doc:"the problem keeps appearing and disappearing, and the alert stays open meanwhile"`
+	Conditions       []Condition     `json:"conditions" doc:"up to ten conditions as of the last update, most severe first"`
+	Subjects         []string        `json:"subjects,omitempty" doc:"the subjects of all conditions that have belonged to the alert; absent once it is resolved"`
+	Clusters         []string        `json:"clusters,omitempty" doc:"all affected clusters"`
+	Tiers            []string        `json:"tiers,omitempty"`
+	Since            time.Time       `json:"since,omitzero"`
+	RaisedAt         time.Time       `json:"raised,omitzero"`
+	ResolvedAt       time.Time       `json:"resolved,omitzero"`
+	Notification     int             `json:"notification" doc:"the number of the latest notification; it increases with each change that receivers are notified of"`
+	NotificationType string          `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"the type of the latest notification"`
+	Stages           []AlertStage    `json:"stages" doc:"one entry for when the alert was raised, and one for each time it worsened or was escalated"`
+	Ack              *AlertAck       `json:"acknowledged,omitempty"`
+	Deliveries       []AlertDelivery `json:"deliveries,omitempty"`
 }
 
 // Condition is a problem that the witnesses have detected.
@@ -40,12 +40,12 @@ type Condition struct {
 	Tier         string    `json:"tier,omitempty" doc:"the tier of the cluster"`
 	Affects      []string  `json:"affects,omitempty" doc:"the affected clusters, if the problem is wider than one cluster, such as a site failure"`
 	AffectsTiers []string  `json:"affects_tiers,omitempty" doc:"the tiers of the affected clusters"`
-	Grave        bool      `json:"severe,omitempty" doc:"a service is down, or would be down after the next failure"`
+	Severe       bool      `json:"severe,omitempty" doc:"a service is down, or would be down after the next failure"`
 	Text         string    `json:"text"`
-	Next         string    `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
-	Do           []Remedy  `json:"next_steps,omitempty" doc:"the steps that fix the problem; absent if no action is needed"`
+	IfIgnored    string    `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
+	NextSteps    []Remedy  `json:"next_steps,omitempty" doc:"the steps that fix the problem; absent if no action is needed"`
 	Causes       []string  `json:"causes,omitempty" doc:"subjects that could be the cause, the most direct one last; the condition joins the alert of the first one that also has a problem"`
-	Held         string    `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
+	SuppressedBy string    `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 	Severity     string    `json:"severity,omitempty" enum:"info,warning,critical"`
 	Alert        uint64    `json:"alert,omitempty" doc:"the ID of the open alert that includes this condition"`
 	Since        time.Time `json:"since,omitzero"`
@@ -53,31 +53,31 @@ type Condition struct {
 
 // AlertStage records when an alert was raised or became more severe.
 type AlertStage struct {
-	Kind     string    `json:"kind"`
-	Severity string    `json:"severity"`
-	Cluster  string    `json:"cluster,omitempty"`
-	Site     string    `json:"site,omitempty"`
-	Tier     string    `json:"tier,omitempty"`
-	Notice   int       `json:"notification" doc:"the number of the first notification of this stage"`
-	Time     time.Time `json:"time"`
+	Kind         string    `json:"kind"`
+	Severity     string    `json:"severity"`
+	Cluster      string    `json:"cluster,omitempty"`
+	Site         string    `json:"site,omitempty"`
+	Tier         string    `json:"tier,omitempty"`
+	Notification int       `json:"notification" doc:"the number of the first notification of this stage"`
+	Time         time.Time `json:"time"`
 }
 
 // AlertAck is the acknowledgment of an alert.
 type AlertAck struct {
-	Who    Attribution `json:"who"`
-	Notice int         `json:"notification" doc:"the number of the latest notification when the alert was acknowledged"`
-	Time   time.Time   `json:"time"`
+	Who          Attribution `json:"who"`
+	Notification int         `json:"notification" doc:"the number of the latest notification when the alert was acknowledged"`
+	Time         time.Time   `json:"time"`
 }
 
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
-	Receiver string    `json:"receiver"`
-	Owed     int       `json:"last_due" doc:"the number of the latest notification that this receiver should get"`
-	Told     int       `json:"last_delivered,omitempty" doc:"the number of the latest notification that this receiver has accepted"`
-	From     int       `json:"first_delivered,omitempty" doc:"the number of the first notification that this receiver has accepted"`
-	Via      string    `json:"via,omitempty" doc:"the witness that sent the latest delivered notification"`
-	First    time.Time `json:"first_delivered_at,omitzero"`
-	Last     time.Time `json:"last_delivered_at,omitzero"`
+	Receiver         string    `json:"receiver"`
+	LastDue          int       `json:"last_due" doc:"the number of the latest notification that this receiver should get"`
+	LastDelivered    int       `json:"last_delivered,omitempty" doc:"the number of the latest notification that this receiver has accepted"`
+	FirstDelivered   int       `json:"first_delivered,omitempty" doc:"the number of the first notification that this receiver has accepted"`
+	Via              string    `json:"via,omitempty" doc:"the witness that sent the latest delivered notification"`
+	FirstDeliveredAt time.Time `json:"first_delivered_at,omitzero"`
+	LastDeliveredAt  time.Time `json:"last_delivered_at,omitzero"`
 }
 
 // CheckStatus combines the results of one health check from all witnesses.
@@ -91,16 +91,16 @@ type CheckStatus struct {
 
 // CheckResult is one witness's latest result of a health check.
 type CheckResult struct {
-	Witness  string    `json:"witness"`
-	OK       bool      `json:"ok"`
-	Text     string    `json:"text" doc:"a description of the result"`
-	Age      float64   `json:"age" doc:"seconds since the attempt started"`
-	Took     float64   `json:"duration" doc:"seconds that the attempt took"`
-	Failing  float64   `json:"failing_for,omitempty" doc:"seconds since the first of the consecutive failures"`
-	Expiring bool      `json:"expiring,omitempty" doc:"the server's certificate expires within warn_days"`
-	Refused  bool      `json:"refused,omitempty" doc:"the service rejected the credentials, or is not set up for this check"`
-	Expires  time.Time `json:"expires,omitzero" doc:"when the server's certificate expires"`
-	BackedUp time.Time `json:"backed_up,omitzero" doc:"when the last backup was made"`
+	Witness      string    `json:"witness"`
+	OK           bool      `json:"ok"`
+	Text         string    `json:"text" doc:"a description of the result"`
+	Age          float64   `json:"age" doc:"seconds since the attempt started"`
+	Duration     float64   `json:"duration" doc:"seconds that the attempt took"`
+	FailingFor   float64   `json:"failing_for,omitempty" doc:"seconds since the first of the consecutive failures"`
+	Expiring     bool      `json:"expiring,omitempty" doc:"the server's certificate expires within warn_days"`
+	Refused      bool      `json:"refused,omitempty" doc:"the service rejected the credentials, or is not set up for this check"`
+	Expires      time.Time `json:"expires,omitzero" doc:"when the server's certificate expires"`
+	LastBackupAt time.Time `json:"backed_up,omitzero" doc:"when the last backup was made"`
 }
 
 // LagHistory is the recent replication lag of the replicas of a cluster.
@@ -121,19 +121,19 @@ type LagPoint struct {
 	Lag  int64     `json:"lag"`
 }
 
-// Lead returns the most severe condition of the alert.
-func (a *Alert) Lead() *Condition { return &a.Worst[0] }
+// WorstCondition returns the most severe condition of the alert.
+func (a *Alert) WorstCondition() *Condition { return &a.Conditions[0] }
 
-// Open reports whether the alert is not resolved yet.
-func (a *Alert) Open() bool { return a.Why != "resolved" }
+// IsOpen reports whether the alert is not resolved yet.
+func (a *Alert) IsOpen() bool { return a.NotificationType != "resolved" }
 
 // IsAcknowledged reports whether the alert was acknowledged since it last became more severe.
 func (a *Alert) IsAcknowledged() bool {
-	return a.Ack != nil && a.Ack.Notice >= a.Stages[len(a.Stages)-1].Notice
+	return a.Ack != nil && a.Ack.Notification >= a.Stages[len(a.Stages)-1].Notification
 }
 
-// Sentence returns the text of the condition, starting with the name of what it is about.
-func (c *Condition) Sentence() string {
+// Describe returns the text of the condition, starting with the name of what it is about.
+func (c *Condition) Describe() string {
 	if subject := cmp.Or(c.Cluster, c.Host, c.Witness, c.DNS); !strings.HasPrefix(c.Text, subject) {
 		return subject + ": " + c.Text
 	}

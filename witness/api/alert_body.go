@@ -3,7 +3,7 @@ package api
 // AlertsBody are the alerts that the reader may see, the newest first.
 type AlertsBody struct {
 	Meta
-	More
+	Pagination
 	Alerts    []*Alert `json:"alerts"`
 	Receivers int      `json:"receivers" doc:"the number of configured receivers; without a receiver, no alert is raised"`
 }
@@ -14,8 +14,8 @@ type AlertBody struct {
 	Alert *Alert `json:"alert"`
 }
 
-// AcknowledgeOrder says who sees to an alert.
-type AcknowledgeOrder struct {
+// AcknowledgeRequest says who sees to an alert.
+type AcknowledgeRequest struct {
 	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason string `json:"reason,omitempty" doc:"a comment for the audit log"`
 }
@@ -27,8 +27,8 @@ type ChecksBody struct {
 	Checks    []CheckStatus `json:"checks"`
 }
 
-// BackupReported is the answer to an agent's report, which is kept in memory only.
-type BackupReported struct {
+// BackupReportResponse is the answer to an agent's report, which is kept in memory only.
+type BackupReportResponse struct {
 	Meta
 }
 
@@ -41,13 +41,13 @@ type ConditionsBody struct {
 // ReceiverTestBody says what has become of the test messages to a receiver.
 type ReceiverTestBody struct {
 	Meta
-	Receiver string        `json:"receiver"`
-	Messages []TestMessage `json:"messages" doc:"one result for each witness"`
+	Receiver string               `json:"receiver"`
+	Messages []ReceiverTestResult `json:"messages" doc:"one result for each witness"`
 }
 
-// TestMessage is that of one witness.
-type TestMessage struct {
-	Witness string `json:"witness"`
-	Taken   bool   `json:"accepted" doc:"the receiver accepted the message; this does not show that a person has received it"`
-	Fault   string `json:"error,omitempty"`
+// ReceiverTestResult is that of one witness.
+type ReceiverTestResult struct {
+	Witness  string `json:"witness"`
+	Accepted bool   `json:"accepted" doc:"the receiver accepted the message; this does not show that a person has received it"`
+	Error    string `json:"error,omitempty"`
 }

@@ -2,15 +2,15 @@ package api
 
 import "time"
 
-// OutcomeTime is how long a witness tries to learn what became of an entry of a configuration.
-const OutcomeTime = 30 * time.Second
+// ConfigOutcomeTimeout is how long a witness tries to learn what became of an entry of a configuration.
+const ConfigOutcomeTimeout = 30 * time.Second
 
 // SecretsBody tells how the secrets of devices are kept.
 type SecretsBody struct {
 	Meta
-	Version   uint64   `json:"version" doc:"the version of the newest data key; 0 if there is none"`
-	Witnesses []string `json:"witnesses" doc:"the witnesses that can decrypt the newest data key"`
-	Sealed    int      `json:"encrypted" doc:"the number of secrets that are encrypted with the newest data key"`
-	Old       int      `json:"encrypted_with_old_key" doc:"the number of secrets that are encrypted with an older data key"`
-	Clear     int      `json:"unencrypted" doc:"the number of unencrypted secrets; it is 0 except briefly after an upgrade"`
+	Version             uint64   `json:"version" doc:"the version of the newest data key; 0 if there is none"`
+	Witnesses           []string `json:"witnesses" doc:"the witnesses that can decrypt the newest data key"`
+	Encrypted           int      `json:"encrypted" doc:"the number of secrets that are encrypted with the newest data key"`
+	EncryptedWithOldKey int      `json:"encrypted_with_old_key" doc:"the number of secrets that are encrypted with an older data key"`
+	Unencrypted         int      `json:"unencrypted" doc:"the number of unencrypted secrets; it is 0 except briefly after an upgrade"`
 }

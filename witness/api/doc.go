@@ -3,7 +3,7 @@
 // describes them.
 //
 // Bodies that contain the configuration schema or a model that the server computes are in package
-// adminapi. [Host], [Cluster], [RequestBody] and [EventsBody] are shorter forms of types in that
+// adminapi. [Host], [Cluster], [RequestStatusBody] and [EventsBody] are shorter forms of types in that
 // package, for clients that must not link the server. The OpenAPI document at /openapi.json lists
 // all fields.
 package api

@@ -12,61 +12,61 @@ type Code string
 
 // The error codes.
 const (
-	CodeInvalid   Code = "invalid"              // The request is invalid, and nothing has changed.
-	CodeNotFound  Code = "not-found"            // The request names something that does not exist.
-	CodeConflict  Code = "conflict"             // The state has changed. Read it again.
-	CodeRefused   Code = "refused"              // A rule forbids the request.
-	CodeForbidden Code = "forbidden"            // The caller lacks a permission.
-	CodeUnknown   Code = "unauthenticated"      // The caller has no valid credentials.
-	CodeGuarded   Code = "leader-key-protected" // The leader key belongs to a primary that is not fenced yet.
-	CodeNoQuorum  Code = "no-quorum"            // This witness cannot reach a leader.
-	CodeUnproven  Code = "unconfirmed"          // Fencing was not confirmed. Treat the host as running.
-	CodeInDoubt   Code = "in-doubt"             // A request without an idempotency key may have been accepted.
-	CodeKV        Code = "kv"                   // The key-value store returned an etcd error.
-	CodeExhausted Code = "exhausted"            // A quota or rate limit is reached.
-	CodeInternal  Code = "internal"             // The witness has a bug.
+	CodeInvalid            Code = "invalid"              // The request is invalid, and nothing has changed.
+	CodeNotFound           Code = "not-found"            // The request names something that does not exist.
+	CodeConflict           Code = "conflict"             // The state has changed. Read it again.
+	CodeRefused            Code = "refused"              // A rule forbids the request.
+	CodeForbidden          Code = "forbidden"            // The caller lacks a permission.
+	CodeUnauthenticated    Code = "unauthenticated"      // The caller has no valid credentials.
+	CodeLeaderKeyProtected Code = "leader-key-protected" // The leader key belongs to a primary that is not fenced yet.
+	CodeNoQuorum           Code = "no-quorum"            // This witness cannot reach a leader.
+	CodeUnconfirmed        Code = "unconfirmed"          // Fencing was not confirmed. Treat the host as running.
+	CodeInDoubt            Code = "in-doubt"             // A request without an idempotency key may have been accepted.
+	CodeKV                 Code = "kv"                   // The key-value store returned an etcd error.
+	CodeExhausted          Code = "exhausted"            // A quota or rate limit is reached.
+	CodeInternal           Code = "internal"             // The witness has a bug.
 )
 
 // Error is the body of a response whose status is not 2xx, without the generic fields of RFC 9457.
 type Error struct {
 	Meta
-	Fate
+	RequestOutcome
 	Code    Code         `json:"code"`
 	Rule    string       `json:"rule,omitempty"` // The ID of the rule that refused the request.
 	Message string       `json:"message"`
 	Explain string       `json:"explain,omitempty"` // A command that shows the full reason.
 	Request uint64       `json:"request,omitempty"` // The ID of the request that failed.
-	Faults  ConfigErrors `json:"errors,omitempty"`
-	Losses  []Loss       `json:"losses,omitempty"`
+	Errors  ConfigErrors `json:"errors,omitempty"`
+	Losses  []ConfigLoss `json:"losses,omitempty"`
 	Key     string       `json:"key,omitempty"` // The idempotency key of a request whose effect is unknown.
 }
 
-// RuleConfirm refuses a configuration that causes an unconfirmed [Loss].
-const RuleConfirm = "config.confirm"
+// RuleConfigConfirm refuses a configuration that causes an unconfirmed [Loss].
+const RuleConfigConfirm = "config.confirm"
 
 // Error returns the message, with control characters escaped.
 func (e *Error) Error() string {
-	if e.Rule == RuleConfirm || len(e.Faults) > 0 { // These messages have one line for each item.
+	if e.Rule == RuleConfigConfirm || len(e.Errors) > 0 { // These messages have one line for each item.
 		return escape.Lines(e.Message)
 	}
 	return escape.Line(e.Message)
 }
 
-// Loss is something that a new configuration would take from a running service.
-type Loss struct {
-	Kind string `json:"kind"`          // One of cluster, zone, pool and external_record.
-	Name string `json:"name"`          // The operator confirms the loss with this name.
-	What string `json:"what"`          // One of vote, protection and names.
-	Now  string `json:"current_state"` // What is running now.
-	Text string `json:"text"`          // What would happen to it.
+// ConfigLoss is something that a new configuration would take from a running service.
+type ConfigLoss struct {
+	Kind         string `json:"kind"`          // One of cluster, zone, pool and external_record.
+	Name         string `json:"name"`          // The operator confirms the loss with this name.
+	What         string `json:"what"`          // One of vote, protection and names.
+	CurrentState string `json:"current_state"` // What is running now.
+	Text         string `json:"text"`          // What would happen to it.
 }
 
 // ConfigError is one validation error in a configuration.
 type ConfigError struct {
-	File string `json:"file" doc:"the file name that the caller gave"`
-	Line int    `json:"line" doc:"the line number, starting at 1; 0 if the error concerns the whole file"`
-	Path string `json:"path,omitempty" doc:"the location in the document, such as clusters[0].members[1].host"`
-	Msg  string `json:"message" doc:"a description of the error"`
+	File    string `json:"file" doc:"the file name that the caller gave"`
+	Line    int    `json:"line" doc:"the line number, starting at 1; 0 if the error concerns the whole file"`
+	Path    string `json:"path,omitempty" doc:"the location in the document, such as clusters[0].members[1].host"`
+	Message string `json:"message" doc:"a description of the error"`
 
 	Missing string `json:"missing,omitempty" doc:"an object that is referenced but not configured, such as: site north"`
 }
@@ -74,9 +74,9 @@ type ConfigError struct {
 // String returns "file:line: message".
 func (f ConfigError) String() string {
 	if f.Line == 0 {
-		return f.File + ": " + f.Msg
+		return f.File + ": " + f.Message
 	}
-	return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Msg)
+	return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Message)
 }
 
 // ConfigErrors are all validation errors of a configuration, in the order of files and lines.
@@ -91,5 +91,5 @@ func (f ConfigErrors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// RuleKeys refuses an order for whose key there is no room.
-const RuleKeys = "request.keys"
+// RuleRequestKeys refuses an order for whose key there is no room.
+const RuleRequestKeys = "request.keys"

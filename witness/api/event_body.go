@@ -5,26 +5,26 @@ import "time"
 // AuditBody tells how far the history is archived and signed.
 type AuditBody struct {
 	Meta
-	Last     uint64       `json:"last" doc:"the sequence number of the newest event"`
-	Head     string       `json:"head" doc:"the hash of the newest event, which also covers all earlier events; it is the same on all witnesses"`
-	First    uint64       `json:"first" doc:"the sequence number of the oldest event in this witness's archive"`
-	Archived uint64       `json:"archived" doc:"the sequence number of the newest event in this witness's archive"`
-	Signers  []AuditProof `json:"signers" doc:"the newest event that each witness has signed"`
-	Warnings []string     `json:"warnings"`
+	LastSeq     uint64            `json:"last" doc:"the sequence number of the newest event"`
+	HeadHash    string            `json:"head" doc:"the hash of the newest event, which also covers all earlier events; it is the same on all witnesses"`
+	FirstSeq    uint64            `json:"first" doc:"the sequence number of the oldest event in this witness's archive"`
+	ArchivedSeq uint64            `json:"archived" doc:"the sequence number of the newest event in this witness's archive"`
+	Signers     []AuditCheckpoint `json:"signers" doc:"the newest event that each witness has signed"`
+	Warnings    []string          `json:"warnings"`
 
 	Collectors []*CollectorStatus `json:"collectors" doc:"the newest event that each collector has accepted"`
 }
 
-// AuditProof is the newest signed checkpoint of a witness.
-type AuditProof struct {
+// AuditCheckpoint is the newest signed checkpoint of a witness.
+type AuditCheckpoint struct {
 	Witness string    `json:"witness"`
 	Key     string    `json:"key,omitempty" doc:"the ID of the witness's current signing key"`
 	Seq     uint64    `json:"seq" doc:"the newest event that the witness has archived and signed"`
 	Time    time.Time `json:"time,omitzero"`
 }
 
-// KeysBody has every public key with which a witness signs or has signed.
-type KeysBody struct {
+// AuditKeysBody has every public key with which a witness signs or has signed.
+type AuditKeysBody struct {
 	Meta
 	Cluster string     `json:"cluster" doc:"the ID of the witness cluster"`
 	Keys    []AuditKey `json:"keys"`

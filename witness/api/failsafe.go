@@ -14,8 +14,8 @@ type FailsafeReport struct {
 	Remaining Duration `json:"remaining,omitempty" minimum:"0" maximum:"86400" doc:"for a standby that has stopped promising: seconds until its last promise expires, including the primary's self-fencing time"`
 }
 
-// FailsafeAnswer tells a member how to take part in failsafe mode. Each answer replaces the one before.
-type FailsafeAnswer struct {
+// FailsafeResponse tells a member how to take part in failsafe mode. Each answer replaces the one before.
+type FailsafeResponse struct {
 	Generation uint64         `json:"generation" doc:"changes with the epoch and with the members of the cluster"`
 	Peers      []FailsafePeer `json:"peers,omitempty" doc:"for the primary: it may keep running without the witnesses only while all of these standbys promise not to take over"`
 	Key        string         `json:"key,omitempty" doc:"for a standby: the secret that authenticates the primary's failsafe requests. If it is absent, do not promise anything"`

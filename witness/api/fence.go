@@ -4,16 +4,16 @@ import "time"
 
 // FenceRequest asks for a host to be powered off or on, or off and on.
 type FenceRequest struct {
-	Op        string   `json:"op" enum:"off,on,reboot"`
-	Host      string   `json:"host" maxLength:"63"`
-	By        string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name, and a service account can name the user for whom it acts"`
-	Reason    string   `json:"reason" doc:"recorded in the audit log"`
-	Requester string   `json:"requester,omitempty" maxLength:"200" doc:"the host, address or member on whose behalf a service account sends the request; the request is refused if that node is not in the partition that has the vote"`
-	Key       string   `json:"key,omitempty" maxLength:"500" doc:"an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the latest 500 requests"`
-	Override  []string `json:"override,omitempty" maxItems:"20" doc:"the IDs of the rules to override"`
-	Wait      string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
-	Timeout   string   `json:"timeout,omitempty" doc:"cancel the request if it has not started within this time; the default is 30s and the maximum is 24h"`
-	DryRun    bool     `json:"dry_run,omitempty" doc:"show the result of each rule without changing anything"`
+	Op             string   `json:"op" enum:"off,on,reboot"`
+	Host           string   `json:"host" maxLength:"63"`
+	By             string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name, and a service account can name the user for whom it acts"`
+	Reason         string   `json:"reason" doc:"recorded in the audit log"`
+	Requester      string   `json:"requester,omitempty" maxLength:"200" doc:"the host, address or member on whose behalf a service account sends the request; the request is refused if that node is not in the partition that has the vote"`
+	IdempotencyKey string   `json:"key,omitempty" maxLength:"500" doc:"an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the latest 500 requests"`
+	Override       []string `json:"override,omitempty" maxItems:"20" doc:"the IDs of the rules to override"`
+	Wait           string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
+	Timeout        string   `json:"timeout,omitempty" doc:"cancel the request if it has not started within this time; the default is 30s and the maximum is 24h"`
+	DryRun         bool     `json:"dry_run,omitempty" doc:"show the result of each rule without changing anything"`
 
 	Failover *FailoverTarget `json:"failover,omitempty" doc:"for op off: refuse the request unless the host runs this primary, runs no other primary, and a replica can be promoted"`
 }
@@ -33,46 +33,46 @@ const (
 
 // The values of Request.Status.
 const (
-	StatusPending  = "pending"
-	StatusApproval = "approval" // A second user has to approve the request.
-	StatusRunning  = "running"
-	StatusDone     = "done"
-	StatusRefused  = "refused"
-	StatusFailed   = "failed"
+	StatusPending          = "pending"
+	StatusAwaitingApproval = "approval" // A second user has to approve the request.
+	StatusRunning          = "running"
+	StatusDone             = "done"
+	StatusRefused          = "refused"
+	StatusFailed           = "failed"
 )
 
-// RequestBody is the response to POST /v1/fences and GET /v1/requests/{id}.
-type RequestBody struct {
+// RequestStatusBody is the response to POST /v1/fences and GET /v1/requests/{id}.
+type RequestStatusBody struct {
 	Meta
-	Fate
+	RequestOutcome
 	Request       *Request `json:"request"`
 	Action        *Action  `json:"action,omitempty"`
-	Off           *Action  `json:"off,omitempty"`             // The power-off of a reboot, once Action is its power-on.
+	PowerOff      *Action  `json:"off,omitempty"`             // The power-off of a reboot, once Action is its power-on.
 	Explain       string   `json:"explain,omitempty"`         // A command that shows why the request was refused or failed.
 	Preview       *Preview `json:"preview,omitempty"`         // The result of a dry run.
 	DryRunSummary string   `json:"dry_run_summary,omitempty"` // What a dry run would do, in one sentence.
 }
 
-// Open reports whether the request is still in progress.
-func (r *Request) Open() bool {
-	return r.Status == StatusPending || r.Status == StatusApproval || r.Status == StatusRunning
+// IsOpen reports whether the request is still in progress.
+func (r *Request) IsOpen() bool {
+	return r.Status == StatusPending || r.Status == StatusAwaitingApproval || r.Status == StatusRunning
 }
 
-// Grade is the kind of evidence that a host is fenced.
-type Grade string
+// Evidence is the kind of evidence that a host is fenced.
+type Evidence string
 
 // The grades that a host can have.
 const (
-	GradeObserved Grade = "observed-off"          // A device reported the power state as off.
-	GradeFeeds    Grade = "feeds-off"             // Every power outlet of the host was reported as off.
-	GradeSync     Grade = "sync-replication"      // The old primary cannot commit without its synchronous standby.
-	GradeUnknown  Grade = "unknown"               // There is no evidence.
-	GradeSelf     Grade = "self-fenced"           // An armed watchdog has had time to reset the host.
-	GradePerson   Grade = "confirmed-by-operator" // An operator confirmed that the host is off.
+	EvidenceObservedOff     Evidence = "observed-off"          // A device reported the power state as off.
+	EvidenceFeedsOff        Evidence = "feeds-off"             // Every power outlet of the host was reported as off.
+	EvidenceSyncReplication Evidence = "sync-replication"      // The old primary cannot commit without its synchronous standby.
+	EvidenceUnknown         Evidence = "unknown"               // There is no evidence.
+	EvidenceSelfFenced      Evidence = "self-fenced"           // An armed watchdog has had time to reset the host.
+	EvidenceOperator        Evidence = "confirmed-by-operator" // An operator confirmed that the host is off.
 )
 
 // IsPowerOff reports whether a fence device confirmed the power-off.
-func (g Grade) IsPowerOff() bool { return g == GradeObserved || g == GradeFeeds }
+func (g Evidence) IsPowerOff() bool { return g == EvidenceObservedOff || g == EvidenceFeedsOff }
 
 // Host is one element of the response to GET /v1/fences.
 type Host struct {
@@ -82,7 +82,7 @@ type Host struct {
 	Fenced      bool         `json:"fenced"` // The host is confirmed off, and has not been seen running since.
 	Devices     []DeviceView `json:"devices"`
 	Signals     []Signal     `json:"signals"`
-	Evidence    Grade        `json:"evidence,omitempty"`     // Why Pacemaker may treat the host as fenced now.
+	Evidence    Evidence     `json:"evidence,omitempty"`     // Why Pacemaker may treat the host as fenced now.
 	SelfFencing *SelfFencing `json:"self_fencing,omitempty"` // Only corosync nodes have this.
 }
 
@@ -93,13 +93,13 @@ type Effect string
 const (
 	EffectNone    Effect = "none"    // nothing was done, and nothing will be
 	EffectPending Effect = "pending" // nothing was done yet; it may be begun until its deadline, and can be taken back
-	EffectBegun   Effect = "started" // a device was told; the outcome follows
+	EffectStarted Effect = "started" // a device was told; the outcome follows
 	EffectDone    Effect = "done"
 	EffectUnknown Effect = "unknown" // something may have been done, and there is no proof of all of it
 )
 
-// Fate is what an order has done, and may still do.
-type Fate struct {
+// RequestOutcome is what an order has done, and may still do.
+type RequestOutcome struct {
 	Effect   Effect    `json:"effect,omitempty" enum:"none,pending,started,done,unknown" doc:"none: nothing was changed, and nothing will be. pending: no command was sent to a device yet, and the request can be canceled. started: the result is not known yet. done: the request succeeded. unknown: something may have changed, or may still change until the deadline. Absent if the request was not evaluated"`
 	Deadline time.Time `json:"deadline,omitzero" doc:"the request will not start after this time; absent if it can no longer start"`
 }

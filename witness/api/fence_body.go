@@ -9,7 +9,7 @@ type FenceRecord struct {
 // FenceHistoryBody has the power actions that are kept.
 type FenceHistoryBody struct {
 	Meta
-	More
+	Pagination
 	Records []FenceRecord `json:"records" doc:"newest first; the default limit is 100"`
 }
 
@@ -22,14 +22,14 @@ type FenceTest struct {
 
 // DeviceTest is one device's part of it.
 type DeviceTest struct {
-	Device   string   `json:"device"`
-	Level    int      `json:"level"`
-	Ready    bool     `json:"ready" doc:"whether a power-off through this device is expected to work"`
-	State    string   `json:"state"`
-	Found    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
-	Certain  bool     `json:"permanent,omitempty" doc:"the device itself reported the error, so a retry would not help"`
-	Follows  bool     `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
-	Faults   []string `json:"errors" doc:"problems that prevent a power-off through this device"`
-	Warnings []string `json:"warnings" doc:"problems that do not prevent a power-off"`
-	Took     float64  `json:"duration" doc:"seconds that the check took"`
+	Device      string   `json:"device"`
+	Level       int      `json:"level"`
+	Ready       bool     `json:"ready" doc:"whether a power-off through this device is expected to work"`
+	State       string   `json:"state"`
+	Identity    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
+	Definitive  bool     `json:"permanent,omitempty" doc:"the device itself reported the error, so a retry would not help"`
+	FollowsHost bool     `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
+	Errors      []string `json:"errors" doc:"problems that prevent a power-off through this device"`
+	Warnings    []string `json:"warnings" doc:"problems that do not prevent a power-off"`
+	Duration    float64  `json:"duration" doc:"seconds that the check took"`
 }

@@ -11,20 +11,20 @@ type Signal struct {
 
 // FencePath reports whether one witness can use one fence device.
 type FencePath struct {
-	Device  string `json:"device"`
-	Witness string `json:"witness"`
-	Ready   bool   `json:"ready"`
-	Index   uint64 `json:"index"`
-	Detail  string `json:"detail,omitempty"`
-	Tried   bool   `json:"power_off_failed,omitempty" doc:"a power-off failed although the periodic check passes"`
+	Device      string `json:"device"`
+	Witness     string `json:"witness"`
+	Ready       bool   `json:"ready"`
+	Index       uint64 `json:"index"`
+	Detail      string `json:"detail,omitempty"`
+	FromAttempt bool   `json:"power_off_failed,omitempty" doc:"a power-off failed although the periodic check passes"`
 }
 
 // DeviceTrust is the evidence that a fence device controls the configured host.
 type DeviceTrust struct {
-	Device  string `json:"device"`
-	Alive   bool   `json:"reported_on,omitempty" doc:"the device reported power on while the host was running"`
-	Follows bool   `json:"tested,omitempty" doc:"the device reported power off when the host stopped"`
-	Wrong   string `json:"distrust_reason,omitempty" doc:"why the device is not trusted"`
-	Witness string `json:"witness,omitempty"`
-	Index   uint64 `json:"index"`
+	Device      string `json:"device"`
+	ReportedOn  bool   `json:"reported_on,omitempty" doc:"the device reported power on while the host was running"`
+	FollowsHost bool   `json:"tested,omitempty" doc:"the device reported power off when the host stopped"`
+	WrongReason string `json:"distrust_reason,omitempty" doc:"why the device is not trusted"`
+	Witness     string `json:"witness,omitempty"`
+	Index       uint64 `json:"index"`
 }

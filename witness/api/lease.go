@@ -1,35 +1,35 @@
 package api
 
-// LeaseCall is the body of acquire, renew and release.
-type LeaseCall struct {
+// LeaseRequest is the body of acquire, renew and release.
+type LeaseRequest struct {
 	Member  string       `json:"member" minLength:"1" maxLength:"63" doc:"the name of the member in the configuration"`
 	Session string       `json:"session" minLength:"8" maxLength:"128" doc:"a random string that identifies one run of the client. Keep it secret and store it on disk, because it is required to release the lease"`
 	Report  MemberReport `json:"report"`
 
 	// These fields are optional. They let the witnesses tell a copy of a machine from the original.
-	Machine   string   `json:"machine,omitempty" maxLength:"64" doc:"identifies the caller's machine across reboots. A session accepts calls only from the machine that started it"`
-	Boot      string   `json:"boot,omitempty" maxLength:"64" doc:"identifies the current boot of that machine. After a reboot, the client can only release the session, and only after it has expired"`
+	MachineID string   `json:"machine,omitempty" maxLength:"64" doc:"identifies the caller's machine across reboots. A session accepts calls only from the machine that started it"`
+	BootID    string   `json:"boot,omitempty" maxLength:"64" doc:"identifies the current boot of that machine. After a reboot, the client can only release the session, and only after it has expired"`
 	Uptime    Duration `json:"uptime,omitempty" minimum:"0" doc:"seconds since that boot when the call is sent. A call that was sent before the latest call of its session is refused"`
 	Addresses []string `json:"addresses,omitempty" maxItems:"32" doc:"the IP addresses of the caller's network interfaces"`
 }
 
 // MemberName returns the member in whose name the call is made.
-func (c LeaseCall) MemberName() string { return c.Member }
+func (c LeaseRequest) MemberName() string { return c.Member }
 
-// ReleaseCall says that the service has stopped taking writes, and will never again in this epoch. It is taken after the end of
+// ReleaseRequest says that the service has stopped taking writes, and will never again in this epoch. It is taken after the end of
 // the session, too, which spares the host its power-off; and it may be repeated.
-type ReleaseCall struct {
-	LeaseCall
-	Epoch  uint64 `json:"epoch,omitempty" doc:"the epoch to release. If it is omitted, leave must be true, and the session releases any epoch that it holds"`
-	Unused bool   `json:"unused,omitempty" doc:"the service accepted no write in this epoch, so the replicas have missed nothing"`
-	Leave  bool   `json:"leave,omitempty" doc:"also end the session"`
+type ReleaseRequest struct {
+	LeaseRequest
+	Epoch      uint64 `json:"epoch,omitempty" doc:"the epoch to release. If it is omitted, leave must be true, and the session releases any epoch that it holds"`
+	Unused     bool   `json:"unused,omitempty" doc:"the service accepted no write in this epoch, so the replicas have missed nothing"`
+	EndSession bool   `json:"leave,omitempty" doc:"also end the session"`
 }
 
 // MemberReport is what a member says of itself.
 type MemberReport struct {
 	Ready   bool   `json:"ready,omitempty" doc:"the member is a healthy primary, or a replica that can be promoted"`
 	Primary bool   `json:"primary,omitempty" doc:"the service accepts writes. DNS returns the lease holder only after it has reported this"`
-	Why     string `json:"reason,omitempty" maxLength:"500" doc:"why the member is not ready"`
+	Reason  string `json:"reason,omitempty" maxLength:"500" doc:"why the member is not ready"`
 
 	Unchecked string   `json:"unchecked,omitempty" maxLength:"500" doc:"why the primary's health cannot be checked although it is running. This never causes a failover"`
 	Failure   string   `json:"failure,omitempty" maxLength:"500" doc:"in a release: the failure that made the primary step down. Absent if the release was planned"`
@@ -43,10 +43,10 @@ type MemberReport struct {
 
 	MayBePrimary bool `json:"may_be_primary,omitempty" doc:"the member has no lease, and its service accepts writes or has not been checked. No other member gets the first lease meanwhile"`
 
-	Position Position `json:"position,omitempty" maxProperties:"32" doc:"the data that the member has received, whether applied or not, as a number for each replication history. Omit it for a service without data"`
-	Follows  uint64   `json:"follows,omitempty" doc:"the epoch of the primary from which this member currently replicates without having diverged"`
-	After    uint64   `json:"after,omitempty" doc:"the epoch that the member knew to have ended before it read its position"`
-	Lost     string   `json:"lost_writes,omitempty" maxLength:"500" doc:"describes the writes of this former primary that the new primary lacks; it is recorded as an event"`
+	Position   Position `json:"position,omitempty" maxProperties:"32" doc:"the data that the member has received, whether applied or not, as a number for each replication history. Omit it for a service without data"`
+	Follows    uint64   `json:"follows,omitempty" doc:"the epoch of the primary from which this member currently replicates without having diverged"`
+	After      uint64   `json:"after,omitempty" doc:"the epoch that the member knew to have ended before it read its position"`
+	LostWrites string   `json:"lost_writes,omitempty" maxLength:"500" doc:"describes the writes of this former primary that the new primary lacks; it is recorded as an event"`
 
 	LinkError    string `json:"link_error,omitempty" maxLength:"500" doc:"why a replica is not connected to the primary"`
 	ApplyLag     int64  `json:"apply_lag,omitempty" minimum:"0" maximum:"31536000" doc:"seconds for which received changes have been waiting to be applied. Round it down coarsely, and omit short delays, because any value prevents a switchover to this member"`
@@ -57,11 +57,11 @@ type MemberReport struct {
 
 	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"used by witness-agent. A client that omits it does not take part in failsafe mode"`
 
-	Mode Mode   `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode. sync: every acknowledged write is also on another member. alone: the primary no longer waits for replicas, and no other member may be promoted. Report alone and wait for the response before you stop waiting for replicas. Absent: asynchronous"`
-	Seq  uint64 `json:"seq,omitempty" doc:"must increase within a session whenever mode changes, and may increase at any time. A report with a lower value is ignored as outdated"`
+	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode. sync: every acknowledged write is also on another member. alone: the primary no longer waits for replicas, and no other member may be promoted. Report alone and wait for the response before you stop waiting for replicas. Absent: asynchronous"`
+	Seq  uint64          `json:"seq,omitempty" doc:"must increase within a session whenever mode changes, and may increase at any time. A report with a lower value is ignored as outdated"`
 
-	Guard  Guard `json:"self_fencing,omitempty" enum:"watchdog,software" doc:"what stops the service if the client hangs. watchdog: a hardware watchdog. software: a process, a kernel timer or softdog"`
-	Within int64 `json:"self_fencing_timeout,omitempty" minimum:"0" maximum:"3600" doc:"seconds after the lease expires by which self-fencing is guaranteed to have stopped the service"`
+	SelfFencing        SelfFencingMethod `json:"self_fencing,omitempty" enum:"watchdog,software" doc:"what stops the service if the client hangs. watchdog: a hardware watchdog. software: a process, a kernel timer or softdog"`
+	SelfFencingTimeout int64             `json:"self_fencing_timeout,omitempty" minimum:"0" maximum:"3600" doc:"seconds after the lease expires by which self-fencing is guaranteed to have stopped the service"`
 
 	StartsReadOnly bool `json:"starts_read_only,omitempty" doc:"after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on"`
 }
@@ -73,45 +73,45 @@ const MaxAddresses = 32
 const (
 	MaxWarnings    = 8
 	MaxUnreachable = 8
-	MaxText        = 500      // The length of each text, in bytes.
+	MaxReportText  = 500      // The length of each text, in bytes.
 	MaxApplyLag    = 31536000 // One year, in seconds.
 )
 
-// Mode is what a holder promises of the writes that it acknowledges.
-type Mode string
+// ReplicationMode is what a holder promises of the writes that it acknowledges.
+type ReplicationMode string
 
 // The modes; "" is asynchronous.
 const (
-	ModeSync  Mode = "sync"
-	ModeAlone Mode = "alone"
+	ModeSync  ReplicationMode = "sync"
+	ModeAlone ReplicationMode = "alone"
 )
 
-// Guard is what ends a service whose agent cannot.
-type Guard string
+// SelfFencingMethod is what ends a service whose agent cannot.
+type SelfFencingMethod string
 
 // The guards; "" is none.
 const (
-	GuardWatchdog Guard = "watchdog"
-	GuardSoftware Guard = "software"
+	SelfFencingWatchdog SelfFencingMethod = "watchdog"
+	SelfFencingSoftware SelfFencingMethod = "software"
 )
 
 // LeaseResponse is what a member is told.
 type LeaseResponse struct {
-	Lease string  `json:"lease"`
-	Epoch uint64  `json:"epoch" doc:"the epoch of the current lease holder, or the last epoch if there is none"`
-	Holds bool    `json:"holds" doc:"this session holds the lease. The lease lasts for ttl, counted from just before the call was sent"`
-	TTL   int64   `json:"ttl" doc:"seconds for which the session is valid; 0 if it has ended"`
-	Do    Advice  `json:"action" enum:"serve,release,follow,acquire,wait" doc:"what the client must do. serve: run as the primary. release: stop accepting writes, then release the lease. follow: replicate from the lease holder. acquire: the lease is free, so try to acquire it. wait: change nothing"`
-	Why   string  `json:"reason"`
-	Again float64 `json:"next_call_in" doc:"seconds between sending this call and sending the next. It is at most a third of ttl, and shorter for a standby and while the lease holder may change"`
+	Lease      string      `json:"lease"`
+	Epoch      uint64      `json:"epoch" doc:"the epoch of the current lease holder, or the last epoch if there is none"`
+	HoldsLease bool        `json:"holds" doc:"this session holds the lease. The lease lasts for ttl, counted from just before the call was sent"`
+	TTL        int64       `json:"ttl" doc:"seconds for which the session is valid; 0 if it has ended"`
+	Action     LeaseAction `json:"action" enum:"serve,release,follow,acquire,wait" doc:"what the client must do. serve: run as the primary. release: stop accepting writes, then release the lease. follow: replicate from the lease holder. acquire: the lease is free, so try to acquire it. wait: change nothing"`
+	Reason     string      `json:"reason"`
+	NextCallIn float64     `json:"next_call_in" doc:"seconds between sending this call and sending the next. It is at most a third of ttl, and shorter for a standby and while the lease holder may change"`
 
-	Failsafe *FailsafeAnswer `json:"failsafe,omitempty" doc:"only for members that take part in failsafe mode"`
+	Failsafe *FailsafeResponse `json:"failsafe,omitempty" doc:"only for members that take part in failsafe mode"`
 
-	Holder    string   `json:"holder,omitempty"`
-	Addresses []string `json:"addresses,omitempty" doc:"the addresses of the lease holder's host"`
-	Port      uint16   `json:"port,omitempty" doc:"the port of the lease holder's service, if one is configured"`
-	Base      Position `json:"base,omitempty" doc:"the lease holder's position when it acquired the lease. Writes of a former primary beyond this position are lost"`
-	Mode      Mode     `json:"mode,omitempty" enum:"sync,alone" doc:"the replication mode that the witnesses have recorded"`
+	Holder    string          `json:"holder,omitempty"`
+	Addresses []string        `json:"addresses,omitempty" doc:"the addresses of the lease holder's host"`
+	Port      uint16          `json:"port,omitempty" doc:"the port of the lease holder's service, if one is configured"`
+	Base      Position        `json:"base,omitempty" doc:"the lease holder's position when it acquired the lease. Writes of a former primary beyond this position are lost"`
+	Mode      ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the replication mode that the witnesses have recorded"`
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 
@@ -119,26 +119,26 @@ type LeaseResponse struct {
 	Maintenance bool `json:"maintenance,omitempty" doc:"the cluster is in maintenance mode: do not start or repair the service"`
 }
 
-// Advice is what a member has to do next.
-type Advice string
+// LeaseAction is what a member has to do next.
+type LeaseAction string
 
 // All advice.
 const (
-	AdviceServe   Advice = "serve"
-	AdviceRelease Advice = "release"
-	AdviceFollow  Advice = "follow"
-	AdviceAcquire Advice = "acquire"
-	AdviceWait    Advice = "wait"
+	LeaseActionServe   LeaseAction = "serve"
+	LeaseActionRelease LeaseAction = "release"
+	LeaseActionFollow  LeaseAction = "follow"
+	LeaseActionAcquire LeaseAction = "acquire"
+	LeaseActionWait    LeaseAction = "wait"
 )
 
 // The rules of refusals that a caller has to tell apart.
 const (
-	// RuleEnded: the session is over. Stop the service, release with this session, and acquire with a new one.
-	RuleEnded = "lease.ended"
-	// RuleTaken: the member has another session, which lives or still holds the lease. Ask again later.
-	RuleTaken = "lease.taken"
-	// RuleDeferred: the session began in another boot and has not expired yet. Repeat the release.
-	RuleDeferred = "lease.deferred"
+	// RuleLeaseEnded: the session is over. Stop the service, release with this session, and acquire with a new one.
+	RuleLeaseEnded = "lease.ended"
+	// RuleLeaseTaken: the member has another session, which lives or still holds the lease. Ask again later.
+	RuleLeaseTaken = "lease.taken"
+	// RuleLeaseDeferred: the session began in another boot and has not expired yet. Repeat the release.
+	RuleLeaseDeferred = "lease.deferred"
 )
 
 // Endpoint is the configured address of a member's service.
@@ -148,13 +148,13 @@ type Endpoint struct {
 	Port      uint16   `json:"port,omitempty" doc:"the port of the member's service, if one is configured"`
 }
 
-// RuleAddress is the rule that refuses a call from an address that is not the member's.
-const RuleAddress = "member.address"
+// RuleMemberAddress is the rule that refuses a call from an address that is not the member's.
+const RuleMemberAddress = "member.address"
 
-// EpochBody is an epoch token with what it says.
-type EpochBody struct {
+// EpochTokenBody is an epoch token with what it says.
+type EpochTokenBody struct {
 	Meta
-	Token string   `json:"token" doc:"the signed epoch token; see docs/concepts/leases.md"`
-	Epoch uint64   `json:"epoch"`
-	Valid Duration `json:"valid" doc:"seconds for which the token is valid, counted from just before it was requested"`
+	Token    string   `json:"token" doc:"the signed epoch token; see docs/concepts/leases.md"`
+	Epoch    uint64   `json:"epoch"`
+	ValidFor Duration `json:"valid" doc:"seconds for which the token is valid, counted from just before it was requested"`
 }

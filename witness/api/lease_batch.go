@@ -7,19 +7,19 @@ const MaxBatch = 200
 type BatchCall struct {
 	Lease   string `json:"lease" maxLength:"63"`
 	Acquire bool   `json:"acquire,omitempty" doc:"acquire the lease instead of only renewing the session"`
-	LeaseCall
+	LeaseRequest
 }
 
-// BatchAnswers has one for each call, in their order.
-type BatchAnswers struct {
+// BatchResponse has one for each call, in their order.
+type BatchResponse struct {
 	Meta
-	Answers []BatchAnswer `json:"answers"`
+	Results []BatchResult `json:"answers"`
 }
 
-// BatchAnswer has one of the two.
-type BatchAnswer struct {
-	Answer *LeaseResponse `json:"answer,omitempty"`
-	Error  *BatchError    `json:"error,omitempty"`
+// BatchResult has one of the two.
+type BatchResult struct {
+	Response *LeaseResponse `json:"answer,omitempty"`
+	Error    *BatchError    `json:"error,omitempty"`
 }
 
 // BatchError is what the call by itself would have been refused with.

@@ -11,8 +11,8 @@ type Meta struct {
 // Metadata returns m. It gives access to the Meta that any response type embeds.
 func (m *Meta) Metadata() *Meta { return m }
 
-// HeaderKey carries the idempotency key, which makes it safe to repeat a request.
-const HeaderKey = "Idempotency-Key"
+// HeaderIdempotencyKey carries the idempotency key, which makes it safe to repeat a request.
+const HeaderIdempotencyKey = "Idempotency-Key"
 
 // These headers name the author of a change and give the reason. They take precedence over the fields
 // and query parameters of the same meaning.

@@ -4,25 +4,25 @@ import "time"
 
 // Pool is the state of a DNS pool.
 type Pool struct {
-	Name      string       `json:"name"`
-	Version   uint64       `json:"version"`
-	Targets   []PoolTarget `json:"targets"`
-	Chosen    []string     `json:"chosen,omitempty"`
-	Last      []string     `json:"last,omitempty"`
-	Index     uint64       `json:"index,omitempty"`
-	Why       string       `json:"reason,omitempty"`
-	Low       bool         `json:"degraded_ttl_active,omitempty"`
-	Overrides []Override   `json:"overrides,omitempty"`
-	Since     time.Time    `json:"since,omitzero"`
+	Name       string       `json:"name"`
+	Version    uint64       `json:"version"`
+	Targets    []PoolTarget `json:"targets"`
+	Chosen     []string     `json:"chosen,omitempty"`
+	LastChosen []string     `json:"last,omitempty"`
+	Index      uint64       `json:"index,omitempty"`
+	Reason     string       `json:"reason,omitempty"`
+	LowTTL     bool         `json:"degraded_ttl_active,omitempty"`
+	Overrides  []Override   `json:"overrides,omitempty"`
+	Since      time.Time    `json:"since,omitzero"`
 }
 
 // PoolTarget is the health of one target of a pool.
 type PoolTarget struct {
-	Name    string        `json:"name"`
-	Up      bool          `json:"up"`
-	Judged  bool          `json:"checked,omitempty"`
-	Results []ProbeResult `json:"results,omitempty"`
-	Since   time.Time     `json:"since,omitzero"`
+	Name      string        `json:"name"`
+	Up        bool          `json:"up"`
+	Evaluated bool          `json:"checked,omitempty"`
+	Results   []ProbeResult `json:"results,omitempty"`
+	Since     time.Time     `json:"since,omitzero"`
 }
 
 // ProbeResult is one witness's result of checking a target.

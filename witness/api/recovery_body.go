@@ -4,21 +4,21 @@ import "time"
 
 // PlanView is a plan in a list.
 type PlanView struct {
-	Name      string   `json:"name"`
-	Clusters  []string `json:"clusters"`
-	Generated bool     `json:"generated" doc:"the steps were generated, because none are configured"`
-	Last      uint64   `json:"last,omitempty" doc:"the ID of the plan's latest execution"`
+	Name          string   `json:"name"`
+	Clusters      []string `json:"clusters"`
+	Generated     bool     `json:"generated" doc:"the steps were generated, because none are configured"`
+	LastExecution uint64   `json:"last,omitempty" doc:"the ID of the plan's latest execution"`
 }
 
 // PlansBody has the declared plans, and that of each cluster.
 type PlansBody struct {
 	Meta
-	More
+	Pagination
 	Plans []PlanView `json:"plans"`
 }
 
-// StartOrder asks for an execution.
-type StartOrder struct {
+// StartExecutionRequest asks for an execution.
+type StartExecutionRequest struct {
 	To       string   `json:"to,omitempty" maxLength:"63" doc:"the site or member to move the clusters to; by default, the best replica of each cluster"`
 	Mode     string   `json:"mode,omitempty" enum:"planned,failover" doc:"failover powers off the primaries that are not at the target, and loses any writes that have not reached a replica"`
 	By       string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
@@ -28,23 +28,23 @@ type StartOrder struct {
 	Hash     string   `json:"hash,omitempty" maxLength:"64" doc:"the hash from a dry run; the execution is refused if the plan, the primaries or the targets have changed since"`
 }
 
-// DrillBody is one declared drill.
-type DrillBody struct {
-	Name     string       `json:"name"`
-	Kind     string       `json:"kind"`
-	Clusters []string     `json:"clusters"`
-	Every    string       `json:"interval,omitempty" doc:"how often the drill runs; absent if it only runs manually"`
-	From     time.Time    `json:"from,omitzero" doc:"the earliest start of the next scheduled run; absent if none is scheduled"`
-	Until    time.Time    `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
-	Held     string       `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
-	Running  uint64       `json:"running,omitempty" doc:"the ID of the drill's execution while it runs"`
-	Last     *DrillResult `json:"last,omitempty"`
+// DrillView is one declared drill.
+type DrillView struct {
+	Name          string       `json:"name"`
+	Kind          string       `json:"kind"`
+	Clusters      []string     `json:"clusters"`
+	Interval      string       `json:"interval,omitempty" doc:"how often the drill runs; absent if it only runs manually"`
+	From          time.Time    `json:"from,omitzero" doc:"the earliest start of the next scheduled run; absent if none is scheduled"`
+	Until         time.Time    `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
+	BlockedReason string       `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
+	Running       uint64       `json:"running,omitempty" doc:"the ID of the drill's execution while it runs"`
+	LastResult    *DrillResult `json:"last,omitempty"`
 }
 
 // DrillsBody are all drills that the reader may see.
 type DrillsBody struct {
 	Meta
-	Drills []DrillBody `json:"drills"`
+	Drills []DrillView `json:"drills"`
 }
 
 // DrillHistoryBody is what came of drills.
@@ -56,20 +56,20 @@ type DrillHistoryBody struct {
 	NotTested []string       `json:"not_tested"`
 }
 
-// DrillOrderBody says who wants something of a drill.
-type DrillOrderBody struct {
+// DrillRequest says who wants something of a drill.
+type DrillRequest struct {
 	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason string `json:"reason" doc:"recorded in the audit log"`
 }
 
-// DrillSkipBody says who leaves which date out.
-type DrillSkipBody struct {
-	DrillOrderBody
-	From time.Time `json:"from,omitzero" doc:"the start time of the scheduled run to skip; by default, the next run"`
+// DrillSkipRequest says who leaves which date out.
+type DrillSkipRequest struct {
+	DrillRequest
+	ScheduledAt time.Time `json:"from,omitzero" doc:"the start time of the scheduled run to skip; by default, the next run"`
 }
 
-// Recorded answers what has made an entry.
-type Recorded struct {
+// CommitResponse answers what has made an entry.
+type CommitResponse struct {
 	Meta
 	ID uint64 `json:"id" doc:"the Raft log index of the change; for a drill that was started, this is the ID of its execution"`
 }
@@ -77,43 +77,43 @@ type Recorded struct {
 // ExecutionBody is one execution, and how far it is.
 type ExecutionBody struct {
 	Meta
-	Execution *Execution        `json:"execution" doc:"for a dry run, the execution has no ID, is pending, and contains the results of its initial checks"`
-	Waiting   map[string]string `json:"waiting,omitempty" doc:"what each waiting step is waiting for, by step ID"`
-	MayAgree  []string          `json:"can_approve,omitempty" doc:"when reading an execution: the approval steps that the caller can approve now"`
-	Kept      bool              `json:"queued,omitempty" doc:"for an abort without a Raft leader: this witness resumes client traffic on its own, and commits the abort when there is a leader again"`
-	Forecasts []PlanForecast    `json:"forecasts,omitempty" doc:"for a dry run: the expected effect on each cluster"`
-	Before    []Duration        `json:"previous_durations,omitempty" doc:"for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent waiting for operators"`
+	Execution         *Execution        `json:"execution" doc:"for a dry run, the execution has no ID, is pending, and contains the results of its initial checks"`
+	Waiting           map[string]string `json:"waiting,omitempty" doc:"what each waiting step is waiting for, by step ID"`
+	CanApprove        []string          `json:"can_approve,omitempty" doc:"when reading an execution: the approval steps that the caller can approve now"`
+	Queued            bool              `json:"queued,omitempty" doc:"for an abort without a Raft leader: this witness resumes client traffic on its own, and commits the abort when there is a leader again"`
+	Forecasts         []PlanForecast    `json:"forecasts,omitempty" doc:"for a dry run: the expected effect on each cluster"`
+	PreviousDurations []Duration        `json:"previous_durations,omitempty" doc:"for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent waiting for operators"`
 }
 
 // ExecutionsBody has the executions that are kept.
 type ExecutionsBody struct {
 	Meta
-	More
+	Pagination
 	Executions []*Execution `json:"executions" doc:"newest first; the default limit is 20"`
 }
 
-// GateOrder is the word of a person at a gate.
-type GateOrder struct {
+// StepApprovalRequest is the word of a person at a gate.
+type StepApprovalRequest struct {
 	Step   string `json:"step,omitempty" maxLength:"200" doc:"the ID of the approval step; required only if several are waiting"`
 	By     string `json:"by,omitempty" doc:"the user who approves or denies, who must not be the user who started the execution; an authenticated principal is recorded under its own name"`
 	Reason string `json:"reason" doc:"a comment for the audit log"`
 }
 
-// AbortOrder ends an execution early.
-type AbortOrder struct {
+// AbortRequest ends an execution early.
+type AbortRequest struct {
 	Rollback bool   `json:"rollback,omitempty" doc:"also move the clusters back, and power on the hosts that fence steps have powered off; this requires the same permissions as starting the execution"`
 	By       string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason   string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
-// PauseOrder pauses an execution, or lets it go on.
-type PauseOrder struct {
+// PauseRequest pauses an execution, or lets it go on.
+type PauseRequest struct {
 	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
 	Reason string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
-// NoteBody is something for a report that only people know.
-type NoteBody struct {
+// ReportNoteRequest is something for a report that only people know.
+type ReportNoteRequest struct {
 	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted" doc:"done records the result of an action item. accepted records that the author accepts the result of the report"`
 	Text   string `json:"text" maxLength:"500"`
 	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"the owner of an action item"`
@@ -128,8 +128,8 @@ type TasksBody struct {
 	Tasks []Task `json:"tasks" doc:"start or stop a task only after a read with consistent=true, and run each key at most once"`
 }
 
-// TaskEnded says how the step stands in the log, where only the first outcome counts.
-type TaskEnded struct {
+// TaskOutcomeResponse says how the step stands in the log, where only the first outcome counts.
+type TaskOutcomeResponse struct {
 	Meta
-	Taken bool `json:"accepted" doc:"false if the step had already ended"`
+	Accepted bool `json:"accepted" doc:"false if the step had already ended"`
 }

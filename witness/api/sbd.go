@@ -4,7 +4,7 @@ package api
 type SelfFencing struct {
 	Armed   bool    `json:"armed" doc:"whether the node is known to reset itself when it loses quorum"`
 	Seconds float64 `json:"seconds,omitempty" doc:"how long the witnesses wait for that reset after the vote has moved"`
-	Why     string  `json:"reason" doc:"the reason in one sentence"`
+	Reason  string  `json:"reason" doc:"the reason in one sentence"`
 }
 
 // SBDBody is how the witnesses assess a node after its report.
@@ -15,8 +15,8 @@ type SBDBody struct {
 
 // SBDStatus is what fence_witness finds out about diskless SBD on the node where it runs.
 type SBDStatus struct {
-	Problem    string   `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if SBD is armed"`
-	Watchdog   Duration `json:"watchdog,omitempty" minimum:"0" maximum:"4294967" doc:"the timeout of the watchdog that sbd has open, as the kernel reports it"`
-	Sync       Duration `json:"sync,omitempty" minimum:"0" maximum:"4294967" doc:"quorum.device.sync_timeout of corosync"`
-	Membership Duration `json:"membership,omitempty" minimum:"0" maximum:"4294967" doc:"totem.token plus totem.consensus of corosync"`
+	Problem           string   `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if SBD is armed"`
+	WatchdogTimeout   Duration `json:"watchdog,omitempty" minimum:"0" maximum:"4294967" doc:"the timeout of the watchdog that sbd has open, as the kernel reports it"`
+	SyncTimeout       Duration `json:"sync,omitempty" minimum:"0" maximum:"4294967" doc:"quorum.device.sync_timeout of corosync"`
+	MembershipTimeout Duration `json:"membership,omitempty" minimum:"0" maximum:"4294967" doc:"totem.token plus totem.consensus of corosync"`
 }

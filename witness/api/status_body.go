@@ -2,8 +2,8 @@ package api
 
 import "time"
 
-// Trip is the round-trip time between two witnesses.
-type Trip struct {
+// RoundTrip is the round-trip time between two witnesses.
+type RoundTrip struct {
 	From string  `json:"from"`
 	To   string  `json:"to"`
 	RTT  float64 `json:"rtt" doc:"the shortest round-trip time of the last half minute in either direction, in seconds, rounded to two significant digits and to 0.1 ms"`
@@ -27,23 +27,23 @@ type OpenAlert struct {
 	AcknowledgedBy string `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert has worsened since"`
 }
 
-// Gate is a step of an execution, or a request, that waits for an approval.
-type Gate struct {
-	Execution uint64   `json:"execution,omitempty"`
-	Step      string   `json:"step,omitempty" doc:"the ID of the approval step in the execution"`
-	Request   uint64   `json:"request,omitempty"`
-	Text      string   `json:"text" doc:"what needs approval, and the reason that its author gave"`
-	By        string   `json:"by" doc:"the author, who cannot give the approval"`
-	Clusters  []string `json:"clusters"`
-	Left      float64  `json:"seconds_left" doc:"seconds until the wait for approval times out"`
-	MayAgree  bool     `json:"can_approve" doc:"the caller can approve now; while access control is disabled, this depends on the name that the caller gives"`
+// PendingApproval is a step of an execution, or a request, that waits for an approval.
+type PendingApproval struct {
+	Execution   uint64   `json:"execution,omitempty"`
+	Step        string   `json:"step,omitempty" doc:"the ID of the approval step in the execution"`
+	Request     uint64   `json:"request,omitempty"`
+	Text        string   `json:"text" doc:"what needs approval, and the reason that its author gave"`
+	By          string   `json:"by" doc:"the author, who cannot give the approval"`
+	Clusters    []string `json:"clusters"`
+	SecondsLeft float64  `json:"seconds_left" doc:"seconds until the wait for approval times out"`
+	CanApprove  bool     `json:"can_approve" doc:"the caller can approve now; while access control is disabled, this depends on the name that the caller gives"`
 }
 
 // Activity is an execution, or a run of a cluster, that is under way.
 type Activity struct {
-	Execution uint64 `json:"execution,omitempty"`
-	Cluster   string `json:"cluster,omitempty"`
-	Run       uint64 `json:"run,omitempty" doc:"the ID of the failover or switchover in the cluster's history"`
-	Paused    bool   `json:"paused,omitempty" doc:"the execution is waiting for an operator to resume or abort it"`
-	Text      string `json:"text"`
+	Execution  uint64 `json:"execution,omitempty"`
+	Cluster    string `json:"cluster,omitempty"`
+	Transition uint64 `json:"run,omitempty" doc:"the ID of the failover or switchover in the cluster's history"`
+	Paused     bool   `json:"paused,omitempty" doc:"the execution is waiting for an operator to resume or abort it"`
+	Text       string `json:"text"`
 }

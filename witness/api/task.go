@@ -7,7 +7,7 @@ type BackupReport struct {
 	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
 	Label string  `json:"label,omitempty" maxLength:"100" doc:"the label of the newest complete backup; absent if there is an error"`
 	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since that backup finished, by the host's clock"`
-	Fault string  `json:"error,omitempty" maxLength:"2000" doc:"why the agent found no backup"`
+	Error string  `json:"error,omitempty" maxLength:"2000" doc:"why the agent found no backup"`
 }
 
 // Values in a [Task] that an agent has to recognize.
@@ -23,20 +23,20 @@ const (
 
 // Task is a running step of a recovery plan that an agent has to perform.
 type Task struct {
-	Key       string       `json:"key" doc:"identifies this run of the step. Run each key at most once"`
-	Execution uint64       `json:"execution"`
-	Plan      string       `json:"plan"`
-	Mode      string       `json:"mode"`
-	Step      TaskStep     `json:"step"`
-	Epoch     uint64       `json:"epoch" doc:"the epoch of the cluster when the step started"`
-	Left      float64      `json:"seconds_left" doc:"seconds until the step times out"`
-	Holder    TaskMember   `json:"primary,omitzero" doc:"the current primary"`
-	Target    TaskMember   `json:"target,omitzero" doc:"the member to which the resources move"`
-	Members   []TaskMember `json:"members,omitempty"`
+	Key         string       `json:"key" doc:"identifies this run of the step. Run each key at most once"`
+	Execution   uint64       `json:"execution"`
+	Plan        string       `json:"plan"`
+	Mode        string       `json:"mode"`
+	Step        TaskStep     `json:"step"`
+	Epoch       uint64       `json:"epoch" doc:"the epoch of the cluster when the step started"`
+	SecondsLeft float64      `json:"seconds_left" doc:"seconds until the step times out"`
+	Primary     TaskMember   `json:"primary,omitzero" doc:"the current primary"`
+	Target      TaskMember   `json:"target,omitzero" doc:"the member to which the resources move"`
+	Members     []TaskMember `json:"members,omitempty"`
 }
 
 // TimeLeft returns the time until the step times out, counted from the response.
-func (t Task) TimeLeft() time.Duration { return time.Duration(t.Left * float64(time.Second)) }
+func (t Task) TimeLeft() time.Duration { return time.Duration(t.SecondsLeft * float64(time.Second)) }
 
 // TaskStep is the definition of the step behind a [Task].
 type TaskStep struct {

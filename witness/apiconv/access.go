@@ -18,16 +18,16 @@ func Grant(in access.Grant) api.Grant {
 	}
 }
 
-// Who converts a stored value to [api.Who].
-func Who(in access.Caller) api.Who {
-	return api.Who{
-		Name:  in.Name,
-		Kind:  in.Kind,
-		Token: in.TokenID,
-		Roles: Each(in.Roles, Grant),
-		For:   in.BreakGlassUser,
-		Open:  in.AuthDisabled,
-		Until: Time(in.ExpiresAt),
+// Who converts a stored value to [api.Caller].
+func Who(in access.Caller) api.Caller {
+	return api.Caller{
+		Name:                  in.Name,
+		Kind:                  in.Kind,
+		TokenID:               in.TokenID,
+		Roles:                 Each(in.Roles, Grant),
+		BreakGlassUser:        in.BreakGlassUser,
+		AccessControlDisabled: in.AuthDisabled,
+		ExpiresAt:             Time(in.ExpiresAt),
 	}
 }
 
@@ -37,37 +37,37 @@ func Certificate(in *member.Certificate) *api.Certificate {
 		return nil
 	}
 	return &api.Certificate{
-		Serial: in.Serial,
-		Kind:   in.Kind,
-		Name:   in.Name,
-		Key:    in.KeyFingerprint,
-		Issuer: in.Issuer,
-		By:     in.By,
-		Left:   in.WarningDays,
-		From:   Time(1000 * in.NotBefore),
-		Until:  Time(1000 * in.NotAfter),
+		Serial:         in.Serial,
+		Kind:           in.Kind,
+		Name:           in.Name,
+		KeyFingerprint: in.KeyFingerprint,
+		Issuer:         in.Issuer,
+		By:             in.By,
+		WarningDays:    in.WarningDays,
+		NotBefore:      Time(1000 * in.NotBefore),
+		NotAfter:       Time(1000 * in.NotAfter),
 	}
 }
 
-// Entrant converts a stored value to [api.Entrant].
-func Entrant(in member.PendingWitness) api.Entrant {
-	return api.Entrant{
-		Name:  in.Name,
-		Has:   in.Credential,
-		By:    in.By,
-		From:  in.From,
-		Until: Time(in.ExpiresAt),
+// Entrant converts a stored value to [api.PendingWitness].
+func Entrant(in member.PendingWitness) api.PendingWitness {
+	return api.PendingWitness{
+		Name:       in.Name,
+		Credential: in.Credential,
+		By:         in.By,
+		From:       in.From,
+		ExpiresAt:  Time(in.ExpiresAt),
 	}
 }
 
 // FormerAddress converts a stored value to [api.FormerAddress].
 func FormerAddress(in member.FormerAddress) api.FormerAddress {
 	return api.FormerAddress{
-		Witness: in.Witness,
-		Peer:    in.Peer,
-		Now:     in.CurrentPeer,
-		Tried:   in.Reverted,
-		Left:    Time(in.ChangedAt),
+		Witness:     in.Witness,
+		Peer:        in.Peer,
+		CurrentPeer: in.CurrentPeer,
+		Reverted:    in.Reverted,
+		ChangedAt:   Time(in.ChangedAt),
 	}
 }
 

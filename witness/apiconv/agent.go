@@ -13,7 +13,7 @@ func StoredReport(in api.MemberReport) lease.MemberReport {
 	return lease.MemberReport{
 		Ready:              in.Ready,
 		Primary:            in.Primary,
-		Reason:             in.Why,
+		Reason:             in.Reason,
 		Unchecked:          in.Unchecked,
 		Failure:            in.Failure,
 		Warnings:           in.Warnings,
@@ -24,7 +24,7 @@ func StoredReport(in api.MemberReport) lease.MemberReport {
 		Position:           in.Position,
 		Follows:            in.Follows,
 		After:              in.After,
-		LostWrites:         in.Lost,
+		LostWrites:         in.LostWrites,
 		LinkError:          in.LinkError,
 		ApplyLag:           in.ApplyLag,
 		NoFailover:         in.NoFailover,
@@ -33,8 +33,8 @@ func StoredReport(in api.MemberReport) lease.MemberReport {
 		Failsafe:           storedFailsafeReport(in.Failsafe),
 		Mode:               in.Mode,
 		Seq:                in.Seq,
-		SelfFencing:        in.Guard,
-		SelfFencingTimeout: in.Within,
+		SelfFencing:        in.SelfFencing,
+		SelfFencingTimeout: in.SelfFencingTimeout,
 		StartsReadOnly:     in.StartsReadOnly,
 	}
 }
@@ -55,9 +55,9 @@ func storedFailsafeReport(in api.FailsafeReport) lease.FailsafeReport {
 func StoredSBDStatus(in api.SBDStatus) corosync.SBDStatus {
 	return corosync.SBDStatus{
 		Problem:      in.Problem,
-		WatchdogMS:   uint32(millisecondsUp(in.Watchdog)),
-		SyncMS:       uint32(millisecondsUp(in.Sync)),
-		MembershipMS: uint32(millisecondsUp(in.Membership)),
+		WatchdogMS:   uint32(millisecondsUp(in.WatchdogTimeout)),
+		SyncMS:       uint32(millisecondsUp(in.SyncTimeout)),
+		MembershipMS: uint32(millisecondsUp(in.MembershipTimeout)),
 	}
 }
 

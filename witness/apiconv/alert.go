@@ -11,24 +11,24 @@ func Alert(in *alert.Alert) *api.Alert {
 		return nil
 	}
 	return &api.Alert{
-		ID:         in.ID,
-		Version:    in.Version,
-		Root:       in.Root,
-		Severity:   in.Severity,
-		Rank:       in.Rank,
-		Flapping:   in.Flapping,
-		Worst:      Each(in.Worst, Condition),
-		Subjects:   in.Subjects,
-		Clusters:   in.Clusters,
-		Tiers:      in.Tiers,
-		Since:      Time(in.Since),
-		Raised:     Time(in.Raised),
-		Ended:      Time(in.Ended),
-		Notice:     in.Notice,
-		Why:        in.Why,
-		Stages:     Each(in.Stages, AlertStage),
-		Ack:        AlertAck(in.Ack),
-		Deliveries: Each(in.Deliveries, AlertDelivery),
+		ID:               in.ID,
+		Version:          in.Version,
+		RootCause:        in.Root,
+		Severity:         in.Severity,
+		Rank:             in.Rank,
+		Flapping:         in.Flapping,
+		Conditions:       Each(in.Worst, Condition),
+		Subjects:         in.Subjects,
+		Clusters:         in.Clusters,
+		Tiers:            in.Tiers,
+		Since:            Time(in.Since),
+		RaisedAt:         Time(in.Raised),
+		ResolvedAt:       Time(in.Ended),
+		Notification:     in.Notice,
+		NotificationType: in.Why,
+		Stages:           Each(in.Stages, AlertStage),
+		Ack:              AlertAck(in.Ack),
+		Deliveries:       Each(in.Deliveries, AlertDelivery),
 	}
 }
 
@@ -45,12 +45,12 @@ func Condition(in alert.Condition) api.Condition {
 		Tier:         in.Tier,
 		Affects:      in.Affects,
 		AffectsTiers: in.AffectsTiers,
-		Grave:        in.Grave,
+		Severe:       in.Grave,
 		Text:         in.Text,
-		Next:         in.Next,
-		Do:           in.Do,
+		IfIgnored:    in.Next,
+		NextSteps:    in.Do,
 		Causes:       in.Causes,
-		Held:         in.Held,
+		SuppressedBy: in.Held,
 		Severity:     in.Severity,
 		Alert:        in.Alert,
 		Since:        Time(in.Since),
@@ -60,13 +60,13 @@ func Condition(in alert.Condition) api.Condition {
 // AlertStage converts a stored value to [api.AlertStage].
 func AlertStage(in alert.Stage) api.AlertStage {
 	return api.AlertStage{
-		Kind:     in.Kind,
-		Severity: in.Severity,
-		Cluster:  in.Cluster,
-		Site:     in.Site,
-		Tier:     in.Tier,
-		Notice:   in.Notice,
-		Time:     Time(in.Wall),
+		Kind:         in.Kind,
+		Severity:     in.Severity,
+		Cluster:      in.Cluster,
+		Site:         in.Site,
+		Tier:         in.Tier,
+		Notification: in.Notice,
+		Time:         Time(in.Wall),
 	}
 }
 
@@ -76,22 +76,22 @@ func AlertAck(in *alert.Ack) *api.AlertAck {
 		return nil
 	}
 	return &api.AlertAck{
-		Who:    Attribution(in.Who),
-		Notice: in.Notice,
-		Time:   Time(in.Wall),
+		Who:          Attribution(in.Who),
+		Notification: in.Notice,
+		Time:         Time(in.Wall),
 	}
 }
 
 // AlertDelivery converts a stored value to [api.AlertDelivery].
 func AlertDelivery(in alert.Delivery) api.AlertDelivery {
 	return api.AlertDelivery{
-		Receiver: in.Receiver,
-		Owed:     in.Owed,
-		Told:     in.Told,
-		From:     in.From,
-		Via:      in.Via,
-		First:    Time(in.First),
-		Last:     Time(in.Last),
+		Receiver:         in.Receiver,
+		LastDue:          in.Owed,
+		LastDelivered:    in.Told,
+		FirstDelivered:   in.From,
+		Via:              in.Via,
+		FirstDeliveredAt: Time(in.First),
+		LastDeliveredAt:  Time(in.Last),
 	}
 }
 
@@ -109,16 +109,16 @@ func CheckStatus(in alert.CheckStatus) api.CheckStatus {
 // CheckResult converts a stored value to [api.CheckResult].
 func CheckResult(in alert.CheckResult) api.CheckResult {
 	return api.CheckResult{
-		Witness:  in.Witness,
-		OK:       in.OK,
-		Text:     in.Text,
-		Age:      in.Age,
-		Took:     in.Took,
-		Failing:  in.Failing,
-		Expiring: in.Expiring,
-		Refused:  in.Refused,
-		Expires:  Time(1000 * in.Expires),
-		BackedUp: Time(1000 * in.BackedUp),
+		Witness:      in.Witness,
+		OK:           in.OK,
+		Text:         in.Text,
+		Age:          in.Age,
+		Duration:     in.Took,
+		FailingFor:   in.Failing,
+		Expiring:     in.Expiring,
+		Refused:      in.Refused,
+		Expires:      Time(1000 * in.Expires),
+		LastBackupAt: Time(1000 * in.BackedUp),
 	}
 }
 

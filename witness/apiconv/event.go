@@ -12,37 +12,37 @@ func Event(in *entry.Event) *api.Event {
 		return nil
 	}
 	return &api.Event{
-		Seq:       in.Seq,
-		Index:     in.Index,
-		Time:      Time(in.Wall),
-		Kind:      in.Kind,
-		Level:     in.Severity,
-		Cluster:   in.Cluster,
-		Host:      in.Host,
-		Epoch:     in.Epoch,
-		Rule:      in.Rule,
-		Request:   in.Request,
-		Execution: in.Execution,
-		Action:    in.Action,
-		By:        in.By,
-		Who:       optional(in.Attribution, Attribution),
-		Code:      in.Message.Code(),
-		Fields:    in.Message.Fields(),
-		Text:      in.Text(),
-		Hash:      in.Hash,
+		Seq:         in.Seq,
+		Index:       in.Index,
+		Time:        Time(in.Wall),
+		Kind:        in.Kind,
+		Severity:    in.Severity,
+		Cluster:     in.Cluster,
+		Host:        in.Host,
+		Epoch:       in.Epoch,
+		Rule:        in.Rule,
+		Request:     in.Request,
+		Execution:   in.Execution,
+		Action:      in.Action,
+		By:          in.By,
+		Attribution: optional(in.Attribution, Attribution),
+		Code:        in.Message.Code(),
+		Fields:      in.Message.Fields(),
+		Text:        in.Text(),
+		Hash:        in.Hash,
 	}
 }
 
 // Attribution converts a stored value to [api.Attribution].
 func Attribution(in entry.Attribution) api.Attribution {
 	return api.Attribution{
-		Principal: in.Principal,
-		By:        in.By,
-		Reason:    in.Reason,
-		Ticket:    in.Ticket,
-		RequestID: in.RequestID,
-		Trace:     in.TraceParent,
-		Accounts:  string(in.Accounts),
+		Principal:   in.Principal,
+		By:          in.By,
+		Reason:      in.Reason,
+		Ticket:      in.Ticket,
+		RequestID:   in.RequestID,
+		TraceParent: in.TraceParent,
+		Accounts:    string(in.Accounts),
 	}
 }
 

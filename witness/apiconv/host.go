@@ -19,23 +19,23 @@ func Signal(in host.Signal) api.Signal {
 // FencePath converts a stored value to [api.FencePath].
 func FencePath(in host.FencePath) api.FencePath {
 	return api.FencePath{
-		Device:  in.Device,
-		Witness: in.Witness,
-		Ready:   in.Ready,
-		Index:   in.Index,
-		Detail:  in.Detail,
-		Tried:   in.FromAttempt,
+		Device:      in.Device,
+		Witness:     in.Witness,
+		Ready:       in.Ready,
+		Index:       in.Index,
+		Detail:      in.Detail,
+		FromAttempt: in.FromAttempt,
 	}
 }
 
 // DeviceTrust converts a stored value to [api.DeviceTrust].
 func DeviceTrust(in host.DeviceTrust) api.DeviceTrust {
 	return api.DeviceTrust{
-		Device:  in.Device,
-		Alive:   in.ReportedOn,
-		Follows: in.FollowsHost,
-		Wrong:   in.WrongReason,
-		Witness: in.Witness,
-		Index:   in.Index,
+		Device:      in.Device,
+		ReportedOn:  in.ReportedOn,
+		FollowsHost: in.FollowsHost,
+		WrongReason: in.WrongReason,
+		Witness:     in.Witness,
+		Index:       in.Index,
 	}
 }

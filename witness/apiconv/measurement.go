@@ -6,19 +6,19 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-// Standby converts a stored value to [api.Standby].
-func Standby(in *recovery.Standby) *api.Standby {
+// Standby converts a stored value to [api.StandbyLag].
+func Standby(in *recovery.Standby) *api.StandbyLag {
 	if in == nil {
 		return nil
 	}
-	return &api.Standby{
-		Member:   in.Member,
-		Unfit:    in.Unfit,
-		LagBytes: in.LagBytes,
-		Lag:      api.Duration(in.Lag),
-		Timed:    in.Timed,
-		Sync:     in.Sync,
-		Text:     in.Behind(),
+	return &api.StandbyLag{
+		Member:           in.Member,
+		IneligibleReason: in.Unfit,
+		LagBytes:         in.LagBytes,
+		Lag:              api.Duration(in.Lag),
+		Measured:         in.Timed,
+		Sync:             in.Sync,
+		Text:             in.Behind(),
 	}
 }
 
@@ -66,8 +66,8 @@ func DataLoss(in *recovery.Loss) *api.DataLoss {
 		Transactions: in.Transactions,
 		InDoubt:      in.InDoubt,
 		Time:         api.Duration(in.Time),
-		AtLeast:      in.AtLeast,
-		AtMost:       api.Duration(in.AtMost),
+		IsLowerBound: in.AtLeast,
+		UpperBound:   api.Duration(in.AtMost),
 		Bytes:        in.Bytes,
 		XIDs:         in.XIDs,
 	}
@@ -76,9 +76,9 @@ func DataLoss(in *recovery.Loss) *api.DataLoss {
 // PlanForecast converts a stored value to [api.PlanForecast].
 func PlanForecast(in recovery.Forecast) api.PlanForecast {
 	return api.PlanForecast{
-		Cluster:  in.Cluster,
-		Expected: Standby(in.Expected),
-		Outages:  Durations(in.Outages),
+		Cluster:   in.Cluster,
+		TargetLag: Standby(in.Expected),
+		Outages:   Durations(in.Outages),
 	}
 }
 
@@ -88,36 +88,36 @@ func DrillResult(in *drill.Result) *api.DrillResult {
 		return nil
 	}
 	return &api.DrillResult{
-		ID:           in.ID,
-		Drill:        in.Drill,
-		Kind:         in.Kind,
-		Clusters:     in.Clusters,
-		Subject:      in.Subject,
-		Verdict:      in.Verdict,
-		Why:          in.Why.String(),
-		Again:        in.Again,
-		Text:         in.Sentence().String(),
-		Ran:          in.Held(),
-		Planned:      Time(in.Planned),
-		Time:         Time(in.Wall),
-		Machine:      api.Duration(in.Machine),
-		People:       api.Duration(in.People),
-		Measured:     in.Measured,
-		RecoveryTime: api.Duration(in.RecoveryTime),
-		Counted:      in.Counted,
-		LostTime:     api.Duration(in.LostTime),
-		Lost:         in.Lost,
+		ID:               in.ID,
+		Drill:            in.Drill,
+		Kind:             in.Kind,
+		Clusters:         in.Clusters,
+		Subject:          in.Subject,
+		Outcome:          in.Verdict,
+		Reason:           in.Why.String(),
+		Repeats:          in.Again,
+		Text:             in.Sentence().String(),
+		Ran:              in.Held(),
+		ScheduledAt:      Time(in.Planned),
+		Time:             Time(in.Wall),
+		AutomaticTime:    api.Duration(in.Machine),
+		ManualTime:       api.Duration(in.People),
+		Measured:         in.Measured,
+		RecoveryTime:     api.Duration(in.RecoveryTime),
+		LossMeasured:     in.Counted,
+		LostTime:         api.Duration(in.LostTime),
+		LostTransactions: in.Lost,
 	}
 }
 
 // DrillTrend converts a stored value to [api.DrillTrend].
 func DrillTrend(in drill.Trend) api.DrillTrend {
 	return api.DrillTrend{
-		Verdicts: in.Verdicts,
-		Figure:   in.Figure,
-		Count:    in.Count,
-		Median:   api.Duration(in.Median),
-		Worst:    api.Duration(in.Worst),
-		Line:     in.Line,
+		Outcomes:  in.Verdicts,
+		Metric:    in.Figure,
+		Count:     in.Count,
+		Median:    api.Duration(in.Median),
+		Worst:     api.Duration(in.Worst),
+		Sparkline: in.Line,
 	}
 }

@@ -12,27 +12,27 @@ func Pool(in *pool.Pool, clock Clock) *api.Pool {
 		return nil
 	}
 	return &api.Pool{
-		Name:      in.Name,
-		Version:   in.Version,
-		Targets:   eachAt(in.Targets, clock, PoolTarget),
-		Chosen:    in.Chosen,
-		Last:      in.Last,
-		Index:     in.Index,
-		Why:       in.Why,
-		Low:       in.Low,
-		Overrides: eachAt(in.Overrides, clock, Override),
-		Since:     clock.Time(in.Since),
+		Name:       in.Name,
+		Version:    in.Version,
+		Targets:    eachAt(in.Targets, clock, PoolTarget),
+		Chosen:     in.Chosen,
+		LastChosen: in.Last,
+		Index:      in.Index,
+		Reason:     in.Why,
+		LowTTL:     in.Low,
+		Overrides:  eachAt(in.Overrides, clock, Override),
+		Since:      clock.Time(in.Since),
 	}
 }
 
 // PoolTarget converts a stored value to [api.PoolTarget].
 func PoolTarget(in pool.TargetState, clock Clock) api.PoolTarget {
 	return api.PoolTarget{
-		Name:    in.Name,
-		Up:      in.Up,
-		Judged:  in.Judged,
-		Results: eachAt(in.Results, clock, ProbeResult),
-		Since:   clock.Time(in.Since),
+		Name:      in.Name,
+		Up:        in.Up,
+		Evaluated: in.Judged,
+		Results:   eachAt(in.Results, clock, ProbeResult),
+		Since:     clock.Time(in.Since),
 	}
 }
 

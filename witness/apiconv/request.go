@@ -12,31 +12,31 @@ func Request(in *cluster.Request) *api.Request {
 		return nil
 	}
 	return &api.Request{
-		ID:        in.ID,
-		Kind:      in.Kind,
-		Host:      in.Host,
-		Cluster:   in.Cluster,
-		To:        in.To,
-		By:        in.By,
-		Principal: in.Principal,
-		For:       in.OnBehalfOf,
-		Requester: in.Requester,
-		Reason:    in.Reason,
-		Ticket:    in.Ticket,
-		Key:       in.IdempotencyKey,
-		Override:  in.Override,
-		Status:    in.Status,
-		Rule:      in.Rule,
-		Msg:       in.Message.String(),
-		Action:    in.Action,
-		Off:       in.PowerOffAction,
-		Approvals: Each(in.Approvals, Approval),
-		Execution: in.Execution,
-		Begun:     in.Started,
-		Timeout:   api.Duration(in.Timeout),
-		Time:      Time(in.Wall),
-		Ended:     Time(in.EndedWall),
-		Expires:   Clock{in.Wall, in.At}.Time(in.ApprovalExpiresAt),
+		ID:                in.ID,
+		Kind:              in.Kind,
+		Host:              in.Host,
+		Cluster:           in.Cluster,
+		To:                in.To,
+		By:                in.By,
+		Principal:         in.Principal,
+		OnBehalfOf:        in.OnBehalfOf,
+		Requester:         in.Requester,
+		Reason:            in.Reason,
+		Ticket:            in.Ticket,
+		IdempotencyKey:    in.IdempotencyKey,
+		Override:          in.Override,
+		Status:            in.Status,
+		Rule:              in.Rule,
+		Message:           in.Message.String(),
+		Action:            in.Action,
+		PowerOffAction:    in.PowerOffAction,
+		Approvals:         Each(in.Approvals, Approval),
+		Execution:         in.Execution,
+		Started:           in.Started,
+		Timeout:           api.Duration(in.Timeout),
+		Time:              Time(in.Wall),
+		EndedAt:           Time(in.EndedWall),
+		ApprovalExpiresAt: Clock{in.Wall, in.At}.Time(in.ApprovalExpiresAt),
 	}
 }
 
@@ -57,25 +57,25 @@ func Action(in *cluster.Action) *api.Action {
 		return nil
 	}
 	return &api.Action{
-		ID:        in.ID,
-		Index:     in.Index,
-		Kind:      in.Kind,
-		Host:      in.Host,
-		Cluster:   in.Cluster,
-		Epoch:     in.Epoch,
-		Executor:  in.Executor,
-		By:        in.ExecutedBy,
-		Request:   in.Request,
-		Rule:      in.Rule,
-		Why:       in.DecisionReason,
-		Outcome:   string(in.Outcome),
-		Grade:     api.Grade(in.EvidenceKind),
-		Reason:    in.Reason.String(),
-		Evidence:  in.Evidence,
-		Planned:   Time(in.Wall),
-		Ended:     Time(in.EndedWall),
-		Revocable: in.Cancelable,
-		DeferIf:   in.DeferIf,
+		ID:             in.ID,
+		Index:          in.Index,
+		Kind:           in.Kind,
+		Host:           in.Host,
+		Cluster:        in.Cluster,
+		Epoch:          in.Epoch,
+		Executor:       in.Executor,
+		ExecutedBy:     in.ExecutedBy,
+		Request:        in.Request,
+		Rule:           in.Rule,
+		DecisionReason: in.DecisionReason,
+		Outcome:        string(in.Outcome),
+		EvidenceKind:   api.Evidence(in.EvidenceKind),
+		Reason:         in.Reason.String(),
+		Evidence:       in.Evidence,
+		PlannedAt:      Time(in.Wall),
+		EndedAt:        Time(in.EndedWall),
+		Cancelable:     in.Cancelable,
+		DeferIf:        in.DeferIf,
 	}
 }
 
@@ -85,11 +85,11 @@ func Preview(in *cluster.Verdict) *api.Preview {
 		return nil
 	}
 	return &api.Preview{
-		Subject:  in.Subject,
-		Sentence: in.Summary,
-		Decisive: in.DecisiveRule,
-		Findings: Each(in.Findings, Finding),
-		Plan:     Decision(in.Decision),
+		Subject:      in.Subject,
+		Summary:      in.Summary,
+		DecisiveRule: in.DecisiveRule,
+		Findings:     Each(in.Findings, Finding),
+		Decision:     Decision(in.Decision),
 	}
 }
 
@@ -99,16 +99,16 @@ func Decision(in *cluster.Decision) *api.Decision {
 		return nil
 	}
 	return &api.Decision{
-		Cluster: in.Cluster,
-		Epoch:   in.Epoch,
-		Rule:    in.Rule,
-		Why:     in.Reason,
-		Rules:   Each(in.Findings, Finding),
-		Actions: Each(in.Actions, PlannedAction),
-		Request: in.Request,
-		Refuse:  in.Refuse,
-		Await:   in.AwaitApproval,
-		Join:    in.JoinAction,
+		Cluster:       in.Cluster,
+		Epoch:         in.Epoch,
+		Rule:          in.Rule,
+		Reason:        in.Reason,
+		Findings:      Each(in.Findings, Finding),
+		Actions:       Each(in.Actions, PlannedAction),
+		Request:       in.Request,
+		Refuse:        in.Refuse,
+		AwaitApproval: in.AwaitApproval,
+		JoinAction:    in.JoinAction,
 	}
 }
 
@@ -120,7 +120,7 @@ func PlannedAction(in cluster.PlannedAction) api.PlannedAction {
 		Member:   in.Member,
 		To:       in.To,
 		Executor: in.Executor,
-		Grade:    api.Grade(in.Evidence),
+		Evidence: api.Evidence(in.Evidence),
 	}
 }
 

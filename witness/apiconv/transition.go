@@ -13,13 +13,13 @@ func PendingFence(in *cluster.PendingFence) *api.PendingFence {
 		return nil
 	}
 	return &api.PendingFence{
-		Index:    in.Index,
-		Cause:    in.Cause,
-		Host:     in.Host,
-		Action:   in.Action,
-		Attempts: in.Attempts,
-		Held:     in.BlockedBy,
-		LastWhy:  in.LastError.String(),
+		Index:     in.Index,
+		Cause:     in.Cause,
+		Host:      in.Host,
+		Action:    in.Action,
+		Attempts:  in.Attempts,
+		BlockedBy: in.BlockedBy,
+		LastError: in.LastError.String(),
 	}
 }
 
@@ -29,14 +29,14 @@ func Release(in *cluster.Release) *api.Release {
 		return nil
 	}
 	return &api.Release{
-		Epoch:  in.Epoch,
-		Member: in.Member,
-		Grade:  api.Grade(in.Evidence),
-		Index:  in.Index,
-		By:     in.By,
-		Reason: in.Reason.String(),
-		Failed: in.Failed,
-		Text:   in.Describe().String(),
+		Epoch:    in.Epoch,
+		Member:   in.Member,
+		Evidence: api.Evidence(in.Evidence),
+		Index:    in.Index,
+		By:       in.By,
+		Reason:   in.Reason.String(),
+		Failed:   in.Failed,
+		Text:     in.Describe().String(),
 	}
 }
 
@@ -51,43 +51,43 @@ func Maintenance(in *lease.Maintenance) *api.Maintenance {
 	}
 }
 
-// Run converts a stored value to [api.Run].
-func Run(in *cluster.Transition) *api.Run {
+// Run converts a stored value to [api.Transition].
+func Run(in *cluster.Transition) *api.Transition {
 	if in == nil {
 		return nil
 	}
 	outage, within, _ := in.Outage()
-	return &api.Run{
-		ID:       in.ID,
-		Kind:     in.Kind,
-		From:     in.From,
-		To:       in.To,
-		Epoch:    in.Epoch,
-		NewEpoch: in.NewEpoch,
-		State:    in.State,
-		By:       in.By,
-		Reason:   in.Reason,
-		Ticket:   in.Ticket,
-		Request:  in.Request,
-		Phases:   phases(in.Phases),
-		Blackout: in.Blackout,
-		Outage:   api.Duration(outage),
-		Within:   api.Duration(within),
-		Took:     api.Duration(in.Duration()),
+	return &api.Transition{
+		ID:                in.ID,
+		Kind:              in.Kind,
+		From:              in.From,
+		To:                in.To,
+		Epoch:             in.Epoch,
+		NewEpoch:          in.NewEpoch,
+		State:             in.State,
+		By:                in.By,
+		Reason:            in.Reason,
+		Ticket:            in.Ticket,
+		Request:           in.Request,
+		Phases:            phases(in.Phases),
+		Blackout:          in.Blackout,
+		Outage:            api.Duration(outage),
+		OutageUncertainty: api.Duration(within),
+		Duration:          api.Duration(in.Duration()),
 	}
 }
 
 // Phase converts a stored value to [api.Phase].
 func Phase(in cluster.Phase, start entry.Time) api.Phase {
 	return api.Phase{
-		Name:   in.Name,
-		Time:   Time(in.Wall),
-		Offset: api.Duration(in.At.Sub(start)),
-		Within: api.Duration(in.Uncertainty),
-		Index:  in.Index,
-		Text:   in.Text.String(),
-		Rule:   in.Rule,
-		Rules:  Each(in.Findings, Finding),
+		Name:        in.Name,
+		Time:        Time(in.Wall),
+		Offset:      api.Duration(in.At.Sub(start)),
+		Uncertainty: api.Duration(in.Uncertainty),
+		Index:       in.Index,
+		Text:        in.Text.String(),
+		Rule:        in.Rule,
+		Findings:    Each(in.Findings, Finding),
 	}
 }
 

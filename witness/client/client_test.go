@@ -66,7 +66,7 @@ func powerOff(name string) api.FenceRequest {
 
 func TestFenceRunsOnceAfterALostResponse(t *testing.T) {
 	w := newWitnesses(t, cluster.OutcomeConfirmed)
-	var first api.RequestBody
+	var first api.RequestStatusBody
 	losesResponses := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		lost := httptest.NewRecorder()
 		w.handler.ServeHTTP(lost, r)
@@ -74,14 +74,14 @@ func TestFenceRunsOnceAfterALostResponse(t *testing.T) {
 		out.WriteHeader(http.StatusBadGateway)
 	})
 	result := must.Get(connect(t, losesResponses, w.handler).Fence(bounded(t), powerOff("h3")))(t)
-	must.Equal(t, result.Action.Grade, api.GradeObserved)
+	must.Equal(t, result.Action.EvidenceKind, api.EvidenceObservedOff)
 	must.Equal(t, result.Request.ID, first.Request.ID)
 	must.Equal(t, w.powerOffs.Load(), 1)
 }
 
 func TestFenceFailsUnlessConfirmed(t *testing.T) {
 	c := connect(t, newWitnesses(t, cluster.OutcomeUnknown).handler)
-	for name, want := range map[string]api.Code{"h1": api.CodeRefused, "h3": api.CodeUnproven, "h9": api.CodeNotFound} {
+	for name, want := range map[string]api.Code{"h1": api.CodeRefused, "h3": api.CodeUnconfirmed, "h9": api.CodeNotFound} {
 		_, err := c.Fence(bounded(t), powerOff(name))
 		if refusal, ok := errors.AsType[*api.Error](err); !ok || refusal.Code != want {
 			t.Errorf("%s: %#v, want %s", name, err, want)
@@ -126,7 +126,7 @@ func TestFenceRejectsRequestsThatWouldNotPowerOff(t *testing.T) {
 	c := connect(t, newWitnesses(t, cluster.OutcomeConfirmed).handler)
 	dryRun, keyed := powerOff("h3"), powerOff("h3")
 	dryRun.DryRun = true
-	keyed.Key = "used before"
+	keyed.IdempotencyKey = "used before"
 	for _, request := range []api.FenceRequest{dryRun, keyed} {
 		_, err := c.Fence(bounded(t), request)
 		must.Contain(t, fmt.Sprint(err), "the request was not sent")

@@ -22,7 +22,7 @@ var ErrEventGap = errors.New("some events cannot be delivered. They are no longe
 func (c *Client) LastEvent(ctx context.Context) (uint64, error) {
 	var page api.EventsBody
 	err := c.call(ctx, Request{Method: http.MethodGet, Path: "/v1/events?consistent=1&since=-1"}, 0, &page)
-	return page.Last, err
+	return page.LastSeq, err
 }
 
 // Events yields each event after the given sequence number once and in order, and waits for new ones. It
@@ -48,7 +48,7 @@ func (c *Client) Events(ctx context.Context, after uint64) iter.Seq2[api.Event, 
 				return
 			}
 			if len(page.Events) == 0 {
-				since, index = page.Last, page.Index // This skips the events that the caller may not see.
+				since, index = page.LastSeq, page.Index // This skips the events that the caller may not see.
 			}
 			for _, event := range page.Events {
 				if !yield(event, nil) {

@@ -22,13 +22,13 @@ const requestPoll = 5 * time.Second
 //
 // A nil error means that the request is done: for [api.OpOff] and [api.OpReboot], the host was confirmed
 // off. After any error, treat the host as running. The code of an [*api.Error] is [api.CodeRefused] if a
-// rule forbids the request, and [api.CodeUnproven] if the result could not be confirmed.
+// rule forbids the request, and [api.CodeUnconfirmed] if the result could not be confirmed.
 //
 // Fence moves to another witness after a failure. An idempotency key ensures that the request runs only
 // once. Cancelling ctx ends the wait, but does not cancel the request.
-func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.RequestBody, error) {
+func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.RequestStatusBody, error) {
 	// A dry run, or the replay of an old request with the same key, would look like a confirmed power-off.
-	if request.DryRun || request.Key != "" {
+	if request.DryRun || request.IdempotencyKey != "" {
 		return nil, errors.New("the request was not sent, because Client.Fence does not support the fields DryRun and Key. " +
 			"To use them, call POST /v1/fences with Client.InTurn")
 	}
@@ -38,10 +38,10 @@ func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.Requ
 		return nil, err
 	}
 	post := Request{Method: http.MethodPost, Path: "/v1/fences", Body: body}
-	post.Header = http.Header{api.HeaderKey: {rand.Text()}}
+	post.Header = http.Header{api.HeaderIdempotencyKey: {rand.Text()}}
 	result, err := c.callForRequest(ctx, post, 0)
-	for err == nil && result.Request.Open() {
-		if result.Request.Status == api.StatusApproval { // A witness responds at once in this state.
+	for err == nil && result.Request.IsOpen() {
+		if result.Request.Status == api.StatusAwaitingApproval { // A witness responds at once in this state.
 			retry.Sleep(ctx, time.Second)
 		}
 		id := result.Request.ID
@@ -59,8 +59,8 @@ func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.Requ
 	return result, nil
 }
 
-func (c *Client) callForRequest(ctx context.Context, r Request, wait time.Duration) (*api.RequestBody, error) {
-	var result api.RequestBody
+func (c *Client) callForRequest(ctx context.Context, r Request, wait time.Duration) (*api.RequestStatusBody, error) {
+	var result api.RequestStatusBody
 	if err := c.call(ctx, r, wait, &result); err != nil {
 		return nil, err
 	}
@@ -71,18 +71,18 @@ func (c *Client) callForRequest(ctx context.Context, r Request, wait time.Durati
 }
 
 // failureOf returns the error for a request that was refused or has failed.
-func failureOf(result *api.RequestBody) *api.Error {
-	code := api.CodeUnproven
+func failureOf(result *api.RequestStatusBody) *api.Error {
+	code := api.CodeUnconfirmed
 	if result.Request.Status == api.StatusRefused {
 		code = api.CodeRefused
 	}
 	return &api.Error{
-		Meta:    result.Meta,
-		Fate:    result.Fate,
-		Code:    code,
-		Rule:    result.Request.Rule,
-		Message: result.Request.Msg,
-		Explain: result.Explain,
-		Request: result.Request.ID,
+		Meta:           result.Meta,
+		RequestOutcome: result.RequestOutcome,
+		Code:           code,
+		Rule:           result.Request.Rule,
+		Message:        result.Request.Message,
+		Explain:        result.Explain,
+		Request:        result.Request.ID,
 	}
 }

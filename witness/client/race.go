@@ -116,7 +116,7 @@ func Final(err error) bool {
 // already applied a change of principals or certificates.
 func Rejected(err error) bool {
 	var apiErr *api.Error
-	return errors.As(err, &apiErr) && (apiErr.Code == api.CodeUnknown || apiErr.Code == api.CodeForbidden)
+	return errors.As(err, &apiErr) && (apiErr.Code == api.CodeUnauthenticated || apiErr.Code == api.CodeForbidden)
 }
 
 // Everywhere reports whether a condition holds for the error of every witness that err joins.

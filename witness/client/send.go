@@ -120,6 +120,6 @@ func (c *Client) call(ctx context.Context, r Request, wait time.Duration, out an
 func isPermanent(err error) bool {
 	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	refusal, isRefused := errors.AsType[*api.Error](err)
-	hasNoKeysLeft := isRefused && refusal.Rule == api.RuleKeys
+	hasNoKeysLeft := isRefused && refusal.Rule == api.RuleRequestKeys
 	return isUntrusted || hasNoKeysLeft || Rejected(err)
 }

@@ -38,7 +38,7 @@ func (s *Registry) CheckNotOtherHost(c *Cluster, member, address string) *entry.
 	if own == "" || other == "" {
 		return nil
 	}
-	return entry.Refuse(api.RuleAddress, message.New("identity.other-host",
+	return entry.Refuse(api.RuleMemberAddress, message.New("identity.other-host",
 		"caller", other, "member", member, "cluster", c.Name, "host", own, "address", address))
 }
 
@@ -50,7 +50,7 @@ func (s *Registry) CheckAddressUnchanged(c *Cluster, member, before, address str
 	if !canCompare || before == address || s.SourceOf(own, address).IsConfigured() {
 		return nil
 	}
-	return entry.Refuse(api.RuleAddress, message.New("identity.moved",
+	return entry.Refuse(api.RuleMemberAddress, message.New("identity.moved",
 		"address", address, "member", member, "cluster", c.Name, "previous", before, "host", own))
 }
 
@@ -59,7 +59,7 @@ func (s *Registry) CheckAddressUnchanged(c *Cluster, member, before, address str
 // primary was running before its cluster or its hosts were configured as they are now.
 func (s *Registry) CheckPrimaryAddress(name string) (bool, health.Finding) {
 	if cause := s.primaryElsewhere(name); cause != message.None {
-		return false, health.Finding{Rule: api.RuleAddress, Verdict: health.No, Text: cause.String()}
+		return false, health.Finding{Rule: api.RuleMemberAddress, Verdict: health.No, Text: cause.String()}
 	}
 	return true, health.Finding{}
 }
@@ -101,7 +101,7 @@ func (s *Registry) checkActualHostOff(c *Cluster, name string) *entry.Error {
 	if actual == "" || c.PrimaryHost != name {
 		return nil
 	}
-	return entry.Refuse(api.RuleAddress, message.New("confirm.other-host",
+	return entry.Refuse(api.RuleMemberAddress, message.New("confirm.other-host",
 		"host", name, "cluster", c.Name, "address", c.PrimaryAddress, "actual_host", actual))
 }
 

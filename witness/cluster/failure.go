@@ -105,7 +105,7 @@ func (f *Failure) LosesQuorum(p host.Presence) bool {
 // automatic. It reports false if enough is configured.
 func (f *Failure) MissingSites(p host.Presence) (why string, fix []api.Remedy, missing bool) {
 	if len(f.HostsWithoutSite) > 0 {
-		fix = []api.Remedy{{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Run: applyConfig}}
+		fix = []api.Remedy{{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Command: applyConfig}}
 		return "no site is configured for " + strings.Join(f.HostsWithoutSite, ", "), fix, true
 	}
 	elsewhere := slices.DeleteFunc(f.SurvivingWitnesses(p), func(name string) bool {
@@ -114,7 +114,7 @@ func (f *Failure) MissingSites(p host.Presence) (why string, fix []api.Remedy, m
 	if len(f.WitnessesWithoutSite) == 0 || len(elsewhere) > len(p.Voters)/2 {
 		return "", nil, false
 	}
-	fix = []api.Remedy{{Text: "set `site` for each entry of `witnesses`, and apply the configuration:", Run: applyConfig}}
+	fix = []api.Remedy{{Text: "set `site` for each entry of `witnesses`, and apply the configuration:", Command: applyConfig}}
 	return "no site is configured for witness " + strings.Join(f.WitnessesWithoutSite, ", "), fix, true
 }
 

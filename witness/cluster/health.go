@@ -134,7 +134,7 @@ type RemediationBuilder struct {
 
 // AddStep appends a step: what to know, on which host, and the command. Each may be "".
 func (w *RemediationBuilder) AddStep(text, on, run string) {
-	w.NextSteps = append(w.NextSteps, api.Remedy{Text: text, On: on, Run: run})
+	w.NextSteps = append(w.NextSteps, api.Remedy{Text: text, Host: on, Command: run})
 }
 
 // AddConfirmOffStep adds the manual step for a primary that cannot be fenced, and how to avoid that step.

@@ -41,9 +41,9 @@ func crmLedFrom(t *testing.T, address string) *memlog.Log {
 
 func TestAPatroniCannotUseTheNameOfAnotherHost(t *testing.T) {
 	l := crmLedFrom(t, "10.0.0.1")
-	l.RefusedAs(entry.CodeGuarded, api.RuleAddress, sentFrom("10.0.0.5", memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.Write(crmMembers+"pg-n2", "{}", 2)))
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")))
-	l.RefusedAs(entry.CodeGuarded, api.RuleAddress, sentFrom("10.0.0.5", memlog.Create(crmLeader, "pg-n2", 2)))
+	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.Create(crmLeader, "pg-n2", 2)))
 	l.Must(sentFrom("10.0.0.2", memlog.Create(crmLeader, "pg-n2", 2)))
 }
 
@@ -53,7 +53,7 @@ func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
 		for _, txn := range []cluster.Txn{
 			deleteLeader("pg-n1"), memlog.Write(crmLeader, "pg-n1", 2), memlog.Write(crmMembers+"pg-n1", "{}", 2),
 		} {
-			l.RefusedAs(entry.CodeGuarded, api.RuleAddress, sentFrom(copyAt, txn))
+			l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, txn))
 		}
 		l.Must(sentFrom(copyAt, memlog.Write("/service/crm/config", "{}", 0))) // as patronictl does
 	}
@@ -83,11 +83,11 @@ func TestACopyOfAPatroniStandbyCannotTakeTheLeaderKey(t *testing.T) {
 	const copyAt = "192.0.2.99"
 	l := crmLedFrom(t, "10.0.0.1")
 	l.Must(sentFrom("10.0.0.2", memlog.Write(crmMembers+"pg-n2", "{}", 2)))
-	l.RefusedAs(entry.CodeGuarded, api.RuleAddress, sentFrom(copyAt, memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.Write(crmMembers+"pg-n2", "{}", 2)))
 
 	l.Expire(t, 2) // The original has stopped, and its key is gone.
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")), cluster.LeaseGrant{ID: 3, TTL: 30})
-	l.RefusedAs(entry.CodeGuarded, api.RuleAddress, sentFrom(copyAt, memlog.Create(crmLeader, "pg-n2", 3)))
+	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.Create(crmLeader, "pg-n2", 3)))
 	l.Must(sentFrom("10.0.0.2", memlog.Create(crmLeader, "pg-n2", 3)))
 }
 

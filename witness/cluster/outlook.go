@@ -255,7 +255,7 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []EvidenceStatus) 
 	case !canPowerOff && hasDevice && f.Scenario == ScenarioHost:
 		a.Cause = health.CauseFenceUnavailable
 		a.Reason = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic without fencing", f.Host)
-		a.NextSteps = []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
+		a.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + f.Host}}
 	}
 	return a
 }
@@ -302,7 +302,7 @@ func (f *Failure) fencingFix(c *Cluster, evidence []EvidenceStatus) []api.Remedy
 	}
 	switch f.Scenario {
 	case ScenarioHost:
-		return []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
+		return []api.Remedy{{Command: "witnessctl fence test " + f.Host}}
 	case ScenarioHostAndBMC:
 		return append(fix,
 			api.Remedy{Text: "add a PDU as a second fencing level. It covers a failed BMC, but not a site failure"})

@@ -173,15 +173,15 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy)
 		return nil, nil
 	}
 	r := api.Remedy{
-		Text: "in a maintenance window, test the fence devices by power-cycling one host at a time:",
-		Run:  proveBy(c, next.Host),
+		Text:    "in a maintenance window, test the fence devices by power-cycling one host at a time:",
+		Command: proveBy(c, next.Host),
 	}
 	if c.Traits().SinglePrimary { // The command switches over and waits for `fence_window` as needed.
 		return hosts, []api.Remedy{r}
 	}
 	if holds(next) {
 		r.Text = "in a maintenance window, move the resources off " + next.Host + ", and then power-cycle it to test its fence device:"
-		r.Run += " --override fence.primary"
+		r.Command += " --override fence.primary"
 	}
 	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {
 		r.Text = "wait until `fence_window` (10 minutes by default) has passed since the other hosts were powered off. Then power-cycle " + next.Host + " to test its fence device:"

@@ -31,7 +31,7 @@ func (r *Request) Effect() api.Effect {
 	case r.Status == StatusDone:
 		return api.EffectDone
 	case r.IsOpen() && begun:
-		return api.EffectBegun
+		return api.EffectStarted
 	case r.IsOpen():
 		return api.EffectPending
 	case begun:

@@ -56,7 +56,7 @@ func (tx Tx) roomForKey(principal string) *entry.Error {
 	i := slices.IndexFunc(own, func(r *Request) bool { return r.Effect() == api.EffectNone })
 	if i < 0 {
 		return &entry.Error{
-			Code: entry.CodeExhausted, Rule: api.RuleKeys,
+			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
 			Msg: "the request was refused, because you have used too many Idempotency-Key values in the last 24 hours. " +
 				"Try again later, or set the `key` field in the request body instead of the header",
 		}

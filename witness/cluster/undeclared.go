@@ -77,8 +77,8 @@ func patroniAPI(member *kv.KeyValue) string {
 // NextSteps is what ends it.
 func (u UnconfiguredCluster) NextSteps() []api.Remedy {
 	return []api.Remedy{{
-		Text: "add the cluster to the configuration, using the REST API of any of its members:",
-		Run:  "witnessctl cluster adopt " + textutil.OrName(u.APIURL, "http://HOST:8008"),
+		Text:    "add the cluster to the configuration, using the REST API of any of its members:",
+		Command: "witnessctl cluster adopt " + textutil.OrName(u.APIURL, "http://HOST:8008"),
 	}}
 }
 

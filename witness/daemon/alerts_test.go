@@ -52,7 +52,7 @@ receivers:
 		id = a.ID
 		told := map[string]int{}
 		for _, d := range a.Deliveries {
-			told[d.Receiver] = d.Told
+			told[d.Receiver] = d.LastDelivered
 		}
 		return told["anna"]+told["bob"] == 2
 	})
@@ -60,7 +60,7 @@ receivers:
 	told("2 2 0")
 	var result *api.DrillResult
 	waitFor(t, "the result", func() bool {
-		result = get[api.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
+		result = get[api.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].LastResult
 		return result != nil
 	})
 	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob acknowledged the test alert (reason: awake)", "receiver anna accepted", "receiver bob accepted")

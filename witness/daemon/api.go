@@ -86,7 +86,7 @@ func (b backups) Create() ([]byte, error) { return b.schedule.Create() }
 
 func (b backups) Status() api.BackupStatus {
 	st := b.schedule.Status()
-	out := api.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Late: st.Overdue, Fault: st.LastError}
+	out := api.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Overdue: st.Overdue, Error: st.LastError}
 	if !st.LastUpToDate.IsZero() {
 		out.Last, out.LastAge = st.LastUpToDate.UTC(), time.Since(st.LastUpToDate).Seconds()
 	}
@@ -100,7 +100,7 @@ func (p *parts) qnetdInfo() func() api.QnetdInfo {
 		return nil
 	}
 	return func() api.QnetdInfo {
-		return api.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.ClientCount(), Contact: q.ContactTimeout.Seconds()}
+		return api.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.ClientCount(), ContactTimeout: q.ContactTimeout.Seconds()}
 	}
 }
 
@@ -117,11 +117,11 @@ func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Conte
 			d := &res.Devices[i]
 			trust := b.State().DeviceTrust(host, d.Device)
 			test := api.DeviceTest{
-				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Found: d.Identity, Follows: trust.FollowsHost,
-				Faults: append([]string{}, d.Errors...), Warnings: append([]string{}, d.Warnings...), Took: d.Duration.Seconds(),
+				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Identity: d.Identity, FollowsHost: trust.FollowsHost,
+				Errors: append([]string{}, d.Errors...), Warnings: append([]string{}, d.Warnings...), Duration: d.Duration.Seconds(),
 			}
 			if wrong := cmp.Or(d.WrongReason, trust.WrongReason); wrong != "" {
-				test.Ready, test.Faults = false, append(test.Faults, wrong)
+				test.Ready, test.Errors = false, append(test.Errors, wrong)
 			}
 			out.Devices = append(out.Devices, test)
 		}
@@ -144,7 +144,7 @@ func declaredDevices(node string, f *fence.Fencer) func(context.Context, *witnes
 		})
 		out := map[string]api.DeviceTest{}
 		for name, d := range f.CheckDevices(ctx, cfg, names) {
-			out[name] = api.DeviceTest{Device: name, Ready: d.Ready, Certain: d.Definitive, State: string(d.State), Found: d.Identity, Faults: d.Errors, Warnings: d.Warnings}
+			out[name] = api.DeviceTest{Device: name, Ready: d.Ready, Definitive: d.Definitive, State: string(d.State), Identity: d.Identity, Errors: d.Errors, Warnings: d.Warnings}
 		}
 		return out
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // trace explains the answer that this witness gives now, or would give if it served DNS.
-func (p *parts) trace(name, typ string, client netip.Addr) (*api.Trace, error) {
+func (p *parts) trace(name, typ string, client netip.Addr) (*api.DNSTrace, error) {
 	s := p.zones.Node.State()
 	explain := func() (*dnsfailover.Trace, error) {
 		return p.zones.View().Trace(name, typ, p.zones.Contact(), client)
@@ -23,11 +23,11 @@ func (p *parts) trace(name, typ string, client netip.Addr) (*api.Trace, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &api.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, Notice: t.Notice, View: t.Index}
+	out := &api.DNSTrace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, ExtendedError: t.Notice, DNSIndex: t.Index}
 	for _, st := range t.Steps {
-		step := api.TraceStep{Name: st.Name, Zone: st.Zone, How: view.How(s, &st)}
+		step := api.DNSTraceStep{Name: st.Name, Zone: st.Zone, Source: view.How(s, &st)}
 		if st.Cluster != "" {
-			step.Why, step.Entry = view.Why(s, st.Cluster, st.Role)
+			step.Reason, step.Index = view.Why(s, st.Cluster, st.Role)
 		}
 		out.Steps = append(out.Steps, step)
 	}
@@ -35,16 +35,16 @@ func (p *parts) trace(name, typ string, client netip.Addr) (*api.Trace, error) {
 }
 
 // propagation returns what the API shows of how changes spread; nil without a DNS server.
-func (p *parts) propagation() func() []api.Spread {
+func (p *parts) propagation() func() []api.DNSPropagation {
 	if p.dns == nil {
 		return nil
 	}
-	return func() []api.Spread {
-		out := []api.Spread{}
+	return func() []api.DNSPropagation {
+		out := []api.DNSPropagation{}
 		for _, sp := range p.dns.Propagation() {
-			change := api.Spread{Name: sp.Name, Index: sp.Index, Time: sp.At.UTC(), TTL: sp.TTL, More: sp.More, Resolvers: []api.Fetch{}}
+			change := api.DNSPropagation{Name: sp.Name, Index: sp.Index, Time: sp.At.UTC(), TTL: sp.TTL, Omitted: sp.More, Resolvers: []api.ResolverFetch{}}
 			for _, fetch := range sp.Resolvers {
-				change.Resolvers = append(change.Resolvers, api.Fetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})
+				change.Resolvers = append(change.Resolvers, api.ResolverFetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})
 			}
 			out = append(out, change)
 		}

@@ -51,12 +51,12 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 	person := `- {name: person, driver: manual, settings: {instructions: "call"}}`
 	relay := `- {name: relay, driver: gpio, settings: {witness: w2, chip: c, line: "1", sense_line: "2"}}`
 	silent := `- {name: silent, driver: redfish, settings: {url: "https://127.0.0.1:1", user: admin, password: password, serial: X}}`
-	if got := validate(device("good", "redfish", "serial: SN-A"), person, relay, silent); !got.Valid || len(got.Warnings) != 1 || got.Warnings[0].Line != 5 || !strings.Contains(got.Warnings[0].Msg, "the test failed from witness w1") {
+	if got := validate(device("good", "redfish", "serial: SN-A"), person, relay, silent); !got.Valid || len(got.Warnings) != 1 || got.Warnings[0].Line != 5 || !strings.Contains(got.Warnings[0].Message, "the test failed from witness w1") {
 		t.Errorf("%+v", got)
 	}
 	hosts := "hosts: [{name: db1, addresses: [10.0.0.1], fence: [{level: 1, device: one}]}, {name: db2, addresses: [10.0.0.2], fence: [{level: 1, device: %s}]}]"
 	swapped := []string{device("one", "redfish", "serial: SN-B"), device("two", "redfish", "serial: SN-A"), fmt.Sprintf(hosts, "two")}
-	if got := validate(swapped...); got.Valid || len(got.Errors) != 1 || got.Errors[0].Line != 2 || !strings.Contains(got.Errors[0].Msg, "another host (db2)") {
+	if got := validate(swapped...); got.Valid || len(got.Errors) != 1 || got.Errors[0].Line != 2 || !strings.Contains(got.Errors[0].Message, "another host (db2)") {
 		t.Errorf("exchanged BMCs: %+v", got)
 	}
 	swapped[0] = device("one", "redfish", "serial: SN-B, hostname: db2.example.org")
@@ -75,7 +75,7 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 		"pdu":     {"redfish-outlet", "serial: PDU-8, outlets: A1", "PDU-7"},
 	} {
 		got := validate(device("good", "redfish", "serial: SN-A"), device("bad", c.driver, c.more))
-		if got.Valid || len(got.Errors) != 1 || got.Errors[0].Line != 3 || !strings.Contains(got.Errors[0].Msg, c.says) {
+		if got.Valid || len(got.Errors) != 1 || got.Errors[0].Line != 3 || !strings.Contains(got.Errors[0].Message, c.says) {
 			t.Errorf("%s: %+v", what, got)
 		}
 	}

@@ -54,7 +54,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 	}
 	status, raw := c.call(2, "POST", "/v1/fences", `{"op":"reboot","host":"db1","by":"anna","reason":"test","key":"k","wait":"2m"}`)
 	var done adminapi.RequestStatusBody
-	if err := json.Unmarshal(raw, &done); err != nil || status != http.StatusOK || done.Request.Status != "done" || done.Request.Off == "" {
+	if err := json.Unmarshal(raw, &done); err != nil || status != http.StatusOK || done.Request.Status != "done" || done.Request.PowerOffAction == "" {
 		t.Fatalf("reboot: %d %s (%v)", status, raw, err)
 	}
 	// The same file again changes nothing, although secrets are sealed at random.
@@ -66,7 +66,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 	}
 	c.eventually("the secret is sealed anew", func() error {
 		body := get[api.SecretsBody](t, c.nodes[1], "/v1/secrets")
-		return unless(body.Version == 2 && body.Sealed == 1 && body.Old == 0 && body.Clear == 0, body)
+		return unless(body.Version == 2 && body.Encrypted == 1 && body.EncryptedWithOldKey == 0 && body.Unencrypted == 0, body)
 	})
 	if status, raw := c.call(0, "POST", "/v1/fences", `{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`); status != http.StatusOK {
 		t.Errorf("off after the rotation: %d %s", status, raw)
@@ -117,7 +117,7 @@ func TestRebootGoesOnElsewhere(t *testing.T) {
 	c.eventually("the reboot is over", func() error {
 		var body adminapi.RequestStatusBody
 		status, raw := c.call(other, "POST", "/v1/fences", strings.Replace(order, `"key"`, `"wait":"20s","key"`, 1))
-		if err := json.Unmarshal(raw, &body); err != nil || status != http.StatusOK || body.Request.Off == "" || body.Action.Kind != "fence-on" {
+		if err := json.Unmarshal(raw, &body); err != nil || status != http.StatusOK || body.Request.PowerOffAction == "" || body.Action.Kind != "fence-on" {
 			return fmt.Errorf("%d %s (%w)", status, raw, err)
 		}
 		return nil

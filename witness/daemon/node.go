@@ -74,7 +74,7 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot", "id", id, "ignored", c.IgnoreGeneration)
 	}
 	for _, p := range doctor.CheckVMGeneration(c) {
-		log.Info(p.Text, "do", health.FormatSteps(p.Do))
+		log.Info(p.Text, "do", health.FormatSteps(p.NextSteps))
 	}
 	return read
 }

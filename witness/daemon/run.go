@@ -47,7 +47,7 @@ func Run(ctx context.Context, opts Options) error {
 	p := &parts{cfg: cfg, log: opts.Log.With("node", cfg.Name), reg: prometheus.NewRegistry()}
 	panics.SetLogger(p.log)
 	for _, f := range doctor.CheckSecretPermissions(cfg.secretFiles()) {
-		p.log.Error(f.Text, "do", health.FormatSteps(f.Do))
+		p.log.Error(f.Text, "do", health.FormatSteps(f.NextSteps))
 	}
 	p.machine = supervise.Open(cfg.Hardware, cfg.DataDir, p.log) // first: its watchdog covers a start that hangs
 	if err := p.open(); err != nil {

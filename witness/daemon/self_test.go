@@ -38,7 +38,7 @@ func TestHardware(t *testing.T) {
 		}
 		status := get[adminapi.StatusBody](t, s, "/v1/status")
 		if !strings.Contains(status.Machine, "no watchdog armed") ||
-			!slices.ContainsFunc(status.Conditions, func(a api.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog is armed") }) {
+			!slices.ContainsFunc(status.Conditions, func(a api.Condition) bool { return strings.Contains(a.Describe(), "w1: no watchdog is armed") }) {
 			t.Errorf("%q %+v", status.Machine, status.Conditions)
 		}
 		stop()

@@ -35,12 +35,12 @@ func RunChecks[S any](ctx context.Context, r *Result, table []Check[S], s S) {
 	for _, c := range table {
 		for _, p := range c.Run(ctx, s) {
 			k := alert.KindOf(cmp.Or(p.Kind, c.ID))
-			p.Kind, p.Subject, p.Severity, p.Next = k.ID, cmp.Or(p.Subject, k.ID), cmp.Or(p.Severity, k.Severity), cmp.Or(p.Next, k.Next)
+			p.Kind, p.Subject, p.Severity, p.IfIgnored = k.ID, cmp.Or(p.Subject, k.ID), cmp.Or(p.Severity, k.Severity), cmp.Or(p.IfIgnored, k.Next)
 			r.Problems = append(r.Problems, p)
 		}
 	}
 	rank := map[bool]int{true: 0, false: 1}
-	slices.SortStableFunc(r.Problems, func(a, b api.Condition) int { return rank[a.Grave] - rank[b.Grave] })
+	slices.SortStableFunc(r.Problems, func(a, b api.Condition) int { return rank[a.Severe] - rank[b.Severe] })
 }
 
 // Result is what a doctor has to say, as JSON.
@@ -53,22 +53,22 @@ type Result struct {
 func (r *Result) WriteText(w io.Writer) {
 	for _, p := range r.Problems {
 		mark := "warning"
-		if p.Grave {
+		if p.Severe {
 			mark = "ERROR"
 		} else if isAdvice(&p) {
 			mark = "advice"
 		}
-		fmt.Fprintf(w, "%s %s: %s\n", mark, p.Kind, p.Sentence())
+		fmt.Fprintf(w, "%s %s: %s\n", mark, p.Kind, p.Describe())
 		switch {
-		case len(p.Do) == 0 && slices.Contains([]string{alert.Suspect, alert.Failover, alert.Switchover}, p.Kind):
+		case len(p.NextSteps) == 0 && slices.Contains([]string{alert.Suspect, alert.Failover, alert.Switchover}, p.Kind):
 			fmt.Fprintln(w, "    no action is needed now, because the witnesses handle this automatically. "+
 				"Follow the progress with `witnessctl status --watch`")
-		case len(p.Do) == 0:
+		case len(p.NextSteps) == 0:
 			fmt.Fprintf(w, "    next step: %s\n", alert.KindOf(p.Kind).Do)
-		case len(p.Do) == 1 && p.Do[0].Run == "":
-			fmt.Fprintf(w, "    next step: %s\n", p.Do[0].Text)
+		case len(p.NextSteps) == 1 && p.NextSteps[0].Command == "":
+			fmt.Fprintf(w, "    next step: %s\n", p.NextSteps[0].Text)
 		default:
-			WriteRemedies(w, p.Do)
+			WriteRemedies(w, p.NextSteps)
 		}
 	}
 	problems, advice := "no problems", ""
@@ -91,13 +91,13 @@ func (r *Result) FailureCount() (n int) {
 	return n
 }
 
-func isAdvice(p *api.Condition) bool { return !p.Grave && p.Severity == alert.Info }
+func isAdvice(p *api.Condition) bool { return !p.Severe && p.Severity == alert.Info }
 
 // asAdvice marks findings that suggest an improvement to a system that works. A severe finding
 // remains a failure.
 func asAdvice(findings []api.Condition) []api.Condition {
 	for i := range findings {
-		if !findings[i].Grave {
+		if !findings[i].Severe {
 			findings[i].Severity = alert.Info
 		}
 	}
@@ -111,8 +111,8 @@ func WriteRemedies(w io.Writer, steps []api.Remedy) {
 		if steps[i].Text != "" {
 			fmt.Fprintf(w, "    %s\n", steps[i].Text)
 		}
-		if steps[i].Run != "" {
-			fmt.Fprintf(w, "      %s\n", steps[i].Prompt())
+		if steps[i].Command != "" {
+			fmt.Fprintf(w, "      %s\n", steps[i].FormatCommand())
 		}
 	}
 }
@@ -126,7 +126,7 @@ func (r *Result) WriteJSON(w io.Writer) error {
 }
 
 func one(grave bool, do, format string, args ...any) []api.Condition {
-	return []api.Condition{{Grave: grave, Text: fmt.Sprintf(format, args...), Do: []api.Remedy{{Text: do}}}}
+	return []api.Condition{{Severe: grave, Text: fmt.Sprintf(format, args...), NextSteps: []api.Remedy{{Text: do}}}}
 }
 
 // ErrProblemsFound ends the program with code 1; what is wrong has been said.

@@ -79,9 +79,9 @@ func checkSpace(_ context.Context, p *Machine) []api.Condition {
 	if !ok || free >= lowSpace {
 		return nil
 	}
-	return []api.Condition{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s. A witness with a full disk cannot vote", free>>20, p.DataDir), Do: []api.Remedy{
-		{Text: "free up disk space. To find the largest directories:", On: p.Name, Run: "du -xh / | sort -h | tail -20"},
-		{Text: "if the witness has stopped because the disk was full:", On: p.Name, Run: "systemctl restart witnessd"},
+	return []api.Condition{{Severe: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s. A witness with a full disk cannot vote", free>>20, p.DataDir), NextSteps: []api.Remedy{
+		{Text: "free up disk space. To find the largest directories:", Host: p.Name, Command: "du -xh / | sort -h | tail -20"},
+		{Text: "if the witness has stopped because the disk was full:", Host: p.Name, Command: "systemctl restart witnessd"},
 	}}}
 }
 
@@ -215,7 +215,7 @@ func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
 		}
 	}
 	for i := range out {
-		out[i].Grave = away == others // alone it decides nothing
+		out[i].Severe = away == others // alone it decides nothing
 	}
 	return out
 }
@@ -223,7 +223,7 @@ func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
 func checkCertificates(_ context.Context, p *Machine) (out []api.Condition) {
 	self := drift.ReceivedReport{WitnessReport: drift.WitnessReport{Node: cmp.Or(p.Name, "this witness"), Certificates: p.Certificates}}
 	for _, f := range drift.Compare([]drift.ReceivedReport{self}, time.Now()) {
-		out = append(out, api.Condition{Grave: f.Severe, Text: f.Text, Do: f.NextSteps})
+		out = append(out, api.Condition{Severe: f.Severe, Text: f.Text, NextSteps: f.NextSteps})
 	}
 	return out
 }
@@ -241,7 +241,7 @@ func checkHardware(_ context.Context, p *Machine) (out []api.Condition) {
 	m := hw.NewMonitor("/", existing(p.DataDir))
 	m.Wanted = p.Hardware.Watchdog > 0
 	for _, t := range m.Look(time.Now()).Troubles {
-		out = append(out, api.Condition{Grave: t.Grave, Text: t.Text, Do: []api.Remedy{{Text: t.Do, On: p.Name, Run: t.Run}}})
+		out = append(out, api.Condition{Severe: t.Grave, Text: t.Text, NextSteps: []api.Remedy{{Text: t.Do, Host: p.Name, Command: t.Run}}})
 	}
 	return append(out, CheckVMGeneration(p.Hardware)...)
 }

@@ -61,14 +61,14 @@ func checkMember(_ context.Context, c *WitnessResponses) []api.Condition {
 		if slices.ContainsFunc(c.Preferred.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name }) {
 			continue
 		}
-		steps := []api.Remedy{{Text: "if the witness was removed or is not needed, stop it:", On: name, Run: "systemctl disable --now witnessd"}}
+		steps := []api.Remedy{{Text: "if the witness was removed or is not needed, stop it:", Host: name, Command: "systemctl disable --now witnessd"}}
 		for _, m := range c.Status[server].Witnesses {
 			if m.Name == name && m.Peer != "" {
-				steps = append(steps, api.Remedy{Text: "if it is a new witness that was never added, add it:", Run: "witnessctl witness add " + name + " " + m.Peer})
+				steps = append(steps, api.Remedy{Text: "if it is a new witness that was never added, add it:", Command: "witnessctl witness add " + name + " " + m.Peer})
 			}
 		}
 		steps = health.AdaptForAppliances(steps, member.ApplianceNames(c.Status[server].Witnesses))
-		out = append(out, api.Condition{Grave: true, Text: name + " is running, but does not belong to the witness cluster of the other witnesses", Do: steps})
+		out = append(out, api.Condition{Severe: true, Text: name + " is running, but does not belong to the witness cluster of the other witnesses", NextSteps: steps})
 	}
 	return out
 }
@@ -111,7 +111,7 @@ func (c *WitnessResponses) former(server string) (api.FormerAddress, bool) {
 func checkFormer(_ context.Context, c *WitnessResponses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if f, ok := c.former(server); ok {
-			former := member.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.Now}
+			former := member.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
 			out = append(out, one(false, "run `witnessctl status` on each client, which updates its client.yaml. "+
 				"Correct the address manually wherever it is set with --server or QUORATE_SERVER", "this client still connects to %s", former)...)
 		}

@@ -116,7 +116,7 @@ func look(text, on, run string) []api.Remedy {
 	if run == "" {
 		on = ""
 	}
-	return []api.Remedy{{Text: text, On: on, Run: run}}
+	return []api.Remedy{{Text: text, Host: on, Command: run}}
 }
 
 // each is the same step on every witness that differs.
@@ -141,7 +141,7 @@ func finish(heard []ReceivedReport) []api.Remedy {
 	var out []api.Remedy
 	for i := range heard {
 		if update.Newer(newest, heard[i].Version) {
-			out = append(out, api.Remedy{Text: "install " + newest + " on " + heard[i].Node + ". New features stay disabled until all witnesses are upgraded. After the installation, restart the witness:", On: heard[i].Node, Run: "systemctl restart witnessd"})
+			out = append(out, api.Remedy{Text: "install " + newest + " on " + heard[i].Node + ". New features stay disabled until all witnesses are upgraded. After the installation, restart the witness:", Host: heard[i].Node, Command: "systemctl restart witnessd"})
 		}
 	}
 	if len(out) == 0 { // builds of developers, which have no order

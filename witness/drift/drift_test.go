@@ -15,7 +15,7 @@ import (
 func commands(steps []api.Remedy) string {
 	var out []string
 	for i := range steps {
-		out = append(out, steps[i].Prompt())
+		out = append(out, steps[i].FormatCommand())
 	}
 	return strings.Join(out, " ")
 }

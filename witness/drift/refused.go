@@ -30,13 +30,13 @@ func refused(s *WitnessReport, add func(Difference)) {
 		case PortQnetd:
 			d.Severe = true // it runs without its quorum device
 			d.Text = fmt.Sprintf("%s rejects the corosync cluster %q, which connects from %s: %s", s.Node, r.Client, r.Address, r.Reason)
-			d.NextSteps = []api.Remedy{{Text: "copy corosync.conf from one of the cluster's nodes. Use the copy to update the cluster's configuration and certificate:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
+			d.NextSteps = []api.Remedy{{Text: "copy corosync.conf from one of the cluster's nodes. Use the copy to update the cluster's configuration and certificate:", Command: "witnessctl cluster adopt --corosync corosync.conf"}}
 		case PortDNS:
 			d.Text = fmt.Sprintf("%s rejected DNS updates with key %s from %s in the last 10 minutes: %s", s.Node, r.Client, r.Address, r.Reason)
-			d.NextSteps = []api.Remedy{{Text: "correct the configuration of the client that sends these DNS updates. To see the source of a DNS name's records, run:", Run: "witnessctl dns trace NAME"}}
+			d.NextSteps = []api.Remedy{{Text: "correct the configuration of the client that sends these DNS updates. To see the source of a DNS name's records, run:", Command: "witnessctl dns trace NAME"}}
 		default:
 			d.Text = fmt.Sprintf("%s rejects %s on its %s port (from %s): %s", s.Node, cmp.Or(r.Client, "a client"), r.Port, r.Address, r.Reason)
-			d.NextSteps = []api.Remedy{{Text: "renew the certificate of the client, or correct the clock of the witness. To list expired certificates:", Run: "witnessctl cert list"}}
+			d.NextSteps = []api.Remedy{{Text: "renew the certificate of the client, or correct the clock of the witness. To list expired certificates:", Command: "witnessctl cert list"}}
 		}
 		add(d)
 	}

@@ -19,10 +19,10 @@ const (
 	CodeConflict    = api.CodeConflict
 	CodeRefused     = api.CodeRefused
 	CodeForbidden   = api.CodeForbidden
-	CodeUnknown     = api.CodeUnknown
-	CodeGuarded     = api.CodeGuarded
+	CodeUnknown     = api.CodeUnauthenticated
+	CodeGuarded     = api.CodeLeaderKeyProtected
 	CodeNoQuorum    = api.CodeNoQuorum
-	CodeUnconfirmed = api.CodeUnproven
+	CodeUnconfirmed = api.CodeUnconfirmed
 	CodeInDoubt     = api.CodeInDoubt
 	CodeKV          = api.CodeKV
 	CodeExhausted   = api.CodeExhausted

@@ -48,23 +48,23 @@ func (i *Impairment) IsDeliberate() bool {
 // NextSteps is the way back, step by step.
 func (i *Impairment) NextSteps() []api.Remedy {
 	name := i.Witness
-	doctor := api.Remedy{Text: "for more details, run:", On: name, Run: "witnessctl doctor"}
+	doctor := api.Remedy{Text: "for more details, run:", Host: name, Command: "witnessctl doctor"}
 	switch i.Cause {
 	case ImpairedDiskFull:
 		return []api.Remedy{
-			{Text: "free up disk space. To find the largest directories, run:", On: name, Run: "du -xh / | sort -h | tail -20"},
-			{Text: "if the full disk has stopped the witness, restart it:", On: name, Run: "systemctl restart witnessd"},
+			{Text: "free up disk space. To find the largest directories, run:", Host: name, Command: "du -xh / | sort -h | tail -20"},
+			{Text: "if the full disk has stopped the witness, restart it:", Host: name, Command: "systemctl restart witnessd"},
 		}
 	case ImpairedDiskError:
 		return []api.Remedy{{
-			Text: "replace the disk. To see the kernel's error messages, run:", On: name,
-			Run: "dmesg --level=err,warn",
+			Text: "replace the disk. To see the kernel's error messages, run:", Host: name,
+			Command: "dmesg --level=err,warn",
 		}}
 	case ImpairedAddressRejected:
 		return []api.Remedy{{
 			Text: "give " + name + " its old address again, or an unused address that the other witnesses can reach. " +
 				"The witnesses start using the address automatically. To verify, run:",
-			Run: "witnessctl witness list",
+			Command: "witnessctl witness list",
 		}}
 	case ImpairedAddressMismatch:
 		to := i.Peer
@@ -72,21 +72,21 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			to = "HOST:PORT"
 		}
 		return []api.Remedy{{
-			Text: "record the new address of the witness:",
-			Run:  "witnessctl witness set-address " + name + " " + to,
+			Text:    "record the new address of the witness:",
+			Command: "witnessctl witness set-address " + name + " " + to,
 		}}
 	case ImpairedUnreachable:
 		return []api.Remedy{
 			{Text: "a firewall or the network keeps the other witnesses from reaching this witness. " +
-				"Allow them to reach its peer port. To check that the witness is listening, run:", On: name, Run: "ss -lntp"},
+				"Allow them to reach its peer port. To check that the witness is listening, run:", Host: name, Command: "ss -lntp"},
 			doctor,
 		}
 	case ImpairedCertificate:
 		return []api.Remedy{
-			{Text: "find out which certificate is affected, and whether the clock is correct:", On: name, Run: "witnessd doctor"},
+			{Text: "find out which certificate is affected, and whether the clock is correct:", Host: name, Command: "witnessd doctor"},
 			{
-				Text: "replace the certificate with a renewed one, or create an invitation to get a new certificate:",
-				Run:  "witnessctl witness invite",
+				Text:    "replace the certificate with a renewed one, or create an invitation to get a new certificate:",
+				Command: "witnessctl witness invite",
 			},
 		}
 	case ImpairedRolledBack:
@@ -96,19 +96,19 @@ func (i *Impairment) NextSteps() []api.Remedy {
 				"make sure that the VM was not restored from a snapshot. " +
 				"Only then set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and start the witness"},
 			{Text: "use this last resort only if the missing witnesses are permanently lost. Stop all surviving witnesses. " +
-				"Then recover on one survivor, preferably one that was not rolled back:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
+				"Then recover on one survivor, preferably one that was not rolled back:", Host: name, Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
 		}
 	case ImpairedWiped:
 		return []api.Remedy{
 			{
-				Text: "if its data disk is just not mounted, mount it and restart the witness. Otherwise remove the witness:",
-				Run:  "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
+				Text:    "if its data disk is just not mounted, mount it and restart the witness. Otherwise remove the witness:",
+				Command: "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
 			},
 			{
 				Text: "then stop witnessd on that machine, and move its configuration and data directories aside. " +
 					"If the machine is an appliance, factory-reset it instead. Join the machine under a new name. " +
 					"Afterwards, copy back your own settings, such as DNS keys. To get the join instructions, run:",
-				Run: "witnessctl witness invite",
+				Command: "witnessctl witness invite",
 			},
 		}
 	case ImpairedMovedOrCopied:
@@ -116,18 +116,18 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			{Text: "if this machine is an unwanted copy of " + name + ", shut it down"},
 			{
 				Text: "if this machine is the intended witness, shut down every other copy and confirm the move:",
-				On:   name, Run: "witnessd confirm-move",
+				Host: name, Command: "witnessd confirm-move",
 			},
 		}
 	case ImpairedDiverged:
 		return []api.Remedy{
 			{
-				Text: "keep a copy of its data directory for a bug report, test its memory and disk, and remove the witness:",
-				Run:  "witnessctl witness remove " + name + " --reason 'its state has diverged'",
+				Text:    "keep a copy of its data directory for a bug report, test its memory and disk, and remove the witness:",
+				Command: "witnessctl witness remove " + name + " --reason 'its state has diverged'",
 			},
 			{
-				Text: "join it again under a new name with an empty data directory (docs/guides/replace-witness.md):",
-				Run:  "witnessctl witness invite",
+				Text:    "join it again under a new name with an empty data directory (docs/guides/replace-witness.md):",
+				Command: "witnessctl witness invite",
 			},
 		}
 	case ImpairedDisputed:
@@ -141,7 +141,7 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		return []api.Remedy{{Text: "skip the same Raft log entry on the other witnesses with `witnessd skip-entry`. " +
 			"Then start those witnesses (docs/guides/replace-witness.md)"}}
 	case ImpairedRefused:
-		return []api.Remedy{{Text: "follow the advice of this command:", On: name, Run: "witnessctl doctor"}}
+		return []api.Remedy{{Text: "follow the advice of this command:", Host: name, Command: "witnessctl doctor"}}
 	}
 	return UnreachableWitnessSteps(name)
 }

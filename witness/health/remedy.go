@@ -14,7 +14,7 @@ func remedy(do string) []api.Remedy {
 	case do == "":
 		return nil
 	case strings.HasPrefix(do, "witnessctl "):
-		return []api.Remedy{{Run: do}}
+		return []api.Remedy{{Command: do}}
 	}
 	return []api.Remedy{{Text: do}}
 }
@@ -24,8 +24,8 @@ func UnreachableWitnessSteps(silent ...string) []api.Remedy {
 	var out []api.Remedy
 	for _, name := range silent {
 		out = append(out,
-			api.Remedy{Text: "if the machine of " + name + " is running, restart the witness:", On: name, Run: "systemctl restart witnessd"},
-			api.Remedy{Text: "if the witness stops again, find the cause:", On: name, Run: "witnessctl doctor"})
+			api.Remedy{Text: "if the machine of " + name + " is running, restart the witness:", Host: name, Command: "systemctl restart witnessd"},
+			api.Remedy{Text: "if the witness stops again, find the cause:", Host: name, Command: "witnessctl doctor"})
 	}
 	return out
 }
@@ -33,16 +33,16 @@ func UnreachableWitnessSteps(silent ...string) []api.Remedy {
 // PromoteWitnessStep gives a witness its vote.
 func PromoteWitnessStep(name string) api.Remedy {
 	return api.Remedy{
-		Text: "when " + name + " has caught up with the Raft log, make it a voter:",
-		Run:  "witnessctl witness promote " + name,
+		Text:    "when " + name + " has caught up with the Raft log, make it a voter:",
+		Command: "witnessctl witness promote " + name,
 	}
 }
 
 // ApprovalSteps is for a request that waits for a second person.
 func ApprovalSteps(request uint64) []api.Remedy {
 	return []api.Remedy{{
-		Text: "a second user must approve or deny the request:",
-		Run:  fmt.Sprintf("witnessctl fence approve %d --reason 'verified independently'", request),
+		Text:    "a second user must approve or deny the request:",
+		Command: fmt.Sprintf("witnessctl fence approve %d --reason 'verified independently'", request),
 	}}
 }
 
@@ -51,8 +51,8 @@ func FormatSteps(steps []api.Remedy) string {
 	var out []string
 	for i := range steps[:min(len(steps), maxTold)] {
 		text := steps[i].Text
-		if steps[i].Run != "" {
-			text += " `" + steps[i].Run + "`" + on(steps[i].On)
+		if steps[i].Command != "" {
+			text += " `" + steps[i].Command + "`" + on(steps[i].Host)
 		}
 		out = append(out, strings.TrimSpace(text))
 	}
@@ -114,13 +114,13 @@ var shellless = []struct{ words, text, run string }{
 func AdaptForAppliances(steps []api.Remedy, appliances []string) []api.Remedy {
 	out := slices.Clone(steps)
 	for i, step := range steps {
-		if step.Run == "" || !slices.Contains(appliances, step.On) {
+		if step.Command == "" || !slices.Contains(appliances, step.Host) {
 			continue
 		}
-		fill := strings.NewReplacer("TEXT", step.Text, "NAME", step.On).Replace
+		fill := strings.NewReplacer("TEXT", step.Text, "NAME", step.Host).Replace
 		for _, row := range shellless {
-			if strings.Contains(step.Text+" "+step.Run, row.words) {
-				out[i] = api.Remedy{Text: fill(row.text), Run: fill(row.run)}
+			if strings.Contains(step.Text+" "+step.Command, row.words) {
+				out[i] = api.Remedy{Text: fill(row.text), Command: fill(row.run)}
 				break
 			}
 		}

@@ -15,7 +15,7 @@ func TestNoShellOnAnAppliance(t *testing.T) {
 	} {
 		steps := (&Impairment{Witness: "w2", Cause: cause}).NextSteps()
 		got := AdaptForAppliances(steps, []string{"w2"})
-		if slices.ContainsFunc(got, func(r api.Remedy) bool { return r.On != "" }) || !strings.Contains(FormatSteps(got), want) {
+		if slices.ContainsFunc(got, func(r api.Remedy) bool { return r.Host != "" }) || !strings.Contains(FormatSteps(got), want) {
 			t.Errorf("%s: %+v", cause, got)
 		}
 		if got := AdaptForAppliances(steps, []string{"w1"}); !slices.Equal(got, steps) {

@@ -224,12 +224,12 @@ func WrongDeviceSteps(host string, wrong ...DeviceTrust) []api.Remedy {
 		out = append(out, api.Remedy{
 			Text: fmt.Sprintf("find out which PDU outlet or BMC belongs to %s, correct the settings of device %s, and apply the configuration:",
 				host, wrong[i].Device),
-			Run: "witnessctl apply -f quorate.yaml",
+			Command: "witnessctl apply -f quorate.yaml",
 		})
 	}
 	if len(out) > 0 {
 		out = append(out,
-			api.Remedy{Text: "a device can also report Off while it restarts or has no power. If that was the cause, test the device again:", Run: "witnessctl fence test " + host})
+			api.Remedy{Text: "a device can also report Off while it restarts or has no power. If that was the cause, test the device again:", Command: "witnessctl fence test " + host})
 	}
 	return out
 }

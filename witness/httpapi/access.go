@@ -21,7 +21,7 @@ type dropInput struct {
 }
 
 func (a *API) listAccess(_ context.Context, s *witness.State, _ *ReadInput) (api.AccessBody, error) {
-	out := api.AccessBody{Meta: a.meta(s), Now: apiconv.Time(s.Wall), Open: !s.HasPrincipals(), Principals: []api.PrincipalView{}, OpenFor: list(s.AnonymousAccessClusters()), Glass: len(s.BreakGlassCodes())}
+	out := api.AccessBody{Meta: a.meta(s), Now: apiconv.Time(s.Wall), AccessControlDisabled: !s.HasPrincipals(), Principals: []api.PrincipalView{}, UnenforcedClusters: list(s.AnonymousAccessClusters()), BreakGlassCodes: len(s.BreakGlassCodes())}
 	for _, p := range s.Principals() {
 		out.Principals = append(out.Principals, viewPrincipal(p))
 	}
@@ -33,7 +33,7 @@ const hour = int64(time.Hour / time.Millisecond)
 func viewPrincipal(p *access.Principal) api.PrincipalView {
 	out := api.PrincipalView{
 		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: apiconv.Each(p.Roles, apiconv.Grant), Tokens: []api.TokenView{}, Certificates: p.Certificates,
-		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Made: apiconv.Time(p.CreatedAt), Used: apiconv.Time(p.LastUsedHour * hour), Reviewed: apiconv.Time(p.ReviewedAt), Reviewer: p.Reviewer,
+		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Created: apiconv.Time(p.CreatedAt), LastUsed: apiconv.Time(p.LastUsedHour * hour), Reviewed: apiconv.Time(p.ReviewedAt), Reviewer: p.Reviewer,
 	}
 	for i := range p.Tokens {
 		out.Tokens = append(out.Tokens, viewToken(&p.Tokens[i]))
@@ -42,7 +42,7 @@ func viewPrincipal(p *access.Principal) api.PrincipalView {
 }
 
 func viewToken(t *access.Token) api.TokenView {
-	return api.TokenView{ID: t.ID, Roles: apiconv.Each(t.Roles, apiconv.Grant), Expires: apiconv.Time(t.ExpiresAt), By: t.CreatedBy, Made: apiconv.Time(t.CreatedAt), Used: apiconv.Time(t.LastUsedHour * hour), Text: t.Description}
+	return api.TokenView{ID: t.ID, Roles: apiconv.Each(t.Roles, apiconv.Grant), Expires: apiconv.Time(t.ExpiresAt), By: t.CreatedBy, Created: apiconv.Time(t.CreatedAt), LastUsed: apiconv.Time(t.LastUsedHour * hour), Description: t.Description}
 }
 
 // mint makes a secret of 256 random bits.
@@ -53,8 +53,8 @@ func mint(prefix string) (text, id, hash string) {
 }
 
 // mintToken creates the token that o describes. It returns the secret text and the stored record.
-func mintToken(o *api.TokenOrder, by string) (text string, t access.Token, err error) {
-	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Description: o.Text, CreatedBy: cmp.Or(by, "an unnamed user")}
+func mintToken(o *api.TokenRequest, by string) (text string, t access.Token, err error) {
+	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Description: o.Description, CreatedBy: cmp.Or(by, "an unnamed user")}
 	if o.TTL != "" {
 		d, err := time.ParseDuration(o.TTL)
 		if err != nil || d <= 0 {
@@ -66,8 +66,8 @@ func mintToken(o *api.TokenOrder, by string) (text string, t access.Token, err e
 	return text, t, nil
 }
 
-func whoami(ctx context.Context, _ *struct{}) (api.WhoBody, error) {
-	return api.WhoBody{Who: apiconv.Who(callerOf(ctx).who)}, nil
+func whoami(ctx context.Context, _ *struct{}) (api.CallerBody, error) {
+	return api.CallerBody{Caller: apiconv.Who(callerOf(ctx).who)}, nil
 }
 
 func (a *API) changeAccess(ctx context.Context, cmd entry.Command) (api.AccessBody, error) {
@@ -85,15 +85,15 @@ func (a *API) revokeToken(ctx context.Context, in *dropInput) (api.AccessBody, e
 	return a.changeAccess(ctx, access.RevokeToken{ID: in.Name, By: sign(ctx, in.By, in.Reason).by, Reason: in.Reason})
 }
 
-func (a *API) reviewAccess(ctx context.Context, in *body[api.ReviewOrder]) (api.AccessBody, error) {
+func (a *API) reviewAccess(ctx context.Context, in *body[api.AccessReviewRequest]) (api.AccessBody, error) {
 	return a.changeAccess(ctx, access.ReviewAccess{Principals: in.Body.Principals, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 }
 
-func (a *API) closeCluster(ctx context.Context, in *namedInput[api.ReasonOrder]) (api.AccessBody, error) {
+func (a *API) closeCluster(ctx context.Context, in *namedInput[api.ReasonRequest]) (api.AccessBody, error) {
 	return a.changeAccess(ctx, access.CloseClusterAccess{Cluster: in.Name, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 }
 
-func (a *API) newToken(ctx context.Context, in *namedInput[api.TokenOrder]) (api.TokenBody, error) {
+func (a *API) newToken(ctx context.Context, in *namedInput[api.TokenRequest]) (api.TokenBody, error) {
 	text, t, err := mintToken(&in.Body, sign(ctx, in.Body.By, "").by)
 	if err == nil {
 		_, err = a.propose(ctx, access.AddToken{Principal: in.Name, Token: t})
@@ -101,7 +101,7 @@ func (a *API) newToken(ctx context.Context, in *namedInput[api.TokenOrder]) (api
 	return api.TokenBody{Principal: in.Name, Token: text, Info: viewToken(&t)}, err
 }
 
-func (a *API) newBreakGlassCodes(ctx context.Context, in *body[api.BreakGlassCodesOrder]) (api.BreakGlassCodesBody, error) {
+func (a *API) newBreakGlassCodes(ctx context.Context, in *body[api.BreakGlassCodesRequest]) (api.BreakGlassCodesBody, error) {
 	cmd := access.SetBreakGlassCodes{By: sign(ctx, in.Body.By, "").by}
 	codes := make([]string, in.Body.Count)
 	for i := range codes {
@@ -113,7 +113,7 @@ func (a *API) newBreakGlassCodes(ctx context.Context, in *body[api.BreakGlassCod
 	return api.BreakGlassCodesBody{Codes: codes}, err
 }
 
-func (a *API) breakGlass(ctx context.Context, in *body[api.BreakGlassOrder]) (api.BreakGlassSession, error) {
+func (a *API) breakGlass(ctx context.Context, in *body[api.BreakGlassRequest]) (api.BreakGlassSession, error) {
 	token, expires, readOnly, err := a.opts.Authenticator.UseBreakGlassCode(ctx, in.Body.Code, in.Body.By, in.Body.Reason, callerOf(ctx).address)
 	return api.BreakGlassSession{Token: token, Expires: expires.UTC(), ReadOnly: readOnly}, err
 }

@@ -85,9 +85,9 @@ func TestTheCallOfACopyRenewsNothing(t *testing.T) {
 	}
 	p.renewals, p.alive = 0, nil
 	for _, from := range []string{fromB, "192.0.2.99"} {
-		p.wants(api.RuleEnded, "of-a", from, "/v1/leases/job/renew", "{"+readyCall+"}")
-		p.wants(api.RuleEnded, "of-a", from, "/v1/leases/job/release", `{"leave":true,`+readyCall+"}")
-		p.wants(api.RuleEnded, "of-a", from, "/v1/leases/renew", batchOfA)
+		p.wants(api.RuleLeaseEnded, "of-a", from, "/v1/leases/job/renew", "{"+readyCall+"}")
+		p.wants(api.RuleLeaseEnded, "of-a", from, "/v1/leases/job/release", `{"leave":true,`+readyCall+"}")
+		p.wants(api.RuleLeaseEnded, "of-a", from, "/v1/leases/renew", batchOfA)
 	}
 	if holder := p.mem.State().Cluster("job").Primary; holder != "a" || p.renewals+len(p.alive) > 0 {
 		t.Errorf("holder %q, %d renewals, signs of life of %v", holder, p.renewals, p.alive)
@@ -103,7 +103,7 @@ func TestNoCallIsAcceptedInTheNameOfAnotherHost(t *testing.T) {
 		"/v1/clusters/job/tasks/1/step":  `{"host":"ha","text":"done"}`,
 		"/v1/fences":                     `{"op":"off","host":"hb","requester":"ha","reason":"a test"}`,
 	} {
-		p.wants(api.RuleAddress, "admin", fromB, path, body)
+		p.wants(api.RuleMemberAddress, "admin", fromB, path, body)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestAResumedSnapshotAtTheSameAddressIsRefused(t *testing.T) {
 	for range 2 { // A call may arrive twice.
 		p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":60000,`+readyCall+"}")
 	}
-	p.wants(api.RuleEnded, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":4000,`+readyCall+"}")
-	p.wants(api.RuleEnded, "of-a", fromA, "/v1/leases/job/release", `{"uptime":5000,"leave":true,`+readyCall+"}")
+	p.wants(api.RuleLeaseEnded, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":4000,`+readyCall+"}")
+	p.wants(api.RuleLeaseEnded, "of-a", fromA, "/v1/leases/job/release", `{"uptime":5000,"leave":true,`+readyCall+"}")
 	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":63000,`+readyCall+"}")
 }

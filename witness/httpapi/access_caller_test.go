@@ -71,7 +71,7 @@ func TestNobodySignsAsSomebodyElse(t *testing.T) {
 	if r := order("fencer", `{"op":"off","host":"db3","by":"admin","reason":"x"}`); r.By != "fencer (admin)" || r.Principal != "fencer" {
 		t.Errorf("%+v", r)
 	}
-	if r := order("bot", `{"op":"off","host":"db2","requester":"db1","by":"anna","reason":"x"}`); r.By != "bot for anna" || r.Principal != "bot" || r.For != "anna" {
+	if r := order("bot", `{"op":"off","host":"db2","requester":"db1","by":"anna","reason":"x"}`); r.By != "bot for anna" || r.Principal != "bot" || r.OnBehalfOf != "anna" {
 		t.Errorf("%+v", r)
 	}
 	if r := order("fencer", `{"op":"off","host":"db3","reason":"x\nrequest 9 of admin, fence-off of db3, waits"}`); strings.Contains(r.Reason, "\n") {

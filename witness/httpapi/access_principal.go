@@ -30,7 +30,7 @@ func getPrincipal(ctx context.Context, s *witness.State, in *principalInput) (ap
 type setPrincipalInput struct {
 	Name string `path:"name" maxLength:"63"`
 	Precondition
-	Body api.PrincipalOrder
+	Body api.PrincipalRequest
 }
 
 // setPrincipal declares a principal. The first of all gets a token with it: on a
@@ -42,18 +42,18 @@ func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (api.Toke
 		if err := in.check(old.Version, old.Name != ""); err != nil {
 			return api.TokenBody{}, err
 		}
-		o.Base = cmp.Or(o.Base, old.Version)
+		o.BaseVersion = cmp.Or(o.BaseVersion, old.Version)
 	}
 	cmd := access.SetPrincipal{
 		Principal: access.Principal{
 			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Disabled: o.Disabled,
 			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
 		},
-		BaseVersion: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
+		BaseVersion: o.BaseVersion, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
 	}
 	out := api.TokenBody{Principal: name}
 	if !s.HasPrincipals() {
-		text, t, err := mintToken(&api.TokenOrder{Text: "initial admin token"}, cmd.By)
+		text, t, err := mintToken(&api.TokenRequest{Description: "initial admin token"}, cmd.By)
 		if err != nil {
 			return out, err
 		}

@@ -46,12 +46,12 @@ func (a *API) session(ctx context.Context, _ *struct{}) (adminapi.SessionBody, e
 	}
 	out := adminapi.SessionBody{Meta: a.meta(s), AccessControlDisabled: who.AuthDisabled, Name: who.Name, Kind: who.Kind, AuthMethod: who.AuthMethod, Until: apiconv.Time(who.ExpiresAt), CSRF: a.csrf(c.who), Permissions: s.EffectivePermissions(who, clusters)}
 	if a.opts.Sessions != nil && !who.AuthDisabled {
-		out.AuthMethods = api.SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.IssuerHost()}
+		out.AuthMethods = api.AuthMethods{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.IssuerHost()}
 	}
 	return out, nil
 }
 
-func (a *API) signIn(ctx context.Context, in *body[api.SignInOrder]) (_ adminapi.SessionBody, err error) {
+func (a *API) signIn(ctx context.Context, in *body[api.SignInRequest]) (_ adminapi.SessionBody, err error) {
 	c, o := callerOf(ctx), in.Body
 	switch by, reason := strings.TrimSpace(o.By), strings.TrimSpace(o.Reason); {
 	case o.Token != "" && o.Code == "":

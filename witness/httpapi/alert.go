@@ -32,7 +32,7 @@ type alertInput struct {
 
 type acknowledgeInput struct {
 	AlertPath
-	Body api.AcknowledgeOrder
+	Body api.AcknowledgeRequest
 }
 
 type reviewInput struct {
@@ -48,7 +48,7 @@ func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput)
 			alerts = append(alerts, al)
 		}
 	}
-	alerts, out.More = paged(alerts, in.Pagination, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
+	alerts, out.Pagination = paged(alerts, in.Pagination, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
 	out.Alerts = apiconv.Each(alerts, apiconv.Alert)
 	return out, nil
 }

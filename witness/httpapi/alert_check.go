@@ -43,16 +43,16 @@ func (in *reportBackupInput) target(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
-func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.BackupReported, error) {
+func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.BackupReportResponse, error) {
 	s := a.b.State()
 	if err := checkAgentTask(s, "cannot accept the backup report", in.Cluster, in.Body.Host); err != nil {
-		return api.BackupReported{}, err
+		return api.BackupReportResponse{}, err
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
-		return api.BackupReported{}, err
+		return api.BackupReportResponse{}, err
 	}
 	a.opts.Checker.RecordBackupReport(in.Cluster, in.Body)
-	return api.BackupReported{Meta: a.meta(s)}, nil
+	return api.BackupReportResponse{Meta: a.meta(s)}, nil
 }
 
 // checksTime is what the checks of a declaration get together.

@@ -28,7 +28,7 @@ type receiverInput struct {
 }
 
 func (a *API) testReceiver(ctx context.Context, in *receiverInput) (api.ReceiverTestBody, error) {
-	out := api.ReceiverTestBody{Receiver: in.Name, Messages: []api.TestMessage{}}
+	out := api.ReceiverTestBody{Receiver: in.Name, Messages: []api.ReceiverTestResult{}}
 	release, err := a.slot(ctx)
 	if err != nil {
 		return out, err
@@ -36,7 +36,7 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (api.Receiver
 	defer release()
 	faults, err := a.opts.Receivers.Test(ctx, in.Name)
 	for _, name := range textutil.SortedKeys(faults) {
-		out.Messages = append(out.Messages, api.TestMessage{Witness: name, Taken: faults[name] == "", Fault: faults[name]})
+		out.Messages = append(out.Messages, api.ReceiverTestResult{Witness: name, Accepted: faults[name] == "", Error: faults[name]})
 	}
 	return out, err
 }

@@ -57,7 +57,7 @@ func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersIn
 			all = append(all, c)
 		}
 	}
-	all, out.More = paged(all, in.Pagination, 0, func(c *cluster.Cluster) string { return c.Name })
+	all, out.Pagination = paged(all, in.Pagination, 0, func(c *cluster.Cluster) string { return c.Name })
 	out.Clusters = make([]adminapi.ClusterView, len(all))
 	for i, c := range all {
 		out.Clusters[i] = viewCluster(v, c)
@@ -82,14 +82,14 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 	if !h.Status.OK() {
 		way = cluster.Remediation{NextSteps: h.NextSteps}
 	}
-	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Summary, Decisive: ver.DecisiveRule, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.IneligibleMembers, Do: way.NextSteps}
-	out.Sentence += describeLastFailover(s.Cluster(in.Cluster))
+	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Summary: ver.Summary, DecisiveRule: ver.DecisiveRule, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Ineligible: way.IneligibleMembers, NextSteps: way.NextSteps}
+	out.Summary += describeLastFailover(s.Cluster(in.Cluster))
 	if ver.Decision != nil {
-		out.Plan = apiconv.Decision(ver.Decision)
-		out.Plan.Rules = nil // they are the findings
+		out.Decision = apiconv.Decision(ver.Decision)
+		out.Decision.Findings = nil // they are the findings
 	}
 	if out.ReadOnly {
-		out.Sentence = "this witness has had no quorum for " + ago(a.b.NodeInfo().ContactAge) + ", so its information may be outdated. Last known state: " + out.Sentence
+		out.Summary = "this witness has had no quorum for " + ago(a.b.NodeInfo().ContactAge) + ", so its information may be outdated. Last known state: " + out.Summary
 	}
 	return out, nil
 }
@@ -107,13 +107,13 @@ func describeLastFailover(c *cluster.Cluster) string {
 		". For details, run `witnessctl cluster history " + c.Name + " --id last`"
 }
 
-func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (api.History, error) {
-	out := api.History{Cluster: in.Cluster}
+func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (api.ClusterHistory, error) {
+	out := api.ClusterHistory{Cluster: in.Cluster}
 	switch c, old := s.Cluster(in.Cluster), s.RemovedCluster(in.Cluster); {
 	case c != nil:
-		out.Runs = apiconv.Each(c.Transitions, apiconv.Run)
+		out.Transitions = apiconv.Each(c.Transitions, apiconv.Run)
 	case old != nil:
-		out.Runs, out.Removed = apiconv.Each(old.Transitions, apiconv.Run), &api.Removed{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
+		out.Transitions, out.Removed = apiconv.Each(old.Transitions, apiconv.Run), &api.ClusterRemoval{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
 	default:
 		return out, noCluster(s, in.Cluster)
 	}
@@ -149,7 +149,7 @@ func (in *epochInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster, Member: in.Member}
 }
 
-func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochBody, err error) {
+func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochTokenBody, err error) {
 	s, err := a.read(ctx, true) // it held when it asked, not some time before
 	if err != nil {
 		return out, err
@@ -171,5 +171,5 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochBody
 		return payload
 	})
 	signature, undecoded := base64.StdEncoding.DecodeString(sig)
-	return api.EpochBody{Meta: a.meta(s), Token: epoch.Join(payload, signature), Epoch: t.Epoch, Valid: api.Duration(t.For())}, cmp.Or(err, undecoded)
+	return api.EpochTokenBody{Meta: a.meta(s), Token: epoch.Join(payload, signature), Epoch: t.Epoch, ValidFor: api.Duration(t.For())}, cmp.Or(err, undecoded)
 }

@@ -38,10 +38,10 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.
 		n := len(corosync.QuorumOf(c).ConnectedNodes())
 		out.Clients += n
 		if n > 0 {
-			out.Active++
+			out.ActiveClusters++
 		}
 		if only == "" || only == name || only == c.Spec.QnetdName() {
-			out.Clusters = append(out.Clusters, qnetdCluster(v, c, out.Info.Contact))
+			out.Clusters = append(out.Clusters, qnetdCluster(v, c, out.Info.ContactTimeout))
 		}
 	}
 	return out, nil
@@ -50,25 +50,25 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.
 func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) api.QnetdCluster {
 	q := corosync.QuorumOf(c)
 	out := api.QnetdCluster{
-		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, Run: q.RoundIndex,
-		Epoch: c.Epoch, Holder: c.Primary, NotVoting: q.NoVoteReason, Text: witness.Evaluate(v, c.Name).Summary, Nodes: []api.QnetdNode{},
+		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, RoundIndex: q.RoundIndex,
+		Epoch: c.Epoch, Partition: c.Primary, NoVoteReason: q.NoVoteReason, Text: witness.Evaluate(v, c.Name).Summary, Nodes: []api.QnetdNode{},
 	}
 	if out.Phase == corosync.PhaseIdle {
 		out.Phase = "idle"
 	}
 	nodes := q.ConnectedNodes()
-	out.KeepActive = q.Algorithm == vote.FFSplit && len(nodes) > 0
+	out.KeepActivePartition = q.Algorithm == vote.FFSplit && len(nodes) > 0
 	slices.SortFunc(nodes, func(a, b *corosync.QuorumNode) int { return int(int64(a.ID) - int64(b.ID)) })
 	for _, n := range nodes {
 		e := n.Session
-		out.KeepActive = out.KeepActive && e.KeepActive
+		out.KeepActivePartition = out.KeepActivePartition && e.KeepActive
 		out.Nodes = append(out.Nodes, api.QnetdNode{
 			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr),
-			Heartbeat: api.Duration(time.Duration(e.Heartbeat) * time.Millisecond),
-			Config:    e.ConfigNodes, ConfigVersion: e.ConfigVersion,
-			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), AtMembership: e.MembershipHeuristics.String(), Regular: e.RegularHeuristics.String(),
-			TLS: e.TLS, Verified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now.Sub(e.Since)), Quorate: n.Quorate,
-			Silent: corosync.PeerTimeout(e.Heartbeat).Seconds(), OwnerSilent: corosync.SessionTimeout(e.Heartbeat, 0).Seconds() + contact,
+			Heartbeat:   api.Duration(time.Duration(e.Heartbeat) * time.Millisecond),
+			ConfigNodes: e.ConfigNodes, ConfigVersion: e.ConfigVersion,
+			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), MembershipHeuristics: e.MembershipHeuristics.String(), RegularHeuristics: e.RegularHeuristics.String(),
+			TLS: e.TLS, CertificateVerified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Witness: e.Owner, Age: seconds(v.State.Now.Sub(e.Since)), Quorate: n.Quorate,
+			NodeTimeout: corosync.PeerTimeout(e.Heartbeat).Seconds(), WitnessTimeout: corosync.SessionTimeout(e.Heartbeat, 0).Seconds() + contact,
 		})
 	}
 	return out

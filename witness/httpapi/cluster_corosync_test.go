@@ -41,12 +41,12 @@ func TestQuorumDevice(t *testing.T) {
 	}
 	for _, name := range []string{"files", "labcluster"} {
 		b := call[api.QnetdBody](d, "/v1/qnetd?cluster="+name)
-		if len(b.Clusters) != 1 || b.Clients != 1 || b.Active != 1 {
+		if len(b.Clusters) != 1 || b.Clients != 1 || b.ActiveClusters != 1 {
 			t.Fatalf("asked for %s: %+v", name, b)
 		}
 		c := b.Clusters[0]
 		n := c.Nodes[0]
-		if c.Name != "labcluster" || c.Holder != "n1" || !c.KeepActive || n.Owner != "w2" || n.Vote != "ACK" || n.Ring != "1.9" || n.Address != "::ffff:10.0.0.1:4000" || !n.Verified {
+		if c.Name != "labcluster" || c.Partition != "n1" || !c.KeepActivePartition || n.Witness != "w2" || n.Vote != "ACK" || n.Ring != "1.9" || n.Address != "::ffff:10.0.0.1:4000" || !n.CertificateVerified {
 			t.Errorf("%+v", c)
 		}
 	}

@@ -28,10 +28,10 @@ func (in *leaseInput[B]) target(*witness.State) access.Target {
 }
 
 // said returns a call as the state machine takes it, with what this witness knows about its sender.
-func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.MemberUpdate {
+func (a *API) said(ctx context.Context, name string, c *api.LeaseRequest) lease.MemberUpdate {
 	s, sender := a.b.State(), callerOf(ctx)
 	m := lease.MemberUpdate{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: apiconv.StoredReport(c.Report)}
-	m.Origin = lease.Origin{Machine: c.Machine, Boot: c.Boot}
+	m.Origin = lease.Origin{Machine: c.MachineID, Boot: c.BootID}
 	m.Uptime = c.Uptime.Std().Milliseconds()
 	var local []string
 	for _, text := range c.Addresses {
@@ -45,29 +45,29 @@ func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.Mem
 	return m
 }
 
-func (a *API) acquire(ctx context.Context, in *leaseInput[api.LeaseCall]) (api.LeaseAnswer, error) {
+func (a *API) acquire(ctx context.Context, in *leaseInput[api.LeaseRequest]) (api.LeaseBody, error) {
 	m := a.said(ctx, in.Lease, &in.Body)
 	m.Acquire = true
 	return a.answer(ctx, m)
 }
 
-func (a *API) renew(ctx context.Context, in *leaseInput[api.LeaseCall]) (api.LeaseAnswer, error) {
+func (a *API) renew(ctx context.Context, in *leaseInput[api.LeaseRequest]) (api.LeaseBody, error) {
 	return a.answer(ctx, a.said(ctx, in.Lease, &in.Body))
 }
 
-func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseCall]) (api.LeaseAnswer, error) {
-	m, b := a.said(ctx, in.Lease, &in.Body.LeaseCall), &in.Body
-	if b.Epoch == 0 && !b.Leave {
-		return api.LeaseAnswer{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
+func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseRequest]) (api.LeaseBody, error) {
+	m, b := a.said(ctx, in.Lease, &in.Body.LeaseRequest), &in.Body
+	if b.Epoch == 0 && !b.EndSession {
+		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
 			"Otherwise a delayed request could release the lease after the member has acquired it again")
 	}
-	m.Release, m.Epoch, m.Unused, m.Leave = true, b.Epoch, b.Unused, b.Leave
+	m.Release, m.Epoch, m.Unused, m.Leave = true, b.Epoch, b.Unused, b.EndSession
 	return a.answer(ctx, m)
 }
 
-func (a *API) answer(ctx context.Context, m lease.MemberUpdate) (api.LeaseAnswer, error) {
+func (a *API) answer(ctx context.Context, m lease.MemberUpdate) (api.LeaseBody, error) {
 	answer, err := a.hear(ctx, m)
-	return api.LeaseAnswer{LeaseResponse: answer}, err
+	return api.LeaseBody{LeaseResponse: answer}, err
 }
 
 // hear renews a session first, so that a slow disk does not cost it; then the log gets what is new.

@@ -42,7 +42,7 @@ func (b twin) Renew(ctx context.Context, id int64) (int64, error) {
 func TestAcquireAtTwoWitnesses(t *testing.T) {
 	d, door := guarded(t)
 	declareLeases(t, d.mem, "job")
-	session := lease.SessionID("job", &api.LeaseCall{Member: "a", Session: "0123456789"})
+	session := lease.SessionID("job", &api.LeaseRequest{Member: "a", Session: "0123456789"})
 	call := lease.MemberUpdate{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.MemberReport{Ready: true}}
 	call.Origin.Address = "192.0.2.1" // that of every httptest request
 	d.serve(httpapi.Options{Authenticator: door, Backend: twin{d.mem, call}})

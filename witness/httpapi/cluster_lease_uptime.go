@@ -34,7 +34,7 @@ func (u *uptimes) check(m *lease.MemberUpdate) *entry.Error {
 	key := leaseMember{m.Lease, m.Member}
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
-		return entry.Refusedf(api.RuleEnded, "the caller cannot use the session of member %s in cluster %s. "+
+		return entry.Refusedf(api.RuleLeaseEnded, "the caller cannot use the session of member %s in cluster %s. "+
 			"The caller reports a lower uptime than in an earlier call. "+
 			"It may be a copy of the member's machine, resumed from a snapshot. If so, stop the copy", m.Member, m.Lease)
 	}

@@ -30,8 +30,8 @@ type IdempotencyInput struct {
 }
 
 // fate says what a request has done in a state. That nothing is done yet only a witness with a quorum can know.
-func fate(s *witness.State, r *cluster.Request, readOnly bool) api.Fate {
-	out := api.Fate{Effect: r.Effect()}
+func fate(s *witness.State, r *cluster.Request, readOnly bool) api.RequestOutcome {
+	out := api.RequestOutcome{Effect: r.Effect()}
 	if out.Effect == api.EffectPending && r.Deadline != 0 {
 		out.Deadline = wallAt(s, r.Deadline)
 	}
@@ -55,7 +55,7 @@ func parseTimeout(text string) (time.Duration, error) {
 // success is an error: refused by a rule, or unproven.
 func (a *API) order(ctx context.Context, in IdempotencyInput, wait string, req cluster.Request) (*requestOutput, error) {
 	if in.IdempotencyKey != "" && req.IdempotencyKey != "" {
-		return nil, errorf(entry.CodeInvalid, "the request has two idempotency keys. Use either the header %s or the field `key`, not both", api.HeaderKey)
+		return nil, errorf(entry.CodeInvalid, "the request has two idempotency keys. Use either the header %s or the field `key`, not both", api.HeaderIdempotencyKey)
 	}
 	c, s := callerOf(ctx), a.b.State()
 	if err := a.permitNeeds(ctx, s, s.RequiredPermissions(&req)); err != nil {
@@ -90,7 +90,7 @@ func (a *API) order(ctx context.Context, in IdempotencyInput, wait string, req c
 	}
 	out := a.fail(err, cmp.Or(req.Cluster, a.clusterOn(req.Host)))
 	switch {
-	case out.Code == entry.CodeConflict || out.Rule == api.RuleKeys: // the log has looked for the key
+	case out.Code == entry.CodeConflict || out.Rule == api.RuleRequestKeys: // the log has looked for the key
 		out.Effect = api.EffectNone
 	case out.passing() && (proposed || !c.keyless):
 		out.Effect, out.Key = api.EffectUnknown, cmd.Request.IdempotencyKey
@@ -101,7 +101,7 @@ func (a *API) order(ctx context.Context, in IdempotencyInput, wait string, req c
 			out.Code = entry.CodeInDoubt
 			out.Message = "the request may have been accepted, but no quorum of witnesses confirmed it. " +
 				"Do not repeat it. Check its status with GET /v1/requests?consistent=1&key=" + out.Key +
-				". To make future requests safe to retry, send an " + api.HeaderKey + " header"
+				". To make future requests safe to retry, send an " + api.HeaderIdempotencyKey + " header"
 		}
 	}
 	return nil, out
@@ -141,9 +141,9 @@ func (a *API) outcome(body adminapi.RequestStatusBody, err error) (*requestOutpu
 		return nil, err
 	}
 	r := body.Request
-	ended := &Error{Meta: body.Meta, Fate: body.Fate, Code: entry.CodeUnconfirmed, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
+	ended := &Error{Meta: body.Meta, RequestOutcome: body.RequestOutcome, Code: entry.CodeUnconfirmed, Rule: r.Rule, Message: r.Message, Request: r.ID, Explain: body.Explain}
 	switch {
-	case r.Open():
+	case r.IsOpen():
 		return &requestOutput{Status: http.StatusAccepted, Body: body}, nil
 	case r.Status == cluster.StatusDone:
 		return &requestOutput{Status: http.StatusOK, Body: body}, nil
@@ -157,7 +157,7 @@ func (a *API) outcome(body adminapi.RequestStatusBody, err error) (*requestOutpu
 
 type cancelInput struct {
 	ID   uint64 `path:"id" doc:"ID of the request"`
-	Body api.ReasonOrder
+	Body api.ReasonRequest
 }
 
 // target is that of the order itself: whoever could have given it may take it back.
@@ -195,7 +195,7 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestStat
 	_, err = a.propose(ctx, cluster.CancelRequest{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
 	if entry.ErrorCode(err) == entry.CodeConflict {
 		late := a.fail(err, "")
-		late.Request, late.Effect = in.ID, api.EffectBegun
+		late.Request, late.Effect = in.ID, api.EffectStarted
 		if r := a.b.State().Request(in.ID); r != nil && !r.IsOpen() {
 			late.Effect = r.Effect()
 		}
@@ -224,6 +224,6 @@ func (a *API) listRequests(ctx context.Context, s *witness.State, in *requestsIn
 			all = append(all, api.RequestView{Request: toAgreeTo(*r), Effect: fate(s, r, readOnly).Effect})
 		}
 	}
-	out.Requests, out.More = paged(all, in.Pagination, 100, func(r api.RequestView) string { return newestFirst(r.ID) })
+	out.Requests, out.Pagination = paged(all, in.Pagination, 100, func(r api.RequestView) string { return newestFirst(r.ID) })
 	return out, nil
 }

@@ -24,7 +24,7 @@ func TestRepeatedOrder(t *testing.T) {
 	d, _ := guarded(t)
 	send := func(who, body string, status int, replayed string) {
 		t.Helper()
-		res, raw := d.call("POST", "/v1/fences", body, "Who", who, api.HeaderKey, "k")
+		res, raw := d.call("POST", "/v1/fences", body, "Who", who, api.HeaderIdempotencyKey, "k")
 		if res.StatusCode != status || res.Header.Get(httpapi.HeaderReplayed) != replayed {
 			t.Errorf("%s: %d %v %s", who, res.StatusCode, res.Header, raw)
 		}
@@ -33,7 +33,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", reboot, 202, "true")
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	send("fencer", reboot, 200, "true")
-	if got := want[adminapi.RequestStatusBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.PowerOff == nil || got.PowerOff.Grade != api.GradeObserved {
+	if got := want[adminapi.RequestStatusBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderIdempotencyKey, `"k"`); got.PowerOff == nil || got.PowerOff.EvidenceKind != api.EvidenceObservedOff {
 		t.Errorf("a reboot without its proof: %+v", got)
 	}
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
@@ -41,7 +41,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("admin", reboot, 202, "") // another one's key
 	d.settle(cluster.OutcomeUnknown, host.EvidenceUnknown, "no answer")
 	send("admin", reboot, 424, "true")
-	if raw := d.expect(401, "POST", "/v1/fences", reboot, api.HeaderKey, "k"); strings.Contains(raw, "effect") {
+	if raw := d.expect(401, "POST", "/v1/fences", reboot, api.HeaderIdempotencyKey, "k"); strings.Contains(raw, "effect") {
 		t.Errorf("a repetition that is not let in speaks for the order: %s", raw)
 	}
 	if got := want[api.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests; len(got) != 1 || got[0].Effect != api.EffectDone {
@@ -73,7 +73,7 @@ func TestOrderWithoutMajority(t *testing.T) {
 		if d.serve(httpapi.Options{Backend: deaf{d.mem}, Authenticator: door}); !tc.sent {
 			cutOff(d)
 		}
-		header := []string{"Who", "fencer", api.HeaderKey, tc.key}
+		header := []string{"Who", "fencer", api.HeaderIdempotencyKey, tc.key}
 		if tc.key == "" {
 			header = header[:2]
 		}

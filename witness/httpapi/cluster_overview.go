@@ -37,29 +37,29 @@ func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *cluster
 	return out, nil
 }
 
-func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *api.HolderLease {
+func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *api.PrimaryLease {
 	lease, ok := s.KV.Lease(c.PrimaryLease)
 	if !ok {
 		return nil
 	}
-	out := &api.HolderLease{TTL: lease.TTL}
+	out := &api.PrimaryLease{TTL: lease.TTL}
 	if since, known := a.b.SinceRenewal(lease.ID); lease.Dead {
-		out.Left = new(0.0)
+		out.SecondsLeft = new(0.0)
 	} else if known {
-		out.Left = new(seconds(max(0, time.Duration(lease.TTL)*time.Second-since)))
+		out.SecondsLeft = new(seconds(max(0, time.Duration(lease.TTL)*time.Second-since)))
 	}
 	return out
 }
 
-func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) bool) []api.PathView {
-	out := []api.PathView{}
+func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) bool) []api.FencePathView {
+	out := []api.FencePathView{}
 	for _, m := range c.Spec.Members {
 		spec := v.State.HostSpec(m.Host)
 		if spec == nil || !sees("", m.Host) {
 			continue
 		}
 		if ok, none := v.State.CheckHasDevice(m.Host); !ok {
-			out = append(out, api.PathView{Host: m.Host, Word: "none", Text: none.Text})
+			out = append(out, api.FencePathView{Host: m.Host, Status: "none", Text: none.Text})
 		}
 		for _, step := range spec.Fence {
 			out = append(out, viewPath(v, m.Host, step))
@@ -68,7 +68,7 @@ func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) b
 	return out
 }
 
-func viewPath(v witness.View, name string, step host.FenceStep) api.PathView {
+func viewPath(v witness.View, name string, step host.FenceStep) api.FencePathView {
 	trust := v.State.DeviceTrust(name, step.Device)
 	var ready, faults []string
 	for _, p := range v.State.Host(name).FencePaths {
@@ -83,25 +83,25 @@ func viewPath(v witness.View, name string, step host.FenceStep) api.PathView {
 		}
 	}
 	checked := textutil.Either(len(ready) > 0, "reachable from "+strings.Join(ready, ", "), "no witness has checked the device")
-	out := api.PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.FollowsHost}
+	out := api.FencePathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Tested: trust.FollowsHost}
 	switch {
 	case trust.WrongReason != "":
-		out.Word, out.Text = "wrong", trust.WrongReason
+		out.Status, out.Text = "wrong", trust.WrongReason
 	case v.State.Config.Device(step.Device).IsPassive():
-		out.Word, out.Text = "passive", cmp.Or(append(faults, "the witnesses cannot control this device")...)
+		out.Status, out.Text = "passive", cmp.Or(append(faults, "the witnesses cannot control this device")...)
 	case len(ready) == 0 && len(faults) > 0:
-		out.Word, out.Text = "unreachable", textutil.Some(faults, 3)
+		out.Status, out.Text = "unreachable", textutil.Some(faults, 3)
 	case trust.FollowsHost:
-		out.Word, out.Text = "tested", fmt.Sprintf("the device was seen to power off %s (%s)", name, checked)
+		out.Status, out.Text = "tested", fmt.Sprintf("the device was seen to power off %s (%s)", name, checked)
 	default:
-		out.Word, out.Text = "untested", fmt.Sprintf("the device has never been seen to power off %s (%s)", name, checked)
+		out.Status, out.Text = "untested", fmt.Sprintf("the device has never been seen to power off %s (%s)", name, checked)
 	}
 	return out
 }
 
 // names asks the DNS server of this witness. A role without an address has an empty A.
-func (a *API) names(c *cluster.Cluster) []api.NameView {
-	out := []api.NameView{}
+func (a *API) names(c *cluster.Cluster) []api.DNSNameView {
+	out := []api.DNSNameView{}
 	if c.Spec.Zone == "" || a.opts.TraceDNS == nil {
 		return out
 	}
@@ -118,14 +118,14 @@ func (a *API) names(c *cluster.Cluster) []api.NameView {
 	return out
 }
 
-func (a *API) ask(name, typ string) api.NameView {
-	out := api.NameView{Name: name, Type: typ, Values: []string{}}
+func (a *API) ask(name, typ string) api.DNSNameView {
+	out := api.DNSNameView{Name: name, Type: typ, Values: []string{}}
 	t, err := a.opts.TraceDNS(name, typ, netip.Addr{})
 	if err != nil {
 		out.Text = err.Error()
 		return out
 	}
-	out.Text = strings.TrimSpace(textutil.Either(t.Rcode == "NOERROR", "", t.Rcode) + " " + t.Notice)
+	out.Text = strings.TrimSpace(textutil.Either(t.Rcode == "NOERROR", "", t.Rcode) + " " + t.ExtendedError)
 	for _, record := range t.Answer {
 		if f := strings.Fields(record); len(f) == 5 && f[3] == typ { // name, TTL, class, type, address
 			out.TTL, _ = strconv.Atoi(f[1]) // we have just written it

@@ -30,7 +30,7 @@ func TestClusterOverview(t *testing.T) {
 	}})
 	d.mem.SetRenewal(1, 3*time.Second)
 	o := want[adminapi.ClusterOverview](d, http.StatusOK, "GET", path, "")
-	must.Equal(t, fmt.Sprint(o.Lease.TTL, *o.Lease.Left, o.Forecast.Candidates, *o.Forecast.Lag), "20 17 [pg2 pg3] 100")
+	must.Equal(t, fmt.Sprint(o.Lease.TTL, *o.Lease.SecondsLeft, o.Forecast.Candidates, *o.Forecast.Lag), "20 17 [pg2 pg3] 100")
 	has(t, fmt.Sprint(o.FencePaths), "true tested the device was seen to power off db1 (reachable from w1)", "false unreachable w1: no route", "false wrong off while it lived")
 
 	res, _ := d.call("GET", path, "")

@@ -26,7 +26,7 @@ type requestOutput struct {
 type switchoverInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
 	IdempotencyInput
-	Body api.SwitchoverOrder
+	Body api.SwitchoverRequest
 }
 
 func (in *switchoverInput) target(*witness.State) access.Target {
@@ -50,7 +50,7 @@ func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutp
 		return nil, err
 	}
 	return a.order(ctx, in.IdempotencyInput, o.Wait, sign(ctx, o.By, o.Reason).request(cluster.Request{
-		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, IdempotencyKey: o.Key, Override: o.Override, Timeout: timeout,
+		Kind: cluster.RequestSwitchover, Cluster: in.Cluster, To: o.To, Reason: o.Reason, IdempotencyKey: o.IdempotencyKey, Override: o.Override, Timeout: timeout,
 	}))
 }
 
@@ -111,7 +111,7 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminap
 		return adminapi.RequestStatusBody{}, noRequest(id)
 	}
 	m := a.meta(s)
-	return adminapi.RequestStatusBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), PowerOff: apiconv.Action(s.Action(r.PowerOffAction)), Explain: a.explain(r)}, nil
+	return adminapi.RequestStatusBody{Meta: m, RequestOutcome: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), PowerOff: apiconv.Action(s.Action(r.PowerOffAction)), Explain: a.explain(r)}, nil
 }
 
 func noRequest(id uint64) error {
@@ -127,7 +127,7 @@ func toAgreeTo(r cluster.Request) *api.Request {
 
 type approvalInput struct {
 	ID   uint64 `path:"id"`
-	Body api.ApprovalOrder
+	Body api.ApprovalRequest
 }
 
 func (in *approvalInput) target(s *witness.State) access.Target {

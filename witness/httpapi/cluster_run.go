@@ -51,18 +51,18 @@ type runsInput struct {
 }
 
 // listRuns looks at one run of most clusters: the first that is too old for the list.
-func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (api.RunList, error) {
-	rows, sees := []api.RunRow{}, a.sees(ctx, s)
+func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (api.TransitionList, error) {
+	rows, sees := []api.TransitionSummary{}, a.sees(ctx, s)
 	for name, c := range s.Clusters() {
 		for _, run := range slices.Backward(c.Transitions) {
-			at, _ := slices.BinarySearchFunc(rows, run.ID, func(row api.RunRow, id uint64) int { return cmp.Or(cmp.Compare(id, row.ID), -1) })
+			at, _ := slices.BinarySearchFunc(rows, run.ID, func(row api.TransitionSummary, id uint64) int { return cmp.Or(cmp.Compare(id, row.ID), -1) })
 			if at == in.Limit || !sees(name, "") {
 				break
 			}
 			outage, _, _ := run.Outage()
-			row := api.RunRow{
+			row := api.TransitionSummary{
 				Cluster: name, ID: run.ID, Kind: run.Kind, From: run.From, To: run.To, Outcome: run.State,
-				Seconds: run.Duration().Seconds(), Outage: outage.Seconds(),
+				Seconds: run.Duration().Seconds(), OutageSeconds: outage.Seconds(),
 			}
 			if len(run.Phases) > 0 {
 				row.Time = apiconv.Time(run.Phases[0].Wall)
@@ -70,5 +70,5 @@ func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (ap
 			rows = slices.Insert(rows[:min(len(rows), in.Limit-1)], at, row)
 		}
 	}
-	return api.RunList{Runs: rows}, nil
+	return api.TransitionList{Transitions: rows}, nil
 }

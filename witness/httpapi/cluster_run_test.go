@@ -38,7 +38,7 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	must.Equal(t, slices.Contains(run.Rules, api.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "eligible=pg2,pg3 ineligible=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
 	var phases, events []string
 	for _, p := range run.Phases {
-		phases = append(phases, fmt.Sprint(p.Name, " ", len(p.Rules) > 0))
+		phases = append(phases, fmt.Sprint(p.Name, " ", len(p.Findings) > 0))
 	}
 	for _, ev := range run.Events {
 		events = append(events, ev.Kind)
@@ -55,6 +55,6 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 		d.mem.Grant(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
 		must.Equal(t, len(d.run(id).Transition.Rules) > 0, i < 9, i)
 	}
-	runs, all := want[api.RunList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Runs, d.mem.Demo().Transitions
+	runs, all := want[api.TransitionList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Transitions, d.mem.Demo().Transitions
 	must.Equal(t, fmt.Sprint(len(runs), runs[0].ID, runs[2].ID), fmt.Sprint(3, all[10].ID, all[8].ID))
 }

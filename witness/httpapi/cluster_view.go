@@ -53,7 +53,7 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 	for _, spec := range c.Spec.Members {
 		if c.MemberNamed(spec.Name) == nil {
 			out = append(out, api.MemberView{
-				Name: spec.Name, Host: spec.Host, Role: api.RoleAbsent, Fenced: s.Host(spec.Host).Fenced, Unfit: "not reporting to the witnesses",
+				Name: spec.Name, Host: spec.Host, Role: api.RoleAbsent, Fenced: s.Host(spec.Host).Fenced, IneligibleReason: "not reporting to the witnesses",
 			})
 		}
 	}
@@ -61,7 +61,7 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 		m := &c.Members[i]
 		mv := api.MemberView{
 			Name: m.Name, Host: m.Host, Role: api.RoleReplica, State: m.State, Timeline: m.Timeline, Version: m.Version,
-			Fenced: m.Host != "" && s.Host(m.Host).Fenced, Unfit: unfit(s, c, m),
+			Fenced: m.Host != "" && s.Host(m.Host).Fenced, IneligibleReason: unfit(s, c, m),
 		}
 		if m.Name == c.Primary {
 			mv.Role = api.RolePrimary
@@ -74,7 +74,7 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 			}
 			mv.Lag = &lag
 		}
-		mv.Ready = mv.Unfit == ""
+		mv.Ready = mv.IneligibleReason == ""
 		out = append(out, mv)
 	}
 	slices.SortFunc(out, func(a, b api.MemberView) int { return strings.Compare(a.Name, b.Name) })
@@ -107,16 +107,16 @@ func votingMembers(s *witness.State, c *cluster.Cluster) []api.MemberView {
 	out := make([]api.MemberView, 0, len(c.Spec.Members))
 	for _, spec := range c.Spec.Members {
 		link := c.Kind().Connection(c, spec.Name)
-		mv := api.MemberView{Name: spec.Name, Host: spec.Host, Role: api.RoleReplica, Fenced: s.Host(spec.Host).Fenced, State: link.State, Unfit: link.IneligibleReason}
+		mv := api.MemberView{Name: spec.Name, Host: spec.Host, Role: api.RoleReplica, Fenced: s.Host(spec.Host).Fenced, State: link.State, IneligibleReason: link.IneligibleReason}
 		if s.IsServing(c, spec.Name) {
 			mv.Role = api.RolePrimary
 		} else if link.SignOfLife == message.None {
 			mv.Role = api.RoleAbsent
 		}
 		if mv.Fenced {
-			mv.Unfit = "its host is fenced"
+			mv.IneligibleReason = "its host is fenced"
 		}
-		mv.Ready = mv.Unfit == ""
+		mv.Ready = mv.IneligibleReason == ""
 		out = append(out, mv)
 	}
 	slices.SortFunc(out, func(a, b api.MemberView) int { return strings.Compare(a.Name, b.Name) })

@@ -107,7 +107,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.ConfigC
 		}
 	}
 	if refused := witness.PreviewConfigure(s, cfg); refused != nil {
-		out.Errors = append(out.Errors, api.ConfigError{File: in.File, Msg: refused.Error()})
+		out.Errors = append(out.Errors, api.ConfigError{File: in.File, Message: refused.Error()})
 		return out, nil
 	}
 	var doubts api.ConfigErrors
@@ -175,15 +175,15 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Manifest, cfg, beside 
 		})
 	}
 	faults = tell(func(t api.DeviceTest) []string {
-		if t.Certain {
-			return t.Faults
+		if t.Definitive {
+			return t.Errors
 		}
 		return nil
 	})
 	warnings = tell(func(t api.DeviceTest) []string {
 		texts := t.Warnings
-		if !t.Certain {
-			for _, text := range t.Faults {
+		if !t.Definitive {
+			for _, text := range t.Errors {
 				texts = append(texts, "the test failed from witness "+node+": "+text)
 			}
 		}

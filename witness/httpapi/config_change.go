@@ -115,7 +115,7 @@ func unconfirmed(plan *adminapi.ConfigApplyResponse, why string, names []string)
 	for i := range text {
 		text[i] = escape.Line(text[i])
 	}
-	return &Error{Meta: plan.Meta, Code: entry.CodeRefused, Rule: api.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
+	return &Error{Meta: plan.Meta, Code: entry.CodeRefused, Rule: api.RuleConfigConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
 }
 
 const (
@@ -146,7 +146,7 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 // insist proposes a command that counts once until the log has answered. A slow log, or another
 // leader, is no reason to leave somebody in doubt; only a majority that stays away is.
 func (a *API) insist(ctx context.Context, cmd entry.Command) (witness.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, api.OutcomeTime)
+	ctx, cancel := context.WithTimeout(ctx, api.ConfigOutcomeTimeout)
 	defer cancel()
 	for {
 		res, err := a.propose(ctx, cmd)

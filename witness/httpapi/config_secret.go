@@ -45,11 +45,11 @@ func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (api.Se
 			switch {
 			case !entry.IsSecretSetting(name) || value == "":
 			case !entry.IsSealed(value):
-				out.Clear++
+				out.Unencrypted++
 			case entry.SealedVersion(value) == out.Version:
-				out.Sealed++
+				out.Encrypted++
 			default:
-				out.Old++
+				out.EncryptedWithOldKey++
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func answered(s *witness.State, p *pool.Pool) []string {
 
 type poolOrderInput struct {
 	Pool string `path:"pool" maxLength:"63"`
-	Body api.PoolOrderBody
+	Body api.PoolOverrideRequest
 }
 
 func (a *API) listPools(_ context.Context, s *witness.State, _ *ReadInput) (api.PoolsBody, error) {
@@ -43,59 +43,59 @@ func (a *API) listPools(_ context.Context, s *witness.State, _ *ReadInput) (api.
 	out := api.PoolsBody{Now: clock.Time(a.b.View().Now), Pools: []api.PoolBody{}}
 	for _, m := range a.b.NodeInfo().Witnesses {
 		if !m.Alive {
-			out.Silent = append(out.Silent, m.Name)
+			out.UnreachableWitnesses = append(out.UnreachableWitnesses, m.Name)
 		}
 	}
 	for _, p := range s.Pools() {
 		out.Pools = append(out.Pools, api.PoolBody{
-			Pool:     apiconv.Pool(p, clock),
-			Zone:     p.Spec.Zone,
-			Record:   poolRecord(p),
-			Answered: answered(s, p),
+			Pool:   apiconv.Pool(p, clock),
+			Zone:   p.Spec.Zone,
+			Record: poolRecord(p),
+			Served: answered(s, p),
 		})
 	}
 	return out, nil
 }
 
-func (a *API) orderPool(ctx context.Context, in *poolOrderInput) (api.PoolOrdered, error) {
+func (a *API) orderPool(ctx context.Context, in *poolOrderInput) (api.OverrideResponse, error) {
 	o := in.Body
-	span, err := parseFor(o.For)
+	span, err := parseFor(o.Duration)
 	if err != nil {
-		return api.PoolOrdered{}, err
+		return api.OverrideResponse{}, err
 	}
-	order := pool.PoolOrder{Pool: in.Pool, Target: o.Target, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason, Anyway: o.Anyway}
+	order := pool.PoolOrder{Pool: in.Pool, Target: o.Target, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason, Anyway: o.Force}
 	if !o.DryRun {
 		res, err := a.propose(ctx, order)
-		return api.PoolOrdered{ID: res.ID}, err
+		return api.OverrideResponse{ID: res.ID}, err
 	}
 	if _, err := a.read(ctx, true); err != nil { // who is cut off would judge by its own checks alone
-		return api.PoolOrdered{}, err
+		return api.OverrideResponse{}, err
 	}
 	v := a.b.View()
 	next, refused := witness.PreviewPool(v, order)
 	if refused != nil {
-		return api.PoolOrdered{}, refused
+		return api.OverrideResponse{}, refused
 	}
-	return api.PoolOrdered{Meta: a.meta(v.State), Chosen: next.Chosen, DryRunSummary: next.Why}, nil
+	return api.OverrideResponse{Meta: a.meta(v.State), Chosen: next.Chosen, DryRunSummary: next.Why}, nil
 }
 
 type prepareInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
-	Body    api.PrepareBody
+	Body    api.DNSPrepareRequest
 }
 
 func (in *prepareInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
-func preparation(v witness.View, c *cluster.Cluster) *api.Preparation {
+func preparation(v witness.View, c *cluster.Cluster) *api.DNSPreparation {
 	p := c.PreparedChange
 	if p == nil {
 		return nil
 	}
-	out := api.Preparation{By: p.By, Reason: p.Reason}
+	out := api.DNSPreparation{By: p.By, Reason: p.Reason}
 	if p.Expires != 0 {
-		out.Left = max(seconds(p.Expires.Sub(v.Now)), 0.001)
+		out.SecondsLeft = max(seconds(p.Expires.Sub(v.Now)), 0.001)
 	}
 	return &out
 }
@@ -112,12 +112,12 @@ func parseFor(text string) (time.Duration, error) {
 	return d, nil
 }
 
-func (a *API) prepareCluster(ctx context.Context, in *prepareInput) (api.PoolOrdered, error) {
+func (a *API) prepareCluster(ctx context.Context, in *prepareInput) (api.OverrideResponse, error) {
 	o := in.Body
-	span, err := parseFor(o.For)
+	span, err := parseFor(o.Duration)
 	if err != nil {
-		return api.PoolOrdered{}, err
+		return api.OverrideResponse{}, err
 	}
 	res, err := a.propose(ctx, cluster.PrepareCluster{Cluster: in.Cluster, State: o.State, Duration: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason})
-	return api.PoolOrdered{ID: res.ID}, err
+	return api.OverrideResponse{ID: res.ID}, err
 }

@@ -66,18 +66,18 @@ type traceInput struct {
 	Client string `query:"client" maxLength:"64" doc:"IP address of the client, for names whose response depends on the client"`
 }
 
-func (a *API) trace(_ context.Context, in *traceInput) (api.Trace, error) {
+func (a *API) trace(_ context.Context, in *traceInput) (api.DNSTrace, error) {
 	client, err := netip.ParseAddr(in.Client)
 	if err != nil && in.Client != "" {
-		return api.Trace{}, errorf(entry.CodeInvalid, "client: %q is not an IP address", in.Client)
+		return api.DNSTrace{}, errorf(entry.CodeInvalid, "client: %q is not an IP address", in.Client)
 	}
 	t, err := a.opts.TraceDNS(in.Name, in.Type, client)
 	if err != nil {
-		return api.Trace{}, errorf(entry.CodeInvalid, "%v", err)
+		return api.DNSTrace{}, errorf(entry.CodeInvalid, "%v", err)
 	}
 	return *t, nil
 }
 
-func (a *API) propagation(context.Context, *struct{}) (api.SpreadsBody, error) {
-	return api.SpreadsBody{Changes: a.opts.DNSPropagation()}, nil
+func (a *API) propagation(context.Context, *struct{}) (api.DNSPropagationsBody, error) {
+	return api.DNSPropagationsBody{Changes: a.opts.DNSPropagation()}, nil
 }

@@ -14,7 +14,7 @@ import (
 
 type zoneKeyInput struct {
 	Zone string `path:"zone" maxLength:"255"`
-	Body api.ZoneKeyOrder
+	Body api.ZoneKeyRequest
 }
 
 func (a *API) orderZoneKey(ctx context.Context, in *zoneKeyInput) (api.ZoneKeysBody, error) {
@@ -31,13 +31,13 @@ func (a *API) orderZoneKey(ctx context.Context, in *zoneKeyInput) (api.ZoneKeysB
 func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command, error) {
 	by := sign(ctx, in.Body.By, "").by
 	wait := 24 * time.Hour
-	if in.Body.DSTime != "" {
+	if in.Body.DSTTL != "" {
 		var err error
-		if wait, err = time.ParseDuration(in.Body.DSTime); err != nil || wait < 0 {
-			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q must be a duration, such as 24h", in.Body.DSTime)
+		if wait, err = time.ParseDuration(in.Body.DSTTL); err != nil || wait < 0 {
+			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q must be a duration, such as 24h", in.Body.DSTTL)
 		}
 	}
-	if !in.Body.Seen && in.Body.Leave == "" {
+	if !in.Body.DSPublished && in.Body.Disable == "" {
 		if a.opts.NewZoneKey == nil {
 			return nil, errorf(entry.CodeNotFound, noDNS)
 		}
@@ -48,19 +48,19 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command
 	keys := a.b.State().ZoneKeys()
 	at := slices.IndexFunc(keys, func(k zone.ZoneKey) bool {
 		waits := k.Stage == zone.KeyReady || k.Stage == zone.KeyIncoming
-		return !k.ZSK && k.Zone == zone.ZoneName(in.Zone) && (waits || in.Body.Leave != "")
+		return !k.ZSK && k.Zone == zone.ZoneName(in.Zone) && (waits || in.Body.Disable != "")
 	})
 	switch {
-	case at < 0 && in.Body.Leave != "":
+	case at < 0 && in.Body.Disable != "":
 		return nil, errorf(entry.CodeNotFound, "the witnesses manage no DNSSEC key for zone %s", in.Zone)
-	case in.Body.Leave == "start" && keys[at].Idle == 0 && a.b.State().LeavesDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
+	case in.Body.Disable == "start" && keys[at].Idle == 0 && a.b.State().LeavesDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
 		return nil, errorf(entry.CodeConflict, "DNSSEC is already being disabled for zone %s. See `witnessctl dns key list`",
 			strings.TrimSuffix(keys[at].Zone, "."))
 	case at < 0:
 		return nil, errorf(entry.CodeConflict, "zone %s has no DNSSEC key that is waiting for its DS record in the parent zone. "+
 			"Check `witnessctl dns key list`", in.Zone)
 	}
-	stage := map[string]string{"": zone.KeyActive, "start": zone.KeyEnding, "ds-withdrawn": zone.KeyLeaving, "cancel": zone.KeyIncoming}[in.Body.Leave]
+	stage := map[string]string{"": zone.KeyActive, "start": zone.KeyEnding, "ds-withdrawn": zone.KeyLeaving, "cancel": zone.KeyIncoming}[in.Body.Disable]
 	return zone.MoveZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTime: wait, By: by}, nil
 }
 
@@ -72,9 +72,9 @@ func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.Z
 		split[k.Zone] = split[k.Zone] || k.ZSK && k.Stage == zone.KeyActive
 	}
 	for _, k := range s.ZoneKeys() {
-		key := api.ZoneKey{Zone: k.Zone, ID: k.ID, Signs: "everything", DS: k.DS, Stage: k.Stage, Rest: max(0, k.Until.Sub(now)).Seconds()}
+		key := api.ZoneKey{Zone: k.Zone, ID: k.ID, Signs: "everything", DS: k.DS, Stage: k.Stage, SecondsLeft: max(0, k.Until.Sub(now)).Seconds()}
 		if k.Idle != 0 {
-			key.Stage, key.Rest = "idle", max(0, k.Idle.Add(zone.IdleKeyTime).Sub(now)).Seconds()
+			key.Stage, key.SecondsLeft = "idle", max(0, k.Idle.Add(zone.IdleKeyTime).Sub(now)).Seconds()
 		}
 		switch {
 		case k.ZSK:

@@ -110,7 +110,7 @@ func (w *sharedWorld) addUser(name string, roles ...string) {
 func (w *sharedWorld) memberCall(name, member string) lease.MemberUpdate {
 	session := lease.StateOf(w.mem.State().Cluster(name)).Replica(member).Session
 	if session == 0 {
-		session = lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
+		session = lease.SessionID(name, &api.LeaseRequest{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
 	}
 	return lease.MemberUpdate{Lease: name, Member: member, Session: session, Report: lease.MemberReport{Ready: true}, Acquire: true}
 }

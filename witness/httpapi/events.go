@@ -52,7 +52,7 @@ func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput)
 			continue
 		}
 		if n := len(out.Events); n == cmp.Or(in.Limit, 1000) {
-			out.More = more(strconv.FormatUint(out.Events[n-1].Seq, 10))
+			out.Pagination = more(strconv.FormatUint(out.Events[n-1].Seq, 10))
 			break
 		}
 		out.Events = append(out.Events, apiconv.Event(ev))

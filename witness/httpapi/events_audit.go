@@ -35,15 +35,15 @@ type exportInput struct {
 }
 
 func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
-	out := api.AuditBody{Last: s.LastEventSeq(), Head: s.HeadHash(), Signers: []api.AuditProof{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
+	out := api.AuditBody{LastSeq: s.LastEventSeq(), HeadHash: s.HeadHash(), Signers: []api.AuditCheckpoint{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
 	if a.sees(ctx, s)("", "") {
 		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.AllCollectorProgress(), apiconv.CollectorStatus)
 	}
 	if a.opts.Audit != nil {
-		out.First, out.Archived = a.opts.Audit.ArchivedRange()
+		out.FirstSeq, out.ArchivedSeq = a.opts.Audit.ArchivedRange()
 	}
 	for _, g := range s.Signers() {
-		p := api.AuditProof{Witness: g.Node}
+		p := api.AuditCheckpoint{Witness: g.Node}
 		if k := g.ActiveKey(); k != nil {
 			p.Key = k.ID
 		}
@@ -55,8 +55,8 @@ func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.Au
 	return out, nil
 }
 
-func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.KeysBody, error) {
-	out := api.KeysBody{Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []api.AuditKey{}}
+func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.AuditKeysBody, error) {
+	out := api.AuditKeysBody{Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []api.AuditKey{}}
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
 			out.Keys = append(out.Keys, api.AuditKey{Witness: g.Node, ID: k.ID, Public: k.PublicKey, Since: k.SinceIndex, Until: k.UntilIndex})

@@ -166,7 +166,7 @@ func beginEvents(w http.ResponseWriter) {
 // write sends what a state has beyond what was sent, after a gap if something is missing.
 func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*entry.Event) bool) error {
 	if to := min(max(st.next, oldest(s)), s.LastEventSeq()+1); to != st.next {
-		gap := api.Event{Seq: to - 1, Index: s.Index, Time: apiconv.Time(s.Wall), Code: KindGap, Kind: KindGap, Level: entry.SeverityWarn}
+		gap := api.Event{Seq: to - 1, Index: s.Index, Time: apiconv.Time(s.Wall), Code: KindGap, Kind: KindGap, Severity: entry.SeverityWarn}
 		gap.Text = fmt.Sprintf("the events up to number %d are no longer in the stream. "+
 			"Reload the current state from the API, and get the missed events from GET /v1/audit/export", gap.Seq)
 		if to < st.next {

@@ -59,7 +59,7 @@ func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput)
 	}
 	all := actions(s, wanted)
 	out := adminapi.FencesBody{Actions: apiconv.Each(all[max(0, len(all)-maxActions):], apiconv.Action)}
-	out.Hosts, out.More = paged(a.hosts(s, wanted), in.Pagination, 0, func(h adminapi.HostView) string { return h.Name })
+	out.Hosts, out.Pagination = paged(a.hosts(s, wanted), in.Pagination, 0, func(h adminapi.HostView) string { return h.Name })
 	return out, nil
 }
 

@@ -71,7 +71,7 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	if refused != nil {
 		return nil, refused
 	}
-	return &requestOutput{Status: http.StatusOK, Body: adminapi.RequestStatusBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), DryRunSummary: describe(&v, &ver)}}, nil
+	return &requestOutput{Status: http.StatusOK, Body: adminapi.RequestStatusBody{Meta: a.meta(v.State), RequestOutcome: api.RequestOutcome{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), DryRunSummary: describe(&v, &ver)}}, nil
 }
 
 type fenceHistoryInput struct {
@@ -91,7 +91,7 @@ func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHisto
 			all = append(all, api.FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
 		}
 	}
-	out.Records, out.More = paged(all, in.Pagination, 100, func(r api.FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
+	out.Records, out.Pagination = paged(all, in.Pagination, 100, func(r api.FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
 	return out, nil
 }
 
@@ -126,7 +126,7 @@ func describe(v *witness.View, ver *cluster.Verdict) string {
 
 // toStoredRequest returns the order as the state machine takes it.
 func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
-	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, IdempotencyKey: o.Key, Override: o.Override}
+	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, IdempotencyKey: o.IdempotencyKey, Override: o.Override}
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot
 	}

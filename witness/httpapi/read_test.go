@@ -34,7 +34,7 @@ func TestGolden(t *testing.T) {
 	get("cluster-vacant", "/v1/clusters/demo")
 	d.mem.Put(t, "leader", "pg2", 2)
 	get("history", "/v1/clusters/demo/history")
-	has(t, call[api.Explanation](d, "/v1/clusters/demo/explain").Sentence, "pg2 became the primary in the last failover")
+	has(t, call[api.Explanation](d, "/v1/clusters/demo/explain").Summary, "pg2 became the primary in the last failover")
 	get("events", "/v1/events?since=-3")
 	get("status-after", "/v1/status")
 }

@@ -73,24 +73,24 @@ func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (
 	}
 	for _, p := range s.Config.Plans {
 		all = append(all, api.PlanView{
-			Name:      p.Name,
-			Clusters:  p.Clusters,
-			Generated: len(p.Steps) == 0,
-			Last:      last[p.Name],
+			Name:          p.Name,
+			Clusters:      p.Clusters,
+			Generated:     len(p.Steps) == 0,
+			LastExecution: last[p.Name],
 		})
 	}
 	for name := range s.Clusters() {
 		if !in.Configured {
 			all = append(all, api.PlanView{
-				Name:      name,
-				Clusters:  []string{name},
-				Generated: true,
-				Last:      last[name],
+				Name:          name,
+				Clusters:      []string{name},
+				Generated:     true,
+				LastExecution: last[name],
 			})
 		}
 	}
 	all = slices.DeleteFunc(all, func(p api.PlanView) bool { return !seesAll(sees, p.Clusters) })
-	out.Plans, out.More = paged(all, in.Pagination, 0, func(p api.PlanView) string { return p.Name })
+	out.Plans, out.Pagination = paged(all, in.Pagination, 0, func(p api.PlanView) string { return p.Name })
 	return out, nil
 }
 
@@ -128,7 +128,7 @@ func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adm
 type startInput struct {
 	Plan string `path:"plan" maxLength:"63" doc:"name of a configured plan or of a cluster"`
 	IdempotencyInput
-	Body api.StartOrder
+	Body api.StartExecutionRequest
 }
 
 func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, error) {
@@ -141,7 +141,7 @@ func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, 
 type backInput struct {
 	ID uint64 `path:"execution" doc:"ID of the execution"`
 	IdempotencyInput
-	Body api.StartOrder
+	Body api.StartExecutionRequest
 }
 
 func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, error) {
@@ -163,7 +163,7 @@ func attribution(ctx context.Context, by, reason string) (entry.Attribution, str
 	return who, sig.person
 }
 
-func (a *API) start(ctx context.Context, w recovery.Wish, in IdempotencyInput, o api.StartOrder) (*executionOutput, error) {
+func (a *API) start(ctx context.Context, w recovery.Wish, in IdempotencyInput, o api.StartExecutionRequest) (*executionOutput, error) {
 	s, err := a.read(ctx, true) // a repetition finds the first, and nothing is composed from an old state
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in IdempotencyInput, o
 	res, err := a.propose(ctx, recovery.StartCmd{Execution: *e, Arrived: max(a.b.ElapsedAt(callerOf(ctx).arrived), 1)})
 	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) && w.Key == "" { // libraries repeat a 503 by themselves
 		return nil, errorf(entry.CodeInDoubt, "the execution may have started, but no quorum of witnesses confirmed it. Do not repeat the request. "+
-			"Check GET /v1/executions?consistent=1. To make future requests safe to retry, send an %s header", api.HeaderKey)
+			"Check GET /v1/executions?consistent=1. To make future requests safe to retry, send an %s header", api.HeaderIdempotencyKey)
 	} else if err != nil {
 		return nil, err
 	}
@@ -238,6 +238,6 @@ func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, 
 	}
 	forecasts, durations := view.Forecasts(e)
 	out.Forecasts = apiconv.Each(forecasts, apiconv.PlanForecast)
-	out.Before = apiconv.Durations(durations)
+	out.PreviousDurations = apiconv.Durations(durations)
 	return out
 }

@@ -26,7 +26,7 @@ func (in *DrillPath) target(s *witness.State) access.Target {
 
 type drillInput struct {
 	DrillPath
-	Body api.DrillOrderBody
+	Body api.DrillRequest
 }
 
 func (in *drillInput) needs(s *witness.State) access.Permission {
@@ -38,7 +38,7 @@ func (in *drillInput) needs(s *witness.State) access.Permission {
 
 type skipInput struct {
 	DrillPath
-	Body api.DrillSkipBody
+	Body api.DrillSkipRequest
 }
 
 type drillHistoryInput struct {
@@ -48,13 +48,13 @@ type drillHistoryInput struct {
 }
 
 func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (api.DrillsBody, error) {
-	out, sees, last := api.DrillsBody{Drills: []api.DrillBody{}}, a.sees(ctx, s), map[string]*drill.Result{}
+	out, sees, last := api.DrillsBody{Drills: []api.DrillView{}}, a.sees(ctx, s), map[string]*drill.Result{}
 	for _, r := range s.Drills.Results("") {
 		last[r.Drill] = r
 	}
 	for _, spec := range s.Config.Drills {
 		t := cmp.Or(s.Drills.Date(spec.Name), &drill.Date{})
-		d := api.DrillBody{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.RecoveryConfig())), Every: spec.Every, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), Held: t.Held, Last: apiconv.DrillResult(last[spec.Name])}
+		d := api.DrillView{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.RecoveryConfig())), Interval: spec.Every, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), BlockedReason: t.Held, LastResult: apiconv.DrillResult(last[spec.Name])}
 		if run := s.Drills.Running; run != nil && run.Drill == spec.Name {
 			d.Running = run.Execution
 		}
@@ -64,7 +64,7 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (a
 	}
 	if run := s.Drills.Running; run != nil && s.Config.Drill(run.Drill) == nil { // declared no more, and still to be aborted
 		if e := s.Execution(run.Execution); e != nil && seesAll(sees, e.Clusters()) && (len(e.Aims) > 0 || sees("", "")) {
-			out.Drills = append(out.Drills, api.DrillBody{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, Last: apiconv.DrillResult(last[run.Drill])})
+			out.Drills = append(out.Drills, api.DrillView{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, LastResult: apiconv.DrillResult(last[run.Drill])})
 		}
 	}
 	return out, nil
@@ -89,29 +89,29 @@ func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistory
 	return out, nil
 }
 
-func (a *API) runDrill(ctx context.Context, in *drillInput) (api.Recorded, error) {
+func (a *API) runDrill(ctx context.Context, in *drillInput) (api.CommitResponse, error) {
 	s, err := a.read(ctx, true)
 	if err != nil {
-		return api.Recorded{}, err
+		return api.CommitResponse{}, err
 	}
 	who, person := attribution(ctx, in.Body.By, in.Body.Reason)
 	begin, refused := a.view(s).Drills(a.plans(s)).Compose(in.Drill, who)
 	if refused != nil {
-		return api.Recorded{}, refused
+		return api.CommitResponse{}, refused
 	}
 	begin.Start.Execution.For = person
 	begin.Start.Execution.Credential = callerOf(ctx).credential
 	if err := a.mayExecute(ctx, s, &begin.Start.Execution); err != nil {
-		return api.Recorded{}, err
+		return api.CommitResponse{}, err
 	}
 	res, err := a.propose(ctx, begin)
 	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) { // libraries repeat a 503 by themselves
 		err = errorf(entry.CodeInDoubt, "the drill may have started, but no quorum of witnesses confirmed it. Check `witnessctl drill list`")
 	}
-	return api.Recorded{ID: res.ID}, err
+	return api.CommitResponse{ID: res.ID}, err
 }
 
-func (a *API) skipDrill(ctx context.Context, in *skipInput) (api.Recorded, error) {
-	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, From: apiconv.UnixMilli(in.Body.From), By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
-	return api.Recorded{ID: res.ID}, err
+func (a *API) skipDrill(ctx context.Context, in *skipInput) (api.CommitResponse, error) {
+	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, From: apiconv.UnixMilli(in.Body.ScheduledAt), By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	return api.CommitResponse{ID: res.ID}, err
 }

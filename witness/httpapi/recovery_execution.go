@@ -44,7 +44,7 @@ func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionI
 		return api.ExecutionBody{}, err
 	}
 	out := a.executionBody(s, e)
-	out.MayAgree = only(e.OpenGates(), func(id string) bool { return mayAgree(ctx, s, e, e.Step(id)) })
+	out.CanApprove = only(e.OpenGates(), func(id string) bool { return mayAgree(ctx, s, e, e.Step(id)) })
 	return out, nil
 }
 
@@ -75,14 +75,14 @@ func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executio
 			all = append(all, e)
 		}
 	}
-	all, out.More = paged(all, in.Pagination, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
+	all, out.Pagination = paged(all, in.Pagination, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
 	out.Executions = apiconv.Each(all, apiconv.Execution)
 	return out, nil
 }
 
 type gateInput struct {
 	ID   uint64 `path:"execution" doc:"ID of the execution"`
-	Body api.GateOrder
+	Body api.StepApprovalRequest
 }
 
 func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (api.ExecutionBody, error) {
@@ -124,7 +124,7 @@ func (a *API) executionNow(e *recovery.Execution) api.ExecutionBody {
 
 type abortInput struct {
 	ID   uint64 `path:"execution" doc:"ID of the execution"`
-	Body api.AbortOrder
+	Body api.AbortRequest
 }
 
 // abortExecution answers without a leader, too: that is when it is needed most.
@@ -153,6 +153,6 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 		return nil, err
 	}
 	out := &executionOutput{textutil.Either(kept, http.StatusAccepted, http.StatusOK), a.executionNow(e)}
-	out.Body.Kept = kept
+	out.Body.Queued = kept
 	return out, nil
 }

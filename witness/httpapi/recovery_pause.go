@@ -10,7 +10,7 @@ import (
 
 type pauseInput struct {
 	ID   uint64 `path:"execution" doc:"ID of the execution"`
-	Body api.PauseOrder
+	Body api.PauseRequest
 }
 
 func (a *API) pauseExecution(resume bool) func(context.Context, *pauseInput) (api.ExecutionBody, error) {

@@ -28,7 +28,7 @@ type yearReportInput struct {
 
 type noteInput struct {
 	ID   uint64 `path:"id" doc:"ID of the execution, or ID of the result of a drill that did not run"`
-	Body api.NoteBody
+	Body api.ReportNoteRequest
 }
 
 // target is the one cluster that the report is about; other reports are for those whose role is for everything.
@@ -75,9 +75,9 @@ func (a *API) report(ctx context.Context, w report.Wish, format string) (*file, 
 	return &file{"text/html; charset=utf-8", page}, err
 }
 
-func (a *API) addNote(ctx context.Context, in *noteInput) (api.Recorded, error) {
+func (a *API) addNote(ctx context.Context, in *noteInput) (api.CommitResponse, error) {
 	b := in.Body
 	who, _ := attribution(ctx, b.By, b.Reason)
 	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{Of: in.ID, Kind: b.Kind, Text: message.Text(b.Text), Owner: b.Owner, Due: b.Due, Who: who}})
-	return api.Recorded{ID: res.ID}, err
+	return api.CommitResponse{ID: res.ID}, err
 }

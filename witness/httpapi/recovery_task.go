@@ -51,15 +51,15 @@ func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (
 
 func toTask(w *recovery.Work) api.Task {
 	task := api.Task{
-		Key:       w.Key,
-		Execution: w.Execution,
-		Plan:      w.Plan,
-		Mode:      w.Mode,
-		Step:      api.TaskStep{ID: w.Step.ID, Kind: w.Step.Kind, Command: w.Step.Command},
-		Epoch:     w.Epoch,
-		Left:      seconds(w.Left),
-		Holder:    toTaskMember(w.Holder),
-		Target:    toTaskMember(w.Target),
+		Key:         w.Key,
+		Execution:   w.Execution,
+		Plan:        w.Plan,
+		Mode:        w.Mode,
+		Step:        api.TaskStep{ID: w.Step.ID, Kind: w.Step.Kind, Command: w.Step.Command},
+		Epoch:       w.Epoch,
+		SecondsLeft: seconds(w.Left),
+		Primary:     toTaskMember(w.Holder),
+		Target:      toTaskMember(w.Target),
 	}
 	for _, m := range w.Members {
 		task.Members = append(task.Members, toTaskMember(m))
@@ -82,13 +82,13 @@ func (in *endTaskInput) target(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
-func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskEnded, error) {
+func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeResponse, error) {
 	s, err := a.read(ctx, true) // the agent may have heard of the step from a witness that is ahead
 	if err != nil {
-		return api.TaskEnded{}, err
+		return api.TaskOutcomeResponse{}, err
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
-		return api.TaskEnded{}, err
+		return api.TaskOutcomeResponse{}, err
 	}
 	o, step := in.Body, (*recovery.Step)(nil)
 	if e := s.Execution(in.Execution); e != nil {
@@ -97,11 +97,11 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskEnded, err
 	// One answer for all of it: the agent of one cluster learns nothing of the steps of another.
 	switch c := s.Cluster(in.Cluster); {
 	case c == nil || step == nil || step.Cluster != in.Cluster || step.Agent != o.Host:
-		return api.TaskEnded{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
+		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
 	case o.From != "" && c.Spec.Member(o.From) == nil:
-		return api.TaskEnded{}, errorf(entry.CodeInvalid, "the field `from` is invalid, because %q is not a member of %s", o.From, in.Cluster)
+		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid, "the field `from` is invalid, because %q is not a member of %s", o.From, in.Cluster)
 	case step.Over():
-		return api.TaskEnded{}, nil
+		return api.TaskOutcomeResponse{}, nil
 	}
 	outcome := recovery.Outcome{OK: o.OK, Text: o.Text, From: o.From}
 	for _, f := range o.Findings {
@@ -110,8 +110,8 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskEnded, err
 	_, err = a.propose(ctx, recovery.EndStep{Execution: in.Execution, Step: in.Step, Agent: o.Host, Outcome: outcome})
 	if err != nil {
 		if e := a.b.State().Execution(in.Execution); e != nil && e.Step(in.Step).Over() { // its twin at another witness was faster
-			return api.TaskEnded{}, nil
+			return api.TaskOutcomeResponse{}, nil
 		}
 	}
-	return api.TaskEnded{Taken: err == nil}, err
+	return api.TaskOutcomeResponse{Accepted: err == nil}, err
 }

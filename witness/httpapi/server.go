@@ -67,9 +67,9 @@ type Options struct {
 	// NewZoneKey makes a sealed key for a DNS zone, and the order to use it; nil refuses to.
 	NewZoneKey func(zone string, zsk bool) (zone.AddZoneKey, error)
 	// DNSPropagation returns who fetched new DNS answers; nil if there is no DNS server.
-	DNSPropagation func() []api.Spread
+	DNSPropagation func() []api.DNSPropagation
 	// TraceDNS explains the answer to a DNS question; nil if there is no DNS server.
-	TraceDNS func(name, typ string, client netip.Addr) (*api.Trace, error)
+	TraceDNS func(name, typ string, client netip.Addr) (*api.DNSTrace, error)
 	Metrics  http.Handler // served at /metrics
 	// ConfigChecks are made of a configuration before it gets into the log.
 	ConfigChecks manifest.Checks

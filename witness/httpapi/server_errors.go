@@ -60,7 +60,7 @@ type Problem struct {
 // Error is what a [Problem] says beyond the standard.
 type Error struct {
 	api.Meta
-	api.Fate
+	api.RequestOutcome
 	Code    entry.Code       `json:"code" doc:"error code. It determines the HTTP status, except for 405, 412, 413 and 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
 	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. Some rules can be overridden by their ID"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
@@ -75,7 +75,7 @@ type Error struct {
 
 // Error returns the message.
 func (e *Error) Error() string {
-	if e.Rule == api.RuleConfirm || len(e.Errors) > 0 { // lists, whose items are escaped
+	if e.Rule == api.RuleConfigConfirm || len(e.Errors) > 0 { // lists, whose items are escaped
 		return escape.Lines(e.Message)
 	}
 	return escape.Line(e.Message)
@@ -86,7 +86,7 @@ func (e *Error) GetStatus() int { return cmp.Or(e.status, StatusForCode(e.Code))
 
 // passing says whether it speaks of the witness that answers and of the moment, not of the request.
 func (e *Error) passing() bool {
-	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal || e.Code == entry.CodeExhausted && e.Rule != api.RuleKeys
+	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal || e.Code == entry.CodeExhausted && e.Rule != api.RuleRequestKeys
 }
 
 // fail turns any error into the body that answers it. subject is the cluster

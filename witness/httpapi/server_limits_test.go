@@ -126,7 +126,7 @@ func TestNoMoreIsReadThanCanBeUsed(t *testing.T) {
 // A whole piece of an update is not too large for the framework's own limit.
 func TestPieceOfAnUpdate(t *testing.T) {
 	d := newDemo(t)
-	for size, want := range map[int]int{api.UpdatePiece: http.StatusNotFound, api.UpdatePiece + 2: http.StatusRequestEntityTooLarge} {
+	for size, want := range map[int]int{api.UpdateChunkSize: http.StatusNotFound, api.UpdateChunkSize + 2: http.StatusRequestEntityTooLarge} {
 		d.expect(want, "PUT", "/v1/update", strings.Repeat("x", size))
 	}
 }

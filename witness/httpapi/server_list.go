@@ -59,18 +59,18 @@ type Pagination struct {
 // after is the key of the last item that the client has.
 func (p Pagination) after() string { return strings.TrimPrefix(p.Cursor, "after:") }
 
-func more(after string) api.More { return api.More{Next: "after:" + after} }
+func more(after string) api.Pagination { return api.Pagination{NextCursor: "after:" + after} }
 
 // paged cuts a page out of a list, in the order of keys; most is its size unless one is asked for, 0 for all. The cursor is
 // the key of the last item, so what comes or goes between two pages shifts nothing.
-func paged[T any](all []T, p Pagination, most int, key func(T) string) ([]T, api.More) {
+func paged[T any](all []T, p Pagination, most int, key func(T) string) ([]T, api.Pagination) {
 	if most = cmp.Or(p.Limit, most); most == 0 && p.Cursor == "" {
-		return all, api.More{}
+		return all, api.Pagination{}
 	}
 	all = slices.DeleteFunc(all, func(item T) bool { return key(item) <= p.after() })
 	slices.SortFunc(all, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
 	if most == 0 || len(all) <= most {
-		return all, api.More{}
+		return all, api.Pagination{}
 	}
 	return all[:most], more(key(all[most-1]))
 }

@@ -23,7 +23,7 @@ import (
 // what it cannot read. Here that could turn a dry run into a power-off, so all of it is refused.
 
 // promising are the headers by which a sender believes itself safe from something. An operation that does not have one refuses it.
-var promising = []string{api.HeaderKey, "X-Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Last-Event-ID", "X-HTTP-Method-Override", "Content-Encoding"}
+var promising = []string{api.HeaderIdempotencyKey, "X-Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Last-Event-ID", "X-HTTP-Method-Override", "Content-Encoding"}
 
 // maxFaults is how many faults of a request's form are told.
 const maxFaults = 20
@@ -56,7 +56,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 	safe := op.Method == http.MethodGet
 	for _, name := range promising {
 		switch values := r.Header.Values(name); {
-		case len(values) == 0, safe && name == api.HeaderKey: // a read may be repeated anyway
+		case len(values) == 0, safe && name == api.HeaderIdempotencyKey: // a read may be repeated anyway
 		case !has("header", name):
 			add("header."+name, "this operation does not support this header. Send the request without the header")
 		case notOnce(values) != "":

@@ -31,7 +31,7 @@ const maxListed = 20
 func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput) (adminapi.Overview, error) {
 	n, sees, all := a.b.NodeInfo(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
 	v := a.view(all.state)
-	out := adminapi.Overview{Meta: a.meta(v.State), WitnessHealth: v.WitnessHealth(), StatusCounts: map[string]int{}, Leader: n.Leader, Witnesses: list(n.Witnesses), RoundTrips: []api.Trip{}}
+	out := adminapi.Overview{Meta: a.meta(v.State), WitnessHealth: v.WitnessHealth(), StatusCounts: map[string]int{}, Leader: n.Leader, Witnesses: list(n.Witnesses), RoundTrips: []api.RoundTrip{}}
 	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, member.ApplianceNames(n.Witnesses))
 	healths, conditions := all.healths, all.conditions
 	if sees("", "") {
@@ -104,8 +104,8 @@ func service(s *witness.State, h health.Health, last *drill.Result, sees func(cl
 }
 
 // trips are rounded, or each new measurement would be a change.
-func trips(members []adminapi.WitnessInfo) []api.Trip {
-	out := []api.Trip{}
+func trips(members []adminapi.WitnessInfo) []api.RoundTrip {
+	out := []api.RoundTrip{}
 	for i, from := range members {
 		for _, to := range members[i+1:] {
 			there, back := from.RoundTrips[to.Name], to.RoundTrips[from.Name]
@@ -114,7 +114,7 @@ func trips(members []adminapi.WitnessInfo) []api.Trip {
 				step *= 10
 			}
 			if rtt > 0 && from.Alive && to.Alive {
-				out = append(out, api.Trip{From: from.Name, To: to.Name, RTT: max(rtt.Round(step), step).Seconds()})
+				out = append(out, api.RoundTrip{From: from.Name, To: to.Name, RTT: max(rtt.Round(step), step).Seconds()})
 			}
 		}
 	}

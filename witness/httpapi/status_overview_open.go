@@ -32,8 +32,8 @@ func openAlerts(s *witness.State, sees func(cluster, host string) bool) (out []a
 }
 
 // gates has no line break or other control character in what a person shall agree to, as [toAgreeTo].
-func gates(ctx context.Context, v witness.View, sees func(cluster, host string) bool) []api.Gate {
-	s, who, out := v.State, callerOf(ctx).who, []api.Gate{}
+func gates(ctx context.Context, v witness.View, sees func(cluster, host string) bool) []api.PendingApproval {
+	s, who, out := v.State, callerOf(ctx).who, []api.PendingApproval{}
 	for _, e := range s.OpenExecutions() {
 		for _, id := range e.OpenGates() {
 			if id == recovery.AlarmGate || !seesAll(sees, e.Clusters()) { // that one is opened by acknowledging an alert
@@ -41,9 +41,9 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 			}
 			step := e.Step(id)
 			text := fmt.Sprintf("%s is waiting for approval at step %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), requestReason(e.Who.Reason))
-			out = append(out, api.Gate{
+			out = append(out, api.PendingApproval{
 				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
-				Left: seconds(max(step.Began.Add(step.Limit()).Sub(v.Now)-s.Leaderless, 0)), MayAgree: mayAgree(ctx, s, e, step),
+				SecondsLeft: seconds(max(step.Began.Add(step.Limit()).Sub(v.Now)-s.Leaderless, 0)), CanApprove: mayAgree(ctx, s, e, step),
 			})
 		}
 	}
@@ -52,13 +52,13 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 			continue
 		}
 		text := fmt.Sprintf("%s of %s is waiting for approval from a second user%s", r.Kind, r.Host+r.Cluster, requestReason(r.Reason))
-		g := api.Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.ApprovalExpiresAt.Sub(v.Now), 0))}
+		g := api.PendingApproval{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, SecondsLeft: seconds(max(r.ApprovalExpiresAt.Sub(v.Now), 0))}
 		for name := range s.AffectedClusterNames(r.Cluster, r.Host) {
 			if sees(name, "") {
 				g.Clusters = append(g.Clusters, name)
 			}
 		}
-		g.MayAgree = who.AuthDisabled || s.Authorize(who, access.PermissionApprove, ofOrder(s, fmt.Sprint(id))).Allowed && !s.IsSelfApproval(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
+		g.CanApprove = who.AuthDisabled || s.Authorize(who, access.PermissionApprove, ofOrder(s, fmt.Sprint(id))).Allowed && !s.IsSelfApproval(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
 		out = append(out, g)
 	}
 	return out
@@ -99,7 +99,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 				// The text for unconfirmed fencing already names the cluster and the state of the failover.
 				text = textutil.Either(strings.HasPrefix(phase, c.Name+" is down"), phase, text+": "+phase)
 			}
-			out = append(out, api.Activity{Cluster: c.Name, Run: run.ID, Text: text})
+			out = append(out, api.Activity{Cluster: c.Name, Transition: run.ID, Text: text})
 		}
 	}
 	return out, total

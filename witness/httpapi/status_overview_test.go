@@ -65,7 +65,7 @@ func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
 	d.apply(alert.Acknowledge{Alert: d.mem.State().Index, Who: entry.Attribution{By: "anna"}})
 
 	own := d.overview("bot", "")
-	must.Equal(t, fmt.Sprint(own.StatusCounts, own.Total, own.RunningTotal, own.PendingApprovals[0].Clusters, own.PendingApprovals[0].Left, own.Alerts[0].AcknowledgedBy), "map[failover:1] 1 1 [demo] 900anna")
+	must.Equal(t, fmt.Sprint(own.StatusCounts, own.Total, own.RunningTotal, own.PendingApprovals[0].Clusters, own.PendingApprovals[0].SecondsLeft, own.Alerts[0].AcknowledgedBy), "map[failover:1] 1 1 [demo] 900anna")
 	now := d.overview("other", "")
 	now.Meta, now.Conditions[0].Since = alone.Meta, alone.Conditions[0].Since
 	must.Equal(t, fmt.Sprint(now), fmt.Sprint(alone))
@@ -84,7 +84,7 @@ func TestAnApprovalIsOfferedOnlyToWhomTheGateWouldTake(t *testing.T) {
 	d.apply(d.mem.View().Recovery(time.Now()).Due()...)
 	for who, offered := range map[string]string{"approver": "true true [ask]", "admin": "false true []", "viewer": "false false []"} {
 		gates, one := d.overview(who, "").PendingApprovals, want[api.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)
-		must.Equal(t, fmt.Sprint(gates[0].MayAgree, gates[1].MayAgree, one.MayAgree), offered, who)
+		must.Equal(t, fmt.Sprint(gates[0].CanApprove, gates[1].CanApprove, one.CanApprove), offered, who)
 	}
 }
 

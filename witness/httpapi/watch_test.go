@@ -172,13 +172,13 @@ func TestFiltersAndPages(t *testing.T) {
 		var got []string
 		for next, pages := "", 0; pages == 0 || next != "" && pages < 300; pages++ {
 			page := want[struct {
-				api.More
+				api.Pagination
 				Clusters, Hosts, Records, Requests, Events []any
 			}](d, 200, "GET", path+"&limit=1"+strings.TrimSuffix("&cursor="+next, "&cursor="), "")
 			for _, item := range slices.Concat(page.Clusters, page.Hosts, page.Records, page.Requests, page.Events) {
 				got = append(got, fmt.Sprint(item))
 			}
-			next = page.Next
+			next = page.NextCursor
 		}
 		if slices.Sort(got); len(got) != n || len(slices.Compact(got)) != n {
 			t.Errorf("%s: %d items, want %d", path, len(got), n)

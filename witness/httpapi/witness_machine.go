@@ -74,8 +74,8 @@ func (a *API) settings(ctx context.Context, _ *struct{}) (adminapi.ApplianceBody
 }
 
 // changeSettings plans, records and executes; the machine records the outcome.
-func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Trial, error) {
-	c := hw.Change{Named: in.Settings, By: sign(ctx, "", "").by, Limit: cmp.Or(in.Limit, trialLimit), DryRun: true}
+func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.Trial, error) {
+	c := hw.Change{Named: in.Settings, By: sign(ctx, "", "").by, Limit: cmp.Or(in.ConfirmTimeout, trialLimit), DryRun: true}
 	plan, err := a.opts.Appliance.ChangeSettings(ctx, c)
 	if plan == nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Tr
 	return t, err
 }
 
-func (a *API) confirmSettings(ctx context.Context, in *api.TrialOrder) (*hw.Trial, error) {
+func (a *API) confirmSettings(ctx context.Context, in *api.ConfirmSettingsRequest) (*hw.Trial, error) {
 	s, err := a.opts.Appliance.Settings(ctx)
 	if err != nil {
 		return nil, err

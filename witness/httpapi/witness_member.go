@@ -51,7 +51,7 @@ type leaderInput struct {
 	}
 }
 
-type addMemberInput struct{ Body api.NewMember }
+type addMemberInput struct{ Body api.AddWitnessRequest }
 
 func (in *addMemberInput) target(*witness.State) access.Target {
 	return access.Target{Witness: in.Body.Name}
@@ -66,11 +66,11 @@ func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (
 }
 
 func (a *API) addMember(ctx context.Context, in *addMemberInput) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpAdd, Name: in.Body.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: member.OpAdd, Name: in.Body.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, api.MemberOrder{
+	return a.changeMember(ctx, api.MembershipRequest{
 		By:       in.By,
 		Reason:   in.Reason,
 		Override: in.Override,
@@ -78,20 +78,20 @@ func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.Witne
 	}, member.Change{Op: member.OpRemove, Name: in.Name})
 }
 
-func (a *API) replaceMember(ctx context.Context, in *namedInput[api.NewMember]) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpReplace, Name: in.Name, Replacement: in.Body.Name, Peer: in.Body.Peer})
+func (a *API) replaceMember(ctx context.Context, in *namedInput[api.AddWitnessRequest]) (adminapi.WitnessesBody, error) {
+	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: member.OpReplace, Name: in.Name, Replacement: in.Body.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) updateMember(ctx context.Context, in *namedInput[api.AddressOrder]) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: member.OpUpdate, Name: in.Name, Peer: in.Body.Peer})
+func (a *API) updateMember(ctx context.Context, in *namedInput[api.WitnessAddressRequest]) (adminapi.WitnessesBody, error) {
+	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: member.OpUpdate, Name: in.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) setVote(ctx context.Context, in *namedInput[api.VoteOrder]) (adminapi.WitnessesBody, error) {
+func (a *API) setVote(ctx context.Context, in *namedInput[api.WitnessVoteRequest]) (adminapi.WitnessesBody, error) {
 	op := member.OpDemote
 	if in.Body.Vote {
 		op = member.OpPromote
 	}
-	return a.changeMember(ctx, in.Body.MemberOrder, member.Change{Op: op, Name: in.Name})
+	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: op, Name: in.Name})
 }
 
 func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.WitnessesBody, error) {
@@ -120,7 +120,7 @@ func (a *API) memberNames() []string {
 	return out
 }
 
-func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Change) (adminapi.WitnessesBody, error) {
+func (a *API) changeMember(ctx context.Context, o api.MembershipRequest, c member.Change) (adminapi.WitnessesBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override

@@ -34,12 +34,12 @@ func span(seconds float64, otherwise time.Duration) time.Duration {
 	return time.Duration(min(seconds, 1e9) * float64(time.Second))
 }
 
-func (a *API) invite(ctx context.Context, in *body[api.InviteOrder]) (api.InviteAnswer, error) {
+func (a *API) invite(ctx context.Context, in *body[api.InviteRequest]) (api.InviteResponse, error) {
 	ttl := span(in.Body.TTL, defaultInvite)
 	sig := sign(ctx, in.Body.By, "")
 	by := member.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
 	token, err := a.opts.CertIssuer.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
-	return api.InviteAnswer{Token: token, TTL: ttl.Seconds()}, err
+	return api.InviteResponse{Token: token, TTL: ttl.Seconds()}, err
 }
 
 func (a *API) join(ctx context.Context, in *body[enrol.JoinRequest]) (enrol.JoinResponse, error) {
@@ -56,18 +56,18 @@ func (a *API) join(ctx context.Context, in *body[enrol.JoinRequest]) (enrol.Join
 	return out, err
 }
 
-func (a *API) issueCertificate(ctx context.Context, in *body[api.CertOrder]) (api.CertAnswer, error) {
+func (a *API) issueCertificate(ctx context.Context, in *body[api.CertRequest]) (api.CertResponse, error) {
 	o := in.Body
-	cert, ca, err := a.opts.CertIssuer.Issue(ctx, cmp.Or(o.Kind, "principal"), o.Name, o.Request, span(o.TTL, 0), sign(ctx, o.By, "").by)
-	return api.CertAnswer{Cert: cert, CA: ca, Servers: a.servers()}, err
+	cert, ca, err := a.opts.CertIssuer.Issue(ctx, cmp.Or(o.Kind, "principal"), o.Name, o.CSR, span(o.TTL, 0), sign(ctx, o.By, "").by)
+	return api.CertResponse{Cert: cert, CA: ca, Servers: a.servers()}, err
 }
 
 func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (api.CertsBody, error) {
 	members := a.memberNames()
-	out := api.CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), Standing: map[string]string{}, Entrants: apiconv.Each(s.PendingWitnesses(members, time.Now().UnixMilli()), apiconv.Entrant)}
+	out := api.CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), OwnerStatus: map[string]string{}, PendingWitnesses: apiconv.Each(s.PendingWitnesses(members, time.Now().UnixMilli()), apiconv.Entrant)}
 	out.HasCA = s.CA() != nil
 	for _, c := range s.Certificates() {
-		out.Standing[c.Serial] = s.CertificateStatus(c, members)
+		out.OwnerStatus[c.Serial] = s.CertificateStatus(c, members)
 	}
 	return out, nil
 }

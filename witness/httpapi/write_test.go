@@ -173,7 +173,7 @@ func TestReadOnlyTellsTheAge(t *testing.T) {
 	if d.mem.State().Index != before {
 		t.Error("something was written")
 	}
-	if ex := call[api.Explanation](d, "/v1/clusters/demo/explain"); !ex.ReadOnly || !strings.Contains(ex.Sentence, "has had no quorum for 42s") {
+	if ex := call[api.Explanation](d, "/v1/clusters/demo/explain"); !ex.ReadOnly || !strings.Contains(ex.Summary, "has had no quorum for 42s") {
 		t.Errorf("explain: %+v", ex)
 	}
 }

@@ -132,19 +132,19 @@ func (d *Manifest) locate(found []host.ValidationError, stay map[string]int) api
 	for _, f := range found {
 		path, ours := shift(f.Path, stay)
 		if !ours {
-			out = append(out, api.ConfigError{File: already, Path: f.Path, Msg: f.Msg})
+			out = append(out, api.ConfigError{File: already, Path: f.Path, Message: f.Msg})
 			continue
 		}
 		if d.isBad(path) {
 			continue
 		}
 		p := d.at(path)
-		at := api.ConfigError{File: p.file, Line: p.line, Path: path, Msg: f.Msg, Missing: f.Missing}
+		at := api.ConfigError{File: p.file, Line: p.line, Path: path, Message: f.Msg, Missing: f.Missing}
 		switch {
 		case f.Line > 0 && p.block:
 			at.Line += f.Line
 		case f.Line > 0:
-			at.Msg = fmt.Sprintf("line %d: %s", f.Line, f.Msg)
+			at.Message = fmt.Sprintf("line %d: %s", f.Line, f.Msg)
 		}
 		out = append(out, at)
 	}

@@ -68,7 +68,7 @@ type decoder struct {
 }
 
 func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
-	d.faults = append(d.faults, api.ConfigError{File: d.file, Line: n.Line, Path: path, Msg: fmt.Sprintf(format, args...)})
+	d.faults = append(d.faults, api.ConfigError{File: d.file, Line: n.Line, Path: path, Message: fmt.Sprintf(format, args...)})
 	if d.used.faults++; d.used.faults == maxDecodeFaults {
 		d.stop(n, path, "there are too many errors, so the rest of the configuration was not read")
 	}

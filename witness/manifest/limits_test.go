@@ -39,5 +39,5 @@ func TestLimitsApplyToAllDocumentsTogether(t *testing.T) {
 func TestDecodingStopsAfterTooManyFaults(t *testing.T) {
 	source := manifest.Source{Name: "f", Raw: []byte("hosts: [" + strings.Repeat("1, ", 50_000) + "]")}
 	_, faults := manifest.Read(source).Validate(nil, manifest.Checks{})
-	must.Contain(t, faults[len(faults)-1].Msg, "and 9001 more errors")
+	must.Contain(t, faults[len(faults)-1].Message, "and 9001 more errors")
 }

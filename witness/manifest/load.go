@@ -78,7 +78,7 @@ func ReadWithLimits(limits Limits, files ...Source) *Manifest {
 
 func (d *Manifest) lose(file string, line int, format string, args ...any) {
 	d.lost = true
-	d.faults = append(d.faults, api.ConfigError{File: file, Line: line, Msg: fmt.Sprintf(format, args...)})
+	d.faults = append(d.faults, api.ConfigError{File: file, Line: line, Message: fmt.Sprintf(format, args...)})
 }
 
 func (d *Manifest) read(f Source) {
@@ -201,7 +201,7 @@ func (d *Manifest) add(cfg *witness.Config, in *decoder) {
 }
 
 func twiceFault(in *decoder, path, what string, first place) api.ConfigError {
-	return api.ConfigError{File: in.file, Line: in.lines[path], Path: path, Msg: fmt.Sprintf("%s is also defined in %s:%d, with different settings. Remove one of the definitions", what, first.file, first.line)}
+	return api.ConfigError{File: in.file, Line: in.lines[path], Path: path, Message: fmt.Sprintf("%s is also defined in %s:%d, with different settings. Remove one of the definitions", what, first.file, first.line)}
 }
 
 // at returns the place of a path, or of the nearest thing around it.
@@ -240,7 +240,7 @@ func (d *Manifest) sorted(faults api.ConfigErrors) api.ConfigErrors {
 		return cmp.Or(d.files[a.File]-d.files[b.File], a.Line-b.Line)
 	})
 	if n := len(faults); n > maxFaults {
-		return append(faults[:maxFaults:maxFaults], api.ConfigError{File: faults[0].File, Msg: fmt.Sprintf("and %d more errors", n-maxFaults)})
+		return append(faults[:maxFaults:maxFaults], api.ConfigError{File: faults[0].File, Message: fmt.Sprintf("and %d more errors", n-maxFaults)})
 	}
 	return faults
 }

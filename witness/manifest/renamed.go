@@ -51,7 +51,7 @@ func (d *Manifest) renamed(beside *witness.Config, faults api.ConfigErrors) api.
 	}
 	faults = slices.DeleteFunc(faults, func(f api.ConfigError) bool {
 		old, ok := was[f.Path[:strings.IndexByte(f.Path, ']')+1]]
-		return ok && strings.Contains(f.Msg, old)
+		return ok && strings.Contains(f.Message, old)
 	})
 	return append(faults, d.locate(asked, nil)...)
 }

@@ -32,9 +32,9 @@ func RemoveObjects(current *witness.Config, names []string, checks Checks) (*wit
 	for _, whole := range names {
 		kind, name, _ := strings.Cut(whole, "/")
 		if !slices.Contains(ObjectKinds(), kind) || name == "" {
-			faults = append(faults, api.ConfigError{File: whole, Msg: "the name must have the form KIND/NAME, with one of these kinds: " + strings.Join(ObjectKinds(), ", ")})
+			faults = append(faults, api.ConfigError{File: whole, Message: "the name must have the form KIND/NAME, with one of these kinds: " + strings.Join(ObjectKinds(), ", ")})
 		} else if !drop(v, kind, name) {
-			faults = append(faults, api.ConfigError{File: whole, Msg: fmt.Sprintf("there is no %s with this name", kind)})
+			faults = append(faults, api.ConfigError{File: whole, Message: fmt.Sprintf("there is no %s with this name", kind)})
 		}
 	}
 	if len(faults) > 0 {
@@ -45,7 +45,7 @@ func RemoveObjects(current *witness.Config, names []string, checks Checks) (*wit
 		found = checks.Zones(next.Indexed())
 	}
 	for _, f := range found {
-		faults = append(faults, api.ConfigError{File: "remaining configuration", Path: f.Path, Msg: f.Msg, Missing: f.Missing})
+		faults = append(faults, api.ConfigError{File: "remaining configuration", Path: f.Path, Message: f.Msg, Missing: f.Missing})
 	}
 	if len(faults) > 0 {
 		return nil, faults

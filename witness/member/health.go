@@ -34,7 +34,7 @@ func (v View) WitnessHealth() health.Health {
 		h := health.New("", health.CauseQuorumAtRisk, "", "%s: %s%s", "one more witness failure would cause a loss of quorum", reliable(alive, voters, impaired), reasons(impaired))
 		h.NextSteps = append(wayBack(silent, impaired), v.promotions()...)
 		if len(h.NextSteps) == 0 {
-			h.NextSteps = []api.Remedy{{Text: "add another witness. This command prints the steps:", Run: "witnessctl witness invite"}}
+			h.NextSteps = []api.Remedy{{Text: "add another witness. This command prints the steps:", Command: "witnessctl witness invite"}}
 		}
 		return h
 	}

@@ -343,13 +343,13 @@ func (c *Certificate) ExpiryMessage() message.Message {
 // RenewalRemedies says how a certificate is renewed that its user did not renew.
 func (c *Certificate) RenewalRemedies() []api.Remedy {
 	if c.Kind == "principal" {
-		return []api.Remedy{{Text: "issue a new certificate for " + c.Name + ". Run this command on the machine that uses the certificate:", Run: "witnessctl cert issue " + c.Name}}
+		return []api.Remedy{{Text: "issue a new certificate for " + c.Name + ". Run this command on the machine that uses the certificate:", Command: "witnessctl cert issue " + c.Name}}
 	}
 	if c.Kind == "qdevice" {
-		return []api.Remedy{{Text: "issue a new certificate for the nodes of " + c.Name + ", using a copy of corosync.conf from one of them:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
+		return []api.Remedy{{Text: "issue a new certificate for the nodes of " + c.Name + ", using a copy of corosync.conf from one of them:", Command: "witnessctl cluster adopt --corosync corosync.conf"}}
 	}
 	return []api.Remedy{{Text: "the witness automatically renews a certificate from the built-in CA. " +
-		"If you use your own CA, replace the certificate files and check them:", On: c.Name, Run: "witnessd doctor"}}
+		"If you use your own CA, replace the certificate files and check them:", Host: c.Name, Command: "witnessd doctor"}}
 }
 
 // CertificateWarningDays is the warning that is due about a certificate at a wall time, in Unix

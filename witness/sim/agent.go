@@ -201,7 +201,7 @@ func (a *agent) armGuard(strikeAt time.Duration) {
 			a.setRole(driver.RoleStopped)
 		}
 	})
-	if a.service.guard != api.GuardWatchdog {
+	if a.service.guard != api.SelfFencingWatchdog {
 		return
 	}
 	w.after(a.until(strikeAt+watchdogDelay), nil, func() {
@@ -260,14 +260,14 @@ func (a *agent) said(call *core.Call) lease.MemberUpdate {
 	return lease.MemberUpdate{
 		Lease:   a.service.name,
 		Member:  body.Member,
-		Session: lease.SessionID(a.service.name, &body.LeaseCall),
+		Session: lease.SessionID(a.service.name, &body.LeaseRequest),
 		Report:  apiconv.StoredReport(body.Report),
 		Origin:  lease.Origin{Address: a.host.address, Machine: a.host.machineID, Boot: a.host.bootID()},
 		Acquire: call.Verb == "acquire",
 		Release: call.Verb == "release",
 		Epoch:   body.Epoch,
 		Unused:  body.Unused,
-		Leave:   body.Leave,
+		Leave:   body.EndSession,
 	}
 }
 

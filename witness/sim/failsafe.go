@@ -91,19 +91,19 @@ func (a *agent) receive(m core.FailsafeMessage, from *agent) {
 
 // declareFailsafe creates three hosts, of which two or three are members at first.
 func (w *world) declareFailsafe() witness.Config {
-	s := &service{name: "shop", guard: pick(w, api.GuardSoftware, api.GuardWatchdog), failsafe: true}
+	s := &service{name: "shop", guard: pick(w, api.SelfFencingSoftware, api.SelfFencingWatchdog), failsafe: true}
 	w.services = append(w.services, s)
 	spec := cluster.ClusterSpec{Name: s.name, Kind: lease.Name, FenceLimit: 1000}
 	spec.TTL = entry.Duration(pick(w, 6*time.Second, 10*time.Second, 20*time.Second))
 	spec.Fencing = pick(w, "", "", cluster.FencingSelf, cluster.FencingNone)
 	switch {
 	case spec.Fencing == cluster.FencingNone:
-	case s.guard == api.GuardWatchdog:
+	case s.guard == api.SelfFencingWatchdog:
 		s.guardMayHang = true
 	case spec.Fencing == "" && w.chance(2):
 		s.wrongDevices = true
 	case w.chance(2):
-		spec.SelfFencing = string(api.GuardSoftware)
+		spec.SelfFencing = string(api.SelfFencingSoftware)
 	default:
 		spec.OnUnconfirmedFencing = cluster.UnconfirmedLeaseExpiry
 	}

@@ -30,7 +30,7 @@ type service struct {
 	name   string
 	hosts  []*machine
 	agents []*agent // including copied and misnamed agents
-	guard  api.Guard
+	guard  api.SelfFencingMethod
 
 	failsafe     bool          // its agents take part in failsafe mode
 	replyDelay   time.Duration // is added to each failsafe reply
@@ -112,7 +112,7 @@ func (w *world) newMachine(name string, place int) *machine {
 
 // declareService creates a service on two or three hosts, with at least one at each site.
 func (w *world) declareService(name string) cluster.ClusterSpec {
-	s := &service{name: name, hosts: w.hosts, guard: pick(w, api.GuardSoftware, api.GuardSoftware, api.GuardWatchdog)}
+	s := &service{name: name, hosts: w.hosts, guard: pick(w, api.SelfFencingSoftware, api.SelfFencingSoftware, api.SelfFencingWatchdog)}
 	s.failsafe = w.chance(2)
 	hosts := []*machine{s.hostAt(w, homeSite), s.hostAt(w, remoteSite)}
 	if third := w.someHost(); !slices.Contains(hosts, third) {

@@ -93,7 +93,7 @@ func (a *app) access(ctx context.Context) (*api.AccessBody, error) {
 
 func writeAccess(w io.Writer, body *api.AccessBody) {
 	readOnlyNote(w, &body.Meta)
-	if body.Open {
+	if body.AccessControlDisabled {
 		fmt.Fprintln(w, "Access control is disabled because no principal (user or service account) exists. "+
 			"Any client on an unencrypted port has full access.")
 		return
@@ -101,13 +101,13 @@ func writeAccess(w io.Writer, body *api.AccessBody) {
 	t := &table{head: []string{"Principal", "Kind", "Roles", "Tokens", "Last used"}}
 	for i := range body.Principals {
 		p := &body.Principals[i]
-		t.add(p.Name, kindOf(p), grants(p.Roles), fmt.Sprint(len(p.Tokens)), usedAt(p.Used))
+		t.add(p.Name, kindOf(p), grants(p.Roles), fmt.Sprint(len(p.Tokens)), usedAt(p.LastUsed))
 	}
 	t.write(w)
-	fmt.Fprintf(w, "%s available\n", count(body.Glass, "break-glass code"))
-	if len(body.OpenFor) > 0 {
+	fmt.Fprintf(w, "%s available\n", count(body.BreakGlassCodes, "break-glass code"))
+	if len(body.UnenforcedClusters) > 0 {
 		fmt.Fprintf(w, "Access control is not enforced for the clients of: %s. They can connect without credentials. "+
-			"Give them credentials, and then run `witnessctl access enforce CLUSTER`.\n", strings.Join(body.OpenFor, ", "))
+			"Give them credentials, and then run `witnessctl access enforce CLUSTER`.\n", strings.Join(body.UnenforcedClusters, ", "))
 	}
 }
 
@@ -133,17 +133,17 @@ func usedAt(t time.Time) string {
 	return t.Local().Format("2006-01-02 15h MST") // Only the hour is recorded.
 }
 
-func writeWho(w io.Writer, body *api.WhoBody) {
-	if body.Who.Open {
+func writeWho(w io.Writer, body *api.CallerBody) {
+	if body.Caller.AccessControlDisabled {
 		fmt.Fprintln(w, "You have full access. Access control is disabled because no principal (user or service account) exists.")
 		return
 	}
-	fmt.Fprintf(w, "%s (%s)\n", body.Who.Name, body.Who.Kind)
+	fmt.Fprintf(w, "%s (%s)\n", body.Caller.Name, body.Caller.Kind)
 }
 
 // edit changes a principal as it is now. Somebody else's change in between is a
 // conflict, and nothing is lost.
-func (a *app) edit(ctx context.Context, name string, create bool, change func(*api.PrincipalOrder) error) error {
+func (a *app) edit(ctx context.Context, name string, create bool, change func(*api.PrincipalRequest) error) error {
 	if strings.TrimSpace(a.reason) == "" {
 		return errors.New("--reason is required. The reason is recorded in the audit log")
 	}
@@ -152,10 +152,10 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*a
 		return err
 	}
 	i := slices.IndexFunc(body.Principals, func(p api.PrincipalView) bool { return p.Name == name })
-	order := api.PrincipalOrder{Roles: []api.Grant{}, By: a.by, Reason: a.reason}
+	order := api.PrincipalRequest{Roles: []api.Grant{}, By: a.by, Reason: a.reason}
 	if i >= 0 {
 		p := &body.Principals[i]
-		order.Kind, order.Owner, order.Roles, order.Disabled, order.Base = p.Kind, p.Owner, p.Roles, p.Disabled, p.Version
+		order.Kind, order.Owner, order.Roles, order.Disabled, order.BaseVersion = p.Kind, p.Owner, p.Roles, p.Disabled, p.Version
 		order.Certificates, order.Logins = p.Certificates, p.Logins
 	} else if !create {
 		return fmt.Errorf("principal %q does not exist. List the principals with `witnessctl access list`", name)
@@ -193,7 +193,7 @@ func (a *app) grant(c *cobra.Command) action {
 				return err
 			}
 		}
-		return a.edit(ctx, args[0], true, func(o *api.PrincipalOrder) error {
+		return a.edit(ctx, args[0], true, func(o *api.PrincipalRequest) error {
 			_, ofCluster := access.Grant(g).RoleCluster()
 			forPrograms := ofCluster || g.Role == access.RoleEtcdReader
 			switch {
@@ -254,7 +254,7 @@ func (a *app) revoke(c *cobra.Command) action {
 	scopeFlags(c, &g)
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]
-		return a.edit(ctx, args[0], false, func(o *api.PrincipalOrder) error {
+		return a.edit(ctx, args[0], false, func(o *api.PrincipalRequest) error {
 			i := slices.Index(o.Roles, g)
 			if i < 0 {
 				return fmt.Errorf("%s does not have the role %s. Its roles are: %s", args[0], g, grants(o.Roles))
@@ -267,7 +267,7 @@ func (a *app) revoke(c *cobra.Command) action {
 
 func (a *app) disable(disabled bool) action {
 	return func(ctx context.Context, args []string) error {
-		return a.edit(ctx, args[0], false, func(o *api.PrincipalOrder) error {
+		return a.edit(ctx, args[0], false, func(o *api.PrincipalRequest) error {
 			o.Disabled = disabled
 			return nil
 		})
@@ -282,5 +282,5 @@ func (a *app) drop(what string) action {
 }
 
 func (a *app) closeCluster(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("access", "enforce", args[0]), api.ReasonOrder{By: a.by, Reason: a.reason}), writeAccess)
+	return do(ctx, a, post(path("access", "enforce", args[0]), api.ReasonRequest{By: a.by, Reason: a.reason}), writeAccess)
 }

@@ -65,7 +65,7 @@ func (a *app) issueCert(c *cobra.Command) action {
 		if err := pki.CheckName("name", name); err != nil {
 			return err
 		}
-		key, body, err := a.signed(ctx, api.CertOrder{Name: name, TTL: time.Duration(ttl).Seconds(), By: a.by})
+		key, body, err := a.signed(ctx, api.CertRequest{Name: name, TTL: time.Duration(ttl).Seconds(), By: a.by})
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (a *app) issueCert(c *cobra.Command) action {
 }
 
 // signed makes a key here, and has the witnesses sign the certificate that is ordered for it.
-func (a *app) signed(ctx context.Context, order api.CertOrder) (crypto.Signer, *api.CertAnswer, error) {
+func (a *app) signed(ctx context.Context, order api.CertRequest) (crypto.Signer, *api.CertResponse, error) {
 	key, err := pki.NewKey()
 	if err != nil {
 		return nil, nil, err
@@ -99,8 +99,8 @@ func (a *app) signed(ctx context.Context, order api.CertOrder) (crypto.Signer, *
 	if err != nil {
 		return nil, nil, err
 	}
-	order.Request = string(request)
-	var body api.CertAnswer
+	order.CSR = string(request)
+	var body api.CertResponse
 	return key, &body, a.send(ctx, post("/v1/certificates", order), &body)
 }
 
@@ -119,15 +119,15 @@ func (a *app) listCerts(ctx context.Context, _ []string) error {
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil {
 		return err
 	}
-	slices.SortStableFunc(body.Certificates, func(x, y *api.Certificate) int { return x.Until.Compare(y.Until) })
+	slices.SortStableFunc(body.Certificates, func(x, y *api.Certificate) int { return x.NotAfter.Compare(y.NotAfter) })
 	return a.print(body, func(w io.Writer) {
 		readOnlyNote(w, &body.Meta)
 		t := &table{head: []string{"Kind", "Name", "Owner status", "Expires", "Time left", "Issued by", "Serial"}}
 		for _, c := range body.Certificates {
-			t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until), left(time.Until(c.Until)), dash(c.By), c.Serial)
+			t.add(c.Kind, c.Name, dash(body.OwnerStatus[c.Serial]), when(c.NotAfter), left(time.Until(c.NotAfter)), dash(c.By), c.Serial)
 		}
 		t.write(w)
-		writeEntrants(w, body.Entrants)
+		writeEntrants(w, body.PendingWitnesses)
 	})
 }
 

@@ -47,7 +47,7 @@ func (a *app) review(c *cobra.Command) action {
 			return err
 		}
 		if certify {
-			order := api.ReviewOrder{Principals: names, ReasonOrder: api.ReasonOrder{By: a.by, Reason: a.reason}}
+			order := api.AccessReviewRequest{Principals: names, ReasonRequest: api.ReasonRequest{By: a.by, Reason: a.reason}}
 			if err := a.send(ctx, post("/v1/access/review", order), nil); err != nil {
 				return err
 			}
@@ -79,7 +79,7 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 	if err := a.get(ctx, "/v1/certificates", nil, &certs); err != nil {
 		return nil, nil, err
 	}
-	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *api.Certificate) bool { return !c.Until.After(body.Now) })
+	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *api.Certificate) bool { return !c.NotAfter.After(body.Now) })
 	for _, p := range body.Principals {
 		if len(only) > 0 && !slices.Contains(only, p.Name) {
 			continue
@@ -87,7 +87,7 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 		r := inspect(&p, body.Now, unused, expiring)
 		for _, c := range certs.Certificates {
 			if c.Kind == pki.KindPrincipal && c.Name == p.Name {
-				r.Notes = append(r.Notes, certificateNote(c, certs.Standing[c.Serial]))
+				r.Notes = append(r.Notes, certificateNote(c, certs.OwnerStatus[c.Serial]))
 			}
 		}
 		list, names = append(list, r), append(names, p.Name)
@@ -104,12 +104,12 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 
 // inspect lists what a reviewer should check about a principal.
 func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration) review {
-	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), LastUsed: usedAt(p.Used), LastReview: "never", Notes: []string{}}
+	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), LastUsed: usedAt(p.LastUsed), LastReview: "never", Notes: []string{}}
 	if !p.Reviewed.IsZero() {
 		r.LastReview = when(p.Reviewed)[:10] + " by " + p.Reviewer
 	}
 	idle := func(used, made time.Time) bool { return now.Sub(used) > unused && now.Sub(made) > unused }
-	if idle(p.Used, p.Made) {
+	if idle(p.LastUsed, p.Created) {
 		r.Notes = append(r.Notes, "not used for "+days(unused))
 	}
 	for _, g := range p.Roles {
@@ -135,9 +135,9 @@ func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration
 		case t.Expires.Sub(now) < expiring:
 			r.Notes = append(r.Notes, "token "+t.ID+" expires on "+when(t.Expires)[:10])
 		}
-		if idle(t.Used, t.Made) {
+		if idle(t.LastUsed, t.Created) {
 			r.Notes = append(r.Notes, "token "+t.ID+" was not used for "+days(unused))
-		} else if t.Used.IsZero() {
+		} else if t.LastUsed.IsZero() {
 			r.Notes = append(r.Notes, "token "+t.ID+" was never used")
 		}
 	}
@@ -163,7 +163,7 @@ func right(name, kind, opens, used string, notes ...string) review {
 
 // certificateNote words a certificate for a review.
 func certificateNote(c *api.Certificate, standing string) string {
-	note := fmt.Sprintf("certificate %.8s valid until %s", c.Serial, when(c.Until)[:10])
+	note := fmt.Sprintf("certificate %.8s valid until %s", c.Serial, when(c.NotAfter)[:10])
 	if standing != witness.CertificateConnected && standing != "" {
 		note += " (owner status: " + standing + ")"
 	}
@@ -173,11 +173,11 @@ func certificateNote(c *api.Certificate, standing string) string {
 // otherRights returns all ways in beside the principals.
 func (a *app) otherRights(ctx context.Context, ac *api.AccessBody, certs *api.CertsBody) ([]review, error) {
 	var out []review
-	for _, e := range certs.Entrants {
-		out = append(out, right(cmp.Or(e.Name, "(any name)"), e.Has, "witness", "never", fmt.Sprintf("lets a machine join as a witness until %s (issued by %s)", when(e.Until), dash(e.By))))
+	for _, e := range certs.PendingWitnesses {
+		out = append(out, right(cmp.Or(e.Name, "(any name)"), e.Credential, "witness", "never", fmt.Sprintf("lets a machine join as a witness until %s (issued by %s)", when(e.ExpiresAt), dash(e.By))))
 	}
 	for _, c := range certs.Certificates {
-		note := certificateNote(c, certs.Standing[c.Serial])
+		note := certificateNote(c, certs.OwnerStatus[c.Serial])
 		switch {
 		case c.Kind == pki.KindQdevice:
 			out = append(out, right(c.Name, "certificate", "quorum device", "-", note))
@@ -185,14 +185,14 @@ func (a *app) otherRights(ctx context.Context, ac *api.AccessBody, certs *api.Ce
 			out = append(out, right(c.Name, "certificate", "-", "-", note, "no principal has this name, but the certificate would give access if such a principal were created"))
 		}
 	}
-	if ac.Open {
+	if ac.AccessControlDisabled {
 		out = append(out, right(access.AnonymousName, "any client", access.RoleAdmin, "-", "has access through unencrypted ports until the first user or service account is created"))
 	}
-	for _, name := range ac.OpenFor {
+	for _, name := range ac.UnenforcedClusters {
 		out = append(out, right(access.AnonymousName, "any client", "cluster:"+name, "-", "allowed on unencrypted ports until access control is enforced for this cluster"))
 	}
-	if ac.Glass > 0 {
-		out = append(out, right(access.BreakGlassName, count(ac.Glass, "code"), access.RoleAdmin, "never"))
+	if ac.BreakGlassCodes > 0 {
+		out = append(out, right(access.BreakGlassName, count(ac.BreakGlassCodes, "code"), access.RoleAdmin, "never"))
 	}
 	declared, err := a.config(ctx)
 	if err != nil {

@@ -44,7 +44,7 @@ func (a *app) newToken(c *cobra.Command) action {
 	c.Flags().StringArrayVar(&roles, "role", nil, "role and scope to limit the token to (repeatable)")
 	c.Flags().StringVar(&text, "description", "", "description of the token's purpose")
 	return func(ctx context.Context, args []string) error {
-		order := api.TokenOrder{By: a.by, Text: text}
+		order := api.TokenRequest{By: a.by, Description: text}
 		if ttl != 0 {
 			order.TTL = ttl.String()
 		}
@@ -81,7 +81,7 @@ func (a *app) listTokens(ctx context.Context, _ []string) error {
 			if !r.Expires.IsZero() {
 				expires = when(r.Expires)
 			}
-			t.add(r.ID, r.Principal, dash(r.Text), grants(r.Roles), expires, usedAt(r.Used), r.By)
+			t.add(r.ID, r.Principal, dash(r.Description), grants(r.Roles), expires, usedAt(r.LastUsed), r.By)
 		}
 		t.write(w)
 	})
@@ -114,7 +114,7 @@ that witness.`,
 func (a *app) newCodes(c *cobra.Command) action {
 	n := c.Flags().Int("count", 5, "number of codes to create (at most 50)")
 	return func(ctx context.Context, _ []string) error {
-		return do(ctx, a, post("/v1/access/break-glass", api.BreakGlassCodesOrder{Count: *n, By: a.by}), func(w io.Writer, body *api.BreakGlassCodesBody) {
+		return do(ctx, a, post("/v1/access/break-glass", api.BreakGlassCodesRequest{Count: *n, By: a.by}), func(w io.Writer, body *api.BreakGlassCodesBody) {
 			fmt.Fprintln(w, strings.Join(body.Codes, "\n"))
 		})
 	}
@@ -127,7 +127,7 @@ func (a *app) breakGlass(ctx context.Context, _ []string) error {
 		return err
 	}
 	var body api.BreakGlassSession
-	order := api.BreakGlassOrder{Code: strings.TrimSpace(line), By: a.by, Reason: a.reason}
+	order := api.BreakGlassRequest{Code: strings.TrimSpace(line), By: a.by, Reason: a.reason}
 	if err := a.send(ctx, post("/v1/access/break-glass/use", order), &body); err != nil {
 		return err
 	}

@@ -278,7 +278,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 		}
 		why := tests[0].Error
 		for _, d := range tests[0].Test.Devices {
-			why += strings.Join(d.Faults, "; ")
+			why += strings.Join(d.Errors, "; ")
 		}
 		faults = append(faults, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing: %s", h.Name, why))
 	}

@@ -107,7 +107,7 @@ func (o *adoptedCorosync) next(w io.Writer) {
 
 // certify has the witnesses sign a certificate for a new key of the cluster.
 func (a *app) certify(ctx context.Context, cluster string, d *adopt.QuorumDevice) error {
-	key, body, err := a.signed(ctx, api.CertOrder{Kind: pki.KindQdevice, Name: cluster, By: a.by})
+	key, body, err := a.signed(ctx, api.CertRequest{Kind: pki.KindQdevice, Name: cluster, By: a.by})
 	if err != nil {
 		return err
 	}

@@ -263,7 +263,7 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 			"If an earlier adoption of this cluster was interrupted, add --rollback to undo it.", name)
 		return nil
 	}
-	var history api.History
+	var history api.ClusterHistory
 	err = p.app.get(ctx, path("clusters", name, "history"), nil, &history)
 	if err != nil && codeOf(err) != api.CodeNotFound {
 		return err

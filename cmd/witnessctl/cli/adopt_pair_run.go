@@ -96,7 +96,7 @@ func (p *pairAdoption) issueCredentials(ctx context.Context) error {
 		if err := p.app.openKeys(ctx, principal, p.report.Cluster, h.report.Name); err != nil {
 			return err
 		}
-		key, answer, err := p.app.signed(ctx, api.CertOrder{Name: principal, By: p.app.by})
+		key, answer, err := p.app.signed(ctx, api.CertRequest{Name: principal, By: p.app.by})
 		if err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := memberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
 		return fmt.Errorf("%s has not reported its replication position. Current state: %s",
-			replica.Name, cmp.Or(replica.Unfit, view.Health.Reason))
+			replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	case view.Primary != primary || view.Epoch != 1:
 		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s", primary, view.Health.Reason)
 	case !replica.Ready:
-		return fmt.Errorf("replica %s could not take over if the primary failed: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Reason))
+		return fmt.Errorf("replica %s could not take over if the primary failed: %s", replica.Name, cmp.Or(replica.IneligibleReason, view.Health.Reason))
 	case !isSteady(view.Health):
 		return fmt.Errorf("the cluster's health status is %s: %s", view.Health.Status, view.Health.Reason)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:

@@ -148,7 +148,7 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 		if err := a.openKeys(ctx, principal, spec.Name, m.Name); err != nil {
 			return err
 		}
-		key, answer, err := a.signed(ctx, api.CertOrder{Name: principal, By: a.by})
+		key, answer, err := a.signed(ctx, api.CertRequest{Name: principal, By: a.by})
 		if err != nil {
 			return err
 		}
@@ -199,11 +199,11 @@ func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 // openKeys gives a program the role of one member of a cluster. Where nobody is declared it needs none.
 func (a *app) openKeys(ctx context.Context, principal, cluster, member string) error {
 	body, err := a.access(ctx)
-	if err != nil || body.Open {
+	if err != nil || body.AccessControlDisabled {
 		return err
 	}
 	role := api.Grant{Role: "cluster:" + cluster, Member: member}
-	order := api.PrincipalOrder{Kind: access.KindServiceAccount, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
+	order := api.PrincipalRequest{Kind: access.KindServiceAccount, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {
 			if slices.Contains(p.Roles, role) && !p.Disabled {

@@ -59,9 +59,9 @@ func (a *app) listAlerts(c *cobra.Command) action {
 			t := &table{head: []string{"ID", "Since", "Severity", "State", "Notified", "Summary"}}
 			for _, al := range body.Alerts {
 				told := each(al.Deliveries, func(d api.AlertDelivery) string {
-					return d.Receiver + textutil.Either(d.Told < d.Owed, " (pending)", "")
+					return d.Receiver + textutil.Either(d.LastDelivered < d.LastDue, " (pending)", "")
 				})
-				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrName(textutil.Some(told, 3), "none"), al.Lead().Sentence())
+				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrName(textutil.Some(told, 3), "none"), al.WorstCondition().Describe())
 			}
 			if len(body.Alerts) > 0 {
 				t.write(w)
@@ -79,7 +79,7 @@ func (a *app) listAlerts(c *cobra.Command) action {
 
 func alertState(al *api.Alert) string {
 	switch {
-	case !al.Open():
+	case !al.IsOpen():
 		return "resolved"
 	case al.IsAcknowledged():
 		return "acknowledged"
@@ -90,15 +90,15 @@ func alertState(al *api.Alert) string {
 func writeAlert(w io.Writer, body *api.AlertBody) {
 	readOnlyNote(w, &body.Meta)
 	al := body.Alert
-	fmt.Fprintf(w, "Alert %d (%s, %s): %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.Lead().Kind).Title)
+	fmt.Fprintf(w, "Alert %d (%s, %s): %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.WorstCondition().Kind).Title)
 	if len(al.Clusters) > 0 {
 		fmt.Fprintf(w, "Affected clusters: %s\n", textutil.Some(al.Clusters, 20))
 	}
-	for _, c := range al.Worst {
-		fmt.Fprintf(w, "%s (%s)\n", c.Sentence(), c.Kind)
-		if al.Open() {
-			fmt.Fprintf(w, "    If no action is taken: %s\n", c.Next)
-			doctor.WriteRemedies(w, c.Do)
+	for _, c := range al.Conditions {
+		fmt.Fprintf(w, "%s (%s)\n", c.Describe(), c.Kind)
+		if al.IsOpen() {
+			fmt.Fprintf(w, "    If no action is taken: %s\n", c.IfIgnored)
+			doctor.WriteRemedies(w, c.NextSteps)
 		}
 	}
 	type line struct {
@@ -110,25 +110,25 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 		lines = append(lines, line{s.Time, fmt.Sprintf("%s as %s, with severity %s", textutil.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
 	}
 	for _, d := range al.Deliveries {
-		if d.Told > 0 {
-			lines = append(lines, line{d.First, d.Receiver + " was notified"})
+		if d.LastDelivered > 0 {
+			lines = append(lines, line{d.FirstDeliveredAt, d.Receiver + " was notified"})
 		}
-		if d.Last.After(d.First) {
-			lines = append(lines, line{d.Last, fmt.Sprintf("%s accepted notification %d from witness %s", d.Receiver, d.Told, d.Via)})
+		if d.LastDeliveredAt.After(d.FirstDeliveredAt) {
+			lines = append(lines, line{d.LastDeliveredAt, fmt.Sprintf("%s accepted notification %d from witness %s", d.Receiver, d.LastDelivered, d.Via)})
 		}
 	}
 	if al.Ack != nil {
 		lines = append(lines, line{al.Ack.Time, "acknowledged by " + textutil.OrUnknown(al.Ack.Who.String()) + givenReason(al.Ack.Who.Reason)})
 	}
-	if !al.Open() {
-		lines = append(lines, line{al.Ended, "resolved"})
+	if !al.IsOpen() {
+		lines = append(lines, line{al.ResolvedAt, "resolved"})
 	}
 	slices.SortStableFunc(lines, func(a, b line) int { return a.wall.Compare(b.wall) })
 	for _, l := range lines {
 		fmt.Fprintf(w, "  %s  %s\n", when(l.wall), l.text)
 	}
 	for _, d := range al.Deliveries {
-		if d.Told < d.Owed {
+		if d.LastDelivered < d.LastDue {
 			fmt.Fprintf(w, "The latest notification has not been delivered to %s yet. Test the receiver with `witnessctl alert test %[1]s`.\n", d.Receiver)
 		}
 	}
@@ -139,7 +139,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 }
 
 func (a *app) acknowledge(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), api.AcknowledgeOrder{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *api.AlertBody) {
+	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), api.AcknowledgeRequest{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *api.AlertBody) {
 		if ack := body.Alert.Ack; ack != nil {
 			fmt.Fprintf(w, "Alert %d was acknowledged by %s at %s.\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Time))
 		}

@@ -52,7 +52,7 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 					t.add(c.Name, checkStatus(c.Verdict), name, "none", "-", "-", "-")
 				} else {
 					r := c.Results[i]
-					t.add(c.Name, checkStatus(c.Verdict), name, textutil.Either(r.OK, "passed", "failed"), since(r.Age), exactly(r.Took), r.Text)
+					t.add(c.Name, checkStatus(c.Verdict), name, textutil.Either(r.OK, "passed", "failed"), since(r.Age), exactly(r.Duration), r.Text)
 				}
 			}
 		}

@@ -40,8 +40,8 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 			return err
 		}
 		for _, m := range tests[i].Messages {
-			t.add(name, m.Witness, textutil.Either(m.Taken, "accepted", strings.ReplaceAll(m.Fault, "\n", "; ")))
-			if !m.Taken {
+			t.add(name, m.Witness, textutil.Either(m.Accepted, "accepted", strings.ReplaceAll(m.Error, "\n", "; ")))
+			if !m.Accepted {
 				failed = append(failed, name)
 			}
 		}

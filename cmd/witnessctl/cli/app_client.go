@@ -261,7 +261,7 @@ func (a *app) request(ctx context.Context, server string, c call) (*http.Respons
 		req.Header.Set("Content-Type", c.kind)
 	}
 	if c.key != "" {
-		req.Header.Set(api.HeaderKey, c.key)
+		req.Header.Set(api.HeaderIdempotencyKey, c.key)
 	}
 	a.attribute(req.Header)
 	options := client.Options{TLS: a.tls, Proxy: http.ProxyFromEnvironment}

@@ -40,12 +40,12 @@ const exitHelp = `Exit codes:
   5  the power-off is unconfirmed, so the host may still be running`
 
 var exitCodes = map[api.Code]int{
-	api.CodeRefused:   ExitRefused,
-	api.CodeForbidden: ExitRefused,
-	api.CodeUnknown:   ExitRefused,
-	api.CodeGuarded:   ExitRefused,
-	api.CodeNoQuorum:  ExitNoQuorum,
-	api.CodeUnproven:  ExitUnconfirmed,
+	api.CodeRefused:            ExitRefused,
+	api.CodeForbidden:          ExitRefused,
+	api.CodeUnauthenticated:    ExitRefused,
+	api.CodeLeaderKeyProtected: ExitRefused,
+	api.CodeNoQuorum:           ExitNoQuorum,
+	api.CodeUnconfirmed:        ExitUnconfirmed,
 }
 
 // exitError ends the program with a code and, unless it is nil, an error.
@@ -94,11 +94,11 @@ func exitCode(err error) int {
 // summarize returns the message for an error that a witness returned, without its configuration errors.
 func summarize(e *api.Error) string {
 	switch {
-	case len(e.Faults) > 0:
-		return fmt.Sprintf("the configuration has %s, so nothing was applied", count(len(e.Faults), "error"))
+	case len(e.Errors) > 0:
+		return fmt.Sprintf("the configuration has %s, so nothing was applied", count(len(e.Errors), "error"))
 	case e.Rule != "":
 		return fmt.Sprintf("refused by rule %s: %v", e.Rule, e)
-	case e.Code == api.CodeUnproven:
+	case e.Code == api.CodeUnconfirmed:
 		return "the power action is unconfirmed, so the host may be on or off. Cause: " + e.Error()
 	case e.Code == api.CodeInvalid && strings.HasPrefix(e.Message, "query."):
 		return "the witness rejected the value of a flag or an argument: " + e.Error()
@@ -115,8 +115,8 @@ func (a *app) reportAPI(err error, e *api.Error) {
 		before += "\n"
 	}
 	usererror.Print(a.err, ProgramName, errors.New(before+summarize(e)+after))
-	if len(e.Faults) > 0 {
-		fmt.Fprintln(a.err, e.Faults.Error())
+	if len(e.Errors) > 0 {
+		fmt.Fprintln(a.err, e.Errors.Error())
 		if e.Explain != "" {
 			fmt.Fprintln(a.err, " ", escape.Line(e.Explain))
 		}

@@ -15,11 +15,11 @@ import (
 
 func TestExitKeepsTheTextAroundAnAPIError(t *testing.T) {
 	const outer = "the drill started as execution 7"
-	faults := api.ConfigErrors{{File: "a.yaml", Line: 3, Msg: "unknown key"}}
+	faults := api.ConfigErrors{{File: "a.yaml", Line: 3, Message: "unknown key"}}
 	causes := map[string]*api.Error{
 		"no leader":                   {Code: api.CodeNoQuorum, Message: "no leader"},
 		"refused by rule a.b: denied": {Code: api.CodeRefused, Rule: "a.b", Message: "denied"},
-		"may be on or off":            {Code: api.CodeUnproven, Message: "timeout"},
+		"may be on or off":            {Code: api.CodeUnconfirmed, Message: "timeout"},
 		"rejected the value":          {Code: api.CodeInvalid, Message: "query.wait is invalid"},
 		"a.yaml:3: unknown key":       invalid(faults),
 	}

@@ -45,7 +45,7 @@ func (a *app) print(v any, human func(w io.Writer)) error {
 // what was stored, and so does whoever asks for a document.
 func (a *app) decode(raw []byte, out any) error {
 	switch out.(type) {
-	case *[]byte, *adminapi.ConfigBody, *api.CertAnswer:
+	case *[]byte, *adminapi.ConfigBody, *api.CertResponse:
 	default:
 		if a.format == formatTable {
 			raw = escape.Strings(raw)

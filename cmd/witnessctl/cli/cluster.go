@@ -160,7 +160,7 @@ func brief(c *adminapi.ClusterView, m api.MemberView) string {
 	case m.Role == api.RoleAbsent:
 		return m.Name + " absent"
 	case !m.Ready:
-		return m.Name + " (" + m.Unfit + ")"
+		return m.Name + " (" + m.IneligibleReason + ")"
 	case m.Role == api.RolePrimary:
 		return m.Name + " primary"
 	case m.Lag != nil:
@@ -189,8 +189,8 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		} else if len(m.Position) > 0 {
 			tl = m.Position.String()
 		}
-		if m.Unfit != "" {
-			ready += ": " + m.Unfit
+		if m.IneligibleReason != "" {
+			ready += ": " + m.IneligibleReason
 		}
 		t.add(m.Name, dash(m.Host), m.Role, dash(m.State), tl, lag, ready)
 	}
@@ -227,7 +227,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, textutil.Either(c.PendingFence == nil, "", ", expired or revoked"))
 	}
 	for _, p := range body.FencePaths {
-		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, textutil.Either(p.Device == "", "no fence device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Word, p.Text)))
+		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, textutil.Either(p.Device == "", "no fence device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Status, p.Text)))
 	}
 	for _, n := range body.DNSNames {
 		answer := textutil.Either(len(n.Values) == 0, "(no records)", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
@@ -235,8 +235,8 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	}
 	if p := c.PreparedChange; p != nil {
 		until := "until it is cleared"
-		if p.Left > 0 {
-			until = "for another " + since(p.Left)
+		if p.SecondsLeft > 0 {
+			until = "for another " + since(p.SecondsLeft)
 		}
 		fmt.Fprintf(w, "dns ttl     lowered %s, by %s%s\n", until, p.By, givenReason(p.Reason))
 	}
@@ -310,12 +310,12 @@ func (a *app) prepare(c *cobra.Command) action {
 	var undo bool
 	c.Flags().BoolVar(&undo, "clear", false, "restore the normal DNS TTL now")
 	return func(ctx context.Context, args []string) error {
-		order := api.PrepareBody{State: entry.OverridePrepare, By: a.by, Reason: a.reason, For: positive(*span)}
+		order := api.DNSPrepareRequest{State: entry.OverridePrepare, By: a.by, Reason: a.reason, Duration: positive(*span)}
 		text := "the DNS TTL of %s is lowered for a planned change"
 		if undo {
 			order.State, text = entry.OverrideClear, "the DNS TTL of %s is no longer lowered"
 		}
-		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *api.PoolOrdered) {
+		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *api.OverrideResponse) {
 			fmt.Fprintf(w, text+" (Raft log entry %d)\n", args[0], done.ID)
 		})
 	}

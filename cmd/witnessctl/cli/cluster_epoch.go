@@ -139,7 +139,7 @@ func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.
 		if err != nil {
 			return nil, err
 		}
-		var body api.EpochBody
+		var body api.EpochTokenBody
 		err = a.get(ctx, path("clusters", cluster, "token"), url.Values{"member": {member}, "nonce": {r.Nonce}}, &body)
 		if err == nil {
 			r.Token = body.Token

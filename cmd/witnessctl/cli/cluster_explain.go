@@ -20,15 +20,15 @@ import (
 )
 
 func writeExplanation(w io.Writer, ex *api.Explanation) {
-	writeMessage(w, "", ex.Sentence)
-	for _, text := range ex.Missing {
+	writeMessage(w, "", ex.Summary)
+	for _, text := range ex.Ineligible {
 		writeMessage(w, "? ", text)
 	}
-	doctor.WriteRemedies(w, ex.Do)
-	writeFindings(w, ex.Findings, ex.Decisive)
-	fmt.Fprintf(w, "deciding rule: %s\n", ex.Decisive)
-	if ex.Plan != nil {
-		for _, item := range ex.Plan.Actions {
+	doctor.WriteRemedies(w, ex.NextSteps)
+	writeFindings(w, ex.Findings, ex.DecisiveRule)
+	fmt.Fprintf(w, "deciding rule: %s\n", ex.DecisiveRule)
+	if ex.Decision != nil {
+		for _, item := range ex.Decision.Actions {
 			fmt.Fprintf(w, "next action: %s %s%s\n", item.Kind, item.Host, item.To)
 		}
 	}
@@ -52,7 +52,7 @@ func (a *app) history(c *cobra.Command) action {
 		case len(args) == 0:
 			return do(ctx, a, get("/v1/runs", nil), writeRuns)
 		}
-		var h api.History
+		var h api.ClusterHistory
 		if err := a.get(ctx, path("clusters", args[0], "history"), nil, &h); err != nil {
 			return err
 		}
@@ -76,15 +76,15 @@ func writeStory(w io.Writer, name string, run *report.TransitionDetail) {
 	for i := range run.Phases {
 		run.Phases[i].Text = withoutRepeatedError(run.Phases[i].Text, seen)
 	}
-	_ = report.Write(w, run.Run, name) // w is a buffer
+	_ = report.Write(w, run.Transition, name) // w is a buffer
 	shown := map[string]api.Finding{}
 	for _, p := range run.Phases {
-		changed := slices.DeleteFunc(slices.Clone(p.Rules), func(f api.Finding) bool { return shown[f.Rule] == f })
+		changed := slices.DeleteFunc(slices.Clone(p.Findings), func(f api.Finding) bool { return shown[f.Rule] == f })
 		if len(changed) == 0 {
 			continue
 		}
 		fmt.Fprintf(w, "safety rules checked in the phase %s (deciding rule: %s)%s:\n", p.Name, p.Rule,
-			textutil.Either(len(changed) < len(p.Rules), ", without the unchanged rules", ""))
+			textutil.Either(len(changed) < len(p.Findings), ", without the unchanged rules", ""))
 		writeFindings(w, changed, p.Rule)
 		for _, f := range changed {
 			shown[f.Rule] = f
@@ -119,50 +119,50 @@ func withoutRepeatedError(text string, seen map[string]bool) string {
 	return text
 }
 
-func writeRuns(w io.Writer, list *api.RunList) {
+func writeRuns(w io.Writer, list *api.TransitionList) {
 	readOnlyNote(w, &list.Meta)
-	if len(list.Runs) == 0 {
+	if len(list.Transitions) == 0 {
 		fmt.Fprintln(w, "no cluster has had a failover or a switchover")
 		return
 	}
 	t := &table{head: []string{"Cluster", "ID", "Kind", "From", "To", "State", "Started", "Duration"}}
-	for _, r := range list.Runs {
+	for _, r := range list.Transitions {
 		t.add(r.Cluster, fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), r.Outcome, when(r.Time), fmt.Sprintf("%.1f s", r.Seconds))
 	}
 	t.write(w)
 }
 
-func findRun(h *api.History, which string) (*api.Run, error) {
-	if len(h.Runs) == 0 {
+func findRun(h *api.ClusterHistory, which string) (*api.Transition, error) {
+	if len(h.Transitions) == 0 {
 		return nil, fmt.Errorf("%s has had no failover and no switchover", h.Cluster)
 	}
 	if which == "last" {
-		return h.Runs[len(h.Runs)-1], nil
+		return h.Transitions[len(h.Transitions)-1], nil
 	}
 	id, err := strconv.ParseUint(which, 10, 64)
 	if err != nil {
 		return nil, fmt.Errorf("--id must be the number of a failover or switchover, or \"last\", not %q", which)
 	}
-	for i := range h.Runs {
-		if r := h.Runs[i]; r.ID == id {
+	for i := range h.Transitions {
+		if r := h.Transitions[i]; r.ID == id {
 			return r, nil
 		}
 	}
 	return nil, fmt.Errorf("%s has no failover or switchover with the ID %s. Run `witnessctl cluster history %s` to list them", h.Cluster, which, h.Cluster)
 }
 
-func writeHistory(w io.Writer, h *api.History) {
+func writeHistory(w io.Writer, h *api.ClusterHistory) {
 	readOnlyNote(w, &h.Meta)
 	if r := h.Removed; r != nil {
 		fmt.Fprintf(w, "%s was removed from the configuration on %s, in epoch %d, by %s\n", h.Cluster, when(r.Time), r.Epoch, dash(r.By))
 	}
-	if len(h.Runs) == 0 {
+	if len(h.Transitions) == 0 {
 		fmt.Fprintf(w, "%s has had no failover and no switchover\n", h.Cluster)
 		return
 	}
 	unseen := false
 	t := &table{head: []string{"ID", "Kind", "From", "To", "Epoch", "State", "Started", "Outage", "By", "Reason"}}
-	for _, r := range h.Runs {
+	for _, r := range h.Transitions {
 		epoch, began := fmt.Sprint(r.Epoch), "-"
 		if r.NewEpoch != 0 {
 			epoch += " → " + fmt.Sprint(r.NewEpoch)

@@ -11,11 +11,11 @@ import (
 )
 
 func TestHistoryPrintsARepeatedErrorOnce(t *testing.T) {
-	story := &report.TransitionDetail{Run: &api.Run{}}
+	story := &report.TransitionDetail{Transition: &api.Transition{}}
 	rules := []api.Finding{{Rule: "fence.device", Text: "db1 has a fence device"}}
 	for i := range 3 {
 		cause := fmt.Sprintf(" is unconfirmed: Error %d. Check the BMC.", i/2)
-		story.Phases = append(story.Phases, api.Phase{Text: "the attempt" + cause, Rules: rules})
+		story.Phases = append(story.Phases, api.Phase{Text: "the attempt" + cause, Findings: rules})
 		story.Events = append(story.Events, &api.Event{Text: "the power-off" + cause})
 	}
 	var out strings.Builder

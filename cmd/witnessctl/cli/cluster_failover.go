@@ -144,8 +144,8 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text: "to preview a failover that powers off the active node and moves its resources to TARGET (a member or a site):",
-			Run:  "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
+			Text:    "to preview a failover that powers off the active node and moves its resources to TARGET (a member or a site):",
+			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
 		return failoverRefusal("cannot fail over %s. It is a corosync cluster, so Pacemaker decides where its resources run", c.Name)
 	case hasActivePrimary(c):
@@ -183,7 +183,7 @@ func (f *failoverRun) blocked(c *adminapi.ClusterView) error {
 }
 
 func explainStep(name string) api.Remedy {
-	return api.Remedy{Text: "to see the state and the safety rules:", Run: "witnessctl cluster explain " + name}
+	return api.Remedy{Text: "to see the state and the safety rules:", Command: "witnessctl cluster explain " + name}
 }
 
 // failoverObstacle returns why an active primary must not be fenced, or nil, and the steps to take instead.
@@ -191,12 +191,12 @@ func explainStep(name string) api.Remedy {
 func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy, error) {
 	c := &view.Cluster
 	switchover := []api.Remedy{{
-		Text: "to move the primary gracefully, without a power-off:",
-		Run:  "witnessctl switchover " + c.Name + " --reason 'planned switchover'",
+		Text:    "to move the primary gracefully, without a power-off:",
+		Command: "witnessctl switchover " + c.Name + " --reason 'planned switchover'",
 	}}
 	// A user who may not see the host gets no paths. The witnesses then judge the fence devices alone.
-	paths := slices.DeleteFunc(slices.Clone(view.FencePaths), func(p api.PathView) bool { return p.Host != c.PrimaryHost })
-	isUsable := func(p api.PathView) bool { return p.Word == "tested" || p.Word == "untested" }
+	paths := slices.DeleteFunc(slices.Clone(view.FencePaths), func(p api.FencePathView) bool { return p.Host != c.PrimaryHost })
+	isUsable := func(p api.FencePathView) bool { return p.Status == "tested" || p.Status == "untested" }
 	canFence := len(paths) == 0 || slices.ContainsFunc(paths, isUsable)
 	switch {
 	case c.Maintenance != nil || c.Health.Cause == health.CausePaused:
@@ -209,7 +209,7 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 			"If the primary fails, a failover can start only after the primary has lost its lease",
 			c.Name, c.Policy.Fencing)
 	case !canFence:
-		check := api.Remedy{Text: "to see the fence devices and their errors:", Run: "witnessctl fence status " + c.PrimaryHost}
+		check := api.Remedy{Text: "to see the fence devices and their errors:", Command: "witnessctl fence status " + c.PrimaryHost}
 		return append(switchover, check),
 			failoverRefusal("cannot fail over %s. The primary's host %s has no working fence device", c.Name, c.PrimaryHost)
 	case view.Forecast.Outcome != forecast.Failover:
@@ -252,10 +252,10 @@ func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview)
 	}
 
 	f.progress(func(w io.Writer) { fmt.Fprintf(w, "Fencing %s.\n", request.Host) })
-	request.Key = f.order.idempotencyKey()
+	request.IdempotencyKey = f.order.idempotencyKey()
 	var body adminapi.RequestStatusBody
 	err := a.send(ctx, post("/v1/fences", request).repeatable(), &body)
-	if ended, ok := errors.AsType[*api.Error](err); ok && ended.Code == api.CodeUnproven {
+	if ended, ok := errors.AsType[*api.Error](err); ok && ended.Code == api.CodeUnconfirmed {
 		// The power-off failed before the witness responded. The error lacks the outcome, so follow fetches it.
 		body.Request = &api.Request{ID: ended.Request, Status: api.StatusPending}
 	} else if err != nil {
@@ -288,7 +288,7 @@ func mayHavePoweredOff(body *adminapi.RequestStatusBody) bool {
 func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration) {
 	f.leaseDeadline = time.Now().Add(2 * ttl) // A new Raft leader restarts the TTL, so allow for one election.
 	f.progress(func(w io.Writer) {
-		writeMessage(w, "", fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Msg))
+		writeMessage(w, "", fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
 		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\n",
 			request.Host, f.report.PreviousPrimary, textutil.Span(ttl))
 	})
@@ -297,7 +297,7 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 // unconfirmed returns the error for a power-off that was never confirmed.
 func (f *failoverRun) unconfirmed(detail string) error {
 	r := &f.report
-	check := api.Remedy{Text: "to see the fence devices and their errors:", Run: "witnessctl fence status " + r.Host}
+	check := api.Remedy{Text: "to see the fence devices and their errors:", Command: "witnessctl fence status " + r.Host}
 	r.NextSteps = append(r.NextSteps, check)
 	return &exitError{ExitUnconfirmed, fmt.Errorf("the power-off of %s is unconfirmed, and %s has not failed over. %s",
 		r.Host, r.Cluster, detail)}
@@ -318,8 +318,8 @@ func (f *failoverRun) check(ctx context.Context, view *adminapi.ClusterOverview,
 		return errors.New("no failover was started, because the power-off could not be checked in advance. " +
 			"The witness returned no result for the dry run")
 	}
-	if plan := body.Preview.Plan; plan != nil && plan.Refuse {
-		return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: plan.Rule, Message: plan.Why}
+	if plan := body.Preview.Decision; plan != nil && plan.Refuse {
+		return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: plan.Rule, Message: plan.Reason}
 	}
 	return nil
 }
@@ -420,8 +420,8 @@ func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) 
 	r.Primary, r.Epoch = c.Primary, c.Epoch
 	if r.Host != "" {
 		r.NextSteps = []api.Remedy{{
-			Text: "to power on the host of the old primary again:",
-			Run:  "witnessctl fence on " + r.Host + " --reason 'back in service'",
+			Text:    "to power on the host of the old primary again:",
+			Command: "witnessctl fence on " + r.Host + " --reason 'back in service'",
 		}}
 	}
 	return true, nil

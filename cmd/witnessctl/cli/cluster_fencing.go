@@ -189,11 +189,11 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 
 // firstLevel returns the devices that a power-off of a host tries first, and whether all of them
 // are tested. paths is sorted by level.
-func firstLevel(paths []api.PathView, host string) (devices []string, isTested bool) {
+func firstLevel(paths []api.FencePathView, host string) (devices []string, isTested bool) {
 	level := 0
 	isTested = true
 	for _, p := range paths {
-		canSwitch := p.Device != "" && p.Word != "passive"
+		canSwitch := p.Device != "" && p.Status != "passive"
 		if p.Host != host || !canSwitch {
 			continue
 		}
@@ -202,7 +202,7 @@ func firstLevel(paths []api.PathView, host string) (devices []string, isTested b
 		}
 		level = p.Level
 		devices = append(devices, p.Device)
-		isTested = isTested && p.Proven
+		isTested = isTested && p.Tested
 	}
 	return devices, isTested
 }
@@ -247,7 +247,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	}
 	t.app.say("Power-cycling %s with the %s %s.", h.Host, textutil.Either(len(h.Devices) == 1, "fence device", "fence devices"), strings.Join(h.Devices, ", "))
 	how := &ordering{wait: true, timeout: t.timeout}
-	order.Key = how.idempotencyKey()
+	order.IdempotencyKey = how.idempotencyKey()
 	if err := t.app.order(ctx, how, "/v1/fences", order); err != nil {
 		if apiErr, ok := errors.AsType[*api.Error](err); ok && exitCodes[apiErr.Code] == ExitUnconfirmed {
 			h.Result = fencingFailed
@@ -279,8 +279,8 @@ func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest
 		if err := t.app.send(ctx, post("/v1/fences", order).repeatable(), &body); err != nil {
 			return "", err
 		}
-		if body.Preview != nil && isRateLimit(body.Preview.Decisive) {
-			return body.Preview.Sentence, nil
+		if body.Preview != nil && isRateLimit(body.Preview.DecisiveRule) {
+			return body.Preview.Summary, nil
 		}
 		return "", nil
 	})
@@ -289,7 +289,7 @@ func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest
 // awaitRejoin waits until a member runs again after its power-off. The state that the member
 // reported before the power-off stays visible until its lease expires, so "running" counts only
 // after the member was seen down, or after that lease must have expired.
-func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *api.HolderLease) error {
+func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *api.PrimaryLease) error {
 	staleUntil := time.Now()
 	if lease != nil {
 		// A change of the Raft leader can extend a lease by one more ttl.
@@ -345,7 +345,7 @@ func (t *fencingTest) switchOver(ctx context.Context, member string) error {
 	target := path("plans", t.cluster, "executions")
 	options := &starting{ordering: &ordering{wait: true, timeout: t.timeout}, yes: true}
 	options.To = member
-	preview := api.StartOrder{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
+	preview := api.StartExecutionRequest{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
 	err := t.await(ctx, "the switchover to become possible", func() (string, error) {
 		var body api.ExecutionBody
 		if err := t.app.send(ctx, post(target, preview).repeatable(), &body); err != nil {

@@ -50,7 +50,7 @@ func writeQnetd(w io.Writer, b *api.QnetdBody, verbose bool) {
 	fmt.Fprintf(w, "QNetd address:\t\t\t%s\n", dash(addr))
 	fmt.Fprintf(w, "TLS:\t\t\t\t%s\n", tls)
 	fmt.Fprintf(w, "Connected clients:\t\t%d\n", b.Clients)
-	fmt.Fprintf(w, "Connected clusters:\t\t%d\n", b.Active)
+	fmt.Fprintf(w, "Connected clusters:\t\t%d\n", b.ActiveClusters)
 	fmt.Fprintf(w, "Maximum send/receive size:\t%d/%d bytes\n", b.MaxSize, b.MaxSize)
 	if verbose {
 		fmt.Fprintf(w, "Clients of %s:\t\t\t%d\n", b.Node, b.Info.Clients)
@@ -64,7 +64,7 @@ func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 	fmt.Fprintf(w, "Cluster %q:\n", c.Name)
 	if len(c.Nodes) > 0 {
 		algorithm := c.Algorithm
-		if c.KeepActive {
+		if c.KeepActivePartition {
 			algorithm += " (KAP Tie-breaker)"
 		}
 		fmt.Fprintf(w, "    Algorithm:\t\t%s\n", algorithm)
@@ -79,15 +79,15 @@ func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 		}
 		line("Client address", "%s", n.Address)
 		line("HB interval", "%dms", n.Heartbeat.Std().Milliseconds())
-		line("Configured node list", "%s", idList(n.Config))
+		line("Configured node list", "%s", idList(n.ConfigNodes))
 		if n.ConfigVersion > 0 {
 			line("Configuration version", "%d", n.ConfigVersion)
 		}
 		line("Ring ID", "%s", n.Ring)
 		line("Membership node list", "%s", idList(n.Members))
-		line("Heuristics", "%s (membership: %s, regular: %s)", n.Heuristics, n.AtMembership, n.Regular)
+		line("Heuristics", "%s (membership: %s, regular: %s)", n.Heuristics, n.MembershipHeuristics, n.RegularHeuristics)
 		switch {
-		case n.Verified:
+		case n.CertificateVerified:
 			line("TLS active", "Yes (client certificate verified)")
 		default:
 			line("TLS active", "%s", map[bool]string{true: "Yes", false: "No"}[n.TLS])
@@ -95,19 +95,19 @@ func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 		line("Vote", "%s (%s)", n.Vote, n.LastVote)
 		if verbose {
 			line("Member", "%s", n.Member)
-			line("Witness", "%s", n.Owner)
+			line("Witness", "%s", n.Witness)
 			line("Connected for", "%.0fs", n.Age)
 			line("Quorate", "%s", map[bool]string{true: "Yes", false: "No"}[n.Quorate])
-			line("Timeouts", "%.1fs (client), %.1fs (witness)", n.Silent, n.OwnerSilent)
+			line("Timeouts", "%.1fs (client), %.1fs (witness)", n.NodeTimeout, n.WitnessTimeout)
 		}
 	}
 	if verbose {
-		fmt.Fprintf(w, "    Phase:\t\t%s (run %d)\n", c.Phase, c.Run)
+		fmt.Fprintf(w, "    Phase:\t\t%s (run %d)\n", c.Phase, c.RoundIndex)
 		fmt.Fprintf(w, "    Epoch:\t\t%d\n", c.Epoch)
 	}
 	fmt.Fprintf(w, "    Decision:\t\t%s\n", c.Text)
-	if c.NotVoting != "" {
-		fmt.Fprintf(w, "    NOT VOTING:\t\t%s\n", c.NotVoting)
+	if c.NoVoteReason != "" {
+		fmt.Fprintf(w, "    NOT VOTING:\t\t%s\n", c.NoVoteReason)
 	}
 }
 

@@ -12,14 +12,14 @@ import (
 // -s -v and -l -v, version 3.0.3.
 func TestQnetdStatus(t *testing.T) {
 	body := api.QnetdBody{
-		Info: api.QnetdInfo{Address: "[::]:5403", TLS: "required", CertRequired: true, Clients: 1}, Clients: 2, Active: 1, MaxSize: 32768,
+		Info: api.QnetdInfo{Address: "[::]:5403", TLS: "required", CertRequired: true, Clients: 1}, Clients: 2, ActiveClusters: 1, MaxSize: 32768,
 		Clusters: []api.QnetdCluster{{
-			Cluster: "files", Name: "labcluster", Algorithm: "Fifty-Fifty split", KeepActive: true, TieBreaker: "Node with lowest node ID", Phase: "ack", Run: 812, Epoch: 7,
+			Cluster: "files", Name: "labcluster", Algorithm: "Fifty-Fifty split", KeepActivePartition: true, TieBreaker: "Node with lowest node ID", Phase: "ack", RoundIndex: 812, Epoch: 7,
 			Text: "n1,n2 has the vote of files with epoch 7",
 			Nodes: []api.QnetdNode{{
-				Node: 1, Member: "n1", Address: "::ffff:10.91.0.1:34046", Heartbeat: api.Duration(8000 * time.Millisecond), Config: []uint32{1, 2}, Ring: "1.5d", Members: []uint32{1, 2},
-				Heuristics: "Undefined", AtMembership: "Undefined", Regular: "Undefined", TLS: true, Verified: true, Vote: "ACK", LastVote: "ACK", Owner: "w1", Age: 61, Quorate: true,
-				Silent: 18.41, OwnerSilent: 23.41,
+				Node: 1, Member: "n1", Address: "::ffff:10.91.0.1:34046", Heartbeat: api.Duration(8000 * time.Millisecond), ConfigNodes: []uint32{1, 2}, Ring: "1.5d", Members: []uint32{1, 2},
+				Heuristics: "Undefined", MembershipHeuristics: "Undefined", RegularHeuristics: "Undefined", TLS: true, CertificateVerified: true, Vote: "ACK", LastVote: "ACK", Witness: "w1", Age: 61, Quorate: true,
+				NodeTimeout: 18.41, WitnessTimeout: 23.41,
 			}},
 		}},
 	}

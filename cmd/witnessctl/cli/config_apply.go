@@ -134,7 +134,7 @@ func (a *app) apply(c *cobra.Command) action {
 // whether somebody can be asked; d has the places of what was sent, if it came from files.
 func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manifest.Manifest) error {
 	c.path, c.again = "/v1/config", true
-	c.wait = api.OutcomeTime + time.Duration(len(c.body)>>20)*timePerMiB
+	c.wait = api.ConfigOutcomeTimeout + time.Duration(len(c.body)>>20)*timePerMiB
 	names := c.query
 	send := func(dry bool) (*adminapi.ConfigApplyResponse, error) {
 		q := query("by", a.by, "confirm", strings.Join(ch.yes, ","))
@@ -153,7 +153,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 	done, err := send(ch.dry)
 	told := false
 	var refused *api.Error
-	if errors.As(err, &refused) && refused.Rule == api.RuleConfirm && ask && a.format == formatTable {
+	if errors.As(err, &refused) && refused.Rule == api.RuleConfigConfirm && ask && a.format == formatTable {
 		plan, perr := send(true)
 		if perr != nil {
 			return perr
@@ -225,9 +225,9 @@ func writePlan(w io.Writer, plan *adminapi.ConfigApplyResponse) {
 // inFiles gives faults that a witness found in what it was sent their places in the files.
 func inFiles(err error, d *manifest.Manifest, sent []byte) error {
 	var apiErr *api.Error
-	if d != nil && errors.As(err, &apiErr) && len(apiErr.Faults) > 0 {
-		apiErr.Faults = d.LocateErrors(apiErr.Faults, sent)
-		apiErr.Message = "nothing was applied: " + apiErr.Faults.Error()
+	if d != nil && errors.As(err, &apiErr) && len(apiErr.Errors) > 0 {
+		apiErr.Errors = d.LocateErrors(apiErr.Errors, sent)
+		apiErr.Message = "nothing was applied: " + apiErr.Errors.Error()
 	}
 	return err
 }
@@ -241,7 +241,7 @@ func rendered(d *manifest.Manifest) ([]byte, error) {
 }
 
 func invalid(faults api.ConfigErrors) *api.Error {
-	return &api.Error{Code: api.CodeInvalid, Message: faults.Error(), Faults: faults}
+	return &api.Error{Code: api.CodeInvalid, Message: faults.Error(), Errors: faults}
 }
 
 func (a *app) configCommand() command {

@@ -180,7 +180,7 @@ func (a *app) ask(ctx context.Context, d *manifest.Manifest, checked *adminapi.C
 	}
 	checked.Errors, checked.Warnings = d.LocateErrors(checked.Errors, raw), d.LocateErrors(checked.Warnings, raw)
 	if !checked.Valid {
-		return &api.Error{Meta: checked.Meta, Code: api.CodeInvalid, Message: checked.Errors.Error(), Faults: checked.Errors}
+		return &api.Error{Meta: checked.Meta, Code: api.CodeInvalid, Message: checked.Errors.Error(), Errors: checked.Errors}
 	}
 	return nil
 }

@@ -153,19 +153,19 @@ func (a *app) trace(c *cobra.Command) action {
 	}
 }
 
-func writeTrace(w io.Writer, t *api.Trace) {
+func writeTrace(w io.Writer, t *api.DNSTrace) {
 	readOnlyNote(w, &t.Meta)
-	fmt.Fprintf(w, "%s: %s (from witness %s, as of Raft log entry %d)\n", t.Question, t.Rcode, t.Node, t.View)
+	fmt.Fprintf(w, "%s: %s (from witness %s, as of Raft log entry %d)\n", t.Question, t.Rcode, t.Node, t.DNSIndex)
 	for _, rr := range append(t.Answer, t.Authority...) {
 		fmt.Fprintln(w, "  "+rr)
 	}
-	if t.Notice != "" {
-		fmt.Fprintln(w, "  notice: "+t.Notice)
+	if t.ExtendedError != "" {
+		fmt.Fprintln(w, "  notice: "+t.ExtendedError)
 	}
 	for _, st := range t.Steps {
-		fmt.Fprintf(w, "%s: %s\n", st.Name, st.How)
-		if st.Why != "" {
-			fmt.Fprintf(w, "  Raft log entry %d: %s\n", st.Entry, st.Why)
+		fmt.Fprintf(w, "%s: %s\n", st.Name, st.Source)
+		if st.Reason != "" {
+			fmt.Fprintf(w, "  Raft log entry %d: %s\n", st.Index, st.Reason)
 		}
 	}
 }

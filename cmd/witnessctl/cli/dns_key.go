@@ -38,7 +38,7 @@ func (a *app) dnsKeyCommand() command {
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
-				use: "ds-published ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Seen: true}, "the old DS record's TTL or your zone's longest TTL, whichever is longer"),
+				use: "ds-published ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyRequest{DSPublished: true}, "the old DS record's TTL or your zone's longest TTL, whichever is longer"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
 every five minutes. Use this command if they cannot query the parent zone. The witnesses remove
@@ -46,7 +46,7 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				example: "  witnessctl dns key ds-published db.example.org --ds-ttl 24h",
 			},
 			{
-				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "start"}), short: "Disable DNSSEC for a zone without causing validation failures",
+				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyRequest{Disable: "start"}), short: "Disable DNSSEC for a zone without causing validation failures",
 				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
 					"records. If the parent does not read those records, delete the DS records yourself.\n" +
 					"The witnesses query the parent's name servers to detect the deletion. They sign the zone\n" +
@@ -56,11 +56,11 @@ the previous DNSSEC key after its DS record has expired from caches.`,
 				example: "  witnessctl dns key remove db.example.org",
 			},
 			{
-				use: "cancel-removal ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "cancel"}), short: "Cancel the removal of DNSSEC from a zone",
+				use: "cancel-removal ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyRequest{Disable: "cancel"}), short: "Cancel the removal of DNSSEC from a zone",
 				example: "  witnessctl dns key cancel-removal db.example.org",
 			},
 			{
-				use: "ds-withdrawn ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Leave: "ds-withdrawn"}, "TTL that the DS record had in the parent zone"),
+				use: "ds-withdrawn ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyRequest{Disable: "ds-withdrawn"}, "TTL that the DS record had in the parent zone"),
 				short: "Confirm that the parent zone has deleted the DS record, so that signing can end",
 				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
 					"parent zone. The witnesses stop signing the zone after its DS records\nhave expired from caches.",
@@ -125,7 +125,7 @@ func printDS(a *app, zone string, key dnsfailover.SigningKey) error {
 }
 
 // zoneKey gives an order about the keys of the zone that is named.
-func (a *app) zoneKey(o api.ZoneKeyOrder) action {
+func (a *app) zoneKey(o api.ZoneKeyRequest) action {
 	return func(ctx context.Context, args []string) error {
 		o.By = a.by
 		return do(ctx, a, post(path("zone-keys", args[0]), o), writeZoneKeys)
@@ -135,16 +135,16 @@ func (a *app) zoneKey(o api.ZoneKeyOrder) action {
 func (a *app) addZoneKey(c *cobra.Command) action {
 	zsk := c.Flags().Bool("zsk", false, "add a zone signing key (ZSK), and keep the existing key as the key signing key")
 	return func(ctx context.Context, args []string) error {
-		return a.zoneKey(api.ZoneKeyOrder{ZSK: *zsk})(ctx, args)
+		return a.zoneKey(api.ZoneKeyRequest{ZSK: *zsk})(ctx, args)
 	}
 }
 
 // afterDS is an order that tells of a change in the parent zone, and for how long resolvers may not know of it.
-func (a *app) afterDS(o api.ZoneKeyOrder, usage string) func(*cobra.Command) action {
+func (a *app) afterDS(o api.ZoneKeyRequest, usage string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		ttl := c.Flags().Duration("ds-ttl", 24*time.Hour, usage)
 		return func(ctx context.Context, args []string) error {
-			o.DSTime = ttl.String()
+			o.DSTTL = ttl.String()
 			return a.zoneKey(o)(ctx, args)
 		}
 	}
@@ -155,12 +155,12 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 	t := &table{head: []string{"Zone", "Key", "Signs", "Stage", "Next step"}}
 	for _, k := range body.Keys {
 		next := map[string]string{
-			"incoming": "ready in " + since(k.Rest), "ready": "add the DS record to the parent zone",
-			"active": "-", "leaving": "removed in " + since(k.Rest), "ending": "delete the DS record from the parent zone",
-			"idle": "removed in " + since(k.Rest) + ", unless the zone is configured again",
+			"incoming": "ready in " + since(k.SecondsLeft), "ready": "add the DS record to the parent zone",
+			"active": "-", "leaving": "removed in " + since(k.SecondsLeft), "ending": "delete the DS record from the parent zone",
+			"idle": "removed in " + since(k.SecondsLeft) + ", unless the zone is configured again",
 		}[k.Stage]
 		if k.Signs == "records" && k.Stage == "incoming" {
-			next = "starts signing in " + since(k.Rest)
+			next = "starts signing in " + since(k.SecondsLeft)
 		}
 		t.add(k.Zone, k.ID, k.Signs, k.Stage, next)
 	}
@@ -171,7 +171,7 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
 		case k.DS != "" && k.Stage == "incoming": // too early, it would make resolvers take the zone for forged
 			fmt.Fprintf(w, "Wait %s, because resolvers could reject the zone if the DS record is added too early. "+
-				"Then add this DS record to the parent zone: %s\n", since(k.Rest), k.DS)
+				"Then add this DS record to the parent zone: %s\n", since(k.SecondsLeft), k.DS)
 		}
 	}
 }

@@ -38,27 +38,27 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 			switch {
 			case !target.Up:
 				health = "down"
-			case !target.Judged:
+			case !target.Evaluated:
 				health = "unknown"
 			}
 			var seen []string
 			for _, s := range target.Results {
 				word := "up"
 				switch {
-				case slices.Contains(body.Silent, s.Witness):
+				case slices.Contains(body.UnreachableWitnesses, s.Witness):
 					word = "unreachable"
 				case s.Down:
 					word = "down"
 				}
 				seen = append(seen, s.Witness+" "+word)
 			}
-			t.add(p.Name, target.Name, health, since(body.Now.Sub(cmp.Or(target.Since, body.Now)).Seconds()), yesNo(slices.Contains(p.Answered, target.Name)), dash(strings.Join(seen, ", ")))
+			t.add(p.Name, target.Name, health, since(body.Now.Sub(cmp.Or(target.Since, body.Now)).Seconds()), yesNo(slices.Contains(p.Served, target.Name)), dash(strings.Join(seen, ", ")))
 		}
 	}
 	t.write(w)
 	for _, p := range body.Pools {
-		if p.Why != "" {
-			fmt.Fprintf(w, "pool %s: %s (Raft log entry %d)\n", p.Name, p.Why, p.Index)
+		if p.Reason != "" {
+			fmt.Fprintf(w, "pool %s: %s (Raft log entry %d)\n", p.Name, p.Reason, p.Index)
 		}
 		for _, f := range p.Overrides {
 			until := "until it is cleared"
@@ -87,11 +87,11 @@ func (a *app) overridePool(c *cobra.Command) action {
 		if strings.TrimSpace(a.reason) == "" {
 			return errNoReason
 		}
-		order := api.PoolOrderBody{State: state, For: positive(*span), By: a.by, Reason: a.reason, Anyway: anyway, DryRun: dry}
+		order := api.PoolOverrideRequest{State: state, Duration: positive(*span), By: a.by, Reason: a.reason, Force: anyway, DryRun: dry}
 		if len(args) == 3 {
 			order.Target = args[1]
 		}
-		return do(ctx, a, post(path("pools", args[0]), order).repeatable(), func(w io.Writer, done *api.PoolOrdered) {
+		return do(ctx, a, post(path("pools", args[0]), order).repeatable(), func(w io.Writer, done *api.OverrideResponse) {
 			if dry {
 				fmt.Fprintf(w, "Dry run, nothing was changed. The result for pool %s would be: %s\n", args[0], done.DryRunSummary)
 				return

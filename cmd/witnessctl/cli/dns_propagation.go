@@ -34,17 +34,17 @@ type lateIn struct {
 }
 
 type fetchedBy struct {
-	api.Fetch
+	api.ResolverFetch
 	Witness string `json:"from"` // the witness that was asked
 	Late    bool   `json:"late"`
 }
 
 func (a *app) propagation(ctx context.Context, args []string) error {
-	var bodies []api.SpreadsBody
+	var bodies []api.DNSPropagationsBody
 	var faults []error
 	var failed []string
 	for _, server := range a.servers {
-		var body api.SpreadsBody
+		var body api.DNSPropagationsBody
 		if err := a.only(server).send(ctx, call{method: http.MethodGet, path: "/v1/propagation", again: true}, &body); err != nil {
 			faults, failed = append(faults, err), append(failed, server)
 			continue
@@ -65,7 +65,7 @@ func (a *app) propagation(ctx context.Context, args []string) error {
 }
 
 // merge puts what the witnesses saw of the same change together, newest first.
-func merge(bodies []api.SpreadsBody, only []string) []*spreading {
+func merge(bodies []api.DNSPropagationsBody, only []string) []*spreading {
 	out := []*spreading{}
 	for _, body := range bodies {
 		for _, ch := range body.Changes {

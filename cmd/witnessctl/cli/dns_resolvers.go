@@ -88,9 +88,9 @@ type ownAnswer struct {
 
 func (a *app) ownAnswer(ctx context.Context, name string) (ownAnswer, error) {
 	own := ownAnswer{name: name}
-	var t api.Trace
+	var t api.DNSTrace
 	for _, typ := range []uint16{dns.TypeAAAA, dns.TypeA} {
-		t = api.Trace{}
+		t = api.DNSTrace{}
 		if err := a.get(ctx, "/v1/trace", url.Values{"name": {name}, "type": {dns.TypeToString[typ]}}, &t); err != nil {
 			return own, err
 		}

@@ -13,14 +13,14 @@ import (
 // A resolver has the new answer when it has asked any witness. Those that keep the old one too long are often
 // of one network.
 func TestPropagationOverAllWitnesses(t *testing.T) {
-	saw := func(node string, after ...any) api.SpreadsBody {
-		change := api.Spread{Name: "www.a.test.", Index: 7, TTL: 5}
+	saw := func(node string, after ...any) api.DNSPropagationsBody {
+		change := api.DNSPropagation{Name: "www.a.test.", Index: 7, TTL: 5}
 		for i := 0; i < len(after); i += 2 {
-			change.Resolvers = append(change.Resolvers, api.Fetch{Resolver: after[i].(string), After: after[i+1].(float64)})
+			change.Resolvers = append(change.Resolvers, api.ResolverFetch{Resolver: after[i].(string), After: after[i+1].(float64)})
 		}
-		return api.SpreadsBody{Meta: api.Meta{Node: node}, Changes: []api.Spread{change}}
+		return api.DNSPropagationsBody{Meta: api.Meta{Node: node}, Changes: []api.DNSPropagation{change}}
 	}
-	got := merge([]api.SpreadsBody{
+	got := merge([]api.DNSPropagationsBody{
 		saw("w1", "192.0.2.1", 41.0, "192.0.2.2", 3.0, "192.0.2.3", 60.0, "2001:db8:0:1::1", 30.0, "10.0.0.1", 1.0),
 		saw("w2", "192.0.2.1", 2.0, "192.0.2.2", 90.0, "192.0.2.4", 50.0),
 	}, nil)

@@ -58,8 +58,8 @@ func writeEvents(w io.Writer, events []*api.Event) {
 
 func eventLine(ev *api.Event) string {
 	level := ""
-	if ev.Level != entry.SeverityInfo {
-		level = strings.ToUpper(ev.Level) + " "
+	if ev.Severity != entry.SeverityInfo {
+		level = strings.ToUpper(ev.Severity) + " "
 	}
 	return fmt.Sprintf("%6d  %s  %s%s: %s%s", ev.Seq, when(ev.Time), level, ev.Kind, ev.Text, told(ev))
 }
@@ -152,17 +152,17 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 
 // told is what the text of an event leaves out of who gave the command behind it.
 func told(ev *api.Event) string {
-	if ev.Who == nil {
+	if ev.Attribution == nil {
 		return ""
 	}
 	out := ""
-	if by := ev.Who.String(); by != "" && !strings.Contains(ev.Text, by) {
+	if by := ev.Attribution.String(); by != "" && !strings.Contains(ev.Text, by) {
 		out += ", by " + by
 	}
-	if why := ev.Who.Reason; why != "" && !strings.Contains(ev.Text, why) {
+	if why := ev.Attribution.Reason; why != "" && !strings.Contains(ev.Text, why) {
 		out += givenReason(why)
 	}
-	if t := ev.Who.Ticket; t != "" && !strings.Contains(ev.Text, t) {
+	if t := ev.Attribution.Ticket; t != "" && !strings.Contains(ev.Text, t) {
 		out += " [" + t + "]"
 	}
 	return out

@@ -67,11 +67,11 @@ verify earlier signatures even if all witnesses are later compromised.`,
 
 func writeAudit(w io.Writer, body *api.AuditBody) {
 	readOnlyNote(w, &body.Meta)
-	fmt.Fprintf(w, "the latest event is %d, with hash %s\n", body.Last, dash(body.Head))
-	if body.Archived == 0 {
+	fmt.Fprintf(w, "the latest event is %d, with hash %s\n", body.LastSeq, dash(body.HeadHash))
+	if body.ArchivedSeq == 0 {
 		fmt.Fprintf(w, "witness %s has archived no events\n", body.Node)
 	} else {
-		fmt.Fprintf(w, "witness %s has archived events %d to %d\n", body.Node, body.First, body.Archived)
+		fmt.Fprintf(w, "witness %s has archived events %d to %d\n", body.Node, body.FirstSeq, body.ArchivedSeq)
 	}
 	t := &table{head: []string{"Witness", "Signed up to", "Signed at", "Key"}}
 	for _, p := range body.Signers {
@@ -156,7 +156,7 @@ func (a *app) download(ctx context.Context, path string, query url.Values) error
 	return nobodyAnswers(failures)
 }
 
-func writeAuditKeys(w io.Writer, body *api.KeysBody) {
+func writeAuditKeys(w io.Writer, body *api.AuditKeysBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Witness", "Key", "In use", "Ed25519"}}
 	for _, k := range body.Keys {

@@ -172,10 +172,10 @@ func writeFences(w io.Writer, b *adminapi.FencesBody) {
 	t = &table{head: []string{"Action", "Kind", "Host", "Outcome", "Evidence", "By", "Duration", "Reason"}}
 	for _, act := range b.Actions {
 		took := "-"
-		if !act.Ended.IsZero() {
-			took = since(act.Ended.Sub(act.Planned).Seconds())
+		if !act.EndedAt.IsZero() {
+			took = since(act.EndedAt.Sub(act.PlannedAt).Seconds())
 		}
-		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), dash(act.By), took, dash(act.Reason))
+		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), dash(act.ExecutedBy), took, dash(act.Reason))
 	}
 	t.write(w)
 }
@@ -189,7 +189,7 @@ func writeFenceHistory(w io.Writer, body *api.FenceHistoryBody) {
 			asked = rec.Request.By
 			approved = dash(strings.Join(each(rec.Request.Approvals, func(ap api.Approval) string { return ap.By }), ", "))
 		}
-		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), asked, approved, dash(act.Rule), dash(act.Why))
+		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), asked, approved, dash(act.Rule), dash(act.DecisionReason))
 	}
 	t.write(w)
 }
@@ -203,10 +203,10 @@ func (a *app) fenceHistory(c *cobra.Command) action {
 
 // proofOf is the grade of what proved a power-off; a power-on proves nothing, and neither does one that failed.
 func proofOf(act *api.Action) string {
-	if act.Grade == api.GradeUnknown {
+	if act.EvidenceKind == api.EvidenceUnknown {
 		return "-"
 	}
-	return dash(string(act.Grade))
+	return dash(string(act.EvidenceKind))
 }
 
 // fencers says who could power a host off now.
@@ -240,8 +240,8 @@ func writePaths(w io.Writer, b *adminapi.FencesBody) {
 		}
 		lost.write(w, "! %s %s\n")
 		for _, t := range h.Trust {
-			if t.Wrong != "" {
-				fmt.Fprintf(w, "! the fence device %s of %s may control another machine. Evidence: %s\n", t.Device, h.Name, t.Wrong)
+			if t.WrongReason != "" {
+				fmt.Fprintf(w, "! the fence device %s of %s may control another machine. Evidence: %s\n", t.Device, h.Name, t.WrongReason)
 			}
 		}
 		for _, text := range h.Warnings {
@@ -264,7 +264,7 @@ func neverFollowed(b *adminapi.FencesBody) []string {
 		h := &b.Hosts[i]
 		for _, d := range h.Devices {
 			passive := slices.ContainsFunc(h.Paths, func(p api.FencePath) bool { return p.Device == d.Device && p.Detail == host.PathPassive })
-			known := slices.ContainsFunc(h.Trust, func(t api.DeviceTrust) bool { return t.Device == d.Device && (t.Follows || t.Wrong != "") })
+			known := slices.ContainsFunc(h.Trust, func(t api.DeviceTrust) bool { return t.Device == d.Device && (t.FollowsHost || t.WrongReason != "") })
 			if !passive && !known {
 				out = append(out, d.Device+" ("+h.Name+")")
 			}

@@ -78,14 +78,14 @@ func writeTests(w io.Writer, tests []fenceTest) {
 	t := &table{head: []string{"Witness", "Level", "Device", "Ready", "Power", "Tested", "Duration"}}
 	for i := range tests {
 		for _, d := range tests[i].Test.Devices {
-			t.add(tests[i].Node, fmt.Sprint(d.Level), d.Device, yesNo(d.Ready), dash(d.State), yesNo(d.Follows), since(d.Took))
+			t.add(tests[i].Node, fmt.Sprint(d.Level), d.Device, yesNo(d.Ready), dash(d.State), yesNo(d.FollowsHost), since(d.Duration))
 		}
 	}
 	t.write(w)
 	told := map[string]bool{}
 	for i := range tests {
 		for _, d := range tests[i].Test.Devices {
-			if line := fmt.Sprintf("= fence device %s is %s\n", d.Device, d.Found); d.Found != "" && !told[line] {
+			if line := fmt.Sprintf("= fence device %s is %s\n", d.Device, d.Identity); d.Identity != "" && !told[line] {
 				told[line] = true
 				fmt.Fprint(w, line)
 			}
@@ -97,7 +97,7 @@ func writeTests(w io.Writer, tests []fenceTest) {
 			fmt.Fprintf(w, "! no test result from %s: %s\n", tests[i].Server, tests[i].Error)
 		}
 		for _, d := range tests[i].Test.Devices {
-			for _, text := range d.Faults {
+			for _, text := range d.Errors {
 				faults.add(tests[i].Node, "fence device "+d.Device+" failed: "+text)
 			}
 			for _, text := range d.Warnings {

@@ -41,7 +41,7 @@ func (a *app) power(op string) func(*cobra.Command) action {
 				}
 			}
 			order.Host, order.By, order.Reason = args[0], a.by, a.reason
-			order.Key, order.Override, order.Timeout = o.idempotencyKey(), o.override, positive(*within)
+			order.IdempotencyKey, order.Override, order.Timeout = o.idempotencyKey(), o.override, positive(*within)
 			return a.order(ctx, o, "/v1/fences", order)
 		}
 	}
@@ -63,7 +63,7 @@ func (a *app) answer(ctx context.Context, request, verb string) (*adminapi.Reque
 		return nil, errors.New("REQUEST must be a request number. Run `witnessctl events` to find the number")
 	}
 	var body adminapi.RequestStatusBody
-	return &body, a.send(ctx, post(path("requests", request, verb), api.ApprovalOrder{By: a.by, Reason: a.reason}), &body)
+	return &body, a.send(ctx, post(path("requests", request, verb), api.ApprovalRequest{By: a.by, Reason: a.reason}), &body)
 }
 
 func (a *app) approve(c *cobra.Command) action {
@@ -91,7 +91,7 @@ func (a *app) end(verb string) action {
 			return err
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "request %d: %s\n", body.Request.ID, body.Request.Msg)
+			fmt.Fprintf(w, "request %d: %s\n", body.Request.ID, body.Request.Message)
 		})
 	}
 }
@@ -184,7 +184,7 @@ func (a *app) conclude(ctx context.Context, timeout time.Duration, body *adminap
 	}
 	if err := a.print(body, func(out io.Writer) {
 		if body.Request.Status == cluster.StatusDone {
-			fmt.Fprintf(out, "done: %s\n", body.Request.Msg)
+			fmt.Fprintf(out, "done: %s\n", body.Request.Message)
 		}
 	}); err != nil {
 		return err
@@ -197,7 +197,7 @@ func (a *app) conclude(ctx context.Context, timeout time.Duration, body *adminap
 func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.RequestStatusBody) error {
 	until := time.Now().Add(timeout)
 	id := body.Request.ID
-	for body.Request.Open() && body.Request.Status != cluster.StatusAwaitingApproval {
+	for body.Request.IsOpen() && body.Request.Status != cluster.StatusAwaitingApproval {
 		left := time.Until(until)
 		if left <= 0 {
 			return nil
@@ -224,7 +224,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.
 // verdict turns the end of a request into an exit code.
 func verdict(body *adminapi.RequestStatusBody, timeout time.Duration) error {
 	r := body.Request
-	fail := &api.Error{Meta: body.Meta, Fate: body.Fate, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
+	fail := &api.Error{Meta: body.Meta, RequestOutcome: body.RequestOutcome, Rule: r.Rule, Message: r.Message, Request: r.ID, Explain: body.Explain}
 	switch {
 	case r.Status == cluster.StatusDone:
 		return nil
@@ -236,7 +236,7 @@ func verdict(body *adminapi.RequestStatusBody, timeout time.Duration) error {
 	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
 		fail.Code = api.CodeConflict
 	case r.Status == cluster.StatusFailed:
-		fail.Code = api.CodeUnproven
+		fail.Code = api.CodeUnconfirmed
 	default:
 		code := ExitError
 		if r.Kind != cluster.RequestSwitchover {

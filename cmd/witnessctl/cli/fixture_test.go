@@ -70,9 +70,9 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			if host == "db9" {
 				return api.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
 			}
-			d := api.DeviceTest{Device: "bmc1", Level: 1, Ready: true, State: "on", Found: "https://10.0.9.1/redfish/v1/Systems/1 serial=CZ1 HPE ProLiant DL360", Faults: []string{}, Warnings: []string{"its certificate expires in 9 days"}, Took: 0.12}
+			d := api.DeviceTest{Device: "bmc1", Level: 1, Ready: true, State: "on", Identity: "https://10.0.9.1/redfish/v1/Systems/1 serial=CZ1 HPE ProLiant DL360", Errors: []string{}, Warnings: []string{"its certificate expires in 9 days"}, Duration: 0.12}
 			if tr.mem.State().NoWitnessCanFence(host) {
-				d.Ready, d.State, d.Found, d.Faults = false, "unknown", "", []string{"401: rejects user quorate"}
+				d.Ready, d.State, d.Identity, d.Errors = false, "unknown", "", []string{"401: rejects user quorate"}
 			}
 			return api.FenceTest{Host: host, State: d.State, Devices: []api.DeviceTest{d}}, nil
 		},
@@ -81,15 +81,15 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			for _, name := range names {
 				switch cfg.Device(name).Settings["serial"] {
 				case "CZ9":
-					out[name] = api.DeviceTest{Certain: true, Faults: []string{`the device points to the wrong machine. /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured. No command was sent`}}
+					out[name] = api.DeviceTest{Definitive: true, Errors: []string{`the device points to the wrong machine. /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured. No command was sent`}}
 				case "CZ0":
-					out[name] = api.DeviceTest{Faults: []string{"the device did not respond within 4.9s of the first contact attempt"}}
+					out[name] = api.DeviceTest{Errors: []string{"the device did not respond within 4.9s of the first contact attempt"}}
 				}
 			}
 			return out
 		},
-		DNSPropagation: func() []api.Spread {
-			return []api.Spread{{Name: "www.db.example.org.", Index: 19, Time: time.UnixMilli(1_795_000_000_000).UTC(), TTL: 5, Resolvers: []api.Fetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
+		DNSPropagation: func() []api.DNSPropagation {
+			return []api.DNSPropagation{{Name: "www.db.example.org.", Index: 19, Time: time.UnixMilli(1_795_000_000_000).UTC(), TTL: 5, Resolvers: []api.ResolverFetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
 		},
 		NewZoneKey: func(zoneName string, zsk bool) (zone.AddZoneKey, error) {
 			tr.keys++
@@ -264,7 +264,7 @@ func (tr *trio) work() {
 }
 
 // trace answers as the DNS server of a witness would.
-func (tr *trio) trace(name, typ string, client netip.Addr) (*api.Trace, error) {
+func (tr *trio) trace(name, typ string, client netip.Addr) (*api.DNSTrace, error) {
 	s := tr.mem.State()
 	v, err := new(view.Builder).View(s)
 	if err != nil {
@@ -274,10 +274,10 @@ func (tr *trio) trace(name, typ string, client netip.Addr) (*api.Trace, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &api.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, View: t.Index}
+	out := &api.DNSTrace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, DNSIndex: t.Index}
 	for _, st := range t.Steps {
-		step := api.TraceStep{Name: st.Name, How: view.How(s, &st)}
-		step.Why, step.Entry = view.Why(s, st.Cluster, st.Role)
+		step := api.DNSTraceStep{Name: st.Name, Source: view.How(s, &st)}
+		step.Reason, step.Index = view.Why(s, st.Cluster, st.Role)
 		out.Steps = append(out.Steps, step)
 	}
 	return out, nil

@@ -19,7 +19,7 @@ import (
 func (a *app) drillCommand() command {
 	one, names := cobra.ExactArgs(1), func(ctx context.Context) ([]string, error) {
 		body, err := fetch[api.DrillsBody](ctx, a, "/v1/drills")
-		return each(body.Drills, func(d api.DrillBody) string { return d.Name }), err
+		return each(body.Drills, func(d api.DrillView) string { return d.Name }), err
 	}
 	return command{
 		use: "drill", short: "Run recovery drills and review their results", example: "  witnessctl drill list\n  witnessctl drill history",
@@ -58,15 +58,15 @@ func writeDrills(w io.Writer, body *api.DrillsBody) {
 		if d.Running != 0 {
 			next = fmt.Sprint("running as execution ", d.Running)
 		}
-		if r := d.Last; r != nil {
-			last = fmt.Sprintf("%s, %s (%d)", r.Verdict, when(r.Time), r.ID)
+		if r := d.LastResult; r != nil {
+			last = fmt.Sprintf("%s, %s (%d)", r.Outcome, when(r.Time), r.ID)
 		}
-		t.add(d.Name, d.Kind, dash(textutil.Some(d.Clusters, 3)), dash(d.Every), next, last)
+		t.add(d.Name, d.Kind, dash(textutil.Some(d.Clusters, 3)), dash(d.Interval), next, last)
 	}
 	t.write(w)
 	for _, d := range body.Drills {
-		if d.Held != "" {
-			fmt.Fprintf(w, "Drill %s is blocked, and keeps trying to start until %s: %s\n", d.Name, when(d.Until), d.Held)
+		if d.BlockedReason != "" {
+			fmt.Fprintf(w, "Drill %s is blocked, and keeps trying to start until %s: %s\n", d.Name, when(d.Until), d.BlockedReason)
 		}
 	}
 }
@@ -75,8 +75,8 @@ func (a *app) runDrill(c *cobra.Command) action {
 	o := &ordering{}
 	o.waitFlags(c, 24*time.Hour)
 	return func(ctx context.Context, args []string) error {
-		var begun api.Recorded
-		if err := a.send(ctx, post(path("drills", args[0], "run"), api.DrillOrderBody{By: a.by, Reason: a.reason}), &begun); err != nil {
+		var begun api.CommitResponse
+		if err := a.send(ctx, post(path("drills", args[0], "run"), api.DrillRequest{By: a.by, Reason: a.reason}), &begun); err != nil {
 			return err
 		}
 		var body api.ExecutionBody
@@ -84,7 +84,7 @@ func (a *app) runDrill(c *cobra.Command) action {
 			return fmt.Errorf("the drill started as execution %d, but its status cannot be read. "+
 				"Check the drill with `witnessctl execution show %[1]d`. Cause: %[2]w", begun.ID, err)
 		}
-		if err := a.followExecution(ctx, o, &body, true); err != nil || body.Execution.Open() {
+		if err := a.followExecution(ctx, o, &body, true); err != nil || body.Execution.IsOpen() {
 			return err
 		}
 		if verdict, why := body.Execution.Verdict, body.Execution.VerdictReason; verdict == drill.NotMeasured {
@@ -104,13 +104,13 @@ func (a *app) skipDrill(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	order := api.DrillSkipBody{DrillOrderBody: api.DrillOrderBody{By: a.by, Reason: a.reason}}
-	if i := slices.IndexFunc(all.Drills, func(d api.DrillBody) bool { return d.Name == args[0] }); i >= 0 {
-		order.From = all.Drills[i].From
+	order := api.DrillSkipRequest{DrillRequest: api.DrillRequest{By: a.by, Reason: a.reason}}
+	if i := slices.IndexFunc(all.Drills, func(d api.DrillView) bool { return d.Name == args[0] }); i >= 0 {
+		order.ScheduledAt = all.Drills[i].From
 	}
-	return do(ctx, a, post(path("drills", args[0], "skip"), order), func(w io.Writer, done *api.Recorded) {
+	return do(ctx, a, post(path("drills", args[0], "skip"), order), func(w io.Writer, done *api.CommitResponse) {
 		fmt.Fprintf(w, "Skipped the run of drill %s that was scheduled for %s (Raft log entry %d).\n",
-			args[0], when(order.From), done.ID)
+			args[0], when(order.ScheduledAt), done.ID)
 	})
 }
 
@@ -122,11 +122,11 @@ func (a *app) abortDrill(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(all.Drills, func(d api.DrillBody) bool { return d.Running != 0 })
+		i := slices.IndexFunc(all.Drills, func(d api.DrillView) bool { return d.Running != 0 })
 		if i < 0 {
 			return errors.New("no running drill was found on witness " + all.Node + ". Drills that you are not permitted to view are not included")
 		}
-		return a.steer(ctx, o, post(path("executions", fmt.Sprint(all.Drills[i].Running), "abort"), api.AbortOrder{Rollback: true, By: a.by, Reason: a.reason}).repeatable(), true)
+		return a.steer(ctx, o, post(path("executions", fmt.Sprint(all.Drills[i].Running), "abort"), api.AbortRequest{Rollback: true, By: a.by, Reason: a.reason}).repeatable(), true)
 	}
 }
 
@@ -140,14 +140,14 @@ func (a *app) drillHistory(c *cobra.Command) action {
 			}}
 			span := func(is bool, d api.Duration) string { return textutil.Either(is, textutil.Span(d.Std()), "-") }
 			for _, r := range body.Results[max(0, len(body.Results)-max(*limit, 0)):] {
-				t.add(fmt.Sprint(r.ID), when(r.Time), r.Drill, r.Verdict+textutil.Either(r.Again == 0, "", fmt.Sprintf(" %d times", r.Again+1)), span(r.Ran, r.Machine), span(r.People > 0, r.People),
-					span(r.Measured, r.RecoveryTime), textutil.Either(r.Counted, fmt.Sprint(r.Lost), "-"), dash(r.Why))
+				t.add(fmt.Sprint(r.ID), when(r.Time), r.Drill, r.Outcome+textutil.Either(r.Repeats == 0, "", fmt.Sprintf(" %d times", r.Repeats+1)), span(r.Ran, r.AutomaticTime), span(r.ManualTime > 0, r.ManualTime),
+					span(r.Measured, r.RecoveryTime), textutil.Either(r.LossMeasured, fmt.Sprint(r.LostTransactions), "-"), dash(r.Reason))
 			}
 			t.write(w)
 			t = &table{head: []string{"Drill", "Results", "Trend", "Metric", "Median", "Worst", "Count"}}
 			for _, d := range body.Drills {
 				trend := d.Trend
-				t.add(d.Drill, report.Counts(trend.Verdicts), dash(trend.Line), trend.Figure, span(trend.Count > 0, trend.Median), span(trend.Count > 0, trend.Worst), fmt.Sprint(trend.Count))
+				t.add(d.Drill, report.Counts(trend.Outcomes), dash(trend.Sparkline), trend.Metric, span(trend.Count > 0, trend.Median), span(trend.Count > 0, trend.Worst), fmt.Sprint(trend.Count))
 			}
 			t.write(w)
 			for _, text := range body.NotTested {

@@ -65,7 +65,7 @@ func (a *app) listExecutions(c *cobra.Command) action {
 		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *api.ExecutionsBody) {
 			t := &table{head: []string{"Execution", "Plan", "Mode", "Target", "State", "Started", "Duration", "Started by", "Reason"}}
 			for _, e := range body.Executions {
-				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Began), textutil.Either(e.Open(), "-", textutil.Span(e.Ended.Sub(e.Began))), e.Who.String(), e.Who.Reason)
+				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Started), textutil.Either(e.IsOpen(), "-", textutil.Span(e.Ended.Sub(e.Started))), e.Who.String(), e.Who.Reason)
 			}
 			t.write(w)
 			readOnlyNote(w, &body.Meta)
@@ -80,7 +80,7 @@ func stateOf(e *api.Execution) string {
 	if atGate(e) {
 		return "waiting for approval"
 	}
-	return e.State + textutil.Either(e.State == recovery.Completed && e.Why != "", " with failures", "")
+	return e.State + textutil.Either(e.State == recovery.Completed && e.Reason != "", " with failures", "")
 }
 
 func (a *app) showExecution(c *cobra.Command) action {
@@ -100,11 +100,11 @@ func (a *app) showExecution(c *cobra.Command) action {
 func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	e := body.Execution
 	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s%s%s\n", e.ID, e.Plan, e.Mode, stateOf(e),
-		when(e.Began), e.Who, givenReason(e.Who.Reason), textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
-	t, notes := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}}, slices.Clone(e.Gates)
+		when(e.Started), e.Who, givenReason(e.Who.Reason), textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	t, notes := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}}, slices.Clone(e.Preconditions)
 	for _, s := range e.Steps {
-		t.add(s.ID, s.State, textutil.Either(s.Begun, "+"+textutil.Span(s.Began.Sub(e.Began)), "-"), textutil.Either(s.Begun && s.Over(), textutil.Span(s.Ended.Sub(s.Began)), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Description))
-		notes = append(append(notes, s.Gates...), s.Outcome.Findings...)
+		t.add(s.ID, s.State, textutil.Either(s.Dispatched, "+"+textutil.Span(s.Started.Sub(e.Started)), "-"), textutil.Either(s.Dispatched && s.HasEnded(), textutil.Span(s.Ended.Sub(s.Started)), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Description))
+		notes = append(append(notes, s.Preconditions...), s.Outcome.Findings...)
 	}
 	t.write(w)
 	for i, f := range notes {
@@ -113,7 +113,7 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 		}
 	}
 	for _, s := range e.Steps {
-		if m := s.Outcome.Measured; m != nil && len(m.Phases) > 0 {
+		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
 			fmt.Fprintf(w, "Phases of %s (step %s), measured from the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p api.MeasuredPhase) string {
 				return p.Name + " " + textutil.Span(p.At.Std().Abs()) + textutil.Either(p.At < 0, " before that write", "")
 			}), ", "))
@@ -121,14 +121,14 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	}
 	for _, p := range e.Pauses {
 		fmt.Fprintf(w, "Paused at +%s for %s by %s%s\n",
-			textutil.Span(p.Began.Sub(e.Began)), textutil.Span(p.Ended.Sub(p.Began)), p.By, givenReason(p.Reason))
+			textutil.Span(p.Started.Sub(e.Started)), textutil.Span(p.Ended.Sub(p.Started)), p.By, givenReason(p.Reason))
 	}
 	if p := e.Paused; p != nil {
 		fmt.Fprintf(w, "Paused by %s%s\nThe execution is aborted at %s unless you run `witnessctl execution resume %d --reason TEXT`.\n",
 			p.By, givenReason(p.Reason), when(p.Until), e.ID)
 	}
-	if e.Why != "" {
-		fmt.Fprintf(w, "Cause: %s\nNext step: %s\n", e.Why, dash(e.WayOut))
+	if e.Reason != "" {
+		fmt.Fprintf(w, "Cause: %s\nNext step: %s\n", e.Reason, dash(e.NextStep))
 	}
 	readOnlyNote(w, &body.Meta)
 }
@@ -138,7 +138,7 @@ func (a *app) answerGate(verb string) func(*cobra.Command) action {
 		o, step := &ordering{}, c.Flags().String("step", "", "ID of the approval step, if several are waiting")
 		o.waitFlags(c, 30*time.Minute)
 		return func(ctx context.Context, args []string) error {
-			return a.steer(ctx, o, post(path("executions", args[0], verb), api.GateOrder{Step: *step, By: a.by, Reason: a.reason}), verb == "deny")
+			return a.steer(ctx, o, post(path("executions", args[0], verb), api.StepApprovalRequest{Step: *step, By: a.by, Reason: a.reason}), verb == "deny")
 		}
 	}
 }
@@ -147,19 +147,19 @@ func (a *app) abortExecution(c *cobra.Command) action {
 	o, rollback := &ordering{}, c.Flags().Bool("rollback", false, "move the clusters back to their original primaries, and power on the hosts that the execution has fenced")
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
-		return a.steer(ctx, o, post(path("executions", args[0], "abort"), api.AbortOrder{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
+		return a.steer(ctx, o, post(path("executions", args[0], "abort"), api.AbortRequest{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
 	}
 }
 
 func (a *app) pauseExecution(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("executions", args[0], "pause"), api.PauseOrder{By: a.by, Reason: a.reason}), writeExecution)
+	return do(ctx, a, post(path("executions", args[0], "pause"), api.PauseRequest{By: a.by, Reason: a.reason}), writeExecution)
 }
 
 func (a *app) resumeExecution(c *cobra.Command) action {
 	o := &ordering{}
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
-		return a.steer(ctx, o, post(path("executions", args[0], "resume"), api.PauseOrder{By: a.by, Reason: a.reason}), false)
+		return a.steer(ctx, o, post(path("executions", args[0], "resume"), api.PauseRequest{By: a.by, Reason: a.reason}), false)
 	}
 }
 
@@ -169,7 +169,7 @@ func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
 	if err := a.send(ctx, c, &body); err != nil {
 		return err
 	}
-	if body.Kept {
+	if body.Queued {
 		for _, server := range a.servers { // another one may have a leader, or be the next
 			_ = a.only(server).send(ctx, c, new(api.ExecutionBody))
 		}
@@ -180,7 +180,7 @@ func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
 		})
 	}
 	err := a.followExecution(ctx, o, &body, false)
-	if e := body.Execution; ends && !e.Open() && !slices.ContainsFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.Undoes != "" && s.State == recovery.Failed }) {
+	if e := body.Execution; ends && !e.IsOpen() && !slices.ContainsFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.Undoes != "" && s.State == recovery.Failed }) {
 		return nil
 	}
 	return err
@@ -205,10 +205,10 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *api.Execut
 	for {
 		e := body.Execution
 		out.write(body, lasting)
-		if !patient && !cared && e.Aftercare {
+		if !patient && !cared && e.Finalizing {
 			until, cared = time.Now().Add(min(aftercare, time.Until(until))), true
 		}
-		if !e.Open() || !o.wait || !time.Now().Before(until) || !patient && (atGate(e) || e.Paused != nil) {
+		if !e.IsOpen() || !o.wait || !time.Now().Before(until) || !patient && (atGate(e) || e.Paused != nil) {
 			out.write(body, 0)
 			return a.concludeExecution(body, !o.wait || cared)
 		}
@@ -233,14 +233,14 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *api.Execut
 }
 
 func onlyLeft(e *api.Execution, is func(*api.ExecutionStep) bool) bool {
-	return !slices.ContainsFunc(e.Steps, func(s *api.ExecutionStep) bool { return !s.Over() && !is(s) })
+	return !slices.ContainsFunc(e.Steps, func(s *api.ExecutionStep) bool { return !s.HasEnded() && !is(s) })
 }
 
 // atGate says whether nothing happens before somebody answers.
 func atGate(e *api.Execution) bool {
 	gate := func(s *api.ExecutionStep) bool { return s.Kind == recovery.StepApprove && s.State == recovery.Running }
 	return slices.ContainsFunc(e.Steps, gate) && onlyLeft(e, func(s *api.ExecutionStep) bool {
-		return gate(s) || s.State == recovery.Pending && slices.ContainsFunc(s.Needs, func(id string) bool { return !e.Step(id).Over() })
+		return gate(s) || s.State == recovery.Pending && slices.ContainsFunc(s.Needs, func(id string) bool { return !e.Step(id).HasEnded() })
 	})
 }
 
@@ -256,11 +256,11 @@ type news struct {
 // write prints the steps that have ended, and what others have waited for since some time.
 func (n news) write(body *api.ExecutionBody, waited time.Duration) {
 	for _, s := range body.Execution.Steps {
-		line := fmt.Sprintf("  %-24s %s: %s\n", s.ID, textutil.Either(s.Over(), s.State, "waits"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text))
+		line := fmt.Sprintf("  %-24s %s: %s\n", s.ID, textutil.Either(s.HasEnded(), s.State, "waits"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text))
 		if _, known := n.since[line]; !known && cmp.Or(body.Waiting[s.ID], s.Outcome.Text) != "" {
 			n.since[line] = time.Now()
 		}
-		if since := n.since[line]; !since.IsZero() && (s.Over() || time.Since(since) >= waited) {
+		if since := n.since[line]; !since.IsZero() && (s.HasEnded() || time.Since(since) >= waited) {
 			n.since[line] = time.Time{}
 			fmt.Fprint(n, line)
 		}
@@ -272,27 +272,27 @@ func (a *app) concludeExecution(body *api.ExecutionBody, left bool) error {
 	e := body.Execution
 	failed := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.State == recovery.Failed })
 	if err := a.print(body, func(w io.Writer) {
-		if e.Open() {
+		if e.IsOpen() {
 			fmt.Fprintf(w, "Execution %d has not finished. Follow it with `witnessctl execution show %[1]d --follow`.\n", e.ID)
 		} else {
-			fmt.Fprintf(w, "Execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended.Sub(e.Began)), textutil.Either(e.WayOut == "", "", "\nNext step: "+e.WayOut))
+			fmt.Fprintf(w, "Execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended.Sub(e.Started)), textutil.Either(e.NextStep == "", "", "\nNext step: "+e.NextStep))
 		}
 	}); err != nil {
 		return err
 	}
 	switch {
-	case !e.Open() && e.Why == "", e.State == recovery.Running && left && failed < 0:
+	case !e.IsOpen() && e.Reason == "", e.State == recovery.Running && left && failed < 0:
 		return nil
 	case e.Paused != nil:
 		return &exitError{ExitApprovalPending, fmt.Errorf("%s has paused execution %d. Resume it with `witnessctl execution resume %[2]d --reason TEXT`", e.Paused.By, e.ID)}
 	case atGate(e):
 		return &exitError{ExitApprovalPending, fmt.Errorf("execution %d is waiting for approval. An approver must run `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
-	case e.Open() && (failed < 0 || !left):
+	case e.IsOpen() && (failed < 0 || !left):
 		return textutil.Either(left, nil, fmt.Errorf("the command stopped waiting, but execution %d is still %s", e.ID, e.State))
-	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.Open():
-		return &reported{&api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Why}}
-	case e.Why == "":
+	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.IsOpen():
+		return &reported{&api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Reason}}
+	case e.Reason == "":
 		return fmt.Errorf("step %s failed: %s", e.Steps[failed].ID, e.Steps[failed].Outcome.Text)
 	}
-	return fmt.Errorf("%s", e.Why)
+	return fmt.Errorf("%s", e.Reason)
 }

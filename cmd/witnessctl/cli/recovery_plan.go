@@ -72,7 +72,7 @@ func (a *app) planNames(ctx context.Context) ([]string, error) {
 func writePlans(w io.Writer, body *api.PlansBody) {
 	t := &table{head: []string{"Plan", "Clusters", "Steps", "Last execution"}}
 	for _, p := range body.Plans {
-		t.add(p.Name, strings.Join(p.Clusters, ", "), textutil.Either(p.Generated, "generated", "custom"), textutil.Either(p.Last == 0, "-", fmt.Sprint(p.Last)))
+		t.add(p.Name, strings.Join(p.Clusters, ", "), textutil.Either(p.Generated, "generated", "custom"), textutil.Either(p.LastExecution == 0, "-", fmt.Sprint(p.LastExecution)))
 	}
 	t.write(w)
 }
@@ -112,7 +112,7 @@ func oneLine(v any) string {
 // starting is how an execution is started.
 type starting struct {
 	*ordering
-	api.StartOrder
+	api.StartExecutionRequest
 	failover, yes bool
 }
 
@@ -145,13 +145,13 @@ func (a *app) switchover(c *cobra.Command) action {
 		if o.DryRun || !slices.Equal(o.override, []string{cluster.RuleBehind}) {
 			return a.start(ctx, o, path("plans", args[0], "executions"))
 		}
-		return a.order(ctx, o.ordering, path("clusters", args[0], "switchover"), api.SwitchoverOrder{To: o.To, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override})
+		return a.order(ctx, o.ordering, path("clusters", args[0], "switchover"), api.SwitchoverRequest{To: o.To, By: a.by, Reason: a.reason, IdempotencyKey: o.idempotencyKey(), Override: o.override})
 	}
 }
 
 // start says what an execution would do, asks, starts exactly that, and follows it.
 func (a *app) start(ctx context.Context, o *starting, target string) error {
-	order := o.StartOrder
+	order := o.StartExecutionRequest
 	order.By, order.Reason, order.Override, order.Mode, order.DryRun = a.by, a.reason, o.override, textutil.Either(o.failover, recovery.ModeFailover, ""), true
 	if !o.DryRun && strings.TrimSpace(a.reason) == "" {
 		return errNoReason
@@ -204,7 +204,7 @@ func (a *app) foretell(o *starting, body *api.ExecutionBody) error {
 // objection returns all that a dry run has against an execution, or nil.
 func objection(body *api.ExecutionBody) *api.Error {
 	var texts, rules []string
-	for _, f := range body.Execution.Gates {
+	for _, f := range body.Execution.Preconditions {
 		if f.Verdict == health.No {
 			texts, rules = append(texts, f.Text), append(rules, f.Rule)
 		}
@@ -235,22 +235,22 @@ func writeForecast(w io.Writer, body *api.ExecutionBody) {
 	for _, s := range e.Steps {
 		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Description, textutil.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
 	}
-	for _, f := range e.Gates {
+	for _, f := range e.Preconditions {
 		verdict := map[string]string{"yes": "met", "no": "not met"}[string(f.Verdict)]
 		fmt.Fprintf(w, "Precondition (%s): %s\n", cmp.Or(verdict, string(f.Verdict)), f.Text)
 	}
 	for _, f := range body.Forecasts {
-		aim := e.Aim(f.Cluster)
+		aim := e.Target(f.Cluster)
 		fmt.Fprintf(w, "Cluster %s%s; downtime of previous primary changes: %s%s\n", f.Cluster, textutil.Either(aim.To == "", "", fmt.Sprintf(": the primary role moves from %s to %s", cmp.Or(aim.From, "its current primary"), aim.To)),
 			spans(f.Outages), textutil.Either(aim.RTO == 0, "", fmt.Sprintf(" (RTO %s)", aim.RTO)))
-		if f.Expected != nil {
+		if f.TargetLag != nil {
 			objective := ""
 			if aim.RPO != nil {
 				objective = fmt.Sprintf(" (RPO %s)", *aim.RPO)
 			}
 			fmt.Fprintf(w, "  %s%s: %s is %s\n", textutil.Either(e.Mode == recovery.ModeFailover, "expected data loss", "current replication lag"),
-				objective, f.Expected.Member, f.Expected.Text)
+				objective, f.TargetLag.Member, f.TargetLag.Text)
 		}
 	}
-	fmt.Fprintln(w, textutil.Either(len(body.Before) == 0, "The duration is unknown, because this plan has not been completed before.", "Duration of the last executions: "+spans(body.Before)))
+	fmt.Fprintln(w, textutil.Either(len(body.PreviousDurations) == 0, "The duration is unknown, because this plan has not been completed before.", "Duration of the last executions: "+spans(body.PreviousDurations)))
 }

@@ -42,7 +42,7 @@ before you run the drill or plan.`,
 				use: "accept ID", args: cobra.ExactArgs(1), changes: needsReason, short: "Accept the result of a drill or plan run, and clear the warning about it",
 				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
-					return a.note(ctx, args[0], api.NoteBody{Kind: drill.NoteAccepted, Text: a.reason})
+					return a.note(ctx, args[0], api.ReportNoteRequest{Kind: drill.NoteAccepted, Text: a.reason})
 				},
 			},
 		},
@@ -75,13 +75,13 @@ func (a *app) writeReport(c *cobra.Command) action {
 func (a *app) addNote(c *cobra.Command) action {
 	owner, due := c.Flags().String("owner", "", "user who is responsible for the action"), c.Flags().String("due", "", "due date of the action, such as 2027-03-31")
 	return func(ctx context.Context, args []string) error {
-		return a.note(ctx, args[0], api.NoteBody{Kind: args[1], Text: args[2], Owner: *owner, Due: *due})
+		return a.note(ctx, args[0], api.ReportNoteRequest{Kind: args[1], Text: args[2], Owner: *owner, Due: *due})
 	}
 }
 
-func (a *app) note(ctx context.Context, id string, n api.NoteBody) error {
+func (a *app) note(ctx context.Context, id string, n api.ReportNoteRequest) error {
 	n.By, n.Reason = a.by, a.reason
-	return do(ctx, a, post(path("reports", id, "notes"), n), func(w io.Writer, done *api.Recorded) {
+	return do(ctx, a, post(path("reports", id, "notes"), n), func(w io.Writer, done *api.CommitResponse) {
 		fmt.Fprintf(w, "Recorded in report %s (Raft log entry %d). Download the report again to include it.\n", id, done.ID)
 	})
 }

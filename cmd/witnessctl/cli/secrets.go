@@ -32,11 +32,11 @@ the passwords of the fence devices.`,
 }
 
 func (a *app) rotateSecrets(ctx context.Context, _ []string) error {
-	return do(ctx, a, post("/v1/secrets/rotate", api.ReasonOrder{By: a.by, Reason: a.reason}), writeSecrets)
+	return do(ctx, a, post("/v1/secrets/rotate", api.ReasonRequest{By: a.by, Reason: a.reason}), writeSecrets)
 }
 
 func writeSecrets(w io.Writer, body *api.SecretsBody) {
 	readOnlyNote(w, &body.Meta)
 	fmt.Fprintf(w, "data key %d, which encrypts the stored secrets, is available to %s\n", body.Version, cmp.Or(strings.Join(body.Witnesses, ", "), "no witness"))
-	fmt.Fprintf(w, "%s encrypted with this key, %d with an older key, %d unencrypted\n", count(body.Sealed, "secret"), body.Old, body.Clear)
+	fmt.Fprintf(w, "%s encrypted with this key, %d with an older key, %d unencrypted\n", count(body.Encrypted, "secret"), body.EncryptedWithOldKey, body.Unencrypted)
 }

@@ -209,8 +209,8 @@ func (a *app) become(c *clientConfig) error {
 func (a *app) invitations(out *[]string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for len(*out) < 2 {
-			var got api.InviteAnswer
-			if err := a.send(ctx, post("/v1/invites", api.InviteOrder{By: defaultBy()}), &got); err != nil {
+			var got api.InviteResponse
+			if err := a.send(ctx, post("/v1/invites", api.InviteRequest{By: defaultBy()}), &got); err != nil {
 				return err
 			}
 			*out = append(*out, got.Token)

@@ -179,13 +179,13 @@ func headline(h *health.Health, at *api.Condition) bool {
 	if at.Kind == alert.Partial {
 		return at.Cluster == h.Cluster && h.Status == health.Partial
 	}
-	return at.Grave && at.Cluster == h.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(h.Status)+": ")
+	return at.Severe && at.Cluster == h.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(h.Status)+": ")
 }
 
 // writeAttention prints what needs a person: "!" if it is grave, "?" if it can wait.
 func writeAttention(w io.Writer, at *api.Condition) {
 	mark := "?"
-	if at.Grave {
+	if at.Severe {
 		mark = "!"
 	}
 	ofCheck := at.Kind == alert.CheckFailing || at.Kind == alert.TLSExpiring
@@ -193,9 +193,9 @@ func writeAttention(w io.Writer, at *api.Condition) {
 	writeMessage(w, mark+" "+subject+": ", at.Text)
 	if !at.Since.IsZero() && at.Severity != alert.Info {
 		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since),
-			textutil.Either(at.Held == "", "if ignored: "+at.Next, "notifications are suppressed: "+at.Held))
+			textutil.Either(at.SuppressedBy == "", "if ignored: "+at.IfIgnored, "notifications are suppressed: "+at.SuppressedBy))
 	}
-	doctor.WriteRemedies(w, at.Do)
+	doctor.WriteRemedies(w, at.NextSteps)
 }
 
 // wordsCommand explains what status and the lists say, without asking anybody.

@@ -49,7 +49,7 @@ func (v *picture) writeWitnesses(w io.Writer) {
 		}
 		return m.Name + textutil.Either(m.Name == v.Leader, " (leader)", "")
 	})
-	trips := each(v.RoundTrips, func(t api.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
+	trips := each(v.RoundTrips, func(t api.RoundTrip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
 	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), textutil.Either(len(trips) > 0, "; round-trip times: ", ""), strings.Join(trips, ", "))
 	fmt.Fprintf(w, "clusters: %s\n", wordCounts(v.StatusCounts))
 }
@@ -57,8 +57,8 @@ func (v *picture) writeWitnesses(w io.Writer) {
 func (v *picture) writeGates(w io.Writer) {
 	for _, g := range v.PendingApprovals {
 		approve := textutil.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
-		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.Left)*time.Second))
-		doctor.WriteRemedies(w, []api.Remedy{{Text: "a second user must approve or deny this. To approve:", Run: "witnessctl " + approve + " --reason 'reviewed and approved'"}})
+		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.SecondsLeft)*time.Second))
+		doctor.WriteRemedies(w, []api.Remedy{{Text: "a second user must approve or deny this. To approve:", Command: "witnessctl " + approve + " --reason 'reviewed and approved'"}})
 	}
 }
 
@@ -124,7 +124,7 @@ func (v picture) same() string {
 		at.Since, at.Text = time.Time{}, textutil.Either(at.Cluster != "" || v.ReadOnly, at.Kind, at.Text)
 	}
 	for i := range v.PendingApprovals {
-		v.PendingApprovals[i].Left = 0
+		v.PendingApprovals[i].SecondsLeft = 0
 	}
 	var b strings.Builder
 	v.write(&b)

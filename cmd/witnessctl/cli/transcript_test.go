@@ -203,7 +203,7 @@ func (tr *trio) event(what string) {
 			cfg.Receivers = []alert.Receiver{{Name: "pager", Driver: "ntfy"}, {Name: "mail", Driver: "email"}}
 		})
 		c := alert.New(alert.ClusterDown, "demo", "down: db1 could not be proven off")
-		c.Cluster, c.Severity, c.Next, c.Do = "demo", alert.Critical, "it stays down", []api.Remedy{{Run: "witnessctl fence confirm-off db1"}}
+		c.Cluster, c.Severity, c.Next, c.Do = "demo", alert.Critical, "it stays down", []api.Remedy{{Command: "witnessctl fence confirm-off db1"}}
 		tr.apply(alert.Revise{Why: alert.Raised, To: []string{"pager", "mail"}, Verdict: alert.Verdict{
 			Root: c.Subject, Severity: c.Severity, Since: tr.mem.State().Wall, Worst: []alert.Condition{c}, Clusters: []string{"demo"},
 		}})

@@ -108,7 +108,7 @@ func trialText(name string, t *hw.Trial) string {
 }
 
 func (a *app) changeAppliance(c *cobra.Command) action {
-	order := api.SettingsOrder{Settings: map[string]string{}}
+	order := api.SettingsRequest{Settings: map[string]string{}}
 	var limit time.Duration
 	c.Flags().DurationVar(&limit, "timeout", 3*time.Minute, "roll the change back if the witness is not confirmed healthy within this time")
 	c.Flags().BoolVar(&order.Force, "force", false, "proceed even if another witness is down, at the risk of losing the quorum temporarily")
@@ -128,14 +128,14 @@ func (a *app) changeAppliance(c *cobra.Command) action {
 		if limit < 30*time.Second || limit > 30*time.Minute {
 			faults = append(faults, fmt.Errorf("--timeout must be between 30s and 30m, but is %s", limit))
 		}
-		if order.Limit = limit.Seconds(); len(faults) > 0 {
+		if order.ConfirmTimeout = limit.Seconds(); len(faults) > 0 {
 			return errors.Join(faults...)
 		}
 		return a.setAppliance(ctx, args[0], order)
 	}
 }
 
-func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsOrder) error {
+func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsRequest) error {
 	var body adminapi.SettingsTrialBody
 	there, err := a.at(ctx, name)
 	if err == nil {
@@ -179,7 +179,7 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (admina
 		var body adminapi.SettingsTrialBody
 		var apiErr *api.Error
 		why := "the appliance is unreachable"
-		switch err := a.send(ctx, post("/v1/appliance/confirm", api.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {
+		switch err := a.send(ctx, post("/v1/appliance/confirm", api.ConfirmSettingsRequest{ID: t.ID, Force: force}).repeatable(), &body); {
 		case errors.As(err, &apiErr) && apiErr.Code == api.CodeRefused:
 			return body, err
 		case apiErr != nil:

@@ -120,11 +120,11 @@ func writeBackups(w io.Writer, body *api.BackupBody) {
 		last = "The latest backup contains all changes up to " + when(body.Last) + "."
 	}
 	fmt.Fprintf(w, "%s keeps its backups in %[3]s (copies: %[2]d). %[4]s\n", body.Node, body.Copies, body.Dir, last)
-	if body.Late {
+	if body.Overdue {
 		fmt.Fprintln(w, "! A backup is overdue, because none has succeeded within the time set in `backup.alert_after`.")
 	}
-	if body.Fault != "" {
-		fmt.Fprintln(w, "! The last backup attempt failed:", body.Fault)
+	if body.Error != "" {
+		fmt.Fprintln(w, "! The last backup attempt failed:", body.Error)
 	}
 }
 

@@ -99,9 +99,9 @@ witnesses could not tolerate a failure, unless you add --override witness.spare.
 const memberWait = 40 * time.Second
 
 // memberChange has what all changes of membership share; order makes the call of one.
-func (a *app) memberChange(order func(o api.MemberOrder, args []string) call) func(*cobra.Command) action {
+func (a *app) memberChange(order func(o api.MembershipRequest, args []string) call) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
-		var o api.MemberOrder
+		var o api.MembershipRequest
 		c.Flags().StringSliceVar(&o.Override, "override", nil, "IDs of the rules to override, as named in a refusal (rules that protect the quorum cannot be overridden)")
 		c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the steps and their effect on the quorum without changing anything")
 		return func(ctx context.Context, args []string) error {
@@ -117,15 +117,15 @@ func (a *app) memberChange(order func(o api.MemberOrder, args []string) call) fu
 	}
 }
 
-func addMember(o api.MemberOrder, args []string) call {
-	return post("/v1/witnesses", api.NewMember{Name: args[0], Peer: args[1], MemberOrder: o}).repeatable()
+func addMember(o api.MembershipRequest, args []string) call {
+	return post("/v1/witnesses", api.AddWitnessRequest{Name: args[0], Peer: args[1], MembershipRequest: o}).repeatable()
 }
 
-func updateMember(o api.MemberOrder, args []string) call {
-	return post(path("witnesses", args[0], "address"), api.AddressOrder{Peer: args[1], MemberOrder: o}).repeatable()
+func updateMember(o api.MembershipRequest, args []string) call {
+	return post(path("witnesses", args[0], "address"), api.WitnessAddressRequest{Peer: args[1], MembershipRequest: o}).repeatable()
 }
 
-func removeMember(o api.MemberOrder, args []string) call {
+func removeMember(o api.MembershipRequest, args []string) call {
 	q := query("by", o.By, "reason", o.Reason, "override", strings.Join(o.Override, ","))
 	if o.DryRun {
 		q.Set("dry_run", "true")
@@ -133,16 +133,16 @@ func removeMember(o api.MemberOrder, args []string) call {
 	return call{method: http.MethodDelete, path: path("witnesses", args[0]), query: q, again: o.DryRun}
 }
 
-func setVote(vote bool) func(api.MemberOrder, []string) call {
-	return func(o api.MemberOrder, args []string) call {
-		return post(path("witnesses", args[0], "vote"), api.VoteOrder{Vote: vote, MemberOrder: o}).repeatable()
+func setVote(vote bool) func(api.MembershipRequest, []string) call {
+	return func(o api.MembershipRequest, args []string) call {
+		return post(path("witnesses", args[0], "vote"), api.WitnessVoteRequest{Vote: vote, MembershipRequest: o}).repeatable()
 	}
 }
 
 func (a *app) replaceMember(c *cobra.Command) action {
 	limit := c.Flags().Duration("timeout", 5*time.Minute, "how long to keep retrying while the new witness copies the Raft log")
-	replace := a.memberChange(func(o api.MemberOrder, args []string) call {
-		return post(path("witnesses", args[0], "replace"), api.NewMember{Name: args[1], Peer: args[2], MemberOrder: o}).repeatable()
+	replace := a.memberChange(func(o api.MembershipRequest, args []string) call {
+		return post(path("witnesses", args[0], "replace"), api.AddWitnessRequest{Name: args[1], Peer: args[2], MembershipRequest: o}).repeatable()
 	})(c)
 	return func(ctx context.Context, args []string) error {
 		for giveUp := time.Now().Add(*limit); ; {
@@ -221,8 +221,8 @@ func (a *app) invite(c *cobra.Command) action {
 			names = []string{""}
 		}
 		for i, name := range names {
-			order := api.InviteOrder{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
-			err := do(ctx, a, post("/v1/invites", order), func(w io.Writer, body *api.InviteAnswer) {
+			order := api.InviteRequest{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
+			err := do(ctx, a, post("/v1/invites", order), func(w io.Writer, body *api.InviteResponse) {
 				if i == 0 {
 					fmt.Fprintf(w, "Each token is valid for %s. On a new appliance, paste the token into the setup page. On any other machine, run:\n", since(body.TTL))
 				}
@@ -237,14 +237,14 @@ func (a *app) invite(c *cobra.Command) action {
 }
 
 // writeEntrants lists who could become a witness, if anybody could.
-func writeEntrants(w io.Writer, list []api.Entrant) {
+func writeEntrants(w io.Writer, list []api.PendingWitness) {
 	if len(list) == 0 {
 		return
 	}
 	fmt.Fprintln(w, "These witnesses are allowed to join but have not joined yet. To prevent one from joining, run `witnessctl witness remove NAME`.")
 	t := &table{head: []string{"Name", "Credential", "Expires", "Issued by", "Used from"}}
 	for _, e := range list {
-		t.add(cmp.Or(e.Name, "(any name)"), e.Has, when(e.Until), dash(e.By), dash(e.From))
+		t.add(cmp.Or(e.Name, "(any name)"), e.Credential, when(e.ExpiresAt), dash(e.By), dash(e.From))
 	}
 	t.write(w)
 }

@@ -232,10 +232,10 @@ func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) 
 		return nil, err
 	}
 	there := u.only(m.API)
-	for at := 0; at < len(u.raw); at += api.UpdatePiece {
+	for at := 0; at < len(u.raw); at += api.UpdateChunkSize {
 		err := there.send(ctx, call{
 			method: http.MethodPut, path: "/v1/update", query: url.Values{"offset": {strconv.Itoa(at)}},
-			body: u.raw[at:min(at+api.UpdatePiece, len(u.raw))], kind: "application/octet-stream", wait: time.Minute, harmless: true,
+			body: u.raw[at:min(at+api.UpdateChunkSize, len(u.raw))], kind: "application/octet-stream", wait: time.Minute, harmless: true,
 		}, nil)
 		if err != nil {
 			return nil, fmt.Errorf("cannot upload the update to witness %s: %w", m.Name, err)

@@ -72,7 +72,7 @@ func (f *fleet) elect(looks int) {
 // newFleet has an election after the request with that number, whose answer may be lost.
 func newFleet(t *testing.T, at int, lost bool) *fleet {
 	f := &fleet{Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Leader: "w1", HasQuorum: true})}
-	f.upgrade = &upgrade{app: &app{err: io.Discard}, raw: make([]byte, api.UpdatePiece+1), version: "0.3.0", limit: time.Minute, patience: time.Minute}
+	f.upgrade = &upgrade{app: &app{err: io.Discard}, raw: make([]byte, api.UpdateChunkSize+1), version: "0.3.0", limit: time.Minute, patience: time.Minute}
 	for i, name := range []string{"w1", "w2", "w3"} {
 		m := &machines[i]
 		m.fleet, m.i, m.file = f, i, nil

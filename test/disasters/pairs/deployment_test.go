@@ -184,7 +184,7 @@ func (d *deployment) waitReady(t *testing.T) *pairs.Member {
 			return nil, err
 		}
 		for _, m := range o.Cluster.Members {
-			if !m.Ready || m.Fenced || m.Unfit != "" {
+			if !m.Ready || m.Fenced || m.IneligibleReason != "" {
 				return nil, fmt.Errorf("not ready: %+v", m)
 			}
 		}

@@ -131,7 +131,7 @@ func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence ho
 		o, err := d.queryOverview(ctx)
 		return o.Cluster.LastRelease, err
 	})
-	if release == nil || release.Member != old.Name || host.Evidence(release.Grade) != evidence {
+	if release == nil || release.Member != old.Name || host.Evidence(release.Evidence) != evidence {
 		t.Fatalf("want %s released as %s, but the last release is %+v", old.Name, evidence, release)
 	}
 }

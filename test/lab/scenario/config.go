@@ -61,7 +61,7 @@ func (sc *Scenario) declare(in input, kind string, member func(i int, text strin
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}
 	losses := sc.State().ConfigLosses(&cfg)
-	if res := sc.apply(witness.Configure{Config: cfg, By: in.get("by", "anna"), ConfirmedLosses: in.list("confirm")}); res.Err != nil && res.Err.Rule == api.RuleConfirm {
+	if res := sc.apply(witness.Configure{Config: cfg, By: in.get("by", "anna"), ConfirmedLosses: in.list("confirm")}); res.Err != nil && res.Err.Rule == api.RuleConfigConfirm {
 		for _, l := range losses {
 			sc.say("  %s %s, %s: now %s; then %s", l.Kind, l.Name, l.What, l.CurrentState, l.Text)
 		}

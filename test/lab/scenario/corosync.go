@@ -203,7 +203,7 @@ func inFenced(sc *Scenario, in input) {
 	s, now := &sc.State().Registry, sc.View().Now
 	c, _ := corosync.NodeOn(s, in.at(0))
 	sc.say("evidence: %s", cmp.Or(corosync.FenceEvidence(s, in.at(0), now), "none"))
-	sc.say("SBD: %s", corosync.NodeSelfFencing(s, c, c.Spec.MemberOn(in.at(0)).NodeID, now).Why)
+	sc.say("SBD: %s", corosync.NodeSelfFencing(s, c, c.Spec.MemberOn(in.at(0)).NodeID, now).Reason)
 	for _, e := range s.Evidence(c) {
 		sc.say("%s for the next failure: holds %t, lost %t", e.Kind, e.Available, e.Lost)
 	}

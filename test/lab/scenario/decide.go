@@ -158,7 +158,7 @@ func inHeadline(sc *Scenario, _ input) {
 func (sc *Scenario) sayHealth(h health.Health) {
 	sc.say("%s (%s): %s", strings.ToUpper(string(h.Status)), h.Cause, h.Reason)
 	for i := range h.NextSteps {
-		sc.say("  do: %s", strings.TrimSpace(h.NextSteps[i].Text+" "+h.NextSteps[i].Prompt()))
+		sc.say("  do: %s", strings.TrimSpace(h.NextSteps[i].Text+" "+h.NextSteps[i].FormatCommand()))
 	}
 }
 

@@ -90,30 +90,30 @@ type counts struct{ calls, settled, ended atomic.Int64 }
 
 // member is an agent without a service.
 func (c *counts) member(ctx context.Context, leases *leaseclient.Client, name, member string) {
-	call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: member, Session: rand.Text(), Report: api.MemberReport{Ready: true, Guard: api.GuardWatchdog, Within: 10}}}
+	call := api.ReleaseRequest{LeaseRequest: api.LeaseRequest{Member: member, Session: rand.Text(), Report: api.MemberReport{Ready: true, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 10}}}
 	r, verb, settled := &call.Report, "acquire", sync.OnceFunc(func() { c.settled.Add(1) })
 	for n := uint64(0); ctx.Err() == nil; {
 		sent := time.Now()
 		r.Position = api.Position{"0-1": n}
 		a, err := leases.Call(ctx, name, verb, call)
-		if c.calls.Add(1); leaseclient.RefusalRule(err) == api.RuleEnded {
+		if c.calls.Add(1); leaseclient.RefusalRule(err) == api.RuleLeaseEnded {
 			c.ended.Add(1)
 			settled()
 			return
 		} else if err != nil {
-			a.Again = 0.5
-		} else if verb, r.Primary = "renew", a.Holds; a.Do == api.AdviceAcquire {
+			a.NextCallIn = 0.5
+		} else if verb, r.Primary = "renew", a.HoldsLease; a.Action == api.LeaseActionAcquire {
 			verb = "acquire"
-		} else if a.Do != api.AdviceWait {
+		} else if a.Action != api.LeaseActionWait {
 			if r.Follows = a.Epoch; n == 0 {
-				a.Again = 0
+				a.NextCallIn = 0
 			}
 			n += 100
 			settled()
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(time.Until(sent.Add(time.Duration(a.Again * float64(time.Second))))):
+		case <-time.After(time.Until(sent.Add(time.Duration(a.NextCallIn * float64(time.Second))))):
 		}
 	}
 }

@@ -56,7 +56,7 @@ func TestGuard(t *testing.T) {
 				if err != nil {
 					return err
 				}
-				return lab.Unless(answer.Holds, answer.Why)
+				return lab.Unless(answer.HoldsLease, answer.Reason)
 			}
 			if acquire(t.Context()) == nil || a.isOff() {
 				t.Fatal("the holder has not lasted until the fault")

@@ -80,7 +80,7 @@ func TestDrills(t *testing.T) {
 // begin starts a drill as soon as nothing is wrong.
 func (r *rig) begin(t *testing.T, name string) uint64 {
 	return lab.Await(t, lab.Bound, "the start of "+name, func(ctx context.Context) (uint64, error) {
-		var begun api.Recorded
+		var begun api.CommitResponse
 		err := r.Client.API(5*time.Second, nil).OK(ctx, "POST", r.Nodes[0].URL()+"/v1/drills/"+name+"/run", `{"by":"anna","reason":"practice"}`, &begun)
 		return begun.ID, err
 	})
@@ -93,7 +93,7 @@ func (r *rig) reach(t *testing.T, id uint64, step string) *api.Execution {
 		if err := r.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=1", id), &body); err != nil {
 			return nil, err
 		}
-		return body.Execution, lab.Unless(body.Execution.Step(step).Begun, body.Execution.Why)
+		return body.Execution, lab.Unless(body.Execution.Step(step).Dispatched, body.Execution.Reason)
 	})
 }
 
@@ -108,8 +108,8 @@ func (r *rig) ends(t *testing.T, id uint64, verdict string, why ...string) *api.
 		return nil, fmt.Errorf("none yet (%v)", err)
 	})
 	t.Log(result.Subject, result.Text)
-	must.Equal(t, result.Verdict, verdict, result.Why)
-	must.Contain(t, result.Why, why...)
+	must.Equal(t, result.Outcome, verdict, result.Reason)
+	must.Contain(t, result.Reason, why...)
 	return result
 }
 
@@ -159,7 +159,7 @@ func (r *rig) verified(t *testing.T, name string, args ...string) {
 
 // absent returns the witness that has left.
 func (r *rig) absent(t *testing.T, id uint64) *lab.Node {
-	text := r.reach(t, id, "serve").Step(drill.StepLeave).Text
+	text := r.reach(t, id, "serve").Step(drill.StepLeave).Message
 	for _, n := range r.Nodes {
 		if strings.Contains(text, n.Name) {
 			lab.Wait(t, lab.Bound, "that it has no majority", func(ctx context.Context) error { s, err := n.Status(ctx); return lab.Unless(s.ReadOnly, err) })
@@ -260,7 +260,7 @@ func (r *rig) move(t *testing.T) {
 	must.Contain(t, r.WaitSays(t, lab.Bound, "The drill passed. Save the report with `witnessctl report", "drill", "run", "move", "--reason", "practice"), "back:switchover-demo")
 	id := r.begin(t, "move")
 	result := r.ends(t, id, drill.Passed)
-	must.Equal(t, result.Measured && result.Lost == 0 && lab.Await(t, lab.Bound, "a holder", r.db.Leader) == holder, true, result)
+	must.Equal(t, result.Measured && result.LostTransactions == 0 && lab.Await(t, lab.Bound, "a holder", r.db.Leader) == holder, true, result)
 	r.Ctl(t, "report", "note", fmt.Sprint(id), "action", "Practise it under the load of a working day.", "--owner", "bob", "--due", "2027-03-31", "--by", "anna")
 	r.Ctl(t, "report", "accept", fmt.Sprint(id), "--by", "carl", "--reason", "Within the objectives.")
 	r.verified(t, "move", fmt.Sprint(id))

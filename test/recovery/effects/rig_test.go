@@ -81,7 +81,7 @@ func (r *rig) requireEnd(t *testing.T, execution, state, text string) {
 		if err := r.Get(ctx, "/v1/executions/"+execution+"?consistent=true", &body); err != nil {
 			return err
 		}
-		return lab.Unless(!body.Execution.Open(), body.Execution.State)
+		return lab.Unless(!body.Execution.IsOpen(), body.Execution.State)
 	})
 	step := body.Execution.Step("step")
 	t.Logf("%s: %s: %s", step.Kind, step.State, step.Outcome.Text)

@@ -80,10 +80,10 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 		p.Ctl(t, "plan", "run", "demo", "--failover", "--yes", "--wait=false", "--by", "alice", "--reason", "the site is lost")
 	}
 	id, step := p.step(t, before.Epoch, recovery.CheckLoss)
-	if step.Outcome.Measured == nil || !step.Outcome.OK {
+	if step.Outcome.Measurement == nil || !step.Outcome.OK {
 		t.Fatalf("%s: %+v", way, step.Outcome)
 	}
-	m, shown := step.Outcome.Measured, p.Ctl(t, "execution", "show", fmt.Sprint(id))
+	m, shown := step.Outcome.Measurement, p.Ctl(t, "execution", "show", fmt.Sprint(id))
 	printed := find(t, shown, `Lost (\d+) test transactions? from `+m.Witness)
 	commits := p.commits(t, old, step.Outcome.Text)
 
@@ -116,7 +116,7 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 			t.Fatalf("rejoin: %+v", step.Outcome)
 		}
 		p.cluster.WaitHealthy(t)
-		lab.WaitFor(t, lab.Bound, "the end of the execution", func() bool { e, err := p.execution(t.Context(), before.Epoch); return err == nil && !e.Open() })
+		lab.WaitFor(t, lab.Bound, "the end of the execution", func() bool { e, err := p.execution(t.Context(), before.Epoch); return err == nil && !e.IsOpen() })
 	}
 	return printed == fmt.Sprint(missing)
 }
@@ -147,19 +147,19 @@ func (p *pair) writes(t *testing.T, m *patroni.Member, more int) {
 func (p *pair) execution(ctx context.Context, epoch uint64) (*api.Execution, error) {
 	var newest struct{ Executions [1]api.Execution }
 	e, err := &newest.Executions[0], p.Get(ctx, "/v1/executions?limit=1", &newest)
-	return e, cmp.Or(err, lab.Unless(len(e.Aims) > 0 && e.Aims[0].Epoch == epoch, e.Aims))
+	return e, cmp.Or(err, lab.Unless(len(e.Targets) > 0 && e.Targets[0].Epoch == epoch, e.Targets))
 }
 
 // step waits for the end of the one that has a check.
 func (p *pair) step(t *testing.T, epoch uint64, check string) (execution uint64, _ *api.ExecutionStep) {
 	step := lab.Await(t, lab.Bound, "verify "+check, func(ctx context.Context) (*api.ExecutionStep, error) {
 		e, err := p.execution(ctx, epoch)
-		i := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return slices.Contains(s.Checks, check) && s.Over() })
+		i := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return slices.Contains(s.Checks, check) && s.HasEnded() })
 		if execution = e.ID; err != nil || i < 0 {
-			return nil, cmp.Or(err, fmt.Errorf("execution %d is %s %s", e.ID, e.State, e.Why))
+			return nil, cmp.Or(err, fmt.Errorf("execution %d is %s %s", e.ID, e.State, e.Reason))
 		}
 		if e.Steps[i].State == recovery.Skipped {
-			t.Fatalf("execution %d is %s: %s", e.ID, e.State, e.Why)
+			t.Fatalf("execution %d is %s: %s", e.ID, e.State, e.Reason)
 		}
 		return e.Steps[i], nil
 	})

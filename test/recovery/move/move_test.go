@@ -90,7 +90,7 @@ func (r *rig) round(t *testing.T, step string) {
 			if err == nil && e.Step("gate").State == recovery.Running && (step != "gate" || victim.Ended()) {
 				_, err = r.bob.Try(ctx, "execution", "approve", fmt.Sprint(id), "--reason", "all is well in the south", "--wait=false")
 			}
-			return lab.Unless(e != nil && e.Step("gate").Over(), err)
+			return lab.Unless(e != nil && e.Step("gate").HasEnded(), err)
 		})
 	}()
 	if step != "calm" {
@@ -110,7 +110,7 @@ func (r *rig) round(t *testing.T, step string) {
 	for _, stop := range stops {
 		stop()
 	}
-	t.Logf("execution %d is %s after %s. %s %s", id, e.State, e.Ended.Sub(e.Began).Round(100*time.Millisecond), e.Why, e.WayOut)
+	t.Logf("execution %d is %s after %s. %s %s", id, e.State, e.Ended.Sub(e.Started).Round(100*time.Millisecond), e.Reason, e.NextStep)
 
 	for i, w := range writers {
 		if lost := lab.Await(t, lab.Bound, "the rows", w.Lost); len(lost) > 0 {
@@ -122,15 +122,15 @@ func (r *rig) round(t *testing.T, step string) {
 	}
 	r.assertOnce(t, e, epochs, starts)
 	if e.State != recovery.Completed {
-		if step == "calm" || e.WayOut == "" || !strings.Contains(out, e.WayOut) {
+		if step == "calm" || e.NextStep == "" || !strings.Contains(out, e.NextStep) {
 			t.Errorf("it printed:\n%s", out)
 		}
-		for _, way := range regexp.MustCompile("`witnessctl ((?:execution failback|fence on) [^`]+)`").FindAllStringSubmatch(e.WayOut, -1) {
+		for _, way := range regexp.MustCompile("`witnessctl ((?:execution failback|fence on) [^`]+)`").FindAllStringSubmatch(e.NextStep, -1) {
 			r.anna.Ctl(t, append(strings.Fields(way[1]), "--reason", "the way out")...)
 		}
 		var last struct{ Executions []api.Execution }
 		must.NoError(t, r.anna.Get(t.Context(), "/v1/executions?limit=1&consistent=true", &last))
-		if back := last.Executions[0]; back.Open() { // it would wait for an hour for the member on the spare host
+		if back := last.Executions[0]; back.IsOpen() { // it would wait for an hour for the member on the spare host
 			r.anna.Ctl(t, "execution", "abort", fmt.Sprint(back.ID), "--reason", "pg9 does not run")
 		}
 		r.switched = len(r.spare.Events())
@@ -255,7 +255,7 @@ func outstanding(e *api.Execution, kind, action string) []*recovery.Step {
 	for _, s := range e.Steps {
 		stored.Steps = append(stored.Steps, &recovery.Step{
 			StepSpec: recovery.StepSpec{ID: s.ID, Kind: s.Kind, Action: s.Action, Cluster: s.Cluster, Endpoint: s.Endpoint, Host: s.Host},
-			State:    s.State, Begun: s.Begun, Undoes: s.Undoes,
+			State:    s.State, Begun: s.Dispatched, Undoes: s.Undoes,
 		})
 	}
 	return stored.Outstanding(kind, action)

@@ -81,19 +81,19 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 	n1.Run(t, "rm /run/web.slow")
 	p.waitOn(t, "n1")
 	p.agent(t, 0, "", "web, db")
-	if e := execution(t, w, id, "its end", ended); !strings.Contains(e.Why, "was interrupted") || strings.Contains(p.constraints(t), "quorate") {
-		t.Errorf("after the agent was killed: %s\n%s", e.Why, p.constraints(t))
+	if e := execution(t, w, id, "its end", ended); !strings.Contains(e.Reason, "was interrupted") || strings.Contains(p.constraints(t), "quorate") {
+		t.Errorf("after the agent was killed: %s\n%s", e.Reason, p.constraints(t))
 	}
 
 	acked, stop := p.client(t)
 	since := time.Now()
 	id = begin(t, w, web, "--to", sites[1], "--failover")
-	measured := func(s *api.ExecutionStep) bool { return s.Outcome.Measured != nil }
+	measured := func(s *api.ExecutionStep) bool { return s.Outcome.Measurement != nil }
 	e := execution(t, w, id, "the recovery time", func(e *api.Execution) bool { return ended(e) || slices.ContainsFunc(e.Steps, measured) })
 	stop()
 	t.Log(w.Ctl(t, "execution", "show", fmt.Sprint(id)), "the client saw ", probe.Longest(probe.Outages(acked(), 0)))
-	if _, err := n1.BMC.OffSince(since); err != nil || !slices.ContainsFunc(e.Steps, measured) || e.Aims[0].From != "n1" {
-		t.Fatalf("the failover from %q: %v", e.Aims[0].From, err)
+	if _, err := n1.BMC.OffSince(since); err != nil || !slices.ContainsFunc(e.Steps, measured) || e.Targets[0].From != "n1" {
+		t.Fatalf("the failover from %q: %v", e.Targets[0].From, err)
 	}
 	p.waitOn(t, "n2")
 }

@@ -163,4 +163,4 @@ func look(ctx context.Context, w *lab.Trio, id uint64) (*api.Execution, error) {
 	return body.Execution, err
 }
 
-func ended(e *api.Execution) bool { return !e.Open() }
+func ended(e *api.Execution) bool { return !e.IsOpen() }

@@ -14,7 +14,7 @@ import (
 // Call is a question to the witnesses.
 type Call struct {
 	Verb    string // acquire, renew or release
-	Body    api.ReleaseCall
+	Body    api.ReleaseRequest
 	Timeout time.Duration // for which the answer is waited for
 	sent    time.Duration
 }
@@ -25,14 +25,14 @@ func (c *Core) nextWord(now time.Duration) *Call {
 		return nil // silence lets the witnesses have the host powered off
 	}
 	call := &Call{Verb: "acquire", Timeout: max(c.ttl/2, 2*time.Second), sent: now}
-	call.Body.LeaseCall = api.LeaseCall{Member: c.Member, Session: c.session, Report: c.report(now)}
+	call.Body.LeaseRequest = api.LeaseRequest{Member: c.Member, Session: c.session, Report: c.report(now)}
 	news := differ(call.Body.Report, c.told)
 	switch {
 	case t == nil && c.joined && c.status.Idle:
 		call.Verb = "renew"
 	case t == nil:
 	case c.mayRelease():
-		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.Leave = "release", t.epoch, t.acceptedNoWrite(), t.leave
+		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.EndSession = "release", t.epoch, t.acceptedNoWrite(), t.leave
 		news = !t.released
 	case t.otherBoot:
 		return nil // The witnesses would report a renewal as the call of a copy of this machine.
@@ -59,10 +59,10 @@ func differ(a, b api.MemberReport) bool {
 }
 
 func (c *Core) report(now time.Duration) api.MemberReport {
-	r := api.MemberReport{Position: c.status.Position, After: c.after, Lost: cut(c.lost), Seq: c.told.Seq, Guard: c.SelfFencing, Within: c.SelfFencingTimeout}
+	r := api.MemberReport{Position: c.status.Position, After: c.after, LostWrites: cut(c.lost), Seq: c.told.Seq, SelfFencing: c.SelfFencing, SelfFencingTimeout: c.SelfFencingTimeout}
 	r.StartsReadOnly = c.status.StartsReadOnly
-	r.Why = cut(c.unready(now))
-	r.Ready = r.Why == ""
+	r.Reason = cut(c.unready(now))
+	r.Ready = r.Reason == ""
 	c.addDetails(now, &r)
 	r.Failsafe = c.failsafeReport()
 	if t := c.term; t != nil {
@@ -81,7 +81,7 @@ func (c *Core) report(now time.Duration) api.MemberReport {
 }
 
 // cut truncates a text to the length that the lease API accepts.
-func cut(text string) string { return textutil.Truncate(text, api.MaxText) }
+func cut(text string) string { return textutil.Truncate(text, api.MaxReportText) }
 
 func (c *Core) follows() bool {
 	return c.followed != 0 && c.followed == c.answer.Epoch && c.status.Role == driver.RoleReplica && slices.Contains(c.answer.Addresses, c.status.Source)
@@ -127,10 +127,10 @@ func (c *Core) HandleCallError(now time.Duration, rule string) {
 	call := c.call
 	c.contacted = true
 	c.call, c.refused, c.nextCall = nil, true, now+min(c.ttl/20, 250*time.Millisecond)
-	if rule == api.RuleDeferred || rule == api.RuleAddress { // These refusals last for a while.
+	if rule == api.RuleLeaseDeferred || rule == api.RuleMemberAddress { // These refusals last for a while.
 		c.nextCall = now + min(c.ttl/4, time.Second)
 	}
-	if rule != api.RuleEnded && rule != api.RuleTaken {
+	if rule != api.RuleLeaseEnded && rule != api.RuleLeaseTaken {
 		return
 	}
 	switch {
@@ -139,7 +139,7 @@ func (c *Core) HandleCallError(now time.Duration, rule string) {
 	case c.term != nil:
 		c.lapse(now, "the witnesses closed the agent's lease session, so its lease is no longer valid")
 		c.term.release, c.term.leave = true, true
-	case rule == api.RuleEnded:
+	case rule == api.RuleLeaseEnded:
 		c.begin(term{phase: closed, release: true, leave: true})
 		c.refused = false
 	default:
@@ -173,7 +173,7 @@ func (c *Core) HandleResponse(now time.Duration, a api.LeaseResponse) {
 	if a.Epoch != c.answer.Epoch {
 		c.linkError = ""
 	}
-	if a.Do != api.AdviceFollow {
+	if a.Action != api.LeaseActionFollow {
 		c.connected = now
 	}
 	c.answer = a
@@ -181,12 +181,12 @@ func (c *Core) HandleResponse(now time.Duration, a api.LeaseResponse) {
 	if a.TTL > 0 && (c.term == nil || c.term.phase >= closing || c.ttl > time.Duration(a.TTL)*time.Second) {
 		c.ttl = time.Duration(a.TTL) * time.Second
 	}
-	c.nextCall = call.sent + min(max(time.Duration(a.Again*float64(time.Second)), 20*time.Millisecond), c.ttl/3)
+	c.nextCall = call.sent + min(max(time.Duration(a.NextCallIn*float64(time.Second)), 20*time.Millisecond), c.ttl/3)
 	if a.Holder == "" && a.Epoch > c.over {
 		c.over, c.nextLook = a.Epoch, now
 	}
 	if call.Verb == "release" {
-		c.released(now, call.Body.Leave || a.TTL == 0)
+		c.released(now, call.Body.EndSession || a.TTL == 0)
 		return
 	}
 	c.joined = true
@@ -202,33 +202,33 @@ func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 	t, end := c.term, call.sent+time.Duration(a.TTL)*time.Second
 	movingIn := a.Epoch == 0 && a.Holder == ""
 	switch {
-	case t == nil && a.Holds && c.unready(now) != "":
+	case t == nil && a.HoldsLease && c.unready(now) != "":
 		c.begin(term{epoch: a.Epoch, phase: closed, release: true, why: c.unready(now)})
 	case t == nil && now >= c.demoteAt(end): // too old to act on; the next answer says it again
-	case t == nil && a.Holds:
+	case t == nil && a.HoldsLease:
 		c.begin(term{epoch: a.Epoch, end: end, release: true})
 		c.bad, c.lost, c.followed = 0, "", 0
 	case t == nil && movingIn && c.fresh && c.status.Role == driver.RolePrimary:
 		// It is guarded from now on: it may be granted by a call whose answer is lost.
 		c.begin(term{phase: serving, end: end, used: true, release: true, leave: true})
 	case t == nil, t.phase == closed, t.lapsed:
-	case t.phase == closing && a.Holds: // the deadline stays, or a job that never ends would keep the lease for ever
-	case t.epoch == 0 && a.Holds && t.phase == serving:
+	case t.phase == closing && a.HoldsLease: // the deadline stays, or a job that never ends would keep the lease for ever
+	case t.epoch == 0 && a.HoldsLease && t.phase == serving:
 		t.epoch, t.phase, t.end, t.leave = a.Epoch, granted, end, false
-	case t.epoch == 0 && movingIn, a.Holds && a.Epoch == t.epoch:
+	case t.epoch == 0 && movingIn, a.HoldsLease && a.Epoch == t.epoch:
 		t.end = max(t.end, end) // Failsafe promises may have extended the deadline further.
-		t.alone = a.Holds && a.Mode == api.ModeAlone && call.Body.Report.Mode == api.ModeAlone && t.mode == api.ModeAlone
+		t.alone = a.HoldsLease && a.Mode == api.ModeAlone && call.Body.Report.Mode == api.ModeAlone && t.mode == api.ModeAlone
 	default:
-		c.lapse(now, "the witnesses report that this member does not hold the lease: "+a.Why)
+		c.lapse(now, "the witnesses report that this member does not hold the lease: "+a.Reason)
 	}
 	switch {
-	case a.Do != api.AdviceRelease || c.term == nil:
+	case a.Action != api.LeaseActionRelease || c.term == nil:
 	case c.bad >= patience:
 		c.fail(now, cmp.Or(c.status.IneligibleReason, c.trouble))
 	case c.term.phase < serving && a.RollBack:
-		c.fail(now, a.Why)
+		c.fail(now, a.Reason)
 	default:
-		c.close(now, "the witnesses requested the release of the lease: "+a.Why)
+		c.close(now, "the witnesses requested the release of the lease: "+a.Reason)
 	}
 }
 

@@ -61,7 +61,7 @@ func (c *Core) serve(now time.Duration, t *term, answers bool) {
 }
 
 // replicationMode returns what the primary can promise about the writes that it acknowledges.
-func (c *Core) replicationMode(now time.Duration, t *term) api.Mode {
+func (c *Core) replicationMode(now time.Duration, t *term) api.ReplicationMode {
 	hasLease := t.epoch != 0 // A primary that is being adopted has not been through Promote yet.
 	switch {
 	case c.status.Sync == "":

@@ -22,7 +22,7 @@ const ReasonShutdown = "the agent is shutting down"
 // Config is what a [Core] begins with.
 type Config struct {
 	Lease, Member      string
-	SelfFencing        api.Guard
+	SelfFencing        api.SelfFencingMethod
 	SelfFencingTimeout int64         // seconds, as in [lease.Report]
 	JobTimeout         time.Duration // of start, promote and follow
 	// BusyTimeout is how long a primary may be busy before another member may take over.
@@ -110,7 +110,7 @@ type term struct {
 	release   bool // the witnesses have to be told of its end
 	leave     bool // and the session ends with it
 	released  bool // that was sent
-	mode      api.Mode
+	mode      api.ReplicationMode
 	alone     bool // the witnesses have logged mode alone
 
 	failure  string // Why the term ends, if that was not planned.
@@ -190,13 +190,13 @@ func (c *Core) mayRelease() bool {
 }
 
 // PendingRelease returns the release that an agent that has exited still owes the witnesses, or nil.
-func (c *Core) PendingRelease(now time.Duration) *api.ReleaseCall {
+func (c *Core) PendingRelease(now time.Duration) *api.ReleaseRequest {
 	if !c.joined || !c.mayRelease() {
 		return nil
 	}
-	call := api.LeaseCall{Member: c.Member, Session: c.session, Report: c.report(now)}
+	call := api.LeaseRequest{Member: c.Member, Session: c.session, Report: c.report(now)}
 	call.Report.Seq++
-	return &api.ReleaseCall{LeaseCall: call, Epoch: c.term.epoch, Unused: c.term.acceptedNoWrite(), Leave: true}
+	return &api.ReleaseRequest{LeaseRequest: call, Epoch: c.term.epoch, Unused: c.term.acceptedNoWrite(), EndSession: true}
 }
 
 func (t *term) acceptedNoWrite() bool { return !t.used || t.unopened }

@@ -36,7 +36,7 @@ func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 			Name:      "db",
 			Kind:      lease.Name,
 			Fencing:   cluster.FencingSelf,
-			LeaseSpec: cluster.LeaseSpec{TTL: entry.Duration(ttl), SelfFencing: string(api.GuardSoftware)},
+			LeaseSpec: cluster.LeaseSpec{TTL: entry.Duration(ttl), SelfFencing: string(api.SelfFencingSoftware)},
 		}
 		for i, name := range []string{"a", "b"} {
 			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.RoleStopped, rows: api.Position{"0": 0}}

@@ -44,12 +44,12 @@ type FailsafeRequest struct {
 
 // learnFailsafe takes the failsafe part of an answer of the witnesses.
 func (c *Core) learnFailsafe(now time.Duration, call *Call, a api.LeaseResponse) {
-	var terms api.FailsafeAnswer
+	var terms api.FailsafeResponse
 	if a.Failsafe != nil {
 		terms = *a.Failsafe
 	}
 	c.learnPromiseTerms(now, terms)
-	if !a.Holds {
+	if !a.HoldsLease {
 		c.failsafe = failsafe{}
 		return
 	}

@@ -69,14 +69,14 @@ func (m *failsafeMember) run(from, to time.Duration, answer *api.LeaseResponse) 
 func failsafePair(t *testing.T) (primary, standby *failsafeMember, request core.FailsafeMessage) {
 	t.Helper()
 	primary, standby = newFailsafeMember("a"), newFailsafeMember("b")
-	primary.run(0, time.Second, &api.LeaseResponse{TTL: 10, Again: 0.1, Do: api.AdviceAcquire})
+	primary.run(0, time.Second, &api.LeaseResponse{TTL: 10, NextCallIn: 0.1, Action: api.LeaseActionAcquire})
 	peers := []api.FailsafePeer{{Member: "b", Key: failsafeKey}}
 	primary.run(time.Second, 2*time.Second, &api.LeaseResponse{
-		TTL: 10, Again: 0.1, Epoch: 1, Holds: true, Holder: "a", Do: api.AdviceServe,
-		Failsafe: &api.FailsafeAnswer{Generation: 5, Peers: peers},
+		TTL: 10, NextCallIn: 0.1, Epoch: 1, HoldsLease: true, Holder: "a", Action: api.LeaseActionServe,
+		Failsafe: &api.FailsafeResponse{Generation: 5, Peers: peers},
 	})
 	standby.run(0, time.Second, &api.LeaseResponse{
-		TTL: 10, Epoch: 1, Holder: "a", Do: api.AdviceFollow, Failsafe: &api.FailsafeAnswer{Generation: 5, Key: failsafeKey},
+		TTL: 10, Epoch: 1, Holder: "a", Action: api.LeaseActionFollow, Failsafe: &api.FailsafeResponse{Generation: 5, Key: failsafeKey},
 	})
 	if probe := primary.run(2*time.Second, 6*time.Second, nil); probe.Duration != 0 {
 		t.Fatalf("a promise is requested before the renewal is overdue: %+v", probe)
@@ -131,7 +131,7 @@ func TestAPromiseIsOnDiskBeforeItIsGiven(t *testing.T) {
 func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 	_, standby, request := failsafePair(t)
 	standby.HandleFailsafeMessage(8*time.Second, request, standby.save)
-	stop := &api.LeaseResponse{TTL: 10, Epoch: 1, Holder: "a", Do: api.AdviceWait, Failsafe: &api.FailsafeAnswer{Generation: 5, Stop: true}}
+	stop := &api.LeaseResponse{TTL: 10, Epoch: 1, Holder: "a", Action: api.LeaseActionWait, Failsafe: &api.FailsafeResponse{Generation: 5, Stop: true}}
 	standby.diskErr = errors.New("read-only file system")
 	standby.run(10*time.Second, 11*time.Second, stop)
 	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 0 {

@@ -98,7 +98,7 @@ func (c *Core) due(now time.Duration) JobKind {
 	case t != nil:
 	case s.Role == driver.RoleStopped && c.contacted && !c.answer.Maintenance:
 		return JobStart
-	case s.Role != driver.RoleReplica || c.answer.Do != api.AdviceFollow:
+	case s.Role != driver.RoleReplica || c.answer.Action != api.LeaseActionFollow:
 	case c.followed != c.answer.Epoch:
 		return JobFollow
 	case c.answer.Maintenance:
@@ -116,7 +116,7 @@ func (c *Core) needless(j *Job) bool {
 	case JobDemote, JobDisarm:
 		return false
 	case JobFollow:
-		return t != nil || c.answer.Do != api.AdviceFollow || c.answer.Epoch != j.Holder.Epoch
+		return t != nil || c.answer.Action != api.LeaseActionFollow || c.answer.Epoch != j.Holder.Epoch
 	case JobStart:
 		return c.leaving
 	}

@@ -26,7 +26,7 @@ func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
 			if !last.Primary && !last.MayBePrimary {
 				t.Errorf("this report lets the replica get the first lease: %+v", last)
 			}
-			c.HandleResponse(now, api.LeaseResponse{TTL: 10, Again: 0.2, Do: api.AdviceAcquire})
+			c.HandleResponse(now, api.LeaseResponse{TTL: 10, NextCallIn: 0.2, Action: api.LeaseActionAcquire})
 		}
 	}
 	if !last.Primary || last.Mode != api.ModeAlone {

@@ -115,7 +115,7 @@ func (c *Core) HandleFailsafeMessage(now time.Duration, m FailsafeMessage, save 
 
 // learnPromiseTerms follows an answer of the witnesses. A standby that learns that the lease has
 // expired gives no more promises, so a primary that alone is cut off from the witnesses stops.
-func (c *Core) learnPromiseTerms(now time.Duration, terms api.FailsafeAnswer) {
+func (c *Core) learnPromiseTerms(now time.Duration, terms api.FailsafeResponse) {
 	p := &c.promiser
 	if terms.Key != p.current.Key {
 		p.current.Key = terms.Key

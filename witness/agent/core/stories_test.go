@@ -154,7 +154,7 @@ func TestACallerSeesTheLossBeforeTheLeaseExpires(t *testing.T) {
 		if holder.core != nil || w.cluster().LacksLivePrimary() {
 			w.Fatalf("the agent has exited: %t; the lease has expired: %t", holder.core == nil, w.cluster().LacksLivePrimary())
 		}
-		if call := agent.PendingRelease(w.now); call == nil || call.Epoch != 1 || !call.Leave {
+		if call := agent.PendingRelease(w.now); call == nil || call.Epoch != 1 || !call.EndSession {
 			w.Errorf("the release that is left to do: %+v", call)
 		}
 	})

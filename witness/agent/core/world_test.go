@@ -101,7 +101,7 @@ func (w *world) delay() time.Duration {
 func (w *world) start(m *machine) {
 	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
 	m.spent, m.frozen = 0, 0
-	m.core = core.New(w.now, core.Config{Lease: "db", Member: m.name, SelfFencing: api.GuardSoftware, SelfFencingTimeout: 1, JobTimeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Previous: m.disk, Rebooted: m.rebooted})
+	m.core = core.New(w.now, core.Config{Lease: "db", Member: m.name, SelfFencing: api.SelfFencingSoftware, SelfFencingTimeout: 1, JobTimeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Previous: m.disk, Rebooted: m.rebooted})
 	if m.rebooted {
 		m.boots++
 	}
@@ -163,9 +163,9 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 		}
 	}
 	w.after(call.Timeout, func() { end(func() { c.HandleCallError(w.now, "") }) })
-	call.Body.Machine, call.Body.Boot = m.name, fmt.Sprint(m.boots)
+	call.Body.MachineID, call.Body.BootID = m.name, fmt.Sprint(m.boots)
 	call.Body.Uptime = api.Duration(w.now)
-	var body any = call.Body.LeaseCall
+	var body any = call.Body.LeaseRequest
 	if call.Verb == "release" {
 		body = call.Body
 	}
@@ -178,7 +178,7 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 		var a api.LeaseResponse
 		var refusal api.Error
 		_, _ = json.Unmarshal(res.Body.Bytes(), &a), json.Unmarshal(res.Body.Bytes(), &refusal)
-		w.Logf("%s %s %s %+v: %s%s", w.now, m.name, call.Verb, call.Body, a.Why, refusal.Message)
+		w.Logf("%s %s %s %+v: %s%s", w.now, m.name, call.Verb, call.Body, a.Reason, refusal.Message)
 		switch {
 		case res.Code != http.StatusOK && refusal.Rule == "":
 			w.Fatalf("%s: %s", call.Verb, res.Body)

@@ -198,7 +198,7 @@ func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
 			"They need these reports to accept an SBD watchdog reset as fencing. Cause:", err)
 		return false
 	}
-	fmt.Fprintln(a.out, body.SelfFencing.Why)
+	fmt.Fprintln(a.out, body.SelfFencing.Reason)
 	return body.SelfFencing.Armed
 }
 

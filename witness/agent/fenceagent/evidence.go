@@ -13,7 +13,9 @@ var evidencePoll = time.Second
 
 // replacesPowerOff reports whether evidence ends a fence action without any request to a device.
 // A reboot does not power such a node on: an operator wants it off, or it boots automatically.
-func replacesPowerOff(g api.Grade) bool { return g == api.GradePerson || g == api.GradeSelf }
+func replacesPowerOff(g api.Evidence) bool {
+	return g == api.EvidenceOperator || g == api.EvidenceSelfFenced
+}
 
 // fence performs the actions off and reboot. It requests a power-off and, in parallel, waits for
 // an operator's confirmation or for self-fencing. Whichever comes first ends the action.
@@ -23,7 +25,7 @@ func (a *agent) fence(ctx context.Context, v *view, h *api.Host) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	found := make(chan api.Grade, 1)
+	found := make(chan api.Evidence, 1)
 	go func() {
 		found <- a.awaitEvidence(ctx, h.Name)
 		cancel()
@@ -41,14 +43,14 @@ func (a *agent) fence(ctx context.Context, v *view, h *api.Host) error {
 		return a.acceptEvidence(h.Name, grade)
 	}
 	if selfFences {
-		return fmt.Errorf("%w. The node could also fence itself with its SBD watchdog. Self-fencing by SBD is not confirmed yet either: %s", err, h.SelfFencing.Why)
+		return fmt.Errorf("%w. The node could also fence itself with its SBD watchdog. Self-fencing by SBD is not confirmed yet either: %s", err, h.SelfFencing.Reason)
 	}
 	return err
 }
 
 // awaitEvidence returns the first evidence that makes our own power-off unnecessary, or "" when
 // the context ends.
-func (a *agent) awaitEvidence(ctx context.Context, name string) api.Grade {
+func (a *agent) awaitEvidence(ctx context.Context, name string) api.Evidence {
 	for {
 		select {
 		case <-ctx.Done():
@@ -66,7 +68,7 @@ func (a *agent) awaitEvidence(ctx context.Context, name string) api.Grade {
 	}
 }
 
-func (a *agent) acceptEvidence(name string, grade api.Grade) error {
+func (a *agent) acceptEvidence(name string, grade api.Evidence) error {
 	_, err := fmt.Fprintf(a.out, "%s is already fenced (evidence: %s), so this call did not power it off\n", name, grade)
 	return err
 }

@@ -90,7 +90,7 @@ func (a *agent) order(ctx context.Context, v *view, h *api.Host, op, incident st
 		fresh := r.ID > v.Index // its id is the index of its entry
 		// An order from before our first look: its success may be about an earlier life of
 		// the node.
-		if !fresh && !r.Open() {
+		if !fresh && !r.IsOpen() {
 			if a.denied(r) {
 				return &endedError{request: r, explain: body.Explain}
 			}
@@ -112,7 +112,7 @@ func (a *agent) order(ctx context.Context, v *view, h *api.Host, op, incident st
 			a.tried[op] = n + 1
 			return &endedError{request: r, explain: body.Explain}
 		}
-		fmt.Fprintf(a.out, "%s: %s\n", h.Name, r.Msg)
+		fmt.Fprintf(a.out, "%s: %s\n", h.Name, r.Message)
 		return nil
 	}
 }
@@ -166,15 +166,15 @@ func (a *agent) fenceOrder(h *api.Host, from, op string) api.FenceRequest {
 
 // send returns a refusal or a failure as a request that is over, and as an error only what
 // leaves the order's fate open.
-func (a *agent) send(ctx context.Context, h *api.Host, from, op, key string) (api.RequestBody, error) {
-	var body api.RequestBody
+func (a *agent) send(ctx context.Context, h *api.Host, from, op, key string) (api.RequestStatusBody, error) {
+	var body api.RequestStatusBody
 	order := a.fenceOrder(h, from, op)
-	order.Key = key
+	order.IdempotencyKey = key
 	err := a.client.post(ctx, "/v1/fences", order, &body)
 	var apiErr *api.Error
 	switch {
 	case errors.As(err, &apiErr) && apiErr.Request != 0: // it is over, and not done
-		body.Request = &api.Request{ID: apiErr.Request, Status: api.StatusFailed, Rule: apiErr.Rule, Msg: apiErr.Message}
+		body.Request = &api.Request{ID: apiErr.Request, Status: api.StatusFailed, Rule: apiErr.Rule, Message: apiErr.Message}
 		body.Explain = apiErr.Explain
 		if apiErr.Code == api.CodeRefused {
 			body.Request.Status = api.StatusRefused
@@ -191,9 +191,9 @@ func (a *agent) send(ctx context.Context, h *api.Host, from, op, key string) (ap
 //
 // The order is in the log, so any witness can be asked, and the loss of one changes
 // nothing.
-func (a *agent) follow(ctx context.Context, body *api.RequestBody) error {
+func (a *agent) follow(ctx context.Context, body *api.RequestStatusBody) error {
 	id := body.Request.ID
-	for body.Request.Open() {
+	for body.Request.IsOpen() {
 		wait := pollTime
 		if deadline, ok := ctx.Deadline(); ok {
 			wait = min(wait, time.Until(deadline))
@@ -201,7 +201,7 @@ func (a *agent) follow(ctx context.Context, body *api.RequestBody) error {
 		if wait <= 0 || ctx.Err() != nil {
 			return fmt.Errorf("fencing request %d did not finish within the time limit and is still open. Follow it with `witnessctl events`", id)
 		}
-		var next api.RequestBody
+		var next api.RequestStatusBody
 		query := url.Values{"wait": {wait.Round(time.Millisecond).String()}}
 		if err := a.client.get(ctx, fmt.Sprintf("/v1/requests/%d", id), query, wait, &next); err != nil {
 			return fmt.Errorf("the result of fencing request %d is unknown, and the request may still be running: %w", id, err)
@@ -209,7 +209,7 @@ func (a *agent) follow(ctx context.Context, body *api.RequestBody) error {
 		if next.Request != nil {
 			*body = next
 		}
-		if body.Request.Status == api.StatusApproval { // the witness does not wait for a person
+		if body.Request.Status == api.StatusAwaitingApproval { // the witness does not wait for a person
 			select {
 			case <-ctx.Done():
 			case <-time.After(firstPause):

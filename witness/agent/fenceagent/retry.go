@@ -36,12 +36,12 @@ type endedError struct {
 }
 
 func (e *endedError) Error() string {
-	text := e.request.Msg
+	text := e.request.Message
 	switch e.request.Status {
 	case api.StatusRefused:
-		text = fmt.Sprintf("the request was refused by rule %s: %s", e.request.Rule, e.request.Msg)
+		text = fmt.Sprintf("the request was refused by rule %s: %s", e.request.Rule, e.request.Message)
 	case api.StatusFailed:
-		text = "the power action is unconfirmed: " + e.request.Msg
+		text = "the power action is unconfirmed: " + e.request.Message
 	}
 	if e.explain != "" {
 		text += " (for details, run `" + e.explain + "`)"
@@ -97,8 +97,8 @@ func (a *agent) wouldAccept(ctx context.Context, v *view, h *api.Host) bool {
 	}
 	order := a.fenceOrder(h, a.requester(v), op)
 	order.DryRun = true
-	var body api.RequestBody
+	var body api.RequestStatusBody
 	err := a.client.post(ctx, "/v1/fences", order, &body)
 	// In doubt yes: the real order is judged anyway.
-	return err != nil || body.Preview == nil || body.Preview.Plan == nil || !body.Preview.Plan.Refuse
+	return err != nil || body.Preview == nil || body.Preview.Decision == nil || !body.Preview.Decision.Refuse
 }

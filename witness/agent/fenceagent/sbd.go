@@ -126,7 +126,7 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	case n.read("sys/class/watchdog", name, "identity") == "Software Watchdog":
 		return errors.New("sbd uses softdog, which cannot reset a hung kernel. Use a hardware or hypervisor watchdog")
 	}
-	status.Watchdog = milliseconds(uint32(timeout) * 1000)
+	status.WatchdogTimeout = milliseconds(uint32(timeout) * 1000)
 	return nil
 }
 
@@ -157,10 +157,10 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 	if values["quorum.device.model"] != "net" {
 		return errors.New("corosync has no quorum device")
 	}
-	status.Membership = milliseconds(number("runtime.config.totem.token") + number("runtime.config.totem.consensus"))
-	status.Sync = milliseconds(defaultSyncTimeout)
+	status.MembershipTimeout = milliseconds(number("runtime.config.totem.token") + number("runtime.config.totem.consensus"))
+	status.SyncTimeout = milliseconds(defaultSyncTimeout)
 	if configured := number("quorum.device.sync_timeout"); configured != 0 {
-		status.Sync = milliseconds(configured)
+		status.SyncTimeout = milliseconds(configured)
 	}
 	return nil
 }

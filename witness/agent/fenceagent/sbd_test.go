@@ -61,7 +61,7 @@ func nodeWith(t *testing.T, changes map[string]string) localNode {
 }
 
 func TestInspectSBD(t *testing.T) {
-	want := api.SBDStatus{Watchdog: milliseconds(20_000), Sync: milliseconds(15_000), Membership: milliseconds(6600)}
+	want := api.SBDStatus{WatchdogTimeout: milliseconds(20_000), SyncTimeout: milliseconds(15_000), MembershipTimeout: milliseconds(6600)}
 	if got := nodeWith(t, nil).inspectSBD(t.Context()); got != want {
 		t.Errorf("an armed node: %+v", got)
 	}

@@ -19,7 +19,7 @@ import (
 
 // Guarantee is what a guard is good for, as the witnesses are told.
 type Guarantee struct {
-	Guard  api.Guard
+	Guard  api.SelfFencingMethod
 	Within int64    // seconds
 	Lacks  []string // what it could not get from the kernel
 }

@@ -82,7 +82,7 @@ func openMachine(c Config) (m *machine, err error) {
 	if err := mayReset(c); err != nil {
 		return nil, err
 	}
-	m = &machine{promise: Guarantee{Guard: api.GuardSoftware, Within: int64((c.StopTimeout + time.Second - 1) / time.Second), Lacks: Harden()}}
+	m = &machine{promise: Guarantee{Guard: api.SelfFencingSoftware, Within: int64((c.StopTimeout + time.Second - 1) / time.Second), Lacks: Harden()}}
 	// A stopped process does nothing, but a timer of the kernel can make it go on.
 	if m.alarm, err = NewAlarm(syscall.SIGCONT); err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	// Twice: the guard may be held up for nearly one timeout between its look at the clock and the feeding.
 	if m.promise.Within = 2 * int64(m.dog.Timeout); !m.dog.Soft {
-		m.promise.Guard = api.GuardWatchdog
+		m.promise.Guard = api.SelfFencingWatchdog
 	}
 	return m, nil
 }

@@ -32,7 +32,7 @@ type batch struct {
 	calls   []json.RawMessage
 	bytes   int
 	done    chan struct{}
-	answers []api.BatchAnswer
+	answers []api.BatchResult
 	err     error
 }
 
@@ -76,12 +76,12 @@ func (c *Client) together(ctx context.Context, since time.Time, call api.BatchCa
 	case i < len(b.answers) && b.answers[i].Error != nil:
 		e := b.answers[i].Error
 		return api.LeaseResponse{}, &api.Error{Code: e.Code, Rule: e.Rule, Message: e.Message}
-	case i >= len(b.answers) || b.answers[i].Answer == nil || b.answers[i].Answer.Lease != call.Lease:
+	case i >= len(b.answers) || b.answers[i].Response == nil || b.answers[i].Response.Lease != call.Lease:
 		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. Check that the URL points to a witness", call.Lease)
 	}
-	a := *b.answers[i].Answer
-	if pause := time.Duration(a.Again * float64(time.Second)); pause > 0 {
-		a.Again = (pause - sent.Sub(since)%pause).Seconds()
+	a := *b.answers[i].Response
+	if pause := time.Duration(a.NextCallIn * float64(time.Second)); pause > 0 {
+		a.NextCallIn = (pause - sent.Sub(since)%pause).Seconds()
 	}
 	return a, nil
 }
@@ -93,10 +93,10 @@ func (c *Client) send(b *batch) {
 		c.batcher.next = nil
 	}
 	c.batcher.mu.Unlock()
-	var out api.BatchAnswers
+	var out api.BatchResponse
 	raw, _ := json.Marshal(map[string]any{"calls": b.calls})
 	if raw, b.err = c.witnesses.Heavy(http.MethodPost, "/v1/leases/renew", raw, time.Duration(len(b.calls))*perCall); b.err == nil {
 		b.err = json.Unmarshal(escape.Strings(raw), &out)
 	}
-	b.answers = out.Answers
+	b.answers = out.Results
 }

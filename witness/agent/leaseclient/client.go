@@ -44,11 +44,11 @@ func New(c Config) (*Client, error) {
 }
 
 // Call sends acquire, renew or release. It may arrive more than once. [Rule] tells refusals apart.
-func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseCall) (a api.LeaseResponse, err error) {
+func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseRequest) (a api.LeaseResponse, err error) {
 	if since, many := c.batcher.many(name); many && verb != "release" {
-		return c.together(ctx, since, api.BatchCall{Lease: name, Acquire: verb == "acquire", LeaseCall: call.LeaseCall})
+		return c.together(ctx, since, api.BatchCall{Lease: name, Acquire: verb == "acquire", LeaseRequest: call.LeaseRequest})
 	}
-	var body any = call.LeaseCall
+	var body any = call.LeaseRequest
 	if verb == "release" {
 		body = call
 	}
@@ -64,7 +64,7 @@ func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseCa
 
 // EpochToken returns the signed token of the member, if that holds the lease in this epoch.
 func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint64) (string, error) {
-	var body api.EpochBody
+	var body api.EpochTokenBody
 	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
 	if err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"/token?"+query.Encode(), nil, &body); err != nil {
 		return "", err
@@ -83,7 +83,7 @@ func (c *Client) AloneHolder(ctx context.Context, name string) (string, error) {
 	if err != nil || body.Cluster.Mode != api.ModeAlone {
 		return "", err
 	}
-	return body.Cluster.Holder, nil
+	return body.Cluster.Primary, nil
 }
 
 func (c *Client) do(ctx context.Context, method, path string, body []byte, out any) error {

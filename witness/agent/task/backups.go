@@ -76,7 +76,7 @@ func (w *Worker) reportBackups(ctx context.Context, newest func(context.Context)
 		for next := time.Now().Add(reportEvery); ctx.Err() == nil && time.Now().Before(next); {
 			r := api.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
 			if fault != nil {
-				r = api.BackupReport{Host: w.Host, Fault: textutil.Clip(fault.Error())}
+				r = api.BackupReport{Host: w.Host, Error: textutil.Clip(fault.Error())}
 			}
 			body, _ := json.Marshal(r) // of texts and a number
 			_, err := w.witnesses.Race(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)

@@ -116,11 +116,11 @@ func (w *Worker) failed(format string, args ...any) api.TaskOutcome {
 // scope is the environment of what runs for a step. docs/guides/agent-tasks.md lists the main variables.
 func (w *Worker) scope(work api.Task) hook.Scope {
 	s := hook.Scope{
-		Holder: driver.Holder{Member: work.Holder.Member, Epoch: work.Epoch, Address: work.Holder.Address, Port: work.Holder.Port},
+		Holder: driver.Holder{Member: work.Primary.Member, Epoch: work.Epoch, Address: work.Primary.Address, Port: work.Primary.Port},
 		Watch:  func(_ context.Context, group int) error { return w.journal.note(work.Key, group) },
 		More: []string{
 			"QUORATE_KEY=" + work.Key, fmt.Sprint("QUORATE_EXECUTION=", work.Execution), "QUORATE_PLAN=" + work.Plan, "QUORATE_MODE=" + work.Mode,
-			"QUORATE_STEP=" + work.Step.ID, "QUORATE_CLUSTER=" + w.Cluster, "QUORATE_HOST=" + w.Host, "QUORATE_PRIMARY_SITE=" + work.Holder.Site,
+			"QUORATE_STEP=" + work.Step.ID, "QUORATE_CLUSTER=" + w.Cluster, "QUORATE_HOST=" + w.Host, "QUORATE_PRIMARY_SITE=" + work.Primary.Site,
 		},
 	}
 	for _, m := range work.Members {

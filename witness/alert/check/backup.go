@@ -27,7 +27,7 @@ type report struct {
 func (c *Checker) RecordBackupReport(cluster string, r api.BackupReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r.Label, r.Fault = textutil.Clip(r.Label), textutil.Clip(r.Fault)
+	r.Label, r.Error = textutil.Clip(r.Label), textutil.Clip(r.Error)
 	c.keep(cluster, r, time.Now())
 }
 
@@ -72,7 +72,7 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 	faulty := false
 	for _, o := range reports {
 		if o.Label == "" {
-			fault, faulty = fmt.Errorf("the agent on %s found no backup: %s", o.Host, o.Fault), faulty || now.Sub(o.at) < agentSilence
+			fault, faulty = fmt.Errorf("the agent on %s found no backup: %s", o.Host, o.Error), faulty || now.Sub(o.at) < agentSilence
 		}
 	}
 	var age time.Duration

@@ -224,7 +224,7 @@ func TestBackups(t *testing.T) {
 		must.Equal(t, tr.sees(19*time.Minute), "-")
 		must.Equal(t, tr.sees(2*time.Minute), "- cluster-backup-stale")
 		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "(F1) finished 1h", "agent on h1 has not reported")
-		tr.all["w2"].RecordBackupReport("demo", api.BackupReport{Host: "h2", Fault: "the repository is gone"})
+		tr.all["w2"].RecordBackupReport("demo", api.BackupReport{Host: "h2", Error: "the repository is gone"})
 		time.Sleep(3 * time.Second)
 		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "h2 found no backup: the repository is gone")
 	})

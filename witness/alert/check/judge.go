@@ -59,7 +59,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 				end = r.Text
 			}
 		}
-		look := []api.Remedy{{Run: "witnessctl check list " + st.Name}}
+		look := []api.Remedy{{Command: "witnessctl check list " + st.Name}}
 		add := func(kind, format string, args ...any) *alert.Condition {
 			c := alert.New(kind, st.Name, "check %s%s", st.Name, fmt.Sprintf(format, args...))
 			c.Do = look
@@ -91,7 +91,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 			unsure[alert.Subject(alert.LagHigh, name)] = true
 		} else {
 			c := alert.New(l.kind, name, "%s", l.text)
-			c.Host, c.Do = l.host, []api.Remedy{{Run: "witnessctl cluster show " + l.cluster}}
+			c.Host, c.Do = l.host, []api.Remedy{{Command: "witnessctl cluster show " + l.cluster}}
 			out = append(out, About(s, l.cluster, c))
 		}
 	}

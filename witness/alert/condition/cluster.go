@@ -51,9 +51,9 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 	out = append(out, ofProtection(s, c, &h, out)...)
 	if key, used := s.QuotaUsage(c); used >= nearlyFull {
 		what, do := "non-Patroni keys under the cluster's etcd prefix use", api.Remedy{Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. Never delete the whole prefix, " +
-			"which also contains Patroni's keys. To list the keys, run this with Patroni's etcd endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+			"which also contains Patroni's keys. To list the keys, run this with Patroni's etcd endpoints and certificate:", Command: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
 		if key != "" {
-			what, do = "the etcd key "+key+" uses", api.Remedy{Text: "reduce the size of the key's value. For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:", Run: "etcdctl get " + key}
+			what, do = "the etcd key "+key+" uses", api.Remedy{Text: "reduce the size of the key's value. For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:", Command: "etcdctl get " + key}
 		}
 		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected", what, 100*used, cluster.ClusterQuota>>10), do))
 	}
@@ -190,7 +190,7 @@ func ofHost(v witness.View, name string) []alert.Condition {
 			}
 		}
 		c = with(alert.New(alert.Unfenceable, name, "%s cannot be fenced. Its fence devices have failed on every witness that checked them. Cause: %s", name, strings.Join(faults, "; ")),
-			api.Remedy{Text: "fix the fence device or its configuration, and test it again:", Run: "witnessctl fence test " + name})
+			api.Remedy{Text: "fix the fence device or its configuration, and test it again:", Command: "witnessctl fence test " + name})
 		c.Grave, c.Causes = true, deviceCauses(v, name)
 	default:
 		return nil

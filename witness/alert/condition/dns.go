@@ -27,7 +27,7 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		for i := range p.Overrides {
 			if f := &p.Overrides[i]; f.Expires == 0 {
 				c := alert.New(alert.PoolOverride, p.Name, "pool %s has a manual override with no expiry (%s). It was set by %s, who gave the reason %q", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
-				add(with(c, api.Remedy{Text: "remove the override when it is no longer needed:", Run: back(p.Name, f)}), record, p.Spec.Zone)
+				add(with(c, api.Remedy{Text: "remove the override when it is no longer needed:", Command: back(p.Name, f)}), record, p.Spec.Zone)
 			}
 		}
 	}
@@ -42,7 +42,7 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		for _, w := range s.WrittenByKey(name) {
 			if text := w.Warning().String(); text != "" {
 				do := api.Remedy{Text: "make the client that uses this DNS update key delete its obsolete records, " +
-					"or move permanent records into the Quorate configuration. To see the records, run:", Run: "witnessctl dns show " + name}
+					"or move permanent records into the Quorate configuration. To see the records, run:", Command: "witnessctl dns show " + name}
 				add(with(alert.New(alert.ZoneRoom, name, "%s", text), do), "@", name)
 			}
 		}

@@ -44,11 +44,11 @@ func (o *Own) Conditions(wall time.Time) []alert.Condition {
 	if o.BackupLate && o.BackupFault != "" {
 		out = append(out, alert.New(alert.Backup, "", "this witness has no recent backup. Cause: %s", o.BackupFault))
 	} else if o.BackupLate {
-		out = append(out, with(alert.New(alert.Backup, "", "this witness has no recent backup"), api.Remedy{Text: "find the cause in the log of the witness:", On: name, Run: "journalctl -u witnessd"}))
+		out = append(out, with(alert.New(alert.Backup, "", "this witness has no recent backup"), api.Remedy{Text: "find the cause in the log of the witness:", Host: name, Command: "journalctl -u witnessd"}))
 	}
 	for _, function := range o.Panics {
 		out = append(out, with(alert.New(alert.JobPanic, "", "a background job crashed with a panic in %s", function),
-			api.Remedy{Text: "find the stack trace in the log of the witness, and report it as a bug:", On: name, Run: "journalctl -u witnessd"}))
+			api.Remedy{Text: "find the stack trace in the log of the witness, and report it as a bug:", Host: name, Command: "journalctl -u witnessd"}))
 	}
 	for i := range out {
 		out[i].Witness = name
@@ -137,31 +137,31 @@ func Room(node string, uses []connlimit.Use) (out []alert.Condition) {
 		switch {
 		case u.Owner != "":
 			c.Text += " used by " + u.Owner + ". Requests over this quota are rejected, but other clients are not affected"
-			c.Do = []api.Remedy{{Text: "stop the client that is filling its quota. To see which cluster the client belongs to, run:", Run: "witnessctl access list"}}
+			c.Do = []api.Remedy{{Text: "stop the client that is filling its quota. To see which cluster the client belongs to, run:", Command: "witnessctl access list"}}
 			if u.What == "leases" {
 				c.Do = append(c.Do, api.Remedy{Text: "revoke unused etcd leases with `etcdctl lease revoke ID`, or wait until they expire. Never " +
 					"revoke a lease that has keys (check with `etcdctl lease timetolive --keys ID`). To list the " +
-					"leases, run this as " + u.Owner + ":", Run: "etcdctl lease list"})
+					"leases, run this as " + u.Owner + ":", Command: "etcdctl lease list"})
 			}
 		case u.What == "load":
 			c.Text = "this witness is overloaded and rejects some status updates from database members. " +
 				"The replication positions that it shows may be out of date. Lease renewals and failovers have priority"
-			c.Do = []api.Remedy{{Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. To check for other causes, run:", Run: "witnessctl doctor"}}
+			c.Do = []api.Remedy{{Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. To check for other causes, run:", Command: "witnessctl doctor"}}
 		case u.What == "unauthenticated":
 			c.Text += " used by unauthenticated connections. Configured hosts and known clients have a separate quota"
-			c.Do = []api.Remedy{{Text: "block the sources of the unauthenticated connections with a firewall. To list all connections, run:", On: node, Run: "ss -tn"}}
+			c.Do = []api.Remedy{{Text: "block the sources of the unauthenticated connections with a firewall. To list all connections, run:", Host: node, Command: "ss -tn"}}
 		case u.What == "keys":
 			c.Text += " used. When the quota is full, only the clusters in the Quorate configuration can write keys"
-			c.Do = []api.Remedy{{Text: "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:", Run: "etcdctl get --keys-only --prefix ''"}}
+			c.Do = []api.Remedy{{Text: "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:", Command: "etcdctl get --keys-only --prefix ''"}}
 		case u.What == "connections" && u.Port == "etcd":
 			c.Text += " used by all clients together. If another witness fails, this witness must also accept the " +
 				"connections of that witness's clients"
 			c.Do = []api.Remedy{{Text: "give the witness more memory and a higher open-file limit, or raise `etcd.max_connections` in witnessd.yaml. " +
-				"Then restart the witness:", On: node, Run: "systemctl restart witnessd"}}
+				"Then restart the witness:", Host: node, Command: "systemctl restart witnessd"}}
 		default:
 			c.Text += " used by all clients together"
 			c.Do = []api.Remedy{{Text: "give each cluster its own service account, so that it has a separate quota (see docs/reference/limits.md). " +
-				"To list the existing accounts, run:", Run: "witnessctl access list"}}
+				"To list the existing accounts, run:", Command: "witnessctl access list"}}
 		}
 		out = append(out, c)
 	}

@@ -43,13 +43,13 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 		case e.Alarms(): // its gate is the acknowledgement of its test alert
 		case len(gates) > 0:
 			c := with(alert.New(alert.Approval, fmt.Sprint("execution/", e.ID), "execution %d of plan %s is waiting for approval at step %s", e.ID, e.Plan, gates[0]),
-				api.Remedy{Text: "review the execution:", Run: show()},
-				api.Remedy{Text: "approve the step (or deny it instead):", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'reviewed'", e.ID)})
+				api.Remedy{Text: "review the execution:", Command: show()},
+				api.Remedy{Text: "approve the step (or deny it instead):", Command: fmt.Sprintf("witnessctl execution approve %d --reason 'reviewed'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
 		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v).Sub(e.Ended) < 24*time.Hour:
 			result := textutil.Either(e.State == recovery.Completed, "completed with a problem", e.State)
 			c := alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, result, e.Why)
-			c = with(c, api.Remedy{Run: show()})
+			c = with(c, api.Remedy{Command: show()})
 			c.Causes = troubled(e.Clusters())
 			out = append(out, aboutAll(s, e.Clusters(), c))
 		}
@@ -62,8 +62,8 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
 	for _, r := range s.Drills.Troubles() {
 		c := with(alert.New(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Sentence()),
-			api.Remedy{Text: "fix the cause, and run the drill again:", Run: "witnessctl drill run " + r.Drill + " --reason 'cause fixed'"},
-			api.Remedy{Text: "or accept the drill's result, which clears this alert:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known issue'", r.ID)})
+			api.Remedy{Text: "fix the cause, and run the drill again:", Command: "witnessctl drill run " + r.Drill + " --reason 'cause fixed'"},
+			api.Remedy{Text: "or accept the drill's result, which clears this alert:", Command: fmt.Sprintf("witnessctl report accept %d --reason 'known issue'", r.ID)})
 		c.Causes = troubled(r.Clusters)
 		out = append(out, about(s, s.Config.Drill(r.Drill).Cluster, c))
 	}

@@ -31,7 +31,7 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
 			placement.Severity = alert.Info
 		}
-		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous. For instructions, run:", Run: "witnessctl explain " + alert.SyncAtOneSite}))
+		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous. For instructions, run:", Command: "witnessctl explain " + alert.SyncAtOneSite}))
 	}
 	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.Unproven })
 	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntestedDevice && untested

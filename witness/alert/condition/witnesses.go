@@ -34,7 +34,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		switch {
 		case s.WitnessRemovalIndex(m.Name) != 0:
 			c = with(alert.New(alert.Membership, m.Name, "the removal of this witness has not finished"),
-				api.Remedy{Text: "finish the removal:", Run: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
+				api.Remedy{Text: "finish the removal:", Command: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
 		case !m.IsHealthy():
 			c = with(alert.New(alert.WitnessLost, "", "this witness is unreachable from the other witnesses"), health.UnreachableWitnessSteps(m.Name)...)
 			if i := m.Impaired; i != nil {
@@ -117,7 +117,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 		}
 		c := with(alert.New(alert.NameServer, f.Peer, "the zone's `ns` setting still lists %s. DNS queries to the old address time out", f),
 			api.Remedy{Text: "replace the old address in the zone's `ns` setting and in the parent zone's glue records. " +
-				"Then apply the configuration:", Run: "witnessctl apply -f quorate.yaml"})
+				"Then apply the configuration:", Command: "witnessctl apply -f quorate.yaml"})
 		if c.DNS = zones[0]; len(zones) > 1 {
 			c.Text += ". The same applies to " + textutil.Count(len(zones)-1, "other zone")
 		}
@@ -130,7 +130,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 	if o.Asks && s.Index > 0 && !s.HasPrincipals() {
 		out = append(out, with(alert.New(alert.Unguarded, "", "access control is disabled. Anyone who can reach an unencrypted port has full access"),
-			api.Remedy{Text: "create the first administrator. The command prints a token, and all clients must authenticate from then on:", Run: `witnessctl access grant "$USER" admin --reason 'first administrator'`}))
+			api.Remedy{Text: "create the first administrator. The command prints a token, and all clients must authenticate from then on:", Command: `witnessctl access grant "$USER" admin --reason 'first administrator'`}))
 	}
 	for _, text := range s.CollectorWarnings() {
 		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))

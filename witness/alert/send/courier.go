@@ -178,7 +178,7 @@ func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
 		}
 		if len(faults) > 0 {
 			found := alert.New(alert.Undeliverable, name, "cannot deliver alerts to receiver %s: %s", name, strings.Join(faults, "; "))
-			found.Do = []api.Remedy{{Text: "fix the receiver or its settings, and test delivery from each witness:", Run: "witnessctl alert test " + name}}
+			found.Do = []api.Remedy{{Text: "fix the receiver or its settings, and test delivery from each witness:", Command: "witnessctl alert test " + name}}
 			out = append(out, found)
 		}
 	}

@@ -110,7 +110,7 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 	for i, c := range a.Worst {
 		add(i > 0, "Related: %s", textutil.Clip(c.Sentence()))
 		for _, r := range c.Do {
-			add(advise, "Action: %s", strings.TrimSpace(r.Text+" "+r.Prompt()))
+			add(advise, "Action: %s", strings.TrimSpace(r.Text+" "+r.FormatCommand()))
 		}
 		advise = advise && len(c.Do) == 0
 	}

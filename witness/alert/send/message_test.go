@@ -73,7 +73,7 @@ func formats(t *testing.T, m *message) map[string][]byte {
 func TestWording(t *testing.T) {
 	site := alert.New(alert.SiteLost, "north", "site north is lost: nothing there answers")
 	site.Site, site.Affects = "north", []string{"mail", "shop"}
-	site.Do = []api.Remedy{{Text: "once you have seen that it is off:", Run: "witnessctl fence confirm-off db1"}}
+	site.Do = []api.Remedy{{Text: "once you have seen that it is off:", Command: "witnessctl fence confirm-off db1"}}
 	shop := alert.New(alert.Failover, "shop", "pg1 is lost, pg2 takes over")
 	shop.Cluster = "shop"
 	first, told := alert.Delivery{Owed: 1}, alert.Delivery{Owed: 2, Told: 1}
@@ -196,7 +196,7 @@ func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
 // A failover that has succeeded needs nothing; the host that it left off does.
 func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
 	left := alert.New(alert.Unprotected, "shop", "db1 is off")
-	left.Do = []api.Remedy{{Run: "witnessctl fence on db1"}}
+	left.Do = []api.Remedy{{Command: "witnessctl fence on db1"}}
 	a := raised(alert.New(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) { a.Worst = append(a.Worst, left) })
 	must.Contain(t, w1.word(a, alert.Delivery{}).body, "db1 is off\nAction: $ witnessctl fence on db1")
 	ended(a)

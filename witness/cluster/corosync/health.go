@@ -49,7 +49,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		h.NextSteps = []api.Remedy{{
 			Text: "in Pacemaker, take the node out of standby or maintenance mode, and clear any ban. " +
 				"To see the heuristics commands, run:",
-			On: NodeHost(c.Spec, unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf",
+			Host: NodeHost(c.Spec, unfit[0]), Command: "grep exec_ /etc/corosync/corosync.conf",
 		}}
 		return h
 	case keepsVote(v, c):

@@ -38,7 +38,7 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 		return health.Health{}, false
 	}
 	awaited, failed := fencingProgress(v.State, c, m)
-	noSBD := NodeSelfFencing(v.State, c, m.NodeID, v.Now).Why
+	noSBD := NodeSelfFencing(v.State, c, m.NodeID, v.Now).Reason
 	if n := QuorumOf(c).Node(m.NodeID); n != nil && QuorumOf(c).awaitsSelfFencing(n) {
 		left, err := selfFencingLeft(v.State, c, n, v.Now)
 		if err == nil {

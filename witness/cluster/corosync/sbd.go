@@ -189,13 +189,13 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 		now = ring.At
 	}
 	if err := checkArmed(s, c, id, now); err != nil {
-		return api.SelfFencing{Why: err.Error()}
+		return api.SelfFencing{Reason: err.Error()}
 	}
 	wait := QuorumOf(c).Node(id).SBD.Status.SelfFencingTime()
 	return api.SelfFencing{
 		Armed:   true,
 		Seconds: wait.Seconds(),
-		Why: fmt.Sprintf("SBD resets %s within %s after it has lost the quorum device's vote", NodeName(c.Spec, id),
+		Reason: fmt.Sprintf("SBD resets %s within %s after it has lost the quorum device's vote", NodeName(c.Spec, id),
 			textutil.Span(wait)),
 	}
 }

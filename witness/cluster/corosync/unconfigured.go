@@ -44,7 +44,7 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 		Text: fmt.Sprintf("add the host of each node, and a member such as {name: NAME, host: HOST, node_id: %d}, to the "+
 			"configuration of %s. If the node is retired, remove it from corosync.conf instead. Then apply the file:",
 			ids[0], c.Name),
-		Run: "witnessctl apply -f FILE",
+		Command: "witnessctl apply -f FILE",
 	}}
 	return h
 }

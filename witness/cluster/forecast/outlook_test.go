@@ -139,14 +139,14 @@ func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
 	l := demo(t, nil)
 	cfg := l.Config()
 	spec := cluster.ClusterSpec{Name: "pair", Kind: lease.Name, Members: cfg.Clusters[0].Members}
-	spec.SelfFencing = pick(r, "", "", string(api.GuardSoftware))
+	spec.SelfFencing = pick(r, "", "", string(api.SelfFencingSoftware))
 	spec.Fencing = pick(r, "", "", cluster.FencingSelf)
 	cfg.Clusters = []cluster.ClusterSpec{spec}
 	l = memlog.Start(t)
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
 	l.Must(witness.Configure{Config: cfg}, says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
-	guard := pick(r, api.GuardWatchdog, api.GuardSoftware)
+	guard := pick(r, api.SelfFencingWatchdog, api.SelfFencingSoftware)
 	mode := pick(r, "", api.ModeSync)
 	primary := lease.MemberReport{Ready: true, Primary: true, SelfFencing: guard, SelfFencingTimeout: 5}
 	l.Do(lease.MemberUpdate{Lease: "pair", Member: "pg1", Session: 10, Acquire: true, Report: primary})

@@ -61,7 +61,7 @@ func (m *MemberUpdate) Response(s *cluster.Registry, c *cluster.Cluster, now ent
 	if r.Replica(m.Member).Session != m.Session || m.holds(c) && c.PendingFence != nil {
 		seconds = 0
 	}
-	out := api.LeaseResponse{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Primary, Do: api.AdviceWait, Mode: r.Latest.Mode}
+	out := api.LeaseResponse{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, HoldsLease: m.holds(c) && seconds > 0, Holder: c.Primary, Action: api.LeaseActionWait, Mode: r.Latest.Mode}
 	if spec := c.Spec.Member(c.Primary); spec != nil {
 		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.PromotionPosition
 	}
@@ -74,34 +74,34 @@ func (m *MemberUpdate) Response(s *cluster.Registry, c *cluster.Cluster, now ent
 	since, changing := changing(s, c, now)
 	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second, 3*maxPause) / 3
 	switch {
-	case out.Holds:
-		out.Do, out.Why, changing = api.AdviceServe, fmt.Sprintf("%s is the primary of %s (epoch %d)", m.Member, c.Name,
+	case out.HoldsLease:
+		out.Action, out.Reason, changing = api.LeaseActionServe, fmt.Sprintf("%s is the primary of %s (epoch %d)", m.Member, c.Name,
 			c.Epoch), false
 		if why := mustMove(s, c, now); why != "" {
-			out.Do, out.Why = api.AdviceRelease, why
+			out.Action, out.Reason = api.LeaseActionRelease, why
 			out.RollBack = shouldRollBack(s, c, now)
 		} else if to, asked := wished(s, c); to != "" {
 			pause = min(pause, max(asked.Add(TTL(c.Spec)/3).Sub(now), hurry))
 		}
 	case c.Primary == "":
-		out.Do, out.Why = api.AdviceAcquire, c.Name+" has no primary"
+		out.Action, out.Reason = api.LeaseActionAcquire, c.Name+" has no primary"
 		if err := mayGrant(s, c, m.Member, now); err != nil {
-			out.Why += ", and " + m.Member + " cannot acquire the lease: " + err.Msg
+			out.Reason += ", and " + m.Member + " cannot acquire the lease: " + err.Msg
 		}
 	case c.PendingFence != nil:
-		out.Why = fmt.Sprintf("primary %s has lost its lease, but is not confirmed to have stopped yet", c.Primary)
+		out.Reason = fmt.Sprintf("primary %s has lost its lease, but is not confirmed to have stopped yet", c.Primary)
 	case s.CurrentPrimary(c) == "":
-		out.Why = fmt.Sprintf("%s is the primary of %s (epoch %d), but does not accept writes yet", c.Primary, c.Name, c.Epoch)
+		out.Reason = fmt.Sprintf("%s is the primary of %s (epoch %d), but does not accept writes yet", c.Primary, c.Name, c.Epoch)
 	default:
-		out.Do, out.Why = api.AdviceFollow, fmt.Sprintf("%s is the primary of %s (epoch %d)", c.Primary, c.Name, c.Epoch)
+		out.Action, out.Reason = api.LeaseActionFollow, fmt.Sprintf("%s is the primary of %s (epoch %d)", c.Primary, c.Name, c.Epoch)
 	}
-	if !out.Holds {
+	if !out.HoldsLease {
 		pause = min(pause, standbyPause(s, c))
 	}
 	if changing { // a change that lasts is asked about less and less
 		pause = min(pause, max(hurry, now.Sub(since)/20))
 	}
-	out.Again = pause.Seconds()
+	out.NextCallIn = pause.Seconds()
 	return out
 }
 

@@ -53,7 +53,7 @@ func (Kind) Commands() []entry.Handler[cluster.Tx] {
 }
 
 // SessionID returns the id of a session's lease in the key space. Who reads it there does not learn the session from it.
-func SessionID(name string, c *api.LeaseCall) int64 {
+func SessionID(name string, c *api.LeaseRequest) int64 {
 	sum := sha256.Sum256([]byte(name + "\x00" + c.Member + "\x00" + c.Session))
 	return int64(binary.BigEndian.Uint64(sum[:])>>2 | 1<<62)
 }
@@ -75,7 +75,7 @@ func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entr
 
 // SessionEndedError is the refusal of a session that is over.
 func (m *MemberUpdate) SessionEndedError() *entry.Error {
-	return entry.Refusedf(api.RuleEnded,
+	return entry.Refusedf(api.RuleLeaseEnded,
 		"the session of %s in cluster %s has ended. Stop the service, and release the lease with the old session. "+
 			"Then start a new session to acquire the lease again",
 		m.Member, m.Lease)
@@ -91,7 +91,7 @@ func (m *MemberUpdate) CheckSession(c *cluster.Cluster) *entry.Error {
 	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == StateOf(c).Replica(m.Member).EndedSession):
 		return m.SessionEndedError()
 	case session != m.Session && session != 0, c.Primary == m.Member && !m.holds(c):
-		return entry.Refusedf(api.RuleTaken,
+		return entry.Refusedf(api.RuleLeaseTaken,
 			"%s has another session in cluster %s that is still active or not released yet. "+
 				"Make sure that only one agent runs as this member, and try again",
 			m.Member, c.Name)

@@ -17,7 +17,7 @@ func TestPowerOnOfASharedHost(t *testing.T) {
 			report := serving
 			report.StartsReadOnly = readOnly
 			w.asks(name+"/a", ready, "holds")
-			w.renews(name+"/a", report, api.AdviceServe)
+			w.renews(name+"/a", report, api.LeaseActionServe)
 			w.asks(name+"/b", ready, "")
 		}
 		w.silent("one/a", "two/a")
@@ -27,7 +27,7 @@ func TestPowerOnOfASharedHost(t *testing.T) {
 			w.wait(6 * time.Second)
 			w.decide(cluster.OutcomeConfirmed)
 			must.Equal(t, w.State().Host("a").Fenced, true, "before", member, "accepts writes")
-			w.renews(member, serving, api.AdviceServe)
+			w.renews(member, serving, api.LeaseActionServe)
 		}
 		w.decide(cluster.OutcomeConfirmed)
 		must.Equal(t, w.State().Host("a").Fenced, !secondStartsReadOnly)

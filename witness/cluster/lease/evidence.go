@@ -20,7 +20,7 @@ func needsGuard(spec *cluster.ClusterSpec) bool {
 // operator has chosen. It uses the weakest guard that the primary has reported in its epoch.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.EvidenceStatus {
 	r := StateOf(c)
-	watchdog := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced, Available: r.SelfFencing == api.GuardWatchdog}
+	watchdog := cluster.EvidenceStatus{Kind: host.EvidenceSelfFenced, Available: r.SelfFencing == api.SelfFencingWatchdog}
 	if watchdog.Available {
 		watchdog.Reason = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires", c.Primary, r.SelfFencingTimeout)
 	} else {
@@ -31,7 +31,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 
 	assumed := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
-	case c.Spec.SelfFencing == string(api.GuardSoftware) && r.SelfFencing != "":
+	case c.Spec.SelfFencing == string(api.SelfFencingSoftware) && r.SelfFencing != "":
 		assumed.Available = true
 		assumed.Reason = fmt.Sprintf("software self-fencing on %s is assumed to stop the service within %d s after its lease expires. "+
 			"This is not verified",
@@ -39,7 +39,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	case c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		assumed.Available = true
 		assumed.Reason = fmt.Sprintf("%s is assumed to stop before its lease expires, which is not verified", c.Primary)
-	case c.Spec.SelfFencing == string(api.GuardSoftware):
+	case c.Spec.SelfFencing == string(api.SelfFencingSoftware):
 		assumed.Reason = c.Primary + " does not report any self-fencing"
 	default:
 		assumed.Reason = "software self-fencing alone is not accepted as evidence that a failed primary has stopped"
@@ -61,7 +61,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 // hardware watchdog.
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	trackFailsafe(tx, c)
-	if c.Primary != "" && StateOf(c).SelfFencing == api.GuardWatchdog {
+	if c.Primary != "" && StateOf(c).SelfFencing == api.SelfFencingWatchdog {
 		c.ExpectEvidence(host.EvidenceSelfFenced)
 	}
 }

@@ -14,10 +14,10 @@ import (
 const FailsafeKeyPurpose = "lease failsafe"
 
 // failsafeAnswer returns the failsafe part of an answer, without its keys. It may return nil.
-func (m *MemberUpdate) failsafeAnswer(s *cluster.Registry, c *cluster.Cluster, hasSession bool) *api.FailsafeAnswer {
+func (m *MemberUpdate) failsafeAnswer(s *cluster.Registry, c *cluster.Cluster, hasSession bool) *api.FailsafeResponse {
 	r := StateOf(c)
 	f := &r.Failsafe
-	out := &api.FailsafeAnswer{Generation: f.Generation}
+	out := &api.FailsafeResponse{Generation: f.Generation}
 	switch {
 	case awaitsPromises(c):
 		out.Stop = true

@@ -35,7 +35,7 @@ func failsafeClusterWith(t *testing.T, members string, edits ...func(*cluster.Cl
 	for _, m := range members[1:] {
 		w.asks("job/"+string(m), withFailsafe(ready, lease.FailsafeReport{}), "a is the primary")
 	}
-	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Reached: true}), api.AdviceServe)
+	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Reached: true}), api.LeaseActionServe)
 	return w
 }
 
@@ -114,7 +114,7 @@ func TestAnEarlierStopDoesNotCountAfterAReinstatement(t *testing.T) {
 	w := failsafeCluster(t, "ab")
 	w.expirePrimary()
 	w.stopsPromising("job/b", 14*time.Second)
-	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Active: true}), api.AdviceServe)
+	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Active: true}), api.LeaseActionServe)
 	w.expirePrimary()
 	w.primaryAfter(time.Hour, "a", "")
 }
@@ -154,7 +154,7 @@ func TestReleaseFromAnotherBootWaitsForThePromises(t *testing.T) {
 
 func TestFailsafeKeys(t *testing.T) {
 	w := failsafeCluster(t, "abc")
-	keys := func(who string) *api.FailsafeAnswer {
+	keys := func(who string) *api.FailsafeResponse {
 		answer := w.answer(w.said(who, withFailsafe(ready, lease.FailsafeReport{})))
 		lease.AddFailsafeKeys(&answer, []byte("secret"))
 		return answer.Failsafe

@@ -122,10 +122,10 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 	t.Run("one power-off releases all", func(t *testing.T) {
 		w := shards(t)
 		w.testDevice("a")
-		w.renews("one/b", lease.MemberReport{}, api.AdviceFollow)
+		w.renews("one/b", lease.MemberReport{}, api.LeaseActionFollow)
 		w.fallSilent("a")
 		w.explains("two", "also runs the healthy primary of one")
-		w.renews("one/b", ready, api.AdviceFollow)
+		w.renews("one/b", ready, api.LeaseActionFollow)
 		w.decide(cluster.OutcomeConfirmed)
 		w.asks("one/b", ready, "holds")
 		w.asks("two/b", ready, "holds")
@@ -155,7 +155,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 	t.Run("the group cannot move", func(t *testing.T) {
 		w := shards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "shop" })
 		w.testDevice("a")
-		w.renews("two/b", lease.MemberReport{}, api.AdviceFollow)
+		w.renews("two/b", lease.MemberReport{}, api.LeaseActionFollow)
 		w.fallSilent("a")
 		w.explains("one", "in the same colocation group")
 	})
@@ -164,7 +164,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 func TestStandbyCallsSoonerForFastFailover(t *testing.T) {
 	w := database(t, "ab", "")
 	again := func(who string) time.Duration {
-		return time.Duration(w.answer(w.said(who, lease.MemberReport{})).Again * float64(time.Second)).Round(time.Millisecond)
+		return time.Duration(w.answer(w.said(who, lease.MemberReport{})).NextCallIn * float64(time.Second)).Round(time.Millisecond)
 	}
 	expect := func(when string, want time.Duration) {
 		t.Helper()

@@ -59,7 +59,7 @@ func open(t *testing.T, specs ...cluster.ClusterSpec) *world {
 // said makes a call of lease/member in its present session.
 func (w *world) said(who string, r lease.MemberReport) lease.MemberUpdate {
 	name, member, _ := strings.Cut(who, "/")
-	return lease.MemberUpdate{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint(w.lives[who])})}
+	return lease.MemberUpdate{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &api.LeaseRequest{Member: member, Session: fmt.Sprint(w.lives[who])})}
 }
 
 func (w *world) answer(m lease.MemberUpdate) api.LeaseResponse {
@@ -76,16 +76,16 @@ func (w *world) asks(who string, r lease.MemberReport, want string) {
 	if holds {
 		want = m.Member + " is the primary of " + m.Lease
 	}
-	if a := w.answer(m); a.Holds != holds || !strings.Contains(a.Why, want) {
+	if a := w.answer(m); a.HoldsLease != holds || !strings.Contains(a.Reason, want) {
 		w.T.Fatalf("%s: want %q, got %+v", who, want, a)
 	}
 }
 
 // renews wants advice.
-func (w *world) renews(who string, r lease.MemberReport, want api.Advice) {
+func (w *world) renews(who string, r lease.MemberReport, want api.LeaseAction) {
 	w.T.Helper()
 	m := w.said(who, r)
-	if w.Must(m); w.answer(m).Do != want {
+	if w.Must(m); w.answer(m).Action != want {
 		w.T.Fatalf("%s: want %s, got %+v", who, want, w.answer(m))
 	}
 }
@@ -139,8 +139,8 @@ func (w *world) order(r cluster.Request) *cluster.Request {
 func (w *world) wait(d time.Duration) { w.At(w.Now().Add(d)) }
 
 var (
-	ready   = lease.MemberReport{Ready: true, SelfFencing: api.GuardWatchdog, SelfFencingTimeout: 4}
-	serving = lease.MemberReport{Ready: true, Primary: true, SelfFencing: api.GuardWatchdog, SelfFencingTimeout: 4}
+	ready   = lease.MemberReport{Ready: true, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 4}
+	serving = lease.MemberReport{Ready: true, Primary: true, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 4}
 )
 
 // at is the report of a member that has n of one history.
@@ -148,20 +148,20 @@ func at(n, follows, after uint64) lease.MemberReport {
 	return lease.MemberReport{Ready: true, Position: api.Position{"h": n}, Follows: follows, After: after, Seq: 1}
 }
 
-func writing(n uint64, mode api.Mode, seq uint64) lease.MemberReport {
+func writing(n uint64, mode api.ReplicationMode, seq uint64) lease.MemberReport {
 	return lease.MemberReport{Ready: true, Primary: true, Position: api.Position{"h": n}, Mode: mode, Seq: seq}
 }
 
 // database has a write in epoch 1 of db, which the others follow at 10.
-func database(t *testing.T, members string, mode api.Mode, edits ...func(*cluster.ClusterSpec)) *world {
+func database(t *testing.T, members string, mode api.ReplicationMode, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("db", members, edits...))
 	for _, m := range members[1:] {
 		w.asks("db/"+string(m), at(0, 0, 0), "has not reported")
 	}
 	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(10, mode, 1), api.AdviceServe)
+	w.renews("db/a", writing(10, mode, 1), api.LeaseActionServe)
 	for _, m := range members[1:] {
-		w.renews("db/"+string(m), at(10, 1, 0), api.AdviceFollow)
+		w.renews("db/"+string(m), at(10, 1, 0), api.LeaseActionFollow)
 	}
 	return w
 }

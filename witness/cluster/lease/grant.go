@@ -50,13 +50,13 @@ func unfit(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	return cmp.Or(unready(s, c, member), behind(c, member))
 }
 
-func guardRank(g api.Guard) int {
-	return slices.Index([]api.Guard{api.GuardSoftware, api.GuardWatchdog}, g) + 1
+func guardRank(g api.SelfFencingMethod) int {
+	return slices.Index([]api.SelfFencingMethod{api.SelfFencingSoftware, api.SelfFencingWatchdog}, g) + 1
 }
 
 // isTrustedGuard says whether the policy of a lease takes a guard for enough.
-func isTrustedGuard(g api.Guard, spec *cluster.ClusterSpec) bool {
-	return guardRank(g) >= guardRank(cmp.Or(api.Guard(spec.SelfFencing), api.GuardWatchdog))
+func isTrustedGuard(g api.SelfFencingMethod, spec *cluster.ClusterSpec) bool {
+	return guardRank(g) >= guardRank(cmp.Or(api.SelfFencingMethod(spec.SelfFencing), api.SelfFencingWatchdog))
 }
 
 // unready says why a member could not serve, whatever data it has.
@@ -83,7 +83,7 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 }
 
 // untrustedGuardReason explains why the self-fencing that a member reports is not enough for its cluster.
-func untrustedGuardReason(c *cluster.Cluster, reported api.Guard) string {
+func untrustedGuardReason(c *cluster.Cluster, reported api.SelfFencingMethod) string {
 	if reported == "" {
 		return fmt.Sprintf("it has no self-fencing, which %s requires. Configure a watchdog for its agent", c.Name)
 	}

@@ -120,7 +120,7 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	switch rule {
 	case "fence.pending", "failover.fence", "fence.unconfirmed":
 		return textutil.Either(attempts(v.State, c.PrimaryHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseFencingUnconfirmed)
-	case cluster.RuleSettle, cluster.RuleReturned, api.RuleDeferred, "lease.grace", "fence.confirmed":
+	case cluster.RuleSettle, cluster.RuleReturned, api.RuleLeaseDeferred, "lease.grace", "fence.confirmed":
 		return health.CauseFencing
 	case "fence.device", "lease.self-fencing":
 		return health.CauseFencingUnconfirmed

@@ -98,7 +98,7 @@ func byPower(j *cluster.Evaluator) {
 		return
 	}
 	if awaitsReleaseAfterReboot(s, c, now) {
-		wait(api.RuleDeferred,
+		wait(api.RuleLeaseDeferred,
 			"%s has rebooted and does not need to be fenced. The lease of %s will be released shortly", g.Host,
 			c.Name)
 		return

@@ -44,17 +44,17 @@ func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 	} {
 		w := database(t, "ab", "")
 		w.wait(ttl)
-		w.renews("db/b", c.replica, api.AdviceFollow)
-		w.renews("db/a", writing(c.written, "", 1), api.AdviceServe)
+		w.renews("db/b", c.replica, api.LeaseActionFollow)
+		w.renews("db/a", writing(c.written, "", 1), api.LeaseActionServe)
 		w.wait(ttl / 2)
-		w.renews("db/a", writing(c.written, "", 1), api.AdviceServe)
+		w.renews("db/a", writing(c.written, "", 1), api.LeaseActionServe)
 		w.forecasts(forecast.Failover)
 
 		w.wait(ttl / 2)
 		if w.needs("db/a", writing(c.written, "", 1)) != lease.UrgencyImmediate {
 			t.Fatal("the renewal of an idle primary is not logged, so the replica would never be marked")
 		}
-		w.renews("db/a", writing(c.written, "", 1), api.AdviceServe)
+		w.renews("db/a", writing(c.written, "", 1), api.LeaseActionServe)
 		if w.needs("db/a", writing(c.written, "", 1)) != lease.UrgencyNone {
 			t.Error("every renewal is logged while a replica is stale")
 		}
@@ -77,16 +77,16 @@ func TestTheLagIsUnknownWhileTheHistoriesDiffer(t *testing.T) {
 		w := database(t, "ab", "")
 		primary, replica := writing(0, "", 2), at(0, 1, 0)
 		primary.Position, replica.Position = api.Position{"h": 10800, "new": 10932}, position
-		w.renews("db/a", primary, api.AdviceServe)
-		w.renews("db/b", replica, api.AdviceFollow)
+		w.renews("db/a", primary, api.LeaseActionServe)
+		w.renews("db/b", replica, api.LeaseActionFollow)
 		if f := w.forecasts(forecast.Failover); f.Lag != nil {
 			t.Errorf("the replica is at %s, and its lag is reported as %d", position, *f.Lag)
 		}
 
 		primary.Position = api.Position{"h": 10800, "new": 11032}
 		replica.Position = api.Position{"h": 10800, "new": 11000}
-		w.renews("db/a", primary, api.AdviceServe)
-		w.renews("db/b", replica, api.AdviceFollow)
+		w.renews("db/a", primary, api.LeaseActionServe)
+		w.renews("db/b", replica, api.LeaseActionFollow)
 		if f := w.forecasts(forecast.Failover); f.Lag == nil || *f.Lag != 32 {
 			t.Errorf("want a lag of 32: %s", f.Summary)
 		}
@@ -96,26 +96,26 @@ func TestTheLagIsUnknownWhileTheHistoriesDiffer(t *testing.T) {
 func TestAReplicaThatCatchesUpIsACandidateAgain(t *testing.T) {
 	w := database(t, "ab", "")
 	for n := uint64(100); n <= 500; n += 100 { // The replica keeps receiving, but stays two TTLs behind.
-		w.renews("db/a", writing(n, "", 1), api.AdviceServe)
-		w.renews("db/b", at(max(n, 210)-200, 1, 0), api.AdviceFollow)
+		w.renews("db/a", writing(n, "", 1), api.LeaseActionServe)
+		w.renews("db/b", at(max(n, 210)-200, 1, 0), api.LeaseActionFollow)
 		if w.wait(ttl); n > 100 {
 			w.forecasts(forecast.Down)
 		}
 	}
-	w.renews("db/b", at(499, 1, 0), api.AdviceFollow)
+	w.renews("db/b", at(499, 1, 0), api.LeaseActionFollow)
 	if w.needs("db/b", at(500, 1, 0)) != lease.UrgencyBatched {
 		t.Error("the position that ends the lag is not logged")
 	}
-	w.renews("db/b", at(500, 1, 0), api.AdviceFollow)
+	w.renews("db/b", at(500, 1, 0), api.LeaseActionFollow)
 	w.forecasts(forecast.Failover)
 }
 
 func TestTheFailureOfThePrimaryMakesNoReplicaStale(t *testing.T) {
 	w := database(t, "ab", "")
-	w.renews("db/a", writing(20, "", 1), api.AdviceServe)
-	w.renews("db/b", at(10, 0, 0), api.AdviceFollow)
+	w.renews("db/a", writing(20, "", 1), api.LeaseActionServe)
+	w.renews("db/b", at(10, 0, 0), api.LeaseActionFollow)
 	w.wait(5 * ttl)
-	w.renews("db/a", lease.MemberReport{Primary: true, Reason: "it hangs", Seq: 2}, api.AdviceRelease)
+	w.renews("db/a", lease.MemberReport{Primary: true, Reason: "it hangs", Seq: 2}, api.LeaseActionRelease)
 	w.loses("db/a")
 	w.asks("db/b", at(10, 0, 1), "holds")
 }
@@ -124,9 +124,9 @@ func TestUnreplicatedWritesBlockAFailover(t *testing.T) {
 	w := database(t, "ab", api.ModeSync)
 	reset := writing(3, api.ModeSync, 2)
 	reset.Unreplicated = "its binary log was reset"
-	w.renews("db/a", reset, api.AdviceServe)
+	w.renews("db/a", reset, api.LeaseActionServe)
 	w.forecasts(forecast.Down)
-	w.renews("db/a", lease.MemberReport{Ready: true, Primary: true, Seq: 3}, api.AdviceServe) // A check has failed.
+	w.renews("db/a", lease.MemberReport{Ready: true, Primary: true, Seq: 3}, api.LeaseActionServe) // A check has failed.
 	w.crashes()
 	w.wait(2 * ttl)
 	w.asks("db/b", at(10, 0, 1), "its binary log was reset")
@@ -134,8 +134,8 @@ func TestUnreplicatedWritesBlockAFailover(t *testing.T) {
 	restarted.Seq = 10
 	w.asks("db/a", restarted, "holds")
 
-	w.renews("db/a", writing(4, api.ModeSync, 11), api.AdviceServe) // The replica has been rebuilt.
-	w.renews("db/b", at(4, 2, 1), api.AdviceFollow)
+	w.renews("db/a", writing(4, api.ModeSync, 11), api.LeaseActionServe) // The replica has been rebuilt.
+	w.renews("db/b", at(4, 2, 1), api.LeaseActionFollow)
 	w.forecasts(forecast.Failover)
 }
 
@@ -143,7 +143,7 @@ func TestNoFailoverNeedsAnOverride(t *testing.T) {
 	w := database(t, "ab", "")
 	replica := at(10, 1, 0)
 	replica.NoFailover = "it has replica-priority 0"
-	w.renews("db/b", replica, api.AdviceFollow)
+	w.renews("db/b", replica, api.LeaseActionFollow)
 	w.forecasts(forecast.Down)
 	w.crashes()
 	replica.After = 1
@@ -157,7 +157,7 @@ func TestApplyLagDelaysAFailoverAndPreventsASwitchover(t *testing.T) {
 	before := w.forecasts(forecast.Failover).Seconds
 	replica := at(10, 1, 0)
 	replica.ApplyLag = 64
-	w.renews("db/b", replica, api.AdviceFollow)
+	w.renews("db/b", replica, api.LeaseActionFollow)
 	if after := w.forecasts(forecast.Failover).Seconds; after < before+63 {
 		t.Errorf("the forecast went from %v s to %v s", before, after)
 	}
@@ -173,7 +173,7 @@ func TestApplyLagDelaysAFailoverAndPreventsASwitchover(t *testing.T) {
 func TestTheOverrideNamesTheNewestData(t *testing.T) {
 	for want, restored := range map[string]uint64{"--to a ": 900, "--to b ": 5} {
 		w := database(t, "ab", api.ModeSync)
-		w.renews("db/a", writing(1000, api.ModeAlone, 2), api.AdviceServe)
+		w.renews("db/a", writing(1000, api.ModeAlone, 2), api.LeaseActionServe)
 		w.crashes()
 		snapshot := at(restored, 0, 1)
 		snapshot.Seq = 10
@@ -201,7 +201,7 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 	w := database(t, "abc", "")
 	disconnected := at(10, 0, 0)
 	disconnected.LinkError = "connection timed out"
-	w.renews("db/b", disconnected, api.AdviceFollow)
+	w.renews("db/b", disconnected, api.LeaseActionFollow)
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"})
 	if r.Status != cluster.StatusRefused || !strings.Contains(r.Message.String(), "connection timed out") {
 		t.Errorf("the switchover is %s: %s", r.Status, r.Message)
@@ -211,11 +211,11 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 }
 
 func TestANoFailoverReplicaThatIsAheadBlocksOnlyASynchronousFailover(t *testing.T) {
-	for mode, want := range map[api.Mode]string{"": "holds", api.ModeSync: "c had reached h:11"} {
+	for mode, want := range map[api.ReplicationMode]string{"": "holds", api.ModeSync: "c had reached h:11"} {
 		w := database(t, "abc", mode)
 		backup := at(11, 1, 0)
 		backup.NoFailover = "it has replica-priority 0"
-		w.renews("db/c", backup, api.AdviceFollow)
+		w.renews("db/c", backup, api.LeaseActionFollow)
 		w.forecasts(forecast.Failover)
 		w.crashes()
 		backup.After = 1
@@ -229,7 +229,7 @@ func TestAPrimaryThatRejectsWritesIsSuspectAndStays(t *testing.T) {
 	w := database(t, "ab", "")
 	full := writing(10, "", 2)
 	full.WritesBlocked = "OOM command not allowed"
-	w.renews("db/a", full, api.AdviceServe)
+	w.renews("db/a", full, api.LeaseActionServe)
 	w.stands("db", "a", "OOM command not allowed")
 	w.stands("db", "a", "suspect")
 }
@@ -238,7 +238,7 @@ func TestAnUnreachableReplicaIsOnlyPromotedInAFailover(t *testing.T) {
 	w := database(t, "ab", "")
 	primary := writing(10, "", 2)
 	primary.Unreachable = []string{"b"}
-	w.renews("db/a", primary, api.AdviceServe)
+	w.renews("db/a", primary, api.LeaseActionServe)
 	w.stands("db", "a", "Check the firewall of b")
 	if r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"}); r.Status != cluster.StatusRefused {
 		t.Errorf("the switchover is %s: %s", r.Status, r.Message)

@@ -54,7 +54,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 		v.Add(p+".fast_failover", "cluster %q has `fencing: %s`, so no host is powered off. Remove `fast_failover`, which has no effect", c.Name,
 			c.Fencing)
 	}
-	v.OneOf(p+".self_fencing", c.SelfFencing, "", string(api.GuardWatchdog), string(api.GuardSoftware))
+	v.OneOf(p+".self_fencing", c.SelfFencing, "", string(api.SelfFencingWatchdog), string(api.SelfFencingSoftware))
 	v.OneOf(p+".dns_when_no_primary", c.DNSWhenNoPrimary, "", "nodata", "servfail", "last-good")
 	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
 		v.Add(p+".ttl", "the ttl of cluster %q is %s, but must be whole seconds between %s and %s", c.Name, d, minTTL, maxTTL)

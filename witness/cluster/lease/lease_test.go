@@ -18,7 +18,7 @@ func single(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("job", "ab", edits...))
 	w.asks("job/a", ready, "holds")
 	w.asks("job/b", ready, "does not accept writes yet")
-	w.renews("job/a", serving, api.AdviceServe)
+	w.renews("job/a", serving, api.LeaseActionServe)
 	return w
 }
 
@@ -26,10 +26,10 @@ func TestNobodyBeforeTheProof(t *testing.T) {
 	w := single(t)
 	old := w.said("job/a", serving)
 	w.silent("job/a")
-	w.RefusedAs(entry.CodeRefused, api.RuleEnded, old)
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseEnded, old)
 	anew := w.said("job/a", ready)
 	anew.Acquire = true
-	w.RefusedAs(entry.CodeRefused, api.RuleTaken, anew)
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseTaken, anew)
 	w.Must(w.release("job/a", ready)) // of a session that never held it
 	w.decide(cluster.OutcomeUnknown)
 	w.asks("job/b", ready, "not confirmed to have stopped yet")
@@ -54,12 +54,12 @@ func TestTheHoldersWordSparesItsHost(t *testing.T) {
 
 func TestAHolderThatIsNotWell(t *testing.T) {
 	w, unwell := single(t), lease.MemberReport{Primary: true, Reason: "its disk is full"}
-	w.renews("job/a", unwell, api.AdviceRelease)
+	w.renews("job/a", unwell, api.LeaseActionRelease)
 	late := w.said("job/b", ready)
 	late.Acquire = true
 	w.silent("job/b")
-	w.RefusedAs(entry.CodeRefused, api.RuleEnded, late)
-	w.renews("job/a", unwell, api.AdviceServe)
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseEnded, late)
+	w.renews("job/a", unwell, api.LeaseActionServe)
 	w.stands("job", "a", "its disk is full")
 }
 
@@ -95,13 +95,13 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 			w.decide("")
 			w.Says("released", "self-fenced")
 			if name == "self" {
-				w.asks("job/b", lease.MemberReport{Ready: true, SelfFencing: api.GuardSoftware}, "requires a hardware watchdog")
+				w.asks("job/b", lease.MemberReport{Ready: true, SelfFencing: api.SelfFencingSoftware}, "requires a hardware watchdog")
 			}
 			w.asks("job/b", ready, "holds")
 		})
 	}
 	w := single(t, self)
-	w.renews("job/a", lease.MemberReport{Ready: true, Primary: true}, api.AdviceServe)
+	w.renews("job/a", lease.MemberReport{Ready: true, Primary: true}, api.LeaseActionServe)
 	w.silent("job/a")
 	w.wait(time.Hour)
 	w.decide("")
@@ -109,13 +109,13 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 }
 
 func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
-	software := lease.MemberReport{Ready: true, Primary: true, SelfFencing: api.GuardSoftware, SelfFencingTimeout: 4}
+	software := lease.MemberReport{Ready: true, Primary: true, SelfFencing: api.SelfFencingSoftware, SelfFencingTimeout: 4}
 	for _, accepted := range []string{"", "software"} {
 		w := single(t, func(c *cluster.ClusterSpec) {
 			c.AcceptedEvidence = nil
 			c.SelfFencing = accepted
 		})
-		w.renews("job/a", software, api.AdviceServe)
+		w.renews("job/a", software, api.LeaseActionServe)
 		w.silent("job/a")
 		w.wait(time.Minute)
 		w.decide(cluster.OutcomeUnknown)
@@ -135,7 +135,7 @@ func TestWhoHasReceivedMost(t *testing.T) {
 	w.loses("db/a")
 	w.asks("db/b", at(11, 0, 0), "read before the last primary (epoch 1) lost its role")
 	w.asks("db/b", at(11, 0, 1), "c has not reported its final replication position")
-	w.renews("db/c", at(12, 0, 1), api.AdviceAcquire)
+	w.renews("db/c", at(12, 0, 1), api.LeaseActionAcquire)
 	w.asks("db/b", at(11, 0, 1), "its replication position is h:11, but c had reached h:12")
 	w.silent("db/c") // its server starts again, and has forgotten what it had not applied
 	w.asks("db/c", at(11, 0, 1), "from h:12")
@@ -167,7 +167,7 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 func TestAnEpochThatWasNotUsed(t *testing.T) {
 	w := database(t, "abc", "")
 	w.loses("db/a")
-	w.renews("db/c", at(10, 0, 1), api.AdviceAcquire)
+	w.renews("db/c", at(10, 0, 1), api.LeaseActionAcquire)
 	w.asks("db/b", at(10, 0, 1), "holds")
 	failed := w.release("db/b", lease.MemberReport{Reason: "it cannot be promoted"})
 	failed.Unused = true
@@ -177,9 +177,9 @@ func TestAnEpochThatWasNotUsed(t *testing.T) {
 
 func TestAlone(t *testing.T) {
 	w := database(t, "ab", api.ModeSync, func(c *cluster.ClusterSpec) { c.Approval = cluster.ApprovalOverrides })
-	w.renews("db/a", writing(10, api.ModeAlone, 2), api.AdviceServe)
-	w.renews("db/a", writing(10, api.ModeSync, 1), api.AdviceServe) // late
-	w.renews("db/a", writing(10, "", 3), api.AdviceServe)
+	w.renews("db/a", writing(10, api.ModeAlone, 2), api.LeaseActionServe)
+	w.renews("db/a", writing(10, api.ModeSync, 1), api.LeaseActionServe) // late
+	w.renews("db/a", writing(10, "", 3), api.LeaseActionServe)
 	w.loses("db/a")
 	w.stands("db", "a", "a acknowledged writes without a replica")
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.RuleBehind}})
@@ -197,8 +197,8 @@ func TestAReplicaThatNeverSaidThatItFollows(t *testing.T) {
 	w.asks("db/b", at(0, 0, 0), "")
 	w.asks("db/c", at(0, 0, 0), "")
 	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(10, api.ModeSync, 1), api.AdviceServe)
-	w.renews("db/b", at(10, 1, 0), api.AdviceFollow)
+	w.renews("db/a", writing(10, api.ModeSync, 1), api.LeaseActionServe)
+	w.renews("db/b", at(10, 1, 0), api.LeaseActionFollow)
 	w.silent("db/c")
 	w.loses("db/a")
 	w.stands("db", "a", "c has not reported its position, and may be")
@@ -215,9 +215,9 @@ func TestMaxLag(t *testing.T) {
 func TestSwitchoverLosesNothing(t *testing.T) {
 	w := database(t, "abc", "")
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "c"})
-	w.renews("db/a", writing(12, "", 1), api.AdviceServe) // c has not heard of it yet
+	w.renews("db/a", writing(12, "", 1), api.LeaseActionServe) // c has not heard of it yet
 	w.wait(ttl / 3)
-	w.renews("db/a", writing(12, "", 1), api.AdviceRelease)
+	w.renews("db/a", writing(12, "", 1), api.LeaseActionRelease)
 	w.Must(w.release("db/a", at(13, 0, 0)))
 	w.asks("db/a", at(13, 0, 1), "c is preferred")
 	w.asks("db/c", at(12, 0, 1), "a wrote up to h:13")
@@ -233,7 +233,7 @@ func TestSwitchoverThatIsIgnored(t *testing.T) {
 	w := single(t)
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "job"})
 	w.wait(7 * ttl)
-	if w.renews("job/a", serving, api.AdviceServe); w.State().Request(r.ID).Status != cluster.StatusFailed {
+	if w.renews("job/a", serving, api.LeaseActionServe); w.State().Request(r.ID).Status != cluster.StatusFailed {
 		t.Errorf("%+v", w.State().Request(r.ID))
 	}
 }
@@ -275,7 +275,7 @@ func TestAStandbyThatFlaps(t *testing.T) {
 		w.Must(w.said("job/b", lease.MemberReport{Ready: i%2 == 1}))
 	}
 	w.RefusedAs(entry.CodeRefused, "budget.answers", w.said("job/b", lease.MemberReport{}))
-	w.renews("job/a", ready, api.AdviceServe)
+	w.renews("job/a", ready, api.LeaseActionServe)
 }
 
 func TestKeysAreNotForEtcd(t *testing.T) {

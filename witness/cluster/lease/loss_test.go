@@ -47,8 +47,8 @@ func TestAReplicaWithoutItsAgentFollowsOn(t *testing.T) {
 	w.silent("db/c")
 	w.Must(w.release("db/a", at(10, 0, 0)))
 	w.asks("db/a", at(10, 0, 1), "holds")
-	w.renews("db/a", writing(11, api.ModeSync, 2), api.AdviceServe)
-	w.renews("db/b", at(11, 2, 1), api.AdviceFollow)
+	w.renews("db/a", writing(11, api.ModeSync, 2), api.LeaseActionServe)
+	w.renews("db/b", at(11, 2, 1), api.LeaseActionFollow)
 	w.stands("db", "a", "c has not reported its position, and may be")
 }
 
@@ -108,7 +108,7 @@ func TestLossesHaveABudget(t *testing.T) {
 // Both servers restart, and report lower positions than the replica had before.
 func TestARestartedPrimaryThatHasAllWrites(t *testing.T) {
 	w := database(t, "ab", api.ModeSync)
-	w.renews("db/b", at(15, 1, 0), api.AdviceFollow)
+	w.renews("db/b", at(15, 1, 0), api.LeaseActionFollow)
 	w.loses("db/a")
 	w.silent("db/b")
 	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})

@@ -11,13 +11,13 @@ const maxHistory = 128
 // ValidateReport checks the limits that the struct tags cannot express.
 func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
-		if len(warning) > api.MaxText {
-			return entry.Errorf(entry.CodeInvalid, "a warning in the member's report has %d bytes, but the limit is %d", len(warning), api.MaxText)
+		if len(warning) > api.MaxReportText {
+			return entry.Errorf(entry.CodeInvalid, "a warning in the member's report has %d bytes, but the limit is %d", len(warning), api.MaxReportText)
 		}
 	}
 	for _, member := range r.Unreachable {
-		if len(member) > api.MaxText {
-			return entry.Errorf(entry.CodeInvalid, "a member name in the report has %d bytes, but the limit is %d", len(member), api.MaxText)
+		if len(member) > api.MaxReportText {
+			return entry.Errorf(entry.CodeInvalid, "a member name in the report has %d bytes, but the limit is %d", len(member), api.MaxReportText)
 		}
 	}
 	for history := range r.Position {

@@ -147,7 +147,7 @@ func (m *MemberUpdate) isSameBoot(bound Origin) bool { return bound.Boot == m.Or
 // refuseCopy uses [RuleEnded], on which every client stops its service and abandons the session.
 func (m *MemberUpdate) refuseCopy(bound Origin) *entry.Error {
 	onlyAddressDiffers := bound.Machine == m.Origin.Machine && bound.Address != m.Origin.Address
-	err := entry.Refuse(api.RuleEnded, message.New("identity.copied-session",
+	err := entry.Refuse(api.RuleLeaseEnded, message.New("identity.copied-session",
 		"address", m.Origin.Address, "member", m.Member, "cluster", m.Lease, "previous", bound.Address,
 		"only_address", onlyAddressDiffers))
 	err.Code = entry.CodeForbidden
@@ -164,7 +164,7 @@ func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.C
 	if m.holds(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
 	}
-	return entry.Refusedf(api.RuleDeferred, "the session of %s in cluster %s is not released yet. "+
+	return entry.Refusedf(api.RuleLeaseDeferred, "the session of %s in cluster %s is not released yet. "+
 		"A session from before the host's last reboot can be released only after it has expired. Try again shortly", m.Member, m.Lease)
 }
 
@@ -257,7 +257,7 @@ func (m *MemberUpdate) IsFromSessionOrigin(s *cluster.Registry, c *cluster.Clust
 
 // RefusalNeedsLogEntry reports whether a call that [Said.CheckOrigin] refuses needs an entry all the same.
 func (m *MemberUpdate) RefusalNeedsLogEntry(c *cluster.Cluster, refusal *entry.Error, now entry.Time) bool {
-	if refusal.Rule == api.RuleDeferred {
+	if refusal.Rule == api.RuleLeaseDeferred {
 		return m.holds(c) && StateOf(c).RebootClaim == ""
 	}
 	last := StateOf(c).Replica(m.Member).Conflict
@@ -270,12 +270,12 @@ func recordRefusal(tx cluster.Tx, m *MemberUpdate, refusal *entry.Error) {
 		return
 	}
 	c := tx.CopyCluster(m.Lease)
-	if r := edit(c); refusal.Rule == api.RuleDeferred {
+	if r := edit(c); refusal.Rule == api.RuleLeaseDeferred {
 		r.RebootClaim = RebootClaimed
 	} else {
 		recordConflict(tx, c, m.Member, refusal.Cause())
 	}
-	tx.Put(c, refusal.Rule == api.RuleDeferred)
+	tx.Put(c, refusal.Rule == api.RuleLeaseDeferred)
 }
 
 // refuteReboot stores that the release from another boot came from a copy.
@@ -294,7 +294,7 @@ func recordConflict(tx cluster.Tx, c *cluster.Cluster, member string, text messa
 	own.Conflict = Conflict{At: tx.State.Now, Text: text}
 	if !continues {
 		tx.Emit(entry.Event{
-			Kind: "member-conflict", Severity: entry.SeverityAlert, Rule: api.RuleAddress, Cluster: c.Name,
+			Kind: "member-conflict", Severity: entry.SeverityAlert, Rule: api.RuleMemberAddress, Cluster: c.Name,
 			Host: c.Spec.Member(member).Host, Epoch: c.Epoch,
 			Message: text,
 		})

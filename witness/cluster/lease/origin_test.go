@@ -73,14 +73,14 @@ func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := heldFrom(t, c.original)
-			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", c.copy, serving))
+			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", c.copy, serving))
 			w.Says("member-conflict", "may be a clone")
-			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.releaseFrom("job/a", c.copy))
+			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
 
 			// The original may hang and keep writing, so the copy's release never replaces fencing.
 			w.expireHolder()
 			w.wait(time.Minute)
-			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.releaseFrom("job/a", c.copy))
+			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
 			w.wantPowerOff(true)
 		})
 	}
@@ -88,19 +88,19 @@ func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 
 func TestACopyCannotEndTheSessionOfAStandby(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
-	w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.releaseFrom("job/b", originAt(unknown)))
-	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
+	w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/b", originAt(unknown)))
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
 	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
 }
 
 func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
 	release := w.releaseFrom("job/a", rebooted(originAt(addressA)))
-	w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", release.Origin, serving))
-	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
+	w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", release.Origin, serving))
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
 	w.expireHolder()
 	w.wantPowerOff(false)
-	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
 	w.wait(time.Duration(serving.SelfFencingTimeout) * time.Second)
 	w.wantPowerOff(false)
 	w.Must(release)
@@ -109,7 +109,7 @@ func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 
 func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
-	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
 	w.expireHolder()
 	w.wait(2 * ttl)
 	w.wantPowerOff(true)
@@ -118,7 +118,7 @@ func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
 func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 	w := heldFrom(t, originAt(gateway))
 	release := w.releaseFrom("job/a", rebooted(originAt(gateway)))
-	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
+	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
 	renewal := w.acquireFrom("job/a", originAt(gateway), serving)
 	if renewal.Urgency(&w.State().Registry, w.State().Cluster("job"), w.Now()) != lease.UrgencyImmediate {
 		t.Fatal("the renewal would not be written to the log")
@@ -128,7 +128,7 @@ func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 	w.expireHolder()
 	w.wantPowerOff(true)
 	w.wait(time.Minute)
-	w.RefusedAs(entry.CodeForbidden, api.RuleEnded, release)
+	w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, release)
 }
 
 func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
@@ -138,7 +138,7 @@ func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
 	cfg.Hosts[1].NATAddresses = []string{gateway}
 	w.Must(witness.Configure{Config: cfg})
 	for _, address := range []string{addressB, addressC, gateway} {
-		w.RefusedAs(entry.CodeForbidden, api.RuleAddress, w.acquireFrom("job/a", originAt(address), ready))
+		w.RefusedAs(entry.CodeForbidden, api.RuleMemberAddress, w.acquireFrom("job/a", originAt(address), ready))
 	}
 	w.stands("job", "", "no agent has connected")
 }
@@ -148,7 +148,7 @@ func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {
 	w.Must(w.releaseFrom("job/a", originAt(addressA)))
 	w.lives["job/a"]++
 	moved := w.acquireFrom("job/a", originAt(unknown), ready)
-	w.RefusedAs(entry.CodeForbidden, api.RuleAddress, moved)
+	w.RefusedAs(entry.CodeForbidden, api.RuleMemberAddress, moved)
 
 	cfg := w.Config()
 	cfg.Hosts[0].NATAddresses = []string{"192.0.2.0/24"}
@@ -170,7 +170,7 @@ func TestAPrimaryOnAnotherHostBlocksThePowerOff(t *testing.T) {
 	w.stands("job", "a", "witnessctl fence off c")
 
 	confirmA := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"}
-	must.Equal(t, w.order(confirmA).Rule, api.RuleAddress)
+	must.Equal(t, w.order(confirmA).Rule, api.RuleMemberAddress)
 	w.order(cluster.Request{Kind: cluster.RequestFenceOff, Host: "c"})
 	w.order(confirmA)
 	w.stands("job", "", "")
@@ -190,7 +190,7 @@ func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
 				w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(newAddress), serving))
 			}
 			must.Equal(t, w.State().Cluster("job").PrimaryAddress, newAddress)
-			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", originAt(addressA), serving))
+			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", originAt(addressA), serving))
 		})
 	}
 }
@@ -201,7 +201,7 @@ func TestAnotherMachineCannotClaimTheAddressOfTheHost(t *testing.T) {
 	w.lives["job/a"]++
 	clone := w.acquireFrom("job/a", lease.Origin{Machine: "clone"}, ready)
 	clone.SetAddress(&w.State().Registry, unknown, []string{unknown, addressA})
-	w.RefusedAs(entry.CodeForbidden, api.RuleAddress, clone)
+	w.RefusedAs(entry.CodeForbidden, api.RuleMemberAddress, clone)
 }
 
 func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {

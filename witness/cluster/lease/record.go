@@ -18,9 +18,9 @@ type State struct {
 	Latest   LatestWrites `json:"data,omitzero"`
 	Previous LatestWrites `json:"before,omitzero"` // the last grant; it holds again if that was unused
 
-	PromotionPosition  api.Position `json:"base,omitempty"`   // of the holder at its grant
-	SelfFencing        api.Guard    `json:"guard,omitempty"`  // the weakest that the holder has said since then
-	SelfFencingTimeout int64        `json:"within,omitempty"` // and the longest
+	PromotionPosition  api.Position          `json:"base,omitempty"`   // of the holder at its grant
+	SelfFencing        api.SelfFencingMethod `json:"guard,omitempty"`  // the weakest that the holder has said since then
+	SelfFencingTimeout int64                 `json:"within,omitempty"` // and the longest
 
 	// PrimaryOrigin is the origin of the session that was granted the lease last. It is kept here
 	// because the holder's Copy is dropped when the member is configured on another host.
@@ -40,12 +40,12 @@ type State struct {
 
 // LatestWrites says where the newest data is.
 type LatestWrites struct {
-	Epoch         uint64       `json:"epoch,omitempty"`  // whose holder wrote last; 0 for a service without data, or before the first grant
-	Member        string       `json:"member,omitempty"` // who held it last
-	Mode          api.Mode     `json:"mode,omitempty"`
-	ModeReported  bool         `json:"promised,omitempty"` // Mode is that holder's own word, and not assumed
-	FinalPosition api.Position `json:"final,omitempty"`    // all that it wrote, if it could tell after its end
-	Graceful      bool         `json:"orderly,omitempty"`  // it told so with its release: no crash can have taken any of it
+	Epoch         uint64              `json:"epoch,omitempty"`  // whose holder wrote last; 0 for a service without data, or before the first grant
+	Member        string              `json:"member,omitempty"` // who held it last
+	Mode          api.ReplicationMode `json:"mode,omitempty"`
+	ModeReported  bool                `json:"promised,omitempty"` // Mode is that holder's own word, and not assumed
+	FinalPosition api.Position        `json:"final,omitempty"`    // all that it wrote, if it could tell after its end
+	Graceful      bool                `json:"orderly,omitempty"`  // it told so with its release: no crash can have taken any of it
 
 	// Promoted reports that the primary of this epoch has been seen to accept writes.
 	Promoted bool `json:"promoted,omitempty"`

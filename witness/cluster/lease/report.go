@@ -4,31 +4,31 @@ import "github.com/quorate/quorate/witness/api"
 
 // MemberReport is the stored form of [api.MemberReport], which documents the fields.
 type MemberReport struct {
-	Ready              bool           `json:"ready,omitempty"`
-	Primary            bool           `json:"primary,omitempty"`
-	Reason             string         `json:"why,omitempty"`
-	Unchecked          string         `json:"unchecked,omitempty"`
-	Failure            string         `json:"failure,omitempty"`
-	Warnings           []string       `json:"warnings,omitempty"`
-	WritesBlocked      string         `json:"writes_blocked,omitempty"`
-	Unreachable        []string       `json:"unreachable,omitempty"`
-	Maintenance        bool           `json:"maintenance,omitempty"`
-	MayBePrimary       bool           `json:"may_be_primary,omitempty"`
-	Position           api.Position   `json:"position,omitempty"`
-	Follows            uint64         `json:"follows,omitempty"`
-	After              uint64         `json:"after,omitempty"`
-	LostWrites         string         `json:"lost,omitempty"`
-	LinkError          string         `json:"link_error,omitempty"`
-	ApplyLag           int64          `json:"apply_lag,omitempty"`
-	NoFailover         string         `json:"no_failover,omitempty"`
-	Unreplicated       string         `json:"unreplicated,omitempty"`
-	HasAllWrites       bool           `json:"has_all_writes,omitempty"`
-	Failsafe           FailsafeReport `json:"failsafe,omitzero"`
-	Mode               api.Mode       `json:"mode,omitempty"`
-	Seq                uint64         `json:"seq,omitempty"`
-	SelfFencing        api.Guard      `json:"guard,omitempty"`
-	SelfFencingTimeout int64          `json:"within,omitempty"`
-	StartsReadOnly     bool           `json:"starts_read_only,omitempty"`
+	Ready              bool                  `json:"ready,omitempty"`
+	Primary            bool                  `json:"primary,omitempty"`
+	Reason             string                `json:"why,omitempty"`
+	Unchecked          string                `json:"unchecked,omitempty"`
+	Failure            string                `json:"failure,omitempty"`
+	Warnings           []string              `json:"warnings,omitempty"`
+	WritesBlocked      string                `json:"writes_blocked,omitempty"`
+	Unreachable        []string              `json:"unreachable,omitempty"`
+	Maintenance        bool                  `json:"maintenance,omitempty"`
+	MayBePrimary       bool                  `json:"may_be_primary,omitempty"`
+	Position           api.Position          `json:"position,omitempty"`
+	Follows            uint64                `json:"follows,omitempty"`
+	After              uint64                `json:"after,omitempty"`
+	LostWrites         string                `json:"lost,omitempty"`
+	LinkError          string                `json:"link_error,omitempty"`
+	ApplyLag           int64                 `json:"apply_lag,omitempty"`
+	NoFailover         string                `json:"no_failover,omitempty"`
+	Unreplicated       string                `json:"unreplicated,omitempty"`
+	HasAllWrites       bool                  `json:"has_all_writes,omitempty"`
+	Failsafe           FailsafeReport        `json:"failsafe,omitzero"`
+	Mode               api.ReplicationMode   `json:"mode,omitempty"`
+	Seq                uint64                `json:"seq,omitempty"`
+	SelfFencing        api.SelfFencingMethod `json:"guard,omitempty"`
+	SelfFencingTimeout int64                 `json:"within,omitempty"`
+	StartsReadOnly     bool                  `json:"starts_read_only,omitempty"`
 }
 
 // FailsafeReport is the stored form of [api.FailsafeReport].

@@ -13,7 +13,7 @@ func TestRunningHostBlocksEveryLeaseOnIt(t *testing.T) {
 	w := open(t, spec("cache", "ab"), spec("orders", "ab"))
 	for _, name := range []string{"cache", "orders"} {
 		w.asks(name+"/a", ready, "holds")
-		w.renews(name+"/a", serving, api.AdviceServe)
+		w.renews(name+"/a", serving, api.LeaseActionServe)
 		w.asks(name+"/b", ready, "a is the primary")
 	}
 	w.silent("orders/a")

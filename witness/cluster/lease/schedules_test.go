@@ -227,9 +227,9 @@ func (s *schedule) write(m *server) {
 
 func (s *schedule) call(m *server, hostile bool) {
 	r := &m.report
-	r.Ready, r.SelfFencing, r.SelfFencingTimeout, r.Primary, r.Position = true, api.GuardWatchdog, 4, m.writes, maps.Clone(m.rows)
+	r.Ready, r.SelfFencing, r.SelfFencingTimeout, r.Primary, r.Position = true, api.SelfFencingWatchdog, 4, m.writes, maps.Clone(m.rows)
 	if synced := slices.ContainsFunc(s.replicas(m), func(o *server) bool { return o.rows.Covers(m.rows) }); s.sync && m.writes && synced != (r.Mode == api.ModeSync) {
-		r.Mode, r.Seq, m.alone = map[bool]api.Mode{true: api.ModeSync, false: api.ModeAlone}[synced], r.Seq+1, m.alone && !synced
+		r.Mode, r.Seq, m.alone = map[bool]api.ReplicationMode{true: api.ModeSync, false: api.ModeAlone}[synced], r.Seq+1, m.alone && !synced
 	}
 	call := s.said(m.who, *r)
 	call.Release, call.Epoch = m.epoch != 0 && m.spent == m.epoch, m.epoch
@@ -244,7 +244,7 @@ func (s *schedule) call(m *server, hostile bool) {
 		s.renewed[call.Session], left = s.Now(), 10
 	}
 	if err := call.CheckSession(c); err != nil && !call.Release {
-		if m.writes, m.spent = false, m.epoch; m.epoch == 0 && err.Rule == api.RuleEnded {
+		if m.writes, m.spent = false, m.epoch; m.epoch == 0 && err.Rule == api.RuleLeaseEnded {
 			call.Release, call.Leave, call.Report.Primary = true, true, false
 			s.propose(call)
 			s.lives[m.who]++
@@ -274,22 +274,22 @@ func (s *schedule) obey(m *server, call *lease.MemberUpdate, a api.LeaseResponse
 	switch {
 	case call.Release:
 		m.epoch, r.Mode, r.Seq = 0, "", r.Seq+1
-	case a.Do == api.AdviceRelease:
+	case a.Action == api.LeaseActionRelease:
 		if a.RollBack {
 			s.rollbacks++
 		}
 		m.writes, m.epoch, m.spent = false, a.Epoch, a.Epoch
-	case a.Holds && !m.writes && m.stalled:
+	case a.HoldsLease && !m.writes && m.stalled:
 		m.epoch, m.until = a.Epoch, s.Now().Add(ttl)
-	case a.Holds && !m.writes:
+	case a.HoldsLease && !m.writes:
 		m.opened = a.Epoch
 		m.writes, m.epoch, m.until, m.alone = true, a.Epoch, s.Now().Add(ttl), true
 		if s.sync {
 			r.Mode, r.Seq = api.ModeAlone, r.Seq+1
 		}
-	case a.Holds:
+	case a.HoldsLease:
 		m.until, m.alone = s.Now().Add(ttl), m.alone || r.Mode == api.ModeAlone && a.Mode == api.ModeAlone
-	case a.Do == api.AdviceFollow && s.down[m.host] == "":
+	case a.Action == api.LeaseActionFollow && s.down[m.host] == "":
 		holder := s.servers[slices.IndexFunc(s.servers, func(o *server) bool { return o.who == a.Lease+"/"+a.Holder })]
 		if r.Follows = a.Epoch; !holder.rows.Covers(m.rows) { // it is made anew
 			m.rows = api.Position{"0": 0}

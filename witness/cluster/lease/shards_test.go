@@ -15,10 +15,10 @@ func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("one", "ab", edits...), spec("two", "ab", edits...))
 	w.asks("one/b", lease.MemberReport{}, "")
 	w.asks("two/a", lease.MemberReport{}, "")
-	w.renews("two/a", ready, api.AdviceAcquire)
+	w.renews("two/a", ready, api.LeaseActionAcquire)
 	for _, name := range []string{"one", "two"} {
 		w.asks(name+"/a", ready, "holds")
-		w.renews(name+"/a", serving, api.AdviceServe)
+		w.renews(name+"/a", serving, api.LeaseActionServe)
 		w.asks(name+"/b", ready, "a is the primary")
 	}
 	return w
@@ -26,10 +26,10 @@ func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 
 func TestOneProofForAllShards(t *testing.T) {
 	w := shards(t)
-	w.renews("one/b", lease.MemberReport{}, api.AdviceFollow)
+	w.renews("one/b", lease.MemberReport{}, api.LeaseActionFollow)
 	w.loses("two/a")
 	w.stands("two", "a", "a is not fenced, because it also runs the healthy primary of one")
-	w.renews("one/b", ready, api.AdviceFollow)
+	w.renews("one/b", ready, api.LeaseActionFollow)
 	w.decide(cluster.OutcomeConfirmed)
 	w.stands("two", "a", "the fence device of a is untested and might control another machine. Host a may") // and one may go on, if it was that of another machine
 	w.wait(ttl)
@@ -87,15 +87,15 @@ func TestGroupedWhileTheyRun(t *testing.T) {
 	w.asks("two/b", ready, "holds")
 	group := func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" }
 	w.Must(witness.Configure{Config: config(spec("one", "ab", group), spec("two", "ab", group))})
-	w.renews("one/a", serving, api.AdviceServe)
-	w.renews("two/b", serving, api.AdviceRelease)
+	w.renews("one/a", serving, api.LeaseActionServe)
+	w.renews("two/b", serving, api.LeaseActionRelease)
 }
 
 func TestAGroupStaysTogether(t *testing.T) {
 	w := shards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
 	w.Must(w.release("one/a", lease.MemberReport{Reason: "it has crashed"}))
 	w.asks("one/b", ready, "two is in the same colocation group and has its primary on a")
-	w.renews("two/a", serving, api.AdviceRelease)
+	w.renews("two/a", serving, api.LeaseActionRelease)
 	w.Must(w.release("two/a", ready))
 	w.asks("two/a", ready, "it cannot take over one, which is in the same colocation group: it has crashed")
 	w.asks("two/b", ready, "holds")
@@ -104,7 +104,7 @@ func TestAGroupStaysTogether(t *testing.T) {
 
 	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})
 	w.wait(ttl / 3)
-	w.renews("one/b", serving, api.AdviceRelease)
+	w.renews("one/b", serving, api.LeaseActionRelease)
 	w.Must(w.release("one/b", ready))
 	w.asks("one/b", ready, "a is preferred")
 	w.Must(w.release("two/b", ready))

@@ -11,9 +11,9 @@ func TestAPositionOfZeroIsNotFinal(t *testing.T) {
 	w := open(t, spec("db", "ab"))
 	w.asks("db/b", at(0, 0, 0), "")
 	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(0, api.ModeSync, 1), api.AdviceServe)
-	w.renews("db/b", at(0, 1, 0), api.AdviceFollow)
-	w.renews("db/a", writing(0, api.ModeAlone, 2), api.AdviceServe)
+	w.renews("db/a", writing(0, api.ModeSync, 1), api.LeaseActionServe)
+	w.renews("db/b", at(0, 1, 0), api.LeaseActionFollow)
+	w.renews("db/a", writing(0, api.ModeAlone, 2), api.LeaseActionServe)
 	down := at(0, 0, 1)
 	down.Seq = 3
 	w.Must(w.release("db/a", down))

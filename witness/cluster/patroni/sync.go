@@ -104,9 +104,9 @@ func syncFix(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
 		command += " -p synchronous_commit=on"
 	}
 	return []api.Remedy{{
-		Text: "enable synchronous replication. Each commit then waits for one round trip to the standby:",
-		On:   c.PrimaryHost,
-		Run:  command,
+		Text:    "enable synchronous replication. Each commit then waits for one round trip to the standby:",
+		Host:    c.PrimaryHost,
+		Command: command,
 	}}
 }
 

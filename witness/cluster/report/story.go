@@ -8,14 +8,14 @@ import (
 
 // TransitionDetail is a run with why it was decided, and who did what meanwhile.
 type TransitionDetail struct {
-	*api.Run
+	*api.Transition
 	Rules  []api.Finding `json:"rules" doc:"the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last 10 failovers and switchovers of a cluster"`
 	Events []*api.Event  `json:"events" doc:"the retained events of the cluster and its hosts during this time, oldest first. An event has the same index as the phase that it belongs to"`
 }
 
 // NewTransitionDetail joins a run of the named cluster with the events of its time.
 func NewTransitionDetail(s *cluster.Registry, name string, run *cluster.Transition) TransitionDetail {
-	out := TransitionDetail{Run: apiconv.Run(run), Rules: []api.Finding{}, Events: []*api.Event{}}
+	out := TransitionDetail{Transition: apiconv.Run(run), Rules: []api.Finding{}, Events: []*api.Event{}}
 	first, last := run.ID, run.ID
 	for _, p := range run.Phases {
 		if first, last = min(first, p.Index), max(last, p.Index); len(p.Findings) > 0 {

@@ -17,7 +17,7 @@ const barWidth = 24
 // line for each phase with its time since the first one, how long the step to
 // it took, and that step as a bar on a common scale. docs/reference/health.md says what
 // each phase means. The cluster is named in the heading, if given. It returns the error of w.
-func Write(w io.Writer, run *api.Run, cluster string) error {
+func Write(w io.Writer, run *api.Transition, cluster string) error {
 	var b strings.Builder
 	heading(&b, run, cluster)
 	if len(run.Phases) == 0 {
@@ -37,7 +37,7 @@ func Write(w io.Writer, run *api.Run, cluster string) error {
 	return err
 }
 
-func heading(b *strings.Builder, run *api.Run, cluster string) {
+func heading(b *strings.Builder, run *api.Transition, cluster string) {
 	fmt.Fprintf(b, "%s", run.Kind)
 	if cluster != "" {
 		fmt.Fprintf(b, " of %s", cluster)
@@ -83,9 +83,9 @@ func step(i int, d time.Duration) string {
 
 // bar draws the step from one time to another on the scale of the whole run. A
 // step too short to see still gets one thin mark.
-func bar(run *api.Run, from, to time.Duration) string {
+func bar(run *api.Transition, from, to time.Duration) string {
 	const full, thin = "█", "▏"
-	total := run.Took
+	total := run.Duration
 	if total <= 0 {
 		return thin + strings.Repeat(" ", barWidth-1)
 	}

@@ -15,7 +15,7 @@ func TestServiceOfALease(t *testing.T) {
 	spec := &cfg.Clusters[0]
 	spec.Kind, spec.Members[0].Port = lease.Name, 3307
 	f := newFixture(t, cfg)
-	f.Must(lease.MemberUpdate{Lease: "demo", Member: "pg1", Session: lease.SessionID("demo", &api.LeaseCall{Member: "pg1", Session: "one life"}), Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true}})
+	f.Must(lease.MemberUpdate{Lease: "demo", Member: "pg1", Session: lease.SessionID("demo", &api.LeaseRequest{Member: "pg1", Session: "one life"}), Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true}})
 	zone := func() string {
 		return strings.Join(strings.Fields(zoneText(t, &f.builder, f.State(), "db.test.")), " ")
 	}

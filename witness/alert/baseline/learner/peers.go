@@ -137,7 +137,7 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			if !declared || said[c.Subject] {
 				continue
 			}
-			said[c.Subject], c.Witness, c.Do = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Run: "witnessctl check baselines " + f.Name}}
+			said[c.Subject], c.Witness, c.Do = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Command: "witnessctl check baselines " + f.Name}}
 			switch c = check.About(v.State, cluster, c); f.Measure {
 			case baseline.Connect:
 				c.Host = f.Name
