@@ -18,13 +18,13 @@ func Grant(in access.Grant) api.Grant {
 	}
 }
 
-// Who converts a stored value to [api.Caller].
-func Who(in access.Caller) api.Caller {
+// Caller converts a stored value to [api.Caller].
+func Caller(in access.Caller) api.Caller {
 	return api.Caller{
 		Name:                  in.Name,
 		Kind:                  in.Kind,
 		TokenID:               in.TokenID,
-		Roles:                 Each(in.Roles, Grant),
+		Roles:                 Slice(in.Roles, Grant),
 		BreakGlassUser:        in.BreakGlassUser,
 		AccessControlDisabled: in.AuthDisabled,
 		ExpiresAt:             Time(in.ExpiresAt),
@@ -49,8 +49,8 @@ func Certificate(in *member.Certificate) *api.Certificate {
 	}
 }
 
-// Entrant converts a stored value to [api.PendingWitness].
-func Entrant(in member.PendingWitness) api.PendingWitness {
+// PendingWitness converts a stored value to [api.PendingWitness].
+func PendingWitness(in member.PendingWitness) api.PendingWitness {
 	return api.PendingWitness{
 		Name:       in.Name,
 		Credential: in.Credential,

@@ -17,7 +17,7 @@ func Alert(in *alert.Alert) *api.Alert {
 		Severity:         in.Severity,
 		Rank:             in.Rank,
 		Flapping:         in.Flapping,
-		Conditions:       Each(in.Worst, Condition),
+		Conditions:       Slice(in.Worst, Condition),
 		Subjects:         in.Subjects,
 		Clusters:         in.Clusters,
 		Tiers:            in.Tiers,
@@ -26,9 +26,9 @@ func Alert(in *alert.Alert) *api.Alert {
 		ResolvedAt:       Time(in.Ended),
 		Notification:     in.Notice,
 		NotificationType: in.Why,
-		Stages:           Each(in.Stages, AlertStage),
+		Stages:           Slice(in.Stages, AlertStage),
 		Ack:              AlertAck(in.Ack),
-		Deliveries:       Each(in.Deliveries, AlertDelivery),
+		Deliveries:       Slice(in.Deliveries, AlertDelivery),
 	}
 }
 
@@ -102,7 +102,7 @@ func CheckStatus(in alert.CheckStatus) api.CheckStatus {
 		Driver:  in.Driver,
 		Cluster: in.Cluster,
 		Verdict: in.Verdict,
-		Results: Each(in.Results, CheckResult),
+		Results: Slice(in.Results, CheckResult),
 	}
 }
 
@@ -126,7 +126,7 @@ func CheckResult(in alert.CheckResult) api.CheckResult {
 func LagHistory(in alert.LagHistory) api.LagHistory {
 	return api.LagHistory{
 		Step:   in.Step,
-		Series: Each(in.Series, LagSeries),
+		Series: Slice(in.Series, LagSeries),
 	}
 }
 
@@ -134,7 +134,7 @@ func LagHistory(in alert.LagHistory) api.LagHistory {
 func LagSeries(in alert.LagSeries) api.LagSeries {
 	return api.LagSeries{
 		Member: in.Member,
-		Points: Each(in.Points, lagPoint),
+		Points: Slice(in.Points, lagPoint),
 	}
 }
 

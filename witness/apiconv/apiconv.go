@@ -41,8 +41,8 @@ func (c Clock) Time(t entry.Time) time.Time {
 	return time.UnixMilli(c.UnixMilli).Add(t.Sub(c.LogTime)).UTC()
 }
 
-// Each converts every item. The result is never nil, so it is encoded as a JSON array.
-func Each[From, To any](items []From, convert func(From) To) []To {
+// Slice converts every item. The result is never nil, so it is encoded as a JSON array.
+func Slice[From, To any](items []From, convert func(From) To) []To {
 	out := make([]To, len(items))
 	for i, item := range items {
 		out[i] = convert(item)
@@ -52,11 +52,11 @@ func Each[From, To any](items []From, convert func(From) To) []To {
 
 // Durations converts a list of durations.
 func Durations(in []time.Duration) []api.Duration {
-	return Each(in, func(d time.Duration) api.Duration { return api.Duration(d) })
+	return Slice(in, func(d time.Duration) api.Duration { return api.Duration(d) })
 }
 
 func eachAt[From, To any](items []From, clock Clock, convert func(From, Clock) To) []To {
-	return Each(items, func(item From) To { return convert(item, clock) })
+	return Slice(items, func(item From) To { return convert(item, clock) })
 }
 
 func optional[From, To any](in *From, convert func(From) To) *To {

@@ -6,8 +6,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-// Standby converts a stored value to [api.StandbyLag].
-func Standby(in *recovery.Standby) *api.StandbyLag {
+// StandbyLag converts a stored value to [api.StandbyLag].
+func StandbyLag(in *recovery.Standby) *api.StandbyLag {
 	if in == nil {
 		return nil
 	}
@@ -41,7 +41,7 @@ func Measurement(in *recovery.Measurement) *api.Measurement {
 		Method:       in.Method,
 		Resolution:   api.Duration(in.Resolution),
 		RecoveryTime: api.Duration(in.RecoveryTime),
-		Phases:       Each(in.Phases, MeasuredPhase),
+		Phases:       Slice(in.Phases, MeasuredPhase),
 		Caveat:       in.Caveat,
 		Loss:         DataLoss(in.Loss),
 	}
@@ -77,7 +77,7 @@ func DataLoss(in *recovery.Loss) *api.DataLoss {
 func PlanForecast(in recovery.Forecast) api.PlanForecast {
 	return api.PlanForecast{
 		Cluster:   in.Cluster,
-		TargetLag: Standby(in.Expected),
+		TargetLag: StandbyLag(in.Expected),
 		Outages:   Durations(in.Outages),
 	}
 }

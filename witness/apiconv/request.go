@@ -30,7 +30,7 @@ func Request(in *cluster.Request) *api.Request {
 		Message:           in.Message.String(),
 		Action:            in.Action,
 		PowerOffAction:    in.PowerOffAction,
-		Approvals:         Each(in.Approvals, Approval),
+		Approvals:         Slice(in.Approvals, Approval),
 		Execution:         in.Execution,
 		Started:           in.Started,
 		Timeout:           api.Duration(in.Timeout),
@@ -88,7 +88,7 @@ func Preview(in *cluster.Verdict) *api.Preview {
 		Subject:      in.Subject,
 		Summary:      in.Summary,
 		DecisiveRule: in.DecisiveRule,
-		Findings:     Each(in.Findings, Finding),
+		Findings:     Slice(in.Findings, Finding),
 		Decision:     Decision(in.Decision),
 	}
 }
@@ -103,8 +103,8 @@ func Decision(in *cluster.Decision) *api.Decision {
 		Epoch:         in.Epoch,
 		Rule:          in.Rule,
 		Reason:        in.Reason,
-		Findings:      Each(in.Findings, Finding),
-		Actions:       Each(in.Actions, PlannedAction),
+		Findings:      Slice(in.Findings, Finding),
+		Actions:       Slice(in.Actions, PlannedAction),
 		Request:       in.Request,
 		Refuse:        in.Refuse,
 		AwaitApproval: in.AwaitApproval,

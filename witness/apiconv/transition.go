@@ -51,8 +51,8 @@ func Maintenance(in *lease.Maintenance) *api.Maintenance {
 	}
 }
 
-// Run converts a stored value to [api.Transition].
-func Run(in *cluster.Transition) *api.Transition {
+// Transition converts a stored value to [api.Transition].
+func Transition(in *cluster.Transition) *api.Transition {
 	if in == nil {
 		return nil
 	}
@@ -87,10 +87,10 @@ func Phase(in cluster.Phase, start entry.Time) api.Phase {
 		Index:       in.Index,
 		Text:        in.Text.String(),
 		Rule:        in.Rule,
-		Findings:    Each(in.Findings, Finding),
+		Findings:    Slice(in.Findings, Finding),
 	}
 }
 
 func phases(in []cluster.Phase) []api.Phase {
-	return Each(in, func(p cluster.Phase) api.Phase { return Phase(p, in[0].At) })
+	return Slice(in, func(p cluster.Phase) api.Phase { return Phase(p, in[0].At) })
 }

@@ -32,7 +32,7 @@ const hour = int64(time.Hour / time.Millisecond)
 
 func viewPrincipal(p *access.Principal) api.PrincipalView {
 	out := api.PrincipalView{
-		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: apiconv.Each(p.Roles, apiconv.Grant), Tokens: []api.TokenView{}, Certificates: p.Certificates,
+		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: apiconv.Slice(p.Roles, apiconv.Grant), Tokens: []api.TokenView{}, Certificates: p.Certificates,
 		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Created: apiconv.Time(p.CreatedAt), LastUsed: apiconv.Time(p.LastUsedHour * hour), Reviewed: apiconv.Time(p.ReviewedAt), Reviewer: p.Reviewer,
 	}
 	for i := range p.Tokens {
@@ -42,7 +42,7 @@ func viewPrincipal(p *access.Principal) api.PrincipalView {
 }
 
 func viewToken(t *access.Token) api.TokenView {
-	return api.TokenView{ID: t.ID, Roles: apiconv.Each(t.Roles, apiconv.Grant), Expires: apiconv.Time(t.ExpiresAt), By: t.CreatedBy, Created: apiconv.Time(t.CreatedAt), LastUsed: apiconv.Time(t.LastUsedHour * hour), Description: t.Description}
+	return api.TokenView{ID: t.ID, Roles: apiconv.Slice(t.Roles, apiconv.Grant), Expires: apiconv.Time(t.ExpiresAt), By: t.CreatedBy, Created: apiconv.Time(t.CreatedAt), LastUsed: apiconv.Time(t.LastUsedHour * hour), Description: t.Description}
 }
 
 // mint makes a secret of 256 random bits.
@@ -54,7 +54,7 @@ func mint(prefix string) (text, id, hash string) {
 
 // mintToken creates the token that o describes. It returns the secret text and the stored record.
 func mintToken(o *api.TokenRequest, by string) (text string, t access.Token, err error) {
-	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Description: o.Description, CreatedBy: cmp.Or(by, "an unnamed user")}
+	t = access.Token{Roles: apiconv.Slice(o.Roles, apiconv.StoredGrant), Description: o.Description, CreatedBy: cmp.Or(by, "an unnamed user")}
 	if o.TTL != "" {
 		d, err := time.ParseDuration(o.TTL)
 		if err != nil || d <= 0 {
@@ -67,7 +67,7 @@ func mintToken(o *api.TokenRequest, by string) (text string, t access.Token, err
 }
 
 func whoami(ctx context.Context, _ *struct{}) (api.CallerBody, error) {
-	return api.CallerBody{Caller: apiconv.Who(callerOf(ctx).who)}, nil
+	return api.CallerBody{Caller: apiconv.Caller(callerOf(ctx).who)}, nil
 }
 
 func (a *API) changeAccess(ctx context.Context, cmd entry.Command) (api.AccessBody, error) {

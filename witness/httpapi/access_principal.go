@@ -46,7 +46,7 @@ func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (api.Toke
 	}
 	cmd := access.SetPrincipal{
 		Principal: access.Principal{
-			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Disabled: o.Disabled,
+			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: apiconv.Slice(o.Roles, apiconv.StoredGrant), Disabled: o.Disabled,
 			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
 		},
 		BaseVersion: o.BaseVersion, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,

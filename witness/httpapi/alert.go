@@ -49,7 +49,7 @@ func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput)
 		}
 	}
 	alerts, out.Pagination = paged(alerts, in.Pagination, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
-	out.Alerts = apiconv.Each(alerts, apiconv.Alert)
+	out.Alerts = apiconv.Slice(alerts, apiconv.Alert)
 	return out, nil
 }
 

@@ -31,7 +31,7 @@ func (a *API) listChecks(ctx context.Context, _ *struct{}) (api.ChecksBody, erro
 	v := a.b.View()
 	sees := a.sees(ctx, v.State)
 	checks := slices.DeleteFunc(a.opts.Checker.Statuses(v), func(c alert.CheckStatus) bool { return !sees(c.Cluster, "") })
-	return api.ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: apiconv.Each(checks, apiconv.CheckStatus)}, nil
+	return api.ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: apiconv.Slice(checks, apiconv.CheckStatus)}, nil
 }
 
 type reportBackupInput struct {

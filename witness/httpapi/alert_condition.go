@@ -19,7 +19,7 @@ import (
 
 func (a *API) listConditions(ctx context.Context, s *witness.State, _ *ReadInput) (api.ConditionsBody, error) {
 	v, sees := a.view(s), a.sees(ctx, s)
-	return api.ConditionsBody{Conditions: apiconv.Each(a.conditions(ctx, v, healths(v, sees), sees), apiconv.Condition)}, nil
+	return api.ConditionsBody{Conditions: apiconv.Slice(a.conditions(ctx, v, healths(v, sees), sees), apiconv.Condition)}, nil
 }
 
 // healths judges the clusters that a reader sees, or of which they see a host.

@@ -82,7 +82,7 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 	if !h.Status.OK() {
 		way = cluster.Remediation{NextSteps: h.NextSteps}
 	}
-	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Summary: ver.Summary, DecisiveRule: ver.DecisiveRule, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Ineligible: way.IneligibleMembers, NextSteps: way.NextSteps}
+	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Summary: ver.Summary, DecisiveRule: ver.DecisiveRule, Findings: apiconv.Slice(ver.Findings, apiconv.Finding), Ineligible: way.IneligibleMembers, NextSteps: way.NextSteps}
 	out.Summary += describeLastFailover(s.Cluster(in.Cluster))
 	if ver.Decision != nil {
 		out.Decision = apiconv.Decision(ver.Decision)
@@ -111,9 +111,9 @@ func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInp
 	out := api.ClusterHistory{Cluster: in.Cluster}
 	switch c, old := s.Cluster(in.Cluster), s.RemovedCluster(in.Cluster); {
 	case c != nil:
-		out.Transitions = apiconv.Each(c.Transitions, apiconv.Run)
+		out.Transitions = apiconv.Slice(c.Transitions, apiconv.Transition)
 	case old != nil:
-		out.Transitions, out.Removed = apiconv.Each(old.Transitions, apiconv.Run), &api.ClusterRemoval{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
+		out.Transitions, out.Removed = apiconv.Slice(old.Transitions, apiconv.Transition), &api.ClusterRemoval{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
 	default:
 		return out, noCluster(s, in.Cluster)
 	}

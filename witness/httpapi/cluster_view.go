@@ -19,7 +19,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) adminapi.ClusterView {
 	out := adminapi.ClusterView{
 		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Reason, Epoch: c.Epoch,
 		Primary: c.Primary, PrimaryHost: c.PrimaryHost, LastPrimary: c.LastPrimary, Zone: c.Spec.Zone, Members: members(s, c),
-		PendingFence: apiconv.PendingFence(c.PendingFence), LastRelease: apiconv.Release(c.LastRelease), Transition: apiconv.Run(c.CurrentTransition()), Policy: *c.Spec,
+		PendingFence: apiconv.PendingFence(c.PendingFence), LastRelease: apiconv.Release(c.LastRelease), Transition: apiconv.Transition(c.CurrentTransition()), Policy: *c.Spec,
 	}
 	if c.Primary != "" {
 		out.PrimaryFor = seconds(s.Now.Sub(c.PrimarySince))

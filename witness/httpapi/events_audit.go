@@ -37,7 +37,7 @@ type exportInput struct {
 func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
 	out := api.AuditBody{LastSeq: s.LastEventSeq(), HeadHash: s.HeadHash(), Signers: []api.AuditCheckpoint{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
 	if a.sees(ctx, s)("", "") {
-		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.AllCollectorProgress(), apiconv.CollectorStatus)
+		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Slice(s.AllCollectorProgress(), apiconv.CollectorStatus)
 	}
 	if a.opts.Audit != nil {
 		out.FirstSeq, out.ArchivedSeq = a.opts.Audit.ArchivedRange()

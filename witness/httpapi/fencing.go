@@ -58,7 +58,7 @@ func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput)
 		return in.has(s, "", host) && (in.State == "" || s.Host(host).IsOff() == (in.State == "fenced")) && sees("", host)
 	}
 	all := actions(s, wanted)
-	out := adminapi.FencesBody{Actions: apiconv.Each(all[max(0, len(all)-maxActions):], apiconv.Action)}
+	out := adminapi.FencesBody{Actions: apiconv.Slice(all[max(0, len(all)-maxActions):], apiconv.Action)}
 	out.Hosts, out.Pagination = paged(a.hosts(s, wanted), in.Pagination, 0, func(h adminapi.HostView) string { return h.Name })
 	return out, nil
 }
@@ -101,7 +101,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 		st := s.Host(spec.Name)
 		hv := adminapi.HostView{
 			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.IsOff(),
-			Devices: []api.DeviceView{}, Signals: apiconv.Each(st.Signals, apiconv.Signal), PendingAction: apiconv.Action(pending[spec.Name]),
+			Devices: []api.DeviceView{}, Signals: apiconv.Slice(st.Signals, apiconv.Signal), PendingAction: apiconv.Action(pending[spec.Name]),
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.IsOff() {
@@ -111,8 +111,8 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []ad
 		if c, n := corosync.NodeOn(&s.Registry, spec.Name); n != nil {
 			hv.SelfFencing = new(corosync.NodeSelfFencing(&s.Registry, c, n.ID, now))
 		}
-		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.ReadyWitnesses(spec.Name)), apiconv.Each(st.FencePaths, apiconv.FencePath)
-		hv.Trust = apiconv.Each(st.Trust, apiconv.DeviceTrust)
+		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.ReadyWitnesses(spec.Name)), apiconv.Slice(st.FencePaths, apiconv.FencePath)
+		hv.Trust = apiconv.Slice(st.Trust, apiconv.DeviceTrust)
 		hv.PowerOffSeconds, hv.Warnings = seconds(st.MedianPowerOffTime()), []string{}
 		for _, r := range risks[spec.Name] {
 			hv.Warnings = append(hv.Warnings, r.Text)

@@ -237,7 +237,7 @@ func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, 
 		}
 	}
 	forecasts, durations := view.Forecasts(e)
-	out.Forecasts = apiconv.Each(forecasts, apiconv.PlanForecast)
+	out.Forecasts = apiconv.Slice(forecasts, apiconv.PlanForecast)
 	out.PreviousDurations = apiconv.Durations(durations)
 	return out
 }

@@ -79,7 +79,7 @@ func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistory
 	if in.Year != 0 {
 		results = report.InYear(results, in.Year)
 	}
-	out.Results = apiconv.Each(results, apiconv.DrillResult)
+	out.Results = apiconv.Slice(results, apiconv.DrillResult)
 	for _, d := range report.Summaries(s, results) {
 		if in.Drill == "" || d.Drill == in.Drill {
 			out.Drills = append(out.Drills, api.DrillSummary{Drill: d.Drill, Kind: d.Kind, Trend: apiconv.DrillTrend(d.Trend)})

@@ -76,7 +76,7 @@ func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executio
 		}
 	}
 	all, out.Pagination = paged(all, in.Pagination, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
-	out.Executions = apiconv.Each(all, apiconv.Execution)
+	out.Executions = apiconv.Slice(all, apiconv.Execution)
 	return out, nil
 }
 

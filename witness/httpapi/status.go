@@ -24,13 +24,13 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
 		FeatureLevel: s.FeatureLevel, ConfigVersion: s.ConfigVersion, LastEvent: s.LastEventSeq(), HeadHash: s.HeadHash(), Witnesses: list(n.Witnesses),
 		StatusCounts:   map[string]int{},
-		PendingActions: slices.DeleteFunc(apiconv.Each(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
+		PendingActions: slices.DeleteFunc(apiconv.Slice(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
 	out.WitnessHealth = v.WitnessHealth()
 	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, member.ApplianceNames(n.Witnesses))
 	if sees("", "") {
-		out.FormerAddresses = apiconv.Each(s.FormerAddresses(member.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
+		out.FormerAddresses = apiconv.Slice(s.FormerAddresses(member.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
 			out.Machine = new(a.opts.Hardware()).Text()
 		}
@@ -55,7 +55,7 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 		listed[served]++
 		return listed[served] > maxAttention
 	})
-	out.Conditions = apiconv.Each(attention, apiconv.Condition)
+	out.Conditions = apiconv.Slice(attention, apiconv.Condition)
 	return out, nil
 }
 

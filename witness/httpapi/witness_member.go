@@ -60,7 +60,7 @@ func (in *addMemberInput) target(*witness.State) access.Target {
 func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.WitnessesBody, error) {
 	out := a.members(nil)
 	if a.sees(ctx, s)("", "") {
-		out.PendingWitnesses = apiconv.Each(s.PendingWitnesses(a.memberNames(), time.Now().UnixMilli()), apiconv.Entrant)
+		out.PendingWitnesses = apiconv.Slice(s.PendingWitnesses(a.memberNames(), time.Now().UnixMilli()), apiconv.PendingWitness)
 	}
 	return out, nil
 }

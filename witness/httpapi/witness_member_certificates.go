@@ -64,7 +64,7 @@ func (a *API) issueCertificate(ctx context.Context, in *body[api.CertRequest]) (
 
 func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (api.CertsBody, error) {
 	members := a.memberNames()
-	out := api.CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), OwnerStatus: map[string]string{}, PendingWitnesses: apiconv.Each(s.PendingWitnesses(members, time.Now().UnixMilli()), apiconv.Entrant)}
+	out := api.CertsBody{Certificates: apiconv.Slice(s.Certificates(), apiconv.Certificate), OwnerStatus: map[string]string{}, PendingWitnesses: apiconv.Slice(s.PendingWitnesses(members, time.Now().UnixMilli()), apiconv.PendingWitness)}
 	out.HasCA = s.CA() != nil
 	for _, c := range s.Certificates() {
 		out.OwnerStatus[c.Serial] = s.CertificateStatus(c, members)

@@ -15,11 +15,11 @@ type TransitionDetail struct {
 
 // NewTransitionDetail joins a run of the named cluster with the events of its time.
 func NewTransitionDetail(s *cluster.Registry, name string, run *cluster.Transition) TransitionDetail {
-	out := TransitionDetail{Transition: apiconv.Run(run), Rules: []api.Finding{}, Events: []*api.Event{}}
+	out := TransitionDetail{Transition: apiconv.Transition(run), Rules: []api.Finding{}, Events: []*api.Event{}}
 	first, last := run.ID, run.ID
 	for _, p := range run.Phases {
 		if first, last = min(first, p.Index), max(last, p.Index); len(p.Findings) > 0 {
-			out.Rules = apiconv.Each(p.Findings, apiconv.Finding)
+			out.Rules = apiconv.Slice(p.Findings, apiconv.Finding)
 		}
 	}
 	c := s.Cluster(name)

@@ -52,7 +52,7 @@ func TestTimeline(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b strings.Builder
-			must.NoError(t, report.Write(&b, apiconv.Run(tc.run), tc.cluster))
+			must.NoError(t, report.Write(&b, apiconv.Transition(tc.run), tc.cluster))
 			golden.Equal(t, "testdata/"+name+".txt", b.String())
 		})
 	}
@@ -65,7 +65,7 @@ var errBroken = errors.New("broken pipe")
 func (broken) Write([]byte) (int, error) { return 0, errBroken }
 
 func TestTimelineReturnsTheErrorOfTheWriter(t *testing.T) {
-	if err := report.Write(broken{}, apiconv.Run(failover()), ""); !errors.Is(err, errBroken) {
+	if err := report.Write(broken{}, apiconv.Transition(failover()), ""); !errors.Is(err, errBroken) {
 		t.Errorf("got %v", err)
 	}
 }
