@@ -37,7 +37,7 @@ func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log 
 	}
 	for _, t := range tasks {
 		// Connections of its own: those that wait must not be in the way of a renewal.
-		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{Hedge: task.HedgeDelay, KeepAlive: true})
+		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{HedgeDelay: task.HedgeDelay, KeepAlive: true})
 		var w *task.Worker
 		if err == nil {
 			w, err = task.Open(t, c.StateDir, witnesses, log)

@@ -63,7 +63,7 @@ func (a *witnessAPI) do(ctx context.Context, method, path string, in, out any) e
 			return err
 		}
 	}
-	response, err := witnesses.InTurn(ctx, method, path, body)
+	response, err := witnesses.DoSequential(ctx, method, path, body)
 	if err != nil || out == nil {
 		return err
 	}

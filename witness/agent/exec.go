@@ -84,7 +84,7 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 		case a.HoldsLease || c.kept.Load() != nil:
 		case e.AcquireTimeout == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
 			end(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, why))
-		case leaseclient.RefusalRule(err) == "" && client.Final(err), client.Everywhere(err, client.Rejected):
+		case leaseclient.RefusalRule(err) == "" && client.IsFinal(err), client.AllErrorsMatch(err, client.IsAuthError):
 			end(err)
 		}
 	}

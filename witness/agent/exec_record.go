@@ -201,7 +201,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		} else if err = pending.send(ctx, witnesses); err == nil {
 			_ = os.Remove(path)
 			return nil
-		} else if client.Everywhere(err, client.Rejected) {
+		} else if client.AllErrorsMatch(err, client.IsAuthError) {
 			return err
 		}
 		retry.Sleep(ctx, releasePause)

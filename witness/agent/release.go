@@ -52,7 +52,7 @@ func (p *pendingRelease) send(ctx context.Context, witnesses *leaseclient.Client
 	from := origin{machine: p.Request.MachineID, boot: p.Request.BootID}
 	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Request))
 	rule := leaseclient.RefusalRule(err)
-	if rule == api.RuleLeaseEnded || client.Final(err) && rule != api.RuleLeaseDeferred {
+	if rule == api.RuleLeaseEnded || client.IsFinal(err) && rule != api.RuleLeaseDeferred {
 		return nil
 	}
 	return err
@@ -160,7 +160,7 @@ func (j *releaseJob) releaseCommand(ctx context.Context, witnesses *leaseclient.
 	if err == nil {
 		_ = os.Remove(j.ExecRecord)
 	}
-	if err == nil || client.Everywhere(err, client.Rejected) {
+	if err == nil || client.AllErrorsMatch(err, client.IsAuthError) {
 		j.Releases = nil
 	}
 }
@@ -208,5 +208,5 @@ func releaseService(ctx context.Context, witnesses *leaseclient.Client, config *
 	p.Request.Report.Position = status.Position
 	p.Request.Report.Ready = p.Request.Report.Ready && status.Role == driver.RoleReplica
 	err = p.send(ctx, witnesses)
-	return err == nil || client.Everywhere(err, client.Rejected)
+	return err == nil || client.AllErrorsMatch(err, client.IsAuthError)
 }

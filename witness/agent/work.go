@@ -68,7 +68,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 		var err error
 		if holder.Token, err = h.witnesses.EpochToken(ctx, h.Name, h.Member, holder.Epoch); err == nil {
 			break
-		} else if client.Final(err) { // the lease does not depend on it
+		} else if client.IsFinal(err) { // the lease does not depend on it
 			h.log.Warn("cannot get an epoch token (fencing token), so the promotion and its hooks run without the token", "err", err)
 			break
 		}

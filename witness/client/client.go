@@ -2,7 +2,7 @@
 // may import it.
 //
 // A [Client] knows all witnesses, and uses whichever one has a quorum. [Client.Fence] and [Client.Events]
-// cover the common tasks. [Client.Race] and [Client.InTurn] call any other operation, and [Client.Send]
+// cover the common tasks. [Client.DoHedged] and [Client.DoSequential] call any other operation, and [Client.Send]
 // calls one particular witness. A refusal by the witnesses is an [*api.Error].
 package client
 
@@ -37,12 +37,12 @@ type Identity struct {
 
 // Options tune a [Client]. The zero value is usable.
 type Options struct {
-	// Hedge is how long [Client.Race] waits for one witness before it also calls the next one. With 0,
+	// HedgeDelay is how long [Client.DoHedged] waits for one witness before it also calls the next one. With 0,
 	// it calls the next witness only after a failure.
-	Hedge time.Duration
-	// Again is the interval at which [Client.Race] calls the witnesses again while a request is still
+	HedgeDelay time.Duration
+	// RetryInterval is the interval at which [Client.DoHedged] calls the witnesses again while a request is still
 	// pending, because an election may have ended meanwhile. With 0, each witness is called once.
-	Again time.Duration
+	RetryInterval time.Duration
 	// KeepAlive reuses connections.
 	KeepAlive bool
 	// Dial opens the connections. It may be nil.
@@ -65,7 +65,7 @@ type Client struct {
 // connection. The error lists every URL and file that cannot be used.
 func New(urls []string, id Identity, o Options) (*Client, error) {
 	var faults []error
-	c := &Client{hedge: o.Hedge, again: o.Again, token: id.Token}
+	c := &Client{hedge: o.HedgeDelay, again: o.RetryInterval, token: id.Token}
 	config := cmp.Or(o.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 	if id.CA != "" {
 		config.RootCAs = x509.NewCertPool()

@@ -17,25 +17,25 @@ const (
 	rounds = 4
 )
 
-// Race sends a request to one witness after another, at the interval Options.Hedge, so the request can
+// DoHedged sends a request to one witness after another, at the interval Options.HedgeDelay, so the request can
 // arrive more than once. It returns the first successful response or [Final] error. Otherwise the error
 // joins the errors of all witnesses. For a long poll, wait is the time that the path tells a witness to wait.
-func (c *Client) Race(ctx context.Context, method, path string, body []byte, wait time.Duration) ([]byte, error) {
+func (c *Client) DoHedged(ctx context.Context, method, path string, body []byte, wait time.Duration) ([]byte, error) {
 	return c.ask(ctx, Request{Method: method, Path: path, Body: body}, wait, c.hedge)
 }
 
-// Heavy is Race for a request that takes a witness up to work to process. Overloaded witnesses
+// DoHedgedWithBackoff is Race for a request that takes a witness up to work to process. Overloaded witnesses
 // would never catch up if their clients added to the load. The time allowed for the work therefore
 // doubles with each pending request. The slower requests are not cancelled, because that would close
 // their connections.
-func (c *Client) Heavy(method, path string, body []byte, work time.Duration) ([]byte, error) {
+func (c *Client) DoHedgedWithBackoff(method, path string, body []byte, work time.Duration) ([]byte, error) {
 	return c.race(context.Background(), Request{Method: method, Path: path, Body: body}, 0, func(pending int) time.Duration {
 		return c.hedge + min(work<<(pending-1), attemptTime)
 	})
 }
 
-// InTurn is Race, but asks the next witness only when one has failed.
-func (c *Client) InTurn(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+// DoSequential is Race, but asks the next witness only when one has failed.
+func (c *Client) DoSequential(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	return c.ask(ctx, Request{Method: method, Path: path, Body: body}, 0, 0)
 }
 
@@ -84,7 +84,7 @@ func (c *Client) race(
 		case <-hurry:
 			start()
 		case a := <-answers:
-			if a.err == nil || Final(a.err) {
+			if a.err == nil || IsFinal(a.err) {
 				if a.i > 0 {
 					c.urls.Store(new(slices.Concat(urls[a.i:a.i+1], urls[:a.i], urls[a.i+1:])))
 				}
@@ -101,26 +101,26 @@ func (c *Client) race(
 	}
 }
 
-// Final reports whether an error is a refusal that every other witness would give too.
-func Final(err error) bool {
+// IsFinal reports whether an error is a refusal that every other witness would give too.
+func IsFinal(err error) bool {
 	var apiErr *api.Error
 	// Nothing was heard from a witness, or something else answered.
 	if !errors.As(err, &apiErr) {
 		return false
 	}
 	// These speak of the one witness, its contact or its load, and not of the request.
-	return !apiErr.ReadOnly && apiErr.Code != api.CodeNoQuorum && apiErr.Code != api.CodeExhausted && apiErr.Code != api.CodeInternal && !Rejected(err)
+	return !apiErr.ReadOnly && apiErr.Code != api.CodeNoQuorum && apiErr.Code != api.CodeExhausted && apiErr.Code != api.CodeInternal && !IsAuthError(err)
 }
 
-// Rejected reports whether a witness refused the credentials. Another witness may accept them, if it has
+// IsAuthError reports whether a witness refused the credentials. Another witness may accept them, if it has
 // already applied a change of principals or certificates.
-func Rejected(err error) bool {
+func IsAuthError(err error) bool {
 	var apiErr *api.Error
 	return errors.As(err, &apiErr) && (apiErr.Code == api.CodeUnauthenticated || apiErr.Code == api.CodeForbidden)
 }
 
-// Everywhere reports whether a condition holds for the error of every witness that err joins.
-func Everywhere(err error, holds func(error) bool) bool {
+// AllErrorsMatch reports whether a condition holds for the error of every witness that err joins.
+func AllErrorsMatch(err error, holds func(error) bool) bool {
 	joined, ok := err.(interface{ Unwrap() []error })
 	if !ok {
 		return holds(err)

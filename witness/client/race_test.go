@@ -26,8 +26,8 @@ func TestASilentWitnessDoesNotHoldUpTheRace(t *testing.T) {
 		}
 	}))
 	defer electing.Close()
-	w := must.Get(client.New([]string{silent.URL, electing.URL}, client.Identity{}, client.Options{Hedge: time.Millisecond, Again: 50 * time.Millisecond}))(t)
-	must.Get(w.Race(t.Context(), http.MethodGet, "/", nil, 0))(t)
+	w := must.Get(client.New([]string{silent.URL, electing.URL}, client.Identity{}, client.Options{HedgeDelay: time.Millisecond, RetryInterval: 50 * time.Millisecond}))(t)
+	must.Get(w.DoHedged(t.Context(), http.MethodGet, "/", nil, 0))(t)
 }
 
 // Overloaded witnesses respond late. Each repetition of a request makes that worse.
@@ -41,9 +41,9 @@ func TestHeavyRequestsBackOff(t *testing.T) {
 			time.AfterFunc(5*time.Second, func() { _, _ = io.WriteString(server, "HTTP/1.1 204 No Content\r\n\r\n") })
 			return client, nil
 		}
-		manner := client.Options{Hedge: 200 * time.Millisecond, Again: 400 * time.Millisecond, Dial: dial}
+		manner := client.Options{HedgeDelay: 200 * time.Millisecond, RetryInterval: 400 * time.Millisecond, Dial: dial}
 		w := must.Get(client.New([]string{"http://w1", "http://w2", "http://w3"}, client.Identity{}, manner))(t)
-		must.Get(w.Heavy(http.MethodGet, "/", nil, time.Second))(t)
+		must.Get(w.DoHedgedWithBackoff(http.MethodGet, "/", nil, time.Second))(t)
 		must.Equal(t, requests.Load(), 3, "as the number of requests")
 		time.Sleep(time.Minute) // The slower requests must end before the test does.
 	})

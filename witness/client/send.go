@@ -104,7 +104,7 @@ func (c *Client) call(ctx context.Context, r Request, wait time.Duration, out an
 		if err == nil {
 			return json.Unmarshal(body, out)
 		}
-		if Final(err) || Everywhere(err, isPermanent) {
+		if IsFinal(err) || AllErrorsMatch(err, isPermanent) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil { // Otherwise err would only repeat the error of ctx.
@@ -121,5 +121,5 @@ func isPermanent(err error) bool {
 	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	refusal, isRefused := errors.AsType[*api.Error](err)
 	hasNoKeysLeft := isRefused && refusal.Rule == api.RuleRequestKeys
-	return isUntrusted || hasNoKeysLeft || Rejected(err)
+	return isUntrusted || hasNoKeysLeft || IsAuthError(err)
 }

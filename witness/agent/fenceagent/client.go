@@ -26,7 +26,7 @@ type quorumClient struct{ *client.Client }
 
 func newClient(o options) (*quorumClient, error) {
 	// A new connection each time: one that was open when the network broke would cost an attempt.
-	w, err := client.New(o.urls, client.Identity{CA: o.caFile, Cert: o.certFile, Key: o.keyFile, TokenFile: o.tokenFile}, client.Options{Hedge: stagger})
+	w, err := client.New(o.urls, client.Identity{CA: o.caFile, Cert: o.certFile, Key: o.keyFile, TokenFile: o.tokenFile}, client.Options{HedgeDelay: stagger})
 	return &quorumClient{w}, err
 }
 
@@ -42,7 +42,7 @@ func (c *quorumClient) get(ctx context.Context, path string, query url.Values, w
 	// A witness that is cut off may still show a node as off that has been started since.
 	query.Set("consistent", "1")
 	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
-		return c.Race(ctx, http.MethodGet, path+"?"+query.Encode(), nil, wait)
+		return c.DoHedged(ctx, http.MethodGet, path+"?"+query.Encode(), nil, wait)
 	}, out)
 }
 
@@ -55,7 +55,7 @@ func (c *quorumClient) post(ctx context.Context, path string, order, out any) er
 	}
 	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
 		// No race here: the read before has put a witness that answers in front.
-		return c.InTurn(ctx, http.MethodPost, path, body)
+		return c.DoSequential(ctx, http.MethodPost, path, body)
 	}, out)
 }
 
@@ -74,7 +74,7 @@ func (c *quorumClient) until(ctx context.Context, try func(context.Context) ([]b
 			}
 			return nil
 		}
-		if client.Final(err) || client.Everywhere(err, client.Rejected) {
+		if client.IsFinal(err) || client.AllErrorsMatch(err, client.IsAuthError) {
 			return err
 		}
 		select {

@@ -36,7 +36,7 @@ type Client struct {
 
 // New reads the files of the configuration, and returns all its faults at once. It calls nobody.
 func New(c Config) (*Client, error) {
-	w, err := client.New(c.Witnesses, c.Identity, client.Options{Hedge: hedge, Again: 2 * hedge, KeepAlive: true, Dial: c.Dial})
+	w, err := client.New(c.Witnesses, c.Identity, client.Options{HedgeDelay: hedge, RetryInterval: 2 * hedge, KeepAlive: true, Dial: c.Dial})
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (c *Client) AloneHolder(ctx context.Context, name string) (string, error) {
 }
 
 func (c *Client) do(ctx context.Context, method, path string, body []byte, out any) error {
-	raw, err := c.witnesses.Race(ctx, method, path, body, 0)
+	raw, err := c.witnesses.DoHedged(ctx, method, path, body, 0)
 	if err != nil {
 		return err
 	}
@@ -102,14 +102,14 @@ func RefusalRule(err error) string {
 	if !ok {
 		return ""
 	}
-	if client.Final(err) {
+	if client.IsFinal(err) {
 		return first.Rule
 	}
 	agrees := func(err error) bool {
 		e, ok := errors.AsType[*api.Error](err)
 		return ok && e.Code == api.CodeForbidden && e.Rule == first.Rule
 	}
-	if client.Everywhere(err, agrees) {
+	if client.AllErrorsMatch(err, agrees) {
 		return first.Rule
 	}
 	return ""

@@ -203,7 +203,7 @@ func checkWitness(ctx context.Context, witness string, identity client.Identity,
 	if err != nil {
 		return err
 	}
-	_, err = client.Race(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(cluster), nil, checkTimeout)
+	_, err = client.DoHedged(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(cluster), nil, checkTimeout)
 	return err
 }
 

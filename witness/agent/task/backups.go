@@ -79,8 +79,8 @@ func (w *Worker) reportBackups(ctx context.Context, newest func(context.Context)
 				r = api.BackupReport{Host: w.Host, Error: textutil.Clip(fault.Error())}
 			}
 			body, _ := json.Marshal(r) // of texts and a number
-			_, err := w.witnesses.Race(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)
-			retry.Sleep(ctx, textutil.Either(err == nil || client.Final(err), time.Until(next), 10*time.Second))
+			_, err := w.witnesses.DoHedged(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)
+			retry.Sleep(ctx, textutil.Either(err == nil || client.IsFinal(err), time.Until(next), 10*time.Second))
 		}
 	}
 }

@@ -88,13 +88,13 @@ func (w *Worker) Run(ctx context.Context) {
 				w.log.Warn("cannot get the recovery plan tasks for this host from the witnesses. The agent keeps trying", "err", err)
 			}
 			said = "trouble"
-			retry.Sleep(ctx, textutil.Either(client.Final(err) || client.Everywhere(err, client.Rejected), 10*pause, pause))
+			retry.Sleep(ctx, textutil.Either(client.IsFinal(err) || client.AllErrorsMatch(err, client.IsAuthError), 10*pause, pause))
 		}
 	}
 }
 
 func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (index uint64, works []api.Task, err error) {
-	raw, err := w.witnesses.Race(ctx, http.MethodGet, "/v1/clusters/"+w.Cluster+"/tasks?host="+w.Host+"&"+how, nil, wait)
+	raw, err := w.witnesses.DoHedged(ctx, http.MethodGet, "/v1/clusters/"+w.Cluster+"/tasks?host="+w.Host+"&"+how, nil, wait)
 	var body struct {
 		Index uint64
 		Tasks []api.Task
@@ -118,12 +118,12 @@ func (w *Worker) report(ctx context.Context, work api.Task, out api.TaskOutcome)
 	path := fmt.Sprintf("/v1/clusters/%s/tasks/%d/%s", w.Cluster, work.Execution, url.PathEscape(work.Step.ID))
 	for !errors.Is(context.Cause(ctx), errOver) {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
-		_, err := w.witnesses.Race(call, http.MethodPost, path, body, 0)
+		_, err := w.witnesses.DoHedged(call, http.MethodPost, path, body, 0)
 		cancel()
-		if client.Final(err) {
+		if client.IsFinal(err) {
 			w.log.Warn("the witnesses rejected the result of a recovery plan step", "key", work.Key, "err", err)
 		}
-		if retry.Sleep(ctx, textutil.Either(err == nil, 0, pause)); err == nil || client.Final(err) || ctx.Err() != nil {
+		if retry.Sleep(ctx, textutil.Either(err == nil, 0, pause)); err == nil || client.IsFinal(err) || ctx.Err() != nil {
 			return
 		}
 	}
