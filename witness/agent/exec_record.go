@@ -74,7 +74,7 @@ type execStore struct {
 }
 
 func openExecStore(e *Exec, log *slog.Logger) (*execStore, error) {
-	boot, _, err := epoch.Clock()
+	boot, _, err := epoch.BootClock()
 	s := &execStore{dir: e.StateDir, log: log}
 	s.record = execRecord{Witnesses: e.Client.Witnesses, Lease: e.Lease, Member: e.Member, BootID: boot}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {

@@ -28,7 +28,7 @@ var machineFiles = []string{"/etc/machine-id", "/sys/class/dmi/id/product_uuid"}
 // change at a reboot, so it is part of the boot only. It tells a file system snapshot from the
 // original when both are used on one kernel, as by two containers.
 func readOrigin(dir string) (origin, error) {
-	bootID, _, err := epoch.Clock()
+	bootID, _, err := epoch.BootClock()
 	if err != nil {
 		return origin{}, err
 	}

@@ -33,7 +33,7 @@ func ReadLeaseState(dir, lease string) (s LeaseState, left time.Duration, err er
 	if err == nil {
 		err = json.Unmarshal(raw, &s)
 	}
-	boot, now, unknown := epoch.Clock() // after the file, which may be read slowly
+	boot, now, unknown := epoch.BootClock() // after the file, which may be read slowly
 	if err = errors.Join(err, unknown); err != nil || s.BootID != boot {
 		s.MayHaveWritten = true // the file is not synced, and may have said more
 	} else if s.HoldsLease && now < s.Expiry {
@@ -60,7 +60,7 @@ func (d *disk) load() (r core.Record, rebooted bool, err error) {
 	}
 	s, _, unread := ReadLeaseState(d.dir, d.state.Lease)
 	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, MayHaveWritten: s.MayHaveWritten && len(session) > 0}
-	d.state.BootID, _, err = epoch.Clock()
+	d.state.BootID, _, err = epoch.BootClock()
 	return d.saved, s.BootID != d.state.BootID && !errors.Is(unread, os.ErrNotExist), err
 }
 

@@ -275,7 +275,7 @@ func (b *Backup) VerifySigner(file string) error {
 	if err != nil {
 		return err
 	}
-	keys, err := epoch.ReadKeys(raw)
+	keys, err := epoch.ParseKeys(raw)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}

@@ -28,16 +28,16 @@ func (s signer) token(t testing.TB, tok Token) string {
 	t.Helper()
 	tok.Witness = s.key.Witness
 	payload := must.Get(tok.Payload(s.key.ID))(t)
-	return Join(payload, ed25519.Sign(s.private, payload))
+	return AppendSignature(payload, ed25519.Sign(s.private, payload))
 }
 
 func TestVerify(t *testing.T) {
 	w1, w2 := newSigner("w1"), newSigner("w2")
 	retired := w2.key
 	retired.Until = 9
-	good := w1.token(t, Token{Cluster: "pg", Epoch: 7, Holder: "pg1", Valid: 15000, Nonce: "n"})
-	want := Want{Cluster: "pg", Holder: "pg1", Nonce: "n", MinEpoch: 7}
-	if tok, err := Verify(good+"\n", []Key{w2.key, w1.key}, want); err != nil || tok.Epoch != 7 || tok.For() != 15*time.Second {
+	good := w1.token(t, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: "n"})
+	want := Expected{Cluster: "pg", Primary: "pg1", Nonce: "n", MinEpoch: 7}
+	if tok, err := Verify(good+"\n", []Key{w2.key, w1.key}, want); err != nil || tok.Epoch != 7 || tok.Lifetime() != 15*time.Second {
 		t.Fatal(tok, err)
 	}
 	parts := strings.Split(good, ".")
@@ -45,21 +45,21 @@ func TestVerify(t *testing.T) {
 	for name, c := range map[string]struct {
 		text string
 		keys []Key
-		want Want
+		want Expected
 		err  error
 	}{
 		"unknown key":    {good, []Key{w2.key}, want, ErrForged},
 		"no keys":        {good, nil, want, ErrForged},
-		"retired key":    {w2.token(t, Token{Cluster: "pg"}), []Key{retired}, Want{}, ErrForged},
+		"retired key":    {w2.token(t, Token{Cluster: "pg"}), []Key{retired}, Expected{}, ErrForged},
 		"another's name": {good, []Key{{Witness: "w9", ID: w1.key.ID, Public: w1.key.Public}}, want, ErrForged},
 		"no algorithm":   {none + "." + parts[1] + ".", []Key{w1.key}, want, ErrForged},
 		"changed":        {parts[0] + "." + parts[1][:20] + "A" + parts[1][21:] + "." + parts[2], []Key{w1.key}, want, ErrForged},
 		"empty":          {"", []Key{w1.key}, want, ErrForged},
 		"four parts":     {good + ".x", []Key{w1.key}, want, ErrForged},
-		"cluster":        {good, []Key{w1.key}, Want{Cluster: "other"}, ErrOther},
-		"holder":         {good, []Key{w1.key}, Want{Holder: "pg2"}, ErrOther},
-		"question":       {good, []Key{w1.key}, Want{Nonce: "m"}, ErrOther},
-		"epoch":          {good, []Key{w1.key}, Want{MinEpoch: 8}, ErrStale},
+		"cluster":        {good, []Key{w1.key}, Expected{Cluster: "other"}, ErrMismatch},
+		"holder":         {good, []Key{w1.key}, Expected{Primary: "pg2"}, ErrMismatch},
+		"question":       {good, []Key{w1.key}, Expected{Nonce: "m"}, ErrMismatch},
+		"epoch":          {good, []Key{w1.key}, Expected{MinEpoch: 8}, ErrStale},
 	} {
 		if tok, err := Verify(c.text, c.keys, c.want); !errors.Is(err, c.err) || tok != nil {
 			t.Errorf("%s: %v, %v", name, tok, err)
@@ -70,43 +70,43 @@ func TestVerify(t *testing.T) {
 func TestReceiptAges(t *testing.T) {
 	w1 := newSigner("w1")
 	keys := []Key{w1.key}
-	r := must.Get(Ask())(t)
-	r.Token = w1.token(t, Token{Cluster: "pg", Epoch: 7, Holder: "pg1", Valid: 15000, Nonce: r.Nonce})
+	r := must.Get(NewReceipt())(t)
+	r.Token = w1.token(t, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: r.Nonce})
 	path := filepath.Join(t.TempDir(), "run", "pg.token")
 	must.NoError(t, r.Save(path))
-	r = must.Get(Load(path))(t)
+	r = must.Get(LoadReceipt(path))(t)
 	for name, c := range map[string]struct {
 		boot string
 		age  time.Duration
 		ok   bool
 	}{
-		"at once":                {r.Boot, 0, true},
-		"in time":                {r.Boot, 14999 * time.Millisecond, true},
-		"late":                   {r.Boot, 15 * time.Second, false},
-		"before it was asked":    {r.Boot, -time.Millisecond, false},
+		"at once":                {r.BootID, 0, true},
+		"in time":                {r.BootID, 14999 * time.Millisecond, true},
+		"late":                   {r.BootID, 15 * time.Second, false},
+		"before it was asked":    {r.BootID, -time.Millisecond, false},
 		"after another start":    {"another", time.Second, false},
 		"asked on no known boot": {"", time.Second, false},
 	} {
-		if _, err := r.check(keys, Want{}, c.boot, r.Asked+c.age); (err == nil) != c.ok || err != nil && !errors.Is(err, ErrStale) {
+		if _, err := r.check(keys, Expected{}, c.boot, r.RequestedAt+c.age); (err == nil) != c.ok || err != nil && !errors.Is(err, ErrStale) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	replayed := *r
 	replayed.Nonce = "of a later question"
-	if _, err := replayed.Check(keys, Want{}); !errors.Is(err, ErrOther) {
+	if _, err := replayed.Check(keys, Expected{}); !errors.Is(err, ErrMismatch) {
 		t.Errorf("an old answer to a new question: %v", err)
 	}
-	if _, err := r.Check(keys, Want{}); err != nil && !errors.Is(err, ErrStale) { // stale if this machine is very slow
+	if _, err := r.Check(keys, Expected{}); err != nil && !errors.Is(err, ErrStale) { // stale if this machine is very slow
 		t.Error(err)
 	}
 }
 
 func TestSeen(t *testing.T) {
-	s := Seen(filepath.Join(t.TempDir(), "lib", "epochs.json"))
+	s := HighWaterFile(filepath.Join(t.TempDir(), "lib", "epochs.json"))
 	var wg sync.WaitGroup
 	for epoch := range uint64(20) {
 		wg.Go(func() {
-			if err := s.Raise("pg", epoch+1); err != nil && !errors.Is(err, ErrStale) {
+			if err := s.Advance("pg", epoch+1); err != nil && !errors.Is(err, ErrStale) {
 				t.Error(err)
 			}
 		})
@@ -115,20 +115,20 @@ func TestSeen(t *testing.T) {
 	if got, err := s.Epoch("pg"); err != nil || got != 20 {
 		t.Errorf("the highest epoch is %d, %v", got, err)
 	}
-	if err := s.Raise("pg", 19); !errors.Is(err, ErrStale) {
+	if err := s.Advance("pg", 19); !errors.Is(err, ErrStale) {
 		t.Errorf("a lower epoch: %v", err)
 	}
-	if err := errors.Join(s.Raise("pg", 20), s.Raise("other", 1)); err != nil {
+	if err := errors.Join(s.Advance("pg", 20), s.Advance("other", 1)); err != nil {
 		t.Error(err)
 	}
 }
 
 func FuzzVerify(f *testing.F) {
 	w1 := newSigner("w1")
-	good := w1.token(f, Token{Cluster: "pg", Epoch: 7, Holder: "pg1", Valid: 15000, Nonce: "n"})
+	good := w1.token(f, Token{Cluster: "pg", Epoch: 7, Primary: "pg1", ValidMillis: 15000, Nonce: "n"})
 	f.Add(good)
 	f.Fuzz(func(t *testing.T, text string) {
-		if tok, err := Verify(text, []Key{w1.key}, Want{}); err == nil && strings.TrimSpace(text) != good {
+		if tok, err := Verify(text, []Key{w1.key}, Expected{}); err == nil && strings.TrimSpace(text) != good {
 			t.Errorf("another token is taken: %q %+v", text, tok)
 		}
 	})

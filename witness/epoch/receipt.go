@@ -14,28 +14,28 @@ import (
 
 // Receipt is a token together with when this machine asked for it.
 type Receipt struct {
-	Token string        `json:"token"`
-	Nonce string        `json:"nonce"`
-	Boot  string        `json:"boot"`  // id of the boot in which it was asked for
-	Asked time.Duration `json:"asked"` // since that boot, suspended time included
+	Token       string        `json:"token"`
+	Nonce       string        `json:"nonce"`
+	BootID      string        `json:"boot"`  // id of the boot in which it was asked for
+	RequestedAt time.Duration `json:"asked"` // since that boot, suspended time included
 }
 
-// Clock returns the id of the present boot, and CLOCK_BOOTTIME: the time since, suspended time included.
-func Clock() (boot string, now time.Duration, err error) { return clock() }
+// BootClock returns the id of the present boot, and CLOCK_BOOTTIME: the time since, suspended time included.
+func BootClock() (boot string, now time.Duration, err error) { return clock() }
 
-// Ask returns a receipt without a token: take it before the question is sent.
-func Ask() (*Receipt, error) {
+// NewReceipt returns a receipt without a token: take it before the question is sent.
+func NewReceipt() (*Receipt, error) {
 	boot, now, err := clock()
 	if err != nil {
 		return nil, err
 	}
 	nonce := make([]byte, 16)
 	_, _ = rand.Read(nonce) // never fails
-	return &Receipt{Nonce: hex.EncodeToString(nonce), Boot: boot, Asked: now}, nil
+	return &Receipt{Nonce: hex.EncodeToString(nonce), BootID: boot, RequestedAt: now}, nil
 }
 
 // Check checks the token as [Verify] does, and that it is still good here and now.
-func (r *Receipt) Check(keys []Key, want Want) (*Token, error) {
+func (r *Receipt) Check(keys []Key, want Expected) (*Token, error) {
 	boot, now, err := clock()
 	if err != nil {
 		return nil, err
@@ -43,8 +43,8 @@ func (r *Receipt) Check(keys []Key, want Want) (*Token, error) {
 	return r.check(keys, want, boot, now)
 }
 
-func (r *Receipt) check(keys []Key, want Want, boot string, now time.Duration) (*Token, error) {
-	if r.Nonce == "" || r.Boot == "" {
+func (r *Receipt) check(keys []Key, want Expected, boot string, now time.Duration) (*Token, error) {
+	if r.Nonce == "" || r.BootID == "" {
 		return nil, fmt.Errorf("%w. Its age cannot be checked, because there is no record of when the token was requested", ErrStale)
 	}
 	want.Nonce = r.Nonce
@@ -52,17 +52,17 @@ func (r *Receipt) check(keys []Key, want Want, boot string, now time.Duration) (
 	if err != nil {
 		return nil, err
 	}
-	switch age := now - r.Asked; {
-	case boot != r.Boot:
+	switch age := now - r.RequestedAt; {
+	case boot != r.BootID:
 		return nil, fmt.Errorf("%w. It was requested before the last reboot, or on another host. Request a new token", ErrStale)
-	case age < 0 || age >= t.For():
-		return nil, fmt.Errorf("%w. It was requested %s ago and was valid for %s. Request a new token", ErrStale, age.Round(time.Millisecond), t.For())
+	case age < 0 || age >= t.Lifetime():
+		return nil, fmt.Errorf("%w. It was requested %s ago and was valid for %s. Request a new token", ErrStale, age.Round(time.Millisecond), t.Lifetime())
 	}
 	return t, nil
 }
 
-// Load reads a receipt from a file.
-func Load(path string) (*Receipt, error) {
+// LoadReceipt reads a receipt from a file.
+func LoadReceipt(path string) (*Receipt, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err

@@ -8,19 +8,19 @@ import (
 	"path/filepath"
 )
 
-// Seen is a file with the highest epoch of each cluster that this machine has
+// HighWaterFile is a file with the highest epoch of each cluster that this machine has
 // seen. It must survive a restart of the machine.
-type Seen string
+type HighWaterFile string
 
 // Epoch returns the highest epoch of a cluster that was seen; 0 = none.
-func (s Seen) Epoch(cluster string) (uint64, error) {
+func (s HighWaterFile) Epoch(cluster string) (uint64, error) {
 	all, err := s.read()
 	return all[cluster], err
 }
 
-// Raise records an epoch. If a higher one has been seen it returns an error that
+// Advance records an epoch. If a higher one has been seen it returns an error that
 // wraps ErrStale. Others that use the same file at the same time wait.
-func (s Seen) Raise(cluster string, epoch uint64) error {
+func (s HighWaterFile) Advance(cluster string, epoch uint64) error {
 	if err := os.MkdirAll(filepath.Dir(string(s)), 0o755); err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (s Seen) Raise(cluster string, epoch uint64) error {
 	return replace(string(s), all)
 }
 
-func (s Seen) read() (map[string]uint64, error) {
+func (s HighWaterFile) read() (map[string]uint64, error) {
 	all := map[string]uint64{}
 	raw, err := os.ReadFile(string(s))
 	if errors.Is(err, os.ErrNotExist) {

@@ -13,21 +13,21 @@ import (
 
 // Why a token is refused. Errors of this package wrap one of them.
 var (
-	ErrForged = errors.New("the token is not signed by a trusted witness") // or it is no token
-	ErrStale  = errors.New("the token is stale")                           // too old, of another boot, or of a lower epoch
-	ErrOther  = errors.New("the token does not match the expected values") // another cluster, member or question
+	ErrForged   = errors.New("the token is not signed by a trusted witness") // or it is no token
+	ErrStale    = errors.New("the token is stale")                           // too old, of another boot, or of a lower epoch
+	ErrMismatch = errors.New("the token does not match the expected values") // another cluster, member or question
 )
 
 // Token says that a member held a cluster when it was asked for.
 type Token struct {
-	Cluster string `json:"cluster"`
-	Epoch   uint64 `json:"epoch"`
-	Holder  string `json:"primary"` // the member
-	Host    string `json:"host"`    // on which it runs
-	Issued  int64  `json:"issued"`  // Unix milliseconds, for people: never compare it
-	Valid   int64  `json:"valid"`   // milliseconds for which it is good, counted by who asked
-	Nonce   string `json:"nonce"`   // as the question had it
-	Witness string `json:"witness"`
+	Cluster     string `json:"cluster"`
+	Epoch       uint64 `json:"epoch"`
+	Primary     string `json:"primary"` // the member
+	Host        string `json:"host"`    // on which it runs
+	Issued      int64  `json:"issued"`  // Unix milliseconds, for people: never compare it
+	ValidMillis int64  `json:"valid"`   // milliseconds for which it is good, counted by who asked
+	Nonce       string `json:"nonce"`   // as the question had it
+	Witness     string `json:"witness"`
 }
 
 // Key is a public key of a witness, as `witnessctl audit keys -o json` has it.
@@ -38,8 +38,8 @@ type Key struct {
 	Until   uint64 `json:"until,omitempty"` // not 0: it signs no more
 }
 
-// ReadKeys reads the output of `witnessctl audit keys -o json`.
-func ReadKeys(raw []byte) ([]Key, error) {
+// ParseKeys reads the output of `witnessctl audit keys -o json`.
+func ParseKeys(raw []byte) ([]Key, error) {
 	var body struct {
 		Keys []Key `json:"keys"`
 	}
@@ -49,10 +49,10 @@ func ReadKeys(raw []byte) ([]Key, error) {
 	return body.Keys, nil
 }
 
-// Want is what a token has to say. Empty members are not looked at.
-type Want struct {
+// Expected is what a token has to say. Empty members are not looked at.
+type Expected struct {
 	Cluster  string
-	Holder   string
+	Primary  string
 	Nonce    string
 	MinEpoch uint64
 }
@@ -80,8 +80,8 @@ func (t *Token) Payload(key string) ([]byte, error) {
 	return []byte(encoding.EncodeToString(head) + "." + encoding.EncodeToString(body)), nil
 }
 
-// Join makes a token of its payload and the signature.
-func Join(payload, signature []byte) string {
+// AppendSignature makes a token of its payload and the signature.
+func AppendSignature(payload, signature []byte) string {
 	return string(payload) + "." + encoding.EncodeToString(signature)
 }
 
@@ -89,8 +89,8 @@ func Join(payload, signature []byte) string {
 const maxToken = 8 << 10
 
 // Verify checks who signed a token and what it says. It cannot tell how old a
-// token is: [Receipt.Check] does. The error wraps ErrForged, ErrOther or ErrStale.
-func Verify(text string, keys []Key, want Want) (*Token, error) {
+// token is: [Receipt.Check] does. The error wraps ErrForged, ErrMismatch or ErrStale.
+func Verify(text string, keys []Key, want Expected) (*Token, error) {
 	parts := strings.SplitN(strings.TrimSpace(text), ".", 4)
 	if len(parts) != 3 || len(text) > maxToken {
 		return nil, fmt.Errorf("%w. The value does not have the format of a token", ErrForged)
@@ -110,11 +110,11 @@ func Verify(text string, keys []Key, want Want) (*Token, error) {
 	}
 	switch {
 	case want.Cluster != "" && t.Cluster != want.Cluster:
-		return nil, fmt.Errorf("%w. It is for cluster %s, not %s", ErrOther, t.Cluster, want.Cluster)
-	case want.Holder != "" && t.Holder != want.Holder:
-		return nil, fmt.Errorf("%w. It names %s as the primary of %s, not %s", ErrOther, t.Holder, t.Cluster, want.Holder)
+		return nil, fmt.Errorf("%w. It is for cluster %s, not %s", ErrMismatch, t.Cluster, want.Cluster)
+	case want.Primary != "" && t.Primary != want.Primary:
+		return nil, fmt.Errorf("%w. It names %s as the primary of %s, not %s", ErrMismatch, t.Primary, t.Cluster, want.Primary)
 	case want.Nonce != "" && t.Nonce != want.Nonce:
-		return nil, fmt.Errorf("%w. It was issued for a different request (nonce)", ErrOther)
+		return nil, fmt.Errorf("%w. It was issued for a different request (nonce)", ErrMismatch)
 	case t.Epoch < want.MinEpoch:
 		return nil, fmt.Errorf("%w. It is for epoch %d, but a later promotion has already raised the epoch to %d", ErrStale, t.Epoch, want.MinEpoch)
 	}
@@ -150,5 +150,5 @@ func decodePart(s string, out any) error {
 	return json.NewDecoder(bytes.NewReader(raw)).Decode(out)
 }
 
-// For returns for how long the token is good.
-func (t *Token) For() time.Duration { return time.Duration(t.Valid) * time.Millisecond }
+// Lifetime returns for how long the token is good.
+func (t *Token) Lifetime() time.Duration { return time.Duration(t.ValidMillis) * time.Millisecond }

@@ -162,8 +162,8 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochToke
 		return out, err
 	}
 	t := epoch.Token{
-		Cluster: in.Cluster, Epoch: s.Cluster(in.Cluster).Epoch, Holder: in.Member, Host: host,
-		Issued: time.Now().UnixMilli(), Valid: epochTime.Milliseconds(), Nonce: in.Nonce, Witness: a.b.NodeInfo().Name,
+		Cluster: in.Cluster, Epoch: s.Cluster(in.Cluster).Epoch, Primary: in.Member, Host: host,
+		Issued: time.Now().UnixMilli(), ValidMillis: epochTime.Milliseconds(), Nonce: in.Nonce, Witness: a.b.NodeInfo().Name,
 	}
 	var payload []byte
 	_, sig := a.opts.Sign(func(key string) []byte {
@@ -171,5 +171,5 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochToke
 		return payload
 	})
 	signature, undecoded := base64.StdEncoding.DecodeString(sig)
-	return api.EpochTokenBody{Meta: a.meta(s), Token: epoch.Join(payload, signature), Epoch: t.Epoch, ValidFor: api.Duration(t.For())}, cmp.Or(err, undecoded)
+	return api.EpochTokenBody{Meta: a.meta(s), Token: epoch.AppendSignature(payload, signature), Epoch: t.Epoch, ValidFor: api.Duration(t.Lifetime())}, cmp.Or(err, undecoded)
 }

@@ -37,20 +37,20 @@ func (f *epochFlags) path(cluster string) string {
 }
 
 // check checks a token, and that no higher epoch has been seen.
-func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Want) (*epoch.Token, error)) (*epoch.Token, error) {
+func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Expected) (*epoch.Token, error)) (*epoch.Token, error) {
 	raw, err := os.ReadFile(f.keys)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the public keys of the witnesses. Create the file with `witnessctl audit keys -o json`. Cause: %w", err)
 	}
-	keys, err := epoch.ReadKeys(raw)
+	keys, err := epoch.ParseKeys(raw)
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the public keys of the witnesses from %s: %w", f.keys, err)
 	}
-	t, err := verify(keys, epoch.Want{Cluster: cluster, Holder: f.member})
+	t, err := verify(keys, epoch.Expected{Cluster: cluster, Primary: f.member})
 	if err == nil {
-		err = epoch.Seen(f.seen).Raise(cluster, t.Epoch)
+		err = epoch.HighWaterFile(f.seen).Advance(cluster, t.Epoch)
 	}
-	if errors.Is(err, epoch.ErrForged) || errors.Is(err, epoch.ErrStale) || errors.Is(err, epoch.ErrOther) {
+	if errors.Is(err, epoch.ErrForged) || errors.Is(err, epoch.ErrStale) || errors.Is(err, epoch.ErrMismatch) {
 		return nil, &exitError{ExitRefused, err}
 	}
 	return t, err
@@ -135,7 +135,7 @@ const askPause = 500 * time.Millisecond
 func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.Duration) (*epoch.Receipt, error) {
 	until := time.Now().Add(wait)
 	for {
-		r, err := epoch.Ask() // before the question, or the token could be older than it seems
+		r, err := epoch.NewReceipt() // before the question, or the token could be older than it seems
 		if err != nil {
 			return nil, err
 		}
@@ -159,7 +159,7 @@ func (a *app) verifyEpoch(c *cobra.Command) action {
 	var f epochFlags
 	f.flags(c)
 	return func(_ context.Context, args []string) error {
-		r, err := epoch.Load(f.path(args[0]))
+		r, err := epoch.LoadReceipt(f.path(args[0]))
 		if err != nil {
 			return err
 		}
@@ -175,20 +175,20 @@ func (a *app) admitEpoch(c *cobra.Command) action {
 	var f epochFlags
 	f.memory(c)
 	return func(_ context.Context, args []string) error {
-		t, err := f.check(args[0], func(keys []epoch.Key, want epoch.Want) (*epoch.Token, error) {
+		t, err := f.check(args[0], func(keys []epoch.Key, want epoch.Expected) (*epoch.Token, error) {
 			return epoch.Verify(args[1], keys, want)
 		})
 		if err != nil {
 			return err
 		}
 		return a.print(t, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is admitted as the primary of %s. Its token has epoch %d, and this machine has seen no later promotion\n", t.Holder, t.Cluster, t.Epoch)
+			fmt.Fprintf(w, "%s is admitted as the primary of %s. Its token has epoch %d, and this machine has seen no later promotion\n", t.Primary, t.Cluster, t.Epoch)
 		})
 	}
 }
 
 func (a *app) printToken(t *epoch.Token) error {
 	return a.print(t, func(w io.Writer) {
-		fmt.Fprintf(w, "%s on %s is the primary of %s in epoch %d (signed by %s)\n", t.Holder, t.Host, t.Cluster, t.Epoch, t.Witness)
+		fmt.Fprintf(w, "%s on %s is the primary of %s in epoch %d (signed by %s)\n", t.Primary, t.Host, t.Cluster, t.Epoch, t.Witness)
 	})
 }
