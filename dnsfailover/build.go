@@ -22,7 +22,7 @@ type ZoneSpec struct {
 	NegativeTTL uint32
 	NSTTL       uint32  // seconds; default DefaultNSTTL
 	Records     []RRset // static records; a TTL of 0 means that of the zone
-	// Keys sign the zone (DNSSEC), from about SignedAt on for SignatureLife.
+	// Keys sign the zone (DNSSEC), from about SignedAt on for SignatureValidity.
 	Keys     []SigningKey
 	SignedAt time.Time
 }
@@ -35,8 +35,8 @@ type Target struct {
 	// Fenced means powered off, or about to be, by the state that the view shows.
 	// No answer names a fenced target or one of its addresses.
 	Fenced bool
-	// Data are further records, as those of PoolTarget. The names of the roles that it has show them.
-	Data map[string]string
+	// Records are further records, as those of PoolTarget. The names of the roles that it has show them.
+	Records map[string]string
 }
 
 // RolePolicy says what the names of one role answer when there is nothing good to
@@ -89,7 +89,7 @@ type ClusterView struct {
 // The view is never nil. The error joins the faults that Build found; each names
 // what it left out of the view.
 func Build(index uint64, zones []ZoneSpec, clusters []ClusterView, pools ...PoolView) (*View, error) {
-	return NewEditor(zones, clusters).View(index, zones, pools, nil)
+	return NewViewBuilder(zones, clusters).View(index, zones, pools, nil)
 }
 
 // addPools publishes the records of all pools; at has the place of each zone.

@@ -11,7 +11,7 @@ import (
 // values returns the values of one set of a view; ok is false without the set.
 func values(view *View, name string, typ uint16) (list []string, ok bool) {
 	for _, z := range view.Zones {
-		for rs := range z.Sets() {
+		for rs := range z.RRsets() {
 			if rs.Name == name && rs.Type == typ {
 				return rs.Values, true
 			}
@@ -76,7 +76,7 @@ func TestBuildSettings(t *testing.T) {
 	checkValues(t, view, "_mysql._tcp.replica.pg.example.test.", dns.TypeSRV, "0 1 3306 pg2.pg.example.test.",
 		"0 1 3306 pg3.pg.example.test.", "0 1 6000 far.pg.example.test.")
 	checkValues(t, view, "far.pg.example.test.", dns.TypeA, "10.0.0.9")
-	for rs := range view.Zones[0].Sets() {
+	for rs := range view.Zones[0].RRsets() {
 		if rs.Managed && rs.TTL != 60 {
 			t.Errorf("%s has the TTL %d, want the zone's", rs.Name, rs.TTL)
 		}

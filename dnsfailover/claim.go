@@ -35,7 +35,7 @@ func (s *staticRecords) claim(pool string, sets []RRset) error {
 			for _, at := range s.at[name] {
 				rs := &s.zone.Records[at]
 				same := name == set.Name && (rs.Type == set.Type || rs.Type == dns.TypeCNAME || set.Type == dns.TypeCNAME)
-				if !s.gone[at] && (same || rs.GivesAway(set.Name)) {
+				if !s.gone[at] && (same || rs.Delegates(set.Name)) {
 					s.gone[at] = true
 					faults = append(faults, fmt.Errorf("record %s %s is not served because the name belongs to pool %s", rs.Name, typeName(rs.Type), pool))
 				}

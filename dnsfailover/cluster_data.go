@@ -13,7 +13,7 @@ func CheckCluster(c ClusterView) []error {
 	b := clusterBuild{c: &c, zone: &zone, origin: fqdn(c.Name + "." + zone.Name)}
 	b.further(b.role(rolePrimary, nil, nil, RolePolicy{}), rolePrimary, nil, nil, RolePolicy{}) // the other role has the same
 	for _, t := range c.Members {
-		b.faults = append(b.faults, checkData(zone.Name, rolePrimary+"."+b.origin, "cluster "+c.Name+", member "+t.Name, t.Data)...)
+		b.faults = append(b.faults, checkData(zone.Name, rolePrimary+"."+b.origin, "cluster "+c.Name+", member "+t.Name, t.Records)...)
 	}
 	return b.faults
 }
@@ -25,10 +25,10 @@ func (b *clusterBuild) further(sets []RRset, role string, now, last []Target, p 
 	of := map[string]further{}
 	var all []further
 	for t := range b.c.targets() {
-		if len(t.Data) == 0 || of[fold(t.Name)] != nil {
+		if len(t.Records) == 0 || of[fold(t.Name)] != nil {
 			continue
 		}
-		f, err := readData(owner, t.Data)
+		f, err := readData(owner, t.Records)
 		if err != nil && role == rolePrimary {
 			b.faults = append(b.faults, named("cluster "+b.c.Name+", member "+t.Name, err))
 		}

@@ -64,7 +64,7 @@ func TestDig(t *testing.T) {
 		{args: "+norec +keepopen +tcp mail.example.test A www.example.test A no.example.test A", want: []string{`192\.0\.2\.25`, `192\.0\.2\.80`, `NXDOMAIN`}},
 	} {
 		t.Run(tt.args, func(t *testing.T) {
-			source.SetContact(tt.age)
+			source.SetQuorumContactAge(tt.age)
 			out := dig(t, addr, strings.Fields(tt.args)...)
 			for _, re := range append(tt.want, "^") {
 				if !regexp.MustCompile(re).MatchString(out) {

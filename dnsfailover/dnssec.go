@@ -28,22 +28,22 @@ type SigningKey struct {
 	// SEP marks a key that the parent's DS record names: a key signing key, or the one
 	// key for all (CSK).
 	SEP bool
-	// Published keys are in the DNSKEY set without signing: one that comes or goes in
+	// PublishOnly keys are in the DNSKEY set without signing: one that comes or goes in
 	// a roll-over (RFC 7583).
-	Published bool
-	// Unnamed keys sign, and are left out of the CDS and CDNSKEY records: their DS record
+	PublishOnly bool
+	// OmitCDS keys sign, and are left out of the CDS and CDNSKEY records: their DS record
 	// does not belong into the parent zone yet, or any more.
-	Unnamed bool
-	// Ending keys sign, and the CDS and CDNSKEY records ask the parent zone to delete all DS
+	OmitCDS bool
+	// DeleteDS keys sign, and the CDS and CDNSKEY records ask the parent zone to delete all DS
 	// records (RFC 8078 section 4), unless another key is named.
-	Ending bool
+	DeleteDS bool
 }
 
 // How long signatures are valid, counted from the begin of the day of Zone.SignedAt, so
 // that changes of one day share their signatures. Inception lies before that for clocks
-// that are slow. Whoever makes views moves SignedAt on long before SignatureLife is over.
+// that are slow. Whoever makes views moves SignedAt on long before SignatureValidity is over.
 const (
-	SignatureLife = 14 * 24 * time.Hour
+	SignatureValidity = 14 * 24 * time.Hour
 
 	signPeriod   = 24 * time.Hour
 	signBackdate = 6 * time.Hour
@@ -154,9 +154,9 @@ func (k SigningKey) DS(zone string) (string, error) {
 	return ds.String(), nil
 }
 
-// NamedBy says whether a DS record of the parent zone names a key, by SHA-256 or SHA-384: others do
+// MatchesDS says whether a DS record of the parent zone names a key, by SHA-256 or SHA-384: others do
 // not count for everybody who validates (RFC 8624 section 3.3).
-func (k SigningKey) NamedBy(ds *dns.DS) bool {
+func (k SigningKey) MatchesDS(ds *dns.DS) bool {
 	loaded, err := k.load(dns.CanonicalName(ds.Hdr.Name), DefaultNSTTL)
 	if err != nil || ds.DigestType != dns.SHA256 && ds.DigestType != dns.SHA384 {
 		return false
@@ -181,7 +181,7 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 		}
 		zs.keys = append(zs.keys, loaded)
 		zs.dnskeys = append(zs.dnskeys, loaded.record)
-		sep = sep || k.SEP && !k.Published
+		sep = sep || k.SEP && !k.PublishOnly
 	}
 	if len(faults) == 0 && !sep {
 		faults = append(faults, fmt.Errorf("zone %s has no active key-signing key. "+
@@ -199,7 +199,7 @@ func (zs *zoneSigner) signers(typ uint16) []*loadedKey {
 	var sep, zone []*loadedKey
 	for i := range zs.keys {
 		switch k := &zs.keys[i]; {
-		case k.Published:
+		case k.PublishOnly:
 		case k.SEP:
 			sep = append(sep, k)
 		default:
@@ -218,8 +218,8 @@ func (zs *zoneSigner) keySets(ttl uint32) []*set {
 	ending := false
 	for i := range zs.keys {
 		k := &zs.keys[i]
-		ending = ending || k.Ending
-		if k.SEP && !k.Published && !k.Unnamed && !k.Ending {
+		ending = ending || k.DeleteDS
+		if k.SEP && !k.PublishOnly && !k.OmitCDS && !k.DeleteDS {
 			cds = append(cds, k.record.ToDS(dns.SHA256).ToCDS())
 			cdnskey = append(cdnskey, k.record.ToCDNSKEY())
 		}
@@ -262,7 +262,7 @@ func (zs *zoneSigner) signWith(k *loadedKey, rrs []dns.RR) (*dns.RRSIG, error) {
 		Hdr:       dns.RR_Header{Ttl: rrs[0].Header().Ttl},
 		Algorithm: k.record.Algorithm, KeyTag: k.tag, SignerName: zs.apex,
 		Inception:  zs.period - uint32(signBackdate/time.Second),
-		Expiration: zs.period + uint32(SignatureLife/time.Second),
+		Expiration: zs.period + uint32(SignatureValidity/time.Second),
 	}
 	return sig, sig.Sign(k.signer, rrs)
 }

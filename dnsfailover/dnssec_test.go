@@ -152,7 +152,7 @@ func TestRollOver(t *testing.T) {
 		keys[i] = must.Get(NewSigningKey("example.test", i == 3))(t)
 	}
 	zsk1, zsk2, ksk2 := keys[0], keys[1], keys[3]
-	published := func(k SigningKey) SigningKey { k.Published = true; return k }
+	published := func(k SigningKey) SigningKey { k.PublishOnly = true; return k }
 	for name, tt := range map[string]struct {
 		keys         []SigningKey
 		dnskeys, ofA int // keys in the set, signatures of an A set
@@ -216,7 +216,7 @@ func TestFastPathAgreesOnASignedZone(t *testing.T) {
 func TestEndingKeyAsksForDeletion(t *testing.T) {
 	zones := benchZones()
 	zones[0].Keys = testKeys(t)
-	zones[0].Keys[0].Ending = true
+	zones[0].Keys[0].DeleteDS = true
 	ix := mustIndex(t, zones)
 	for typ, want := range map[uint16][]byte{dns.TypeCDS: {0, 0, 0, 0, 0}, dns.TypeCDNSKEY: {0, 0, 3, 0, 0}} {
 		a := resolve(ix, 0, in("example.test.", typ), true)
@@ -235,9 +235,9 @@ func TestEndingKeyAsksForDeletion(t *testing.T) {
 // there is. TXT is the type that stands for the others, and may be one of them.
 func TestWithdrawnTextsAreDenied(t *testing.T) {
 	at := time.Date(2026, 12, 17, 10, 0, 0, 0, time.UTC)
-	pg1 := Target{Name: "pg1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, Fenced: true, Data: map[string]string{"note TXT": "here", "note MX": "1 mail"}}
+	pg1 := Target{Name: "pg1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, Fenced: true, Records: map[string]string{"note TXT": "here", "note MX": "1 mail"}}
 	cluster := ClusterView{Name: "pg", Zone: "example.test", Members: []Target{pg1}}
-	pool := PoolView{Name: "texts", Record: "texts", Zone: "example.test", All: []PoolTarget{{Name: "a", Data: map[string]string{"TXT": "a", "MX": "1 a"}}}}
+	pool := PoolView{Name: "texts", Record: "texts", Zone: "example.test", AllTargets: []PoolTarget{{Name: "a", Records: map[string]string{"TXT": "a", "MX": "1 a"}}}}
 	ix := mustCompile(t, buildAt(t, 42, []ZoneSpec{{Name: "example.test", NS: []NameServer{{Name: "ns"}}, Keys: testKeys(t), SignedAt: at}}, []ClusterView{cluster}, pool))
 	for _, name := range []string{"note.primary.pg.example.test.", "texts.example.test."} {
 		for _, typ := range []uint16{dns.TypeTXT, dns.TypeMX, dns.TypeA} {
@@ -272,16 +272,16 @@ func TestDenialsAreTrueAtRandom(t *testing.T) {
 		zones[0].Keys, zones[0].SignedAt = testKeys(t), time.Now()
 		for i := range clusters {
 			for j := range clusters[i].Members {
-				clusters[i].Members[j].Data = data()
+				clusters[i].Members[j].Records = data()
 			}
 		}
 		var pools []PoolView
 		for i := range 3 {
-			p := PoolView{Name: fmt.Sprint("p", i), Record: fmt.Sprint("p", i), Zone: "example.test", Policy: g.policy(), Choice: []Choice{ChoiceSame, ChoiceWeighted}[g.IntN(2)]}
+			p := PoolView{Name: fmt.Sprint("p", i), Record: fmt.Sprint("p", i), Zone: "example.test", Policy: g.policy(), RoutingPolicy: []RoutingPolicy{RoutingUniform, RoutingWeighted}[g.IntN(2)]}
 			for j := range 3 {
-				p.All = append(p.All, PoolTarget{Name: fmt.Sprint(j), Addrs: g.addrs(), Fenced: g.IntN(3) == 0, Data: data()})
+				p.AllTargets = append(p.AllTargets, PoolTarget{Name: fmt.Sprint(j), Addrs: g.addrs(), Fenced: g.IntN(3) == 0, Records: data()})
 			}
-			p.Targets, p.Last = p.All[:g.IntN(4)], p.All[g.IntN(4):]
+			p.Targets, p.LastTargets = p.AllTargets[:g.IntN(4)], p.AllTargets[g.IntN(4):]
 			pools = append(pools, p)
 		}
 		view, _ := Build(1, zones, clusters, pools...)

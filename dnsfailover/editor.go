@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// Editor makes one view after the other for the same zones and clusters. Each is what [Build] would make, and
+// ViewBuilder makes one view after the other for the same zones and clusters. Each is what [Build] would make, and
 // shares with the one before what has not changed. It is for one goroutine at a time; its views are for all.
 // What it is given must not be changed afterwards.
-type Editor struct {
+type ViewBuilder struct {
 	clusters []*cluster // in the order given, also those that are not published
 	rosters  map[string]*roster
 	changed  map[int]bool // clusters that the next view has to look at
@@ -42,9 +42,9 @@ type roster struct {
 	place    map[string]int32 // by label
 }
 
-// NewEditor begins with these clusters. The names and TTLs of the zones hold for all of its views.
-func NewEditor(zones []ZoneSpec, clusters []ClusterView) *Editor {
-	e := &Editor{
+// NewViewBuilder begins with these clusters. The names and TTLs of the zones hold for all of its views.
+func NewViewBuilder(zones []ZoneSpec, clusters []ClusterView) *ViewBuilder {
+	e := &ViewBuilder{
 		rosters: map[string]*roster{}, changed: map[int]bool{}, faults: map[int]error{},
 		fenced: map[int][]netip.Addr{}, bits: make([]uint64, len(clusters)),
 	}
@@ -72,7 +72,7 @@ func NewEditor(zones []ZoneSpec, clusters []ClusterView) *Editor {
 	return e
 }
 
-func (e *Editor) enrol(c *cluster, zone *Zone) error {
+func (e *ViewBuilder) enrol(c *cluster, zone *Zone) error {
 	if zone == nil {
 		return fmt.Errorf("cluster %q is not published because zone %q does not exist", c.view.Name, c.view.Zone)
 	}
@@ -87,8 +87,8 @@ func (e *Editor) enrol(c *cluster, zone *Zone) error {
 	return nil
 }
 
-// Set replaces the cluster that was at place i for NewEditor. Its name and its zone must be the same.
-func (e *Editor) Set(i int, c ClusterView) {
+// SetCluster replaces the cluster that was at place i for NewViewBuilder. Its name and its zone must be the same.
+func (e *ViewBuilder) SetCluster(i int, c ClusterView) {
 	old, view := e.clusters[i], c.clone()
 	if reflect.DeepEqual(&old.view, &view) {
 		return
@@ -97,7 +97,7 @@ func (e *Editor) Set(i int, c ClusterView) {
 	e.touch(i)
 }
 
-func (e *Editor) touch(i int) {
+func (e *ViewBuilder) touch(i int) {
 	addrs := e.clusters[i].view.fencedAddrs()
 	e.changed[i], e.fences = true, e.fences || !slices.Equal(addrs, e.fenced[i])
 	if delete(e.fenced, i); len(addrs) > 0 {
@@ -107,7 +107,7 @@ func (e *Editor) touch(i int) {
 
 // View makes the view at one log index, with the faults of [Build]. off are further addresses to withhold: those of
 // fenced hosts that belong to no cluster and no pool.
-func (e *Editor) View(index uint64, zones []ZoneSpec, pools []PoolView, off []netip.Addr) (*View, error) {
+func (e *ViewBuilder) View(index uint64, zones []ZoneSpec, pools []PoolView, off []netip.Addr) (*View, error) {
 	specs := slices.Clone(zones)
 	for i := range specs {
 		specs[i] = specs[i].lasting()
@@ -139,10 +139,10 @@ func (e *Editor) View(index uint64, zones []ZoneSpec, pools []PoolView, off []ne
 }
 
 // fence finds the addresses that are withheld, and the clusters for which that is news. It returns those that came or went.
-func (e *Editor) fence() []netip.Addr {
+func (e *ViewBuilder) fence() []netip.Addr {
 	banned := make(addrSet, len(e.banned))
 	for i := range e.pools {
-		for _, t := range e.pools[i].All {
+		for _, t := range e.pools[i].AllTargets {
 			if t.Fenced {
 				banned.add(t.Addrs)
 			}
@@ -166,7 +166,7 @@ func (e *Editor) fence() []netip.Addr {
 }
 
 // settle completes the clusters that have changed, and puts them into copies of their rosters.
-func (e *Editor) settle() {
+func (e *ViewBuilder) settle() {
 	copied := map[*roster]bool{}
 	for i := range e.changed {
 		c := e.clusters[i]
@@ -189,7 +189,7 @@ func (e *Editor) settle() {
 }
 
 // buildZones makes all that is not below the name of a cluster.
-func (e *Editor) buildZones() {
+func (e *ViewBuilder) buildZones() {
 	var faults []error
 	e.zones, e.from, e.named, e.unreadable = nil, nil, addrSet{}, false
 	at := make(map[string]int, len(e.specs))

@@ -21,13 +21,13 @@ type fixture struct {
 	clusters []ClusterView
 	pools    []PoolView
 	off      []netip.Addr
-	editor   *Editor
+	editor   *ViewBuilder
 	server   *Server
 }
 
 func newFixture(t *testing.T, zones []ZoneSpec, clusters []ClusterView) *fixture {
-	s := newServer(t, Config{Source: new(StaticSource), Transfer: Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}})
-	return &fixture{zones: zones, clusters: clusters, editor: NewEditor(zones, clusters), server: s}
+	s := newServer(t, Config{Source: new(StaticSource), Transfer: TransferConfig{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}})
+	return &fixture{zones: zones, clusters: clusters, editor: NewViewBuilder(zones, clusters), server: s}
 }
 
 func (w *fixture) publish() (*published, error) {
@@ -40,14 +40,14 @@ func (w *fixture) publish() (*published, error) {
 // whole compiles the fixture from nothing and without branches: all sets are records of their zone, and every
 // fenced address is withheld from all of them.
 func (w *fixture) whole(t *testing.T) (*index, error) {
-	e := NewEditor(w.zones, w.clusters)
+	e := NewViewBuilder(w.zones, w.clusters)
 	view, err := e.View(w.index, w.zones, w.pools, w.off)
 	for _, c := range e.clusters {
 		c.banned, c.withheld = e.banned, e.withheld
 	}
 	for i := range view.Zones {
 		z := &view.Zones[i]
-		z.Records, z.roster = slices.Collect(z.Sets()), roster{}
+		z.Records, z.roster = slices.Collect(z.RRsets()), roster{}
 	}
 	return mustCompile(t, view), err
 }
@@ -60,7 +60,7 @@ func (w *fixture) change(t *testing.T, g gen) {
 		w.off = g.addrs()
 	case 1:
 		all := []PoolTarget{{Name: "a", Addrs: g.addrs(), Fenced: g.IntN(3) == 0}, {Name: "b", Addrs: g.addrs()}}
-		w.pools = []PoolView{{Name: "p", Zone: z.Name, Record: "c1", Choice: ChoiceWeighted, All: all, Targets: all[g.IntN(3):]}}
+		w.pools = []PoolView{{Name: "p", Zone: z.Name, Record: "c1", RoutingPolicy: RoutingWeighted, AllTargets: all, Targets: all[g.IntN(3):]}}
 	case 2:
 		name := []string{"c0", "c0a", "x.c0a", "x.c1", "a"}[g.IntN(5)]
 		z.Records = append(zones[0].Records[:g.IntN(8)], RRset{Name: name, Type: dns.TypeMX, Values: []string{"1 primary.c0"}},
@@ -69,19 +69,19 @@ func (w *fixture) change(t *testing.T, g gen) {
 		z.Keys, z.SignedAt = testKeys(t)[:g.IntN(2)], time.Unix(1e9+g.Int64N(2)*1e5, 0)
 	case 4:
 		copy(clusters, w.clusters)
-		w.clusters, w.editor = clusters, NewEditor(w.zones, clusters)
+		w.clusters, w.editor = clusters, NewViewBuilder(w.zones, clusters)
 		return
 	case 5:
 		clusters[0].Name = c.Name
 		*c = clusters[0]
 	case 6:
-		c.Primary = &Target{Name: "z", Addrs: g.addrs(), Data: map[string]string{"* TXT": "any", "HTTPS": fmt.Sprint("1 . ipv4hint=10.0.0.", g.IntN(12))}}
+		c.Primary = &Target{Name: "z", Addrs: g.addrs(), Records: map[string]string{"* TXT": "any", "HTTPS": fmt.Sprint("1 . ipv4hint=10.0.0.", g.IntN(12))}}
 	case 7, 8:
 		c.Replicas = g.targets()
 	default:
 		c.Primary, c.Epoch = g.maybe(), c.Epoch+1
 	}
-	w.editor.Set(i, w.clusters[i])
+	w.editor.SetCluster(i, w.clusters[i])
 }
 
 // However a server came to a view, and whatever it was asked on the way, it answers, denies and transfers as one that
@@ -137,7 +137,7 @@ func TestChangeCostsWhatChanged(t *testing.T) {
 		w, c := newFixture(t, zones, clusters), clusters[5]
 		return testing.AllocsPerRun(10, func() {
 			c.Primary, c.Epoch = &c.Members[c.Epoch%2], c.Epoch+1
-			w.editor.Set(5, c)
+			w.editor.SetCluster(5, c)
 			_, _ = w.publish()
 			w.off = addrs(fmt.Sprint("10.9.0.", c.Epoch)) // a host that no static record names
 			_, _ = w.publish()

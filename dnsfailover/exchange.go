@@ -55,7 +55,7 @@ func relative(name, apex string) string {
 // ImportZone takes the static records out of a zone file of another name server. What the
 // witnesses make themselves is left out, and each such line is noted: the SOA and NS records
 // of the apex, the addresses of declared name servers, and DNSSEC records.
-func ImportZone(zone ZoneSpec, text string) (records []RRset, notes, faults []RecordFault) {
+func ImportZone(zone ZoneSpec, text string) (records []RRset, notes, faults []RecordError) {
 	r := newRecordReader(zone)
 	if r.zone != nil {
 		r.foreign = r.zone.made

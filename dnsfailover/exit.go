@@ -7,8 +7,8 @@ import (
 	"github.com/miekg/dns"
 )
 
-// GivesAway says whether a set delegates a name, or leads it elsewhere by a DNAME above it.
-func (rs *RRset) GivesAway(name string) bool {
+// Delegates says whether a set delegates a name, or leads it elsewhere by a DNAME above it.
+func (rs *RRset) Delegates(name string) bool {
 	leaves := rs.Type == dns.TypeNS || rs.Type == dns.TypeDS || rs.Type == dns.TypeDNAME
 	return leaves && within(name, rs.Name)
 }

@@ -193,7 +193,7 @@ func TestStaleNodeTakesTheSlowPath(t *testing.T) {
 	if m := unpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeSuccess || len(m.Answer) == 0 {
 		t.Fatalf("in touch: %v", m)
 	}
-	source.SetContact(time.Hour)
+	source.SetQuorumContactAge(time.Hour)
 	if m := unpack(t, ask(packet, testClient)); m.Rcode != dns.RcodeServerFailure {
 		t.Errorf("out of touch: %v", m)
 	}

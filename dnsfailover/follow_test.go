@@ -11,7 +11,7 @@ import (
 func richCluster() ClusterView {
 	c := benchCluster()
 	for i, name := range []string{"pg1", "pg2"} {
-		c.Members[i].Data = map[string]string{
+		c.Members[i].Records = map[string]string{
 			"MX": "10 " + name + ".pg", "_patroni._tcp SRV": "0 0 8008 " + name + ".pg\n1 0 8009 " + name + ".pg", "console CNAME": name + ".console.other.test.",
 			"HTTPS": "1 . port=8008", "TXT": `"rack of ` + name + `"`,
 		}
@@ -75,8 +75,8 @@ func TestClusterDataFaults(t *testing.T) {
 	}
 	c := richCluster()
 	c.Primary = nil
-	c.Members[0].Data = map[string]string{"NS": "a", "a b MX": "1 a", "CNAME": "x.other.test.", "MX": "mail", "_postgresql._tcp SRV": "0 0 1 x"}
-	c.Members[1].Data = map[string]string{"WHAT": "1", "x CNAME": "b b", "x TXT": "y", "mx": "10 mail"}
+	c.Members[0].Records = map[string]string{"NS": "a", "a b MX": "1 a", "CNAME": "x.other.test.", "MX": "mail", "_postgresql._tcp SRV": "0 0 1 x"}
+	c.Members[1].Records = map[string]string{"WHAT": "1", "x CNAME": "b b", "x TXT": "y", "mx": "10 mail"}
 	var all strings.Builder
 	for _, f := range CheckCluster(c) {
 		all.WriteString(f.Error() + "\n")
@@ -97,11 +97,11 @@ func TestClusterDataFaults(t *testing.T) {
 // The targets of a pool may spell a type differently, and one that is not answered yet is checked as well.
 func TestPoolDataOfAllTargets(t *testing.T) {
 	a, b := poolTarget("a", "198.51.100.1"), poolTarget("b", "198.51.100.2")
-	a.Data, b.Data = map[string]string{"MX": "10 a"}, map[string]string{"mx": "10 b"}
-	p := PoolView{Name: "p", Zone: "example.test", Record: "p", Targets: []PoolTarget{b}, All: []PoolTarget{a, b}}
+	a.Records, b.Records = map[string]string{"MX": "10 a"}, map[string]string{"mx": "10 b"}
+	p := PoolView{Name: "p", Zone: "example.test", Record: "p", Targets: []PoolTarget{b}, AllTargets: []PoolTarget{a, b}}
 	view := buildAt(t, 1, benchZones(), nil, p)
 	checkValues(t, view, "p.example.test.", dns.TypeMX, "10 b")
-	p.All = []PoolTarget{{Name: "a", Data: map[string]string{"CNAME": "a", "NS": "x"}}, {Name: "b", Data: map[string]string{"CNAME": "b b"}}}
+	p.AllTargets = []PoolTarget{{Name: "a", Records: map[string]string{"CNAME": "a", "NS": "x"}}, {Name: "b", Records: map[string]string{"CNAME": "b b"}}}
 	if faults := CheckPools(benchZones()[0], []PoolView{p})[0]; len(faults) != 2 || !strings.Contains(faults[1].Error(), `value "b b"`) {
 		t.Errorf("a target that is answered later: %v", faults)
 	}

@@ -4,19 +4,19 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Lead is a static record that sends clients on to another name.
-type Lead struct {
+// Reference is a static record that sends clients on to another name.
+type Reference struct {
 	Line   int // of the text, from 1: where the set of the record begins
 	Name   string
 	Type   string
 	Target string // lower case, with a final dot
 }
 
-// Leads returns the CNAME, MX and SRV records in a text without faults; see [ParseRecords].
-func Leads(zone ZoneSpec, text string) []Lead {
+// References returns the CNAME, MX and SRV records in a text without faults; see [ParseRecords].
+func References(zone ZoneSpec, text string) []Reference {
 	r := newRecordReader(zone)
 	r.read(text)
-	var out []Lead
+	var out []Reference
 	for i := range r.sets {
 		for _, rr := range r.sets[i].rrs {
 			target := ""
@@ -30,15 +30,15 @@ func Leads(zone ZoneSpec, text string) []Lead {
 			default:
 				continue
 			}
-			out = append(out, Lead{r.lines[i], r.sets[i].Name, typeName(r.sets[i].Type), fqdn(target)})
+			out = append(out, Reference{r.lines[i], r.sets[i].Name, typeName(r.sets[i].Type), fqdn(target)})
 		}
 	}
 	return out
 }
 
-// Misses returns a function that says whether a name would lie in a zone of the view and does not exist there. It
+// MissingNameFunc returns a function that says whether a name would lie in a zone of the view and does not exist there. It
 // takes the names of [Lead].
-func (v *View) Misses() func(name string) bool {
+func (v *View) MissingNameFunc() func(name string) bool {
 	ix := v.unsigned()
 	return func(name string) bool {
 		z := ix.zoneOf(name)

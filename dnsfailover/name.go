@@ -18,8 +18,8 @@ func fqdn(name string) string {
 	return dns.CanonicalName(name)
 }
 
-// Canonical returns the one spelling that a name has in an [RRset].
-func Canonical(name string) string { return fqdn(name) }
+// CanonicalName returns the one spelling that a name has in an [RRset].
+func CanonicalName(name string) string { return fqdn(name) }
 
 // respelt writes each escaped character of a name in its one way.
 func respelt(name string) string {

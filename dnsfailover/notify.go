@@ -23,7 +23,7 @@ const (
 type notifier struct {
 	to      Secondary
 	from    netip.Addr // of the server, which the secondary knows as a master; invalid = any
-	key     Key
+	key     TSIGKey
 	log     *slog.Logger
 	wake    chan struct{} // one token: something has changed
 	latest  func() *published

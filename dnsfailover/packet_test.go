@@ -282,7 +282,7 @@ func FuzzPacket(f *testing.F) {
 	f.Fuzz(func(t *testing.T, packet []byte) {
 		query := bytes.Clone(packet)
 		for _, age := range []time.Duration{0, time.Hour} {
-			source.SetContact(age)
+			source.SetQuorumContactAge(age)
 			for _, via := range []transport{transportUDP, transportTCP} {
 				reply, _ := server.handle(packet, via, netip.Addr{}, clock{})
 				checkReply(t, query, reply, via)

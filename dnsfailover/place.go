@@ -67,8 +67,8 @@ func checkAlias(zone *Zone, rs *RRset) error {
 	return nil
 }
 
-// Beside returns the written sets of a zone that can stand beside the declared ones, which may be newer.
-func Beside(spec ZoneSpec, declared, written []RRset) []RRset {
+// CompatibleRecords returns the written sets of a zone that can stand beside the declared ones, which may be newer.
+func CompatibleRecords(spec ZoneSpec, declared, written []RRset) []RRset {
 	spec.Records, spec.Keys = nil, nil
 	zone, _ := buildZone(1, &spec)
 	if zone == nil {

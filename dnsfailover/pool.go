@@ -13,14 +13,14 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Choice says how the answers of a pool differ by client.
-type Choice string
+// RoutingPolicy says how the answers of a pool differ by client.
+type RoutingPolicy string
 
 // The choices.
 const (
-	ChoiceSame     Choice = ""         // they do not
-	ChoiceWeighted Choice = "weighted" // each client network gets one target
-	ChoiceNetwork  Choice = "network"  // by the networks of the targets
+	RoutingUniform  RoutingPolicy = ""         // they do not
+	RoutingWeighted RoutingPolicy = "weighted" // each client network gets one target
+	RoutingNetwork  RoutingPolicy = "network"  // by the networks of the targets
 )
 
 // DefaultPoolMaxStale is how long the names of a pool are answered without a quorum: there
@@ -29,15 +29,15 @@ const DefaultPoolMaxStale = time.Hour
 
 // PoolView is what the state says of one pool of targets.
 type PoolView struct {
-	Name   string
-	Zone   string
-	Record string // name in the zone
-	Index  uint64 // of the entry that chose the targets
-	Choice Choice
+	Name          string
+	Zone          string
+	Record        string // name in the zone
+	Index         uint64 // of the entry that chose the targets
+	RoutingPolicy RoutingPolicy
 	// Targets are answered. Without any the policy applies: Last are those for last-good,
 	// and All those for all; All also says which types exist.
-	Targets, Last, All []PoolTarget
-	Policy             RolePolicy
+	Targets, LastTargets, AllTargets []PoolTarget
+	Policy                           RolePolicy
 }
 
 // PoolTarget is one target of a pool.
@@ -47,15 +47,15 @@ type PoolTarget struct {
 	Fenced   bool
 	Weight   uint32 // default 1
 	Networks []netip.Prefix
-	// Data are further records: "MX" or, below the name of the pool, "_http._tcp SRV", with
+	// Records are further records: "MX" or, below the name of the pool, "_http._tcp SRV", with
 	// one value in each line.
-	Data map[string]string
+	Records map[string]string
 }
 
 // Variant is what some clients get instead of the values of a set.
 type Variant struct {
-	Network netip.Prefix // of ChoiceNetwork
-	Target  string       // of ChoiceWeighted
+	Network netip.Prefix // of RoutingNetwork
+	Target  string       // of RoutingWeighted
 	Weight  uint32       // of Target
 	Values  []string
 }
@@ -78,7 +78,7 @@ func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 	}
 	static := newStaticRecords(z)
 	for i, p := range pools {
-		p.Targets = p.All
+		p.Targets = p.AllTargets
 		sets, err := poolSets(z, &p)
 		clear(static.gone) // each pool hears of all records in its way
 		if err = errors.Join(err, static.claim(p.Name, sets)); err != nil {
@@ -86,8 +86,8 @@ func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 				out[i] = append(out[i], errors.New(line))
 			}
 		}
-		for _, t := range p.All {
-			out[i] = append(out[i], checkData(z.Name, absolute(p.Record, z.Name), "pool "+p.Name+", target "+t.Name, t.Data)...)
+		for _, t := range p.AllTargets {
+			out[i] = append(out[i], checkData(z.Name, absolute(p.Record, z.Name), "pool "+p.Name+", target "+t.Name, t.Records)...)
 		}
 	}
 	return out
@@ -96,8 +96,8 @@ func CheckPools(zone ZoneSpec, pools []PoolView) [][]error {
 // Names returns every name that the pool has records of, its own first.
 func (p *PoolView) Names() []string {
 	out := []string{absolute(p.Record, fqdn(p.Zone))}
-	for _, t := range p.All {
-		for _, declared := range slices.Sorted(maps.Keys(t.Data)) {
+	for _, t := range p.AllTargets {
+		for _, declared := range slices.Sorted(maps.Keys(t.Records)) {
 			if key, err := dataKey(out[0], declared); err == nil && !slices.Contains(out, key.name) {
 				out = append(out, key.name)
 			}
@@ -133,14 +133,14 @@ func (b *poolBuild) keys() ([]setKey, error) {
 	var all []further
 	var faults []error
 	located := false
-	for _, targets := range [][]PoolTarget{b.p.All, b.p.Targets} {
+	for _, targets := range [][]PoolTarget{b.p.AllTargets, b.p.Targets} {
 		for i := range targets {
 			t := &targets[i]
 			located = located || len(t.Addrs) > 0
-			if len(t.Data) == 0 || b.further[t.Name] != nil {
+			if len(t.Records) == 0 || b.further[t.Name] != nil {
 				continue
 			}
-			f, err := readData(b.owner, t.Data)
+			f, err := readData(b.owner, t.Records)
 			if err != nil {
 				faults = append(faults, named("pool "+b.p.Name+", target "+t.Name, err))
 			}
@@ -198,9 +198,9 @@ func (b *poolBuild) set(key setKey) RRset {
 	if len(targets) == 0 {
 		switch p.WhenEmpty {
 		case PolicyLastGood:
-			targets = b.p.Last
+			targets = b.p.LastTargets
 		case PolicyAll:
-			targets = b.p.All
+			targets = b.p.AllTargets
 		case PolicyServFail, PolicyFixed:
 			rs.WhenEmpty = p.WhenEmpty
 		}
@@ -209,14 +209,14 @@ func (b *poolBuild) set(key setKey) RRset {
 	if len(rs.Values) > 0 {
 		rs.WhenEmpty = PolicyNoData
 	}
-	switch b.p.Choice {
-	case ChoiceWeighted:
+	switch b.p.RoutingPolicy {
+	case RoutingWeighted:
 		for i := range targets {
 			if values := b.values(key, targets[i:i+1]); len(values) > 0 && len(targets) > 1 {
 				rs.Variants = append(rs.Variants, Variant{Target: targets[i].Name, Weight: cmp.Or(targets[i].Weight, 1), Values: values})
 			}
 		}
-	case ChoiceNetwork:
+	case RoutingNetwork:
 		b.networks(&rs, key, targets)
 	}
 	return rs

@@ -26,13 +26,13 @@ func benchPools() []PoolView {
 	north, south, rest := poolTarget("north", "198.51.100.11", "10.1.0.0/16"), poolTarget("south", "198.51.100.12", "10.1.128.0/17", "10.2.0.0/16"), poolTarget("rest", "198.51.100.13")
 	site := []PoolTarget{north, south, rest}
 	web := a
-	web.Data = map[string]string{"MX": "10 mail", "_http._tcp SRV": "0 0 80 apps", "HTTPS": "1 . alpn=h2", "TXT": "\"a\"\n\"b\""}
+	web.Records = map[string]string{"MX": "10 mail", "_http._tcp SRV": "0 0 80 apps", "HTTPS": "1 . alpn=h2", "TXT": "\"a\"\n\"b\""}
 	return []PoolView{
-		{Name: "apps", Zone: "example.test", Record: "apps", Index: 40, Targets: []PoolTarget{web}, All: []PoolTarget{web, b, c}},
-		{Name: "share", Zone: "example.test", Record: "share", Choice: ChoiceWeighted, Targets: []PoolTarget{a, b}, All: all},
-		{Name: "near", Zone: "example.test", Record: "near", Choice: ChoiceNetwork, Targets: site, All: site},
-		{Name: "cdn", Zone: "example.test", Record: "cdn", Targets: []PoolTarget{{Name: "x", Data: map[string]string{"CNAME": "share"}}, {Name: "y", Data: map[string]string{"CNAME": "y.other.test."}}}},
-		{Name: "gone", Zone: "example.test", Record: "gone", All: all},
+		{Name: "apps", Zone: "example.test", Record: "apps", Index: 40, Targets: []PoolTarget{web}, AllTargets: []PoolTarget{web, b, c}},
+		{Name: "share", Zone: "example.test", Record: "share", RoutingPolicy: RoutingWeighted, Targets: []PoolTarget{a, b}, AllTargets: all},
+		{Name: "near", Zone: "example.test", Record: "near", RoutingPolicy: RoutingNetwork, Targets: site, AllTargets: site},
+		{Name: "cdn", Zone: "example.test", Record: "cdn", Targets: []PoolTarget{{Name: "x", Records: map[string]string{"CNAME": "share"}}, {Name: "y", Records: map[string]string{"CNAME": "y.other.test."}}}},
+		{Name: "gone", Zone: "example.test", Record: "gone", AllTargets: all},
 	}
 }
 
@@ -73,7 +73,7 @@ func TestPoolWithoutTargets(t *testing.T) {
 		{PolicyFixed, dns.RcodeSuccess, "203.0.113.9"},
 	} {
 		view := buildAt(t, 1, benchZones(), nil, PoolView{
-			Name: "p", Zone: "example.test", Record: "p", Last: []PoolTarget{a, fenced}, All: []PoolTarget{a, fenced},
+			Name: "p", Zone: "example.test", Record: "p", LastTargets: []PoolTarget{a, fenced}, AllTargets: []PoolTarget{a, fenced},
 			Policy: RolePolicy{WhenEmpty: tt.policy, Fallback: addrs("203.0.113.9"), TTL: 9},
 		})
 		got := resolve(mustCompile(t, view), 0, in("p.example.test.", dns.TypeA), false)
@@ -175,9 +175,9 @@ func TestPoolFaults(t *testing.T) {
 	a := poolTarget("a", "198.51.100.1")
 	with := func(data ...string) PoolTarget {
 		t := a
-		t.Data = map[string]string{}
+		t.Records = map[string]string{}
 		for i := 0; i < len(data); i += 2 {
-			t.Data[data[i]] = data[i+1]
+			t.Records[data[i]] = data[i+1]
 		}
 		return t
 	}
@@ -200,7 +200,7 @@ func TestPoolFaults(t *testing.T) {
 		{"x.sub", a, "sub.example.test. NS is not served"},
 	} {
 		var got []string
-		for _, f := range CheckPools(benchZones()[0], []PoolView{{Name: "p", Zone: "example.test", Record: tt.record, All: []PoolTarget{tt.target}}})[0] {
+		for _, f := range CheckPools(benchZones()[0], []PoolView{{Name: "p", Zone: "example.test", Record: tt.record, AllTargets: []PoolTarget{tt.target}}})[0] {
 			got = append(got, f.Error())
 		}
 		if all := strings.Join(got, "\n"); (all == "") != (tt.want == "") || !strings.Contains(all, tt.want) {
@@ -216,11 +216,11 @@ func TestShareOfANetworkIsOneTarget(t *testing.T) {
 	for i := range 3 {
 		targets = append(targets, PoolTarget{
 			Name: fmt.Sprint("t", i), Addrs: addrs(fmt.Sprintf("198.51.100.%d", i), fmt.Sprintf("2001:db8::%d", i)),
-			Data: map[string]string{"TXT": fmt.Sprint("t", i), "_http._tcp SRV": fmt.Sprintf("0 0 %d www", i)},
+			Records: map[string]string{"TXT": fmt.Sprint("t", i), "_http._tcp SRV": fmt.Sprintf("0 0 %d www", i)},
 		})
 	}
 	serve := func(ttl uint32) *index {
-		return mustCompile(t, buildAt(t, 1, benchZones(), nil, PoolView{Name: "p", Zone: "example.test", Record: "share", Choice: ChoiceWeighted, Targets: targets, All: targets, Policy: RolePolicy{TTL: ttl}}))
+		return mustCompile(t, buildAt(t, 1, benchZones(), nil, PoolView{Name: "p", Zone: "example.test", Record: "share", RoutingPolicy: RoutingWeighted, Targets: targets, AllTargets: targets, Policy: RolePolicy{TTL: ttl}}))
 	}
 	good, bad := serve(60), serve(5)
 	for i := range 100 {

@@ -19,26 +19,26 @@ const (
 	maxSpreadSeen = 1000             // resolvers of one change
 )
 
-// Spread is one change of an answer, and who has fetched the new one from this server.
-type Spread struct {
-	Name      string
-	Index     uint64 // log index of the view that brought it
-	At        time.Time
-	TTL       uint32 // of the answer before: how long resolvers may keep it
-	Resolvers []Fetch
-	More      int // resolvers that there was no room for
+// Propagation is one change of an answer, and who has fetched the new one from this server.
+type Propagation struct {
+	Name             string
+	Index            uint64 // log index of the view that brought it
+	At               time.Time
+	PreviousTTL      uint32 // of the answer before: how long resolvers may keep it
+	Resolvers        []ResolverFetch
+	OmittedResolvers int // resolvers that there was no room for
 }
 
-// Fetch is the first question of a resolver after a change.
-type Fetch struct {
+// ResolverFetch is the first question of a resolver after a change.
+type ResolverFetch struct {
 	Resolver netip.Addr
-	After    time.Duration
+	Delay    time.Duration
 }
 
 // spread collects the fetches of one change. Only the names whose answer has changed lately
 // have one, so that all others cost a look at a pointer.
 type spread struct {
-	Spread
+	Propagation
 	mu   sync.Mutex
 	seen map[netip.Addr]time.Duration
 }
@@ -58,7 +58,7 @@ func (w *spread) saw(client netip.Addr) {
 	switch {
 	case after > watchTime:
 	case len(w.seen) >= maxSpreadSeen:
-		w.More++
+		w.OmittedResolvers++
 	default:
 		w.seen[client] = after
 	}
@@ -71,19 +71,19 @@ type spreads struct {
 }
 
 // Propagation returns the latest changes of answers that follow the state, newest first.
-func (s *Server) Propagation() []Spread {
+func (s *Server) Propagation() []Propagation {
 	s.spreads.mu.Lock()
 	list := slices.Clone(s.spreads.list)
 	s.spreads.mu.Unlock()
-	out := make([]Spread, 0, len(list))
+	out := make([]Propagation, 0, len(list))
 	for _, w := range slices.Backward(list) {
 		w.mu.Lock()
-		sp := w.Spread
+		sp := w.Propagation
 		for client, after := range w.seen {
-			sp.Resolvers = append(sp.Resolvers, Fetch{client, after})
+			sp.Resolvers = append(sp.Resolvers, ResolverFetch{client, after})
 		}
 		w.mu.Unlock()
-		slices.SortFunc(sp.Resolvers, func(a, b Fetch) int { return int(a.After - b.After) })
+		slices.SortFunc(sp.Resolvers, func(a, b ResolverFetch) int { return int(a.Delay - b.Delay) })
 		out = append(out, sp)
 	}
 	return out
@@ -96,7 +96,7 @@ func (s *Server) watch(old, next *index) {
 	var fresh []*spread
 	for before, n := range next.changed(old, func() bool { return s.watching.Allow("") }) {
 		if ttl, same := sameAnswers(before, n); !same {
-			fresh = append(fresh, &spread{Spread: Spread{Name: n.name, Index: next.view.Index, At: now, TTL: ttl}, seen: map[netip.Addr]time.Duration{}})
+			fresh = append(fresh, &spread{Propagation: Propagation{Name: n.name, Index: next.view.Index, At: now, PreviousTTL: ttl}, seen: map[netip.Addr]time.Duration{}})
 		}
 		if len(fresh) == maxSpreads {
 			break

@@ -48,7 +48,7 @@ func TestPropagation(t *testing.T) {
 		for _, f := range sp.Resolvers {
 			seen = append(seen, f.Resolver.String())
 		}
-		if got := strings.Join(seen, " "); got != "192.0.2.2 192.0.2.3 192.0.2.4" || sp.Index != 44 || sp.TTL != 5 {
+		if got := strings.Join(seen, " "); got != "192.0.2.2 192.0.2.3 192.0.2.4" || sp.Index != 44 || sp.PreviousTTL != 5 {
 			t.Errorf("%+v", sp)
 		}
 		return
@@ -67,7 +67,7 @@ func TestPropagationHasTheTTLAroundAVacancy(t *testing.T) {
 	var ttls []uint32
 	for _, sp := range s.Propagation() {
 		if sp.Name == "primary.pg.example.test." {
-			ttls = append(ttls, sp.TTL)
+			ttls = append(ttls, sp.PreviousTTL)
 		}
 	}
 	if fmt.Sprint(ttls) != "[5 5]" {
@@ -93,8 +93,8 @@ func TestPropagationIsBounded(t *testing.T) {
 		t.Errorf("%d changes are kept", len(got))
 	}
 	for _, sp := range got {
-		if sp.Index == n.watch.Load().Index && sp.Name == n.watch.Load().Name && (len(sp.Resolvers) != maxSpreadSeen || sp.More != maxSpreadSeen) {
-			t.Errorf("%d resolvers are kept, %d counted", len(sp.Resolvers), sp.More)
+		if sp.Index == n.watch.Load().Index && sp.Name == n.watch.Load().Name && (len(sp.Resolvers) != maxSpreadSeen || sp.OmittedResolvers != maxSpreadSeen) {
+			t.Errorf("%d resolvers are kept, %d counted", len(sp.Resolvers), sp.OmittedResolvers)
 		}
 	}
 }

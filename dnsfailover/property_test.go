@@ -42,7 +42,7 @@ func (g gen) addrs() (out []netip.Addr) {
 
 func (g gen) target() Target {
 	name := fmt.Sprintf("h%d", g.IntN(5))
-	return Target{Name: name, Addrs: g.addrs(), Fenced: g.IntN(4) == 0, Port: uint16(g.IntN(3)), Data: map[string]string{"MX": "1 " + name}}
+	return Target{Name: name, Addrs: g.addrs(), Fenced: g.IntN(4) == 0, Port: uint16(g.IntN(3)), Records: map[string]string{"MX": "1 " + name}}
 }
 
 func (g gen) targets() (out []Target) {

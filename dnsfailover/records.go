@@ -15,8 +15,8 @@ import (
 // without $TTL: such records change by hand, so resolvers may keep them for a while.
 const DefaultStaticTTL = 300
 
-// RecordFault is one thing about the text of a zone's records.
-type RecordFault struct {
+// RecordError is one thing about the text of a zone's records.
+type RecordError struct {
 	Line int // from 1
 	Msg  string
 }
@@ -28,7 +28,7 @@ type RecordFault struct {
 //
 // It returns the sets, ready for [ZoneSpec].Records, and every fault in the order of the
 // lines; a text with faults should not be served.
-func ParseRecords(zone ZoneSpec, text string) ([]RRset, []RecordFault) {
+func ParseRecords(zone ZoneSpec, text string) ([]RRset, []RecordError) {
 	r := newRecordReader(zone)
 	r.read(text)
 	return r.finish()
@@ -44,10 +44,10 @@ type recordReader struct {
 	sets   []RRset
 	lines  []int // of the first record of each set
 	at     map[setKey]int
-	faults []RecordFault
+	faults []RecordError
 	// foreign says why a record of a file from elsewhere is left out; "" keeps it.
 	foreign func(rr dns.RR) string
-	notes   []RecordFault
+	notes   []RecordError
 }
 
 func newRecordReader(spec ZoneSpec) *recordReader {
@@ -63,7 +63,7 @@ func newRecordReader(spec ZoneSpec) *recordReader {
 }
 
 func (r *recordReader) fault(line int, format string, args ...any) {
-	r.faults = append(r.faults, RecordFault{line, fmt.Sprintf(format, args...)})
+	r.faults = append(r.faults, RecordError{line, fmt.Sprintf(format, args...)})
 }
 
 func (r *recordReader) read(text string) {
@@ -215,7 +215,7 @@ func (r *recordReader) record(e entry) {
 	}
 	rr, err := r.parse(text)
 	if err != nil {
-		if slices.ContainsFunc(r.faults, func(f RecordFault) bool { return f.Line == e.line }) {
+		if slices.ContainsFunc(r.faults, func(f RecordError) bool { return f.Line == e.line }) {
 			return // it follows from what was said of this line
 		}
 		r.fault(e.line, "%v", err)
@@ -225,7 +225,7 @@ func (r *recordReader) record(e entry) {
 	rr.Header().Name = name
 	if r.foreign != nil {
 		if why := r.foreign(rr); why != "" {
-			r.notes = append(r.notes, RecordFault{e.line, fmt.Sprintf("%s %s is skipped because %s", name, typeName(rr.Header().Rrtype), why)})
+			r.notes = append(r.notes, RecordError{e.line, fmt.Sprintf("%s %s is skipped because %s", name, typeName(rr.Header().Rrtype), why)})
 			return
 		}
 	}
@@ -292,7 +292,7 @@ func rdata(rr dns.RR) string {
 }
 
 // finish checks the sets with all others known.
-func (r *recordReader) finish() ([]RRset, []RecordFault) {
+func (r *recordReader) finish() ([]RRset, []RecordError) {
 	types := newTypesByName(r.sets)
 	for i := range r.sets {
 		rs := &r.sets[i]
@@ -305,7 +305,7 @@ func (r *recordReader) finish() ([]RRset, []RecordFault) {
 			}
 		}
 	}
-	slices.SortStableFunc(r.faults, func(a, b RecordFault) int { return cmp.Compare(a.Line, b.Line) })
+	slices.SortStableFunc(r.faults, func(a, b RecordError) int { return cmp.Compare(a.Line, b.Line) })
 	return r.sets, r.faults
 }
 

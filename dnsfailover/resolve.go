@@ -31,7 +31,7 @@ type answer struct {
 	authority     []dns.RR
 	additional    []dns.RR
 	glue          bool  // without the additional records the answer is of no use: RFC 9471
-	silent        bool  // not to be sent in a datagram: see PolicySilent
+	silent        bool  // not to be sent in a datagram: see PolicyDrop
 	personal      bool  // other clients may get another answer
 	scope         uint8 // bits of the client's address that it depends on: RFC 7871
 	ede           *extendedError
@@ -180,7 +180,7 @@ func (r *resolution) judge(n *node, s *set) (rrs, sigs []dns.RR, ok bool) {
 		case guard.whenStale == PolicyFixed, guard.whenStale == PolicyNoData:
 			return nil, nil, true
 		}
-		r.out.silent = guard.whenStale == PolicySilent
+		r.out.silent = guard.whenStale == PolicyDrop
 		return nil, nil, false
 	}
 	if guard != nil && r.age > staleNotice {

@@ -187,7 +187,7 @@ func TestBrokenSetIsServFail(t *testing.T) {
 // Silence is for datagrams about managed names, and only without a quorum; TCP tells why.
 func TestSilentWhenStale(t *testing.T) {
 	c := benchCluster()
-	c.PrimaryPolicy.WhenStale = PolicySilent
+	c.PrimaryPolicy.WhenStale = PolicyDrop
 	ix := mustIndex(t, benchZones(), c)
 	for _, tt := range []struct {
 		name string

@@ -8,10 +8,10 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Rewrite makes the changes of an update in the records that updates have written, beside
+// ApplyUpdate makes the changes of an update in the records that updates have written, beside
 // those that are declared. It returns the new records and what changed, in words. The error
 // wraps ErrRefused if a declared record would have to go.
-func Rewrite(zone string, declared, written []RRset, changes []dns.RR) (next []RRset, what string, err error) {
+func ApplyUpdate(zone string, declared, written []RRset, changes []dns.RR) (next []RRset, what string, err error) {
 	w := rewriter{apex: fqdn(zone), declared: declared}
 	for _, rs := range written {
 		rs.rrs = slices.Clone(rs.rrs)

@@ -43,7 +43,7 @@ func (c *cluster) settle() error {
 		}
 	}
 	for t := range c.view.targets() {
-		if len(t.Data) > 0 { // all other values are of our own making
+		if len(t.Records) > 0 { // all other values are of our own making
 			_, c.broken = c.nodes("")
 			break
 		}
@@ -72,10 +72,10 @@ func (c *cluster) addrs() []netip.Addr {
 	out := append(append(make([]netip.Addr, 0, 8), c.view.PrimaryPolicy.Fallback...), c.view.ReplicaPolicy.Fallback...)
 	for t := range c.view.targets() {
 		out = append(out, t.Addrs...)
-		if len(t.Data) == 0 {
+		if len(t.Records) == 0 {
 			continue
 		}
-		data, _ := readData(rolePrimary+"."+c.origin(), t.Data) // what is faulty is not served
+		data, _ := readData(rolePrimary+"."+c.origin(), t.Records) // what is faulty is not served
 		for key, values := range data {
 			for _, v := range values {
 				found, _ := addrsIn(c.zone.Name, key, v)
@@ -106,8 +106,8 @@ func (c ClusterView) clone() ClusterView {
 	return c
 }
 
-// Sets yields all sets of the zone: its Records, and then those of its clusters.
-func (z *Zone) Sets() iter.Seq[RRset] {
+// RRsets yields all sets of the zone: its Records, and then those of its clusters.
+func (z *Zone) RRsets() iter.Seq[RRset] {
 	return func(yield func(RRset) bool) {
 		for sets, next := z.Records, 0; ; next++ {
 			for i := range sets {
@@ -154,7 +154,7 @@ func (z *Zone) clearRecords() error {
 	var faults []error
 	z.Records = slices.DeleteFunc(z.Records, func(rs RRset) bool {
 		c := z.above(rs.Name)
-		if c == nil && rs.GivesAway(rs.Name) {
+		if c == nil && rs.Delegates(rs.Name) {
 			if i, ok := z.place[strings.TrimSuffix(rs.Name, "."+z.Name)]; ok || rs.Name == z.Name {
 				c = z.clusters[i]
 			}

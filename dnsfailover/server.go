@@ -33,24 +33,24 @@ type Config struct {
 	// TLSAddrs are served over TLS (RFC 7858) with the certificate of TLS.
 	TLSAddrs []string
 	TLS      *tls.Config
-	// MaxTCP is how many TCP connections may be open at once, beside those of secondaries; default 512.
+	// MaxTCPConns is how many TCP connections may be open at once, beside those of secondaries; default 512.
 	// An older one makes room for one more (RFC 7766, section 6.2.3).
-	MaxTCP int
-	// TCPIdle is how long a TCP connection may wait for the rest of a query, or
+	MaxTCPConns int
+	// TCPIdleTimeout is how long a TCP connection may wait for the rest of a query, or
 	// for the next one; default 10 s.
-	TCPIdle time.Duration
+	TCPIdleTimeout time.Duration
 	// RateLimit is how many replies per second one network (/24, /56) gets about
 	// one name over UDP without a valid cookie; 0 means no limit.
 	RateLimit uint32
 	// Transfer says who may take whole zones.
-	Transfer Transfer
+	Transfer TransferConfig
 	// Updates says who may write records.
-	Updates Updates
-	// Denied is told of refused updates and transfers, and of wrong signatures; who is the name of a key, or "".
-	Denied func(who, reason, from string)
-	// Portable reads datagrams one at a time with Go's own means, as on systems
+	Updates UpdateConfig
+	// OnDenied is told of refused updates and transfers, and of wrong signatures; who is the name of a key, or "".
+	OnDenied func(who, reason, from string)
+	// PortableUDP reads datagrams one at a time with Go's own means, as on systems
 	// other than Linux.
-	Portable bool
+	PortableUDP bool
 }
 
 // Server answers DNS queries from the newest view of its Source.
@@ -112,23 +112,23 @@ func NewServer(cfg Config) (*Server, error) {
 	if cfg.Registerer == nil {
 		cfg.Registerer = prometheus.NewRegistry()
 	}
-	if cfg.MaxTCP <= 0 {
-		cfg.MaxTCP = 512
+	if cfg.MaxTCPConns <= 0 {
+		cfg.MaxTCPConns = 512
 	}
-	if cfg.TCPIdle <= 0 {
-		cfg.TCPIdle = 10 * time.Second
+	if cfg.TCPIdleTimeout <= 0 {
+		cfg.TCPIdleTimeout = 10 * time.Second
 	}
-	if cfg.Denied == nil {
-		cfg.Denied = func(_, _, _ string) {}
+	if cfg.OnDenied == nil {
+		cfg.OnDenied = func(_, _, _ string) {}
 	}
 	cookies := newCookies()
 	s := &Server{
 		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
 		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
 		watching: connlimit.Pace{Rate: 2, Burst: maxSpreads}, pace: connlimit.Pace{Rate: updateRate}, warnings: connlimit.Pace{Rate: 0.1, Burst: 10},
-		ready: make(chan struct{}), lobby: connlimit.Lobby{Strangers: cfg.MaxTCP, Known: cfg.MaxTCP},
+		ready: make(chan struct{}), lobby: connlimit.Lobby{Strangers: cfg.MaxTCPConns, Known: cfg.MaxTCPConns},
 	}
-	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.Contact)
+	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.QuorumContactAge)
 	if err != nil {
 		return nil, fmt.Errorf("cannot register the DNS server metrics: %w", err)
 	}
@@ -173,7 +173,7 @@ func (s *Server) Run(ctx context.Context) error {
 		// A reader answers what it has read before it reads again: answering never
 		// blocks, and no goroutine per packet is needed.
 		serve := s.serveUDP
-		if s.cfg.Portable {
+		if s.cfg.PortableUDP {
 			serve = s.serveUDPPortable
 		}
 		for _, c := range p.udp {
@@ -299,11 +299,11 @@ func (s *Server) handle(query []byte, via transport, client netip.Addr, now cloc
 	var reply []byte
 	var res result
 	if sig != nil && sig.fault != 0 {
-		s.cfg.Denied("", "invalid TSIG signature", client.String())
+		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
 		reply, res = sig.refuse(query)
 	} else {
 		r.reserve, r.transfers = sig.room(), !writer && s.cfg.Transfer.may(client, sig)
-		reply, res = r.respond(ix, s.cfg.Source.Contact(), query, via)
+		reply, res = r.respond(ix, s.cfg.Source.QuorumContactAge(), query, via)
 		if sig != nil && reply != nil {
 			var err error
 			if reply, err = sig.signBytes(reply); err != nil {
@@ -346,7 +346,7 @@ func (s *Server) admit(key string, client netip.Addr, via transport) bool {
 	}
 	ok := s.pace.Wait(cmp.Or(key, client.String()), wait)
 	if !ok {
-		s.cfg.Denied(key, "too many requests", client.String())
+		s.cfg.OnDenied(key, "too many requests", client.String())
 	}
 	return ok
 }

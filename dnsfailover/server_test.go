@@ -25,7 +25,7 @@ func TestServerAnswersOverBothTransports(t *testing.T) {
 	for _, portable := range []bool{false, true} {
 		t.Run(fmt.Sprintf("portable=%v", portable), func(t *testing.T) {
 			source := benchSource(t)
-			addrs := start(t, Config{Source: source, Portable: portable, Addrs: []string{"127.0.0.1:0", "[::1]:0"}})
+			addrs := start(t, Config{Source: source, PortableUDP: portable, Addrs: []string{"127.0.0.1:0", "[::1]:0"}})
 			answersOverBothTransports(t, source, addrs)
 		})
 	}
@@ -36,7 +36,7 @@ func answersOverBothTransports(t *testing.T, source *StaticSource, addrs []netip
 		for _, addr := range addrs {
 			for _, c := range slices.Concat(staticCases, managedCases) {
 				t.Run(network+"/"+c.name, func(t *testing.T) {
-					source.SetContact(c.age)
+					source.SetQuorumContactAge(c.age)
 					c.check(t, exchange(t, network, c.query(t), addr.String()))
 				})
 			}
@@ -59,8 +59,8 @@ func TestTruncatedThenTCP(t *testing.T) {
 // address that is not the one that the kernel would reply from.
 func TestReplyComesFromTheAddressAsked(t *testing.T) {
 	for _, portable := range []bool{false, true} {
-		repliesFromTheAddressAsked(t, start(t, Config{Source: benchSource(t), Portable: portable, Addrs: []string{"0.0.0.0:0"}})[0])
-		repliesFromTheAddressAsked(t, start(t, Config{Source: benchSource(t), Portable: portable, Addrs: []string{"[::]:0"}})[0])
+		repliesFromTheAddressAsked(t, start(t, Config{Source: benchSource(t), PortableUDP: portable, Addrs: []string{"0.0.0.0:0"}})[0])
+		repliesFromTheAddressAsked(t, start(t, Config{Source: benchSource(t), PortableUDP: portable, Addrs: []string{"[::]:0"}})[0])
 	}
 }
 
@@ -117,7 +117,7 @@ func TestTCPPipelining(t *testing.T) {
 // TestTCPHalfAQueryDoesNotHoldReplies sends one query and the beginning of the
 // next in one segment: the first reply must come although the second cannot.
 func TestTCPHalfAQueryDoesNotHoldReplies(t *testing.T) {
-	conn := dialTCP(t, start(t, Config{Source: benchSource(t), TCPIdle: patience * 4})[0])
+	conn := dialTCP(t, start(t, Config{Source: benchSource(t), TCPIdleTimeout: patience * 4})[0])
 	second := framed(t, 2, "mail.example.test.", dns.TypeA)
 	for _, cut := range []int{1, 2, 20} {
 		must.Get(conn.Write(append(framed(t, 1, "mail.example.test.", dns.TypeA), second[:cut]...)))(t)
@@ -132,7 +132,7 @@ func TestTCPHalfAQueryDoesNotHoldReplies(t *testing.T) {
 }
 
 func TestTCPIdleConnectionIsClosed(t *testing.T) {
-	addr := start(t, Config{Source: benchSource(t), TCPIdle: 50 * time.Millisecond})[0]
+	addr := start(t, Config{Source: benchSource(t), TCPIdleTimeout: 50 * time.Millisecond})[0]
 	for _, begin := range [][]byte{nil, {0}, framed(t, 1, "mail.example.test.", dns.TypeA)[:9]} {
 		conn := dialTCP(t, addr)
 		// On a slow machine the server may close before this is written.
@@ -144,7 +144,7 @@ func TestTCPIdleConnectionIsClosed(t *testing.T) {
 }
 
 func TestTCPConnectionsAreLimited(t *testing.T) {
-	addr := start(t, Config{Source: benchSource(t), MaxTCP: 2, TCPIdle: 4 * patience})[0]
+	addr := start(t, Config{Source: benchSource(t), MaxTCPConns: 2, TCPIdleTimeout: 4 * patience})[0]
 	var held []net.Conn
 	for range 3 {
 		conn := dialTCP(t, addr)
@@ -270,7 +270,7 @@ func TestMetrics(t *testing.T) {
 	for _, q := range []string{"mail.example.test. A", "mail.example.test. A", "no.example.test. TYPE4711"} {
 		exchange(t, "udp", testCase{question: q}.query(t), addr)
 	}
-	source.SetContact(3 * time.Second)
+	source.SetQuorumContactAge(3 * time.Second)
 	for name, want := range map[string]float64{
 		`quorate_dns_queries_total{rcode="NOERROR",transport="udp",type="A"}`:      2,
 		`quorate_dns_queries_total{rcode="NXDOMAIN",transport="udp",type="other"}`: 1,

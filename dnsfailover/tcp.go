@@ -59,7 +59,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, via transport) {
 	var query []byte
 	for {
 		// One deadline for a whole query: a byte now and then does not hold a slot.
-		if conn.SetReadDeadline(time.Now().Add(s.cfg.TCPIdle)) != nil {
+		if conn.SetReadDeadline(time.Now().Add(s.cfg.TCPIdleTimeout)) != nil {
 			return
 		}
 		var err error
@@ -128,5 +128,5 @@ func messageBuffered(in *bufio.Reader) bool {
 	return err == nil && in.Buffered() >= 2+int(binary.BigEndian.Uint16(prefix))
 }
 
-// Uses says how many places for TCP are taken.
-func (s *Server) Uses() []connlimit.Use { return s.lobby.Uses()[:2] }
+// QuotaUsage says how many places for TCP are taken.
+func (s *Server) QuotaUsage() []connlimit.Use { return s.lobby.Uses()[:2] }

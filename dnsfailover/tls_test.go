@@ -37,7 +37,7 @@ func testCertificate(t *testing.T) (*tls.Config, *x509.CertPool) {
 
 func TestDNSOverTLS(t *testing.T) {
 	server, pool := testCertificate(t)
-	s := serve(t, Config{Source: benchSource(t), TLSAddrs: []string{"127.0.0.1:0"}, TLS: server, TCPIdle: 300 * time.Millisecond})
+	s := serve(t, Config{Source: benchSource(t), TLSAddrs: []string{"127.0.0.1:0"}, TLS: server, TCPIdleTimeout: 300 * time.Millisecond})
 	addr := s.TLSAddrs()[0].String()
 	client := &dns.Client{Net: "tcp-tls", Timeout: patience, TLSConfig: &tls.Config{RootCAs: pool, ServerName: "ns1.example.test", NextProtos: []string{"dot"}}}
 	reply, _, err := client.Exchange(testCase{question: "big.example.test. TXT"}.query(t), addr)

@@ -13,26 +13,26 @@ import (
 
 // Trace tells how an answer comes about.
 type Trace struct {
-	Index     uint64      `json:"index" doc:"Raft log index of the last change to any DNS response"`
-	Question  string      `json:"question"`
-	Rcode     string      `json:"rcode"`
-	Answer    []string    `json:"answer"`
-	Authority []string    `json:"authority"`
-	Notice    string      `json:"notice,omitempty" doc:"extended DNS error in the response (RFC 8914)"`
-	Steps     []TraceStep `json:"steps" doc:"one step for each name that was looked up, including CNAME targets"`
+	Index         uint64      `json:"index" doc:"Raft log index of the last change to any DNS response"`
+	Question      string      `json:"question"`
+	Rcode         string      `json:"rcode"`
+	Answer        []string    `json:"answer"`
+	Authority     []string    `json:"authority"`
+	ExtendedError string      `json:"notice,omitempty" doc:"extended DNS error in the response (RFC 8914)"`
+	Steps         []TraceStep `json:"steps" doc:"one step for each name that was looked up, including CNAME targets"`
 }
 
 // TraceStep is what one name on the way to an answer is.
 type TraceStep struct {
-	Name string `json:"name"`
-	Zone string `json:"zone,omitempty"`
-	How  string `json:"how"`
+	Name   string `json:"name"`
+	Zone   string `json:"zone,omitempty"`
+	Source string `json:"how"`
 	// Of names that follow the state:
-	Cluster string `json:"cluster,omitempty" doc:"database cluster or pool that determines the value of the record"`
-	Role    string `json:"role,omitempty"`
-	Epoch   uint64 `json:"epoch,omitempty" doc:"epoch (promotion counter) of the cluster. For a pool, the Raft log index at which its targets were chosen"`
-	Why     string `json:"why,omitempty" doc:"decision that led to the current value of the record"`
-	Entry   uint64 `json:"entry,omitempty" doc:"Raft log index of the decision"`
+	Cluster       string `json:"cluster,omitempty" doc:"database cluster or pool that determines the value of the record"`
+	Role          string `json:"role,omitempty"`
+	Epoch         uint64 `json:"epoch,omitempty" doc:"epoch (promotion counter) of the cluster. For a pool, the Raft log index at which its targets were chosen"`
+	Reason        string `json:"why,omitempty" doc:"decision that led to the current value of the record"`
+	DecisionIndex uint64 `json:"entry,omitempty" doc:"Raft log index of the decision"`
 	// Static is the set that a static answer was made from; nil for others.
 	Static *RRset `json:"-"`
 }
@@ -61,7 +61,7 @@ func (s *Server) Trace(name, typ string, client netip.Addr) (*Trace, error) {
 	if p == nil {
 		return nil, errors.New("the DNS server has not loaded its zone data yet")
 	}
-	return p.ix.trace(name, typ, s.cfg.Source.Contact(), client)
+	return p.ix.trace(name, typ, s.cfg.Source.QuorumContactAge(), client)
 }
 
 func (ix *index) trace(name, typ string, age time.Duration, client netip.Addr) (*Trace, error) {
@@ -78,10 +78,10 @@ func (ix *index) trace(name, typ string, age time.Duration, client netip.Addr) (
 	a := resolveFor(ix, age, q, false, client)
 	t := &Trace{Index: ix.view.Index, Question: q.Name + " " + typeName(qtype), Rcode: dns.RcodeToString[a.rcode], Answer: lines(a.answer), Authority: lines(a.authority)}
 	if a.ede != nil {
-		t.Notice = fmt.Sprintf("%d (%s) %s", a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
+		t.ExtendedError = fmt.Sprintf("%d (%s) %s", a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
 	}
 	if a.silent {
-		t.Notice += " (no response is sent over UDP)"
+		t.ExtendedError += " (no response is sent over UDP)"
 	}
 	t.Steps = append(t.Steps, ix.step(q.Name, qtype))
 	for _, rr := range a.answer {
@@ -105,19 +105,19 @@ func (ix *index) step(owner string, qtype uint16) TraceStep {
 	name := fqdn(owner)
 	z := ix.zoneOf(name)
 	if z == nil {
-		return TraceStep{Name: owner, How: "not in any zone that the witnesses serve"}
+		return TraceStep{Name: owner, Source: "not in any zone that the witnesses serve"}
 	}
 	st := TraceStep{Name: owner, Zone: z.apex}
 	if exit := z.exit(name); exit != nil && !(exit.cut && exit.name == name && qtype == dns.TypeDS) {
-		st.How = exit.name + " is delegated to other name servers"
+		st.Source = exit.name + " is delegated to other name servers"
 		if !exit.cut {
-			st.How = exit.name + " has a DNAME record, so the lookup continues below its target"
+			st.Source = exit.name + " has a DNAME record, so the lookup continues below its target"
 		}
 		return st
 	}
 	n, ok := z.lookup(name)
 	if !ok {
-		st.How = "the name does not exist"
+		st.Source = "the name does not exist"
 		return st
 	}
 	from := ""
@@ -134,20 +134,20 @@ func (ix *index) step(owner string, qtype uint16) TraceStep {
 	rs := z.declared(n.name, s)
 	switch {
 	case s == nil:
-		st.How = from + "the name exists but has no record of this type"
+		st.Source = from + "the name exists but has no record of this type"
 	case rs == nil && !slices.Contains([]uint16{dns.TypeSOA, dns.TypeNS, dns.TypeA, dns.TypeAAAA}, s.typ):
-		st.How = from + "generated for DNSSEC"
+		st.Source = from + "generated for DNSSEC"
 	case rs == nil:
-		st.How = from + "generated from the zone configuration"
+		st.Source = from + "generated from the zone configuration"
 	case !rs.Managed:
-		st.How, st.Static = from+"a static record from the configuration", rs
+		st.Source, st.Static = from+"a static record from the configuration", rs
 	default:
-		st.How = fmt.Sprintf("%stracks the %s of cluster %s", from, rs.Role, rs.Cluster)
+		st.Source = fmt.Sprintf("%stracks the %s of cluster %s", from, rs.Role, rs.Cluster)
 		switch rs.Role {
 		case rolePool:
-			st.How = from + "tracks pool " + rs.Cluster
+			st.Source = from + "tracks pool " + rs.Cluster
 		case roleMember:
-			st.How = from + "tracks a member of cluster " + rs.Cluster
+			st.Source = from + "tracks a member of cluster " + rs.Cluster
 		}
 		st.Cluster, st.Role, st.Epoch = rs.Cluster, rs.Role, rs.Epoch
 	}

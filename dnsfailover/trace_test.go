@@ -40,8 +40,8 @@ func TestTrace(t *testing.T) {
 			continue
 		}
 		for i, st := range got.Steps {
-			if !strings.Contains(st.How, want[i+1]) {
-				t.Errorf("%s: step %d is %q, want %q", tt.name, i, st.How, want[i+1])
+			if !strings.Contains(st.Source, want[i+1]) {
+				t.Errorf("%s: step %d is %q, want %q", tt.name, i, st.Source, want[i+1])
 			}
 		}
 	}
@@ -69,7 +69,7 @@ func TestServerTrace(t *testing.T) {
 			t.Errorf("%v: %+v, %v; want %+v", tt, got, err, want)
 		}
 	}
-	if got, err := server.Trace("example.test", "DNSKEY", testClient); err != nil || got.Steps[0].How != "generated for DNSSEC" {
+	if got, err := server.Trace("example.test", "DNSKEY", testClient); err != nil || got.Steps[0].Source != "generated for DNSSEC" {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if n := testing.AllocsPerRun(10, func() { _, _ = server.Trace("primary.pg7.example.test", "A", testClient) }); n > 200 {

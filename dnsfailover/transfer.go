@@ -11,11 +11,11 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Transfer says which secondaries may take whole zones (AXFR, RFC 5936; IXFR, RFC
+// TransferConfig says which secondaries may take whole zones (AXFR, RFC 5936; IXFR, RFC
 // 1995), and who is told of changes (NOTIFY, RFC 1996). The zero value refuses all.
-type Transfer struct {
+type TransferConfig struct {
 	// Keys may transfer. If there are any, an unsigned request is refused.
-	Keys []Key
+	Keys []TSIGKey
 	// Allow are the networks from which zones may be transferred; with Keys it may
 	// be empty for any, without Keys it must name the secondaries.
 	Allow []netip.Prefix
@@ -29,15 +29,15 @@ type Secondary struct {
 	Key  string // of Transfer.Keys, to sign the NOTIFY with; may be empty
 }
 
-func (t *Transfer) on() bool { return len(t.Keys) > 0 || len(t.Allow) > 0 }
+func (t *TransferConfig) on() bool { return len(t.Keys) > 0 || len(t.Allow) > 0 }
 
 // Validate returns every fault of t, joined, or nil.
-func (t *Transfer) Validate() error {
+func (t *TransferConfig) Validate() error {
 	_, err := t.keyring()
 	return err
 }
 
-func (t *Transfer) keyring() (keyring, error) {
+func (t *TransferConfig) keyring() (keyring, error) {
 	ring, err := newKeyring(t.Keys)
 	faults := []error{err}
 	for i, n := range t.Notify {
@@ -55,7 +55,7 @@ func (t *Transfer) keyring() (keyring, error) {
 }
 
 // may says whether a client with this signature may take zones.
-func (t *Transfer) may(client netip.Addr, sig *signature) bool {
+func (t *TransferConfig) may(client netip.Addr, sig *signature) bool {
 	if !t.on() || sig == nil && len(t.Keys) > 0 {
 		return false
 	}
@@ -92,7 +92,7 @@ func (s *Server) transfer(req *dns.Msg, msg []byte, client netip.AddrPort, via t
 	count := func(rcode int) { s.metrics.count(result{qtype: queryType(q.Qtype), rcode: rcode}, via) }
 	sig := s.keys.signatureOf(msg)
 	if sig != nil && sig.fault != 0 {
-		s.cfg.Denied("", "invalid TSIG signature", client.String())
+		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
 		out, res := sig.refuse(msg)
 		s.metrics.count(res, via)
 		return write(out)
@@ -109,14 +109,14 @@ func (s *Server) transfer(req *dns.Msg, msg []byte, client netip.AddrPort, via t
 	}
 	switch {
 	case !s.cfg.Transfer.may(client.Addr(), sig):
-		s.cfg.Denied("", "transfer refused", client.String())
+		s.cfg.OnDenied("", "transfer refused", client.String())
 		reply, _ := s.handle(msg, via, client.Addr(), s.clock()) // says so as to any other query
 		return write(reply)
 	case p == nil, !s.admit("", client.Addr(), via):
 		return refuse(dns.RcodeServerFailure)
 	case z == nil:
 		return refuse(dns.RcodeNotAuth)
-	case s.cfg.Source.Contact() > staleNotice:
+	case s.cfg.Source.QuorumContactAge() > staleNotice:
 		return refuse(dns.RcodeServerFailure) // a secondary must not spread what may be old
 	}
 	s.lobby.Recognise(client.String(), "")

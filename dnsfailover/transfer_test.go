@@ -20,10 +20,10 @@ import (
 
 const transferSecret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"
 
-var transferKey = Key{Name: "xfr.example.test", Secret: transferSecret}
+var transferKey = TSIGKey{Name: "xfr.example.test", Secret: transferSecret}
 
 // anywhere lets every client transfer.
-var anywhere = Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
+var anywhere = TransferConfig{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}}
 
 // randomView is the zone of the tests with some records more, drawn by rnd.
 func randomView(t testing.TB, index uint64, rnd *rand.Rand) *View {
@@ -42,7 +42,7 @@ func randomView(t testing.TB, index uint64, rnd *rand.Rand) *View {
 }
 
 // fetch takes a zone, whole or from a serial on.
-func fetch(t testing.TB, addr netip.AddrPort, serial uint32, incremental bool, key *Key) ([]dns.RR, error) {
+func fetch(t testing.TB, addr netip.AddrPort, serial uint32, incremental bool, key *TSIGKey) ([]dns.RR, error) {
 	t.Helper()
 	m := new(dns.Msg).SetAxfr("example.test.")
 	if incremental {
@@ -150,29 +150,29 @@ func TestIncrementalTransferEqualsTheZone(t *testing.T) {
 func TestTransferAccess(t *testing.T) {
 	local := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	far := []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
-	wrong := Key{Name: transferKey.Name, Secret: "d3Jvbmd3cm9uZ3dyb25nd3JvbmchIQ=="}
-	other := Key{Name: "other.example.test", Secret: transferSecret}
+	wrong := TSIGKey{Name: transferKey.Name, Secret: "d3Jvbmd3cm9uZ3dyb25nd3JvbmchIQ=="}
+	other := TSIGKey{Name: "other.example.test", Secret: transferSecret}
 	for name, tt := range map[string]struct {
-		transfer Transfer
-		key      *Key
+		transfer TransferConfig
+		key      *TSIGKey
 		age      time.Duration
 		ok       bool
 	}{
 		"nobody by default":        {},
-		"a network":                {transfer: Transfer{Allow: local}, ok: true},
-		"another network":          {transfer: Transfer{Allow: far}},
-		"a key":                    {transfer: Transfer{Keys: []Key{transferKey}}, key: &transferKey, ok: true},
-		"no key":                   {transfer: Transfer{Keys: []Key{transferKey}}},
-		"network but no key":       {transfer: Transfer{Keys: []Key{transferKey}, Allow: local}},
-		"key from another network": {transfer: Transfer{Keys: []Key{transferKey}, Allow: far}, key: &transferKey},
-		"key and network":          {transfer: Transfer{Keys: []Key{transferKey}, Allow: local}, key: &transferKey, ok: true},
-		"the wrong secret":         {transfer: Transfer{Keys: []Key{transferKey}}, key: &wrong},
-		"an unknown key":           {transfer: Transfer{Keys: []Key{transferKey}}, key: &other},
-		"a node out of touch":      {transfer: Transfer{Allow: local}, age: 3 * time.Second},
+		"a network":                {transfer: TransferConfig{Allow: local}, ok: true},
+		"another network":          {transfer: TransferConfig{Allow: far}},
+		"a key":                    {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &transferKey, ok: true},
+		"no key":                   {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}},
+		"network but no key":       {transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: local}},
+		"key from another network": {transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: far}, key: &transferKey},
+		"key and network":          {transfer: TransferConfig{Keys: []TSIGKey{transferKey}, Allow: local}, key: &transferKey, ok: true},
+		"the wrong secret":         {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &wrong},
+		"an unknown key":           {transfer: TransferConfig{Keys: []TSIGKey{transferKey}}, key: &other},
+		"a node out of touch":      {transfer: TransferConfig{Allow: local}, age: 3 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source := benchSource(t)
-			source.SetContact(tt.age)
+			source.SetQuorumContactAge(tt.age)
 			addr := start(t, Config{Source: source, Transfer: tt.transfer})[0]
 			rrs, err := fetch(t, addr, 0, false, tt.key)
 			if (err == nil) != tt.ok {
@@ -192,7 +192,7 @@ func TestLargeTransfer(t *testing.T) {
 		zones[0].Records = append(zones[0].Records, RRset{Name: fmt.Sprintf("n%d", i), Type: dns.TypeTXT, Values: []string{quoted(strings.Repeat("x", 100))}})
 	}
 	source := sourceOf(mustBuild(t, zones, benchCluster()))
-	addr := start(t, Config{Source: source, Transfer: Transfer{Keys: []Key{transferKey}}})[0]
+	addr := start(t, Config{Source: source, Transfer: TransferConfig{Keys: []TSIGKey{transferKey}}})[0]
 	rrs, err := fetch(t, addr, 0, false, &transferKey)
 	if err != nil || len(rrs) < 3000 {
 		t.Fatalf("%d records, %v", len(rrs), err)
@@ -201,8 +201,8 @@ func TestLargeTransfer(t *testing.T) {
 
 // Ordinary queries may be signed too: secondaries sign their SOA queries.
 func TestSignedQueries(t *testing.T) {
-	addr := start(t, Config{Source: benchSource(t), Transfer: Transfer{Keys: []Key{transferKey}}})[0]
-	ask := func(network string, key Key, when int64) (*dns.Msg, error) {
+	addr := start(t, Config{Source: benchSource(t), Transfer: TransferConfig{Keys: []TSIGKey{transferKey}}})[0]
+	ask := func(network string, key TSIGKey, when int64) (*dns.Msg, error) {
 		m := new(dns.Msg).SetQuestion("example.test.", dns.TypeSOA)
 		m.SetTsig(fqdn(key.Name), dns.HmacSHA256, 300, when)
 		client := &dns.Client{Net: network, Timeout: patience, TsigSecret: map[string]string{fqdn(key.Name): key.Secret}}
@@ -214,11 +214,11 @@ func TestSignedQueries(t *testing.T) {
 		if err != nil || len(reply.Answer) != 1 || reply.IsTsig() == nil {
 			t.Errorf("%s: %v, %v", network, reply, err)
 		}
-		reply, _ = ask(network, Key{Name: "other.test", Secret: transferSecret}, time.Now().Unix())
+		reply, _ = ask(network, TSIGKey{Name: "other.test", Secret: transferSecret}, time.Now().Unix())
 		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig() == nil || reply.IsTsig().Error != dns.RcodeBadKey {
 			t.Errorf("%s, unknown key: %v", network, reply)
 		}
-		reply, _ = ask(network, Key{Name: transferKey.Name, Secret: "d3Jvbmd3cm9uZ3dyb25nd3JvbmchIQ=="}, time.Now().Unix())
+		reply, _ = ask(network, TSIGKey{Name: transferKey.Name, Secret: "d3Jvbmd3cm9uZ3dyb25nd3JvbmchIQ=="}, time.Now().Unix())
 		if reply == nil || reply.Rcode != dns.RcodeNotAuth || reply.IsTsig().Error != dns.RcodeBadSig || reply.IsTsig().MACSize != 0 ||
 			time.Since(time.Unix(int64(reply.IsTsig().TimeSigned), 0)).Abs() > time.Minute { // or nsupdate takes it for a wrong clock
 			t.Errorf("%s, bad signature: %v", network, reply)
@@ -231,8 +231,8 @@ func TestSignedQueries(t *testing.T) {
 }
 
 func TestTransferConfigFaults(t *testing.T) {
-	_, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: new(StaticSource), Transfer: Transfer{
-		Keys: []Key{
+	_, err := NewServer(Config{Addrs: []string{"127.0.0.1:0"}, Source: new(StaticSource), Transfer: TransferConfig{
+		Keys: []TSIGKey{
 			{Name: "short", Secret: "c2VjcmV0"},
 			{Name: "md5", Algorithm: "hmac-md5", Secret: transferSecret},
 			{Name: "twice", Secret: transferSecret},
@@ -262,7 +262,7 @@ func wantNotified(t *testing.T, secondary netip.AddrPort, want string) {
 	t.Helper()
 	outcome := ""
 	n := &notifier{
-		to: Secondary{Addr: secondary}, key: Key{Name: fqdn(transferKey.Name), Algorithm: dns.HmacSHA256, Secret: transferSecret},
+		to: Secondary{Addr: secondary}, key: TSIGKey{Name: fqdn(transferKey.Name), Algorithm: dns.HmacSHA256, Secret: transferSecret},
 		log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), sent: func(o string) { outcome = o },
 	}
 	n.ask = n.exchange
@@ -296,8 +296,8 @@ func TestNotify(t *testing.T) {
 	source := new(StaticSource)
 	rnd := rand.New(rand.NewPCG(5, 6))
 	source.Set(randomView(t, 1, rnd))
-	start(t, Config{Source: source, Transfer: Transfer{
-		Keys:   []Key{transferKey},
+	start(t, Config{Source: source, Transfer: TransferConfig{
+		Keys:   []TSIGKey{transferKey},
 		Notify: []Secondary{{Addr: secondary, Key: transferKey.Name}},
 	}})
 	eventually(t, "the secondary knows serial 1", func() bool { return serial.Load() == 1 })
@@ -326,7 +326,7 @@ func TestNotifyComesFromTheAddressOfTheServer(t *testing.T) {
 		_ = w.WriteMsg(new(dns.Msg).SetReply(m))
 	})
 	source := sourceOf(randomView(t, 1, rand.New(rand.NewPCG(5, 6))))
-	start(t, Config{Addrs: []string{"127.0.0.2:0"}, Source: source, Transfer: Transfer{
+	start(t, Config{Addrs: []string{"127.0.0.2:0"}, Source: source, Transfer: TransferConfig{
 		Allow:  []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
 		Notify: []Secondary{{Addr: secondary}},
 	}})

@@ -10,9 +10,9 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Key is a secret that a secondary and this server share, RFC 8945.
+// TSIGKey is a secret that a secondary and this server share, RFC 8945.
 // The names of the fields are settings in the configuration of a witness.
-type Key struct {
+type TSIGKey struct {
 	Name      string // a domain name
 	Algorithm string // hmac-sha256 (default), -sha224, -sha384, -sha512
 	Secret    string // base64
@@ -23,9 +23,9 @@ type Key struct {
 var tsigAlgorithms = []string{dns.HmacSHA224, dns.HmacSHA256, dns.HmacSHA384, dns.HmacSHA512}
 
 // keyring holds keys by canonical name.
-type keyring map[string]Key
+type keyring map[string]TSIGKey
 
-func newKeyring(keys []Key) (keyring, error) {
+func newKeyring(keys []TSIGKey) (keyring, error) {
 	ring := keyring{}
 	var faults []error
 	for _, k := range keys {
@@ -51,7 +51,7 @@ func newKeyring(keys []Key) (keyring, error) {
 
 // signature is the TSIG of one query, and what its replies are signed with.
 type signature struct {
-	key   Key
+	key   TSIGKey
 	mac   string // of the query, then of the reply before
 	fault uint16 // TSIG error; 0 for a good one
 	first bool

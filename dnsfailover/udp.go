@@ -40,7 +40,7 @@ func (s *Server) newUDPWorker() *udpWorker {
 
 // begin reads what holds for a batch.
 func (w *udpWorker) begin() {
-	w.now, w.fresh = w.s.clock(), w.s.cfg.Source.Contact() <= staleNotice
+	w.now, w.fresh = w.s.clock(), w.s.cfg.Source.QuorumContactAge() <= staleNotice
 }
 
 // answer writes the reply to one datagram into out, which holds ednsSize bytes, and

@@ -21,7 +21,7 @@ type endingSource struct {
 	calls int // one for a batch, and one for each query
 }
 
-func (s *endingSource) Contact() time.Duration {
+func (s *endingSource) QuorumContactAge() time.Duration {
 	if s.calls++; s.calls == 1 {
 		s.end()
 	}

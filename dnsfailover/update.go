@@ -12,32 +12,32 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Updates says who may write records by RFC 2136. The zero value refuses everybody.
-type Updates struct {
+// UpdateConfig says who may write records by RFC 2136. The zero value refuses everybody.
+type UpdateConfig struct {
 	// Keys sign updates (RFC 8945); without a signature nobody writes.
-	Keys []Key
+	Keys []TSIGKey
 	// Write makes a change and returns the log index from which on it is answered. It
-	// returns ErrMoved if Change.Base is not the present view any more, ErrRefused if
+	// returns ErrZoneChanged if Change.BaseIndex is not the present view any more, ErrRefused if
 	// somebody else has the say over a record, and any other error if the change is not
 	// made for now.
-	Write func(ctx context.Context, c Change) (index uint64, err error)
-	// Refused is told of an update with a right signature that was not made; nil = nobody.
-	Refused func(key, zone, client, why string)
+	Write func(ctx context.Context, c Update) (index uint64, err error)
+	// OnRefused is told of an update with a right signature that was not made; nil = nobody.
+	OnRefused func(key, zone, client, why string)
 }
 
-// Change is what somebody wants to write into a zone. Its prerequisites are met in the view
+// Update is what somebody wants to write into a zone. Its prerequisites are met in the view
 // at Base.
-type Change struct {
-	Zone    string
-	Base    uint64
-	By      string   // name of the key
-	Records []dns.RR // of the update section, RFC 2136 section 2.5
+type Update struct {
+	Zone      string
+	BaseIndex uint64
+	KeyName   string   // name of the key
+	Records   []dns.RR // of the update section, RFC 2136 section 2.5
 }
 
 // The answers of Updates.Write.
 var (
-	ErrMoved   = errors.New("the zone changed while the update was being processed")
-	ErrRefused = errors.New("refused")
+	ErrZoneChanged = errors.New("the zone changed while the update was being processed")
+	ErrRefused     = errors.New("refused")
 )
 
 const (
@@ -62,7 +62,7 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 	}
 	sig := s.writers.signatureOf(msg)
 	if sig != nil && sig.fault != 0 {
-		s.cfg.Denied("", "invalid TSIG signature", client.String())
+		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
 		count(dns.RcodeNotAuth)
 		out, _ := sig.refuse(msg)
 		return out
@@ -70,7 +70,7 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 	reply := new(dns.Msg)
 	reply.Id, reply.Response, reply.Opcode, reply.Question = req.Id, true, dns.OpcodeUpdate, req.Question
 	if sig == nil {
-		s.cfg.Denied("", "update refused", client.String())
+		s.cfg.OnDenied("", "update refused", client.String())
 		reply.Rcode = dns.RcodeRefused
 		count(reply.Rcode)
 		out, err := reply.Pack()
@@ -85,10 +85,10 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 		reply.Rcode, why = s.write(req, sig.key.Name)
 	}
 	if reply.Rcode == dns.RcodeRefused {
-		s.cfg.Denied(sig.key.Name, "update refused", client.String())
+		s.cfg.OnDenied(sig.key.Name, "update refused", client.String())
 	}
-	if why != nil && s.cfg.Updates.Refused != nil && reply.Rcode == dns.RcodeRefused {
-		s.cfg.Updates.Refused(sig.key.Name, req.Question[0].Name, client.String(), why.Error())
+	if why != nil && s.cfg.Updates.OnRefused != nil && reply.Rcode == dns.RcodeRefused {
+		s.cfg.Updates.OnRefused(sig.key.Name, req.Question[0].Name, client.String(), why.Error())
 	}
 	if why != nil && s.warnings.Allow(sig.key.Name) {
 		s.cfg.Log.Warn("dynamic DNS update was not applied", "zone", req.Question[0].Name, "key", sig.key.Name, "client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", why)
@@ -108,7 +108,7 @@ func (s *Server) write(req *dns.Msg, by string) (rcode int, why error) {
 	zone := fqdn(req.Question[0].Name)
 	for range updateTries {
 		p := s.current.Load()
-		if p == nil || s.cfg.Source.Contact() > staleNotice {
+		if p == nil || s.cfg.Source.QuorumContactAge() > staleNotice {
 			return dns.RcodeServerFailure, errors.New("this witness has no contact with a quorum")
 		}
 		z := p.ix.zones[zone]
@@ -121,9 +121,9 @@ func (s *Server) write(req *dns.Msg, by string) (rcode int, why error) {
 		if rcode := z.prescan(req.Ns); rcode != dns.RcodeSuccess {
 			return rcode, errors.New("the request contains a record change that is not valid according to RFC 2136")
 		}
-		index, err := s.cfg.Updates.Write(ctx, Change{Zone: zone, Base: p.ix.view.Index, By: by, Records: req.Ns})
+		index, err := s.cfg.Updates.Write(ctx, Update{Zone: zone, BaseIndex: p.ix.view.Index, KeyName: by, Records: req.Ns})
 		switch {
-		case errors.Is(err, ErrMoved):
+		case errors.Is(err, ErrZoneChanged):
 			s.await(ctx, p.ix.view.Index+1)
 			continue
 		case errors.Is(err, ErrRefused):
@@ -134,7 +134,7 @@ func (s *Server) write(req *dns.Msg, by string) (rcode int, why error) {
 		s.await(ctx, index) // who writes and then asks here shall see it
 		return dns.RcodeSuccess, nil
 	}
-	return dns.RcodeServerFailure, ErrMoved
+	return dns.RcodeServerFailure, ErrZoneChanged
 }
 
 // await waits until answers come from a view at index or later, or until ctx ends. Only follow

@@ -88,7 +88,7 @@ func TestRewrite(t *testing.T) {
 		{"SOA and NS stay", func(m *dns.Msg) { m.RemoveRRset(records(t, "a.test. NS x.", "a.test. SOA a. b. 1 2 3 4 5")) }, before},
 		{"new NS", func(m *dns.Msg) { m.Insert(records(t, "a.test. 5 NS x.")) }, "!generated from the zone configuration"},
 	} {
-		next, _, err := Rewrite("a.test", declared, written, updated(t, tt.fill).Ns)
+		next, _, err := ApplyUpdate("a.test", declared, written, updated(t, tt.fill).Ns)
 		if msg, bad := strings.CutPrefix(tt.want, "!"); bad {
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), msg) {
 				t.Errorf("%s: %v", tt.name, err)
@@ -107,9 +107,9 @@ func TestRewrite(t *testing.T) {
 
 func TestEachKeyHasABudgetOfUpdates(t *testing.T) {
 	written, denied := map[string]int{}, 0
-	s := newServer(t, Config{Source: benchSource(t), Denied: func(_, _, _ string) { denied++ }, Updates: Updates{
-		Keys:  []Key{{Name: "wild.", Secret: transferSecret}, {Name: "calm.", Secret: transferSecret}},
-		Write: func(_ context.Context, c Change) (uint64, error) { written[c.By]++; return 0, nil },
+	s := newServer(t, Config{Source: benchSource(t), OnDenied: func(_, _, _ string) { denied++ }, Updates: UpdateConfig{
+		Keys:  []TSIGKey{{Name: "wild.", Secret: transferSecret}, {Name: "calm.", Secret: transferSecret}},
+		Write: func(_ context.Context, c Update) (uint64, error) { written[c.KeyName]++; return 0, nil },
 	}})
 	s.pace.Rate, s.pace.Burst = 0.001, 2
 	s.publish(s.cfg.Source.View())
@@ -128,8 +128,8 @@ func TestUpdateIsAnsweredFromTheAddressThatWasAsked(t *testing.T) {
 	for _, portable := range []bool{false, true} {
 		source := sourceOf(mustBuild(t, benchZones()))
 		at := start(t, Config{
-			Addrs: []string{"0.0.0.0:0"}, Source: source, Portable: portable,
-			Updates: Updates{Write: func(context.Context, Change) (uint64, error) { return 0, nil }},
+			Addrs: []string{"0.0.0.0:0"}, Source: source, PortableUDP: portable,
+			Updates: UpdateConfig{Write: func(context.Context, Update) (uint64, error) { return 0, nil }},
 		})[0]
 		client := &dns.Client{Timeout: time.Second}
 		asked := netip.AddrPortFrom(netip.MustParseAddr("127.0.0.2"), at.Port()).String()

@@ -28,9 +28,9 @@ const (
 	PolicyNoData Policy = "nodata"
 	// PolicyServFail answers SERVFAIL: resolvers ask another name server.
 	PolicyServFail Policy = "servfail"
-	// PolicySilent, for a node without quorum only, leaves a datagram unanswered, as a dead server would: forwarders
+	// PolicyDrop, for a node without quorum only, leaves a datagram unanswered, as a dead server would: forwarders
 	// hand a SERVFAIL on instead of asking the next server. Over TCP it is SERVFAIL, with the reason.
-	PolicySilent Policy = "drop"
+	PolicyDrop Policy = "drop"
 	// PolicyLastGood answers what was last true. A fenced target is left out even so.
 	PolicyLastGood Policy = "last-good"
 	// PolicyFixed answers the fallback values of the record.
@@ -40,7 +40,7 @@ const (
 )
 
 func (p Policy) known() bool {
-	return slices.Contains([]Policy{"", PolicyNoData, PolicyServFail, PolicySilent, PolicyLastGood, PolicyFixed}, p)
+	return slices.Contains([]Policy{"", PolicyNoData, PolicyServFail, PolicyDrop, PolicyLastGood, PolicyFixed}, p)
 }
 
 // View is one immutable picture of what to answer, made from the state at one
@@ -105,9 +105,9 @@ type Source interface {
 	// Changed returns a channel that is closed when a view newer than the newest
 	// one at the time of the call exists.
 	Changed() <-chan struct{}
-	// Contact returns how long ago this node last had confirmed contact with a
+	// QuorumContactAge returns how long ago this node last had confirmed contact with a
 	// quorum; a very large value if it never had. It is called for each query.
-	Contact() (age time.Duration)
+	QuorumContactAge() (age time.Duration)
 }
 
 // StaticSource is a Source whose view and contact age are set by hand: for
@@ -132,8 +132,8 @@ func (s *StaticSource) Set(v *View) {
 	}
 }
 
-// SetContact sets the age that Contact returns.
-func (s *StaticSource) SetContact(age time.Duration) {
+// SetQuorumContactAge sets the age that Contact returns.
+func (s *StaticSource) SetQuorumContactAge(age time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.age = age
@@ -156,8 +156,8 @@ func (s *StaticSource) Changed() <-chan struct{} {
 	return s.changed
 }
 
-// Contact implements Source.
-func (s *StaticSource) Contact() time.Duration {
+// QuorumContactAge implements Source.
+func (s *StaticSource) QuorumContactAge() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.age

@@ -33,8 +33,8 @@ func TestCatalog(t *testing.T) {
 	port := ports.Port(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view(1, Apex))
-	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.Transfer{
-		Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}, Notify: []dnsfailover.Secondary{{Addr: loopback(port), Key: keyName}},
+	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.TransferConfig{
+		Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}, Notify: []dnsfailover.Secondary{{Addr: loopback(port), Key: keyName}},
 	}})
 	knot := answering(t, "knot", port, lab.Knot(t, port, knotFollows(master)+`template:
   - id: member

@@ -45,7 +45,7 @@ func TestAnswersAreThoseOfOthers(t *testing.T) {
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
 	knotPort, nsdPort := ports.Port(t), ports.Port(t)
-	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.Transfer{Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}}})
+	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.TransferConfig{Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}}})
 	peers := []*server{knotSecondary(t, knotPort, master, names...), nsdSecondary(t, nsdPort, master, names...)}
 	for _, p := range peers {
 		for _, name := range names {

@@ -229,9 +229,9 @@ func (l *followLab) cutOff(followers []follower, answer string) {
 		})
 	})
 	for _, w := range l.witnesses {
-		w.SetContact(time.Minute)
+		w.SetQuorumContactAge(time.Minute)
 		time.Sleep(turn)
-		w.SetContact(0)
+		w.SetQuorumContactAge(0)
 	}
 	asking.Wait()
 }

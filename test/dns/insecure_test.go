@@ -47,7 +47,7 @@ func TestLeavingDNSSEC(t *testing.T) {
 		return runServer(t, dnsfailover.Config{Source: source})
 	}
 	ending := keys[1]
-	ending.Ending = true
+	ending.DeleteDS = true
 	glue := []dnsfailover.RRset{record("child", dns.TypeNS, "ns.child"), record("ns.child", dns.TypeA, "127.0.0.1")}
 	named := record("child", dns.TypeDS, strings.SplitN(ds[1], "DS\t", 2)[1])
 	with, without := serve(Apex, keys[:1], append(glue, named)...), serve(Apex, keys[:1], glue...)

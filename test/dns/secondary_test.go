@@ -37,8 +37,8 @@ func TestSecondaries(t *testing.T) {
 	source.Set(changedView(t, index, rnd))
 	master := runServer(t, dnsfailover.Config{
 		Source: source,
-		Transfer: dnsfailover.Transfer{
-			Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}},
+		Transfer: dnsfailover.TransferConfig{
+			Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}},
 			Notify: []dnsfailover.Secondary{
 				{Addr: loopback(knotPort), Key: keyName},
 				{Addr: loopback(nsdPort), Key: keyName},
@@ -216,7 +216,7 @@ func compareZones(t *testing.T, s *server, ours []string) {
 func TestForeignClients(t *testing.T) {
 	source := new(dnsfailover.StaticSource)
 	source.Set(changedView(t, 7, rand.New(rand.NewPCG(1, 1))))
-	addr := runServer(t, dnsfailover.Config{Source: source, ID: "w1", Transfer: dnsfailover.Transfer{Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}}})
+	addr := runServer(t, dnsfailover.Config{Source: source, ID: "w1", Transfer: dnsfailover.TransferConfig{Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}}})
 	port := fmt.Sprint(addr.Port())
 	for _, tt := range []struct {
 		command string

@@ -51,7 +51,7 @@ func serve(addr string) error {
 		if err != nil {
 			return err
 		}
-		keys, cfg.Transfer.Keys = append(keys, key), []dnsfailover.Key{{Name: keyName, Secret: keySecret}}
+		keys, cfg.Transfer.Keys = append(keys, key), []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}
 	}
 	view, err := ourView(1, keys...)
 	if err != nil {

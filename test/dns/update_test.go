@@ -31,7 +31,7 @@ type logSource struct {
 	last *dnsfailover.View
 }
 
-func (l *logSource) Contact() time.Duration { return 0 }
+func (l *logSource) QuorumContactAge() time.Duration { return 0 }
 func (l *logSource) View() *dnsfailover.View {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +61,7 @@ func TestUpdates(t *testing.T) {
 		}
 	}
 	writer := &view.Writer{Node: source.Node}
-	addr := runServer(t, dnsfailover.Config{Source: source, Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: keyName, Secret: keySecret}}, Write: writer.Write}})
+	addr := runServer(t, dnsfailover.Config{Source: source, Updates: dnsfailover.UpdateConfig{Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}, Write: writer.Write}})
 	lookup := func(name string, typ uint16) string {
 		t.Helper()
 		reply := must.Get(dns.Exchange(new(dns.Msg).SetQuestion(name+"."+Apex, typ), addr.String()))(t)

@@ -36,7 +36,7 @@ func signedView(t *testing.T, keys []dnsfailover.SigningKey) *dnsfailover.View {
 		},
 	}
 	member := func(name, addr string, fenced bool) dnsfailover.Target {
-		return dnsfailover.Target{Name: name, Addrs: []netip.Addr{netip.MustParseAddr(addr)}, Fenced: fenced, Data: map[string]string{
+		return dnsfailover.Target{Name: name, Addrs: []netip.Addr{netip.MustParseAddr(addr)}, Fenced: fenced, Records: map[string]string{
 			"MX": "10 " + name + ".pg", "HTTPS": "1 . alpn=h2 port=8008", "_patroni._tcp SRV": "0 0 8008 " + name + ".pg", "console CNAME": "h1",
 		}}
 	}
@@ -63,7 +63,7 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 	source.Set(signedView(t, keys))
 	addr := runServer(t, dnsfailover.Config{
 		Source:   source,
-		Transfer: dnsfailover.Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
+		Transfer: dnsfailover.TransferConfig{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
 	})
 	ds := must.Get(csk.DS(Apex))(t)
 	dir := t.TempDir()

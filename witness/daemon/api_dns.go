@@ -14,7 +14,7 @@ import (
 func (p *parts) trace(name, typ string, client netip.Addr) (*api.DNSTrace, error) {
 	s := p.zones.Node.State()
 	explain := func() (*dnsfailover.Trace, error) {
-		return p.zones.View().Trace(name, typ, p.zones.Contact(), client)
+		return p.zones.View().Trace(name, typ, p.zones.QuorumContactAge(), client)
 	}
 	if p.dns != nil {
 		explain = func() (*dnsfailover.Trace, error) { return p.dns.Trace(name, typ, client) }
@@ -23,7 +23,7 @@ func (p *parts) trace(name, typ string, client netip.Addr) (*api.DNSTrace, error
 	if err != nil {
 		return nil, err
 	}
-	out := &api.DNSTrace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, ExtendedError: t.Notice, DNSIndex: t.Index}
+	out := &api.DNSTrace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, ExtendedError: t.ExtendedError, DNSIndex: t.Index}
 	for _, st := range t.Steps {
 		step := api.DNSTraceStep{Name: st.Name, Zone: st.Zone, Source: view.How(s, &st)}
 		if st.Cluster != "" {
@@ -42,9 +42,9 @@ func (p *parts) propagation() func() []api.DNSPropagation {
 	return func() []api.DNSPropagation {
 		out := []api.DNSPropagation{}
 		for _, sp := range p.dns.Propagation() {
-			change := api.DNSPropagation{Name: sp.Name, Index: sp.Index, Time: sp.At.UTC(), TTL: sp.TTL, Omitted: sp.More, Resolvers: []api.ResolverFetch{}}
+			change := api.DNSPropagation{Name: sp.Name, Index: sp.Index, Time: sp.At.UTC(), TTL: sp.PreviousTTL, Omitted: sp.OmittedResolvers, Resolvers: []api.ResolverFetch{}}
 			for _, fetch := range sp.Resolvers {
-				change.Resolvers = append(change.Resolvers, api.ResolverFetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})
+				change.Resolvers = append(change.Resolvers, api.ResolverFetch{Resolver: fetch.Resolver.String(), After: fetch.Delay.Seconds()})
 			}
 			out = append(out, change)
 		}
@@ -71,7 +71,7 @@ func (p ownNames) Addresses(name string) (out []string) {
 func (p ownNames) Changes(name string, each func(at time.Time, ttl time.Duration)) {
 	for _, sp := range p.dns.Propagation() {
 		if strings.EqualFold(sp.Name, name) {
-			each(sp.At, time.Duration(sp.TTL)*time.Second)
+			each(sp.At, time.Duration(sp.PreviousTTL)*time.Second)
 		}
 	}
 }

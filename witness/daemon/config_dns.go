@@ -50,7 +50,7 @@ func (c *DNSConfig) signingKeys() (map[string][]dnsfailover.SigningKey, error) {
 			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot read the DNSSEC key file: %w", i, err))
 			continue
 		}
-		key := dnsfailover.SigningKey{Private: string(text), SEP: k.KSK, Published: k.PublishOnly}
+		key := dnsfailover.SigningKey{Private: string(text), SEP: k.KSK, PublishOnly: k.PublishOnly}
 		if _, err := key.DS(k.Zone); err != nil {
 			faults = append(faults, fmt.Errorf("dns.keys[%d]: cannot use the DNSSEC key in %s: %w", i, k.File, err))
 		}
@@ -83,10 +83,10 @@ func (c *DNSTLSConfig) load() (*tls.Config, error) {
 	return out, nil
 }
 
-// DNSTransferConfig is dnsfailover.Transfer in a file.
+// DNSTransferConfig is dnsfailover.TransferConfig in a file.
 type DNSTransferConfig struct {
-	Keys  []dnsfailover.Key `yaml:"keys"`
-	Allow []network         `yaml:"allow"`
+	Keys  []dnsfailover.TSIGKey `yaml:"keys"`
+	Allow []network             `yaml:"allow"`
 	// Catalog is the name of a zone that lists all others (RFC 9432).
 	Catalog string `yaml:"catalog"`
 	Notify  []struct {
@@ -95,8 +95,8 @@ type DNSTransferConfig struct {
 	} `yaml:"notify"`
 }
 
-func (c *DNSTransferConfig) transfer() dnsfailover.Transfer {
-	t := dnsfailover.Transfer{Keys: c.Keys}
+func (c *DNSTransferConfig) transfer() dnsfailover.TransferConfig {
+	t := dnsfailover.TransferConfig{Keys: c.Keys}
 	for _, n := range c.Allow {
 		t.Allow = append(t.Allow, n.Prefix)
 	}

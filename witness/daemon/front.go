@@ -105,7 +105,7 @@ func (p *parts) openDNS() error {
 		tlsAddrs = []string{cfg.TLS.Listen}
 	}
 	p.dns, err = dnsfailover.NewServer(dnsfailover.Config{
-		TLSAddrs: tlsAddrs, TLS: secure, Denied: p.gate.DenialRecorder(drift.PortDNS),
+		TLSAddrs: tlsAddrs, TLS: secure, OnDenied: p.gate.DenialRecorder(drift.PortDNS),
 		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Name, Version: p.cfg.version,
 		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
 		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {
@@ -182,7 +182,7 @@ func (p *parts) uses() (out []connlimit.Use) {
 		}
 	}
 	if p.dns != nil {
-		add(drift.PortDNS, p.dns.Uses())
+		add(drift.PortDNS, p.dns.QuotaUsage())
 	}
 	if p.etcd != nil {
 		add(portEtcd, p.etcd.QuotaUsage())

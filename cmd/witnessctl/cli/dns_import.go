@@ -125,7 +125,7 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	})
 }
 
-func zoneFaults(file string, found []dnsfailover.RecordFault) error {
+func zoneFaults(file string, found []dnsfailover.RecordError) error {
 	var faults api.ConfigErrors
 	for _, f := range found {
 		faults = append(faults, api.ConfigError{File: file, Line: f.Line, Message: f.Msg})

@@ -85,9 +85,9 @@ func (z *Keys) Open(s *witness.State, name string) (keys []dnsfailover.SigningKe
 		}
 		key := dnsfailover.SigningKey{Private: private, SEP: !k.ZSK}
 		if moving := k.Stage == zone.KeyIncoming || k.Stage == zone.KeyLeaving; k.ZSK {
-			key.Published = moving
+			key.PublishOnly = moving
 		} else {
-			key.Unnamed, key.Ending = moving || next && k.Stage != zone.KeyReady, leaves
+			key.OmitCDS, key.DeleteDS = moving || next && k.Stage != zone.KeyReady, leaves
 		}
 		keys = append(keys, key)
 	}

@@ -65,7 +65,7 @@ func (z *Keys) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, 
 		}
 		err = nil // the key may be sealed for others: it is not needed
 	case err == nil:
-		answer, err = z.Parent.Names(ctx, k.Zone, servers, dnsfailover.SigningKey{Private: private, SEP: true}.NamedBy)
+		answer, err = z.Parent.Names(ctx, k.Zone, servers, dnsfailover.SigningKey{Private: private, SEP: true}.MatchesDS)
 	}
 	z.ttl[k.Zone] = max(z.ttl[k.Zone], answer.TTL)
 	if err != nil {
@@ -90,7 +90,7 @@ func longestTTL(s *witness.State, zone string) (time.Duration, error) {
 		return 0, errors.Join(fmt.Errorf("zone %s is not served", zone), err)
 	}
 	out := max(view.Zones[at].TTL, view.Zones[at].NSTTL)
-	for set := range view.Zones[at].Sets() {
+	for set := range view.Zones[at].RRsets() {
 		out = max(out, set.TTL)
 	}
 	return time.Duration(out) * time.Second, nil

@@ -134,13 +134,13 @@ func (k *keyModel) look() {
 	ending := false
 	for _, key := range signing {
 		h.keys = append(h.keys, key.Private)
-		if key.SEP && !key.Published {
+		if key.SEP && !key.PublishOnly {
 			h.keysBy = append(h.keysBy, key.Private)
-		} else if !key.Published {
+		} else if !key.PublishOnly {
 			h.recordBy = append(h.recordBy, key.Private)
 		}
-		ending = ending || key.Ending
-		if key.SEP && !key.Published && !key.Unnamed && !key.Ending {
+		ending = ending || key.DeleteDS
+		if key.SEP && !key.PublishOnly && !key.OmitCDS && !key.DeleteDS {
 			cds = append(cds, key.Private)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // resignAfter is the age of the last DNS change at which the leader lets all
 // witnesses sign their zones anew: resolvers and secondaries keep what they have for
 // a while, so long before the signatures end.
-const resignAfter = dnsfailover.SignatureLife / 4
+const resignAfter = dnsfailover.SignatureValidity / 4
 
 // Resign keeps the signatures of zones fresh when nothing else changes them. The
 // wall clock decides about nothing but that.

@@ -149,7 +149,7 @@ func TestExternalRecord(t *testing.T) {
 	writer := &view.Writer{Node: other}
 	server, err := dnsfailover.NewServer(dnsfailover.Config{
 		Addrs: []string{"127.0.0.1:0"}, Source: source,
-		Updates: dnsfailover.Updates{Keys: []dnsfailover.Key{{Name: "k", Secret: secret}}, Write: writer.Write},
+		Updates: dnsfailover.UpdateConfig{Keys: []dnsfailover.TSIGKey{{Name: "k", Secret: secret}}, Write: writer.Write},
 	})
 	must.NoError(t, err)
 	memlog.Go(t, server.Run)

@@ -43,7 +43,7 @@ func BenchmarkGrowth(b *testing.B) {
 func growth(b *testing.B, f fleet, n int, builder *Builder) {
 	source := new(dnsfailover.StaticSource)
 	server, err := dnsfailover.NewServer(dnsfailover.Config{
-		Addrs: []string{"127.0.0.1:0"}, Source: source, Transfer: dnsfailover.Transfer{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
+		Addrs: []string{"127.0.0.1:0"}, Source: source, Transfer: dnsfailover.TransferConfig{Allow: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
 	})
 	must.NoError(b, err)
 	defer must.Run(b, server.Run)()

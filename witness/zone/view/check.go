@@ -64,7 +64,7 @@ func checkMembers(cfg *witness.Config) []host.ValidationError {
 		view := dnsfailover.ClusterView{Name: c.Name, Zone: c.Zone, NoService: witness.AllKinds.Prefix(c) == ""}
 		for _, m := range c.Members {
 			if len(m.DNSRecords) > 0 {
-				view.Members = append(view.Members, dnsfailover.Target{Name: m.Name, Data: m.DNSRecords})
+				view.Members = append(view.Members, dnsfailover.Target{Name: m.Name, Records: m.DNSRecords})
 			}
 		}
 		if len(view.Members) == 0 {
@@ -93,7 +93,7 @@ func taken(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfailover.RRset) [
 			switch {
 			case strings.HasSuffix(rs.Name, "."+origin):
 				out = append(out, fmt.Sprintf("%s: the names below %s belong to cluster %s. Use a different name for the record", rs.Name, origin, c.Name))
-			case rs.GivesAway(origin):
+			case rs.Delegates(origin):
 				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would hide the DNS names of cluster %s. Use a different name for the record", rs.Name, c.Name))
 			}
 		}
@@ -105,7 +105,7 @@ func taken(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfailover.RRset) [
 func byLabel(z *zone.ZoneSpec, records []dnsfailover.RRset) func(*cluster.ClusterSpec) []*dnsfailover.RRset {
 	apex, at := absolute(z.Name), map[string][]*dnsfailover.RRset{}
 	for i := range records {
-		if rs := &records[i]; rs.Name != apex || rs.GivesAway(apex) {
+		if rs := &records[i]; rs.Name != apex || rs.Delegates(apex) {
 			name := strings.TrimSuffix(rs.Name, "."+apex)
 			label := name[strings.LastIndexByte(name, '.')+1:] // "" of the apex
 			at[label] = append(at[label], rs)
@@ -132,7 +132,7 @@ func Declared(cfg *witness.Config, name string) *zone.ZoneSpec {
 
 // Import reads a zone file of another name server into the static records of a declared
 // zone. What is left out of it is noted; see dnsfailover.ImportZone.
-func Import(z *zone.ZoneSpec, file string) (records string, notes, faults []dnsfailover.RecordFault) {
+func Import(z *zone.ZoneSpec, file string) (records string, notes, faults []dnsfailover.RecordError) {
 	sets, notes, faults := dnsfailover.ImportZone(spec(z), file)
 	return dnsfailover.FormatRecords(z.Name, sets), notes, faults
 }

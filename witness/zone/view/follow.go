@@ -13,7 +13,7 @@ import (
 // follower tells an editor what changes from state to state, for as long as one configuration lasts.
 type follower struct {
 	last   cluster.DNSCheckpoint
-	editor *dnsfailover.Editor
+	editor *dnsfailover.ViewBuilder
 	names  []string // of the editor's clusters, ascending
 	off    []netip.Addr
 	pools  []*pool.Pool
@@ -28,7 +28,7 @@ func newFollower(s *witness.State, zones []dnsfailover.ZoneSpec) *follower {
 			f.names, clusters = append(f.names, name), append(clusters, clusterView(s, c))
 		}
 	}
-	f.editor = dnsfailover.NewEditor(zones, clusters)
+	f.editor = dnsfailover.NewViewBuilder(zones, clusters)
 	f.followPools(s)
 	return f
 }
@@ -41,7 +41,7 @@ func (f *follower) follow(s *witness.State) bool {
 	}
 	for _, name := range clusters {
 		if i, ok := slices.BinarySearch(f.names, name); ok {
-			f.editor.Set(i, clusterView(s, s.Cluster(name)))
+			f.editor.SetCluster(i, clusterView(s, s.Cluster(name)))
 		}
 	}
 	if len(hosts) > 0 {

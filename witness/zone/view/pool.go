@@ -16,20 +16,20 @@ import (
 // poolView shows the targets that the witnesses agreed on. off are the addresses of hosts that are off.
 func poolView(s *witness.State, p *pool.Pool, off []netip.Addr) dnsfailover.PoolView {
 	view := poolSpec(s.Config, p.Spec, func(host string) bool { return s.Host(host).Fenced })
-	for i := range view.All { // its data may name that host
-		t := &view.All[i]
+	for i := range view.AllTargets { // its data may name that host
+		t := &view.AllTargets[i]
 		on := func(a netip.Addr) bool { return !slices.Contains(off, a.Unmap()) }
 		t.Fenced = t.Fenced || len(t.Addrs) > 0 && !slices.ContainsFunc(t.Addrs, on)
 	}
 	pick := func(names []string) (out []dnsfailover.PoolTarget) {
-		for _, t := range view.All {
+		for _, t := range view.AllTargets {
 			if slices.Contains(names, t.Name) {
 				out = append(out, t)
 			}
 		}
 		return out
 	}
-	view.Index, view.Targets, view.Last = p.Index, pick(p.Chosen), pick(p.Last)
+	view.Index, view.Targets, view.LastTargets = p.Index, pick(p.Chosen), pick(p.Last)
 	if p.Spec.Choice == pool.ChoiceNetwork {
 		nearBy(s.Config, p.Spec, view.Targets)
 	}
@@ -44,20 +44,20 @@ func poolSpec(cfg *witness.Config, spec *pool.PoolSpec, fenced func(host string)
 	view := dnsfailover.PoolView{Name: spec.Name, Zone: spec.Zone, Record: cmp.Or(spec.Record, spec.Name), Policy: policy(&spec.Answers)}
 	switch spec.Choice {
 	case pool.ChoiceWeighted:
-		view.Choice = dnsfailover.ChoiceWeighted
+		view.RoutingPolicy = dnsfailover.RoutingWeighted
 	case pool.ChoiceNetwork:
-		view.Choice = dnsfailover.ChoiceNetwork
+		view.RoutingPolicy = dnsfailover.RoutingNetwork
 	}
 	for i := range spec.Targets {
 		t := &spec.Targets[i]
-		out := dnsfailover.PoolTarget{Name: t.Name, Weight: uint32(t.Weight), Data: t.Data, Fenced: t.Host != "" && fenced(t.Host)}
+		out := dnsfailover.PoolTarget{Name: t.Name, Weight: uint32(t.Weight), Records: t.Data, Fenced: t.Host != "" && fenced(t.Host)}
 		addresses := t.Addresses
 		if h := cfg.Host(t.Host); h != nil && len(addresses) == 0 {
 			addresses = h.Addresses
 		}
 		out.Addrs = addrs(addresses)
 		out.Networks = prefixes(t.Networks)
-		view.All = append(view.All, out)
+		view.AllTargets = append(view.AllTargets, out)
 	}
 	return view
 }

@@ -58,8 +58,8 @@ func (d *Source) View() *dnsfailover.View {
 	return v
 }
 
-func (d *Source) Changed() <-chan struct{} { return d.Node.Changed() }
-func (d *Source) Contact() time.Duration   { return d.Silence() }
+func (d *Source) Changed() <-chan struct{}        { return d.Node.Changed() }
+func (d *Source) QuorumContactAge() time.Duration { return d.Silence() }
 
 // ZoneText returns a zone as RFC 1035 text, as this witness serves it.
 func (d *Source) ZoneText(zone string) (string, error) {

@@ -24,29 +24,29 @@ type UpdateKey struct {
 }
 
 // Transfer has the keys as dnsfailover checks them.
-func (c *UpdateConfig) Transfer() (t dnsfailover.Transfer) {
+func (c *UpdateConfig) Transfer() (t dnsfailover.TransferConfig) {
 	for _, k := range c.Keys {
-		t.Keys = append(t.Keys, dnsfailover.Key{Name: k.Name, Algorithm: k.Algorithm, Secret: k.Secret})
+		t.Keys = append(t.Keys, dnsfailover.TSIGKey{Name: k.Name, Algorithm: k.Algorithm, Secret: k.Secret})
 	}
 	return t
 }
 
 // Updates returns what the DNS server needs; nothing without keys. refused is told of each update that is turned away.
-func (c *UpdateConfig) Updates(node witness.Node, refused func(key, zone, client, why string)) dnsfailover.Updates {
+func (c *UpdateConfig) Updates(node witness.Node, refused func(key, zone, client, why string)) dnsfailover.UpdateConfig {
 	if len(c.Keys) == 0 {
-		return dnsfailover.Updates{}
+		return dnsfailover.UpdateConfig{}
 	}
 	may := map[string][]string{}
-	out := dnsfailover.Updates{Keys: c.Transfer().Keys, Refused: refused}
+	out := dnsfailover.UpdateConfig{Keys: c.Transfer().Keys, OnRefused: refused}
 	for _, k := range c.Keys {
 		for _, zone := range k.Zones {
 			may[absolute(k.Name)] = append(may[absolute(k.Name)], absolute(zone))
 		}
 	}
 	writer := &Writer{Node: node}
-	out.Write = func(ctx context.Context, c dnsfailover.Change) (uint64, error) {
-		if list := may[absolute(c.By)]; len(list) > 0 && !slices.Contains(list, absolute(c.Zone)) {
-			return 0, fmt.Errorf("%w: TSIG key %s is not allowed to update zone %s (see the key's `zones` in witnessd.yaml)", dnsfailover.ErrRefused, c.By, c.Zone)
+	out.Write = func(ctx context.Context, c dnsfailover.Update) (uint64, error) {
+		if list := may[absolute(c.KeyName)]; len(list) > 0 && !slices.Contains(list, absolute(c.Zone)) {
+			return 0, fmt.Errorf("%w: TSIG key %s is not allowed to update zone %s (see the key's `zones` in witnessd.yaml)", dnsfailover.ErrRefused, c.KeyName, c.Zone)
 		}
 		return writer.Write(ctx, c)
 	}

@@ -151,7 +151,7 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 // target gives a member its addresses: those declared for its host, or what
 // the member itself reports.
 func target(s *witness.State, c *cluster.Cluster, m cluster.MemberSpec) dnsfailover.Target {
-	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Data: m.DNSRecords}
+	t := dnsfailover.Target{Name: m.Name, Port: m.Port, Fenced: s.Host(m.Host).Fenced, Records: m.DNSRecords}
 	if h := s.HostSpec(m.Host); h != nil {
 		t.Addrs = addrs(h.Addresses)
 	}

@@ -19,11 +19,11 @@ func Warnings(cfg *witness.Config) []host.ValidationError {
 	}
 	s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: witness.Configure{Config: *cfg}})
 	view, _ := new(Builder).View(s) // its faults are those of Check
-	misses := view.Misses()
+	misses := view.MissingNameFunc()
 	var out []host.ValidationError
 	for i := range cfg.Zones {
 		z := &cfg.Zones[i]
-		for _, lead := range dnsfailover.Leads(spec(z), z.Records) {
+		for _, lead := range dnsfailover.References(spec(z), z.Records) {
 			if misses(lead.Target) {
 				out = append(out, host.ValidationError{
 					Path: fmt.Sprintf("zones[%d].records", i), Line: lead.Line,

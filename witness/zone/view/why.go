@@ -30,7 +30,7 @@ func Why(s *witness.State, name, role string) (why string, entry uint64) {
 // programs, which nobody would find in the configuration.
 func How(s *witness.State, st *dnsfailover.TraceStep) string {
 	if st.Static == nil || s.Written(st.Zone) == "" {
-		return st.How
+		return st.Source
 	}
 	written, _ := dnsfailover.ParseRecords(dnsfailover.ZoneSpec{Name: st.Zone}, s.Written(st.Zone))
 	i := slices.IndexFunc(written, func(rs dnsfailover.RRset) bool {
@@ -38,9 +38,9 @@ func How(s *witness.State, st *dnsfailover.TraceStep) string {
 	})
 	switch {
 	case i < 0:
-		return st.How
+		return st.Source
 	case len(written[i].Values) < len(st.Static.Values):
-		return st.How + ", plus values added by a dynamic update (`witnessctl events` shows the TSIG key)"
+		return st.Source + ", plus values added by a dynamic update (`witnessctl events` shows the TSIG key)"
 	}
-	return strings.Replace(st.How, "a static record from the configuration", "added by a dynamic update (`witnessctl events` shows the TSIG key)", 1)
+	return strings.Replace(st.Source, "a static record from the configuration", "added by a dynamic update (`witnessctl events` shows the TSIG key)", 1)
 }

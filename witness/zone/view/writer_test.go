@@ -29,7 +29,7 @@ func writeRecords(t *testing.T, l *memlog.Node, texts ...string) error {
 	for _, text := range texts {
 		records = append(records, must.Get(dns.NewRR(text))(t))
 	}
-	_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: "k", Records: records})
+	_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Update{Zone: "db.test.", BaseIndex: l.State().DNSIndex, KeyName: "k", Records: records})
 	return err
 }
 
@@ -61,7 +61,7 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 // The witnesses make their catalog zone themselves. Nobody waits there for another view.
 func TestNobodyWritesIntoTheCatalog(t *testing.T) {
 	l := memlog.New()
-	_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "catalog.test.", Base: l.State().DNSIndex})
+	_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Update{Zone: "catalog.test.", BaseIndex: l.State().DNSIndex})
 	if !errors.Is(err, dnsfailover.ErrRefused) {
 		t.Error(err)
 	}
@@ -89,7 +89,7 @@ func TestEachKeyHasItsOwnRoom(t *testing.T) {
 	l := newFixture(t, config("")).Node
 	write := func(key, name string, class uint16) error {
 		rr := &dns.TXT{Hdr: dns.RR_Header{Name: name + ".db.test.", Rrtype: dns.TypeTXT, Class: class, Ttl: 60}, Txt: slices.Repeat([]string{strings.Repeat("x", 250)}, 40)}
-		_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Change{Zone: "db.test.", Base: l.State().DNSIndex, By: key, Records: []dns.RR{rr}})
+		_, err := (&Writer{Node: l}).Write(t.Context(), dnsfailover.Update{Zone: "db.test.", BaseIndex: l.State().DNSIndex, KeyName: key, Records: []dns.RR{rr}})
 		return err
 	}
 	var full error
