@@ -11,7 +11,7 @@ import (
 )
 
 // find looks up every address of every name server of the parent zone.
-func (a *Asker) find(ctx context.Context, zone string) ([]server, error) {
+func (a *Client) find(ctx context.Context, zone string) ([]server, error) {
 	resolvers, err := a.Resolvers()
 	if err != nil || len(resolvers) == 0 {
 		return nil, errors.Join(errors.New("this machine has no DNS resolver. List the name servers of the parent zone in `parent_servers` of the zone"), err)
@@ -52,7 +52,7 @@ func (a *Asker) find(ctx context.Context, zone string) ([]server, error) {
 }
 
 // nameServers returns those of the closest zone above another one: not every name is a zone.
-func (a *Asker) nameServers(ctx context.Context, resolvers []string, zone string) ([]string, error) {
+func (a *Client) nameServers(ctx context.Context, resolvers []string, zone string) ([]string, error) {
 	for above := zone; above != "."; {
 		next, end := dns.NextLabel(above, 0)
 		if above = above[next:]; end || above == "" {
@@ -77,7 +77,7 @@ func (a *Asker) nameServers(ctx context.Context, resolvers []string, zone string
 }
 
 // resolve returns the answer of the first resolver that has one.
-func (a *Asker) resolve(ctx context.Context, resolvers []string, name string, typ uint16) (*dns.Msg, error) {
+func (a *Client) resolve(ctx context.Context, resolvers []string, name string, typ uint16) (*dns.Msg, error) {
 	var faults []error
 	for _, address := range resolvers {
 		reply, err := a.exchange(ctx, address, name, typ, true)

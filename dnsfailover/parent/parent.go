@@ -21,18 +21,18 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// Asker finds name servers and asks them, over TCP.
-type Asker struct {
+// Client finds name servers and asks them, over TCP.
+type Client struct {
 	// Resolvers returns the ip:port of resolvers that find the name servers of a parent zone.
 	Resolvers func() ([]string, error)
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Answer is what all name servers of a parent zone say.
-type Answer struct {
+// Response is what all name servers of a parent zone say.
+type Response struct {
 	Servers []string      // each that was asked
 	TTL     time.Duration // the longest that a DS record was seen with, whatever it names
-	Named   bool          // at least one of them has a DS record, whatever it names
+	HasDS   bool          // at least one of them has a DS record, whatever it names
 }
 
 const (
@@ -41,8 +41,8 @@ const (
 	maxServers = 64
 )
 
-// System returns the resolvers of this machine.
-func System() ([]string, error) {
+// SystemResolvers returns the resolvers of this machine.
+func SystemResolvers() ([]string, error) {
 	conf, err := dns.ClientConfigFromFile("/etc/resolv.conf")
 	if err != nil {
 		return nil, err
@@ -54,10 +54,10 @@ func System() ([]string, error) {
 	return out, nil
 }
 
-// Names returns nil if every name server of the parent of a zone has a DS record that ours
+// CheckDSPublished returns nil if every name server of the parent of a zone has a DS record that ours
 // accepts, and else why it does not know that. servers are their addresses, ip or ip:port; without
 // any they are looked up.
-func (a *Asker) Names(ctx context.Context, zone string, servers []string, ours func(*dns.DS) bool) (Answer, error) {
+func (a *Client) CheckDSPublished(ctx context.Context, zone string, servers []string, ours func(*dns.DS) bool) (Response, error) {
 	return a.all(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {
 		case reply.Rcode != dns.RcodeSuccess:
@@ -71,9 +71,9 @@ func (a *Asker) Names(ctx context.Context, zone string, servers []string, ours f
 	})
 }
 
-// Forgot returns nil if every name server of the parent of a zone says that there is no DS record for
+// CheckDSRemoved returns nil if every name server of the parent of a zone says that there is no DS record for
 // it, and else why it does not know that.
-func (a *Asker) Forgot(ctx context.Context, zone string, servers []string) (Answer, error) {
+func (a *Client) CheckDSRemoved(ctx context.Context, zone string, servers []string) (Response, error) {
 	return a.all(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {
 		case len(records) > 0:
@@ -106,7 +106,7 @@ func tags(records []*dns.DS) string {
 type verdict func(reply *dns.Msg, records []*dns.DS) error
 
 // all asks every name server of the parent of a zone.
-func (a *Asker) all(ctx context.Context, zone string, servers []string, judged verdict) (Answer, error) {
+func (a *Client) all(ctx context.Context, zone string, servers []string, judged verdict) (Response, error) {
 	zone = dns.CanonicalName(zone)
 	asked := make([]server, len(servers))
 	for i, address := range servers {
@@ -118,7 +118,7 @@ func (a *Asker) all(ctx context.Context, zone string, servers []string, judged v
 	if len(servers) == 0 {
 		var err error
 		if asked, err = a.find(ctx, zone); err != nil {
-			return Answer{}, fmt.Errorf("cannot find the name servers of the parent zone of %s: %w", zone, err)
+			return Response{}, fmt.Errorf("cannot find the name servers of the parent zone of %s: %w", zone, err)
 		}
 	}
 	var wg panics.Group
@@ -137,11 +137,11 @@ type server struct {
 	err           error // nil = it says what is waited for
 }
 
-func judge(asked []server) (Answer, error) {
-	var out Answer
+func judge(asked []server) (Response, error) {
+	var out Response
 	var faults []error
 	for _, s := range asked {
-		out.TTL, out.Named = max(out.TTL, time.Duration(s.ttl)*time.Second), out.Named || s.named
+		out.TTL, out.HasDS = max(out.TTL, time.Duration(s.ttl)*time.Second), out.HasDS || s.named
 		// Many machines have no IPv6: a server whose other address says yes is not asked by this one.
 		if noWay(s.err) && slices.ContainsFunc(asked, func(o server) bool { return o.name == s.name && o.err == nil }) {
 			continue
@@ -159,7 +159,7 @@ func noWay(err error) bool {
 	return errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, syscall.EADDRNOTAVAIL)
 }
 
-func (s *server) ask(ctx context.Context, a *Asker, zone string, judged verdict) {
+func (s *server) ask(ctx context.Context, a *Client, zone string, judged verdict) {
 	reply, err := a.exchange(ctx, s.address, zone, dns.TypeDS, false)
 	switch {
 	case err != nil:
@@ -180,7 +180,7 @@ func (s *server) ask(ctx context.Context, a *Asker, zone string, judged verdict)
 }
 
 // exchange asks over TCP, which is harder to forge than UDP.
-func (a *Asker) exchange(ctx context.Context, address, name string, typ uint16, recurse bool) (*dns.Msg, error) {
+func (a *Client) exchange(ctx context.Context, address, name string, typ uint16, recurse bool) (*dns.Msg, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	conn, err := a.Dial(ctx, "tcp", address)

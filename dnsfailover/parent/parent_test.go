@@ -97,8 +97,8 @@ n2.example.net. 60 IN AAAA 2001:db8::2
 		"declared, one is missing": {world{"192.0.2.7:53": both}, []string{"192.0.2.7", "192.0.2.8"}, time.Hour, "192.0.2.8:53"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			asker := Asker{Resolvers: func() ([]string, error) { return []string{resolver}, nil }, Dial: c.world.dial}
-			answer, err := asker.Names(t.Context(), "db.dept.example.org", c.servers, func(ds *dns.DS) bool { return ds.KeyTag == 2 })
+			asker := Client{Resolvers: func() ([]string, error) { return []string{resolver}, nil }, Dial: c.world.dial}
+			answer, err := asker.CheckDSPublished(t.Context(), "db.dept.example.org", c.servers, func(ds *dns.DS) bool { return ds.KeyTag == 2 })
 			if c.fault == "" && err != nil || c.fault != "" && (err == nil || !strings.Contains(err.Error(), c.fault)) {
 				t.Errorf("%v, want %q", err, c.fault)
 			}
@@ -126,12 +126,12 @@ func TestForgot(t *testing.T) {
 		"one is somebody else's":   {"; empty\nexample.com. 60 IN SOA a. b. 1 1 1 1 1\n", "is not authoritative for the parent zone"},
 		"one says nothing of whom": {"; empty", "is not authoritative for the parent zone"},
 	} {
-		asker := Asker{Dial: world{"192.0.2.7:53": none, "192.0.2.8:53": c.second}.dial}
-		answer, err := asker.Forgot(t.Context(), "DB.example.org", []string{"192.0.2.7", "192.0.2.8"})
+		asker := Client{Dial: world{"192.0.2.7:53": none, "192.0.2.8:53": c.second}.dial}
+		answer, err := asker.CheckDSRemoved(t.Context(), "DB.example.org", []string{"192.0.2.7", "192.0.2.8"})
 		if c.fault == "" && err != nil || c.fault != "" && (err == nil || !strings.Contains(err.Error(), c.fault)) {
 			t.Errorf("%s: %v, want %q", name, err, c.fault)
 		}
-		if answer.Named != (c.second == old) {
+		if answer.HasDS != (c.second == old) {
 			t.Errorf("%s: %+v", name, answer)
 		}
 	}

@@ -24,13 +24,13 @@ func TestParents(t *testing.T) {
 		ds, keys = append(ds, text), append(keys, key)
 	}
 	both, one := startNSD(t, child+" 300 IN NS ns.elsewhere.example.", ds[0], ds[1]), startKnot(t, child+" 300 IN NS ns.elsewhere.example.", ds[0])
-	asker := parent.Asker{Dial: new(net.Dialer).DialContext}
+	asker := parent.Client{Dial: new(net.Dialer).DialContext}
 	servers := []string{both.addr.String(), one.addr.String()}
-	answer, err := asker.Names(t.Context(), child, servers, keys[0].MatchesDS)
+	answer, err := asker.CheckDSPublished(t.Context(), child, servers, keys[0].MatchesDS)
 	if err != nil || answer.TTL != time.Hour || len(answer.Servers) != 2 {
 		t.Errorf("the key that both name: %+v, %v", answer, err)
 	}
-	if _, err := asker.Names(t.Context(), child, servers, keys[1].MatchesDS); err == nil || strings.Contains(err.Error(), servers[0]) || !strings.Contains(err.Error(), servers[1]+"): the server has DS records only for other keys") {
+	if _, err := asker.CheckDSPublished(t.Context(), child, servers, keys[1].MatchesDS); err == nil || strings.Contains(err.Error(), servers[0]) || !strings.Contains(err.Error(), servers[1]+"): the server has DS records only for other keys") {
 		t.Errorf("the key that only NSD names: %v", err)
 	}
 }

@@ -59,7 +59,7 @@ func (c *Checker) dns(s *settings) probe {
 			return fmt.Errorf("the check does not know which address to expect for %s. If Quorate does not serve this name, set `expect`", name)
 		}
 		if len(resolvers) == 0 { // those of the machine may well be on it
-			if resolvers, err = parent.System(); err != nil {
+			if resolvers, err = parent.SystemResolvers(); err != nil {
 				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings. Cause: %w", err)
 			}
 			dial = c.DialOwn

@@ -31,7 +31,7 @@ type Sealer interface {
 type Keys struct {
 	Node    witness.Node
 	Sealer  Sealer
-	Parent  parent.Asker
+	Parent  parent.Client
 	InFiles bool // there are keys in files too, whose signatures age as well
 	Log     *slog.Logger
 

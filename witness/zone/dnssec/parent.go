@@ -51,21 +51,21 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entr
 // askParent records that the parent zone names a key, or no key of an ending zone, if all its name servers
 // say so; and that it names one again, if any of them does.
 func (z *Keys) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, propose func(entry.Command)) error {
-	var answer parent.Answer
+	var answer parent.Response
 	servers, next := view.Declared(s.Config, k.Zone).Parent, zone.KeyActive
 	private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
 	switch {
 	case k.Stage == zone.KeyEnding:
 		next = zone.KeyLeaving
-		answer, err = z.Parent.Forgot(ctx, k.Zone, servers)
+		answer, err = z.Parent.CheckDSRemoved(ctx, k.Zone, servers)
 	case k.Stage == zone.KeyLeaving:
 		next = zone.KeyEnding
-		if answer, _ = z.Parent.Forgot(ctx, k.Zone, servers); !answer.Named { // who cannot ask has been told by a person
+		if answer, _ = z.Parent.CheckDSRemoved(ctx, k.Zone, servers); !answer.HasDS { // who cannot ask has been told by a person
 			return nil
 		}
 		err = nil // the key may be sealed for others: it is not needed
 	case err == nil:
-		answer, err = z.Parent.Names(ctx, k.Zone, servers, dnsfailover.SigningKey{Private: private, SEP: true}.MatchesDS)
+		answer, err = z.Parent.CheckDSPublished(ctx, k.Zone, servers, dnsfailover.SigningKey{Private: private, SEP: true}.MatchesDS)
 	}
 	z.ttl[k.Zone] = max(z.ttl[k.Zone], answer.TTL)
 	if err != nil {
