@@ -83,7 +83,7 @@ func (a *api) judge(answer *http.Response, raw []byte) error {
 		if seconds, err := strconv.Atoi(answer.Header.Get("Retry-After")); err == nil && seconds >= 0 {
 			after = min(time.Duration(min(seconds, 1e6))*time.Second, maxBusy)
 		}
-		return &BusyError{After: after, Text: a.failed("the provider is busy or rate-limiting requests, retrying in %s. Its response was: %s", after, text).Error()}
+		return &BusyError{RetryAfter: after, Text: a.failed("the provider is busy or rate-limiting requests, retrying in %s. Its response was: %s", after, text).Error()}
 	case code == http.StatusUnauthorized || code == http.StatusForbidden:
 		return a.failed("the provider rejected the credentials, or they lack permission for this request: %s", text)
 	case code == http.StatusNotFound:

@@ -89,8 +89,8 @@ func (p *cloudflare) find(ctx context.Context, name string) (string, error) {
 	return answer.Result[0].ID, nil
 }
 
-// Find implements Provider.
-func (p *cloudflare) Find(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
+// GetRecords implements Provider.
+func (p *cloudflare) GetRecords(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
 	id, err := p.zones.id(ctx, zone, p.find)
 	if err != nil {
 		return nil, err
@@ -116,8 +116,8 @@ func (p *cloudflare) Find(ctx context.Context, zone string, names ...string) ([]
 	return out, nil
 }
 
-// Swap implements Provider.
-func (p *cloudflare) Swap(ctx context.Context, zone string, old, next []libdns.Record) error {
+// ReplaceRecords implements Provider.
+func (p *cloudflare) ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error {
 	id, err := p.zones.id(ctx, zone, p.find)
 	if err != nil {
 		return err

@@ -127,7 +127,7 @@ func TestCloudflareExplains(t *testing.T) {
 	fake := &fakeCloudflare{t: t, least: 60, records: []fakeCloudflareRecord{{ID: "a", Type: "A", Name: "db.corp.example", Content: "203.0.113.1", TTL: 1, Proxied: true}}}
 	write := func(settings map[string]string, zone string, ttl time.Duration) error {
 		settings["token"] = secret
-		target := Target{Provider: open(t, "cloudflare", fake, settings), Zone: zone, Record: "db", TTL: ttl, Lead: leads}
+		target := Target{Provider: open(t, "cloudflare", fake, settings), Zone: zone, Record: "db", TTL: ttl, VerifyLeader: leads}
 		_, err := target.Write(t.Context(), 5, []string{"192.0.2.1"})
 		return err
 	}

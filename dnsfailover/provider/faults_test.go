@@ -36,7 +36,7 @@ func TestWriteThroughFaults(t *testing.T) {
 		}}
 		through := func(h http.Handler) Target {
 			p := open(t, "cloudflare", h, map[string]string{"token": secret})
-			return Target{Provider: p, Zone: "corp.example", Record: "db", Lead: leads}
+			return Target{Provider: p, Zone: "corp.example", Record: "db", VerifyLeader: leads}
 		}
 		unreliable, reliable := through(lossy(rand.New(rand.NewPCG(seed, 1)), api)), through(api)
 		for i, want := range [][]string{{"192.0.2.1", "2001:db8::1"}, {"192.0.2.2"}, {}, {"2001:db8::3"}} {

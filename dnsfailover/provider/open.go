@@ -23,7 +23,7 @@ type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 // drivers are all that there are.
 var drivers = map[string]struct {
 	open func(*options) Provider
-	look time.Duration // see LookAgain
+	look time.Duration // see RecheckDelay
 }{
 	"cloudflare": {open: openCloudflare},
 	"powerdns":   {open: openPowerDNS, look: time.Minute},
@@ -31,9 +31,9 @@ var drivers = map[string]struct {
 	"route53":    {open: openRoute53},
 }
 
-// LookAgain returns how long after a Write there should be another one of the same, for providers
+// RecheckDelay returns how long after a Write there should be another one of the same, for providers
 // that know no conditions: a writer that slept may have put back what was before. 0 = never.
-func LookAgain(driver string) time.Duration { return drivers[driver].look }
+func RecheckDelay(driver string) time.Duration { return drivers[driver].look }
 
 // Open makes a provider of its settings, and touches nothing. The error has every fault.
 func Open(driver string, settings map[string]string, dial Dial) (Provider, error) {

@@ -44,8 +44,8 @@ func (p *powerDNS) path(zone string) string {
 	return "/api/v1/servers/" + url.PathEscape(p.server) + "/zones/" + url.PathEscape(zone+".")
 }
 
-// Find implements Provider.
-func (p *powerDNS) Find(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
+// GetRecords implements Provider.
+func (p *powerDNS) GetRecords(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
 	var out []libdns.Record
 	for _, name := range names {
 		var answer powerZone // versions before 4.5 know no rrset_name, and send the whole zone
@@ -66,8 +66,8 @@ func (p *powerDNS) Find(ctx context.Context, zone string, names ...string) ([]li
 	return out, nil
 }
 
-// Swap implements Provider.
-func (p *powerDNS) Swap(ctx context.Context, zone string, old, next []libdns.Record) error {
+// ReplaceRecords implements Provider.
+func (p *powerDNS) ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error {
 	var change powerZone
 	sets := setsOf(next)
 	for _, s := range sets {

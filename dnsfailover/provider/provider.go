@@ -16,13 +16,13 @@ import (
 // Provider reads and writes records of zones. Zones have no final dot; names of records are
 // relative to their zone, "@" is the zone itself. It is for one goroutine at a time.
 type Provider interface {
-	// Find returns the A, AAAA, CNAME and TXT records at some names.
-	Find(ctx context.Context, zone string, names ...string) ([]libdns.Record, error)
-	// Swap puts next in the place of old, which Find has returned: all or nothing. A TTL of 0
+	// GetRecords returns the A, AAAA, CNAME and TXT records at some names.
+	GetRecords(ctx context.Context, zone string, names ...string) ([]libdns.Record, error)
+	// ReplaceRecords puts next in the place of old, which Find has returned: all or nothing. A TTL of 0
 	// is the usual one of a name that follows a failover: 30 s, or the least that the provider
 	// takes. The error wraps ErrRefused if the provider has looked at the change and made
 	// none of it, as when old is not there any more. After others the change may have been made.
-	Swap(ctx context.Context, zone string, old, next []libdns.Record) error
+	ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error
 }
 
 // ErrRefused says that a provider has not made a change.
@@ -30,8 +30,8 @@ var ErrRefused = errors.New("refused")
 
 // BusyError says that a provider takes no requests for a time.
 type BusyError struct {
-	After time.Duration
-	Text  string
+	RetryAfter time.Duration
+	Text       string
 }
 
 func (e *BusyError) Error() string { return e.Text }
@@ -44,9 +44,9 @@ type Target struct {
 	Provider Provider
 	Zone     string
 	Record   string
-	TTL      time.Duration // 0 = as Provider.Swap has it
-	// Lead proves right before each change that it may still be made.
-	Lead func(ctx context.Context) error
+	TTL      time.Duration // 0 = as Provider.ReplaceRecords has it
+	// VerifyLeader proves right before each change that it may still be made.
+	VerifyLeader func(ctx context.Context) error
 }
 
 // marker is the text of a TXT record beside the addresses, with the number of the log entry that
@@ -90,14 +90,14 @@ func (t *Target) Write(ctx context.Context, entry uint64, addresses []string) (c
 		case refused != nil && slices.EqualFunc(now.records, before, func(a, b libdns.Record) bool { return a.RR() == b.RR() }):
 			return changed, refused // nobody was faster: it is about the change
 		}
-		if err := t.Lead(ctx); err != nil {
+		if err := t.VerifyLeader(ctx); err != nil {
 			return changed, err
 		}
 		old, next := now.records, t.records(entry, want)
 		if !now.marked {
 			old, next = nil, t.records(0, nil)
 		}
-		if refused = t.Provider.Swap(ctx, t.Zone, old, next); refused != nil && !errors.Is(refused, ErrRefused) {
+		if refused = t.Provider.ReplaceRecords(ctx, t.Zone, old, next); refused != nil && !errors.Is(refused, ErrRefused) {
 			return changed, refused
 		}
 		changed = changed || refused == nil
@@ -130,7 +130,7 @@ func (t *Target) markerName() string {
 }
 
 func (t *Target) look(ctx context.Context) (*present, error) {
-	found, err := t.Provider.Find(ctx, t.Zone, t.Record, t.markerName())
+	found, err := t.Provider.GetRecords(ctx, t.Zone, t.Record, t.markerName())
 	if err != nil {
 		return nil, err
 	}

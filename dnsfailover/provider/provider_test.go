@@ -62,11 +62,11 @@ type interrupted struct {
 	do func()
 }
 
-func (p *interrupted) Swap(ctx context.Context, zone string, old, next []libdns.Record) error {
+func (p *interrupted) ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error {
 	if p.in--; p.in == 0 {
 		p.do()
 	}
-	return p.Provider.Swap(ctx, zone, old, next)
+	return p.Provider.ReplaceRecords(ctx, zone, old, next)
 }
 
 // conform writes a name, writes it again, and never puts back what is old. conditional says whether
@@ -75,7 +75,7 @@ func (p *interrupted) Swap(ctx context.Context, zone string, old, next []libdns.
 func conform(t *testing.T, p Provider, conditional bool, shown func() []string) {
 	t.Helper()
 	at := func(p Provider, record string) *Target {
-		return &Target{Provider: p, Zone: "corp.example", Record: record, Lead: leads}
+		return &Target{Provider: p, Zone: "corp.example", Record: record, VerifyLeader: leads}
 	}
 	write := func(entry uint64, addresses ...string) {
 		t.Helper()
@@ -114,7 +114,7 @@ func conform(t *testing.T, p Provider, conditional bool, shown func() []string) 
 	}
 
 	lost := at(p, "db")
-	lost.Lead = func(context.Context) error { return errors.New("leads no more") }
+	lost.VerifyLeader = func(context.Context) error { return errors.New("leads no more") }
 	if _, err := lost.Write(t.Context(), 20, []string{"192.0.2.20"}); err == nil || slices.Contains(shown(), "192.0.2.20") {
 		t.Errorf("written without leadership: %v", err)
 	}
@@ -169,7 +169,7 @@ func TestErrors(t *testing.T) {
 	for driver, settings := range map[string]map[string]string{
 		"cloudflare": {"token": secret}, "powerdns": {"token": secret}, "route53": {"access_key": "AKID", "secret": secret},
 	} {
-		target := Target{Provider: open(t, driver, api, settings), Zone: "corp.example", Record: "db", Lead: leads}
+		target := Target{Provider: open(t, driver, api, settings), Zone: "corp.example", Record: "db", VerifyLeader: leads}
 		for _, c := range []struct {
 			status int
 			body   string
@@ -198,7 +198,7 @@ func TestErrors(t *testing.T) {
 				t.Errorf("%s: %d: %v", driver, c.status, err)
 			}
 			var busy *BusyError
-			if errors.As(err, &busy) != (c.after != 0) || busy != nil && busy.After != c.after {
+			if errors.As(err, &busy) != (c.after != 0) || busy != nil && busy.RetryAfter != c.after {
 				t.Errorf("%s: %d: busy for %+v", driver, c.status, busy)
 			}
 		}

@@ -134,8 +134,8 @@ func (p *route53) listSets(ctx context.Context, zoneID, name string) (sets []typ
 	return nil, p.failed("%s has more than %d pages of record sets", name, maxPages)
 }
 
-// Find implements Provider.
-func (p *route53) Find(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
+// GetRecords implements Provider.
+func (p *route53) GetRecords(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
 	id, err := p.zones.id(ctx, zone, p.findZone)
 	if err != nil {
 		return nil, err
@@ -162,8 +162,8 @@ func (p *route53) Find(ctx context.Context, zone string, names ...string) ([]lib
 	return out, nil
 }
 
-// Swap implements Provider.
-func (p *route53) Swap(ctx context.Context, zone string, old, next []libdns.Record) error {
+// ReplaceRecords implements Provider.
+func (p *route53) ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error {
 	id, err := p.zones.id(ctx, zone, p.findZone)
 	if err != nil {
 		return err

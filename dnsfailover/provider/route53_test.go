@@ -192,7 +192,7 @@ func TestRoute53(t *testing.T) {
 		t.Errorf("others' records are gone: %+v", fake.sets)
 	}
 	fake.sets = []fakeAWSSet{{Name: "db.corp.example.", Type: "A", ID: "weighted"}}
-	target := Target{Provider: p, Zone: "corp.example", Record: "db", Lead: leads}
+	target := Target{Provider: p, Zone: "corp.example", Record: "db", VerifyLeader: leads}
 	if _, err := target.Write(t.Context(), 30, []string{"192.0.2.1"}); err == nil || !strings.Contains(err.Error(), "routing policy") {
 		t.Errorf("a set with a routing policy: %v", err)
 	}
@@ -204,7 +204,7 @@ func TestRoute53Throttles(t *testing.T) {
 		w.WriteHeader(http.StatusBadRequest)
 		_, _ = w.Write([]byte(`<?xml version="1.0"?><ErrorResponse ` + awsName + `><Error><Type>Sender</Type><Code>Throttling</Code><Message>Rate exceeded</Message></Error></ErrorResponse>`))
 	})
-	target := Target{Provider: open(t, "route53", api, map[string]string{"access_key": "A", "secret": secret}), Zone: "corp.example", Record: "db", Lead: leads}
+	target := Target{Provider: open(t, "route53", api, map[string]string{"access_key": "A", "secret": secret}), Zone: "corp.example", Record: "db", VerifyLeader: leads}
 	_, err := target.Write(t.Context(), 1, nil)
 	if !errors.As(err, new(*BusyError)) || !strings.Contains(err.Error(), "Rate exceeded") {
 		t.Errorf("%v", err)

@@ -40,10 +40,10 @@ webserver-port=%s
 	}}, nil))
 	conform(t, p, false, found(t, p))
 	wrong := mustOpen(t, "powerdns", map[string]string{"url": "http://127.0.0.1:" + api, "token": "wrong"})
-	if _, err := wrong.Find(t.Context(), "corp.example", "db"); err == nil || !strings.Contains(err.Error(), http.StatusText(http.StatusUnauthorized)) {
+	if _, err := wrong.GetRecords(t.Context(), "corp.example", "db"); err == nil || !strings.Contains(err.Error(), http.StatusText(http.StatusUnauthorized)) {
 		t.Errorf("with a wrong key: %v", err)
 	}
-	if _, err := p.Find(t.Context(), "other.example", "db"); err == nil || !strings.Contains(err.Error(), "PowerDNS: ") {
+	if _, err := p.GetRecords(t.Context(), "other.example", "db"); err == nil || !strings.Contains(err.Error(), "PowerDNS: ") {
 		t.Errorf("a zone that is not there: %v", err)
 	}
 	// What its DNS side answers is what the API said.
@@ -74,6 +74,6 @@ zone:
 		"zone": "corp.example. 60 SOA ns hostmaster 1 60 60 600 60\ncorp.example. 60 NS ns\nns 60 A 127.0.0.1\ndb 60 A 203.0.113.1\ndb 60 MX 10 mail\n",
 	})
 	p := mustOpen(t, "rfc2136", map[string]string{"server": fmt.Sprint("127.0.0.1:", port), "key": "k", "secret": secret})
-	lab.Wait(t, time.Minute, "Knot", func(context.Context) error { _, err := p.Find(t.Context(), "corp.example", "db"); return err })
+	lab.Wait(t, time.Minute, "Knot", func(context.Context) error { _, err := p.GetRecords(t.Context(), "corp.example", "db"); return err })
 	conform(t, p, true, found(t, p))
 }

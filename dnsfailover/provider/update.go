@@ -73,8 +73,8 @@ func (u *updates) worded(reply *dns.Msg, err error) error {
 	return err
 }
 
-// Find implements Provider.
-func (u *updates) Find(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
+// GetRecords implements Provider.
+func (u *updates) GetRecords(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
 	var questions []*dns.Msg
 	for _, name := range names {
 		for _, typ := range []uint16{dns.TypeA, dns.TypeAAAA, dns.TypeTXT} {
@@ -102,8 +102,8 @@ func (u *updates) Find(ctx context.Context, zone string, names ...string) ([]lib
 	return out, nil
 }
 
-// Swap implements Provider.
-func (u *updates) Swap(ctx context.Context, zone string, old, next []libdns.Record) error {
+// ReplaceRecords implements Provider.
+func (u *updates) ReplaceRecords(ctx context.Context, zone string, old, next []libdns.Record) error {
 	m := new(dns.Msg).SetUpdate(zone + ".")
 	was, will := setsOf(old), setsOf(next)
 	for _, s := range was {

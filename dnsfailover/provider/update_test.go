@@ -27,7 +27,7 @@ func TestUpdateSaysWhatIsWrongWithTheKey(t *testing.T) {
 		go func() { ended <- server.ListenAndServe() }()
 		<-ready
 		p := mustOpen(t, "rfc2136", map[string]string{"server": server.Listener.Addr().String(), "key": "k.test", "secret": "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"})
-		if _, err := p.Find(t.Context(), "corp.test", "db"); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := p.GetRecords(t.Context(), "corp.test", "db"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", dns.RcodeToString[int(code)], err)
 		}
 		_ = server.Shutdown()

@@ -101,7 +101,7 @@ func (u *Updater) next(s *witness.State, now time.Time) map[string]*zone.Externa
 		if item.Index == 0 || old[name] || u.busy[place] || now.Before(u.again[name]) || now.Before(u.again[place]) {
 			continue
 		}
-		if item.Done && (provider.LookAgain(at.Driver) == 0 || now.Before(u.look[name])) {
+		if item.Done && (provider.RecheckDelay(at.Driver) == 0 || now.Before(u.look[name])) {
 			continue
 		}
 		if best := out[place]; best == nil || best.Done && !item.Done || best.Done == item.Done && u.again[name].Before(u.again[best.Name]) {
@@ -124,7 +124,7 @@ func outdated(s *witness.State) map[string]bool {
 func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider, tell bool) attempt {
 	ctx, cancel := context.WithTimeout(ctx, writeTime)
 	defer cancel()
-	out := attempt{name: item.Name, provider: at.Place(), look: provider.LookAgain(at.Driver)}
+	out := attempt{name: item.Name, provider: at.Place(), look: provider.RecheckDelay(at.Driver)}
 	err := u.Node.VerifyLeader(ctx)
 	if err == nil {
 		var changed bool
@@ -140,7 +140,7 @@ func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.P
 			done.Reason, out.pause = err.Error(), failurePause
 		}
 		if busy, ok := errors.AsType[*provider.BusyError](err); ok {
-			out.rest = busy.After
+			out.rest = busy.RetryAfter
 		}
 		if !item.Done && (err == nil || tell && done.Reason != item.Reason) {
 			out.told = err != nil
@@ -167,8 +167,8 @@ func (u *Updater) write(ctx context.Context, item *zone.ExternalRecord, at *zone
 	plain := func(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) }
 	target := provider.Target{
 		Provider: p, Zone: plain(item.Spec.Zone), Record: plain(item.Spec.Record),
-		TTL:  time.Duration(item.Spec.TTL) * time.Second,
-		Lead: func(ctx context.Context) error { return u.mayWrite(ctx, item) },
+		TTL:          time.Duration(item.Spec.TTL) * time.Second,
+		VerifyLeader: func(ctx context.Context) error { return u.mayWrite(ctx, item) },
 	}
 	return target.Write(ctx, item.Index, item.Values)
 }

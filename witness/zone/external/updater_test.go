@@ -54,7 +54,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 	at := l.State().Config.Provider("other")
 	p := must.Get(provider.Open(at.Driver, at.Settings, f.Dial))(t)
 	answers := func() (out []string, err error) {
-		found, err := p.Find(t.Context(), "corp.test", "www")
+		found, err := p.GetRecords(t.Context(), "corp.test", "www")
 		for _, r := range found {
 			out = append(out, r.RR().Data)
 		}
@@ -85,11 +85,11 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 	if got, err := answers(); err != nil || !slices.Equal(got, []string{"192.0.2.2"}) {
 		t.Errorf("%v %v", got, err)
 	}
-	if provider.LookAgain(driver) == 0 {
+	if provider.RecheckDelay(driver) == 0 {
 		return
 	}
 	slept := []libdns.Record{libdns.TXT{Name: "_quorate.www", Text: fmt.Sprint("quorate entry ", old.Index)}, libdns.Address{Name: "www", IP: netip.MustParseAddr("192.0.2.1")}}
-	must.NoError(t, p.Swap(t.Context(), "corp.test", nil, slept))
+	must.NoError(t, p.ReplaceRecords(t.Context(), "corp.test", nil, slept))
 	clear(f.look) // as for the next leader
 	run()
 	written("192.0.2.2")
