@@ -61,7 +61,7 @@ func TestBoards(t *testing.T) {
 		"cm5": {
 			board: Board{Model: "Raspberry Pi Compute Module 5 Rev 1.0"}, heat: "cpu-thermal", rtc: true, button: "event0",
 			power: Power{Measured: true}, dog: "Broadcom BCM2835 Watchdog timer",
-			disk: Disk{Name: "mmcblk0", Model: "BJTD4R", Kind: "emmc", Bytes: 61071360 * 512, Written: 16 * 512, Worn: 100, Spare: true},
+			disk: Disk{Name: "mmcblk0", Model: "BJTD4R", Kind: "emmc", Bytes: 61071360 * 512, Written: 16 * 512, WearPercent: 100, SpareLow: true},
 		},
 		"pc": {
 			board: Board{Model: "Dell Inc. Wyse 3040 Thin Client"}, heat: "x86_pkg_temp", rtc: true, button: "event2", dog: "iTCO_wdt",
@@ -80,7 +80,7 @@ func TestBoards(t *testing.T) {
 				t.Errorf("board %+v", got)
 			}
 			var heat []string
-			for _, h := range r.Heat() {
+			for _, h := range r.Temperatures() {
 				heat = append(heat, h.Sensor+map[bool]string{true: " hot"}[h.Hot])
 			}
 			if got := strings.Join(heat, ","); got != want.heat {

@@ -33,11 +33,11 @@ func (r Root) Buttons() []string {
 	return out
 }
 
-// Hold listens to a button until it was held down for that long and let go, or is one that
+// WaitForButton listens to a button until it was held down for that long and let go, or is one that
 // switches the machine off and was pressed; or until ctx ends. One that is stuck does
 // nothing. touched hears each time that another one goes down, and when it is let go or was
 // held for long enough.
-func (r Root) Hold(ctx context.Context, button string, enough time.Duration, touched func(down bool)) (power bool, err error) {
+func (r Root) WaitForButton(ctx context.Context, button string, enough time.Duration, touched func(down bool)) (power bool, err error) {
 	f, err := os.Open(r.path("dev/input", button))
 	if err != nil {
 		return false, fmt.Errorf("cannot open the input device of the button: %w", err)

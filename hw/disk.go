@@ -18,12 +18,12 @@ type Disk struct {
 	Written  int64  `json:"written" doc:"bytes written to the disk by all processes since boot"`
 	Free     int64  `json:"free" doc:"free bytes available to the witness, or -1 if unknown"`
 	ReadOnly bool   `json:"read_only,omitempty" doc:"true if the data directory is read-only"`
-	// Worn is told by eMMC only, in steps of a tenth. 100 means at its end.
-	Worn  int  `json:"worn,omitempty" doc:"upper estimate of the used life of the disk, in percent, or 0 if not reported"`
-	Spare bool `json:"spare_low,omitempty" doc:"true if the disk has used most of its spare blocks"`
+	// WearPercent is told by eMMC only, in steps of a tenth. 100 means at its end.
+	WearPercent int  `json:"worn,omitempty" doc:"upper estimate of the used life of the disk, in percent, or 0 if not reported"`
+	SpareLow    bool `json:"spare_low,omitempty" doc:"true if the disk has used most of its spare blocks"`
 
-	PerDay   int64   `json:"per_day,omitempty" doc:"average bytes written per day since the witness started, or 0 if not yet known"`
-	YearsMin float64 `json:"years,omitempty" doc:"estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage"`
+	WrittenPerDay    int64   `json:"per_day,omitempty" doc:"average bytes written per day since the witness started, or 0 if not yet known"`
+	MinLifetimeYears float64 `json:"years,omitempty" doc:"estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage"`
 }
 
 const sector = 512 // of the statistics, whatever the disk has; Documentation/block/stat.rst
@@ -81,17 +81,17 @@ func (r Root) real() string {
 func (d *Disk) wear(r Root, dir string) {
 	for _, word := range strings.Fields(r.text(dir, "device/life_time")) {
 		if n, err := strconv.ParseInt(word, 0, 32); err == nil && n > 0 && n <= pastEnd {
-			d.Worn = max(d.Worn, min(int(n)*10, 100))
+			d.WearPercent = max(d.WearPercent, min(int(n)*10, 100))
 		}
 	}
 	eol, _ := r.number(dir, "device/pre_eol_info")
-	d.Spare = eol >= 2
+	d.SpareLow = eol >= 2
 }
 
 const pastEnd = 0x0b // larger values mean that the device does not tell
 
-// Flash reports whether the disk wears out from being written.
-func (d *Disk) Flash() bool { return d.Kind == "sd-card" || d.Kind == "emmc" }
+// IsFlash reports whether the disk wears out from being written.
+func (d *Disk) IsFlash() bool { return d.Kind == "sd-card" || d.Kind == "emmc" }
 
 // overwrites is how often a card can be written from end to end, reckoned on the
 // safe side: the cells of cheap cards stand several hundred cycles, and small
@@ -104,18 +104,18 @@ const (
 	maxYears = 100
 )
 
-// Forecast fills in PerDay and YearsMin from what was written in a time.
-func (d *Disk) Forecast(written int64, in time.Duration) {
+// EstimateLifetime fills in WrittenPerDay and MinLifetimeYears from what was written in a time.
+func (d *Disk) EstimateLifetime(written int64, in time.Duration) {
 	if in <= 0 || written < 0 {
 		return
 	}
-	d.PerDay = int64(float64(written) / in.Seconds() * day.Seconds())
-	if !d.Flash() || d.Bytes == 0 {
+	d.WrittenPerDay = int64(float64(written) / in.Seconds() * day.Seconds())
+	if !d.IsFlash() || d.Bytes == 0 {
 		return
 	}
-	left := float64(d.Bytes) * overwrites * float64(100-d.Worn) / 100
-	d.YearsMin = maxYears
-	if d.PerDay > 0 {
-		d.YearsMin = min(maxYears, left/float64(d.PerDay)/(year.Hours()/day.Hours()))
+	left := float64(d.Bytes) * overwrites * float64(100-d.WearPercent) / 100
+	d.MinLifetimeYears = maxYears
+	if d.WrittenPerDay > 0 {
+		d.MinLifetimeYears = min(maxYears, left/float64(d.WrittenPerDay)/(year.Hours()/day.Hours()))
 	}
 }

@@ -39,8 +39,8 @@ func (r Root) gaveUp(major, minor uint32) bool {
 	return false
 }
 
-// Space returns the bytes that are free on the disk of a folder, and all that it has.
-func Space(dir string) (free, all uint64, ok bool) {
+// DiskSpace returns the bytes that are free on the disk of a folder, and all that it has.
+func DiskSpace(dir string) (free, all uint64, ok bool) {
 	var s unix.Statfs_t
 	if unix.Statfs(dir, &s) != nil {
 		return 0, 0, false
@@ -48,8 +48,8 @@ func Space(dir string) (free, all uint64, ok bool) {
 	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), true
 }
 
-// Limits returns how many files this process may open, and the bytes of memory of its machine.
-func Limits() (files, memory uint64) {
+// ResourceLimits returns how many files this process may open, and the bytes of memory of its machine.
+func ResourceLimits() (files, memory uint64) {
 	var limit unix.Rlimit
 	var info unix.Sysinfo_t
 	_, _ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit), unix.Sysinfo(&info) // they fail for bad pointers only

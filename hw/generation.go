@@ -8,18 +8,18 @@ import (
 	"os"
 )
 
-// GenerationFile is where the driver qemu_fw_cfg shows the VM generation ID, to root only
+// VMGenerationIDFile is where the driver qemu_fw_cfg shows the VM generation ID, to root only
 // until root allows more. Linux's own driver for that ID, vmgenid, keeps it to itself.
-const GenerationFile = "/sys/firmware/qemu_fw_cfg/by_name/etc/vmgenid_guid/raw"
+const VMGenerationIDFile = "/sys/firmware/qemu_fw_cfg/by_name/etc/vmgenid_guid/raw"
 
 // generationAt is the place of the ID in that file: docs/specs/vmgenid.rst of QEMU.
 const generationAt = 40
 
-// Generation returns the ID that the hypervisor changes when it restores or copies this
+// VMGenerationID returns the ID that the hypervisor changes when it restores or copies this
 // machine, as the hypervisor's own settings spell it; "" if there is none. Each call asks
 // the hypervisor, so the answer is new from the first instruction after a restore.
-func (r Root) Generation() (string, error) {
-	f, err := os.Open(r.path(GenerationFile))
+func (r Root) VMGenerationID() (string, error) {
+	f, err := os.Open(r.path(VMGenerationIDFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// ErrNoLine means that the machine has no such GPIO chip or line.
-var ErrNoLine = errors.New("no such GPIO line")
+// ErrNoGPIOLine means that the machine has no such GPIO chip or line.
+var ErrNoGPIOLine = errors.New("no such GPIO line")
 
-// Lines are GPIO lines by the character device of their chip,
+// GPIOLines are GPIO lines by the character device of their chip,
 // Documentation/userspace-api/gpio/chardev.rst. A line that was used once is held
 // until the program ends: many drivers let a line go back to an input when its file
 // is closed, and the relay on it would fall back.
-type Lines struct {
+type GPIOLines struct {
 	root Root
 
 	mu   sync.Mutex
@@ -30,14 +30,14 @@ type line interface {
 	drive(high bool) error
 }
 
-// Lines returns the GPIO lines of the machine. It opens nothing.
-func (r Root) Lines() *Lines { return &Lines{root: r, held: map[lineID]line{}} }
+// GPIOLines returns the GPIO lines of the machine. It opens nothing.
+func (r Root) GPIOLines() *GPIOLines { return &GPIOLines{root: r, held: map[lineID]line{}} }
 
 // Read returns the level of a line, and whether this machine drives it; if not, the
 // line only listens. chip is the label of a GPIO chip, such as
 // pinctrl-bcm2711, or its name, such as gpiochip0; the label is better, since names
 // change with the kernel. It changes nothing.
-func (l *Lines) Read(chip string, offset int) (high, driven bool, err error) {
+func (l *GPIOLines) Read(chip string, offset int) (high, driven bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	one, err := l.hold(chip, offset)
@@ -48,7 +48,7 @@ func (l *Lines) Read(chip string, offset int) (high, driven bool, err error) {
 }
 
 // Drive makes a line an output of this level, and keeps it so while the program runs.
-func (l *Lines) Drive(chip string, offset int, high bool) error {
+func (l *GPIOLines) Drive(chip string, offset int, high bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	one, err := l.hold(chip, offset)
@@ -58,7 +58,7 @@ func (l *Lines) Drive(chip string, offset int, high bool) error {
 	return one.drive(high)
 }
 
-func (l *Lines) hold(chip string, offset int) (line, error) {
+func (l *GPIOLines) hold(chip string, offset int) (line, error) {
 	id := lineID{chip, offset}
 	if one, ok := l.held[id]; ok {
 		return one, nil

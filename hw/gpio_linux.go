@@ -30,7 +30,7 @@ func (r Root) openChip(want string) (*gpiocdev.Chip, error) {
 			return nil, err
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%w: this machine has no GPIO chip %q", ErrNoLine, want), last)
+	return nil, errors.Join(fmt.Errorf("%w: this machine has no GPIO chip %q", ErrNoGPIOLine, want), last)
 }
 
 // request takes a line without changing its direction or its level, because either could switch a relay.
@@ -46,7 +46,7 @@ func (r Root) request(name string, offset int) (line, error) {
 	defer chip.Close()
 	switch {
 	case errors.Is(err, gpiocdev.ErrInvalidOffset):
-		return nil, fmt.Errorf("%w: chip %s has no line %d", ErrNoLine, name, offset)
+		return nil, fmt.Errorf("%w: chip %s has no line %d", ErrNoGPIOLine, name, offset)
 	case errors.Is(err, unix.EBUSY):
 		return nil, fmt.Errorf("GPIO line %d of chip %s is in use by another program or driver", offset, name)
 	}

@@ -2,8 +2,8 @@ package hw
 
 import "strings"
 
-// Heat is one temperature sensor.
-type Heat struct {
+// Temperature is one temperature sensor.
+type Temperature struct {
 	Sensor   string  `json:"sensor"`
 	Celsius  float64 `json:"celsius"`
 	Critical float64 `json:"critical,omitempty" doc:"temperature in °C at which the kernel powers off the machine, or 0 if not reported"`
@@ -17,16 +17,16 @@ const firmwareLimit = 80
 // nearCritical is how close to the critical temperature a machine is hot.
 const nearCritical = 10
 
-// Heat reads the thermal zones, Documentation/driver-api/thermal/sysfs-api.rst.
-func (r Root) Heat() []Heat {
-	var out []Heat
+// Temperatures reads the thermal zones, Documentation/driver-api/thermal/sysfs-api.rst.
+func (r Root) Temperatures() []Temperature {
+	var out []Temperature
 	pi := strings.HasPrefix(r.Board().Model, "Raspberry Pi")
 	for _, zone := range r.list("sys/class/thermal/thermal_zone*") {
 		milli, ok := r.number(zone, "temp")
 		if !ok || milli <= -273_000 { // a sensor that is switched off
 			continue
 		}
-		h := Heat{Sensor: r.text(zone, "type"), Celsius: float64(milli) / 1000}
+		h := Temperature{Sensor: r.text(zone, "type"), Celsius: float64(milli) / 1000}
 		for _, trip := range r.list(zone + "/trip_point_*_type") {
 			if r.text(trip) != "critical" {
 				continue

@@ -44,12 +44,12 @@ func TestMain(m *testing.M) {
 			fmt.Println(mark, "module", path, err)
 		}
 	}
-	if all := Root("/").Watchdogs(); len(all) > 0 && all[0].Reset {
+	if all := Root("/").Watchdogs(); len(all) > 0 && all[0].CausedReboot {
 		fmt.Println(mark, "the watchdog has restarted the machine")
 		_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 	}
-	fmt.Println(mark, "tests end with", m.Run())
-	if _, err := Root("/").Arm(2 * time.Second); err != nil {
+	fmt.Println(mark, "tests end with", m.Command())
+	if _, err := Root("/").ArmWatchdog(2 * time.Second); err != nil {
 		fmt.Println(mark, "arm:", err)
 	}
 	for { // hangs
@@ -67,14 +67,14 @@ func TestWatchdog(t *testing.T) {
 		want time.Duration
 		got  int
 	}{{1e6 * time.Second, 2046}, {0, 1}, {3 * time.Second, 3}} {
-		dog := must.Get(r.Arm(c.want))(t)
+		dog := must.Get(r.ArmWatchdog(c.want))(t)
 		if dog.Timeout != c.got || dog.Identity != all[0].Identity {
 			t.Errorf("wanted %s: %+v", c.want, dog.Watchdog)
 		}
-		if _, err := r.Arm(time.Minute); !errors.Is(err, ErrFed) {
+		if _, err := r.ArmWatchdog(time.Minute); !errors.Is(err, ErrWatchdogInUse) {
 			t.Errorf("armed twice: %v", err)
 		}
-		if m := NewMonitor(r, "/").Look(time.Now()); !m.Protected {
+		if m := NewMonitor(r, "/").Observe(time.Now()); !m.HasActiveWatchdog {
 			t.Error("the report does not see that it counts")
 		}
 		if c.got == 3 { // stay alive for longer than that
@@ -95,7 +95,7 @@ func TestWatchdog(t *testing.T) {
 
 func TestLines(t *testing.T) {
 	const chip = "9030000.pl061"
-	lines := Root("/").Lines()
+	lines := Root("/").GPIOLines()
 	if _, driven, err := lines.Read(chip, 5); err != nil || driven {
 		t.Fatalf("before anything: driven %t, %v", driven, err)
 	}
@@ -108,14 +108,14 @@ func TestLines(t *testing.T) {
 	if high, driven, err := lines.Read("gpiochip0", 6); err != nil || high || driven {
 		t.Errorf("by name: %t %t %v", high, driven, err)
 	}
-	if _, _, err := Root("/").Lines().Read(chip, 5); err == nil {
+	if _, _, err := Root("/").GPIOLines().Read(chip, 5); err == nil {
 		t.Error("a line was taken twice")
 	}
 	for _, c := range []struct {
 		chip string
 		line int
 	}{{chip, 99}, {"pinctrl-rp1", 1}} {
-		if err := lines.Drive(c.chip, c.line, true); !errors.Is(err, ErrNoLine) {
+		if err := lines.Drive(c.chip, c.line, true); !errors.Is(err, ErrNoGPIOLine) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -129,7 +129,7 @@ func TestButton(t *testing.T) {
 	if len(buttons) != 1 {
 		t.Fatalf("%v", buttons)
 	}
-	power, err := Root("/").Hold(ctx, buttons[0], time.Minute, func(down bool) { t.Errorf("another key than that for the power: %t", down) })
+	power, err := Root("/").WaitForButton(ctx, buttons[0], time.Minute, func(down bool) { t.Errorf("another key than that for the power: %t", down) })
 	if err != nil || !power {
 		t.Errorf("power %t, %v", power, err)
 	}

@@ -19,8 +19,8 @@ import (
 
 func TestLED(t *testing.T) {
 	r := board(t, "pi4")
-	lamp := must.Get(r.LED(AnyLED))(t)
-	shown := map[string]State{}
+	lamp := must.Get(r.LED(AutoLED))(t)
+	shown := map[string]LEDState{}
 	for state := range blinks {
 		must.NoError(t, lamp.Show(state))
 		dir := "sys/class/leds/ACT"
@@ -33,14 +33,14 @@ func TestLED(t *testing.T) {
 		}
 		shown[pattern] = state
 	}
-	if shown["steady 255"] != Voting {
+	if shown["steady 255"] != LEDVoting {
 		t.Errorf("%v", shown)
 	}
 	if err := lamp.Close(); err != nil || r.text("sys/class/leds/ACT/trigger") != "mmc0" {
 		t.Errorf("the lamp is left with %q, %v", r.text("sys/class/leds/ACT/trigger"), err)
 	}
 	// The lamp of a key is not for us, unless somebody names it.
-	if _, err := board(t, "pc").LED(AnyLED); !errors.Is(err, ErrNoLED) || !strings.Contains(err.Error(), "input1::capslock") {
+	if _, err := board(t, "pc").LED(AutoLED); !errors.Is(err, ErrNoLED) || !strings.Contains(err.Error(), "input1::capslock") {
 		t.Error(err)
 	}
 }
@@ -69,7 +69,7 @@ func TestButton(t *testing.T) {
 	var seen []bool
 	began := time.Now()
 	hold := func(ctx context.Context, touched func(bool)) (bool, error) {
-		return r.Hold(ctx, r.Buttons()[0], long, touched)
+		return r.WaitForButton(ctx, r.Buttons()[0], long, touched)
 	}
 	power, err := hold(t.Context(), func(down bool) {
 		switch seen = append(seen, down); len(seen) {

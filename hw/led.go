@@ -11,37 +11,37 @@ import (
 	"time"
 )
 
-// State is what a lamp shows of a witness.
-type State string
+// LEDState is what a lamp shows of a witness.
+type LEDState string
 
 // The states, as docs/guides/appliance.md explains them to a technician.
 const (
-	Starting State = "starting"
-	Voting   State = "voting"    // it follows a leader
-	Leading  State = "leading"   // it decides
-	NoQuorum State = "no quorum" // nothing is decided here
-	Fencing  State = "fencing"   // a machine is being powered off
-	Failed   State = "failed"    // this witness cannot do its part
-	Held     State = "held"      // the button is: after some seconds, the machine forgets who it is
+	LEDStarting   LEDState = "starting"
+	LEDVoting     LEDState = "voting"    // it follows a leader
+	LEDLeading    LEDState = "leading"   // it decides
+	LEDNoQuorum   LEDState = "no quorum" // nothing is decided here
+	LEDFencing    LEDState = "fencing"   // a machine is being powered off
+	LEDFailed     LEDState = "failed"    // this witness cannot do its part
+	LEDButtonHeld LEDState = "held"      // the button is: after some seconds, the machine forgets who it is
 )
 
-// Where another process has the lamp, it sets TellEnv for the witness, which then says
-// its state with NotifyState, as sd_notify(3) has it.
+// Where another process has the lamp, it sets NotifyStateEnv for the witness, which then says
+// its state with NotifyStatePrefix, as sd_notify(3) has it.
 const (
-	TellEnv     = "QUORATE_TELL_STATE"
-	NotifyState = "X_QUORATE_STATE="
+	NotifyStateEnv    = "QUORATE_TELL_STATE"
+	NotifyStatePrefix = "X_QUORATE_STATE="
 )
 
 // blinks says how long the lamp is on and off. The kernel blinks by itself: that
 // costs no wake-up of the program. Without off it is steady.
-var blinks = map[State]struct{ on, off time.Duration }{
-	Starting: {500 * time.Millisecond, 500 * time.Millisecond},
-	Voting:   {on: time.Second},
-	Leading:  {1900 * time.Millisecond, 100 * time.Millisecond},
-	NoQuorum: {100 * time.Millisecond, 900 * time.Millisecond},
-	Fencing:  {100 * time.Millisecond, 100 * time.Millisecond},
-	Failed:   {100 * time.Millisecond, 2900 * time.Millisecond},
-	Held:     {250 * time.Millisecond, 250 * time.Millisecond},
+var blinks = map[LEDState]struct{ on, off time.Duration }{
+	LEDStarting:   {500 * time.Millisecond, 500 * time.Millisecond},
+	LEDVoting:     {on: time.Second},
+	LEDLeading:    {1900 * time.Millisecond, 100 * time.Millisecond},
+	LEDNoQuorum:   {100 * time.Millisecond, 900 * time.Millisecond},
+	LEDFencing:    {100 * time.Millisecond, 100 * time.Millisecond},
+	LEDFailed:     {100 * time.Millisecond, 2900 * time.Millisecond},
+	LEDButtonHeld: {250 * time.Millisecond, 250 * time.Millisecond},
 }
 
 // LED is a lamp on the board, Documentation/leds/leds-class.rst.
@@ -49,11 +49,11 @@ type LED struct {
 	Name   string
 	root   Root
 	before string // trigger that it had
-	shows  State
+	shows  LEDState
 }
 
-// AnyLED lets the board choose.
-const AnyLED = "auto"
+// AutoLED lets the board choose.
+const AutoLED = "auto"
 
 // ErrNoLED means that the board has no such lamp.
 var ErrNoLED = errors.New("no such LED")
@@ -67,12 +67,12 @@ func (r Root) LEDs() []string {
 	return out
 }
 
-// LED returns a lamp by name. With AnyLED it is the green one of a Raspberry Pi, or
+// LED returns a lamp by name. With AutoLED it is the green one of a Raspberry Pi, or
 // one that its board calls a status lamp; never that of a key or of a network port.
 func (r Root) LED(name string) (*LED, error) {
 	for _, have := range r.LEDs() {
 		status := have == "ACT" || have == "led0" || strings.HasSuffix(have, ":status") || strings.HasSuffix(have, ":heartbeat")
-		if name != have && (name != AnyLED || !status) {
+		if name != have && (name != AutoLED || !status) {
 			continue
 		}
 		l := &LED{Name: have, root: r, before: "none"}
@@ -85,7 +85,7 @@ func (r Root) LED(name string) (*LED, error) {
 }
 
 // Show lets the lamp tell a state. The same state again costs nothing.
-func (l *LED) Show(s State) error {
+func (l *LED) Show(s LEDState) error {
 	if s == l.shows {
 		return nil
 	}

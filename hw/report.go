@@ -10,41 +10,41 @@ import (
 
 // Report is all that is known of a machine.
 type Report struct {
-	Board     Board      `json:"board"`
-	Protected bool       `json:"protected" doc:"true if a watchdog reboots the machine when it hangs"`
-	Watchdogs []Watchdog `json:"watchdogs"`
-	LastEnd   Ending     `json:"last_shutdown,omitempty" enum:"orderly,killed,watchdog,abrupt" doc:"how the previous witness process stopped"`
-	Restarts  int        `json:"restarts,omitempty" doc:"number of consecutive appliance reboots caused by an unhealthy witness"`
-	Heat      []Heat     `json:"temperatures"`
-	Power     Power      `json:"power"`
-	Disk      *Disk      `json:"disk,omitempty" doc:"disk that holds the data directory. Absent if the directory is in memory"`
-	Clock     Clock      `json:"clock"`
-	LEDs      []string   `json:"leds"`
-	Button    string     `json:"button,omitempty" doc:"input devices of the hardware buttons"`
-	Secure    SecureBoot `json:"secure_boot,omitempty" enum:"on,off,setup" doc:"UEFI Secure Boot state. The value setup means that the firmware is waiting for keys to be enrolled"`
-	Troubles  []Trouble  `json:"problems" doc:"hardware problems, with severe problems first"`
+	Board             Board             `json:"board"`
+	HasActiveWatchdog bool              `json:"protected" doc:"true if a watchdog reboots the machine when it hangs"`
+	Watchdogs         []Watchdog        `json:"watchdogs"`
+	LastShutdown      ShutdownKind      `json:"last_shutdown,omitempty" enum:"orderly,killed,watchdog,abrupt" doc:"how the previous witness process stopped"`
+	Restarts          int               `json:"restarts,omitempty" doc:"number of consecutive appliance reboots caused by an unhealthy witness"`
+	Temperatures      []Temperature     `json:"temperatures"`
+	Power             Power             `json:"power"`
+	Disk              *Disk             `json:"disk,omitempty" doc:"disk that holds the data directory. Absent if the directory is in memory"`
+	Clock             Clock             `json:"clock"`
+	LEDs              []string          `json:"leds"`
+	Button            string            `json:"button,omitempty" doc:"input devices of the hardware buttons"`
+	SecureBoot        SecureBoot        `json:"secure_boot,omitempty" enum:"on,off,setup" doc:"UEFI Secure Boot state. The value setup means that the firmware is waiting for keys to be enrolled"`
+	Problems          []HardwareProblem `json:"problems" doc:"hardware problems, with severe problems first"`
 }
 
-// Trouble is something about the machine that a person should know.
-type Trouble struct {
-	Grave bool   `json:"severe" doc:"true if the problem stops the witness from working, or will do so soon"`
-	Text  string `json:"text"`
-	Do    string `json:"next_step" doc:"recommended next step"`
-	Run   string `json:"command,omitempty" doc:"command to run on this machine for the next step"`
+// HardwareProblem is something about the machine that a person should know.
+type HardwareProblem struct {
+	Severe   bool   `json:"severe" doc:"true if the problem stops the witness from working, or will do so soon"`
+	Text     string `json:"text"`
+	NextStep string `json:"next_step" doc:"recommended next step"`
+	Command  string `json:"command,omitempty" doc:"command to run on this machine for the next step"`
 }
 
 // Monitor keeps what can only be known by looking more than once.
 type Monitor struct {
 	root Root
 	dir  string
-	// Wanted says that somebody asked for a watchdog. That there is none is a
+	// WatchdogRequired says that somebody asked for a watchdog. That there is none is a
 	// trouble only then.
-	Wanted  bool
-	LastEnd Ending
+	WatchdogRequired bool
+	LastShutdown     ShutdownKind
 
 	began time.Time
 	mu    sync.Mutex
-	steps Steps
+	steps ClockStepDetector
 	since time.Time // first look
 	from  int64     // bytes that had been written then
 	low   bool      // the voltage has been too low since then
@@ -58,20 +58,20 @@ func NewMonitor(root Root, dir string) *Monitor {
 	return &Monitor{root: root, dir: dir, began: time.Now()}
 }
 
-// Look is called about once a minute, with time.Now().
-func (m *Monitor) Look(now time.Time) Report {
+// Poll is called about once a minute, with time.Now().
+func (m *Monitor) Poll(now time.Time) Report {
 	r := Report{
-		Board: m.root.Board(), Watchdogs: append([]Watchdog{}, m.root.Watchdogs()...), LastEnd: m.LastEnd,
-		Restarts: m.root.Restarts(), Heat: append([]Heat{}, m.root.Heat()...), Power: m.root.Power(), Disk: m.root.diskOf(m.dir),
-		LEDs: append([]string{}, m.root.LEDs()...), Button: strings.Join(m.root.Buttons(), " "), Secure: m.root.SecureBoot(),
+		Board: m.root.Board(), Watchdogs: append([]Watchdog{}, m.root.Watchdogs()...), LastShutdown: m.LastShutdown,
+		Restarts: m.root.Restarts(), Temperatures: append([]Temperature{}, m.root.Temperatures()...), Power: m.root.Power(), Disk: m.root.diskOf(m.dir),
+		LEDs: append([]string{}, m.root.LEDs()...), Button: strings.Join(m.root.Buttons(), " "), SecureBoot: m.root.SecureBoot(),
 	}
-	r.Protected = slices.ContainsFunc(r.Watchdogs, func(w Watchdog) bool { return w.Active })
+	r.HasActiveWatchdog = slices.ContainsFunc(r.Watchdogs, func(w Watchdog) bool { return w.Active })
 	synced, offset := kernelClock()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.steps.Look(now, now.Sub(m.began))
-	r.Clock = Clock{RTC: m.root.RTC(), Synced: synced, Offset: offset.Seconds(), Steps: m.steps.Count, Jumped: m.steps.Last.Seconds()}
+	m.steps.Observe(now, now.Sub(m.began))
+	r.Clock = Clock{RTC: m.root.RTC(), Synced: synced, Offset: offset.Seconds(), Steps: m.steps.Count, LastStep: m.steps.Last.Seconds()}
 	m.low = m.low || r.Power.WasLow
 	r.Power.WasLow = m.low
 	if m.since.IsZero() {
@@ -81,26 +81,26 @@ func (m *Monitor) Look(now time.Time) Report {
 		}
 	}
 	if past := now.Sub(m.since); r.Disk != nil && past >= settled {
-		r.Disk.Forecast(r.Disk.Written-m.from, past)
+		r.Disk.EstimateLifetime(r.Disk.Written-m.from, past)
 	}
-	r.Troubles = r.troubles(m.Wanted, m.root.Troubles()...)
+	r.Problems = r.troubles(m.WatchdogRequired, m.root.Problems()...)
 	return r
 }
 
-// NeedFree is how many bytes a witness must have free on its disk: snapshots and log of a
+// MinFreeBytes is how many bytes a witness must have free on its disk: snapshots and log of a
 // large cluster take some 100 MB.
-const NeedFree = 200 << 20
+const MinFreeBytes = 200 << 20
 
 // shortLife is when a card should be replaced by one that lasts.
 const shortLife = 2 // years
 
-func (r *Report) troubles(wanted bool, known ...Trouble) []Trouble {
-	out := append([]Trouble{}, known...)
+func (r *Report) troubles(wanted bool, known ...HardwareProblem) []HardwareProblem {
+	out := append([]HardwareProblem{}, known...)
 	// Behind a dollar stands the command that belongs to it.
 	add := func(when, grave bool, do, format string, args ...any) {
 		if when {
 			text, run, _ := strings.Cut(do, " $ ")
-			out = append(out, Trouble{grave, fmt.Sprintf(format, args...), text, run})
+			out = append(out, HardwareProblem{grave, fmt.Sprintf(format, args...), text, run})
 		}
 	}
 	add(r.Restarts > 0, false, "check the earlier console output on the syslog server, if `syslog` is set. If the reboots continue, install another version "+
@@ -109,24 +109,24 @@ func (r *Report) troubles(wanted bool, known ...Trouble) []Trouble {
 	if d := r.Disk; d != nil {
 		add(d.ReadOnly, true, "check the kernel log for disk errors. If the disk has failed, replace the disk and add the witness again: "+
 			"$ dmesg --level=err,warn", "the data directory is read-only, so the witness cannot vote and serves only reads")
-		add(d.Free >= 0 && d.Free < NeedFree && !d.ReadOnly, true, "free up disk space, starting with the largest directories: $ du -xh / | sort -h | tail -20",
+		add(d.Free >= 0 && d.Free < MinFreeBytes && !d.ReadOnly, true, "free up disk space, starting with the largest directories: $ du -xh / | sort -h | tail -20",
 			"only %d MB are free for the data directory, and the witness stops voting when the disk is full", d.Free>>20)
-		add(d.Worn >= 90 || d.Spare, true, "replace the disk. Use `witnessctl witness replace`, so that a new witness takes over before this witness is removed", "disk %s is worn out (%d%% of its rated life used)", d.Name, d.Worn)
-		add(d.YearsMin > 0 && d.YearsMin < shortLife, false, "find out what writes to the disk, or move the data directory to a disk with higher endurance", "flash disk %s may last only %.1f years at %d MB of writes per day", d.Name, d.YearsMin, d.PerDay/1e6)
+		add(d.WearPercent >= 90 || d.SpareLow, true, "replace the disk. Use `witnessctl witness replace`, so that a new witness takes over before this witness is removed", "disk %s is worn out (%d%% of its rated life used)", d.Name, d.WearPercent)
+		add(d.MinLifetimeYears > 0 && d.MinLifetimeYears < shortLife, false, "find out what writes to the disk, or move the data directory to a disk with higher endurance", "flash disk %s may last only %.1f years at %d MB of writes per day", d.Name, d.MinLifetimeYears, d.WrittenPerDay/1e6)
 	}
-	add(wanted && !r.Protected, true, "load the machine's watchdog driver or the softdog kernel module, and restart the witness", "no watchdog is armed, so the machine will not restart if it hangs")
+	add(wanted && !r.HasActiveWatchdog, true, "load the machine's watchdog driver or the softdog kernel module, and restart the witness", "no watchdog is armed, so the machine will not restart if it hangs")
 	add(r.Power.Low, true, "use the power supply that the manufacturer recommends, and a short cable", "the supply voltage is too low, which can corrupt SD cards and crash the machine")
 	add(r.Power.WasLow && !r.Power.Low, false, "use the power supply that the manufacturer recommends, and a short cable", "the supply voltage was too low at least once since the machine booted")
 	add(r.Power.Throttled, false, "improve the cooling, or use a stronger power supply", "the CPU is throttled because of overheating or insufficient power")
-	for _, h := range r.Heat {
+	for _, h := range r.Temperatures {
 		add(h.Hot, true, "improve the cooling of the machine", "the machine is too hot: sensor %s reads %.0f °C", h.Sensor, h.Celsius)
 	}
-	slices.SortStableFunc(out, func(a, b Trouble) int { return rank(!a.Grave) - rank(!b.Grave) })
+	slices.SortStableFunc(out, func(a, b HardwareProblem) int { return rank(!a.Severe) - rank(!b.Severe) })
 	return out
 }
 
-// Text words a report in one line, for a status.
-func (r *Report) Text() string {
+// Summary words a report in one line, for a status.
+func (r *Report) Summary() string {
 	parts := []string{r.Board.Model}
 	switch {
 	case r.Board.Model == "" && r.Board.Virtual:
@@ -139,8 +139,8 @@ func (r *Report) Text() string {
 	} else {
 		parts = append(parts, "no watchdog armed")
 	}
-	hottest := Heat{}
-	for _, h := range r.Heat {
+	hottest := Temperature{}
+	for _, h := range r.Temperatures {
 		if h.Celsius > hottest.Celsius {
 			hottest = h
 		}
@@ -150,11 +150,11 @@ func (r *Report) Text() string {
 	}
 	if d := r.Disk; d != nil {
 		text := "disk " + d.Name
-		if d.PerDay > 0 {
-			text += fmt.Sprintf(" (%.1f MB written per day)", float64(d.PerDay)/1e6)
+		if d.WrittenPerDay > 0 {
+			text += fmt.Sprintf(" (%.1f MB written per day)", float64(d.WrittenPerDay)/1e6)
 		}
-		if d.YearsMin > 0 {
-			text += fmt.Sprintf(" expected to last at least %.0f years", d.YearsMin)
+		if d.MinLifetimeYears > 0 {
+			text += fmt.Sprintf(" expected to last at least %.0f years", d.MinLifetimeYears)
 		}
 		parts = append(parts, text)
 	}

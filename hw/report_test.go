@@ -21,20 +21,20 @@ func TestForecast(t *testing.T) {
 	}{
 		{Disk{Kind: "sd-card", Bytes: 32e9}, 1e6, time.Hour, 24e6, 100}, // 365 years
 		{Disk{Kind: "sd-card", Bytes: 8e9}, 1e9, day, 1e9, 800.0 / 365},
-		{Disk{Kind: "emmc", Bytes: 8e9, Worn: 50}, 1e9, day, 1e9, 400.0 / 365},
+		{Disk{Kind: "emmc", Bytes: 8e9, WearPercent: 50}, 1e9, day, 1e9, 400.0 / 365},
 		{Disk{Kind: "sd-card", Bytes: 32e9}, 0, time.Hour, 0, 100},
 		{Disk{Kind: "nvme", Bytes: 32e9}, 1e9, day, 1e9, 0},
 	} {
 		d := c.disk
-		d.Forecast(c.written, c.in)
-		if d.PerDay != c.perDay || d.YearsMin < c.years*0.999 || d.YearsMin > c.years*1.001 {
-			t.Errorf("%+v with %d in %s: %d a day, %f years", c.disk, c.written, c.in, d.PerDay, d.YearsMin)
+		d.EstimateLifetime(c.written, c.in)
+		if d.WrittenPerDay != c.perDay || d.MinLifetimeYears < c.years*0.999 || d.MinLifetimeYears > c.years*1.001 {
+			t.Errorf("%+v with %d in %s: %d a day, %f years", c.disk, c.written, c.in, d.WrittenPerDay, d.MinLifetimeYears)
 		}
 	}
 }
 
 func TestSteps(t *testing.T) {
-	s := Steps{}
+	s := ClockStepDetector{}
 	start := time.Date(2026, 12, 17, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		wall, steady time.Duration
@@ -47,7 +47,7 @@ func TestSteps(t *testing.T) {
 		{time.Hour + time.Minute, 4 * time.Minute, 1},
 		{time.Minute, 5 * time.Minute, 2},
 	} {
-		s.Look(start.Add(c.wall), c.steady)
+		s.Observe(start.Add(c.wall), c.steady)
 		if s.Count != c.count {
 			t.Errorf("at %s: %d jumps, the last by %s", c.steady, s.Count, s.Last)
 		}
@@ -59,23 +59,23 @@ func TestSteps(t *testing.T) {
 
 func TestTroubles(t *testing.T) {
 	m := NewMonitor(board(t, "pi4"), t.TempDir())
-	m.Wanted = true
-	r := m.Look(time.Now())
+	m.WatchdogRequired = true
+	r := m.Poll(time.Now())
 	if r.Disk != nil {
 		t.Fatalf("the board has no disk under a directory of this machine: %+v", r.Disk)
 	}
-	if !r.Protected || len(r.Troubles) != 2 {
-		t.Errorf("%+v", r.Troubles)
+	if !r.HasActiveWatchdog || len(r.Problems) != 2 {
+		t.Errorf("%+v", r.Problems)
 	}
-	if want := "Raspberry Pi 4 Model B Rev 1.4, watchdog 15 s, 82 °C"; r.Text() != want {
-		t.Errorf("%q", r.Text())
+	if want := "Raspberry Pi 4 Model B Rev 1.4, watchdog 15 s, 82 °C"; r.Summary() != want {
+		t.Errorf("%q", r.Summary())
 	}
 
-	r.Disk = &Disk{Name: "mmcblk0", Kind: "sd-card", ReadOnly: true, PerDay: 5e9, YearsMin: 1.5}
-	r.Watchdogs, r.Protected, r.Restarts = nil, false, 3
+	r.Disk = &Disk{Name: "mmcblk0", Kind: "sd-card", ReadOnly: true, WrittenPerDay: 5e9, MinLifetimeYears: 1.5}
+	r.Watchdogs, r.HasActiveWatchdog, r.Restarts = nil, false, 3
 	var got []string
 	for _, tr := range r.troubles(true) {
-		if tr.Do == "" {
+		if tr.NextStep == "" {
 			t.Errorf("%+v", tr)
 		}
 		got = append(got, tr.Text)
@@ -88,15 +88,15 @@ func TestTroubles(t *testing.T) {
 	if !strings.Contains(got[len(got)-1], "1.5 years") {
 		t.Errorf("the least grave is not the last: %q", got)
 	}
-	if !strings.Contains(r.Text(), "no watchdog armed") {
-		t.Errorf("%q", r.Text())
+	if !strings.Contains(r.Summary(), "no watchdog armed") {
+		t.Errorf("%q", r.Summary())
 	}
 	r.Disk = &Disk{Name: "vda", Free: 150 << 20}
-	if tr := r.troubles(false); !tr[0].Grave || !strings.Contains(tr[0].Text, "only 150 MB are free") || !strings.HasPrefix(tr[0].Run, "du ") || strings.Contains(tr[0].Do, "$") {
+	if tr := r.troubles(false); !tr[0].Severe || !strings.Contains(tr[0].Text, "only 150 MB are free") || !strings.HasPrefix(tr[0].Command, "du ") || strings.Contains(tr[0].NextStep, "$") {
 		t.Errorf("a disk that is nearly full: %+v", tr)
 	}
-	if quiet := NewMonitor(Root(t.TempDir()), t.TempDir()).Look(time.Now()); len(quiet.Troubles) != 0 {
-		t.Errorf("a machine without anything has troubles: %+v", quiet.Troubles)
+	if quiet := NewMonitor(Root(t.TempDir()), t.TempDir()).Poll(time.Now()); len(quiet.Problems) != 0 {
+		t.Errorf("a machine without anything has troubles: %+v", quiet.Problems)
 	}
 }
 
@@ -104,9 +104,9 @@ func TestTroubles(t *testing.T) {
 func TestThisMachine(t *testing.T) {
 	dir := must.Get(os.Getwd())(t)
 	m := NewMonitor("/", dir)
-	m.Look(time.Now())
-	r := m.Look(time.Now().Add(settled))
-	t.Logf("%s: %+v", r.Text(), r)
+	m.Poll(time.Now())
+	r := m.Poll(time.Now().Add(settled))
+	t.Logf("%s: %+v", r.Summary(), r)
 	if r.Disk != nil && (r.Disk.Bytes <= 0 || r.Disk.ReadOnly) {
 		t.Errorf("disk %+v", r.Disk)
 	}
@@ -116,19 +116,19 @@ func TestRunning(t *testing.T) {
 	r, dir := Root(t.TempDir()), t.TempDir()
 	for _, step := range []struct {
 		boot, watchdog string
-		want           Ending
+		want           ShutdownKind
 		orderly        bool // and then it ends so
 	}{
-		{"one", "0", EndOrderly, false},
-		{"one", "0", EndKilled, false},
-		{"two", "0", EndAbrupt, false},
-		{"three", "32", EndWatchdog, true},
-		{"three", "32", EndOrderly, true}, // restarted by hand: the watchdog still speaks of the start
-		{"four", "0", EndOrderly, true},
+		{"one", "0", ShutdownOrderly, false},
+		{"one", "0", ShutdownKilled, false},
+		{"two", "0", ShutdownAbrupt, false},
+		{"three", "32", ShutdownWatchdog, true},
+		{"three", "32", ShutdownOrderly, true}, // restarted by hand: the watchdog still speaks of the start
+		{"four", "0", ShutdownOrderly, true},
 	} {
 		put(t, r, "proc/sys/kernel/random/boot_id", step.boot+"\n")
 		put(t, r, "sys/class/watchdog/watchdog0/bootstatus", step.watchdog+"\n")
-		got, end, err := r.Running(dir)
+		got, end, err := r.MarkRunning(dir)
 		if err != nil || got != step.want {
 			t.Fatalf("%+v: %q, %v", step, got, err)
 		}

@@ -10,40 +10,40 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// Ending says how the program, and the machine under it, came to their last end.
-type Ending string
+// ShutdownKind says how the program, and the machine under it, came to their last end.
+type ShutdownKind string
 
 // The endings.
 const (
-	EndOrderly  Ending = "orderly"
-	EndKilled   Ending = "killed"   // the program ended without a word; the machine went on
-	EndWatchdog Ending = "watchdog" // a watchdog says that it has restarted the machine
-	EndAbrupt   Ending = "abrupt"   // the machine stopped without notice: power, a crash, or a watchdog that does not tell
+	ShutdownOrderly  ShutdownKind = "orderly"
+	ShutdownKilled   ShutdownKind = "killed"   // the program ended without a word; the machine went on
+	ShutdownWatchdog ShutdownKind = "watchdog" // a watchdog says that it has restarted the machine
+	ShutdownAbrupt   ShutdownKind = "abrupt"   // the machine stopped without notice: power, a crash, or a watchdog that does not tell
 )
 
-// Running notes in a directory that the program runs, until end is called. It
+// MarkRunning notes in a directory that the program runs, until end is called. It
 // returns how the last run ended: some watchdogs do not say that they have fired,
 // and a power cut cannot. It writes once at the start and once at the end.
-func (r Root) Running(dir string) (last Ending, end func() error, err error) {
+func (r Root) MarkRunning(dir string) (last ShutdownKind, end func() error, err error) {
 	path := filepath.Join(dir, "running")
 	boot := r.text("proc/sys/kernel/random/boot_id")
 	before, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		last = EndOrderly
+		last = ShutdownOrderly
 	case err != nil:
 		return "", func() error { return nil }, err
 	case strings.TrimSpace(string(before)) == boot:
-		last = EndKilled
+		last = ShutdownKilled
 	default:
-		last = EndAbrupt
+		last = ShutdownAbrupt
 	}
 	for _, w := range r.Watchdogs() {
-		if w.Reset && last == EndAbrupt {
-			last = EndWatchdog
+		if w.CausedReboot && last == ShutdownAbrupt {
+			last = ShutdownWatchdog
 		}
 	}
-	if last == EndKilled { // the note is there
+	if last == ShutdownKilled { // the note is there
 		return last, func() error { return os.Remove(path) }, nil
 	}
 	if err := atomicfile.Write(path, []byte(boot+"\n"), 0o600); err != nil {

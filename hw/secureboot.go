@@ -35,9 +35,9 @@ func (r Root) SecureBoot() SecureBoot {
 	return SecureBootOff
 }
 
-// MayStart returns the list of what the firmware starts under Secure Boot: its variable
+// SecureBootDB returns the list of what the firmware starts under Secure Boot: its variable
 // db, or nil.
-func (r Root) MayStart() []byte { return r.efiVariable("db" + efiSecurity) }
+func (r Root) SecureBootDB() []byte { return r.efiVariable("db" + efiSecurity) }
 
 func (r Root) efiVariable(name string) []byte {
 	raw, err := os.ReadFile(r.path(efiVariables, name))

@@ -11,7 +11,7 @@ import (
 func TestSecureBoot(t *testing.T) {
 	dir := t.TempDir()
 	r := Root(dir)
-	if got := r.SecureBoot(); got != "" || r.MayStart() != nil {
+	if got := r.SecureBoot(); got != "" || r.SecureBootDB() != nil {
 		t.Errorf("without UEFI: %q", got)
 	}
 	must.NoError(t, os.MkdirAll(filepath.Join(dir, efiVariables), 0o700))
@@ -29,7 +29,7 @@ func TestSecureBoot(t *testing.T) {
 		}
 	}
 	set("db-d719b2cb-3d3a-4596-a3bc-dad00e67656f", 1, 2, 3)
-	if got := string(r.MayStart()); got != "\x01\x02\x03" {
+	if got := string(r.SecureBootDB()); got != "\x01\x02\x03" {
 		t.Errorf("db = %q", got)
 	}
 }

@@ -12,19 +12,19 @@ import (
 // Watchdog is a timer beside the processor that restarts the machine unless it is
 // fed, Documentation/watchdog/watchdog-api.rst.
 type Watchdog struct {
-	Name     string `json:"name"`
-	Identity string `json:"identity,omitempty"`
-	Soft     bool   `json:"soft,omitempty" doc:"true for a software watchdog, which does not work if the kernel hangs"`
-	Active   bool   `json:"active" doc:"true if the watchdog is armed"`
-	Timeout  int    `json:"timeout,omitempty" doc:"timeout in seconds, as reported by the device"`
-	Reset    bool   `json:"reset,omitempty" doc:"true if the watchdog reports that it caused the last reboot. Not all watchdogs report this"`
+	Name         string `json:"name"`
+	Identity     string `json:"identity,omitempty"`
+	Soft         bool   `json:"soft,omitempty" doc:"true for a software watchdog, which does not work if the kernel hangs"`
+	Active       bool   `json:"active" doc:"true if the watchdog is armed"`
+	Timeout      int    `json:"timeout,omitempty" doc:"timeout in seconds, as reported by the device"`
+	CausedReboot bool   `json:"reset,omitempty" doc:"true if the watchdog reports that it caused the last reboot. Not all watchdogs report this"`
 }
 
 // ErrNoWatchdog means that nothing restarts this machine if it hangs.
 var ErrNoWatchdog = errors.New("this machine has no watchdog")
 
-// ErrFed means that another program has armed the watchdog, and feeds it.
-var ErrFed = errors.New("the watchdog is in use by another program")
+// ErrWatchdogInUse means that another program has armed the watchdog, and feeds it.
+var ErrWatchdogInUse = errors.New("the watchdog is in use by another program")
 
 // softdog is how the kernel's own timer calls itself.
 const softdog = "Software Watchdog"
@@ -44,7 +44,7 @@ func (r Root) Watchdogs() []Watchdog {
 			w.Timeout = int(n)
 		}
 		if n, ok := r.number(dir, "bootstatus"); ok {
-			w.Reset = n&cardReset != 0
+			w.CausedReboot = n&cardReset != 0
 		}
 		out = append(out, w)
 	}
@@ -59,9 +59,9 @@ func rank(last bool) int {
 	return 0
 }
 
-// Dog is a watchdog that this program has armed. From then on the machine is
+// ArmedWatchdog is a watchdog that this program has armed. From then on the machine is
 // restarted whenever Feed is not called for the length of Timeout.
-type Dog struct {
+type ArmedWatchdog struct {
 	Watchdog
 	dev device
 }
@@ -72,18 +72,18 @@ type device interface {
 	disarm() error
 }
 
-// Arm opens the best watchdog of the machine and sets its timeout. The device may
+// ArmWatchdog opens the best watchdog of the machine and sets its timeout. The device may
 // know other lengths than the one that is wanted: Timeout is what it has read back.
 // The error is ErrNoWatchdog if there is none. If another program feeds the best one
-// it is ErrFed: a lesser one beside it would add nothing.
-func (r Root) Arm(want time.Duration) (*Dog, error) {
+// it is ErrWatchdogInUse: a lesser one beside it would add nothing.
+func (r Root) ArmWatchdog(want time.Duration) (*ArmedWatchdog, error) {
 	var faults []error
 	for _, w := range r.Watchdogs() {
 		dog, err := r.arm(w, want)
 		if err == nil {
 			return dog, nil
 		}
-		if errors.Is(err, ErrFed) {
+		if errors.Is(err, ErrWatchdogInUse) {
 			return nil, err
 		}
 		faults = append(faults, err)
@@ -91,8 +91,8 @@ func (r Root) Arm(want time.Duration) (*Dog, error) {
 	return nil, errors.Join(append([]error{ErrNoWatchdog}, faults...)...)
 }
 
-// ArmNamed is Arm for one watchdog, by its name in /dev, such as watchdog0.
-func (r Root) ArmNamed(name string, want time.Duration) (*Dog, error) {
+// ArmNamedWatchdog is Arm for one watchdog, by its name in /dev, such as watchdog0.
+func (r Root) ArmNamedWatchdog(name string, want time.Duration) (*ArmedWatchdog, error) {
 	dog, err := r.arm(Watchdog{Name: name, Identity: cmp.Or(r.text("sys/class/watchdog", name, "identity"), name)}, want)
 	if err == nil {
 		dog.Soft = strings.HasPrefix(dog.Identity, softdog)
@@ -101,8 +101,8 @@ func (r Root) ArmNamed(name string, want time.Duration) (*Dog, error) {
 }
 
 // Feed gives the machine another Timeout.
-func (d *Dog) Feed() error { return d.dev.feed() }
+func (d *ArmedWatchdog) Feed() error { return d.dev.feed() }
 
 // Close disarms the watchdog. A driver that was told never to stop (nowayout)
 // restarts the machine nevertheless.
-func (d *Dog) Close() error { return d.dev.disarm() }
+func (d *ArmedWatchdog) Close() error { return d.dev.disarm() }

@@ -12,12 +12,12 @@ import (
 type watchdogFile struct{ *os.File }
 
 // arm opens one watchdog, which starts it.
-func (r Root) arm(w Watchdog, want time.Duration) (*Dog, error) {
+func (r Root) arm(w Watchdog, want time.Duration) (*ArmedWatchdog, error) {
 	path := r.path("dev", w.Name)
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	switch {
 	case errors.Is(err, unix.EBUSY):
-		return nil, fmt.Errorf("%w (device %s, %s)", ErrFed, path, w.Identity)
+		return nil, fmt.Errorf("%w (device %s, %s)", ErrWatchdogInUse, path, w.Identity)
 	case err != nil:
 		return nil, fmt.Errorf("cannot arm the watchdog %s: %w", w.Identity, err)
 	}
@@ -29,10 +29,10 @@ func (r Root) arm(w Watchdog, want time.Duration) (*Dog, error) {
 	most, _ := r.number("sys/class/watchdog", w.Name, "max_timeout")
 	w.Timeout = setTimeout(fd, int(least), int(most), int(want.Round(time.Second)/time.Second))
 	if status, err := unix.IoctlGetInt(fd, unix.WDIOC_GETBOOTSTATUS); err == nil {
-		w.Reset = w.Reset || status&cardReset != 0
+		w.CausedReboot = w.CausedReboot || status&cardReset != 0
 	}
 	w.Active = true
-	return &Dog{w, watchdogFile{f}}, nil
+	return &ArmedWatchdog{w, watchdogFile{f}}, nil
 }
 
 // setTimeout returns what the device has made of the wish; 0 = it does not tell, as with its limits. All are seconds.

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Lines are the GPIO lines of this machine. hw.Lines in this module is one such.
+// Lines are the GPIO lines of this machine. hw.GPIOLines in this module is one such.
 type Lines interface {
 	// Read returns the level of a line, and whether this machine drives it.
 	Read(chip string, line int) (high, driven bool, err error)

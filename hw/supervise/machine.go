@@ -58,10 +58,10 @@ type Machine struct {
 	root    hw.Root
 	data    string // directory of the witness
 	monitor *hw.Monitor
-	dog     *hw.Dog // nil: somebody else's work
-	lamp    *hw.LED // nil: none is used
-	tells   bool    // another process has the lamp, and is told
-	told    hw.State
+	dog     *hw.ArmedWatchdog // nil: somebody else's work
+	lamp    *hw.LED           // nil: none is used
+	tells   bool              // another process has the lamp, and is told
+	told    hw.LEDState
 
 	healthy atomic.Pointer[func(context.Context) error]
 	spared  atomic.Int64 // until when nothing is asked: Unix nanoseconds
@@ -81,11 +81,11 @@ type Machine struct {
 func Open(c Config, data string, log *slog.Logger) *Machine {
 	root := cmp.Or(c.Root, "/")
 	m := &Machine{log: log, root: root, data: data, monitor: hw.NewMonitor(root, data), end: func() error { return nil }}
-	m.monitor.Wanted = c.Watchdog > 0
+	m.monitor.WatchdogRequired = c.Watchdog > 0
 	m.spare(startTime)
 	if c.Watchdog > 0 {
 		var err error
-		if m.dog, err = root.Arm(c.Watchdog); errors.Is(err, hw.ErrFed) {
+		if m.dog, err = root.ArmWatchdog(c.Watchdog); errors.Is(err, hw.ErrWatchdogInUse) {
 			log.Warn("this witness cannot use the watchdog because another program has armed it. To leave the watchdog to that program, remove `hardware.watchdog_timeout` from witnessd.yaml", "err", err)
 		} else if err != nil {
 			log.Error("cannot arm the watchdog, so the machine will not restart if this witness hangs", "err", err)
@@ -100,7 +100,7 @@ func Open(c Config, data string, log *slog.Logger) *Machine {
 			log.Warn("cannot open the status LED", "err", err)
 		}
 	}
-	m.show(hw.Starting)
+	m.show(hw.LEDStarting)
 	ctx, stop := context.WithCancel(context.Background())
 	m.stop = stop
 	if m.dog != nil || m.lamp != nil || m.tells {
@@ -114,17 +114,17 @@ func (m *Machine) spare(d time.Duration) { m.spared.Store(time.Now().Add(d).Unix
 
 // Begin notes that the witness runs, and tells how it ended the last time.
 func (m *Machine) Begin() {
-	last, end, err := m.root.Running(m.data)
+	last, end, err := m.root.MarkRunning(m.data)
 	if err != nil {
 		m.log.Warn("cannot record that the witness is running, so the next start cannot detect a crash", "err", err)
 	}
-	m.monitor.LastEnd, m.end = last, end
+	m.monitor.LastShutdown, m.end = last, end
 	switch last {
-	case hw.EndWatchdog:
+	case hw.ShutdownWatchdog:
 		m.log.Error("the watchdog rebooted this machine")
-	case hw.EndAbrupt:
+	case hw.ShutdownAbrupt:
 		m.log.Warn("this machine was not shut down cleanly. It lost power, crashed, or was reset by its watchdog")
-	case hw.EndKilled:
+	case hw.ShutdownKilled:
 		m.log.Warn("the previous witness process crashed or was killed")
 	}
 }
@@ -173,7 +173,7 @@ func (m *Machine) well(ctx context.Context, within time.Duration) error {
 }
 
 // Run looks at the machine and shows the state of the witness until ctx ends.
-func (m *Machine) Run(ctx context.Context, state func() hw.State, healthy func(context.Context) error) error {
+func (m *Machine) Run(ctx context.Context, state func() hw.LEDState, healthy func(context.Context) error) error {
 	m.healthy.Store(&healthy)
 	m.spared.Store(0)
 	defer m.spare(stopTime)
@@ -190,7 +190,7 @@ func (m *Machine) Run(ctx context.Context, state func() hw.State, healthy func(c
 			m.Report()
 		case <-lamp.C:
 			if m.fails() {
-				m.show(hw.Failed)
+				m.show(hw.LEDFailed)
 			} else {
 				m.show(state())
 			}
@@ -204,10 +204,10 @@ func (m *Machine) Run(ctx context.Context, state func() hw.State, healthy func(c
 // a busy machine gives it, and the watchdog has time for another question.
 func (m *Machine) fails() bool { return m.missed.Load() > 1 }
 
-func (m *Machine) show(s hw.State) {
+func (m *Machine) show(s hw.LEDState) {
 	if m.tells && s != m.told {
 		m.told = s
-		if _, err := daemon.SdNotify(false, hw.NotifyState+string(s)); err != nil {
+		if _, err := daemon.SdNotify(false, hw.NotifyStatePrefix+string(s)); err != nil {
 			m.log.Warn("cannot report the witness state to the appliance, so the status LED may be wrong", "err", err)
 		}
 	}
@@ -225,7 +225,7 @@ func (m *Machine) Report() hw.Report {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now := time.Now(); now.Sub(m.seen) > lookFresh {
-		m.last, m.seen = m.monitor.Look(now), now
+		m.last, m.seen = m.monitor.Poll(now), now
 	}
 	return m.last
 }
@@ -253,4 +253,4 @@ func (m *Machine) Close(orderly bool) {
 
 // OnAppliance says whether the first process of an appliance has started this one.
 // Elsewhere anybody on the machine could listen in its place.
-func OnAppliance() bool { return os.Getenv(hw.TellEnv) != "" }
+func OnAppliance() bool { return os.Getenv(hw.NotifyStateEnv) != "" }

@@ -28,16 +28,16 @@ func TestTellsItsState(t *testing.T) {
 	if OnAppliance() {
 		t.Error("this machine takes itself for an appliance")
 	}
-	t.Setenv(hw.TellEnv, "1")
-	m := Open(Config{LED: hw.AnyLED, Root: hw.Root(root)}, t.TempDir(), slog.New(slog.DiscardHandler))
-	m.show(hw.Leading)
-	m.show(hw.Leading)
-	m.show(hw.NoQuorum)
+	t.Setenv(hw.NotifyStateEnv, "1")
+	m := Open(Config{LED: hw.AutoLED, Root: hw.Root(root)}, t.TempDir(), slog.New(slog.DiscardHandler))
+	m.show(hw.LEDLeading)
+	m.show(hw.LEDLeading)
+	m.show(hw.LEDNoQuorum)
 	m.Close(true)
 	buf := make([]byte, 100)
-	for _, want := range []hw.State{hw.Starting, hw.Leading, hw.NoQuorum} {
+	for _, want := range []hw.LEDState{hw.LEDStarting, hw.LEDLeading, hw.LEDNoQuorum} {
 		n, err := signs.Read(buf)
-		if got := string(buf[:n]); err != nil || got != hw.NotifyState+string(want) {
+		if got := string(buf[:n]); err != nil || got != hw.NotifyStatePrefix+string(want) {
 			t.Errorf("told %q, %v; want %s", got, err, want)
 		}
 	}

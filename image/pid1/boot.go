@@ -95,7 +95,7 @@ func run(ctx context.Context) (*guard, error) {
 	g.recallRestarts(restartsFile, restartsNews)
 	go g.rest(ctx, drivers)
 	drivers.load("ledtrig_timer", "ptp_kvm") // no device asks for these
-	g.lamp.show(hw.Starting)
+	g.lamp.show(hw.LEDStarting)
 	go g.watchButtons(ctx, restart)
 	go g.watchPoweroff(ctx, restart)
 	g.loader = findLoader(partition(bootName))

@@ -132,7 +132,7 @@ func (s *machineSettings) investigate(ctx context.Context, link netlink.Link, sp
 		found, do = fmt.Sprintf("the gateway %s does not respond", gateways[0]), "check the gateway, and if it has changed, set `gateway` in appliance.yaml"
 	}
 	if ctx.Err() == nil {
-		report("cut off", hw.Trouble{Text: "this witness cannot reach a quorum (" + found + ")", Do: do})
+		report("cut off", hw.HardwareProblem{Text: "this witness cannot reach a quorum (" + found + ")", NextStep: do})
 	}
 	return nil
 }

@@ -67,19 +67,19 @@ type changes struct {
 	last *change
 }
 
-func (c *changes) open() bool { return c.last != nil && c.last.State == hw.TrialTried }
+func (c *changes) open() bool { return c.last != nil && c.last.State == hw.TrialPending }
 
 func (c *changes) show() hw.Settings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	found, _ := c.machine.now()
-	out := hw.Settings{Named: c.kept.Texts(), Found: found.Texts()}
-	out.Found["ntp"] = cmp.Or(out.Found["ntp"], strings.Join(pool, ", "))
+	out := hw.Settings{Configured: c.kept.Texts(), Discovered: found.Texts()}
+	out.Discovered["ntp"] = cmp.Or(out.Discovered["ntp"], strings.Join(pool, ", "))
 	if c.open() {
-		out.Named = c.last.After.Texts()
+		out.Configured = c.last.After.Texts()
 	}
-	for name := range out.Named {
-		delete(out.Found, name)
+	for name := range out.Configured {
+		delete(out.Discovered, name)
 	}
 	if c.last != nil {
 		out.Trial = new(c.last.Trial)
@@ -109,7 +109,7 @@ func revise(s, given *settings.Settings, named map[string]string) (*settings.Set
 }
 
 // begin checks a change, and has it tried as soon as the answer is out. It returns nil if nothing is different.
-func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error) {
+func (c *changes) begin(ctx context.Context, order hw.SettingsChange) (*hw.Trial, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open() {
@@ -125,7 +125,7 @@ func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error)
 	}
 	limit := min(max(time.Duration(order.Limit)*time.Second, shortestTrial), longestTrial)
 	t := &change{Before: c.kept, After: *next, Was: was, Trial: hw.Trial{
-		ID: rand.Text(), State: hw.TrialPlanned, Change: c.kept.Diff(next), By: order.By, Limit: limit.Seconds(),
+		ID: rand.Text(), State: hw.TrialPlanned, Change: c.kept.Diff(next), By: order.By, Timeout: limit.Seconds(),
 		Risky: c.kept.Differs(next, settings.Wiring...) || c.kept.Differs(next, "gateway"),
 	}}
 	to := addressWith(next, was)
@@ -135,7 +135,7 @@ func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error)
 	if order.DryRun {
 		return &t.Trial, nil
 	}
-	t.State = hw.TrialTried
+	t.State = hw.TrialPending
 	if err := save(filepath.Join(c.dir, changeFile), t); err != nil {
 		return nil, err
 	}
@@ -158,10 +158,10 @@ func (c *changes) try(ctx context.Context, t *change, to netip.Addr, limit time.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t.State == hw.TrialTried {
+	if t.State == hw.TrialPending {
 		t.Reason = settings.Line(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("the change was not confirmed in time")))
 		c.machine.use(&t.Before, t.Was)
-		c.end(t, hw.TrialReturned)
+		c.end(t, hw.TrialRolledBack)
 	}
 }
 
@@ -187,13 +187,13 @@ func (c *changes) confirm(ctx context.Context, id string) (*hw.Trial, error) {
 		t.Reason = settings.Line(err)
 	} else {
 		c.kept, t.Reason = t.After, ""
-		c.end(t, hw.TrialKept)
+		c.end(t, hw.TrialConfirmed)
 	}
 	return new(t.Trial), nil
 }
 
 func (c *changes) end(t *change, state string) {
-	if t.State = state; state == hw.TrialKept {
+	if t.State = state; state == hw.TrialConfirmed {
 		say("the new settings are confirmed and saved")
 	} else {
 		say("the new settings were rolled back: %s", t.Reason)
@@ -217,10 +217,10 @@ func (c *changes) start() {
 		say("cannot read the unconfirmed settings change from before the reboot: %v", err)
 	case c.kept.Diff(&t.After) == "":
 		c.last = t
-		defer c.end(t, hw.TrialKept)
+		defer c.end(t, hw.TrialConfirmed)
 	default:
 		c.last, was, t.Reason = t, t.Was, "the machine rebooted before the change was confirmed"
-		defer c.end(t, hw.TrialReturned)
+		defer c.end(t, hw.TrialRolledBack)
 	}
 	c.machine.use(&c.kept, addressWith(&c.kept, was))
 }

@@ -67,7 +67,7 @@ func TestTrialOfSettings(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := &bench{dir: t.TempDir(), address: netip.MustParseAddr("10.0.2.12"), fault: c.fault}
 			ctx, cut := context.WithCancel(t.Context())
-			changes, order := b.start(), hw.Change{Named: map[string]string{"address": "10.0.2.22/24"}, Limit: 60}
+			changes, order := b.start(), hw.SettingsChange{Named: map[string]string{"address": "10.0.2.22/24"}, Limit: 60}
 			trial := must.Get(changes.begin(ctx, order))(t)
 			if _, err := changes.begin(ctx, order); err == nil {
 				t.Error("two trials at a time")

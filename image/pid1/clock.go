@@ -138,9 +138,9 @@ func (c *clock) ask(ctx context.Context) bool {
 		err = c.correct(offset)
 	}
 	if err != nil {
-		report("time", hw.Trouble{
-			Text: fmt.Sprintf("cannot synchronize the clock with the time servers (%s): %v", strings.Join(servers, ", "), err),
-			Do:   "configure a time server that is reachable on UDP port 123 with `witnessctl appliance set " + cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
+		report("time", hw.HardwareProblem{
+			Text:     fmt.Sprintf("cannot synchronize the clock with the time servers (%s): %v", strings.Join(servers, ", "), err),
+			NextStep: "configure a time server that is reachable on UDP port 123 with `witnessctl appliance set " + cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
 		})
 		return false
 	}

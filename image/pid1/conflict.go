@@ -153,14 +153,14 @@ func (s *machineSettings) defend(ctx context.Context, n *neighbours, p netip.Pre
 			time.AfterFunc(yieldTime, func() { s.yielded.CompareAndSwap(found, nil) })
 			return found
 		case found.probe:
-			report(subject[true], hw.Trouble{
-				Text: fmt.Sprintf("machine %s tried to use the address %s, which belongs to %s (%s)", found.by, a, s.hostname(), n.mac),
-				Do:   "give the other machine a different address",
+			report(subject[true], hw.HardwareProblem{
+				Text:     fmt.Sprintf("machine %s tried to use the address %s, which belongs to %s (%s)", found.by, a, s.hostname(), n.mac),
+				NextStep: "give the other machine a different address",
 			})
 		default:
-			report(subject[false], hw.Trouble{
-				Grave: true, Text: fmt.Sprintf("two machines have the address %s: %s (%s) and %s", a, s.hostname(), n.mac, found.by),
-				Do: "power off the other machine or give it a different address. To find that machine, look up its MAC address on the switch",
+			report(subject[false], hw.HardwareProblem{
+				Severe: true, Text: fmt.Sprintf("two machines have the address %s: %s (%s) and %s", a, s.hostname(), n.mac, found.by),
+				NextStep: "power off the other machine or give it a different address. To find that machine, look up its MAC address on the switch",
 			})
 		}
 	}

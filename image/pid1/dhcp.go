@@ -103,10 +103,10 @@ func (s *machineSettings) use(ctx context.Context, link netlink.Link, ack *dhcpv
 	if _, never := remembered(leaseFile, s.known); offered.Addr() == s.known || never != nil && !offered.Contains(s.known) {
 		resolve("dhcp") // also a new machine, and a witness that is known by the address of a router in front
 	} else {
-		report("dhcp", hw.Trouble{
+		report("dhcp", hw.HardwareProblem{
 			Text: fmt.Sprintf("DHCP offers a different address (%s). "+
 				"This witness keeps %s, because the other witnesses connect to that address", offered.Addr(), s.known),
-			Do: fmt.Sprintf("reserve %s for %s in the DHCP server, or set `address`", s.known, link.Attrs().HardwareAddr),
+			NextStep: fmt.Sprintf("reserve %s for %s in the DHCP server, or set `address`", s.known, link.Attrs().HardwareAddr),
 		})
 		if !offered.Contains(s.known) {
 			return netip.Addr{}, fmt.Errorf("the DHCP server on %s offers a subnet that does not contain this witness's address", link.Attrs().Name)

@@ -73,7 +73,7 @@ func forgetAttempt(folder string) error {
 // grantGeneration lets the witness read the generation ID, and none of the other things that a
 // hypervisor hands over there. A copy would not do: the ID can change at any moment.
 func grantGeneration() {
-	if err := os.Chown(hw.GenerationFile, uid, gid); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Chown(hw.VMGenerationIDFile, uid, gid); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		say("the witness may not detect a restored VM snapshot. It cannot be given access to the VM generation ID: %v", err)
 	}
 }

@@ -27,14 +27,14 @@ type lamp struct {
 
 	mu    sync.Mutex
 	led   *hw.LED // nil = none was found yet
-	state hw.State
+	state hw.LEDState
 	held  bool // the button
 
 	missed bool // the one that the configuration names, and that was said
 }
 
 // show takes what the witness says of itself.
-func (l *lamp) show(s hw.State) {
+func (l *lamp) show(s hw.LEDState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s != l.state {
@@ -47,7 +47,7 @@ func (l *lamp) show(s hw.State) {
 func (l *lamp) cutOff() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.state == hw.NoQuorum
+	return l.state == hw.LEDNoQuorum
 }
 
 func (l *lamp) hold(down bool) {
@@ -62,7 +62,7 @@ func (l *lamp) light() {
 		name := wantedLED(configDir)
 		led, err := l.root.LED(name)
 		if err != nil {
-			if name != hw.AnyLED && !l.missed { // most machines have none
+			if name != hw.AutoLED && !l.missed { // most machines have none
 				say("cannot open the status LED: %v", err)
 				l.missed = true
 			}
@@ -72,7 +72,7 @@ func (l *lamp) light() {
 	}
 	s := l.state
 	if l.held {
-		s = hw.Held
+		s = hw.LEDButtonHeld
 	}
 	if err := l.led.Show(s); err != nil {
 		say("cannot control the status LED %s: %v", l.led.Name, err)
@@ -86,7 +86,7 @@ func wantedLED(folder string) string {
 	}
 	raw, err := readOwn(folder, nodeName)
 	if err != nil || yaml.Unmarshal(raw, &c) != nil || c.Hardware.LED == "" {
-		return hw.AnyLED
+		return hw.AutoLED
 	}
 	return c.Hardware.LED
 }
@@ -110,7 +110,7 @@ func (g *guard) watchButtons(ctx context.Context, restart func()) {
 func (g *guard) watchButton(ctx context.Context, button string, restart func()) {
 	for {
 		var began time.Time
-		power, err := g.lamp.root.Hold(ctx, button, holdTime, func(down bool) {
+		power, err := g.lamp.root.WaitForButton(ctx, button, holdTime, func(down bool) {
 			g.lamp.hold(down)
 			switch {
 			case down:

@@ -40,14 +40,14 @@ func TestWitnessTellsItsState(t *testing.T) {
 	go func() { g.listen(signs, well); close(heard) }()
 	witness := must.Get(net.Dial("unixgram", signs.LocalAddr().String()))(t)
 	defer witness.Close()
-	for _, line := range []string{hw.NotifyState + string(hw.Leading), "READY=1\n"} {
+	for _, line := range []string{hw.NotifyStatePrefix + string(hw.LEDLeading), "READY=1\n"} {
 		must.Get(witness.Write([]byte(line)))(t)
 	}
 	<-well // which came after the state
 	shows("a leader", "timer 1900")
 	g.lamp.hold(true)
 	shows("the button is held", "timer 250")
-	g.lamp.show(hw.NoQuorum)
+	g.lamp.show(hw.LEDNoQuorum)
 	shows("the button is still held", "timer 250")
 	g.lamp.hold(false)
 	shows("the button was let go", "timer 100")
@@ -57,10 +57,10 @@ func TestWitnessTellsItsState(t *testing.T) {
 
 func TestWantedLamp(t *testing.T) {
 	dir := t.TempDir()
-	if got := wantedLED(dir); got != hw.AnyLED {
+	if got := wantedLED(dir); got != hw.AutoLED {
 		t.Errorf("without a configuration: %s", got)
 	}
-	for text, want := range map[string]string{"name: w1\n": hw.AnyLED, "name: w1\nhardware: {led: \"blue:status\"}\n": "blue:status"} {
+	for text, want := range map[string]string{"name: w1\n": hw.AutoLED, "name: w1\nhardware: {led: \"blue:status\"}\n": "blue:status"} {
 		must.Write(t, filepath.Join(dir, nodeName), text)
 		if got := wantedLED(dir); got != want {
 			t.Errorf("%q: %s", text, got)

@@ -27,7 +27,7 @@ const (
 // guard feeds the machine's watchdog as long as starting the machine again would
 // not help.
 type guard struct {
-	dog  *hw.Dog
+	dog  *hw.ArmedWatchdog
 	boot time.Time // with its monotonic part
 
 	// Seconds since the start; 0 = never yet.
@@ -54,10 +54,10 @@ type guard struct {
 func newGuard(ctx context.Context, d *drivers) *guard {
 	g := &guard{boot: time.Now(), lamp: lamp{root: "/"}}
 	d.probe(func() bool { return len(hw.Root("/").Watchdogs()) > 0 })
-	dog, err := hw.Root("/").Arm(dogTime)
+	dog, err := hw.Root("/").ArmWatchdog(dogTime)
 	if errors.Is(err, hw.ErrNoWatchdog) {
 		d.load("softdog")
-		dog, err = hw.Root("/").Arm(dogTime)
+		dog, err = hw.Root("/").ArmWatchdog(dogTime)
 	}
 	if err != nil {
 		say("cannot arm a watchdog, so this machine will not reboot if it hangs: %v", err)

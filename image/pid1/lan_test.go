@@ -139,7 +139,7 @@ func kernel() string {
 	return fmt.Sprint(words)
 }
 
-func told() string { return fmt.Sprint(hw.Root("/").Troubles()) }
+func told() string { return fmt.Sprint(hw.Root("/").Problems()) }
 
 func (l *lan) givesUp(want string) {
 	l.Helper()

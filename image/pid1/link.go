@@ -151,7 +151,7 @@ func (s *machineSettings) bond(cards []netlink.Link) (netlink.Link, error) {
 	if len(missed) == 0 {
 		resolve("bond")
 	} else {
-		report("bond", hw.Trouble{Text: "an interface of the network bond is missing: " + missed[0], Do: "replace the network adapter, or correct the setting `bond`"})
+		report("bond", hw.HardwareProblem{Text: "an interface of the network bond is missing: " + missed[0], NextStep: "replace the network adapter, or correct the setting `bond`"})
 	}
 	return bond, nil
 }

@@ -65,7 +65,7 @@ func (s *machineSettings) network(ctx context.Context, d *drivers) (netip.Addr, 
 			if len(s.Address) > 0 && !there(nodeFile) {
 				return netip.Addr{}, err
 			}
-			report("address", hw.Trouble{Grave: true, Text: err.Error(), Do: "give one of the two machines a different address (this machine keeps retrying)"})
+			report("address", hw.HardwareProblem{Severe: true, Text: err.Error(), NextStep: "give one of the two machines a different address (this machine keeps retrying)"})
 			said, wait = true, defendEvery // RFC 2131, 3.1
 		}
 		if link == nil && s.uplink.Load() != nil && time.Since(began) > cardTime && s.lacksCard() {
@@ -116,7 +116,7 @@ func (s *machineSettings) configure(ctx context.Context, link netlink.Link, with
 		case err == nil:
 			with.Address = append(with.Address, a)
 		case needed.IsValid() && a.Addr() != needed && errors.As(err, new(*conflict)): // that must not cost the vote
-			report("second address", hw.Trouble{Text: err.Error(), Do: "correct the setting `address`. Until then, the witness runs with its other addresses"})
+			report("second address", hw.HardwareProblem{Text: err.Error(), NextStep: "correct the setting `address`. Until then, the witness runs with its other addresses"})
 			with.Gateway = slices.DeleteFunc(slices.Clone(with.Gateway), func(g netip.Addr) bool { return a.Contains(g) && !a.Contains(needed) })
 		default:
 			return netip.Addr{}, err

@@ -65,7 +65,7 @@ func (g *guard) obey(ctx context.Context, order, text string) (string, error) {
 	case order == settings.OrderConfirm:
 		answer, err = c.confirm(ctx, text)
 	case order == settings.OrderChange && len(text) <= longestChange:
-		var change hw.Change
+		var change hw.SettingsChange
 		if err = yaml.Unmarshal([]byte(text), &change); err == nil {
 			answer, err = c.begin(ctx, change)
 		}

@@ -55,7 +55,7 @@ func parseRecovery(raw []byte, name string) (*recovery, error) {
 // is tried until it is done, also after a power cut; then those that it names are no members, and it fits no more.
 func recoverAlone(ctx context.Context) {
 	refuse := func(err error) {
-		report("recover", hw.Trouble{Text: recoverName + " was not applied: " + err.Error(), Do: "if the other witnesses are permanently lost, put a corrected file on the partition QUORATE (docs/guides/backup.md)"})
+		report("recover", hw.HardwareProblem{Text: recoverName + " was not applied: " + err.Error(), NextStep: "if the other witnesses are permanently lost, put a corrected file on the partition QUORATE (docs/guides/backup.md)"})
 	}
 	const order = bootDir + "/" + recoverName
 	if there(order) {

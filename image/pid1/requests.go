@@ -66,9 +66,9 @@ func runRepairRequests(ctx context.Context) {
 			err = runRepairRequest(ctx, file, raw)
 		}
 		if err != nil {
-			report(file, hw.Trouble{
-				Text: file + " was not applied: " + err.Error(),
-				Do:   "correct the file and put it on the partition QUORATE again (docs/guides/appliance.md)",
+			report(file, hw.HardwareProblem{
+				Text:     file + " was not applied: " + err.Error(),
+				NextStep: "correct the file and put it on the partition QUORATE again (docs/guides/appliance.md)",
 			})
 		}
 	}

@@ -157,7 +157,7 @@ func endRestore() {
 	}
 	if len(gone) > 0 {
 		if err := errors.Join(writable(bootDir, func() error { return shred(keys) }), removeBoot(gone)); err != nil {
-			report("restore", hw.Trouble{Grave: true, Text: "a backup key may still be on the partition QUORATE: " + err.Error(), Do: "delete the `restore` directory from that partition, because anyone with the key can decrypt your backups"})
+			report("restore", hw.HardwareProblem{Severe: true, Text: "a backup key may still be on the partition QUORATE: " + err.Error(), NextStep: "delete the `restore` directory from that partition, because anyone with the key can decrypt your backups"})
 			return
 		}
 	}

@@ -53,7 +53,7 @@ type newcomer struct {
 func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Known, d *drivers) (*machineSettings, error) {
 	if there(nodeFile) {
 		if len(told.Faults) > 0 {
-			report("file", hw.Trouble{Text: "cannot process the files on the boot partition (QUORATE): " + settings.Line(told.Faults), Do: "correct or delete the files on that partition"})
+			report("file", hw.HardwareProblem{Text: "cannot process the files on the boot partition (QUORATE): " + settings.Line(told.Faults), NextStep: "correct or delete the files on that partition"})
 		}
 		return s, nil
 	}

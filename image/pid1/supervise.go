@@ -47,9 +47,9 @@ func (g *guard) supervise(ctx context.Context) error {
 		err := watch(ctx, well)
 		say("witnessd: %v", err)
 		if ctx.Err() == nil {
-			g.lamp.show(hw.Failed)
+			g.lamp.show(hw.LEDFailed)
 		} else {
-			g.lamp.show(hw.Starting)
+			g.lamp.show(hw.LEDStarting)
 		}
 		if errors.Is(err, errStuck) {
 			return err
@@ -72,8 +72,8 @@ func (g *guard) listen(signs *net.UnixConn, well chan<- struct{}) {
 		}
 		for line := range strings.Lines(string(buf[:n])) {
 			line = strings.TrimSpace(line)
-			if state, ok := strings.CutPrefix(line, hw.NotifyState); ok {
-				g.lamp.show(hw.State(state))
+			if state, ok := strings.CutPrefix(line, hw.NotifyStatePrefix); ok {
+				g.lamp.show(hw.LEDState(state))
 			}
 			if line == "READY=1" || line == "WATCHDOG=1" {
 				g.runs()
@@ -96,7 +96,7 @@ func watch(ctx context.Context, well <-chan struct{}) error {
 	default:
 	}
 	pid, ended, err := launch(nil, []string{
-		"NOTIFY_SOCKET=" + notifyName, fmt.Sprintf("WATCHDOG_USEC=%d", silence.Microseconds()), "GOMEMLIMIT=96MiB", hw.TellEnv + "=1",
+		"NOTIFY_SOCKET=" + notifyName, fmt.Sprintf("WATCHDOG_USEC=%d", silence.Microseconds()), "GOMEMLIMIT=96MiB", hw.NotifyStateEnv + "=1",
 	}, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessd", "--config", etcDir+"/witnessd.yaml")
 	if err != nil {
 		return err

@@ -15,11 +15,11 @@ import (
 // the set-up page on its screen.
 var troubles = struct {
 	sync.Mutex
-	now map[string]hw.Trouble
-}{now: map[string]hw.Trouble{}}
+	now map[string]hw.HardwareProblem
+}{now: map[string]hw.HardwareProblem{}}
 
 // report says a trouble once, and keeps it until it is resolved.
-func report(subject string, t hw.Trouble) {
+func report(subject string, t hw.HardwareProblem) {
 	troubles.Lock()
 	defer troubles.Unlock()
 	if troubles.now[subject] == t {
@@ -28,14 +28,14 @@ func report(subject string, t hw.Trouble) {
 	if troubles.now[subject] = t; t.Text == "" {
 		delete(troubles.now, subject)
 	} else {
-		say("%s. Next step: %s", t.Text, t.Do)
+		say("%s. Next step: %s", t.Text, t.NextStep)
 	}
 	var all []byte
 	for _, subject := range slices.Sorted(maps.Keys(troubles.now)) {
-		all = append(all, troubles.now[subject].Line()...)
+		all = append(all, troubles.now[subject].FormatLine()...)
 	}
-	const file = "/" + hw.TroublesFile
+	const file = "/" + hw.ProblemsFile
 	sayFault("cannot pass the list of appliance problems to the witness, so `witnessctl status` may not show them", atomicfile.Write(file, all, 0o644))
 }
 
-func resolve(subject string) { report(subject, hw.Trouble{}) }
+func resolve(subject string) { report(subject, hw.HardwareProblem{}) }

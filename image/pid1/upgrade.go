@@ -82,7 +82,7 @@ func (g *guard) put(n *update.Note) error {
 			"Downgrades are not allowed because older versions may have known vulnerabilities", r.Version, n.Before)
 	}
 	if firmware := hw.Root("/"); firmware.SecureBoot() == hw.SecureBootOn {
-		if err := update.Bootable(efi, firmware.MayStart()); err != nil {
+		if err := update.Bootable(efi, firmware.SecureBootDB()); err != nil {
 			return err
 		}
 	}

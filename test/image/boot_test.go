@@ -160,12 +160,12 @@ func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
 		text, err := m.ask(ctx, who, "POST", "/v1/appliance/confirm", `{"id": "`+body.Trial.ID+`"}`)
-		if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err == nil && body.Trial.State == hw.TrialTried {
+		if err = errors.Join(err, json.Unmarshal([]byte(text), &body)); err == nil && body.Trial.State == hw.TrialPending {
 			err = errors.New(body.Trial.Reason)
 		}
 		return err
 	})
-	if err != nil || body.Trial.State != hw.TrialKept {
+	if err != nil || body.Trial.State != hw.TrialConfirmed {
 		t.Fatalf("%+v, %v", body.Trial, err)
 	}
 	m.says("is healthy with its new settings")

@@ -108,7 +108,7 @@ func TestOldEventsAreNoNews(t *testing.T) {
 
 // TestAdviceForAnAppliance: the others remember that nobody can log in to one that is gone.
 func TestAdviceForAnAppliance(t *testing.T) {
-	t.Setenv(hw.TellEnv, "1")
+	t.Setenv(hw.NotifyStateEnv, "1")
 	c := startTrio(t)
 	waitFor(t, "w3 has greeted", func() bool { return c.nodes[0].node.Witnesses()[2].Meta != nil })
 	c.stop[2]()

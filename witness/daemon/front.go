@@ -53,7 +53,7 @@ func (p *parts) openEtcd() error {
 		OnDenied:      p.gate.DenialRecorder(portEtcd), OnHandshakeError: func(from net.Addr, err error) { p.rejected.RecordConn(portEtcd, from, err) },
 	}
 	s.Limiter.Strangers = 2048 // all clients of a witness that dies come at once
-	s.Limiter.Known = cmp.Or(cfg.MaxConnections, placesFor(hw.Limits()))
+	s.Limiter.Known = cmp.Or(cfg.MaxConnections, placesFor(hw.ResourceLimits()))
 	s.Limiter.TurnedAway = p.life.Overload.RecordRejection
 	p.openLobby(portEtcd, &s.Limiter)
 	if s.TLS == nil && !p.cfg.inClear(portEtcd) {

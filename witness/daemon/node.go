@@ -67,7 +67,7 @@ func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logg
 // goes into the log, since nobody can run the doctor on an appliance.
 func generation(c supervise.Config, log *slog.Logger) func() string {
 	read := func() string {
-		id, _ := cmp.Or(c.Root, "/").Generation() // the doctor tells why there is none
+		id, _ := cmp.Or(c.Root, "/").VMGenerationID() // the doctor tells why there is none
 		return id
 	}
 	if id := read(); id != "" {
@@ -110,17 +110,17 @@ func (b *backend) servers() (out []string) {
 }
 
 // lamp is what the lamp shows.
-func (b *backend) lamp() hw.State {
+func (b *backend) lamp() hw.LEDState {
 	if leader, _ := b.Leader(); leader == "" || b.IsStale() {
-		return hw.NoQuorum
+		return hw.LEDNoQuorum
 	}
 	if slices.ContainsFunc(b.State().PendingActions(), func(a *cluster.Action) bool { return a.Kind == cluster.ActionFenceOff }) {
-		return hw.Fencing
+		return hw.LEDFencing
 	}
 	if b.IsLeader() {
-		return hw.Leading
+		return hw.LEDLeading
 	}
-	return hw.Voting
+	return hw.LEDVoting
 }
 
 // candidates takes new witnesses in.

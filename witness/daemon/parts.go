@@ -77,7 +77,7 @@ type parts struct {
 var dialHosts = (&net.Dialer{ControlContext: fencing.NoSecrets}).DialContext
 
 // lines are held by this process, whichever witness in it uses them.
-var lines = hw.Root("/").Lines()
+var lines = hw.Root("/").GPIOLines()
 
 // open takes the data directory and all ports. Nothing runs yet.
 func (p *parts) open() error {
@@ -158,7 +158,7 @@ func (p *parts) openRecords() (err error) {
 
 // self is the part of its report that is judged by itself, and compared with nothing.
 func (p *parts) self() drift.WitnessReport {
-	return drift.WitnessReport{Node: p.cfg.Name, Certificates: p.cfg.certificates(), DiskStalls: p.node.DiskStalls(), HardwareProblems: p.machine.Report().Troubles, RejectedClients: p.rejected.Recent()}
+	return drift.WitnessReport{Node: p.cfg.Name, Certificates: p.cfg.certificates(), DiskStalls: p.node.DiskStalls(), HardwareProblems: p.machine.Report().Problems, RejectedClients: p.rejected.Recent()}
 }
 
 func (p *parts) openPlans() error {

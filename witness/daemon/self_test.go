@@ -25,15 +25,15 @@ func TestHardware(t *testing.T) {
 	must.NoError(t, os.MkdirAll(led, 0o755))
 	lamp := func(attribute string) string { return string(must.Read(t, filepath.Join(led, attribute))) }
 	cfg := inClear(t, "w1", nil)
-	cfg.Hardware = supervise.Config{Watchdog: 15 * time.Second, LED: hw.AnyLED, Root: hw.Root(root)}
-	for _, want := range []hw.Ending{hw.EndOrderly, hw.EndKilled} {
+	cfg.Hardware = supervise.Config{Watchdog: 15 * time.Second, LED: hw.AutoLED, Root: hw.Root(root)}
+	for _, want := range []hw.ShutdownKind{hw.ShutdownOrderly, hw.ShutdownKilled} {
 		for name, text := range map[string]string{"trigger": "none [mmc0] timer", "brightness": "0", "delay_on": "0", "delay_off": "0"} {
 			must.Write(t, filepath.Join(led, name), text)
 		}
 		s, stop := serve(t, cfg, quietly)
 		waitFor(t, "the lamp shows a leader", func() bool { return lamp("trigger") == "timer" && lamp("delay_on") == "1900" })
 		told := get[adminapi.HardwareBody](t, s, "/v1/hardware")
-		if told.Node != "w1" || told.LastEnd != want || told.Protected || len(told.Troubles) != 1 || !slices.Equal(told.LEDs, []string{"ACT"}) {
+		if told.Node != "w1" || told.LastShutdown != want || told.HasActiveWatchdog || len(told.Problems) != 1 || !slices.Equal(told.LEDs, []string{"ACT"}) {
 			t.Errorf("%+v", told)
 		}
 		status := get[adminapi.StatusBody](t, s, "/v1/status")

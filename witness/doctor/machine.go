@@ -75,11 +75,11 @@ func checkConfig(_ context.Context, p *Machine) []api.Condition {
 }
 
 func checkSpace(_ context.Context, p *Machine) []api.Condition {
-	free, _, ok := hw.Space(existing(p.DataDir))
+	free, _, ok := hw.DiskSpace(existing(p.DataDir))
 	if !ok || free >= lowSpace {
 		return nil
 	}
-	return []api.Condition{{Severe: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s. A witness with a full disk cannot vote", free>>20, p.DataDir), NextSteps: []api.Remedy{
+	return []api.Condition{{Severe: free < hw.MinFreeBytes, Text: fmt.Sprintf("only %d MB are free in %s. A witness with a full disk cannot vote", free>>20, p.DataDir), NextSteps: []api.Remedy{
 		{Text: "free up disk space. To find the largest directories:", Host: p.Name, Command: "du -xh / | sort -h | tail -20"},
 		{Text: "if the witness has stopped because the disk was full:", Host: p.Name, Command: "systemctl restart witnessd"},
 	}}}
@@ -239,9 +239,9 @@ func checkClock(context.Context, *Machine) []api.Condition {
 
 func checkHardware(_ context.Context, p *Machine) (out []api.Condition) {
 	m := hw.NewMonitor("/", existing(p.DataDir))
-	m.Wanted = p.Hardware.Watchdog > 0
-	for _, t := range m.Look(time.Now()).Troubles {
-		out = append(out, api.Condition{Severe: t.Grave, Text: t.Text, NextSteps: []api.Remedy{{Text: t.Do, Host: p.Name, Command: t.Run}}})
+	m.WatchdogRequired = p.Hardware.Watchdog > 0
+	for _, t := range m.Poll(time.Now()).Problems {
+		out = append(out, api.Condition{Severe: t.Severe, Text: t.Text, NextSteps: []api.Remedy{{Text: t.NextStep, Host: p.Name, Command: t.Command}}})
 	}
 	return append(out, CheckVMGeneration(p.Hardware)...)
 }
@@ -255,10 +255,10 @@ func CheckVMGeneration(c supervise.Config) []api.Condition {
 	const risk = "The witness therefore cannot detect that its VM was restored from a snapshot. " +
 		"If the VM is restored while the other witnesses are down, this witness can vote with outdated data"
 	root := cmp.Or(c.Root, "/")
-	switch id, err := root.Generation(); {
+	switch id, err := root.VMGenerationID(); {
 	case c.IgnoreGeneration:
 	case err != nil:
-		return one(false, "start the witness with the packaged systemd unit, or make "+hw.GenerationFile+" readable for the witness user before each start",
+		return one(false, "start the witness with the packaged systemd unit, or make "+hw.VMGenerationIDFile+" readable for the witness user before each start",
 			"cannot read the VM generation ID (%v). %s", err, risk)
 	case id == "" && root.Board().Virtual:
 		return asAdvice(one(false, "with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. "+

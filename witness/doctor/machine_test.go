@@ -17,7 +17,7 @@ import (
 )
 
 func TestDoctorOnGeneration(t *testing.T) {
-	cpu, id := &fstest.MapFile{Data: []byte("flags : fpu hypervisor")}, hw.GenerationFile[1:]
+	cpu, id := &fstest.MapFile{Data: []byte("flags : fpu hypervisor")}, hw.VMGenerationIDFile[1:]
 	for name, c := range map[string]struct {
 		files  fstest.MapFS
 		ignore bool
@@ -40,8 +40,8 @@ func TestDoctorOnGeneration(t *testing.T) {
 
 func TestUnitGivesTheGeneration(t *testing.T) {
 	unit, err := os.ReadFile("../../image/package/witnessd.service")
-	if err != nil || !strings.Contains(string(unit), "quorate "+hw.GenerationFile) {
-		t.Errorf("the unit does not give %s to the witness: %v", hw.GenerationFile, err)
+	if err != nil || !strings.Contains(string(unit), "quorate "+hw.VMGenerationIDFile) {
+		t.Errorf("the unit does not give %s to the witness: %v", hw.VMGenerationIDFile, err)
 	}
 }
 

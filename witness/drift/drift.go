@@ -20,20 +20,20 @@ import (
 // WitnessReport is what one witness says of itself. It holds no secret: files appear as
 // fingerprints.
 type WitnessReport struct {
-	Node             string              `json:"node"`
-	Site             string              `json:"site,omitempty"`
-	Version          string              `json:"version"`
-	TZData           string              `json:"tzdata,omitempty"`            // IANA release of its time zone data
-	FeatureLevel     int                 `json:"level"`                       // newest feature level that it knows
-	Settings         map[string]string   `json:"settings"`                    // that should be the same on all
-	Certificates     []CertificateExpiry `json:"certificates,omitempty"`      // that it serves or shows
-	Sockets          []string            `json:"sockets,omitempty"`           // listening beyond loopback, as tcp/8080
-	Firewall         string              `json:"firewall,omitempty"`          // fingerprint of its rules; "" = not readable
-	DiskStalls       uint64              `json:"stalls,omitempty"`            // times its disk hung since it was started
-	HardwareProblems []hw.Trouble        `json:"hardware_problems,omitempty"` // with its machine
-	RejectedClients  []RejectedClient    `json:"refused,omitempty"`           // whom it turned away lately
-	LocalCredentials []LocalCredential   `json:"local_credentials,omitempty"` // whom its own files let in
-	Time             time.Time           `json:"time"`                        // its clock, the time
+	Node             string               `json:"node"`
+	Site             string               `json:"site,omitempty"`
+	Version          string               `json:"version"`
+	TZData           string               `json:"tzdata,omitempty"`            // IANA release of its time zone data
+	FeatureLevel     int                  `json:"level"`                       // newest feature level that it knows
+	Settings         map[string]string    `json:"settings"`                    // that should be the same on all
+	Certificates     []CertificateExpiry  `json:"certificates,omitempty"`      // that it serves or shows
+	Sockets          []string             `json:"sockets,omitempty"`           // listening beyond loopback, as tcp/8080
+	Firewall         string               `json:"firewall,omitempty"`          // fingerprint of its rules; "" = not readable
+	DiskStalls       uint64               `json:"stalls,omitempty"`            // times its disk hung since it was started
+	HardwareProblems []hw.HardwareProblem `json:"hardware_problems,omitempty"` // with its machine
+	RejectedClients  []RejectedClient     `json:"refused,omitempty"`           // whom it turned away lately
+	LocalCredentials []LocalCredential    `json:"local_credentials,omitempty"` // whom its own files let in
+	Time             time.Time            `json:"time"`                        // its clock, the time
 }
 
 // LocalCredential is a key, user, group or network that the files of a witness name.
@@ -100,7 +100,7 @@ func Compare(all []ReceivedReport, now time.Time) []Difference {
 		certificates(&heard[i], now, add)
 		clock(&heard[i], add)
 		for _, t := range heard[i].HardwareProblems {
-			add(Difference{"drift.hardware", t.Grave, []string{heard[i].Node}, heard[i].Node + ": " + t.Text, look(t.Do, heard[i].Node, t.Run)})
+			add(Difference{"drift.hardware", t.Severe, []string{heard[i].Node}, heard[i].Node + ": " + t.Text, look(t.NextStep, heard[i].Node, t.Command)})
 		}
 		refused(&heard[i].WitnessReport, add)
 		if heard[i].DiskStalls > 0 {

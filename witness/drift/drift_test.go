@@ -62,7 +62,7 @@ func TestCompare(t *testing.T) {
 		{"soon", func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, 9) }, "drift.certificate w1", now.AddDate(0, 0, 9).Format(time.DateOnly)},
 		{"expired", func(h []ReceivedReport) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) }, "drift.certificate w1", "of w1 expired on 2026-12-16"},
 		{"a weak supply", func(h []ReceivedReport) {
-			h[1].HardwareProblems = []hw.Trouble{{Grave: true, Text: "its power supply is too weak", Do: "buy another"}}
+			h[1].HardwareProblems = []hw.HardwareProblem{{Severe: true, Text: "its power supply is too weak", NextStep: "buy another"}}
 		}, "drift.hardware w2", "w2: its power"},
 		{"a renamed corosync cluster", func(h []ReceivedReport) {
 			h[1].RejectedClients = []RejectedClient{{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared here", Count: 9}}

@@ -32,7 +32,7 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 	if sees("", "") {
 		out.FormerAddresses = apiconv.Slice(s.FormerAddresses(member.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
-			out.Machine = new(a.opts.Hardware()).Text()
+			out.Machine = new(a.opts.Hardware()).Summary()
 		}
 	}
 	var clusters []health.Health

@@ -51,7 +51,7 @@ type Appliance interface {
 	// Settings returns those in use.
 	Settings(ctx context.Context) (*hw.Settings, error)
 	// ChangeSettings has settings tried; nil if nothing is different.
-	ChangeSettings(ctx context.Context, c hw.Change) (*hw.Trial, error)
+	ChangeSettings(ctx context.Context, c hw.SettingsChange) (*hw.Trial, error)
 	// ConfirmSettings has them kept if the machine finds no fault; the trial says what became of them.
 	ConfirmSettings(ctx context.Context, id string) (*hw.Trial, error)
 }
@@ -75,7 +75,7 @@ func (a *API) settings(ctx context.Context, _ *struct{}) (adminapi.ApplianceBody
 
 // changeSettings plans, records and executes; the machine records the outcome.
 func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.Trial, error) {
-	c := hw.Change{Named: in.Settings, By: sign(ctx, "", "").by, Limit: cmp.Or(in.ConfirmTimeout, trialLimit), DryRun: true}
+	c := hw.SettingsChange{Named: in.Settings, By: sign(ctx, "", "").by, Limit: cmp.Or(in.ConfirmTimeout, trialLimit), DryRun: true}
 	plan, err := a.opts.Appliance.ChangeSettings(ctx, c)
 	if plan == nil {
 		return nil, err
@@ -93,9 +93,9 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 	if in.DryRun {
 		return plan, nil
 	}
-	news := member.ApplianceSettingsChange{Node: n.Name, Step: hw.TrialTried, Change: plan.Change, By: c.By}
+	news := member.ApplianceSettingsChange{Node: n.Name, Step: hw.TrialPending, Change: plan.Change, By: c.By}
 	if plan.Risky {
-		news.RiskDuration = time.Duration(plan.Limit)*time.Second + time.Minute // and for the way back
+		news.RiskDuration = time.Duration(plan.Timeout)*time.Second + time.Minute // and for the way back
 	}
 	if _, err := a.propose(ctx, news); err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 	c.DryRun = false
 	t, err := a.opts.Appliance.ChangeSettings(ctx, c)
 	if err != nil {
-		news.Step, news.Reason, news.RiskDuration = hw.TrialReturned, err.Error(), 0
+		news.Step, news.Reason, news.RiskDuration = hw.TrialRolledBack, err.Error(), 0
 		_, _ = a.propose(ctx, news) // whoever asked hears it anyway
 	}
 	return t, err
@@ -119,13 +119,13 @@ func (a *API) confirmSettings(ctx context.Context, in *api.ConfirmSettingsReques
 	if err != nil {
 		return nil, err
 	}
-	if t := s.Trial; t != nil && t.ID == in.ID && t.State == hw.TrialTried {
+	if t := s.Trial; t != nil && t.ID == in.ID && t.State == hw.TrialPending {
 		if t.Reason = a.unwell(ctx, t, in.Force); t.Reason != "" {
 			return t, nil
 		}
 	}
 	t, err := a.opts.Appliance.ConfirmSettings(ctx, in.ID)
-	if err == nil && t.Risky && t.State != hw.TrialTried {
+	if err == nil && t.Risky && t.State != hw.TrialPending {
 		a.awaitOutcome(ctx)
 	}
 	return t, err

@@ -17,8 +17,8 @@ func (b *box) Settings(context.Context) (*hw.Settings, error) {
 	return &hw.Settings{Trial: new(b.trial)}, nil
 }
 
-func (b *box) ChangeSettings(_ context.Context, c hw.Change) (*hw.Trial, error) {
-	t := hw.Trial{ID: "1", State: hw.TrialTried, Address: c.Named["address"], Risky: c.Named["ntp"] == ""}
+func (b *box) ChangeSettings(_ context.Context, c hw.SettingsChange) (*hw.Trial, error) {
+	t := hw.Trial{ID: "1", State: hw.TrialPending, Address: c.Named["address"], Risky: c.Named["ntp"] == ""}
 	if !c.DryRun {
 		b.trial = t
 	}
@@ -26,7 +26,7 @@ func (b *box) ChangeSettings(_ context.Context, c hw.Change) (*hw.Trial, error) 
 }
 
 func (b *box) ConfirmSettings(context.Context, string) (*hw.Trial, error) {
-	return &hw.Trial{State: hw.TrialKept}, nil
+	return &hw.Trial{State: hw.TrialConfirmed}, nil
 }
 
 // TestSettingsNeedTheOthers begins a change, and confirms it, while so many other witnesses are heard.

@@ -27,10 +27,10 @@ func NewHardwareCollector(report func() hw.Report) prometheus.Collector {
 }
 
 func putMachine(put sink, r hw.Report) {
-	put("watchdog_armed", flag(r.Protected))
-	put("problems", float64(len(r.Troubles)))
+	put("watchdog_armed", flag(r.HasActiveWatchdog))
+	put("problems", float64(len(r.Problems)))
 	seen := map[string]bool{}
-	for _, h := range r.Heat {
+	for _, h := range r.Temperatures {
 		if !seen[h.Sensor] { // boards have several of one name
 			seen[h.Sensor] = true
 			put("temperature_celsius", h.Celsius, h.Sensor)
@@ -42,11 +42,11 @@ func putMachine(put sink, r hw.Report) {
 	if d := r.Disk; d != nil {
 		put("disk_written_bytes_total", float64(d.Written), d.Name)
 		put("disk_read_only", flag(d.ReadOnly), d.Name)
-		if d.Worn > 0 {
-			put("disk_wear_ratio", float64(d.Worn)/100, d.Name)
+		if d.WearPercent > 0 {
+			put("disk_wear_ratio", float64(d.WearPercent)/100, d.Name)
 		}
-		if d.YearsMin > 0 {
-			put("disk_lifetime_seconds", d.YearsMin*secondsPerYear, d.Name)
+		if d.MinLifetimeYears > 0 {
+			put("disk_lifetime_seconds", d.MinLifetimeYears*secondsPerYear, d.Name)
 		}
 	}
 	put("clock_synced", flag(r.Clock.Synced))

@@ -355,7 +355,7 @@ func (w *walker) fails(what string) bool {
 	case "w3 is older":
 		w.reports.of("w3").Version = "0.1.0"
 	case "the disk of w2 fills":
-		w.reports.of("w2").HardwareProblems = []hw.Trouble{{Grave: true, Text: "only 150 MB are free for the data directory", Do: "free up disk space, starting with the largest directories:", Run: "du -xh / | sort -h | tail -20"}}
+		w.reports.of("w2").HardwareProblems = []hw.HardwareProblem{{Severe: true, Text: "only 150 MB are free for the data directory", NextStep: "free up disk space, starting with the largest directories:", Command: "du -xh / | sort -h | tail -20"}}
 	default:
 		return false
 	}

@@ -85,9 +85,9 @@ func (a *app) showAppliance(ctx context.Context, args []string) error {
 	}
 	return do(ctx, there, get("/v1/appliance", nil), func(w io.Writer, body *adminapi.ApplianceBody) {
 		for _, name := range settings.Names {
-			if text := body.Named[name]; text != "" {
+			if text := body.Configured[name]; text != "" {
 				fmt.Fprintf(w, "%-10s %s\n", name, text)
-			} else if text := body.Found[name]; text != "" {
+			} else if text := body.Discovered[name]; text != "" {
 				fmt.Fprintf(w, "%-10s %s (automatic)\n", name, text)
 			}
 		}
@@ -101,10 +101,10 @@ func trialText(name string, t *hw.Trial) string {
 	if t == nil {
 		return name + " already has these settings"
 	}
-	if t.State == hw.TrialReturned {
+	if t.State == hw.TrialRolledBack {
 		return fmt.Sprintf("%s rolled back the change %s: %s", name, t.Change, t.Reason)
 	}
-	return name + map[string]string{hw.TrialPlanned: " would apply ", hw.TrialTried: " is testing ", hw.TrialKept: " is healthy and has kept "}[t.State] + t.Change
+	return name + map[string]string{hw.TrialPlanned: " would apply ", hw.TrialPending: " is testing ", hw.TrialConfirmed: " is healthy and has kept "}[t.State] + t.Change
 }
 
 func (a *app) changeAppliance(c *cobra.Command) action {
@@ -141,18 +141,18 @@ func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsR
 	if err == nil {
 		err = there.send(ctx, post("/v1/appliance", order), &body)
 	}
-	if t := body.Trial; err == nil && t != nil && t.State == hw.TrialTried {
-		a.say("%s. The change is rolled back in %s unless the witness is confirmed healthy by then.", trialText(name, t), since(t.Limit))
+	if t := body.Trial; err == nil && t != nil && t.State == hw.TrialPending {
+		a.say("%s. The change is rolled back in %s unless the witness is confirmed healthy by then.", trialText(name, t), since(t.Timeout))
 		body, err = there.confirmTrial(ctx, t, order.Force)
 	}
 	if err != nil {
 		return err
 	}
 	t := body.Trial
-	if t != nil && t.State == hw.TrialReturned {
+	if t != nil && t.State == hw.TrialRolledBack {
 		return errors.Join(a.print(body, func(io.Writer) {}), errors.New(trialText(name, t)))
 	}
-	moved := t != nil && t.State == hw.TrialKept && t.Address != ""
+	moved := t != nil && t.State == hw.TrialConfirmed && t.Address != ""
 	if members := new(adminapi.WitnessesBody); moved && there.get(ctx, "/v1/witnesses", nil, members) == nil {
 		a.learn(members.Witnesses)
 	}
@@ -169,7 +169,7 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (admina
 		u.Host = net.JoinHostPort(t.Address, u.Port())
 		a.servers = []string{u.String(), a.servers[0]}
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(t.Limit)*time.Second+returnTime)
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(t.Timeout)*time.Second+returnTime)
 	defer cancel()
 	for began, said := time.Now(), ""; ; {
 		if !retry.Sleep(ctx, time.Second) {
@@ -185,7 +185,7 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (admina
 		case apiErr != nil:
 			why = apiErr.Error()
 		case body.Trial == nil:
-		case body.Trial.State != hw.TrialTried:
+		case body.Trial.State != hw.TrialPending:
 			return body, nil
 		default:
 			why = body.Trial.Reason

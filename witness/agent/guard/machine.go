@@ -48,7 +48,7 @@ func (c *Config) Validate() error {
 // machine is the real kernel.
 type machine struct {
 	promise Guarantee
-	dog     *hw.Dog
+	dog     *hw.ArmedWatchdog
 	fed     time.Duration
 	sysrq   *os.File
 	alarm   *Alarm
@@ -96,7 +96,7 @@ func openMachine(c Config) (m *machine, err error) {
 	if c.Watchdog == "" {
 		return m, nil
 	}
-	if m.dog, err = hw.Root("/").ArmNamed(filepath.Base(c.Watchdog), c.WatchdogTimeout); err != nil {
+	if m.dog, err = hw.Root("/").ArmNamedWatchdog(filepath.Base(c.Watchdog), c.WatchdogTimeout); err != nil {
 		return nil, fmt.Errorf("cannot arm the watchdog that is set in agent.yaml: %w", err)
 	}
 	if m.dog.Timeout == 0 {

@@ -70,7 +70,7 @@ func Open(o Options) (*Trail, error) {
 	}
 	a.archive, err = archive.Open(archive.Options{
 		Dir: filepath.Join(o.DataDir, "audit"), Witness: o.Node.Name(), Log: o.Log, Sign: a.Signer.SignCheckpoint,
-		MaxBytes: o.maxBytes(hw.Space(o.DataDir)), MaxAge: o.MaxAge,
+		MaxBytes: o.maxBytes(hw.DiskSpace(o.DataDir)), MaxAge: o.MaxAge,
 	})
 	return a, err
 }

@@ -24,7 +24,7 @@ func (p InitClient) Settings(ctx context.Context) (*hw.Settings, error) {
 }
 
 // ChangeSettings implements httpapi.Appliance.
-func (p InitClient) ChangeSettings(ctx context.Context, c hw.Change) (*hw.Trial, error) {
+func (p InitClient) ChangeSettings(ctx context.Context, c hw.SettingsChange) (*hw.Trial, error) {
 	raw, err := yaml.Marshal(c)
 	if err != nil {
 		return nil, err

@@ -76,7 +76,7 @@ func (u Updater) WriteChunk(offset int64, piece []byte) error {
 		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. "+
 			"The witness has received %d bytes, and this chunk starts at byte %d. Start the upgrade again", info.Size(), offset)
 	}
-	if free, _, ok := hw.Space(filepath.Dir(u.file)); ok && free < reserve+uint64(len(piece)) {
+	if free, _, ok := hw.DiskSpace(filepath.Dir(u.file)); ok && free < reserve+uint64(len(piece)) {
 		return errors.Join(entry.Errorf(entry.CodeConflict, "cannot accept the update, because the disk has only %d MB free. That space is reserved for the Raft log", free>>20), os.Remove(u.file))
 	}
 	if _, err := f.WriteAt(piece, offset); err != nil {
