@@ -71,7 +71,7 @@ Exit codes:
 			}
 			alive, stop := context.WithCancel(context.WithoutCancel(c.Context()))
 			defer stop()
-			go func() { _ = supervise.Systemd(alive, healthy, log) }()
+			go func() { _ = supervise.NotifySystemd(alive, healthy, log) }()
 			return run(c.Context())
 		},
 	}

@@ -24,12 +24,12 @@ import (
 // Config says what the witness does with its machine. Looking at it needs
 // no setting.
 type Config struct {
-	// Watchdog arms the machine's watchdog with this timeout. Default: it is left to
+	// WatchdogTimeout arms the machine's watchdog with this timeout. Default: it is left to
 	// others, such as systemd or the appliance's first process.
-	Watchdog time.Duration `yaml:"watchdog_timeout" zero:"ok"`
-	LED      string        `yaml:"led"` // that shows the state of the witness: a name below /sys/class/leds, or auto
-	// IgnoreGeneration is for a virtual machine without a generation ID, or whose ID changes without a restore.
-	IgnoreGeneration bool `yaml:"ignore_vm_generation_id"`
+	WatchdogTimeout time.Duration `yaml:"watchdog_timeout" zero:"ok"`
+	LED             string        `yaml:"led"` // that shows the state of the witness: a name below /sys/class/leds, or auto
+	// IgnoreVMGenerationID is for a virtual machine without a generation ID, or whose ID changes without a restore.
+	IgnoreVMGenerationID bool `yaml:"ignore_vm_generation_id"`
 
 	Root hw.Root `yaml:"-"` // default /; tests have boards of their own
 }
@@ -39,8 +39,8 @@ const shortestWatchdog = 6 * time.Second
 
 // Validate returns the fault of the settings, or nil.
 func (c *Config) Validate() error {
-	if c.Watchdog != 0 && c.Watchdog < shortestWatchdog {
-		return fmt.Errorf("hardware.watchdog_timeout: %s is too short. A slow disk write could make the watchdog reboot the machine. Use %s or more", c.Watchdog, shortestWatchdog)
+	if c.WatchdogTimeout != 0 && c.WatchdogTimeout < shortestWatchdog {
+		return fmt.Errorf("hardware.watchdog_timeout: %s is too short. A slow disk write could make the watchdog reboot the machine. Use %s or more", c.WatchdogTimeout, shortestWatchdog)
 	}
 	return nil
 }
@@ -52,8 +52,8 @@ const (
 	lookFresh = 5 * time.Second // an answer that is newer need not be renewed
 )
 
-// Machine is the hardware under this witness.
-type Machine struct {
+// Supervisor is the hardware under this witness.
+type Supervisor struct {
 	log     *slog.Logger
 	root    hw.Root
 	data    string // directory of the witness
@@ -78,19 +78,19 @@ type Machine struct {
 
 // Open arms the watchdog, before anything that may hang, and feeds it until
 // Close. What is not there is no error.
-func Open(c Config, data string, log *slog.Logger) *Machine {
+func Open(c Config, data string, log *slog.Logger) *Supervisor {
 	root := cmp.Or(c.Root, "/")
-	m := &Machine{log: log, root: root, data: data, monitor: hw.NewMonitor(root, data), end: func() error { return nil }}
-	m.monitor.WatchdogRequired = c.Watchdog > 0
+	m := &Supervisor{log: log, root: root, data: data, monitor: hw.NewMonitor(root, data), end: func() error { return nil }}
+	m.monitor.WatchdogRequired = c.WatchdogTimeout > 0
 	m.spare(startTime)
-	if c.Watchdog > 0 {
+	if c.WatchdogTimeout > 0 {
 		var err error
-		if m.dog, err = root.ArmWatchdog(c.Watchdog); errors.Is(err, hw.ErrWatchdogInUse) {
+		if m.dog, err = root.ArmWatchdog(c.WatchdogTimeout); errors.Is(err, hw.ErrWatchdogInUse) {
 			log.Warn("this witness cannot use the watchdog because another program has armed it. To leave the watchdog to that program, remove `hardware.watchdog_timeout` from witnessd.yaml", "err", err)
 		} else if err != nil {
 			log.Error("cannot arm the watchdog, so the machine will not restart if this witness hangs", "err", err)
 		} else {
-			log.Info("watchdog armed", "device", m.dog.Identity, "timeout", m.dog.Timeout, "wanted", c.Watchdog)
+			log.Info("watchdog armed", "device", m.dog.Identity, "timeout", m.dog.Timeout, "wanted", c.WatchdogTimeout)
 		}
 	}
 	m.tells = OnAppliance()
@@ -110,10 +110,10 @@ func Open(c Config, data string, log *slog.Logger) *Machine {
 }
 
 // spare lets the watchdog be fed for a while without a question.
-func (m *Machine) spare(d time.Duration) { m.spared.Store(time.Now().Add(d).UnixNano()) }
+func (m *Supervisor) spare(d time.Duration) { m.spared.Store(time.Now().Add(d).UnixNano()) }
 
-// Begin notes that the witness runs, and tells how it ended the last time.
-func (m *Machine) Begin() {
+// RecordStart notes that the witness runs, and tells how it ended the last time.
+func (m *Supervisor) RecordStart() {
 	last, end, err := m.root.MarkRunning(m.data)
 	if err != nil {
 		m.log.Warn("cannot record that the witness is running, so the next start cannot detect a crash", "err", err)
@@ -130,7 +130,7 @@ func (m *Machine) Begin() {
 }
 
 // guard feeds the watchdog, but only while the witness is healthy.
-func (m *Machine) guard(ctx context.Context) {
+func (m *Supervisor) guard(ctx context.Context) {
 	every := shortestWatchdog / 3
 	if m.dog != nil && m.dog.Timeout > 0 {
 		every = time.Duration(m.dog.Timeout) * time.Second / 3
@@ -159,7 +159,7 @@ func (m *Machine) guard(ctx context.Context) {
 	}
 }
 
-func (m *Machine) well(ctx context.Context, within time.Duration) error {
+func (m *Supervisor) well(ctx context.Context, within time.Duration) error {
 	if time.Now().UnixNano() < m.spared.Load() {
 		return nil
 	}
@@ -173,7 +173,7 @@ func (m *Machine) well(ctx context.Context, within time.Duration) error {
 }
 
 // Run looks at the machine and shows the state of the witness until ctx ends.
-func (m *Machine) Run(ctx context.Context, state func() hw.LEDState, healthy func(context.Context) error) error {
+func (m *Supervisor) Run(ctx context.Context, state func() hw.LEDState, healthy func(context.Context) error) error {
 	m.healthy.Store(&healthy)
 	m.spared.Store(0)
 	defer m.spare(stopTime)
@@ -202,9 +202,9 @@ func (m *Machine) Run(ctx context.Context, state func() hw.LEDState, healthy fun
 
 // fails says whether this witness cannot do its part. One late answer is no sign of that:
 // a busy machine gives it, and the watchdog has time for another question.
-func (m *Machine) fails() bool { return m.missed.Load() > 1 }
+func (m *Supervisor) fails() bool { return m.missed.Load() > 1 }
 
-func (m *Machine) show(s hw.LEDState) {
+func (m *Supervisor) show(s hw.LEDState) {
 	if m.tells && s != m.told {
 		m.told = s
 		if _, err := daemon.SdNotify(false, hw.NotifyStatePrefix+string(s)); err != nil {
@@ -221,7 +221,7 @@ func (m *Machine) show(s hw.LEDState) {
 }
 
 // Report looks at the machine, unless somebody just did.
-func (m *Machine) Report() hw.Report {
+func (m *Supervisor) Report() hw.Report {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now := time.Now(); now.Sub(m.seen) > lookFresh {
@@ -233,7 +233,7 @@ func (m *Machine) Report() hw.Report {
 // Close ends the care for the machine. After an orderly end the watchdog is
 // disarmed; otherwise it goes on counting, and whoever starts the witness again in
 // time feeds it.
-func (m *Machine) Close(orderly bool) {
+func (m *Supervisor) Close(orderly bool) {
 	m.stop()
 	m.done.Wait()
 	var err error

@@ -50,7 +50,7 @@ func TestTellsItsState(t *testing.T) {
 // first vote, and its lamp said for two seconds that the witness cannot do its part.
 func TestOneLateAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &Machine{log: slog.New(slog.DiscardHandler)}
+		m := &Supervisor{log: slog.New(slog.DiscardHandler)}
 		answers := []error{errors.New("late"), nil, errors.New("late"), errors.New("late"), nil}
 		ask := func(context.Context) (err error) {
 			err, answers = answers[0], answers[1:]

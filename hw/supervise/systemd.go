@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 )
 
-// Systemd tells systemd how this witness does, sd_notify(3), until ctx ends. It feeds the watchdog only while
+// NotifySystemd tells systemd how this witness does, sd_notify(3), until ctx ends. It feeds the watchdog only while
 // the witness is healthy: one that hangs is killed and started again. Without systemd it does nothing.
-func Systemd(ctx context.Context, healthy func(context.Context) error, log *slog.Logger) error {
+func NotifySystemd(ctx context.Context, healthy func(context.Context) error, log *slog.Logger) error {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		log.Warn("systemd may restart this witness because it sends no watchdog keep-alives. The environment variable WATCHDOG_USEC or WATCHDOG_PID is invalid", "err", err)
@@ -78,8 +78,8 @@ func oneAtATime(ask func(context.Context) error) func(context.Context) error {
 	}
 }
 
-// Health returns the question whether a witness decides, writes and answers.
-func Health(node func(context.Context) error, api http.Handler) func(context.Context) error {
+// NewHealthCheck returns the question whether a witness decides, writes and answers.
+func NewHealthCheck(node func(context.Context) error, api http.Handler) func(context.Context) error {
 	return oneAtATime(func(ctx context.Context) error {
 		if err := node(ctx); err != nil {
 			return err

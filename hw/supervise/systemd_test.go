@@ -39,7 +39,7 @@ func TestSystemdIsTold(t *testing.T) {
 		}
 		return nil
 	}
-	stop := must.Run(t, func(ctx context.Context) error { return Systemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
+	stop := must.Run(t, func(ctx context.Context) error { return NotifySystemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
 	for _, want := range []string{"READY=1", "WATCHDOG=1", "WATCHDOG=1"} {
 		if got := next(); got != want {
 			t.Fatalf("%q, want %q", got, want)
@@ -88,7 +88,7 @@ func TestReadyIsSentAfterTheFirstHealthCheck(t *testing.T) {
 			return ctx.Err()
 		}
 	}
-	stop := must.Run(t, func(ctx context.Context) error { return Systemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
+	stop := must.Run(t, func(ctx context.Context) error { return NotifySystemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
 	defer stop()
 
 	must.NoError(t, socket.SetReadDeadline(time.Now().Add(time.Minute)))

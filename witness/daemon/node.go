@@ -54,7 +54,7 @@ func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logg
 	}
 	o.Bootstrap, o.Join, o.GossipListen, o.VersionOnTrial = !cfg.Join, cfg.Join, cfg.Peer.Gossip, supervise.OnAppliance()
 	o.HeartbeatTimeout, o.ElectionTimeout = cfg.Timing.Heartbeat, cfg.Timing.Election
-	o.VMGeneration, o.IgnoreVMGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreGeneration
+	o.VMGeneration, o.IgnoreVMGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreVMGenerationID
 	o.OnConnRejected, o.Log, o.Registerer = refused, log, reg
 	o.Meta = map[string]string{
 		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, raft.MetaVersion: cfg.version,
@@ -71,7 +71,7 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 		return id
 	}
 	if id := read(); id != "" {
-		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot", "id", id, "ignored", c.IgnoreGeneration)
+		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot", "id", id, "ignored", c.IgnoreVMGenerationID)
 	}
 	for _, p := range doctor.CheckVMGeneration(c) {
 		log.Info(p.Text, "do", health.FormatSteps(p.NextSteps))

@@ -46,7 +46,7 @@ type parts struct {
 	log *slog.Logger
 	reg *prometheus.Registry
 
-	machine  *supervise.Machine
+	machine  *supervise.Supervisor
 	node     *backend
 	rejected *rejected.Tracker
 	gate     *authn.Authenticator
@@ -87,7 +87,7 @@ func (p *parts) open() error {
 		return err
 	}
 	p.node = &backend{n, p.cfg}
-	p.machine.Begin()
+	p.machine.RecordStart()
 	for _, step := range []func() error{p.openTrust, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openAlerts, p.openEtcd, p.openQnetd, p.openDNS, p.openHTTP} {
 		if err := step(); err != nil {
 			if p.etcd != nil {

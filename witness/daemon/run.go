@@ -68,7 +68,7 @@ type worker = func(context.Context) error
 // workers is the list of all that runs in a witness beside its log.
 func (p *parts) workers() []worker {
 	cfg, node, log := p.cfg, p.node, p.log
-	healthy := supervise.Health(node.CheckHealth, p.api)
+	healthy := supervise.NewHealthCheck(node.CheckHealth, p.api)
 	reporter := &probe.Reporter{
 		Node:        node,
 		Sessions:    p,
@@ -115,7 +115,7 @@ func (p *parts) workers() []worker {
 		p.leaver.Run,
 		(&machine.EventReporter{Node: node, Dir: filepath.Join(cfg.DataDir, "versions"), Log: log}).Run,
 		func(ctx context.Context) error { return p.machine.Run(ctx, node.lamp, healthy) },
-		func(ctx context.Context) error { return supervise.Systemd(ctx, healthy, log) },
+		func(ctx context.Context) error { return supervise.NotifySystemd(ctx, healthy, log) },
 		func(ctx context.Context) error { metrics.ServeProfiler(ctx, cfg.DataDir, log); return nil },
 	)
 	if cfg.Peer.Gossip != "" && !cfg.inClear(portPeer) {

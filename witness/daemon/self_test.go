@@ -25,7 +25,7 @@ func TestHardware(t *testing.T) {
 	must.NoError(t, os.MkdirAll(led, 0o755))
 	lamp := func(attribute string) string { return string(must.Read(t, filepath.Join(led, attribute))) }
 	cfg := inClear(t, "w1", nil)
-	cfg.Hardware = supervise.Config{Watchdog: 15 * time.Second, LED: hw.AutoLED, Root: hw.Root(root)}
+	cfg.Hardware = supervise.Config{WatchdogTimeout: 15 * time.Second, LED: hw.AutoLED, Root: hw.Root(root)}
 	for _, want := range []hw.ShutdownKind{hw.ShutdownOrderly, hw.ShutdownKilled} {
 		for name, text := range map[string]string{"trigger": "none [mmc0] timer", "brightness": "0", "delay_on": "0", "delay_off": "0"} {
 			must.Write(t, filepath.Join(led, name), text)

@@ -239,7 +239,7 @@ func checkClock(context.Context, *Machine) []api.Condition {
 
 func checkHardware(_ context.Context, p *Machine) (out []api.Condition) {
 	m := hw.NewMonitor("/", existing(p.DataDir))
-	m.WatchdogRequired = p.Hardware.Watchdog > 0
+	m.WatchdogRequired = p.Hardware.WatchdogTimeout > 0
 	for _, t := range m.Poll(time.Now()).Problems {
 		out = append(out, api.Condition{Severe: t.Severe, Text: t.Text, NextSteps: []api.Remedy{{Text: t.NextStep, Host: p.Name, Command: t.Command}}})
 	}
@@ -256,7 +256,7 @@ func CheckVMGeneration(c supervise.Config) []api.Condition {
 		"If the VM is restored while the other witnesses are down, this witness can vote with outdated data"
 	root := cmp.Or(c.Root, "/")
 	switch id, err := root.VMGenerationID(); {
-	case c.IgnoreGeneration:
+	case c.IgnoreVMGenerationID:
 	case err != nil:
 		return one(false, "start the witness with the packaged systemd unit, or make "+hw.VMGenerationIDFile+" readable for the witness user before each start",
 			"cannot read the VM generation ID (%v). %s", err, risk)

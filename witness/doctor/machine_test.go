@@ -31,7 +31,7 @@ func TestDoctorOnGeneration(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		must.NoError(t, os.CopyFS(dir, c.files))
-		got := CheckVMGeneration(supervise.Config{Root: hw.Root(dir), IgnoreGeneration: c.ignore})
+		got := CheckVMGeneration(supervise.Config{Root: hw.Root(dir), IgnoreVMGenerationID: c.ignore})
 		if (len(got) == 0) != (c.want == "[]") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: %v, want %s", name, got, c.want)
 		}
