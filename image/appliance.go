@@ -17,15 +17,15 @@ import (
 // Appliance is a witness that is a whole machine: a kernel of Debian, and the
 // programs as everything that it runs.
 type Appliance struct {
-	Arch     string // amd64 or arm64
-	Version  string // of version.sh
-	Created  time.Time
-	Debian   string // folder with the unpacked packages, see debian.sh
-	Programs []File // /init is the first
-	Options  string // more for the kernel's command line
-	Level    int    // of zstd, 1 to 22
+	Arch             string // amd64 or arm64
+	Version          string // of version.sh
+	Created          time.Time
+	DebianDir        string // folder with the unpacked packages, see debian.sh
+	Programs         []File // /init is the first
+	KernelArgs       string // more for the kernel's command line
+	CompressionLevel int    // of zstd, 1 to 22
 
-	Owner *Owner // nil: any machine starts it, one with Secure Boot does not
+	SecureBoot *SecureBootKeys // nil: any machine starts it, one with Secure Boot does not
 }
 
 // machines are what differs between the architectures.
@@ -69,9 +69,9 @@ func (a *Appliance) UKI() ([]byte, error) {
 	if !ok {
 		return nil, fmt.Errorf("image: unsupported appliance architecture %s. Use amd64 or arm64", a.Arch)
 	}
-	kernels, err := filepath.Glob(filepath.Join(a.Debian, "boot", "vmlinuz-*"))
+	kernels, err := filepath.Glob(filepath.Join(a.DebianDir, "boot", "vmlinuz-*"))
 	if err == nil && len(kernels) != 1 {
-		err = fmt.Errorf("image: %s must contain exactly one kernel, but contains %d", a.Debian, len(kernels))
+		err = fmt.Errorf("image: %s must contain exactly one kernel, but contains %d", a.DebianDir, len(kernels))
 	}
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ func (a *Appliance) UKI() ([]byte, error) {
 	if a.Arch == "arm64" {
 		wanted = slices.Concat(drivers, boards)
 	}
-	modules, _, merr := Modules(filepath.Join(a.Debian, "lib/modules", release), wanted)
+	modules, _, merr := CollectModules(filepath.Join(a.DebianDir, "lib/modules", release), wanted)
 	if err := errors.Join(kerr, serr, merr); err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (a *Appliance) UKI() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := strings.TrimSpace(m.options + " " + kernelOptions + " " + a.Options)
+	options := strings.TrimSpace(m.options + " " + kernelOptions + " " + a.KernelArgs)
 	// The boot loader takes the newest version by this text, not by the file's name.
 	osRelease := fmt.Sprintf("ID=quorate\nNAME=Quorate\nPRETTY_NAME=\"Quorate %s\"\nVERSION_ID=%s\nIMAGE_VERSION=%s\n", a.Version, a.number(), a.number())
 	uki, err := UKI(stub, []Section{
@@ -104,11 +104,11 @@ func (a *Appliance) UKI() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.Owner.sign(uki)
+	return a.SecureBoot.sign(uki)
 }
 
 func (a *Appliance) loader(name string) string {
-	return filepath.Join(a.Debian, "usr/lib/systemd/boot/efi", name)
+	return filepath.Join(a.DebianDir, "usr/lib/systemd/boot/efi", name)
 }
 
 func (a *Appliance) number() string { return update.Number(a.Version) }
@@ -119,17 +119,17 @@ func (a *Appliance) Disk(uki []byte, more ...File) (*Disk, error) {
 	m := machines[a.Arch]
 	loader, err := os.ReadFile(a.loader(m.loader))
 	if err == nil {
-		loader, err = a.Owner.sign(loader)
+		loader, err = a.SecureBoot.sign(loader)
 	}
 	if err != nil {
 		return nil, err
 	}
 	files := []File{
 		{Path: m.boot, Data: loader},
-		{Path: "/loader/loader.conf", Data: []byte("timeout 0\neditor no\n" + a.Owner.options())},
+		{Path: "/loader/loader.conf", Data: []byte("timeout 0\neditor no\n" + a.SecureBoot.options())},
 		{Path: "/EFI/Linux/quorate-" + a.number() + ".efi", Data: uki},
 	}
-	return &Disk{Created: a.Created, Seed: a.Version + a.Arch, Boot: slices.Concat(files, a.Owner.files(), more)}, nil
+	return &Disk{Created: a.Created, Seed: a.Version + a.Arch, BootFiles: slices.Concat(files, a.SecureBoot.files(), more)}, nil
 }
 
 // zstd compresses. The kernel needs as much memory as the window has, 32 MiB, to

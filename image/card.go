@@ -14,22 +14,22 @@ import (
 	"time"
 )
 
-// Card is the memory card of a Raspberry Pi. Its firmware knows no EFI: it reads FAT,
+// SDCard is the memory card of a Raspberry Pi. Its firmware knows no EFI: it reads FAT,
 // and chooses between two partitions by autoboot.txt on the first one. It has to have
 // a partition table of the old kind, since many versions of the firmware do not find
 // the partition that autoboot.txt names in a new one.
-type Card struct {
-	System  []byte // a version: the file system of one of the two partitions
-	Boot    []File // more for the first partition, such as the settings of one machine
-	Created time.Time
-	Seed    string // of all identifiers
+type SDCard struct {
+	SystemImage []byte // a version: the file system of one of the two partitions
+	BootFiles   []File // more for the first partition, such as the settings of one machine
+	Created     time.Time
+	Seed        string // of all identifiers
 }
 
 // The partitions of a card, by their numbers, and their sizes.
 const (
-	settingsSize = 64 * mega // what has fewer clusters than FAT32 must have confuses the firmware
-	SystemSize   = 128 * mega
-	firstPart    = 4 * mega // a card erases whole blocks of that size
+	settingsSize        = 64 * mega // what has fewer clusters than FAT32 must have confuses the firmware
+	SystemPartitionSize = 128 * mega
+	firstPart           = 4 * mega // a card erases whole blocks of that size
 )
 
 // autoboot starts partition 2, and once partition 3 if Linux asks for it:
@@ -61,9 +61,9 @@ dtoverlay=dwc2,dr_mode=host
 // version the partition holds; image/update reads it.
 const releaseSector = 16
 
-// System returns the one file that is a version of the appliance for a Raspberry Pi 3,
+// PiSystemImage returns the one file that is a version of the appliance for a Raspberry Pi 3,
 // 4 or 5: the file system of a partition. parts is the folder that rpi.sh made.
-func (a *Appliance) System(parts string) ([]byte, error) {
+func (a *Appliance) PiSystemImage(parts string) ([]byte, error) {
 	kernel, err := os.ReadFile(filepath.Join(parts, "kernel/vmlinuz"))
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the Raspberry Pi kernel. Run image/rpi.sh first. Cause: %w", err)
@@ -81,7 +81,7 @@ func (a *Appliance) System(parts string) ([]byte, error) {
 		{Path: "/config.txt", Data: []byte(piConfig)},
 		// Firmware of before 2024 looks for this one when it tries a partition.
 		{Path: "/tryboot.txt", Data: []byte(piConfig)},
-		{Path: "/cmdline.txt", Data: []byte(strings.TrimSpace("console=tty1 console=serial0,115200 "+kernelOptions+" "+a.Options) + "\n")},
+		{Path: "/cmdline.txt", Data: []byte(strings.TrimSpace("console=tty1 console=serial0,115200 "+kernelOptions+" "+a.KernelArgs) + "\n")},
 		{Path: "/kernel8.img", Data: compress(kernel)},
 		{Path: "/initramfs8", Data: root},
 	}, files...)
@@ -96,7 +96,7 @@ func (a *Appliance) system(files []File) ([]byte, error) {
 	}
 	size = max(size+size/50, 34*mega) // a table entry for each sector, twice
 	size = (size + mega - 1) / mega * mega
-	if size > SystemSize {
+	if size > SystemPartitionSize {
 		return nil, fmt.Errorf("image: the system (%d MB) does not fit into its partition", size/mega)
 	}
 	work, err := os.MkdirTemp("", "quorate-card-")
@@ -150,29 +150,29 @@ func piFiles(parts string) ([]File, error) {
 	return out, errors.Join(faults...)
 }
 
-// Card returns the card that starts a version.
-func (a *Appliance) Card(parts string, system []byte, more ...File) (*Card, error) {
+// SDCard returns the card that starts a version.
+func (a *Appliance) SDCard(parts string, system []byte, more ...File) (*SDCard, error) {
 	code, err := os.ReadFile(filepath.Join(parts, "firmware/bootcode.bin"))
 	if err != nil {
 		return nil, err
 	}
 	first := []File{{Path: "/autoboot.txt", Data: []byte(autoboot)}, {Path: "/bootcode.bin", Data: code}} // the latter for a Pi 3
-	return &Card{System: system, Boot: append(first, more...), Created: a.Created, Seed: a.Version + "rpi"}, nil
+	return &SDCard{SystemImage: system, BootFiles: append(first, more...), Created: a.Created, Seed: a.Version + "rpi"}, nil
 }
 
 // Write writes the card to a new file.
-func (c *Card) Write(file string) error {
+func (c *SDCard) Write(file string) error {
 	var parts []Partition
 	at := int64(firstPart)
-	for _, size := range []int64{settingsSize, SystemSize, SystemSize, DataSize} {
-		parts = append(parts, Partition{Name: fmt.Sprint(len(parts) + 1), First: uint64(at / SectorSize), Last: uint64((at+size)/SectorSize - 1)})
+	for _, size := range []int64{settingsSize, SystemPartitionSize, SystemPartitionSize, DataPartitionSize} {
+		parts = append(parts, Partition{Name: fmt.Sprint(len(parts) + 1), FirstSector: uint64(at / SectorSize), LastSector: uint64((at+size)/SectorSize - 1)})
 		at += size
 	}
-	id := NamedGUID(c.Seed)
-	start := func(n int) int64 { return int64(parts[n-1].First * SectorSize) }
-	d := &Disk{Boot: c.Boot, Created: c.Created, Seed: c.Seed}
+	id := GUIDFromName(c.Seed)
+	start := func(n int) int64 { return int64(parts[n-1].FirstSector * SectorSize) }
+	d := &Disk{BootFiles: c.BootFiles, Created: c.Created, Seed: c.Seed}
 	return d.write(file, layout{size: at, boot: start(1), bootSize: settingsSize, data: start(4)}, func(out io.WriterAt) error {
-		_, err := out.WriteAt(c.System, start(2))
+		_, err := out.WriteAt(c.SystemImage, start(2))
 		return errors.Join(err, WriteMBR(out, binary.LittleEndian.Uint32(id[:]), []byte{mbrFAT, mbrFAT, mbrFAT, mbrLinux}, parts))
 	})
 }

@@ -44,9 +44,9 @@ func tool(t *testing.T, name string, args ...string) string {
 // TestCard reads a card back with other programs than those that made it.
 func TestCard(t *testing.T) {
 	from := parts(t)
-	a := &Appliance{Arch: "arm64", Version: "v1.2.3", Created: time.Unix(1_700_000_000, 0), Level: 1, Programs: []File{{"/init", 0o755, []byte("program")}}}
-	system := must.Get(a.System(from))(t)
-	c := must.Get(a.Card(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")}))(t)
+	a := &Appliance{Arch: "arm64", Version: "v1.2.3", Created: time.Unix(1_700_000_000, 0), CompressionLevel: 1, Programs: []File{{"/init", 0o755, []byte("program")}}}
+	system := must.Get(a.PiSystemImage(from))(t)
+	c := must.Get(a.SDCard(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")}))(t)
 	file := filepath.Join(t.TempDir(), "card.img")
 	must.NoError(t, c.Write(file))
 	if r, err := update.Read(bytes.NewReader(system)); err != nil || r != (update.Release{Version: "1.2.3", Arch: "arm64", Variant: "rpi"}) {
@@ -89,7 +89,7 @@ func TestCard(t *testing.T) {
 	tool(t, "fsck.vfat", "-n", part)
 
 	time.Sleep(2 * time.Second) // FAT counts in steps of that
-	if again, err := a.System(from); err != nil || !bytes.Equal(again, system) {
+	if again, err := a.PiSystemImage(from); err != nil || !bytes.Equal(again, system) {
 		t.Errorf("the second time it has other bytes, %v", err)
 	}
 }

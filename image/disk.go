@@ -12,33 +12,33 @@ import (
 
 // The partitions of an appliance, by which it finds them.
 const (
-	BootName = "quorate-boot" // FAT: boot loader, kernels, and what the owner puts there
-	DataName = "quorate-data" // ext4: the only thing that is written to
+	BootPartitionName = "quorate-boot" // FAT: boot loader, kernels, and what the owner puts there
+	DataPartitionName = "quorate-data" // ext4: the only thing that is written to
 
-	mega     = 1 << 20
-	BootSize = 256 * mega // three kernels and one in the making, also uncompressed ones
-	DataSize = 512 * mega // log and history of a witness are bounded
+	mega              = 1 << 20
+	BootPartitionSize = 256 * mega // three kernels and one in the making, also uncompressed ones
+	DataPartitionSize = 512 * mega // log and history of a witness are bounded
 )
 
 // Disk describes the disk of an appliance: a partition table, a FAT partition with
 // the given files, an empty ext4 partition.
 type Disk struct {
-	Boot    []File
-	Created time.Time
-	Seed    string // of all identifiers: the same one, the same bytes
+	BootFiles []File
+	Created   time.Time
+	Seed      string // of all identifiers: the same one, the same bytes
 }
 
 // Write writes the disk to a new file. It runs mkfs.vfat, mcopy and mkfs.ext4 of
 // Debian's packages dosfstools, mtools and e2fsprogs.
 func (d *Disk) Write(file string) error {
-	const firstBoot, firstData = mega, mega + BootSize
-	const size = firstData + DataSize + mega
+	const firstBoot, firstData = mega, mega + BootPartitionSize
+	const size = firstData + DataPartitionSize + mega
 	parts := []Partition{
-		{TypeESP, NamedGUID(d.Seed + BootName), BootName, firstBoot / SectorSize, firstData/SectorSize - 1},
-		{TypeLinux, NamedGUID(d.Seed + DataName), DataName, firstData / SectorSize, (firstData+DataSize)/SectorSize - 1},
+		{TypeESP, GUIDFromName(d.Seed + BootPartitionName), BootPartitionName, firstBoot / SectorSize, firstData/SectorSize - 1},
+		{TypeLinux, GUIDFromName(d.Seed + DataPartitionName), DataPartitionName, firstData / SectorSize, (firstData+DataPartitionSize)/SectorSize - 1},
 	}
-	return d.write(file, layout{size: size, boot: firstBoot, bootSize: BootSize, data: firstData}, func(out io.WriterAt) error {
-		return WriteGPT(out, size/SectorSize, NamedGUID(d.Seed), parts)
+	return d.write(file, layout{size: size, boot: firstBoot, bootSize: BootPartitionSize, data: firstData}, func(out io.WriterAt) error {
+		return WriteGPT(out, size/SectorSize, GUIDFromName(d.Seed), parts)
 	})
 }
 
@@ -53,7 +53,7 @@ func (d *Disk) write(file string, at layout, rest func(io.WriterAt) error) (err 
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
 	boot, data := filepath.Join(work, "boot"), filepath.Join(work, "data")
-	if err := errors.Join((&fat{"QUORATE", at.bootSize, d.Created, d.Boot}).write(boot), d.ext4(data)); err != nil {
+	if err := errors.Join((&fat{"QUORATE", at.bootSize, d.Created, d.BootFiles}).write(boot), d.ext4(data)); err != nil {
 		return err
 	}
 	out, err := os.OpenFile(file, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o644)
@@ -78,10 +78,10 @@ func run(env []string, name string, args ...string) error {
 }
 
 func (d *Disk) ext4(file string) error {
-	if err := sparse(file, DataSize); err != nil {
+	if err := sparse(file, DataPartitionSize); err != nil {
 		return err
 	}
-	id := NamedGUID(d.Seed + "ext4").String()
+	id := GUIDFromName(d.Seed + "ext4").String()
 	// Nothing is left for the kernel to initialize later: an idle witness writes nothing.
 	return run([]string{fmt.Sprintf("E2FSPROGS_FAKE_TIME=%d", max(d.Created.Unix(), 1))}, "/usr/sbin/mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", "-I", "256",
 		"-U", id, "-L", "quorate-data", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0,root_owner=0:0,hash_seed="+id, file)

@@ -103,8 +103,8 @@ func (a area) WriteAt(p []byte, at int64) (int, error) { return copy(a[at:], p),
 func TestPartitionTable(t *testing.T) {
 	const sectors = 2048
 	disk := make(area, sectors*SectorSize)
-	parts := []Partition{{TypeESP, NamedGUID("a"), "quorate-boot", 64, 127}, {TypeLinux, NamedGUID("b"), "quorate-data", 128, 1023}}
-	must.NoError(t, WriteGPT(disk, sectors, NamedGUID("disk"), parts))
+	parts := []Partition{{TypeESP, GUIDFromName("a"), "quorate-boot", 64, 127}, {TypeLinux, GUIDFromName("b"), "quorate-data", 128, 1023}}
+	must.NoError(t, WriteGPT(disk, sectors, GUIDFromName("disk"), parts))
 	le := binary.LittleEndian
 	for at, other := range map[uint64]uint64{1: sectors - 1, sectors - 1: 1} {
 		h := bytes.Clone(disk[at*SectorSize:][:92])
@@ -122,7 +122,7 @@ func TestPartitionTable(t *testing.T) {
 	if got := TypeESP.String(); got != "c12a7328-f81f-11d2-ba4b-00a0c93ec93b" {
 		t.Errorf("type of the ESP = %s", got)
 	}
-	parts[1].First = 100
+	parts[1].FirstSector = 100
 	if WriteGPT(disk, sectors, GUID{}, parts) == nil {
 		t.Error("partitions that overlap are taken")
 	}
@@ -164,7 +164,7 @@ func TestModules(t *testing.T) {
 	} {
 		must.Write(t, filepath.Join(dir, name+".ko"), object(info))
 	}
-	files, missing, err := Modules(dir, []string{"ext4", "virtio_net", "nvme"})
+	files, missing, err := CollectModules(dir, []string{"ext4", "virtio_net", "nvme"})
 	if err != nil || !reflect.DeepEqual(missing, []string{"nvme"}) {
 		t.Fatalf("missing = %v, %v", missing, err)
 	}

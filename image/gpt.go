@@ -21,8 +21,8 @@ var (
 	TypeLinux = GUID{0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4}
 )
 
-// NamedGUID makes a GUID of a text: the same one each time.
-func NamedGUID(text string) GUID {
+// GUIDFromName makes a GUID of a text: the same one each time.
+func GUIDFromName(text string) GUID {
 	sum := sha256.Sum256([]byte(text))
 	g := GUID(sum[:16])
 	g[7] = g[7]&0x0f | 0x80 // version 8, RFC 9562: made in a way of our own
@@ -38,9 +38,9 @@ func (g GUID) String() string {
 
 // Partition is one entry of a partition table.
 type Partition struct {
-	Type, ID    GUID
-	Name        string
-	First, Last uint64 // sectors, both included
+	Type, ID                GUID
+	Name                    string
+	FirstSector, LastSector uint64 // sectors, both included
 }
 
 // Sizes of a disk and its table, UEFI specification 2.10, section 5.3.
@@ -58,18 +58,18 @@ func WriteGPT(disk io.WriterAt, sectors uint64, id GUID, parts []Partition) erro
 	le := binary.LittleEndian
 	next := uint64(2 + tableSectors)
 	for i, p := range parts {
-		if p.First < next {
+		if p.FirstSector < next {
 			return fmt.Errorf("image: partition %s starts before the end of what precedes it on the disk", p.Name)
 		}
-		if p.Last < p.First || p.Last >= sectors-1-tableSectors {
-			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range on this disk", p.First, p.Last, p.Name)
+		if p.LastSector < p.FirstSector || p.LastSector >= sectors-1-tableSectors {
+			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range on this disk", p.FirstSector, p.LastSector, p.Name)
 		}
-		next = p.Last + 1
+		next = p.LastSector + 1
 		e := entries[i*entrySize:]
 		copy(e, p.Type[:])
 		copy(e[16:], p.ID[:])
-		le.PutUint64(e[32:], p.First)
-		le.PutUint64(e[40:], p.Last)
+		le.PutUint64(e[32:], p.FirstSector)
+		le.PutUint64(e[40:], p.LastSector)
 		for j, r := range utf16.Encode([]rune(p.Name)) {
 			le.PutUint16(e[56+2*j:], r)
 		}

@@ -84,7 +84,7 @@ func (a *Appliance) root(modules []File) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return zstd(archive, a.Level)
+	return zstd(archive, a.CompressionLevel)
 }
 
 func writeCPIO(b *bytes.Buffer, inode int, name string, mode int64, data []byte) {

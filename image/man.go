@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// ManPages writes a manual page for a command and each of its subcommands to
+// WriteManPages writes a manual page for a command and each of its subcommands to
 // dir, as section 1 or 8. The tests of the commands call it, so that the programs
 // themselves do not carry the generator.
-func ManPages(root *cobra.Command, section, dir string) error {
-	date := Created()
+func WriteManPages(root *cobra.Command, section, dir string) error {
+	date := BuildTime()
 	root.DisableAutoGenTag = true
 	root.InitDefaultHelpCmd()
 	for _, c := range root.Commands() {
@@ -26,14 +26,14 @@ func ManPages(root *cobra.Command, section, dir string) error {
 	return doc.GenManTree(root, &doc.GenManHeader{Section: section, Date: &date, Source: "Quorate", Manual: "Quorate"}, dir)
 }
 
-// ManText writes a manual page for a program that is no cobra command from its
+// WriteManPageFromHelp writes a manual page for a program that is no cobra command from its
 // own help.
-func ManText(name, section, help, dir string) error {
+func WriteManPageFromHelp(name, section, help, dir string) error {
 	escape := strings.NewReplacer(`\`, `\e`, "-", `\-`)
 	var b strings.Builder
 	short, rest, _ := strings.Cut(help, "\n")
 	fmt.Fprintf(&b, ".TH %q %q %q \"Quorate\" \"Quorate\"\n.SH NAME\n%s \\- %s\n.SH DESCRIPTION\n.nf\n",
-		strings.ToUpper(name), section, Created().Format("Jan 2006"), escape.Replace(name), escape.Replace(short))
+		strings.ToUpper(name), section, BuildTime().Format("Jan 2006"), escape.Replace(name), escape.Replace(short))
 	for line := range strings.Lines(strings.TrimSpace(rest)) {
 		b.WriteString(`\&` + escape.Replace(line)) // a dot at the start of a line would be a request
 	}
@@ -41,9 +41,9 @@ func ManText(name, section, help, dir string) error {
 	return os.WriteFile(filepath.Join(dir, name+"."+section), []byte(b.String()), 0o644)
 }
 
-// Created is the build time that reproducible builds agree on:
+// BuildTime is the build time that reproducible builds agree on:
 // SOURCE_DATE_EPOCH, https://reproducible-builds.org/specs/source-date-epoch/.
-func Created() time.Time {
+func BuildTime() time.Time {
 	var s int64
 	_, _ = fmt.Sscan(os.Getenv("SOURCE_DATE_EPOCH"), &s) // without it, the epoch itself
 	return time.Unix(s, 0).UTC()

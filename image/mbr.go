@@ -23,17 +23,17 @@ func WriteMBR(disk io.WriterAt, id uint32, kinds []byte, parts []Partition) erro
 		switch {
 		case i == 4:
 			return fmt.Errorf("image: cannot add partition %s, because an MBR holds only four partitions", p.Name)
-		case p.First < next:
+		case p.FirstSector < next:
 			return fmt.Errorf("image: partition %s starts before the end of what precedes it on the disk", p.Name)
-		case p.Last < p.First || p.Last > 0xffffffff:
-			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range in an MBR", p.First, p.Last, p.Name)
+		case p.LastSector < p.FirstSector || p.LastSector > 0xffffffff:
+			return fmt.Errorf("image: sectors %d to %d of partition %s are not a valid range in an MBR", p.FirstSector, p.LastSector, p.Name)
 		}
-		next = p.Last + 1
+		next = p.LastSector + 1
 		e := table[446+16*i:]
 		// Cylinders and heads of long ago, as everybody says that they do not matter.
 		copy(e, []byte{0, 0xfe, 0xff, 0xff, kinds[i], 0xfe, 0xff, 0xff})
-		le.PutUint32(e[8:], uint32(p.First))
-		le.PutUint32(e[12:], uint32(p.Last-p.First+1))
+		le.PutUint32(e[8:], uint32(p.FirstSector))
+		le.PutUint32(e[12:], uint32(p.LastSector-p.FirstSector+1))
 	}
 	table[510], table[511] = 0x55, 0xaa
 	_, err := disk.WriteAt(table, 0)

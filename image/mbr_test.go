@@ -4,7 +4,7 @@ import "testing"
 
 func TestOldPartitionTable(t *testing.T) {
 	disk := make(area, SectorSize)
-	good := []Partition{{First: 8, Last: 15}, {First: 16, Last: 31}}
+	good := []Partition{{FirstSector: 8, LastSector: 15}, {FirstSector: 16, LastSector: 31}}
 	if err := WriteMBR(disk, 7, []byte{mbrFAT, mbrLinux}, good); err != nil || disk[510] != 0x55 {
 		t.Error(err)
 	}

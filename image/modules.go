@@ -18,10 +18,10 @@ import (
 // "alias PATTERN NAME".
 const ModuleIndex = "/lib/modules/index"
 
-// Modules takes kernel modules with all that they need out of the tree of a
+// CollectModules takes kernel modules with all that they need out of the tree of a
 // kernel package, and adds their index. A module that the kernel has built in, or
 // that it does not know on this architecture, is left out: missing names those.
-func Modules(tree string, names []string) (files []File, missing []string, err error) {
+func CollectModules(tree string, names []string) (files []File, missing []string, err error) {
 	paths := map[string]string{}
 	err = filepath.WalkDir(tree, func(p string, _ fs.DirEntry, err error) error {
 		if name, ok := strings.CutSuffix(filepath.Base(p), ".ko"); ok {

@@ -25,8 +25,8 @@ var formats = map[string][]string{
 //go:embed quorate.ovf
 var envelope string
 
-// CanConvert says why [Appliance.Convert] would fail, before there is a disk.
-func (a *Appliance) CanConvert(format string) error {
+// CheckConvert says why [Appliance.Convert] would fail, before there is a disk.
+func (a *Appliance) CheckConvert(format string) error {
 	if formats[format] == nil {
 		return fmt.Errorf("image: unknown format %q. Use qcow2 for Proxmox and libvirt, ova for VMware, or vhdx for Hyper-V", format)
 	}
@@ -41,7 +41,7 @@ func (a *Appliance) CanConvert(format string) error {
 
 // Convert makes a file for a hypervisor of a raw disk: qcow2, ova or vhdx.
 func (a *Appliance) Convert(raw, format, file string) (err error) {
-	if err := a.CanConvert(format); err != nil {
+	if err := a.CheckConvert(format); err != nil {
 		return err
 	}
 	convert := func(to string) error {

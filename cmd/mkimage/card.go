@@ -16,14 +16,14 @@ func card(a *image.Appliance, board, out string, signer ed25519.PrivateKey, more
 	if board != "rpi" || a.Arch != "arm64" {
 		return fmt.Errorf("unsupported board %q with architecture %s. Only rpi with arm64 is supported. Most other boards can boot the UEFI image", board, a.Arch)
 	}
-	if a.Owner != nil {
+	if a.SecureBoot != nil {
 		return fmt.Errorf("board %s does not support UEFI Secure Boot. Omit -secure-boot", board)
 	}
-	system, err := a.System(parts)
+	system, err := a.PiSystemImage(parts)
 	if err != nil {
 		return err
 	}
-	c, err := a.Card(parts, system, more...)
+	c, err := a.SDCard(parts, system, more...)
 	if err != nil {
 		return err
 	}

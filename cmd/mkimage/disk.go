@@ -30,12 +30,12 @@ Example:
 // disk makes the image of an appliance.
 func disk(args []string) error {
 	f := flag.NewFlagSet("mkimage disk", flag.ExitOnError)
-	a := &image.Appliance{Created: image.Created()}
+	a := &image.Appliance{Created: image.BuildTime()}
 	f.StringVar(&a.Arch, "arch", "amd64", "architecture: amd64 or arm64")
 	f.StringVar(&a.Version, "version", "dev", "version of the image; the boot loader starts the newest version")
-	f.StringVar(&a.Debian, "debian", "", "directory created by image/debian.sh (default out/debian-ARCH)")
-	f.StringVar(&a.Options, "kernel-args", "", "additional arguments for the kernel command line")
-	f.IntVar(&a.Level, "compression-level", maxZstdLevel, "zstd compression level, 1 to 22")
+	f.StringVar(&a.DebianDir, "debian", "", "directory created by image/debian.sh (default out/debian-ARCH)")
+	f.StringVar(&a.KernelArgs, "kernel-args", "", "additional arguments for the kernel command line")
+	f.IntVar(&a.CompressionLevel, "compression-level", maxZstdLevel, "zstd compression level, 1 to 22")
 	bin := f.String("bin", "", "directory with the static binaries for the architecture (default out/bin-ARCH)")
 	out := f.String("out", "", "output file (default out/quorate-ARCH.img)")
 	key := f.String("key", "", "private key file for signing updates. The appliance accepts only updates signed with this key. "+
@@ -51,11 +51,11 @@ func disk(args []string) error {
 		if *board != "" {
 			return errors.New("-board and -format cannot be combined. A virtual machine cannot boot the SD card image of a board")
 		}
-		if err := a.CanConvert(format); err != nil {
+		if err := a.CheckConvert(format); err != nil {
 			return err
 		}
 	}
-	a.Debian, *bin = cmp.Or(a.Debian, "out/debian-"+a.Arch), cmp.Or(*bin, "out/bin-"+a.Arch)
+	a.DebianDir, *bin = cmp.Or(a.DebianDir, "out/debian-"+a.Arch), cmp.Or(*bin, "out/bin-"+a.Arch)
 	*out = cmp.Or(*out, "out/quorate-"+cmp.Or(*board, a.Arch)+".img")
 	for from, to := range map[string]string{"witness-init": "/init", "witnessd": "/bin/witnessd"} {
 		data, err := os.ReadFile(filepath.Join(*bin, from))
@@ -80,7 +80,7 @@ func disk(args []string) error {
 		if err != nil {
 			return err
 		}
-		a.Owner = &image.Owner{Sign: keys.Sign, Enrol: keys.Enrol}
+		a.SecureBoot = &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.Enrol}
 	}
 	more, err := folder(*boot)
 	if err != nil {

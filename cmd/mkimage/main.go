@@ -46,7 +46,7 @@ func run() error {
 	}
 	*out = cmp.Or(*out, filepath.Join("out", "quorate-"+*arch+".oci.tar"))
 	o := &image.OCI{
-		Arch: *arch, Name: "quorate:" + *version, Created: image.Created(),
+		Arch: *arch, Name: "quorate:" + *version, Created: image.BuildTime(),
 		Entrypoint: []string{"/bin/witnessd"}, Cmd: []string{"--config", "/etc/quorate/witnessd.yaml"},
 		Ports:   []string{"53/tcp", "53/udp", "2379/tcp", "7400/tcp", "8080/tcp"},
 		Volumes: []string{"/var/lib/quorate"},

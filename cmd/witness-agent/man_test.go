@@ -20,7 +20,7 @@ func TestManPages(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 	}
-	must.NoError(t, image.ManPages(newRoot(), "8", dir))
+	must.NoError(t, image.WriteManPages(newRoot(), "8", dir))
 	page, err := os.ReadFile(filepath.Join(dir, "witness-agent.8"))
 	if err != nil || len(page) < 500 {
 		t.Fatalf("%d bytes, %v", len(page), err)

@@ -21,7 +21,7 @@ import (
 func appliance(t *testing.T, version string) *image.Appliance {
 	t.Helper()
 	command(t, nil, "../../image/debian.sh", *arch, debian)
-	return &image.Appliance{Arch: *arch, Version: version, Created: time.Unix(1_700_000_000, 0), Debian: debian, Level: 1, Programs: programs(t, *arch, version)}
+	return &image.Appliance{Arch: *arch, Version: version, Created: time.Unix(1_700_000_000, 0), DebianDir: debian, CompressionLevel: 1, Programs: programs(t, *arch, version)}
 }
 
 // aged is a version that was built years ago.

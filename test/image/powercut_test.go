@@ -155,7 +155,7 @@ func (f *recording) disk(t *testing.T, writes int, lost func(i int) bool) string
 func (f *recording) onceMore(t *testing.T) {
 	n := f.began
 	for big := 0; big < 5 && n < len(f.writes); n++ {
-		if w := f.writes[n]; w.at >= 1<<20 && w.at < 1<<20+image.BootSize && len(w.data) >= 1<<20 {
+		if w := f.writes[n]; w.at >= 1<<20 && w.at < 1<<20+image.BootPartitionSize && len(w.data) >= 1<<20 {
 			big++
 		}
 	}
@@ -179,7 +179,7 @@ func (f *recording) onceMore(t *testing.T) {
 func (f *recording) everyWrite(t *testing.T) {
 	base := must.Get(os.Open(f.base))(t)
 	defer base.Close()
-	boot := make([]byte, image.BootSize)
+	boot := make([]byte, image.BootPartitionSize)
 	must.Get(base.ReadAt(boot, 1<<20))(t)
 	var here []write // those to the boot partition, from its beginning
 	before := 0
@@ -187,7 +187,7 @@ func (f *recording) everyWrite(t *testing.T) {
 		if i == f.began {
 			before = len(here)
 		}
-		if w.at -= 1 << 20; w.flush || w.at >= 0 && w.at < image.BootSize {
+		if w.at -= 1 << 20; w.flush || w.at >= 0 && w.at < image.BootPartitionSize {
 			here = append(here, w)
 		}
 	}

@@ -69,14 +69,14 @@ func TestRaspberryPi(t *testing.T) {
 	const parts = "../../out/rpi"
 	command(t, nil, "../../image/rpi.sh", parts)
 	system := func(version string) (*image.Appliance, []byte) {
-		a := &image.Appliance{Arch: "arm64", Version: version, Created: time.Unix(1_700_000_000, 0), Level: 1}
+		a := &image.Appliance{Arch: "arm64", Version: version, Created: time.Unix(1_700_000_000, 0), CompressionLevel: 1}
 		a.Programs = append(programs(t, a.Arch, version), pub.public)
-		raw := must.Get(a.System(parts))(t)
+		raw := must.Get(a.PiSystemImage(parts))(t)
 		return a, raw
 	}
 	a, first := system("v9.1.0")
 	files, client := owned(t, "w1", slirp)
-	c := must.Get(a.Card(parts, first, files...))(t)
+	c := must.Get(a.SDCard(parts, first, files...))(t)
 	p := &pi{t, filepath.Join(t.TempDir(), "card.img")}
 	must.NoError(t, c.Write(p.card))
 	if err := os.Truncate(p.card, 1<<30); err != nil { // QEMU takes only powers of two

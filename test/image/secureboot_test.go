@@ -21,12 +21,12 @@ func TestSecureBoot(t *testing.T) {
 	must.NoError(t, secureboot.Make(dir, "Laboratory", nil))
 	keys := must.Get(secureboot.Load(dir))(t)
 	pub := newPublisher(t)
-	version := func(v string, owner *image.Owner) *image.Appliance {
+	version := func(v string, owner *image.SecureBootKeys) *image.Appliance {
 		a := pub.version(v)
-		a.Owner = owner
+		a.SecureBoot = owner
 		return a
 	}
-	owner := &image.Owner{Sign: keys.Sign, Enrol: keys.Enrol}
+	owner := &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.Enrol}
 	disk, client := flashWitness(t, version("v9.1.0", owner))
 	unsigned := version("v9.3.0", nil)
 	unsignedUpdate := pub.update(unsigned)

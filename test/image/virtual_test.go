@@ -78,7 +78,7 @@ func (m *vm) goesOff() {
 func besideInjector(t *testing.T, a image.Appliance) *image.Appliance {
 	t.Helper()
 	data := program(t, a.Version, "./faultinjector")
-	a.Options = "rdinit=/faultinjector"
+	a.KernelArgs = "rdinit=/faultinjector"
 	a.Programs = append(slices.Clone(a.Programs), executable("/faultinjector", data), executable("/bin/witness-init", a.Programs[0].Data))
 	return &a
 }

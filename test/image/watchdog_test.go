@@ -30,7 +30,7 @@ func TestWatchdog(t *testing.T) {
 	)
 	a := withInjector(t)
 	without := new(*a)
-	without.Options = "module_blacklist=i6300esb,iTCO_wdt,softdog"
+	without.KernelArgs = "module_blacklist=i6300esb,iTCO_wdt,softdog"
 	for _, tc := range []struct {
 		name  string
 		image *image.Appliance

@@ -179,7 +179,7 @@ func TestManPages(t *testing.T) {
 			f.DefValue = "you@this-machine"
 		}
 	})
-	must.NoError(t, image.ManPages(root, "1", dir))
+	must.NoError(t, image.WriteManPages(root, "1", dir))
 	page, err := os.ReadFile(filepath.Join(dir, "witnessctl.1"))
 	if err != nil || len(page) < 500 {
 		t.Fatalf("%d bytes, %v", len(page), err)

@@ -18,7 +18,7 @@ func TestManPages(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "")
 	t.Setenv("USER", "")
 	dir := cmp.Or(*manDir, t.TempDir())
-	must.NoError(t, image.ManPages(New("dev"), "8", dir))
+	must.NoError(t, image.WriteManPages(New("dev"), "8", dir))
 	page, err := os.ReadFile(filepath.Join(dir, "witnessd.8"))
 	if err != nil || len(page) < 500 {
 		t.Fatalf("%d bytes, %v", len(page), err)
