@@ -5,13 +5,13 @@ package files
 
 import _ "embed"
 
-// Unit is the service of the witness, with its program in /usr/bin.
+// SystemdUnit is the service of the witness, with its program in /usr/bin.
 //
 //go:embed witnessd.service
-var Unit string
+var SystemdUnit string
 
-// MakeUser is a shell script that makes the user of the service and its folders. It
+// CreateUserScript is a shell script that makes the user of the service and its folders. It
 // may run again.
 //
 //go:embed postinst
-var MakeUser string
+var CreateUserScript string

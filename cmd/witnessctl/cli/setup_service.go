@@ -37,11 +37,11 @@ func installService() error {
 	if err != nil {
 		return err
 	}
-	if err := pki.Replace(unitFile, []byte(strings.Replace(files.Unit, "/usr/bin/witnessd", program, 1)), 0o644); err != nil {
+	if err := pki.Replace(unitFile, []byte(strings.Replace(files.SystemdUnit, "/usr/bin/witnessd", program, 1)), 0o644); err != nil {
 		return err
 	}
 	script := exec.Command("sh", "-s", "configure")
-	script.Stdin = strings.NewReader(files.MakeUser)
+	script.Stdin = strings.NewReader(files.CreateUserScript)
 	if out, err := script.CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot create the system user quorate for the witness: %w: %s", err, bytes.TrimSpace(out))
 	}
