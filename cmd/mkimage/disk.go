@@ -80,7 +80,7 @@ func disk(args []string) error {
 		if err != nil {
 			return err
 		}
-		a.SecureBoot = &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.Enrol}
+		a.SecureBoot = &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.EnrollVariables}
 	}
 	more, err := folder(*boot)
 	if err != nil {

@@ -31,13 +31,13 @@ func keys(args []string) error {
 		if err != nil {
 			return err
 		}
-		cert, err := secureboot.Certificate(raw)
+		cert, err := secureboot.ParseCertificate(raw)
 		trust = append(trust, cert)
 		return err
 	})
 	f.Usage = func() { fmt.Fprint(f.Output(), keysUsage); f.PrintDefaults() }
 	_ = f.Parse(args) // it exits
-	if err := secureboot.Make(*dir, *owner, trust); err != nil {
+	if err := secureboot.GenerateKeys(*dir, *owner, trust); err != nil {
 		return err
 	}
 	fmt.Printf("Created the Secure Boot keys in %s. Store PK.key and KEK.key offline, and keep db.key to sign new versions.\n", *dir)

@@ -42,11 +42,11 @@ type pair struct {
 	cert *x509.Certificate
 }
 
-// Make makes the keys of an owner in a folder that has none: for each of PK, KEK and
+// GenerateKeys makes the keys of an owner in a folder that has none: for each of PK, KEK and
 // db a private key, its certificate, and the signed variable (.auth) that systemd-boot
 // gives to a firmware. Certificates in trust may sign programs, too, such as those of
 // Microsoft for the firmware of cards.
-func Make(dir, owner string, trust []*x509.Certificate) error {
+func GenerateKeys(dir, owner string, trust []*x509.Certificate) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -124,8 +124,8 @@ func (p *pair) write(dir, name string, signed []byte) error {
 		file(".auth", signed, 0o644))
 }
 
-// Certificate reads a certificate in PEM or DER.
-func Certificate(raw []byte) (*x509.Certificate, error) {
+// ParseCertificate reads a certificate in PEM or DER.
+func ParseCertificate(raw []byte) (*x509.Certificate, error) {
 	if block, _ := pem.Decode(raw); block != nil {
 		raw = block.Bytes
 	}

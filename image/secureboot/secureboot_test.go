@@ -42,7 +42,7 @@ func program() []byte {
 
 // db is the variable db as a firmware shows it: the file without the signature of KEK.
 func db(s *Signer) []byte {
-	raw := s.Enrol["db.auth"]
+	raw := s.EnrollVariables["db.auth"]
 	return raw[16+binary.LittleEndian.Uint32(raw[16:]):]
 }
 
@@ -72,9 +72,9 @@ func holds(efi []byte, cert *x509.Certificate) error {
 
 func TestSign(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
-	must.NoError(t, Make(dir, "Quorate of the Northern Hospital", nil))
+	must.NoError(t, GenerateKeys(dir, "Quorate of the Northern Hospital", nil))
 	s := must.Get(Load(dir))(t)
-	must.NoError(t, Make(other, "somebody", nil))
+	must.NoError(t, GenerateKeys(other, "somebody", nil))
 	stranger := must.Get(Load(other))(t)
 	signed := must.Get(s.Sign(program()))(t)
 	if again, _ := s.Sign(program()); !bytes.Equal(signed, again) {
@@ -111,13 +111,13 @@ func TestSign(t *testing.T) {
 // other private keys are locked away.
 func TestMakeKeepsKeys(t *testing.T) {
 	dir := t.TempDir()
-	must.NoError(t, Make(dir, "a", nil))
+	must.NoError(t, GenerateKeys(dir, "a", nil))
 	raw := must.Read(t, filepath.Join(dir, "PK.crt"))
-	cert, err := Certificate(raw)
+	cert, err := ParseCertificate(raw)
 	if err != nil || cert.Subject.CommonName != "a PK" {
 		t.Fatalf("%v, %v", cert, err)
 	}
-	if err := Make(dir, "b", nil); err == nil {
+	if err := GenerateKeys(dir, "b", nil); err == nil {
 		t.Error("keys are replaced")
 	}
 	for _, name := range []string{"PK.key", "KEK.key"} {
@@ -130,7 +130,7 @@ func TestMakeKeepsKeys(t *testing.T) {
 	}
 
 	trusting := t.TempDir()
-	must.NoError(t, Make(trusting, "c", []*x509.Certificate{cert}))
+	must.NoError(t, GenerateKeys(trusting, "c", []*x509.Certificate{cert}))
 	s := must.Get(Load(trusting))(t)
 	if n := bytes.Count(db(s), cert.Raw); n != 1 {
 		t.Errorf("the certificate that is trusted besides is there %d times", n)

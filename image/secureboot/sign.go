@@ -18,9 +18,9 @@ import (
 type Signer struct {
 	key  crypto.Signer
 	cert *x509.Certificate
-	// Enrol has the variables with which a firmware learns the keys of the owner, by
+	// EnrollVariables has the variables with which a firmware learns the keys of the owner, by
 	// the names of their files.
-	Enrol map[string][]byte
+	EnrollVariables map[string][]byte
 }
 
 // Load reads a folder that [Make] has made. The private keys of PK and KEK need not be
@@ -32,9 +32,9 @@ func Load(dir string) (*Signer, error) {
 		faults = append(faults, err)
 		return raw
 	}
-	s := &Signer{Enrol: map[string][]byte{}}
+	s := &Signer{EnrollVariables: map[string][]byte{}}
 	for _, name := range names {
-		s.Enrol[name+".auth"] = read(name + ".auth")
+		s.EnrollVariables[name+".auth"] = read(name + ".auth")
 	}
 	key, cert := read("db.key"), read("db.crt")
 	if err := errors.Join(faults...); err != nil {
@@ -48,7 +48,7 @@ func Load(dir string) (*Signer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot parse db.key: %w", err)
 	}
-	if s.cert, err = Certificate(cert); err != nil {
+	if s.cert, err = ParseCertificate(cert); err != nil {
 		return nil, fmt.Errorf("cannot parse db.crt: %w", err)
 	}
 	signer, ok := private.(crypto.Signer)

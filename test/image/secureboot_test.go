@@ -18,7 +18,7 @@ import (
 func TestSecureBoot(t *testing.T) {
 	needFull(t, *arch == "amd64", "`make image-test` runs this one, on amd64: it starts the machine four times")
 	dir := t.TempDir()
-	must.NoError(t, secureboot.Make(dir, "Laboratory", nil))
+	must.NoError(t, secureboot.GenerateKeys(dir, "Laboratory", nil))
 	keys := must.Get(secureboot.Load(dir))(t)
 	pub := newPublisher(t)
 	version := func(v string, owner *image.SecureBootKeys) *image.Appliance {
@@ -26,7 +26,7 @@ func TestSecureBoot(t *testing.T) {
 		a.SecureBoot = owner
 		return a
 	}
-	owner := &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.Enrol}
+	owner := &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.EnrollVariables}
 	disk, client := flashWitness(t, version("v9.1.0", owner))
 	unsigned := version("v9.3.0", nil)
 	unsignedUpdate := pub.update(unsigned)
