@@ -73,10 +73,10 @@ func (c *changes) show() hw.Settings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	found, _ := c.machine.now()
-	out := hw.Settings{Configured: c.kept.Texts(), Discovered: found.Texts()}
+	out := hw.Settings{Configured: c.kept.ToMap(), Discovered: found.ToMap()}
 	out.Discovered["ntp"] = cmp.Or(out.Discovered["ntp"], strings.Join(pool, ", "))
 	if c.open() {
-		out.Configured = c.last.After.Texts()
+		out.Configured = c.last.After.ToMap()
 	}
 	for name := range out.Configured {
 		delete(out.Discovered, name)
@@ -90,20 +90,20 @@ func (c *changes) show() hw.Settings {
 // revise returns the settings of a witness with what its owner names. given is what DHCP has told.
 func revise(s, given *settings.Settings, named map[string]string) (*settings.Settings, error) {
 	if _, both := named["address"]; !both && named["gateway"] != "" && len(s.Address) == 0 && given != nil {
-		named["address"] = given.Texts()["address"] // DHCP tells both, or none
+		named["address"] = given.ToMap()["address"] // DHCP tells both, or none
 	}
 	next, err := s.Merge(named)
 	if next == nil {
 		return nil, err
 	}
-	faults := settings.FaultsOf(err)
+	faults := settings.AsValidationErrors(err)
 	for _, name := range []string{"name", "site", "join"} {
-		if s.Differs(next, name) && faults.Of(name) == "" {
-			faults = append(faults, settings.Fault{Setting: name, Text: "this setting cannot be changed after setup. This machine is already set up as witness " + s.Name})
+		if s.Differs(next, name) && faults.ForSetting(name) == "" {
+			faults = append(faults, settings.ValidationError{Setting: name, Text: "this setting cannot be changed after setup. This machine is already set up as witness " + s.Name})
 		}
 	}
 	if len(s.Address) == 0 {
-		next.Inherit(given)
+		next.InheritFromDHCP(given)
 	}
 	return next, faults.Err()
 }
@@ -126,7 +126,7 @@ func (c *changes) begin(ctx context.Context, order hw.SettingsChange) (*hw.Trial
 	limit := min(max(time.Duration(order.Limit)*time.Second, shortestTrial), longestTrial)
 	t := &change{Before: c.kept, After: *next, Was: was, Trial: hw.Trial{
 		ID: rand.Text(), State: hw.TrialPlanned, Change: c.kept.Diff(next), By: order.By, Timeout: limit.Seconds(),
-		Risky: c.kept.Differs(next, settings.Wiring...) || c.kept.Differs(next, "gateway"),
+		Risky: c.kept.Differs(next, settings.DisruptiveNames...) || c.kept.Differs(next, "gateway"),
 	}}
 	to := addressWith(next, was)
 	if to != was {
@@ -159,7 +159,7 @@ func (c *changes) try(ctx context.Context, t *change, to netip.Addr, limit time.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.State == hw.TrialPending {
-		t.Reason = settings.Line(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("the change was not confirmed in time")))
+		t.Reason = settings.FormatError(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("the change was not confirmed in time")))
 		c.machine.use(&t.Before, t.Was)
 		c.end(t, hw.TrialRolledBack)
 	}
@@ -184,7 +184,7 @@ func (c *changes) confirm(ctx context.Context, id string) (*hw.Trial, error) {
 		err = save(filepath.Join(c.dir, settingsFile), &t.After)
 	}
 	if err != nil {
-		t.Reason = settings.Line(err)
+		t.Reason = settings.FormatError(err)
 	} else {
 		c.kept, t.Reason = t.After, ""
 		c.end(t, hw.TrialConfirmed)
@@ -227,7 +227,7 @@ func (c *changes) start() {
 
 // addressWith returns the address that a witness has with these settings. Only its owner moves it, never DHCP.
 func addressWith(s *settings.Settings, was netip.Addr) netip.Addr {
-	if !was.IsValid() || len(s.Address) == 0 || s.Has(was) {
+	if !was.IsValid() || len(s.Address) == 0 || s.HasAddress(was) {
 		return was
 	}
 	for _, p := range s.Address {

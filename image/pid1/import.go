@@ -41,9 +41,9 @@ var (
 
 // importSettings finds what this machine is to be: what it was told before, or by NoCloud or the
 // kernel's command line, with what is new on the boot partition. There are always settings.
-func importSettings(d *drivers) (*machineSettings, settings.Known) {
-	s, told := &machineSettings{}, settings.Known{}
-	note := func(err error) { told.Faults = append(told.Faults, settings.FaultsOf(err)...) }
+func importSettings(d *drivers) (*machineSettings, settings.SetupState) {
+	s, told := &machineSettings{}, settings.SetupState{}
+	note := func(err error) { told.Faults = append(told.Faults, settings.AsValidationErrors(err)...) }
 	note(importReset())
 	if raw, err := os.ReadFile(kept); err == nil {
 		before, err := parseSettings(raw)
@@ -67,7 +67,7 @@ func importSettings(d *drivers) (*machineSettings, settings.Known) {
 	}
 	named, err := s.importFile(witness)
 	note(err)
-	told.Texts = s.Texts()
+	told.Texts = s.ToMap()
 	maps.Copy(told.Texts, named)
 	return s, told
 }
@@ -78,7 +78,7 @@ func importSeed(s *machineSettings, dir string) (*machineSettings, error) {
 	if s == nil {
 		return nil, nil
 	}
-	sum, file := sha256.Sum256(fmt.Append(nil, s.Texts())), filepath.Join(dir, filepath.Base(seedFile))
+	sum, file := sha256.Sum256(fmt.Append(nil, s.ToMap())), filepath.Join(dir, filepath.Base(seedFile))
 	if have, _ := os.ReadFile(file); bytes.Equal(have, sum[:]) {
 		return nil, nil
 	}
@@ -93,7 +93,7 @@ func importSeed(s *machineSettings, dir string) (*machineSettings, error) {
 func (s *machineSettings) importFile(witness bool) (map[string]string, error) {
 	file := filepath.Join(bootDir, settingsFile)
 	raw, _ := os.ReadFile(file) // none names nothing
-	named, unread := settings.Read(raw)
+	named, unread := settings.ParseOverrides(raw)
 	if len(named) == 0 {
 		return nil, unread
 	}
@@ -108,7 +108,7 @@ func (s *machineSettings) importFile(witness bool) (map[string]string, error) {
 	} else {
 		next, err = s.Merge(named)
 	}
-	if err = append(settings.FaultsOf(unread), settings.FaultsOf(err)...).Err(); err != nil {
+	if err = append(settings.AsValidationErrors(unread), settings.AsValidationErrors(err)...).Err(); err != nil {
 		return named, err
 	}
 	if change := s.Diff(next); witness && change != "" {

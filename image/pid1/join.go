@@ -42,7 +42,7 @@ func (n *newcomer) enroll() error {
 func (n *newcomer) giveUp(setting, why string) {
 	say("%s", why)
 	told, next := *n.told.Load(), &machineSettings{Settings: n.known.Load().Settings}
-	told.Faults = append(slices.Clone(told.Faults), settings.Fault{Setting: setting, Text: why})
+	told.Faults = append(slices.Clone(told.Faults), settings.ValidationError{Setting: setting, Text: why})
 	if setting == "address" {
 		next.Address, next.Gateway = nil, nil
 		sayFault("cannot reset the network configuration", clearNetwork())

@@ -57,7 +57,7 @@ config:
 		s, err := fromNoCloud(seed)
 		got := ""
 		if s != nil {
-			got = fmt.Sprint(s.Texts())
+			got = fmt.Sprint(s.ToMap())
 		}
 		if got != c.want || (err == nil) != (c.fault == "") || !strings.Contains(fmt.Sprint(err), c.fault) {
 			t.Errorf("%s: %s, %v", name, got, err)

@@ -32,9 +32,9 @@ func (g *guard) takeOrders(ctx context.Context, socket string, restart func()) e
 			}
 			_ = c.SetDeadline(time.Now().Add(answerTime)) // the next one waits
 			installed := false
-			settings.Answer(c, func(order, text string) (string, error) {
+			settings.ServeRequest(c, func(order, text string) (string, error) {
 				answer, err := g.obey(ctx, order, text)
-				installed = order == settings.OrderInstall && err == nil
+				installed = order == settings.RequestInstall && err == nil
 				_ = c.SetDeadline(time.Now().Add(answerTime))
 				return answer, err
 			})
@@ -51,25 +51,25 @@ func (g *guard) obey(ctx context.Context, order, text string) (string, error) {
 	var answer any
 	var err error
 	switch c := g.changes.Load(); {
-	case order == settings.OrderInstall:
+	case order == settings.RequestInstall:
 		return g.install(fmt.Sprintf("%.200s", text))
-	case g.onTrial() && (order == settings.OrderKept || order == settings.OrderChange):
+	case g.onTrial() && (order == settings.RequestCheckConfirmed || order == settings.RequestChange):
 		return "", errors.New("the last upgrade may still be rolled back. " +
 			"It becomes permanent when the witness is healthy. Try again then")
-	case order == settings.OrderKept:
+	case order == settings.RequestCheckConfirmed:
 		return "", nil
 	case c == nil:
 		return "", errors.New("this machine is not set up as a witness yet")
-	case order == settings.OrderSettings:
+	case order == settings.RequestSettings:
 		answer = c.show()
-	case order == settings.OrderConfirm:
+	case order == settings.RequestConfirm:
 		answer, err = c.confirm(ctx, text)
-	case order == settings.OrderChange && len(text) <= longestChange:
+	case order == settings.RequestChange && len(text) <= longestChange:
 		var change hw.SettingsChange
 		if err = yaml.Unmarshal([]byte(text), &change); err == nil {
 			answer, err = c.begin(ctx, change)
 		}
-	case order == settings.OrderChange:
+	case order == settings.RequestChange:
 		err = fmt.Errorf("the settings change has %d bytes, but the limit is %d", len(text), longestChange)
 	default:
 		err = fmt.Errorf("the init process of the appliance does not know the request %.20q", order)

@@ -38,7 +38,7 @@ func (n *newcomer) restoreFromBoot() {
 		err = errors.Join(err, fmt.Errorf("set `name` in %s, and correct any errors in the files on the boot partition", settingsFile))
 	}
 	for name, raw := range files {
-		err = errors.Join(err, export(filepath.Dir(settings.Restoring), restoring(name), raw))
+		err = errors.Join(err, export(filepath.Dir(settings.RestoreDir), restoring(name), raw))
 	}
 	if err == nil {
 		ctx, cancel := context.WithCancel(n.ctx)
@@ -47,7 +47,7 @@ func (n *newcomer) restoreFromBoot() {
 		s.work.Wait()
 		sayFault("cannot reset the network configuration", clearNetwork())
 	}
-	_ = os.RemoveAll(settings.Restoring) // the page does it again
+	_ = os.RemoveAll(settings.RestoreDir) // the page does it again
 	if errors.As(err, new(*conflict)) {
 		n.giveUp("address", "the backup was not restored: "+err.Error())
 	} else if err != nil {
@@ -56,18 +56,18 @@ func (n *newcomer) restoreFromBoot() {
 }
 
 // restoring names a file of a restore from the folder above, which is not the witness's.
-func restoring(name string) string { return filepath.Join(filepath.Base(settings.Restoring), name) }
+func restoring(name string) string { return filepath.Join(filepath.Base(settings.RestoreDir), name) }
 
 // restoreFiles reads the files of a restore. Each is known by the end of its name.
 func restoreFiles(dir string) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	for _, name := range []string{settings.BackupFile, settings.KeyFile, settings.KeysFile, settings.ClockFile} {
+	for _, name := range []string{settings.BackupFile, settings.BackupKeyFile, settings.WitnessKeysFile, settings.ClockFile} {
 		ext := filepath.Ext(name)
 		if name == settings.ClockFile {
 			ext = name // people leave notes
 		}
 		found := endingIn(dir, ext)
-		if len(found) == 0 && name != settings.BackupFile && name != settings.KeyFile {
+		if len(found) == 0 && name != settings.BackupFile && name != settings.BackupKeyFile {
 			continue
 		}
 		if len(found) != 1 {
@@ -95,26 +95,26 @@ func endingIn(dir, end string) (found []string) {
 	return found
 }
 
-// restore makes this machine a witness from what is in settings.Restoring, or leaves it as it was.
+// restore makes this machine a witness from what is in settings.RestoreDir, or leaves it as it was.
 // The backup is opened by witnessd, without the rights of this process.
 func (s *machineSettings) restore(ctx context.Context, address netip.Addr) error {
-	defer os.RemoveAll(settings.Restoring)
-	defer os.RemoveAll(settings.Founded)
+	defer os.RemoveAll(settings.RestoreDir)
+	defer os.RemoveAll(settings.BootstrapDir)
 	if there(logDir, "raft") {
 		return errors.New("this machine already has the Raft log of a witness. " +
 			"To erase it, put a file named factory-reset on the boot partition (QUORATE)")
 	}
-	now, _ := readOwn(filepath.Dir(settings.Restoring), restoring(settings.ClockFile)) // most need none
+	now, _ := readOwn(filepath.Dir(settings.RestoreDir), restoring(settings.ClockFile)) // most need none
 	if err := trustClock(ctx, string(now), "the file restore/"+settings.ClockFile); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(settings.Founded), write(restoringFile, nil)); err != nil {
+	if err := errors.Join(os.RemoveAll(settings.BootstrapDir), write(restoringFile, nil)); err != nil {
 		return err
 	}
 	say("restoring the backup as witness %s", s.Name)
 	err := call(ctx, "/bin/witnessd", "setup", "restore", "--name="+s.Name, "--address="+address.String(), "--site="+s.Site)
 	if unix.Sync(); err == nil {
-		err = copyNode(settings.Founded, configDir)
+		err = copyNode(settings.BootstrapDir, configDir)
 	}
 	if unix.Sync(); err != nil {
 		return errors.Join(lastWords(err), undoRestore())
@@ -147,7 +147,7 @@ func undoRestore() error {
 // endRestore takes the key of a backup from the partition of a witness, however it became one: anybody
 // could read it there, and after a factory reset it would begin a second cluster.
 func endRestore() {
-	keys := endingIn(restoreDir, filepath.Ext(settings.KeyFile))
+	keys := endingIn(restoreDir, filepath.Ext(settings.BackupKeyFile))
 	gone := keys
 	if there(restoringFile) && there(restoreDir) {
 		gone = append(gone, restoreDir)
@@ -173,7 +173,7 @@ func shred(names []string) error {
 		}
 		info, err := f.Stat()
 		if err == nil {
-			_, err = f.Write(make([]byte, min(info.Size(), settings.RestoreLimits[settings.KeyFile])))
+			_, err = f.Write(make([]byte, min(info.Size(), settings.RestoreLimits[settings.BackupKeyFile])))
 		}
 		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 			return err

@@ -63,9 +63,9 @@ func (g *guard) live(ctx context.Context, s *machineSettings, d *drivers) error 
 func (r *running) use(next *settings.Settings, address netip.Addr) {
 	old, s := r.set, &machineSettings{Settings: *next}
 	r.set = s
-	r.guard.patience.Store(int64(s.Patience / time.Second))
+	r.guard.patience.Store(int64(s.UnhealthyTimeout / time.Second))
 	r.endNetwork()
-	rewired := old == nil || old.Differs(next, settings.Wiring...)
+	rewired := old == nil || old.Differs(next, settings.DisruptiveNames...)
 	if rewired {
 		r.rewire(old != nil, address)
 	} else {
@@ -152,7 +152,7 @@ func (r *running) free(ctx context.Context, next *settings.Settings) error {
 		return nil // the other network is asked when it is there
 	}
 	for _, p := range next.Address {
-		if !now.Has(p.Addr()) {
+		if !now.HasAddress(p.Addr()) {
 			if err := r.set.acquire(ctx, now.link, p, nil); err != nil {
 				return fmt.Errorf("address: %w. Choose another address", err)
 			}
@@ -166,13 +166,13 @@ func (r *running) works(ctx context.Context, before *settings.Settings) error {
 	if now == nil {
 		return errors.New("the network did not come up")
 	}
-	var faults settings.Faults
+	var faults settings.ValidationErrors
 	check := func(setting string, try func() error) {
 		if !before.Differs(&s.Settings, setting) {
 			return
 		}
 		if err := try(); err != nil {
-			faults = append(faults, settings.Fault{Setting: setting, Text: err.Error()})
+			faults = append(faults, settings.ValidationError{Setting: setting, Text: err.Error()})
 		}
 	}
 	for _, g := range s.Gateway {
@@ -184,7 +184,7 @@ func (r *running) works(ctx context.Context, before *settings.Settings) error {
 	if len(s.DNS) > 0 {
 		check("dns", func() error { return resolves(s.DNS) })
 	}
-	if c, err := settings.ParseCollector(s.Syslog); err == nil && c.Protocol != "udp" { // which never answers
+	if c, err := settings.ParseSyslogServer(s.Syslog); err == nil && c.Protocol != "udp" { // which never answers
 		check("syslog", func() error {
 			conn, err := net.DialTimeout("tcp", c.Address, askTime)
 			if err != nil {

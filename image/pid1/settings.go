@@ -83,7 +83,7 @@ func fromKernel(line string) (*machineSettings, error) {
 	if len(values) == 0 {
 		return nil, nil
 	}
-	return wrap(settings.ParseTexts(values))
+	return wrap(settings.ParseMap(values))
 }
 
 func (s *machineSettings) hostname() string { return cmp.Or(s.Name, "quorate") }

@@ -39,8 +39,8 @@ var errNoNetwork = fmt.Errorf("the network did not come up within %s with these 
 type newcomer struct {
 	ctx     context.Context
 	drivers *drivers
-	known   atomic.Pointer[machineSettings] // with which the page is reached
-	told    atomic.Pointer[settings.Known]  // what it begins with
+	known   atomic.Pointer[machineSettings]     // with which the page is reached
+	told    atomic.Pointer[settings.SetupState] // what it begins with
 
 	turn  sync.Mutex
 	leave func()                          // the network that is up
@@ -50,10 +50,10 @@ type newcomer struct {
 
 // setUp serves the set-up page until this machine is a witness, and returns its
 // settings. A machine that is one, or knows how to become one, has no page.
-func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Known, d *drivers) (*machineSettings, error) {
+func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.SetupState, d *drivers) (*machineSettings, error) {
 	if there(nodeFile) {
 		if len(told.Faults) > 0 {
-			report("file", hw.HardwareProblem{Text: "cannot process the files on the boot partition (QUORATE): " + settings.Line(told.Faults), NextStep: "correct or delete the files on that partition"})
+			report("file", hw.HardwareProblem{Text: "cannot process the files on the boot partition (QUORATE): " + settings.FormatError(told.Faults), NextStep: "correct or delete the files on that partition"})
 		}
 		return s, nil
 	}
@@ -97,7 +97,7 @@ func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Kno
 		}
 	}
 	sayFault("cannot reset the network configuration", clearNetwork())
-	return s, errors.Join(os.RemoveAll(settings.Founded), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
+	return s, errors.Join(os.RemoveAll(settings.BootstrapDir), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
 }
 
 // page serves the page until that ends. An order that is under way goes on without it.
@@ -119,18 +119,18 @@ func (n *newcomer) listen(l *net.UnixListener) {
 		if err != nil {
 			return
 		}
-		go settings.Answer(c, n.order)
+		go settings.ServeRequest(c, n.order)
 	}
 }
 
 func (n *newcomer) order(order, text string) (string, error) {
 	switch order {
-	case settings.OrderNow:
+	case settings.RequestState:
 		raw, err := yaml.Marshal(n.told.Load())
 		return string(raw), err
-	case settings.OrderShow:
+	case settings.RequestShow:
 		return "", showOn(consoles(), text)
-	case settings.OrderTake:
+	case settings.RequestApply:
 		n.turn.Lock()
 		defer n.turn.Unlock()
 		return "", n.take(text)
@@ -178,8 +178,8 @@ func (n *newcomer) take(text string) error {
 	defer cancel()
 	n.leave()
 	if now := n.known.Load(); now.uplink.Load() != nil {
-		if s.port = now.port; len(now.Address) == 0 && s.OnLink(now.uplink.Load().Address[0].Addr()) {
-			s.Inherit(&now.uplink.Load().Settings)
+		if s.port = now.port; len(now.Address) == 0 && s.IsOnLink(now.uplink.Load().Address[0].Addr()) {
+			s.InheritFromDHCP(&now.uplink.Load().Settings)
 		}
 	}
 	err = n.become(ctx, s)
@@ -211,11 +211,11 @@ func (n *newcomer) become(ctx context.Context, s *machineSettings) error {
 	if err := s.keep(); err != nil {
 		return err
 	}
-	if s.Join == "" && there(settings.Restoring) {
+	if s.Join == "" && there(settings.RestoreDir) {
 		return s.restore(n.ctx, address)
 	}
 	if s.Join == "" {
-		return copyNode(settings.Founded, configDir)
+		return copyNode(settings.BootstrapDir, configDir)
 	}
 	if err := s.reaches(ctx, address); err != nil {
 		return err

@@ -98,7 +98,7 @@ func TestKept(t *testing.T) {
 		t.Helper()
 		socket := filepath.Join(t.TempDir(), "orders")
 		must.NoError(t, g.takeOrders(t.Context(), socket, func() { t.Error("the machine starts again") }))
-		_, err := settings.Ask(t.Context(), socket, settings.OrderKept, "")
+		_, err := settings.SendRequest(t.Context(), socket, settings.RequestCheckConfirmed, "")
 		return err == nil
 	}
 	if !kept(&guard{loader: old}) {

@@ -9,24 +9,24 @@ import (
 	"strings"
 )
 
-// Collector is a syslog server that gets the lines of the console.
-type Collector struct {
-	Protocol    string // udp, tcp or tls
-	Address     string // host:port
-	Certificate [sha256.Size]byte
+// SyslogServer is a syslog server that gets the lines of the console.
+type SyslogServer struct {
+	Protocol          string // udp, tcp or tls
+	Address           string // host:port
+	CertificateSHA256 [sha256.Size]byte
 }
 
 // collectorPorts are those of RFC 5426, RFC 5425, and what everybody uses for TCP.
 var collectorPorts = map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}
 
-// ParseCollector reads "udp 10.0.1.5", "tcp siem.example.org:1514" or, with the
+// ParseSyslogServer reads "udp 10.0.1.5", "tcp siem.example.org:1514" or, with the
 // SHA-256 of the collector's certificate or of its authority's, "tls siem:6514 8F0A…".
-func ParseCollector(text string) (*Collector, error) {
+func ParseSyslogServer(text string) (*SyslogServer, error) {
 	words := strings.Fields(text)
 	if len(words) < 2 || collectorPorts[words[0]] == "" {
 		return nil, errors.New("specify the protocol (udp, tcp or tls) and the address, for example `udp 10.0.1.5`")
 	}
-	c := &Collector{Protocol: words[0], Address: words[1]}
+	c := &SyslogServer{Protocol: words[0], Address: words[1]}
 	if host, port, err := net.SplitHostPort(c.Address); err != nil {
 		c.Address = net.JoinHostPort(strings.Trim(c.Address, "[]"), collectorPorts[c.Protocol])
 	} else if host == "" || port == "" {
@@ -43,6 +43,6 @@ func ParseCollector(text string) (*Collector, error) {
 		return nil, errors.New("tls requires the SHA-256 fingerprint of the syslog server's certificate after the address. " +
 			"Print it with `openssl x509 -noout -fingerprint -sha256 -in FILE`")
 	}
-	copy(c.Certificate[:], sum)
+	copy(c.CertificateSHA256[:], sum)
 	return c, nil
 }

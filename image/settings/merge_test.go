@@ -26,7 +26,7 @@ func TestMerge(t *testing.T) {
 		"ntp: a\nntp: b":          "ntp: this setting appears twice",
 		"address: {ip: 10.0.2.3}": "address: must be a single value, or several values separated by commas",
 	} {
-		named, err := Read([]byte(file))
+		named, err := ParseOverrides([]byte(file))
 		next := before
 		if err == nil {
 			next, err = before.Merge(named)
@@ -39,12 +39,12 @@ func TestMerge(t *testing.T) {
 
 // TestTemplate takes the # away, as the file says.
 func TestTemplate(t *testing.T) {
-	named, err := Read(regexp.MustCompile(`(?m)^#(\w)`).ReplaceAll(Template, []byte("$1")))
+	named, err := ParseOverrides(regexp.MustCompile(`(?m)^#(\w)`).ReplaceAll(Template, []byte("$1")))
 	if err != nil || len(named) != len(Names) {
 		t.Fatalf("%v, %v", named, err)
 	}
 	_, err = new(Settings).Merge(named)
-	if f := FaultsOf(err); len(f) != 2 || f.Of("join") == "" || !strings.Contains(f.Of("bond"), "cannot be combined with `interface`") {
+	if f := AsValidationErrors(err); len(f) != 2 || f.ForSetting("join") == "" || !strings.Contains(f.ForSetting("bond"), "cannot be combined with `interface`") {
 		t.Error(err)
 	}
 }

@@ -10,15 +10,15 @@ import (
 
 // What the set-up page and the first process of the machine have in common.
 const (
-	SetupSocket = "@quorate/setup"  // on which the first process takes orders
-	Founded     = "/tmp/setup/node" // where the page leaves the folder of a first witness
+	SetupSocket  = "@quorate/setup"  // on which the first process takes orders
+	BootstrapDir = "/tmp/setup/node" // where the page leaves the folder of a first witness
 )
 
 // The orders of the page.
 const (
-	OrderNow  = "now"  // what is Known, as YAML
-	OrderShow = "show" // a text on every console
-	OrderTake = "take" // settings, as YAML: the machine becomes a witness, or is as it was
+	RequestState = "now"  // what is Known, as YAML
+	RequestShow  = "show" // a text on every console
+	RequestApply = "take" // settings, as YAML: the machine becomes a witness, or is as it was
 )
 
 // WitnessSocket is where the first process takes the orders of the witness.
@@ -26,29 +26,29 @@ const WitnessSocket = "@quorate/witness"
 
 // The orders of the witness. Types of package hw travel as YAML.
 const (
-	OrderInstall  = "install"  // who has brought an update → its version
-	OrderKept     = "kept"     // refused while this version is on trial
-	OrderSettings = "settings" // → Settings
-	OrderChange   = "change"   // Change → Trial, or null if nothing is different
-	OrderConfirm  = "confirm"  // the ID of a trial → Trial
+	RequestInstall        = "install"  // who has brought an update → its version
+	RequestCheckConfirmed = "kept"     // refused while this version is on trial
+	RequestSettings       = "settings" // → Settings
+	RequestChange         = "change"   // Change → Trial, or null if nothing is different
+	RequestConfirm        = "confirm"  // the ID of a trial → Trial
 )
 
-// Known is what a new machine was told before its page came up, and why that was not enough.
-type Known struct {
+// SetupState is what a new machine was told before its page came up, and why that was not enough.
+type SetupState struct {
 	Texts  map[string]string
-	Faults Faults
+	Faults ValidationErrors
 }
 
 const longest = 256 << 10 // bytes of an order
 
-// Refusal is the first process saying no, and why.
-type Refusal string
+// RejectedError is the first process saying no, and why.
+type RejectedError string
 
 // Error implements error.
-func (r Refusal) Error() string { return string(r) }
+func (r RejectedError) Error() string { return string(r) }
 
-// Ask sends an order and returns its answer, which may take minutes.
-func Ask(ctx context.Context, socket, order, text string) (string, error) {
+// SendRequest sends an order and returns its answer, which may take minutes.
+func SendRequest(ctx context.Context, socket, order, text string) (string, error) {
 	c, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	if err != nil {
 		return "", err
@@ -70,13 +70,13 @@ func Ask(ctx context.Context, socket, order, text string) (string, error) {
 	case "done":
 		return answer, nil
 	case "refused":
-		return "", Refusal(answer)
+		return "", RejectedError(answer)
 	}
 	return "", errors.New("the init process of the appliance did not respond. Check the console of the appliance")
 }
 
-// Answer reads one order, and answers with what f returns.
-func Answer(c net.Conn, f func(order, text string) (string, error)) {
+// ServeRequest reads one order, and answers with what f returns.
+func ServeRequest(c net.Conn, f func(order, text string) (string, error)) {
 	defer c.Close()
 	raw, err := io.ReadAll(io.LimitReader(c, longest))
 	if err != nil {

@@ -19,18 +19,18 @@ func TestOrders(t *testing.T) {
 			if err != nil {
 				return
 			}
-			go Answer(c, func(order, text string) (string, error) {
-				if order == OrderNow {
+			go ServeRequest(c, func(order, text string) (string, error) {
+				if order == RequestState {
 					return "name: w2\nsite: south", nil
 				}
 				return "", errors.New("not now:\n" + text)
 			})
 		}
 	}()
-	if got, err := Ask(t.Context(), socket, OrderNow, ""); err != nil || got != "name: w2\nsite: south" {
+	if got, err := SendRequest(t.Context(), socket, RequestState, ""); err != nil || got != "name: w2\nsite: south" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if got, err := Ask(t.Context(), socket, OrderTake, "a: b\nc: d"); err == nil || err.Error() != "not now:\na: b\nc: d" {
+	if got, err := SendRequest(t.Context(), socket, RequestApply, "a: b\nc: d"); err == nil || err.Error() != "not now:\na: b\nc: d" {
 		t.Errorf("%q, %v", got, err)
 	}
 }

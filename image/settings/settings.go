@@ -30,9 +30,9 @@ type Settings struct {
 	DNS       List[netip.Addr]   `yaml:"dns,omitempty"`
 	NTP       List[string]       `yaml:"ntp,omitempty"`
 
-	Patience time.Duration `yaml:"unhealthy_timeout,omitempty"` // with a witness that runs and is not well; default 5m
+	UnhealthyTimeout time.Duration `yaml:"unhealthy_timeout,omitempty"` // with a witness that runs and is not well; default 5m
 
-	Syslog string `yaml:"syslog,omitempty"` // where the console's lines go, too: see ParseCollector
+	Syslog string `yaml:"syslog,omitempty"` // where the console's lines go, too: see ParseSyslogServer
 }
 
 // forms says how a setting is written that is more than a word.
@@ -78,17 +78,17 @@ func (l *List[T]) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// Fault is one thing that is wrong with the settings.
-type Fault struct {
+// ValidationError is one thing that is wrong with the settings.
+type ValidationError struct {
 	Setting string `json:"setting,omitempty"` // "" = all of them
 	Text    string `json:"text"`
 }
 
-// Faults are all of them at once.
-type Faults []Fault
+// ValidationErrors are all of them at once.
+type ValidationErrors []ValidationError
 
 // Error implements error.
-func (f Faults) Error() string {
+func (f ValidationErrors) Error() string {
 	var lines []string
 	for _, one := range f {
 		lines = append(lines, strings.TrimPrefix(one.Setting+": "+one.Text, ": "))
@@ -98,27 +98,27 @@ func (f Faults) Error() string {
 
 const noSetting, noSuch = "the file contains no settings. Write one setting per line, such as `name: w2`", "unknown setting"
 
-// FaultsOf returns the faults of any error; none for nil.
-func FaultsOf(err error) (f Faults) {
+// AsValidationErrors returns the faults of any error; none for nil.
+func AsValidationErrors(err error) (f ValidationErrors) {
 	if err != nil && !errors.As(err, &f) {
-		f = Faults{{Text: err.Error()}}
+		f = ValidationErrors{{Text: err.Error()}}
 	}
 	return f
 }
 
-// Line words an error in one line, as events and answers of the API have it.
-func Line(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
+// FormatError words an error in one line, as events and answers of the API have it.
+func FormatError(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
 // Err returns nil if there are none.
-func (f Faults) Err() error {
+func (f ValidationErrors) Err() error {
 	if len(f) == 0 {
 		return nil
 	}
 	return f
 }
 
-// Of returns what is wrong with one setting, or "".
-func (f Faults) Of(setting string) string {
+// ForSetting returns what is wrong with one setting, or "".
+func (f ValidationErrors) ForSetting(setting string) string {
 	for _, one := range f {
 		if one.Setting == setting {
 			return one.Text
@@ -132,22 +132,22 @@ func (f Faults) Of(setting string) string {
 func Parse(raw []byte) (*Settings, error) {
 	var doc yaml.Node
 	if err := yaml.Unmarshal(raw, &doc); err != nil {
-		return nil, Faults{{Text: err.Error()}}
+		return nil, ValidationErrors{{Text: err.Error()}}
 	}
 	if doc.Kind != yaml.DocumentNode || doc.Content[0].Kind != yaml.MappingNode {
-		return nil, Faults{{Text: noSetting}}
+		return nil, ValidationErrors{{Text: noSetting}}
 	}
 	s, seen, pairs := &Settings{}, map[string]bool{}, doc.Content[0].Content
-	var faults Faults
+	var faults ValidationErrors
 	for i := 0; i+1 < len(pairs); i += 2 {
 		name := pairs[i].Value
 		if seen[name] {
-			faults = append(faults, Fault{name, "this setting appears twice"})
+			faults = append(faults, ValidationError{name, "this setting appears twice"})
 			continue
 		}
 		seen[name] = true
 		if text := s.set(pairs[i], pairs[i+1]); text != "" {
-			faults = append(faults, Fault{name, text})
+			faults = append(faults, ValidationError{name, text})
 		}
 	}
 	return s, append(faults, s.check(faults)...).Err()
@@ -174,9 +174,9 @@ func (s *Settings) set(name, value *yaml.Node) string {
 	}
 }
 
-// ParseTexts reads settings that are texts, as on a command line or in a form.
+// ParseMap reads settings that are texts, as on a command line or in a form.
 // Empty ones count as not there.
-func ParseTexts(texts map[string]string) (*Settings, error) {
+func ParseMap(texts map[string]string) (*Settings, error) {
 	all := &yaml.Node{Kind: yaml.MappingNode}
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
 		if text := strings.TrimSpace(texts[name]); text != "" {
@@ -193,8 +193,8 @@ func ParseTexts(texts map[string]string) (*Settings, error) {
 	return Parse(raw)
 }
 
-// Texts returns the settings as ParseTexts takes them.
-func (s *Settings) Texts() map[string]string {
+// ToMap returns the settings as ParseMap takes them.
+func (s *Settings) ToMap() map[string]string {
 	var all yaml.Node
 	_ = all.Encode(s) // not with these types
 	out, _ := texts(&all)
@@ -203,11 +203,11 @@ func (s *Settings) Texts() map[string]string {
 
 // check finds what is wrong with settings that can be read. Those with a fault
 // already are spared.
-func (s *Settings) check(before Faults) Faults {
-	var faults Faults
+func (s *Settings) check(before ValidationErrors) ValidationErrors {
+	var faults ValidationErrors
 	add := func(setting, format string, args ...any) {
-		if before.Of(setting) == "" {
-			faults = append(faults, Fault{setting, fmt.Sprintf(format, args...)})
+		if before.ForSetting(setting) == "" {
+			faults = append(faults, ValidationError{setting, fmt.Sprintf(format, args...)})
 		}
 	}
 	if s.Join != "" && s.Name == "" {
@@ -228,7 +228,7 @@ func (s *Settings) check(before Faults) Faults {
 	if len(s.Bond) > 0 && s.Interface != "" {
 		add("bond", "cannot be combined with `interface`, because the bond lists its own interfaces")
 	}
-	if len(s.Gateway) > 0 && len(s.Address) == 0 && before.Of("address") == "" {
+	if len(s.Gateway) > 0 && len(s.Address) == 0 && before.ForSetting("address") == "" {
 		add("gateway", "requires `address`. Without a static address, the gateway comes from DHCP")
 	}
 	for _, a := range s.Address {
@@ -241,17 +241,17 @@ func (s *Settings) check(before Faults) Faults {
 		}
 	}
 	for _, g := range s.Gateway {
-		if s.Has(g) {
+		if s.HasAddress(g) {
 			add("gateway", "%s is the address of this machine. Use the address of the router", g)
-		} else if (g.Is4() || !g.IsLinkLocalUnicast()) && len(s.Address) > 0 && !s.OnLink(g) { // nobody could reach the machine to mend it
+		} else if (g.Is4() || !g.IsLinkLocalUnicast()) && len(s.Address) > 0 && !s.IsOnLink(g) { // nobody could reach the machine to mend it
 			add("gateway", "%s is unreachable because it is outside the subnet of `address`", g)
 		}
 	}
-	if s.Patience != 0 && s.Patience < leastPatience {
-		add("unhealthy_timeout", "%s is too short. The appliance needs time to restart a hung witness before it reboots the machine. Use %s or more", s.Patience, leastPatience)
+	if s.UnhealthyTimeout != 0 && s.UnhealthyTimeout < leastPatience {
+		add("unhealthy_timeout", "%s is too short. The appliance needs time to restart a hung witness before it reboots the machine. Use %s or more", s.UnhealthyTimeout, leastPatience)
 	}
 	if s.Syslog != "" {
-		if _, err := ParseCollector(s.Syslog); err != nil {
+		if _, err := ParseSyslogServer(s.Syslog); err != nil {
 			add("syslog", "%v", err)
 		}
 	}

@@ -24,7 +24,7 @@ interface: eth2
 syslog: tls 10.0.1.5
 unhealthy_timeout: 5s
 `))
-	var faults Faults
+	var faults ValidationErrors
 	if !errors.As(err, &faults) {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestNetworkThatCannotWork(t *testing.T) {
 		"address: fd00::2/64\ngateway: fe80::1":                  "",
 	} {
 		_, err := Parse([]byte(text))
-		var faults Faults
+		var faults ValidationErrors
 		if errors.As(err, &faults); setting == "" && err != nil || setting != "" && (len(faults) != 1 || faults[0].Setting != setting) {
 			t.Errorf("%q: %v", text, err)
 		}
@@ -74,14 +74,14 @@ func TestTexts(t *testing.T) {
 	texts := map[string]string{
 		"name": "7", "site": "a: b # c", "vlan": "30", "address": "10.0.2.11/24, fd00::11/64", "gateway": "10.0.2.1", "dns": "10.0.2.1, 10.0.2.2", "unhealthy_timeout": "2m0s", "syslog": "udp 10.0.1.5",
 	}
-	s, err := ParseTexts(texts)
+	s, err := ParseMap(texts)
 	if err != nil || s.Name != "7" || s.Site != "a: b # c" || s.VLAN != 30 || len(s.Address) != 2 {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	if back := s.Texts(); !reflect.DeepEqual(back, texts) {
+	if back := s.ToMap(); !reflect.DeepEqual(back, texts) {
 		t.Errorf("%v became %v", texts, back)
 	}
-	if s, err := ParseTexts(map[string]string{"name": " "}); err != nil || !reflect.DeepEqual(s, &Settings{}) {
+	if s, err := ParseMap(map[string]string{"name": " "}); err != nil || !reflect.DeepEqual(s, &Settings{}) {
 		t.Errorf("nothing: %+v, %v", s, err)
 	}
 }
@@ -91,12 +91,12 @@ func TestCollector(t *testing.T) {
 	for text, want := range map[string]string{
 		"udp 10.0.1.5": "10.0.1.5:514", "tcp siem:1514": "siem:1514", "udp fd00::5": "[fd00::5]:514", "tls siem " + sum: "siem:6514",
 	} {
-		if c, err := ParseCollector(text); err != nil || c.Address != want {
+		if c, err := ParseSyslogServer(text); err != nil || c.Address != want {
 			t.Errorf("%q: %+v, %v", text, c, err)
 		}
 	}
 	for _, bad := range []string{"10.0.1.5", "udp", "http 10.0.1.5", "udp :514", "tls siem", "tls siem 8f", "udp a b"} {
-		if c, err := ParseCollector(bad); err == nil {
+		if c, err := ParseSyslogServer(bad); err == nil {
 			t.Errorf("%q is taken: %+v", bad, c)
 		}
 	}
@@ -112,7 +112,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := ParseTexts(s.Texts()); err != nil {
+		if again, err := ParseMap(s.ToMap()); err != nil {
 			t.Errorf("%+v became %+v, %v", s, again, err)
 		}
 	})

@@ -25,7 +25,7 @@ import (
 // Machine is the appliance as its first process lets the page have it.
 type Machine interface {
 	// Now returns what the machine was told already, and what is wrong in it.
-	Now(ctx context.Context) (*settings.Known, error)
+	Now(ctx context.Context) (*settings.SetupState, error)
 	// Show writes a text to every console.
 	Show(ctx context.Context, text string) error
 	// Take gives the machine its settings and makes it a witness: one that joins, or
@@ -74,10 +74,10 @@ type order struct {
 
 // answer is what it gets.
 type answer struct {
-	Faults   settings.Faults   `json:"faults,omitempty"`
-	Settings map[string]string `json:"settings,omitempty"`
-	Cards    []card            `json:"cards,omitempty"`
-	Name     string            `json:"name,omitempty"`
+	Faults   settings.ValidationErrors `json:"faults,omitempty"`
+	Settings map[string]string         `json:"settings,omitempty"`
+	Cards    []card                    `json:"cards,omitempty"`
+	Name     string                    `json:"name,omitempty"`
 }
 
 const longest = 64 << 10 // bytes of an order
@@ -110,7 +110,7 @@ func (p *Page) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.
 	return func(w http.ResponseWriter, r *http.Request) {
 		var o order
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, longest)).Decode(&o); err != nil {
-			reply(w, http.StatusBadRequest, answer{Faults: settings.Faults{{Text: "invalid setup request: " + err.Error()}}})
+			reply(w, http.StatusBadRequest, answer{Faults: settings.ValidationErrors{{Text: "invalid setup request: " + err.Error()}}})
 			return
 		}
 		if p.admits(w, r, o.Code) {
@@ -124,9 +124,9 @@ func (p *Page) admits(w http.ResponseWriter, r *http.Request, code string) bool 
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
 	switch err := p.lock.try(from.Addr().Unmap(), code, time.Now()); {
 	case errors.Is(err, errWait):
-		reply(w, http.StatusTooManyRequests, answer{Faults: settings.Faults{{Setting: "code", Text: err.Error()}}})
+		reply(w, http.StatusTooManyRequests, answer{Faults: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
 	case err != nil:
-		reply(w, http.StatusForbidden, answer{Faults: settings.Faults{{Setting: "code", Text: err.Error()}}})
+		reply(w, http.StatusForbidden, answer{Faults: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
 	default:
 		return true
 	}
@@ -140,7 +140,7 @@ func reply(w http.ResponseWriter, status int, a answer) {
 }
 
 func refuse(w http.ResponseWriter, err error) {
-	reply(w, http.StatusUnprocessableEntity, answer{Faults: settings.FaultsOf(err)})
+	reply(w, http.StatusUnprocessableEntity, answer{Faults: settings.AsValidationErrors(err)})
 }
 
 // open returns what is known, to begin with.
@@ -160,27 +160,27 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 	if o.Found || o.Restore {
 		delete(texts, "join")
 	}
-	s, err := settings.ParseTexts(texts)
+	s, err := settings.ParseMap(texts)
 	if s == nil {
 		return nil, err
 	}
-	faults := settings.FaultsOf(err)
-	if faults.Of("name") == "" && s.Name == "" {
-		faults = append(faults, settings.Fault{Setting: "name", Text: "a name is required. Choose a name that no witness has used before. It cannot be changed later"})
+	faults := settings.AsValidationErrors(err)
+	if faults.ForSetting("name") == "" && s.Name == "" {
+		faults = append(faults, settings.ValidationError{Setting: "name", Text: "a name is required. Choose a name that no witness has used before. It cannot be changed later"})
 	}
-	if !o.Found && !o.Restore && faults.Of("join") == "" {
+	if !o.Found && !o.Restore && faults.ForSetting("join") == "" {
 		if _, err := pki.ParseToken(s.Join); err != nil {
-			faults = append(faults, settings.Fault{Setting: "join", Text: err.Error()})
+			faults = append(faults, settings.ValidationError{Setting: "join", Text: err.Error()})
 		}
 	}
-	if len(s.Address) == 0 && faults.Of("address") == "" {
+	if len(s.Address) == 0 && faults.ForSetting("address") == "" {
 		moves := s.VLAN != 0 || len(s.Bond) > 0 || s.Interface != ""
 		switch {
 		case moves && o.Found:
-			faults = append(faults, settings.Fault{Setting: "address", Text: "enter a static address. The certificate of the first witness contains its address, " +
+			faults = append(faults, settings.ValidationError{Setting: "address", Text: "enter a static address. The certificate of the first witness contains its address, " +
 				"and DHCP may assign a different address on another interface or VLAN"})
 		case !moves && (!own.IsValid() || own.IsLinkLocalUnicast()):
-			faults = append(faults, settings.Fault{Setting: "address", Text: "enter a static address, because no DHCP server has assigned an address to this machine"})
+			faults = append(faults, settings.ValidationError{Setting: "address", Text: "enter a static address, because no DHCP server has assigned an address to this machine"})
 		}
 	}
 	if len(faults) > 0 {

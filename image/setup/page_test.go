@@ -41,8 +41,8 @@ type bench struct {
 	found     []string // in there, when it took them
 }
 
-func (b *bench) Now(context.Context) (*settings.Known, error) {
-	return &settings.Known{Texts: map[string]string{"site": "south"}}, nil
+func (b *bench) Now(context.Context) (*settings.SetupState, error) {
+	return &settings.SetupState{Texts: map[string]string{"site": "south"}}, nil
 }
 
 func (b *bench) Show(_ context.Context, text string) error {
@@ -143,7 +143,7 @@ func TestJoin(t *testing.T) {
 	}
 	status, a, _ := b.post("/take", order{Settings: map[string]string{"join": "qj1.x", "vlan": "many", "gateway": "10.0.2.1"}})
 	for _, name := range []string{"join", "name", "vlan", "gateway"} {
-		if a.Faults.Of(name) == "" {
+		if a.Faults.ForSetting(name) == "" {
 			t.Errorf("%d: nothing about %s in\n%v", status, name, a.Faults)
 		}
 	}
@@ -152,7 +152,7 @@ func TestJoin(t *testing.T) {
 	}
 	fine := order{Settings: map[string]string{"join": token(t), "name": "w2", "address": "10.0.2.11/24"}}
 	m.refuse = errors.New("there was a witness w2 before")
-	if status, a, _ := b.post("/take", fine); status != 422 || a.Faults.Of("") != m.refuse.Error() {
+	if status, a, _ := b.post("/take", fine); status != 422 || a.Faults.ForSetting("") != m.refuse.Error() {
 		t.Errorf("%d %+v", status, a)
 	}
 	m.refuse = nil
@@ -210,12 +210,12 @@ func TestWithoutDHCP(t *testing.T) {
 	b, _ := serve(t, m)
 	settings := map[string]string{"join": token(t), "name": "w2"}
 	for _, path := range []string{"/take", "/identity"} {
-		if status, a, _ := b.post(path, order{Settings: settings}); status != 422 || len(a.Faults) != 1 || a.Faults.Of("address") == "" {
+		if status, a, _ := b.post(path, order{Settings: settings}); status != 422 || len(a.Faults) != 1 || a.Faults.ForSetting("address") == "" {
 			t.Errorf("%s: %d %+v", path, status, a)
 		}
 	}
 	settings["vlan"] = "30" // where there may be one
-	if status, a, _ := b.post("/identity", order{Settings: settings}); status != 422 || a.Faults.Of("address") == "" {
+	if status, a, _ := b.post("/identity", order{Settings: settings}); status != 422 || a.Faults.ForSetting("address") == "" {
 		t.Errorf("the address of a first witness is not known: %d %+v", status, a)
 	}
 	if status, a, _ := b.post("/take", order{Settings: settings}); status != 200 {
@@ -228,7 +228,7 @@ func TestWrongCode(t *testing.T) {
 	b, _ := serve(t, m)
 	for _, path := range []string{"/open", "/identity", "/take"} {
 		status, a, _ := b.post(path, order{Code: "00000-00000", Settings: map[string]string{"name": "w2"}})
-		if status != http.StatusForbidden && status != http.StatusTooManyRequests || a.Faults.Of("code") == "" || a.Settings != nil {
+		if status != http.StatusForbidden && status != http.StatusTooManyRequests || a.Faults.ForSetting("code") == "" || a.Settings != nil {
 			t.Errorf("%s: %d %+v", path, status, a)
 		}
 	}

@@ -39,7 +39,7 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
 		err = errors.Join(os.MkdirAll(p.Restoring, 0o700), atomicfile.Write(filepath.Join(p.Restoring, name), raw, 0o600))
 	}
 	if err != nil {
-		refuse(w, settings.Faults{{Setting: name, Text: err.Error()}})
+		refuse(w, settings.ValidationErrors{{Setting: name, Text: err.Error()}})
 		return
 	}
 	reply(w, http.StatusOK, answer{})
@@ -52,9 +52,9 @@ func (p *Page) stage(o *order) error {
 		return os.RemoveAll(p.Restoring)
 	}
 	p.founded = nil // the restored witness takes its folder
-	for _, name := range []string{settings.BackupFile, settings.KeyFile} {
+	for _, name := range []string{settings.BackupFile, settings.BackupKeyFile} {
 		if _, err := os.Stat(filepath.Join(p.Restoring, name)); err != nil {
-			return settings.Faults{{Setting: name, Text: "this file is required for a restore"}}
+			return settings.ValidationErrors{{Setting: name, Text: "this file is required for a restore"}}
 		}
 	}
 	return nil

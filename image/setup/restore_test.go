@@ -27,10 +27,10 @@ func TestRestore(t *testing.T) {
 		m := &bench{address: netip.MustParseAddr("10.0.2.11")}
 		b, _ := serve(t, m)
 		o := order{Restore: true, Settings: map[string]string{"name": "w4", "join": token(t)}}
-		if _, a, raw := b.post("/take", o); a.Faults.Of(settings.BackupFile) == "" {
+		if _, a, raw := b.post("/take", o); a.Faults.ForSetting(settings.BackupFile) == "" {
 			t.Errorf("without a backup: %s", raw)
 		}
-		for _, name := range []string{settings.KeysFile, settings.BackupFile, settings.KeyFile} { // the first is of an earlier attempt
+		for _, name := range []string{settings.WitnessKeysFile, settings.BackupFile, settings.BackupKeyFile} { // the first is of an earlier attempt
 			if status := b.upload(b.code, name, "x"); status != http.StatusOK {
 				t.Fatalf("%s: %d", name, status)
 			}
@@ -45,7 +45,7 @@ func TestRestore(t *testing.T) {
 			t.Fatalf("%s", raw)
 		}
 		m.mu.Lock()
-		if want := map[bool][]string{true: {settings.KeyFile, settings.BackupFile}}[restore]; !slices.Equal(m.found, want) || (m.taken[0].Join == "") != restore {
+		if want := map[bool][]string{true: {settings.BackupKeyFile, settings.BackupFile}}[restore]; !slices.Equal(m.found, want) || (m.taken[0].Join == "") != restore {
 			t.Errorf("restore %t: the machine finds %v, and %+v", restore, m.found, m.taken[0])
 		}
 		m.mu.Unlock()

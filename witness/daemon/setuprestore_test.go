@@ -43,7 +43,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 	})
 	raw, err := s.backups.Create()
 	stop()
-	file, key := filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile)
+	file, key := filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.BackupKeyFile)
 	must.NoError(t, errors.Join(err, os.WriteFile(file, raw, 0o600), os.WriteFile(key, []byte(private), 0o600), os.RemoveAll(old.DataDir)))
 
 	for _, keyless := range []bool{false, true} {

@@ -40,7 +40,7 @@ fills up, the oldest lines are lost, and their number is reported to the server.
 }
 
 func (a *app) consoleLog(ctx context.Context, args []string) error {
-	to, err := settings.ParseCollector(args[0])
+	to, err := settings.ParseSyslogServer(args[0])
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (a *app) consoleLog(ctx context.Context, args []string) error {
 
 // consoleLog sends the kernel's log to a collector.
 type consoleLog struct {
-	to     *settings.Collector
+	to     *settings.SyslogServer
 	host   string
 	uptime func() time.Duration
 	log    *slog.Logger
@@ -225,7 +225,7 @@ func (l *consoleLog) dial(ctx context.Context) (*syslog.Conn, error) {
 // known takes the certificate that the setting names, or one that it has signed.
 func (l *consoleLog) known(chain []*x509.Certificate) error {
 	for _, c := range chain {
-		if sha256.Sum256(c.Raw) != l.to.Certificate {
+		if sha256.Sum256(c.Raw) != l.to.CertificateSHA256 {
 			continue
 		}
 		if c == chain[0] {

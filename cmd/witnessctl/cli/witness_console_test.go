@@ -56,7 +56,7 @@ var timeOf = regexp.MustCompile(`1 \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z `)
 
 func sender(t *testing.T, to string) *consoleLog {
 	t.Helper()
-	c := must.Get(settings.ParseCollector(to))(t)
+	c := must.Get(settings.ParseSyslogServer(to))(t)
 	return &consoleLog{to: c, host: "box", uptime: func() time.Duration { return time.Hour }, log: slog.New(slog.DiscardHandler)}
 }
 

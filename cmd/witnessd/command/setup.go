@@ -33,7 +33,7 @@ The init process of the appliance starts this command. It works only on an appli
 			if err != nil {
 				return err
 			}
-			return (&setup.Page{Machine: machine.InitClient{Socket: settings.SetupSocket}, Found: foundHere, Restoring: settings.Restoring}).Serve(c.Context(), l)
+			return (&setup.Page{Machine: machine.InitClient{Socket: settings.SetupSocket}, Found: foundHere, Restoring: settings.RestoreDir}).Serve(c.Context(), l)
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", ":443", "address to listen on")
@@ -44,13 +44,13 @@ The init process of the appliance starts this command. It works only on an appli
 // foundHere has `witnessctl init` make a cluster, leaves the folder of the witness to
 // the first process, and returns that of its owner packed.
 func foundHere(ctx context.Context, s *settings.Settings, address string) ([]byte, error) {
-	owner := settings.Founded + ".owner"
-	for _, dir := range []string{settings.Founded, owner} {
+	owner := settings.BootstrapDir + ".owner"
+	for _, dir := range []string{settings.BootstrapDir, owner} {
 		if err := os.RemoveAll(dir); err != nil {
 			return nil, err
 		}
 	}
-	args := []string{"init", "--name", s.Name, "--address", address, "--dir", settings.Founded, "--client", owner, "--no-start"}
+	args := []string{"init", "--name", s.Name, "--address", address, "--dir", settings.BootstrapDir, "--client", owner, "--no-start"}
 	if s.Site != "" {
 		args = append(args, "--site", s.Site)
 	}

@@ -29,18 +29,18 @@ func restoreHereCommand() *cobra.Command {
 	c.Flags().StringVar(&first.Name, "name", "", "name of the witness")
 	c.Flags().StringVar(&first.Address, "address", "", "IP address of the witness")
 	c.Flags().StringVar(&first.Site, "site", "", "site of the witness")
-	c.Flags().StringVar(&first.Dir, "dir", settings.Founded, "new directory for the witness configuration")
+	c.Flags().StringVar(&first.Dir, "dir", settings.BootstrapDir, "new directory for the witness configuration")
 	c.Flags().StringVar(&first.DataDir, "data", "/var/lib/quorate", "data directory for the Raft log")
-	c.Flags().StringVar(&from, "from", settings.Restoring, "directory that contains the backup and its key")
+	c.Flags().StringVar(&from, "from", settings.RestoreDir, "directory that contains the backup and its key")
 	return c
 }
 
 func restoreHere(w io.Writer, first cli.FirstWitness, from string) error {
-	keys := filepath.Join(from, settings.KeysFile)
+	keys := filepath.Join(from, settings.WitnessKeysFile)
 	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
 		keys = ""
 	}
-	b, c, err := backup.DecryptFile(filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile), keys)
+	b, c, err := backup.DecryptFile(filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.BackupKeyFile), keys)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ type InitClient struct{ Socket string }
 
 // Settings implements httpapi.Appliance.
 func (p InitClient) Settings(ctx context.Context) (*hw.Settings, error) {
-	return ask[hw.Settings](ctx, p, settings.OrderSettings, "")
+	return ask[hw.Settings](ctx, p, settings.RequestSettings, "")
 }
 
 // ChangeSettings implements httpapi.Appliance.
@@ -29,16 +29,16 @@ func (p InitClient) ChangeSettings(ctx context.Context, c hw.SettingsChange) (*h
 	if err != nil {
 		return nil, err
 	}
-	return ask[hw.Trial](ctx, p, settings.OrderChange, string(raw))
+	return ask[hw.Trial](ctx, p, settings.RequestChange, string(raw))
 }
 
 // ConfirmSettings implements httpapi.Appliance.
 func (p InitClient) ConfirmSettings(ctx context.Context, id string) (*hw.Trial, error) {
-	return ask[hw.Trial](ctx, p, settings.OrderConfirm, id)
+	return ask[hw.Trial](ctx, p, settings.RequestConfirm, id)
 }
 
 func ask[T any](ctx context.Context, p InitClient, order, text string) (out *T, err error) {
-	if text, err = settings.Ask(ctx, p.Socket, order, text); err == nil {
+	if text, err = settings.SendRequest(ctx, p.Socket, order, text); err == nil {
 		err = yaml.Unmarshal([]byte(text), &out)
 	}
 	return out, refusedBy("settings.check", err)
@@ -46,20 +46,20 @@ func ask[T any](ctx context.Context, p InitClient, order, text string) (out *T, 
 
 // refusedBy gives a refusal of the first process the rule under which the API tells it.
 func refusedBy(rule string, err error) error {
-	if errors.As(err, new(settings.Refusal)) {
-		return &entry.Error{Code: entry.CodeRefused, Rule: rule, Msg: settings.Line(err)}
+	if errors.As(err, new(settings.RejectedError)) {
+		return &entry.Error{Code: entry.CodeRefused, Rule: rule, Msg: settings.FormatError(err)}
 	}
 	return err
 }
 
 // Now implements setup.Machine.
-func (p InitClient) Now(ctx context.Context) (*settings.Known, error) {
-	return ask[settings.Known](ctx, p, settings.OrderNow, "")
+func (p InitClient) Now(ctx context.Context) (*settings.SetupState, error) {
+	return ask[settings.SetupState](ctx, p, settings.RequestState, "")
 }
 
 // Show implements setup.Machine.
 func (p InitClient) Show(ctx context.Context, text string) error {
-	_, err := settings.Ask(ctx, p.Socket, settings.OrderShow, text)
+	_, err := settings.SendRequest(ctx, p.Socket, settings.RequestShow, text)
 	return err
 }
 
@@ -69,6 +69,6 @@ func (p InitClient) Take(ctx context.Context, s *settings.Settings) error {
 	if err != nil {
 		return err
 	}
-	_, err = settings.Ask(ctx, p.Socket, settings.OrderTake, string(raw))
+	_, err = settings.SendRequest(ctx, p.Socket, settings.RequestApply, string(raw))
 	return err
 }

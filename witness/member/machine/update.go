@@ -50,7 +50,7 @@ func WaitVersionConfirmed(ctx context.Context, settled func(), socket string, ev
 func kept(ctx context.Context, socket string) bool {
 	ctx, cancel := context.WithTimeout(ctx, ConfirmPollInterval)
 	defer cancel()
-	_, err := settings.Ask(ctx, socket, settings.OrderKept, "")
+	_, err := settings.SendRequest(ctx, socket, settings.RequestCheckConfirmed, "")
 	return err == nil
 }
 
@@ -89,6 +89,6 @@ func (u Updater) WriteChunk(offset int64, piece []byte) error {
 func (u Updater) Install(ctx context.Context, by string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	v, err := settings.Ask(ctx, settings.WitnessSocket, settings.OrderInstall, by)
+	v, err := settings.SendRequest(ctx, settings.WitnessSocket, settings.RequestInstall, by)
 	return v, refusedBy("update.check", err)
 }
