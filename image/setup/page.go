@@ -24,23 +24,23 @@ import (
 
 // Machine is the appliance as its first process lets the page have it.
 type Machine interface {
-	// Now returns what the machine was told already, and what is wrong in it.
-	Now(ctx context.Context) (*settings.SetupState, error)
-	// Show writes a text to every console.
-	Show(ctx context.Context, text string) error
-	// Take gives the machine its settings and makes it a witness: one that joins, or
+	// State returns what the machine was told already, and what is wrong in it.
+	State(ctx context.Context) (*settings.SetupState, error)
+	// ShowOnConsoles writes a text to every console.
+	ShowOnConsoles(ctx context.Context, text string) error
+	// Apply gives the machine its settings and makes it a witness: one that joins, or
 	// the one that was founded. After an error it is as it was before.
-	Take(ctx context.Context, s *settings.Settings) error
+	Apply(ctx context.Context, s *settings.Settings) error
 }
 
-// Page serves the page.
-type Page struct {
+// Server serves the page.
+type Server struct {
 	Machine Machine
-	// Found prepares a new cluster with this machine as its first witness at address,
+	// Bootstrap prepares a new cluster with this machine as its first witness at address,
 	// and returns the owner's identity as a ZIP file.
-	Found func(ctx context.Context, s *settings.Settings, address string) ([]byte, error)
-	// Restoring is the folder in which the machine looks for a backup when it takes its settings.
-	Restoring string
+	Bootstrap func(ctx context.Context, s *settings.Settings, address string) ([]byte, error)
+	// RestoreDir is the folder in which the machine looks for a backup when it takes its settings.
+	RestoreDir string
 
 	address func() netip.Addr // of this machine; tests have their own
 
@@ -66,18 +66,18 @@ func digest(tag string) string {
 
 // order is what the browser sends.
 type order struct {
-	Code     string            `json:"code"`
-	Found    bool              `json:"found"`   // a new cluster, rather than to join one
-	Restore  bool              `json:"restore"` // the backup that was uploaded
-	Settings map[string]string `json:"settings"`
+	Code      string            `json:"code"`
+	Bootstrap bool              `json:"found"`   // a new cluster, rather than to join one
+	Restore   bool              `json:"restore"` // the backup that was uploaded
+	Settings  map[string]string `json:"settings"`
 }
 
 // answer is what it gets.
 type answer struct {
-	Faults   settings.ValidationErrors `json:"faults,omitempty"`
-	Settings map[string]string         `json:"settings,omitempty"`
-	Cards    []card                    `json:"cards,omitempty"`
-	Name     string                    `json:"name,omitempty"`
+	Errors     settings.ValidationErrors `json:"faults,omitempty"`
+	Settings   map[string]string         `json:"settings,omitempty"`
+	Interfaces []card                    `json:"cards,omitempty"`
+	Name       string                    `json:"name,omitempty"`
 }
 
 const longest = 64 << 10 // bytes of an order
@@ -85,7 +85,7 @@ const longest = 64 << 10 // bytes of an order
 // addressHeader tells the page, beside the identity, which address the first witness has.
 const addressHeader = "Quorate-Address"
 
-func (p *Page) handler() http.Handler {
+func (p *Server) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -106,11 +106,11 @@ func (p *Page) handler() http.Handler {
 }
 
 // guarded lets only orders with the code through.
-func (p *Page) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.HandlerFunc {
+func (p *Server) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var o order
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, longest)).Decode(&o); err != nil {
-			reply(w, http.StatusBadRequest, answer{Faults: settings.ValidationErrors{{Text: "invalid setup request: " + err.Error()}}})
+			reply(w, http.StatusBadRequest, answer{Errors: settings.ValidationErrors{{Text: "invalid setup request: " + err.Error()}}})
 			return
 		}
 		if p.admits(w, r, o.Code) {
@@ -120,13 +120,13 @@ func (p *Page) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.
 }
 
 // admits says whether a code is right, and answers if it is not.
-func (p *Page) admits(w http.ResponseWriter, r *http.Request, code string) bool {
+func (p *Server) admits(w http.ResponseWriter, r *http.Request, code string) bool {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
 	switch err := p.lock.try(from.Addr().Unmap(), code, time.Now()); {
 	case errors.Is(err, errWait):
-		reply(w, http.StatusTooManyRequests, answer{Faults: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
+		reply(w, http.StatusTooManyRequests, answer{Errors: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
 	case err != nil:
-		reply(w, http.StatusForbidden, answer{Faults: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
+		reply(w, http.StatusForbidden, answer{Errors: settings.ValidationErrors{{Setting: "code", Text: err.Error()}}})
 	default:
 		return true
 	}
@@ -140,24 +140,24 @@ func reply(w http.ResponseWriter, status int, a answer) {
 }
 
 func refuse(w http.ResponseWriter, err error) {
-	reply(w, http.StatusUnprocessableEntity, answer{Faults: settings.AsValidationErrors(err)})
+	reply(w, http.StatusUnprocessableEntity, answer{Errors: settings.AsValidationErrors(err)})
 }
 
 // open returns what is known, to begin with.
-func (p *Page) open(w http.ResponseWriter, r *http.Request, _ *order) {
-	now, err := p.Machine.Now(r.Context())
+func (p *Server) open(w http.ResponseWriter, r *http.Request, _ *order) {
+	now, err := p.Machine.State(r.Context())
 	if err != nil {
 		refuse(w, err)
 		return
 	}
-	reply(w, http.StatusOK, answer{Settings: now.Texts, Faults: now.Faults, Cards: cards()})
+	reply(w, http.StatusOK, answer{Settings: now.Texts, Errors: now.Faults, Interfaces: cards()})
 }
 
 // check returns the settings of an order, or every fault. own is the address that the
 // machine has now.
 func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 	texts := maps.Clone(o.Settings)
-	if o.Found || o.Restore {
+	if o.Bootstrap || o.Restore {
 		delete(texts, "join")
 	}
 	s, err := settings.ParseMap(texts)
@@ -168,7 +168,7 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 	if faults.ForSetting("name") == "" && s.Name == "" {
 		faults = append(faults, settings.ValidationError{Setting: "name", Text: "a name is required. Choose a name that no witness has used before. It cannot be changed later"})
 	}
-	if !o.Found && !o.Restore && faults.ForSetting("join") == "" {
+	if !o.Bootstrap && !o.Restore && faults.ForSetting("join") == "" {
 		if _, err := pki.ParseToken(s.Join); err != nil {
 			faults = append(faults, settings.ValidationError{Setting: "join", Text: err.Error()})
 		}
@@ -176,7 +176,7 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 	if len(s.Address) == 0 && faults.ForSetting("address") == "" {
 		moves := s.VLAN != 0 || len(s.Bond) > 0 || s.Interface != ""
 		switch {
-		case moves && o.Found:
+		case moves && o.Bootstrap:
 			faults = append(faults, settings.ValidationError{Setting: "address", Text: "enter a static address. The certificate of the first witness contains its address, " +
 				"and DHCP may assign a different address on another interface or VLAN"})
 		case !moves && (!own.IsValid() || own.IsLinkLocalUnicast()):
@@ -191,10 +191,10 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 
 // identity prepares a new cluster. The machine does not change: whoever loses the
 // answer asks again.
-func (p *Page) identity(w http.ResponseWriter, r *http.Request, o *order) {
+func (p *Server) identity(w http.ResponseWriter, r *http.Request, o *order) {
 	p.turn.Lock()
 	defer p.turn.Unlock()
-	o.Found = true
+	o.Bootstrap = true
 	s, err := o.check(p.address())
 	if err != nil {
 		refuse(w, err)
@@ -204,7 +204,7 @@ func (p *Page) identity(w http.ResponseWriter, r *http.Request, o *order) {
 	if len(s.Address) > 0 {
 		address = s.Address[0].Addr()
 	}
-	file, err := p.Found(r.Context(), s, address.String())
+	file, err := p.Bootstrap(r.Context(), s, address.String())
 	if err != nil {
 		refuse(w, err)
 		return
@@ -216,11 +216,11 @@ func (p *Page) identity(w http.ResponseWriter, r *http.Request, o *order) {
 }
 
 // take makes the machine a witness, and ends the page if that works.
-func (p *Page) take(w http.ResponseWriter, r *http.Request, o *order) {
+func (p *Server) take(w http.ResponseWriter, r *http.Request, o *order) {
 	p.turn.Lock()
 	defer p.turn.Unlock()
 	s, err := o.check(p.address())
-	if err == nil && o.Found && !maps.Equal(p.founded, o.Settings) {
+	if err == nil && o.Bootstrap && !maps.Equal(p.founded, o.Settings) {
 		err = errors.New("the settings changed after you downloaded the admin credentials. Download the credentials again")
 	}
 	if err == nil {
@@ -228,9 +228,9 @@ func (p *Page) take(w http.ResponseWriter, r *http.Request, o *order) {
 	}
 	if err == nil {
 		// A browser that gives up does not leave the machine half way.
-		err = p.Machine.Take(context.WithoutCancel(r.Context()), s)
+		err = p.Machine.Apply(context.WithoutCancel(r.Context()), s)
 	}
-	_ = os.RemoveAll(p.Restoring) // a key is kept for one attempt; the machine removes it, too
+	_ = os.RemoveAll(p.RestoreDir) // a key is kept for one attempt; the machine removes it, too
 	if err != nil {
 		refuse(w, err)
 		return

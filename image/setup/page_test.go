@@ -41,16 +41,16 @@ type bench struct {
 	found     []string // in there, when it took them
 }
 
-func (b *bench) Now(context.Context) (*settings.SetupState, error) {
+func (b *bench) State(context.Context) (*settings.SetupState, error) {
 	return &settings.SetupState{Texts: map[string]string{"site": "south"}}, nil
 }
 
-func (b *bench) Show(_ context.Context, text string) error {
+func (b *bench) ShowOnConsoles(_ context.Context, text string) error {
 	b.shown <- text
 	return nil
 }
 
-func (b *bench) Take(_ context.Context, s *settings.Settings) error {
+func (b *bench) Apply(_ context.Context, s *settings.Settings) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.refuse != nil {
@@ -96,11 +96,11 @@ func serve(t *testing.T, m *bench) (*browser, <-chan error) {
 	t.Helper()
 	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	m.shown = make(chan string, 10)
-	p := &Page{Machine: m, address: func() netip.Addr { return m.address }, Found: func(_ context.Context, s *settings.Settings, address string) ([]byte, error) {
+	p := &Server{Machine: m, address: func() netip.Addr { return m.address }, Bootstrap: func(_ context.Context, s *settings.Settings, address string) ([]byte, error) {
 		return []byte("keys of " + s.Name + " at " + address), nil
 	}}
 	m.restoring = filepath.Join(t.TempDir(), "restore")
-	p.Restoring = m.restoring
+	p.RestoreDir = m.restoring
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Serve(ctx, l) }()
@@ -143,16 +143,16 @@ func TestJoin(t *testing.T) {
 	}
 	status, a, _ := b.post("/take", order{Settings: map[string]string{"join": "qj1.x", "vlan": "many", "gateway": "10.0.2.1"}})
 	for _, name := range []string{"join", "name", "vlan", "gateway"} {
-		if a.Faults.ForSetting(name) == "" {
-			t.Errorf("%d: nothing about %s in\n%v", status, name, a.Faults)
+		if a.Errors.ForSetting(name) == "" {
+			t.Errorf("%d: nothing about %s in\n%v", status, name, a.Errors)
 		}
 	}
-	if len(a.Faults) != 4 {
-		t.Errorf("something is said twice:\n%v", a.Faults)
+	if len(a.Errors) != 4 {
+		t.Errorf("something is said twice:\n%v", a.Errors)
 	}
 	fine := order{Settings: map[string]string{"join": token(t), "name": "w2", "address": "10.0.2.11/24"}}
 	m.refuse = errors.New("there was a witness w2 before")
-	if status, a, _ := b.post("/take", fine); status != 422 || a.Faults.ForSetting("") != m.refuse.Error() {
+	if status, a, _ := b.post("/take", fine); status != 422 || a.Errors.ForSetting("") != m.refuse.Error() {
 		t.Errorf("%d %+v", status, a)
 	}
 	m.refuse = nil
@@ -173,7 +173,7 @@ func TestJoin(t *testing.T) {
 func TestFoundSaysItsAddress(t *testing.T) {
 	b, _ := serve(t, &bench{address: netip.MustParseAddr("10.0.2.15")})
 	for address, want := range map[string]string{"": "10.0.2.15", "fd00::11/64, 10.0.1.11/24": "fd00::11"} {
-		_, res := b.send("/identity", order{Found: true, Settings: map[string]string{"name": "w1", "address": address}})
+		_, res := b.send("/identity", order{Bootstrap: true, Settings: map[string]string{"name": "w1", "address": address}})
 		if got := res.Header.Get(addressHeader); got != want {
 			t.Errorf("%q: the page hears of the address %q, not %s", address, got, want)
 		}
@@ -187,14 +187,14 @@ func TestFoundSaysItsAddress(t *testing.T) {
 func TestFound(t *testing.T) {
 	m := &bench{address: netip.MustParseAddr("10.0.2.15")}
 	b, ended := serve(t, m)
-	o := order{Found: true, Settings: map[string]string{"name": "w1", "address": "10.0.1.11/24"}}
+	o := order{Bootstrap: true, Settings: map[string]string{"name": "w1", "address": "10.0.1.11/24"}}
 	if status, a, _ := b.post("/take", o); status != 422 || len(m.taken) > 0 {
 		t.Errorf("without an identity: %d %+v", status, a)
 	}
 	if status, _, file := b.post("/identity", o); status != 200 || string(file) != "keys of w1 at 10.0.1.11" {
 		t.Errorf("%d %s", status, file)
 	}
-	other := order{Found: true, Settings: map[string]string{"name": "w9"}}
+	other := order{Bootstrap: true, Settings: map[string]string{"name": "w9"}}
 	if status, a, _ := b.post("/take", other); status != 422 || len(m.taken) > 0 {
 		t.Errorf("with the identity of another: %d %+v", status, a)
 	}
@@ -210,12 +210,12 @@ func TestWithoutDHCP(t *testing.T) {
 	b, _ := serve(t, m)
 	settings := map[string]string{"join": token(t), "name": "w2"}
 	for _, path := range []string{"/take", "/identity"} {
-		if status, a, _ := b.post(path, order{Settings: settings}); status != 422 || len(a.Faults) != 1 || a.Faults.ForSetting("address") == "" {
+		if status, a, _ := b.post(path, order{Settings: settings}); status != 422 || len(a.Errors) != 1 || a.Errors.ForSetting("address") == "" {
 			t.Errorf("%s: %d %+v", path, status, a)
 		}
 	}
 	settings["vlan"] = "30" // where there may be one
-	if status, a, _ := b.post("/identity", order{Settings: settings}); status != 422 || a.Faults.ForSetting("address") == "" {
+	if status, a, _ := b.post("/identity", order{Settings: settings}); status != 422 || a.Errors.ForSetting("address") == "" {
 		t.Errorf("the address of a first witness is not known: %d %+v", status, a)
 	}
 	if status, a, _ := b.post("/take", order{Settings: settings}); status != 200 {
@@ -228,7 +228,7 @@ func TestWrongCode(t *testing.T) {
 	b, _ := serve(t, m)
 	for _, path := range []string{"/open", "/identity", "/take"} {
 		status, a, _ := b.post(path, order{Code: "00000-00000", Settings: map[string]string{"name": "w2"}})
-		if status != http.StatusForbidden && status != http.StatusTooManyRequests || a.Faults.ForSetting("code") == "" || a.Settings != nil {
+		if status != http.StatusForbidden && status != http.StatusTooManyRequests || a.Errors.ForSetting("code") == "" || a.Settings != nil {
 			t.Errorf("%s: %d %+v", path, status, a)
 		}
 	}

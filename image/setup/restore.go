@@ -16,7 +16,7 @@ import (
 const codeHeader = "Quorate-Code"
 
 // upload takes one file of a restore. The backup comes first, and ends what an earlier attempt has left.
-func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
+func (p *Server) upload(w http.ResponseWriter, r *http.Request) {
 	if !p.admits(w, r, r.Header.Get(codeHeader)) {
 		return
 	}
@@ -33,10 +33,10 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
 		err = fmt.Errorf("the file is larger than the limit of %d bytes. Check that you selected the correct file", limit)
 	}
 	if err == nil && name == settings.BackupFile {
-		err = os.RemoveAll(p.Restoring)
+		err = os.RemoveAll(p.RestoreDir)
 	}
 	if err == nil {
-		err = errors.Join(os.MkdirAll(p.Restoring, 0o700), atomicfile.Write(filepath.Join(p.Restoring, name), raw, 0o600))
+		err = errors.Join(os.MkdirAll(p.RestoreDir, 0o700), atomicfile.Write(filepath.Join(p.RestoreDir, name), raw, 0o600))
 	}
 	if err != nil {
 		refuse(w, settings.ValidationErrors{{Setting: name, Text: err.Error()}})
@@ -47,13 +47,13 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
 
 // stage leaves the machine a backup with its key if the order is to restore, and none if it is not:
 // by that it knows what to do.
-func (p *Page) stage(o *order) error {
+func (p *Server) stage(o *order) error {
 	if !o.Restore {
-		return os.RemoveAll(p.Restoring)
+		return os.RemoveAll(p.RestoreDir)
 	}
 	p.founded = nil // the restored witness takes its folder
 	for _, name := range []string{settings.BackupFile, settings.BackupKeyFile} {
-		if _, err := os.Stat(filepath.Join(p.Restoring, name)); err != nil {
+		if _, err := os.Stat(filepath.Join(p.RestoreDir, name)); err != nil {
 			return settings.ValidationErrors{{Setting: name, Text: "this file is required for a restore"}}
 		}
 	}

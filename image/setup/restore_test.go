@@ -27,7 +27,7 @@ func TestRestore(t *testing.T) {
 		m := &bench{address: netip.MustParseAddr("10.0.2.11")}
 		b, _ := serve(t, m)
 		o := order{Restore: true, Settings: map[string]string{"name": "w4", "join": token(t)}}
-		if _, a, raw := b.post("/take", o); a.Faults.ForSetting(settings.BackupFile) == "" {
+		if _, a, raw := b.post("/take", o); a.Errors.ForSetting(settings.BackupFile) == "" {
 			t.Errorf("without a backup: %s", raw)
 		}
 		for _, name := range []string{settings.WitnessKeysFile, settings.BackupFile, settings.BackupKeyFile} { // the first is of an earlier attempt

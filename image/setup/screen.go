@@ -81,7 +81,7 @@ func noNetwork(cards []card) string {
 	fmt.Fprint(&b, "\nThis witness cannot be set up with a browser yet because it has no network.\nConnect a network cable if no interface has a link. Network interfaces:\n")
 	for _, c := range cards {
 		state := "no link"
-		if c.Cable {
+		if c.HasLink {
 			state = "link up, no address yet"
 		}
 		fmt.Fprintf(&b, "  %s  %s  %s\n", c.Name, c.MAC, state)

@@ -33,7 +33,7 @@ const (
 
 // Serve shows on the consoles where the page is, and serves it, until the machine is a
 // witness or ctx ends.
-func (p *Page) Serve(ctx context.Context, l net.Listener) error {
+func (p *Server) Serve(ctx context.Context, l net.Listener) error {
 	p.over = make(chan struct{})
 	if p.address == nil {
 		p.address = ownAddress
@@ -69,11 +69,11 @@ func (p *Page) Serve(ctx context.Context, l net.Listener) error {
 			}
 			text = screen("https://"+host+port, code, fmt.Sprintf("%X", sum))
 		}
-		if now, err := p.Machine.Now(ctx); err == nil && len(now.Faults) > 0 { // the picture has pushed the log off the screen
+		if now, err := p.Machine.State(ctx); err == nil && len(now.Faults) > 0 { // the picture has pushed the log off the screen
 			text += escape.Lines(now.Faults.Error()) + "\n"
 		}
 		if text != shown {
-			if err := p.Machine.Show(ctx, text); err != nil {
+			if err := p.Machine.ShowOnConsoles(ctx, text); err != nil {
 				slog.Warn("cannot show the setup instructions on the console", "err", err)
 			}
 			shown = text
@@ -113,9 +113,9 @@ func selfSigned(now time.Time) (*tls.Certificate, error) {
 
 // card is a network port of the machine.
 type card struct {
-	Name  string `json:"name"`
-	MAC   string `json:"mac"`
-	Cable bool   `json:"cable"`
+	Name    string `json:"name"`
+	MAC     string `json:"mac"`
+	HasLink bool   `json:"cable"`
 }
 
 func cards() []card {

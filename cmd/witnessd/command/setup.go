@@ -33,7 +33,7 @@ The init process of the appliance starts this command. It works only on an appli
 			if err != nil {
 				return err
 			}
-			return (&setup.Page{Machine: machine.InitClient{Socket: settings.SetupSocket}, Found: foundHere, Restoring: settings.RestoreDir}).Serve(c.Context(), l)
+			return (&setup.Server{Machine: machine.InitClient{Socket: settings.SetupSocket}, Bootstrap: foundHere, RestoreDir: settings.RestoreDir}).Serve(c.Context(), l)
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", ":443", "address to listen on")

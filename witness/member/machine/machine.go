@@ -52,19 +52,19 @@ func refusedBy(rule string, err error) error {
 	return err
 }
 
-// Now implements setup.Machine.
-func (p InitClient) Now(ctx context.Context) (*settings.SetupState, error) {
+// State implements setup.Machine.
+func (p InitClient) State(ctx context.Context) (*settings.SetupState, error) {
 	return ask[settings.SetupState](ctx, p, settings.RequestState, "")
 }
 
-// Show implements setup.Machine.
-func (p InitClient) Show(ctx context.Context, text string) error {
+// ShowOnConsoles implements setup.Machine.
+func (p InitClient) ShowOnConsoles(ctx context.Context, text string) error {
 	_, err := settings.SendRequest(ctx, p.Socket, settings.RequestShow, text)
 	return err
 }
 
-// Take implements setup.Machine.
-func (p InitClient) Take(ctx context.Context, s *settings.Settings) error {
+// Apply implements setup.Machine.
+func (p InitClient) Apply(ctx context.Context, s *settings.Settings) error {
 	raw, err := yaml.Marshal(s)
 	if err != nil {
 		return err
