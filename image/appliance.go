@@ -111,7 +111,7 @@ func (a *Appliance) loader(name string) string {
 	return filepath.Join(a.DebianDir, "usr/lib/systemd/boot/efi", name)
 }
 
-func (a *Appliance) number() string { return update.Number(a.Version) }
+func (a *Appliance) number() string { return update.NormalizeVersion(a.Version) }
 
 // Disk returns the disk that starts a unified kernel image. More files may go
 // beside it, such as the settings of one machine.

@@ -49,7 +49,7 @@ func TestCard(t *testing.T) {
 	c := must.Get(a.SDCard(from, system, File{Path: "/appliance.yaml", Data: []byte("name: w2\n")}))(t)
 	file := filepath.Join(t.TempDir(), "card.img")
 	must.NoError(t, c.Write(file))
-	if r, err := update.Read(bytes.NewReader(system)); err != nil || r != (update.Release{Version: "1.2.3", Arch: "arm64", Variant: "rpi"}) {
+	if r, err := update.ReadRelease(bytes.NewReader(system)); err != nil || r != (update.Release{Version: "1.2.3", Arch: "arm64", Variant: "rpi"}) {
 		t.Errorf("the version says of itself: %+v, %v", r, err)
 	}
 	const smallest = 1_000_000_000 // bytes of a card that is sold as one of 1 GB

@@ -107,7 +107,7 @@ func disk(args []string) error {
 	if err := sign(*out, uki, signer); err != nil {
 		return err
 	}
-	fmt.Printf("%s: %.1f MB, version %s\n%s: disk image to write to a disk or an SD card\n", efi, float64(len(uki))/1e6, update.Number(a.Version), *out)
+	fmt.Printf("%s: %.1f MB, version %s\n%s: disk image to write to a disk or an SD card\n", efi, float64(len(uki))/1e6, update.NormalizeVersion(a.Version), *out)
 	for _, format := range formats {
 		file := strings.TrimSuffix(*out, ".img") + "." + format
 		if err := a.Convert(*out, format, file); err != nil {

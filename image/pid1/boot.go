@@ -100,7 +100,7 @@ func run(ctx context.Context) (*guard, error) {
 	go g.watchPoweroff(ctx, restart)
 	g.loader = findLoader(partition(bootName))
 	name := g.loader.trial()
-	sayFault("cannot record the running version for the event log", recall(g.loader, update.Number(version), name != ""))
+	sayFault("cannot record the running version for the event log", recall(g.loader, update.NormalizeVersion(version), name != ""))
 	if name != "" {
 		go g.trial(ctx, name, restart)
 	}

@@ -43,14 +43,14 @@ type change struct {
 	used time.Time // when the machine took the settings
 }
 
-func (c *change) note() update.Note {
-	return update.Note{Step: c.State, Change: c.Change, By: c.By, Reason: c.Reason}
+func (c *change) note() update.Event {
+	return update.Event{Step: c.State, Change: c.Change, By: c.By, Reason: c.Reason}
 }
 
 // changes tries settings for the owner, as routers do with a commit that has to be confirmed.
 type changes struct {
 	dir     string // of the kept settings
-	tell    func(update.Note) error
+	tell    func(update.Event) error
 	machine interface {
 		// now returns what the network has given, and the address of the witness.
 		now() (*settings.Settings, netip.Addr)

@@ -40,7 +40,7 @@ func (b *bench) use(s *settings.Settings, address netip.Addr) {
 }
 
 func (b *bench) start() *changes {
-	c := &changes{dir: b.dir, machine: b, tell: func(n update.Note) error { b.deeds = append(b.deeds, n.Step); return nil }}
+	c := &changes{dir: b.dir, machine: b, tell: func(n update.Event) error { b.deeds = append(b.deeds, n.Step); return nil }}
 	raw, _ := os.ReadFile(filepath.Join(b.dir, settingsFile))
 	if s, err := settings.Parse(raw); err == nil {
 		c.kept = *s

@@ -113,7 +113,7 @@ func (s *machineSettings) importFile(witness bool) (map[string]string, error) {
 	}
 	if change := s.Diff(next); witness && change != "" {
 		say("%s changes these settings: %s", settingsFile, change)
-		err = tell(update.Note{Step: update.Found, Change: change})
+		err = tell(update.Event{Step: update.StepFound, Change: change})
 	}
 	if s.Settings = *next; err != nil {
 		say("cannot record the settings change for the event log: %v", err)

@@ -31,7 +31,7 @@ func onTrial() string {
 	if err != nil {
 		return ""
 	}
-	return trialFile(raw, update.Number(version))
+	return trialFile(raw, update.NormalizeVersion(version))
 }
 
 // trialFile returns the file that the variable [countedFile] names, if that file is the running version.
@@ -52,7 +52,7 @@ func trialFile(variable []byte, running string) string {
 func isFileOfVersion(name, number string) bool {
 	stem, _, _ := strings.Cut(strings.TrimSuffix(name, ".efi"), "+")
 	named, isOurs := strings.CutPrefix(stem, "quorate-")
-	return isOurs && update.Number(named) == number
+	return isOurs && update.NormalizeVersion(named) == number
 }
 
 // variablePath reads a path out of a variable: four bytes of attributes, then UTF-16.
@@ -82,7 +82,7 @@ func (g *guard) trial(ctx context.Context, file string, restart func()) {
 				return
 			}
 			say("the new version is healthy and is now the default")
-			sayFault("cannot record the successful upgrade for the event log", recall(g.loader, update.Number(version), false))
+			sayFault("cannot record the successful upgrade for the event log", recall(g.loader, update.NormalizeVersion(version), false))
 			g.kept.Store(true)
 			return
 		}

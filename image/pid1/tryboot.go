@@ -48,7 +48,7 @@ type tryboot struct {
 
 func newTryboot(boot string) *tryboot {
 	disk := strings.TrimSuffix(boot, "1")
-	return &tryboot{running: update.Number(version), dir: bootDir, open: func(part int) (storage, error) {
+	return &tryboot{running: update.NormalizeVersion(version), dir: bootDir, open: func(part int) (storage, error) {
 		f, err := os.OpenFile(disk+strconv.Itoa(part), os.O_RDWR, 0)
 		return device{f}, err
 	}}
@@ -73,7 +73,7 @@ func (t *tryboot) order() string {
 func (t *tryboot) holds(version string) (found int) {
 	for _, part := range []int{systemA, systemB} {
 		if f, err := t.open(part); err == nil {
-			if r, err := update.Read(f); err == nil && r.Version == version {
+			if r, err := update.ReadRelease(f); err == nil && r.Version == version {
 				found = part
 			}
 			_ = f.Close() // nothing was written

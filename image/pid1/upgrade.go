@@ -30,11 +30,11 @@ const (
 
 // install puts an update beside the version that runs, and tells what became of it.
 func (g *guard) install(by string) (string, error) {
-	n := update.Note{By: by, Before: update.Number(version)}
+	n := update.Event{By: by, Before: update.NormalizeVersion(version)}
 	err := g.put(&n)
-	n.Step = update.Installed
+	n.Step = update.StepInstalled
 	if err != nil {
-		n.Step, n.Reason = update.Refused, err.Error()
+		n.Step, n.Reason = update.StepRefused, err.Error()
 		say("the update was not installed: %v", err)
 	} else {
 		say("version %s is installed. The machine will reboot into it", n.Version)
@@ -46,7 +46,7 @@ func (g *guard) install(by string) (string, error) {
 }
 
 // put checks the update and writes it to the boot partition.
-func (g *guard) put(n *update.Note) error {
+func (g *guard) put(n *update.Event) error {
 	if g.onTrial() {
 		return errors.New("the last upgrade may still be rolled back. " +
 			"It becomes permanent when the witness is healthy. Try again then")
@@ -69,7 +69,7 @@ func (g *guard) put(n *update.Note) error {
 	if err != nil {
 		return err
 	}
-	r, err := update.Read(efi)
+	r, err := update.ReadRelease(efi)
 	if err != nil {
 		return err
 	}
@@ -77,12 +77,12 @@ func (g *guard) put(n *update.Note) error {
 	if r.Arch != runtime.GOARCH || r.Variant != g.loader.variant() {
 		return fmt.Errorf("the update is for %s, but this machine is %s", kind(r.Arch, r.Variant), kind(runtime.GOARCH, g.loader.variant()))
 	}
-	if !update.Newer(r.Version, n.Before) {
+	if !update.IsNewer(r.Version, n.Before) {
 		return fmt.Errorf("the update (version %s) is not newer than version %s, which this machine already runs. "+
 			"Downgrades are not allowed because older versions may have known vulnerabilities", r.Version, n.Before)
 	}
 	if firmware := hw.Root("/"); firmware.SecureBoot() == hw.SecureBootOn {
-		if err := update.Bootable(efi, firmware.SecureBootDB()); err != nil {
+		if err := update.CheckBootable(efi, firmware.SecureBootDB()); err != nil {
 			return err
 		}
 	}
@@ -152,10 +152,10 @@ type offered struct {
 }
 
 func (o offered) check(copied *io.SectionReader) error {
-	if err := o.Check(copied); err != nil {
+	if err := o.VerifyCopy(copied); err != nil {
 		return err
 	}
-	if r, err := update.Read(copied); err != nil || r != o.release {
+	if r, err := update.ReadRelease(copied); err != nil || r != o.release {
 		return errors.Join(fmt.Errorf("the update that was written to the disk reads back as version %s instead of %s", r.Version, o.release.Version), err)
 	}
 	return nil

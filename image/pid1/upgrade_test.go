@@ -61,7 +61,7 @@ func TestStage(t *testing.T) {
 func TestStageBesideATag(t *testing.T) {
 	for _, name := range []string{"quorate-0.3.0-rc1.efi", "quorate-v0.3.0-rc1+2-1.efi", "quorate-0.3.0~rc1.efi"} {
 		dir := folderWith(t, map[string]string{name: ""})
-		if err := stage(dir, update.Number("v0.3.0-rc1"), "0.3.0", text("new")); err != nil || !there(dir, name) {
+		if err := stage(dir, update.NormalizeVersion("v0.3.0-rc1"), "0.3.0", text("new")); err != nil || !there(dir, name) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

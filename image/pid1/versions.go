@@ -25,8 +25,8 @@ const (
 // past is what a machine remembers of its versions. What happens to them gets into the
 // log, but the one that installs a version is not the one that sees what becomes of it.
 type past struct {
-	Runs  string       // the version that ran last
-	Trial *update.Note // the version that came, until it is kept or gone
+	Runs  string        // the version that ran last
+	Trial *update.Event // the version that came, until it is kept or gone
 }
 
 func readPast() (p past) {
@@ -44,8 +44,8 @@ func (p past) keep() error { return save(pastFile, p) }
 
 // next returns what the start of a version tells, and what is remembered from then on.
 // counted says that its tries are counted still; spent, that the one on trial has none left.
-func (p past) next(running string, counted, spent bool) (past, *update.Note) {
-	tell := func(n update.Note, step string) (past, *update.Note) {
+func (p past) next(running string, counted, spent bool) (past, *update.Event) {
+	tell := func(n update.Event, step string) (past, *update.Event) {
 		n.Step = step
 		return past{Runs: running}, &n
 	}
@@ -53,13 +53,13 @@ func (p past) next(running string, counted, spent bool) (past, *update.Note) {
 	case t != nil && t.Version == running && counted:
 		return p, nil
 	case t != nil && t.Version == running:
-		return tell(*t, update.Kept)
+		return tell(*t, update.StepConfirmed)
 	case t != nil && spent:
-		return tell(*t, update.Returned)
+		return tell(*t, update.StepRolledBack)
 	case t != nil:
-		return tell(*t, update.Lost)
+		return tell(*t, update.StepLost)
 	case p.Runs != "" && p.Runs != running:
-		return tell(update.Note{Version: running, Before: p.Runs}, update.Found)
+		return tell(update.Event{Version: running, Before: p.Runs}, update.StepFound)
 	}
 	return past{Runs: running}, nil
 }
@@ -81,7 +81,7 @@ func recall(l loader, running string, counted bool) error {
 }
 
 // tell leaves news for the witness, which gets them into the log.
-func tell(n update.Note) error {
+func tell(n update.Event) error {
 	raw, err := yaml.Marshal(n)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 
 // TestNextVersion tells what became of a version, whatever ended the run before.
 func TestNextVersion(t *testing.T) {
-	trial := past{Runs: "1", Trial: &update.Note{Version: "2", Before: "1", By: "anna"}}
+	trial := past{Runs: "1", Trial: &update.Event{Version: "2", Before: "1", By: "anna"}}
 	for _, c := range []struct {
 		name           string
 		before         past

@@ -91,15 +91,15 @@ func TestSign(t *testing.T) {
 	if holds(altered, s.cert) == nil {
 		t.Error("the signature covers less than the program")
 	}
-	if err := update.Bootable(bytes.NewReader(signed), db(s)); err != nil {
+	if err := update.CheckBootable(bytes.NewReader(signed), db(s)); err != nil {
 		t.Errorf("a machine refuses its own version: %v", err)
 	}
 	for name, err := range map[string]error{
-		"unsigned":             update.Bootable(bytes.NewReader(program()), db(s)),
-		"with another key":     update.Bootable(bytes.NewReader(signed), db(stranger)),
-		"without keys":         update.Bootable(bytes.NewReader(signed), nil),
-		"no program":           update.Bootable(strings.NewReader("MZ"), db(s)),
-		"with half a variable": update.Bootable(bytes.NewReader(signed), db(s)[:200]),
+		"unsigned":             update.CheckBootable(bytes.NewReader(program()), db(s)),
+		"with another key":     update.CheckBootable(bytes.NewReader(signed), db(stranger)),
+		"without keys":         update.CheckBootable(bytes.NewReader(signed), nil),
+		"no program":           update.CheckBootable(strings.NewReader("MZ"), db(s)),
+		"with half a variable": update.CheckBootable(bytes.NewReader(signed), db(s)[:200]),
 	} {
 		if err == nil {
 			t.Errorf("%s: taken", name)

@@ -15,10 +15,10 @@ var ErrUnsigned = errors.New("the update is not signed with a Secure Boot key th
 // x509List is the type EFI_CERT_X509_GUID, UEFI specification 2.10, section 32.4.1.
 var x509List = []byte{0xa1, 0x59, 0xc0, 0xa5, 0xe4, 0x94, 0xa7, 0x4a, 0x87, 0xb5, 0xab, 0x15, 0x5c, 0x2b, 0xf0, 0x72}
 
-// Bootable returns nil if an EFI file is signed with a key whose certificate is in db,
+// CheckBootable returns nil if an EFI file is signed with a key whose certificate is in db,
 // the list of a firmware of what may start, and [ErrUnsigned] if not. It does not look
 // whether the file was altered since: [Open] does.
-func Bootable(efi io.ReaderAt, db []byte) error {
+func CheckBootable(efi io.ReaderAt, db []byte) error {
 	signatures := signatureTable(efi)
 	for _, cert := range certificates(db) {
 		if bytes.Contains(signatures, cert) {

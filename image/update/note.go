@@ -8,17 +8,17 @@ import (
 
 // What becomes of a version; witness.MachineVersion has the same words.
 const (
-	Installed = "installed" // it starts now, on trial
-	Kept      = "kept"      // the witness is well with it
-	Returned  = "returned"  // it was not, and the machine has gone back
-	Lost      = "lost"      // the power was cut before it was on the disk
-	Refused   = "refused"
-	Found     = "found" // it came in no way that we know
+	StepInstalled  = "installed" // it starts now, on trial
+	StepConfirmed  = "kept"      // the witness is well with it
+	StepRolledBack = "returned"  // it was not, and the machine has gone back
+	StepLost       = "lost"      // the power was cut before it was on the disk
+	StepRefused    = "refused"
+	StepFound      = "found" // it came in no way that we know
 )
 
-// Note is what the first process of a machine tells its witness about a version, so
+// Event is what the first process of a machine tells its witness about a version, so
 // that it gets into the log. It travels as YAML.
-type Note struct {
+type Event struct {
 	Step    string
 	Version string
 	Before  string // that ran when it came

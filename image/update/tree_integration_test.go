@@ -35,9 +35,9 @@ func TestTreesHaveAnOrder(t *testing.T) {
 		"git checkout -q -b side HEAD~3; commit 60", "commit 70; git archive --prefix=copy/ HEAD | tar -x --warning=no-timestamp; cd copy",
 	} {
 		v := version(step)
-		t.Logf("%s is %s", v, Number(v))
+		t.Logf("%s is %s", v, NormalizeVersion(v))
 		for _, old := range before {
-			if !Newer(v, old) || Newer(old, v) || !Newer(Number(v), Number(old)) || !sorted(t, Number(v), Number(old)) {
+			if !IsNewer(v, old) || IsNewer(old, v) || !IsNewer(NormalizeVersion(v), NormalizeVersion(old)) || !sorted(t, NormalizeVersion(v), NormalizeVersion(old)) {
 				t.Errorf("after %q: %s is not newer than %s", step, v, old)
 			}
 		}

@@ -51,11 +51,11 @@ func Open(r io.ReaderAt, size int64, key ed25519.PublicKey) (*Update, error) {
 	if _, err := r.ReadAt(u.signature, n); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	return u, u.Check(io.NewSectionReader(r, 0, n))
+	return u, u.VerifyCopy(io.NewSectionReader(r, 0, n))
 }
 
-// Check says whether a copy of the EFI file is what the owner of the key has signed.
-func (u *Update) Check(efi io.Reader) error {
+// VerifyCopy says whether a copy of the EFI file is what the owner of the key has signed.
+func (u *Update) VerifyCopy(efi io.Reader) error {
 	h := sha512.New()
 	if _, err := io.Copy(h, efi); err != nil {
 		return err
@@ -73,8 +73,8 @@ type Release struct {
 	Variant string // rpi for a Raspberry Pi, or "" for UEFI
 }
 
-// Read finds out which version an EFI file is, or a partition for a Raspberry Pi.
-func Read(efi io.ReaderAt) (Release, error) {
+// ReadRelease finds out which version an EFI file is, or a partition for a Raspberry Pi.
+func ReadRelease(efi io.ReaderAt) (Release, error) {
 	if text := cardText(efi); text != nil {
 		r := Release{Arch: "arm64"}
 		return r, r.parse(text)

@@ -29,7 +29,7 @@ func TestSignature(t *testing.T) {
 	if got, err := open(signed, public); err != nil || !bytes.Equal(got, efi) {
 		t.Fatalf("%d bytes, %v", len(got), err)
 	}
-	if u, err := Open(bytes.NewReader(signed), int64(len(signed)), public); err != nil || u.Check(bytes.NewReader(efi[1:])) == nil {
+	if u, err := Open(bytes.NewReader(signed), int64(len(signed)), public); err != nil || u.VerifyCopy(bytes.NewReader(efi[1:])) == nil {
 		t.Errorf("a copy without its first byte is taken: %v", err)
 	}
 	stranger, _, _ := ed25519.GenerateKey(nil)
@@ -60,7 +60,7 @@ func TestKeyFile(t *testing.T) {
 	if _, err := ParseKey([]byte("no key")); err == nil {
 		t.Error("a text is taken for a key")
 	}
-	if _, err := Read(strings.NewReader("no program")); err == nil {
+	if _, err := ReadRelease(strings.NewReader("no program")); err == nil {
 		t.Error("a text is taken for an EFI file")
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 const timeFormat = "20060102150405"
 
-// Number returns a version as the image has it everywhere, for whoever compares by the
+// NormalizeVersion returns a version as the image has it everywhere, for whoever compares by the
 // [Version Format Specification]: the boot loader, and [Newer].
 //
 // The time that image/version.sh has put behind a plus comes first: v0.2.0-5-gabcdef1+20261225101440
@@ -17,14 +17,14 @@ const timeFormat = "20060102150405"
 // which comes before 0.2.0.
 //
 // [Version Format Specification]: https://uapi-group.org/specifications/specs/version_format_specification/
-func Number(version string) string {
+func NormalizeVersion(version string) string {
 	version = strings.TrimPrefix(version, "v")
 	if at := strings.LastIndexByte(version, '+'); at >= 0 && len(version)-at > len(timeFormat) {
 		name, time := version[:at], version[at+1:]
 		if !strings.Contains(name, ".") || !digit(name[0]) || strings.ContainsAny(name, "+/") || strings.Contains(name, "-g") || strings.HasSuffix(name, "-dirty") {
 			return time
 		}
-		return time + "-" + Number(name)
+		return time + "-" + NormalizeVersion(name)
 	}
 	release, rest, more := strings.Cut(version, "-")
 	if more && rest != "dirty" && rest != "" && letter(rest[0]) {
@@ -33,11 +33,11 @@ func Number(version string) string {
 	return version
 }
 
-// Newer says whether version a comes after b. Without a time, 0.2.0-5-gabcdef1
+// IsNewer says whether version a comes after b. Without a time, 0.2.0-5-gabcdef1
 // is the fifth change after 0.2.0, whichever that is.
-func Newer(a, b string) bool {
-	a, _, _ = strings.Cut(Number(a), "-g")
-	b, _, _ = strings.Cut(Number(b), "-g")
+func IsNewer(a, b string) bool {
+	a, _, _ = strings.Cut(NormalizeVersion(a), "-g")
+	b, _, _ = strings.Cut(NormalizeVersion(b), "-g")
 	return compare(a, b) > 0
 }
 

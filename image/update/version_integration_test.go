@@ -12,7 +12,7 @@ import (
 // TestNewerAsSystemd: the boot loader chooses among our versions as we do.
 func TestNewerAsSystemd(t *testing.T) {
 	for i := range len(order) - 1 {
-		older, newer := Number(order[i]), Number(order[i+1])
+		older, newer := NormalizeVersion(order[i]), NormalizeVersion(order[i+1])
 		if !sorted(t, newer, older) || sorted(t, older, newer) {
 			t.Errorf("the boot loader does not take %s for newer than %s", newer, older)
 		}

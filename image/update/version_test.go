@@ -9,7 +9,7 @@ func TestNumber(t *testing.T) {
 		"v0.2.0-rc1+20261225101440": "20261225101440-0.2.0~rc1", "20261225101440-0.2.0~rc1": "20261225101440-0.2.0~rc1",
 		"v0.2.0-5-gabcdef1+20261225101440": "20261225101440", "1234567+20261225101440.1": "20261225101440.1", "v0.2.0-dirty+20261225101440.0.9": "20261225101440.0.9",
 	} {
-		if got := Number(tag); got != want {
+		if got := NormalizeVersion(tag); got != want {
 			t.Errorf("%s is %s in the image, not %s", tag, got, want)
 		}
 	}
@@ -26,12 +26,12 @@ var order = []string{
 func TestNewer(t *testing.T) {
 	for i, a := range order {
 		for j, b := range order {
-			if Newer(a, b) != (i > j) {
+			if IsNewer(a, b) != (i > j) {
 				t.Errorf("Newer(%s, %s) = %v", a, b, i <= j)
 			}
 		}
 	}
-	if Newer("0.1.0-5-gaaaaaaa", "0.1.0-5-gbbbbbbb") {
+	if IsNewer("0.1.0-5-gaaaaaaa", "0.1.0-5-gbbbbbbb") {
 		t.Error("the hash of a commit makes a version newer")
 	}
 }

@@ -134,13 +134,13 @@ func each(text, run string) func(nodes []string) []api.Remedy {
 func finish(heard []ReceivedReport) []api.Remedy {
 	newest := ""
 	for i := range heard {
-		if v := heard[i].Version; newest == "" || update.Newer(v, newest) {
+		if v := heard[i].Version; newest == "" || update.IsNewer(v, newest) {
 			newest = v
 		}
 	}
 	var out []api.Remedy
 	for i := range heard {
-		if update.Newer(newest, heard[i].Version) {
+		if update.IsNewer(newest, heard[i].Version) {
 			out = append(out, api.Remedy{Text: "install " + newest + " on " + heard[i].Node + ". New features stay disabled until all witnesses are upgraded. After the installation, restart the witness:", Host: heard[i].Node, Command: "systemctl restart witnessd"})
 		}
 	}

@@ -73,7 +73,7 @@ func (a *app) upgradeAll(c *cobra.Command) action {
 		if u.raw, err = os.ReadFile(file); err != nil {
 			return err
 		}
-		r, err := release.Read(bytes.NewReader(u.raw))
+		r, err := release.ReadRelease(bytes.NewReader(u.raw))
 		if err != nil {
 			return fmt.Errorf("cannot use the update file %s: %w", file, err)
 		}
@@ -110,7 +110,7 @@ func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
 }
 
 func (u *upgrade) runs(m adminapi.WitnessInfo) bool {
-	return release.Number(m.Version) == u.version
+	return release.NormalizeVersion(m.Version) == u.version
 }
 
 func (u *upgrade) look(ctx context.Context) (*adminapi.StatusBody, error) {

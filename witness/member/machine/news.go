@@ -47,7 +47,7 @@ func (v *EventReporter) tell(ctx context.Context) bool {
 	files, _ := filepath.Glob(filepath.Join(v.Dir, "*.yaml")) // the pattern is right
 	for _, file := range files {
 		raw, err := os.ReadFile(file)
-		var n update.Note
+		var n update.Event
 		if err == nil {
 			err = yaml.Unmarshal(raw, &n)
 		}

@@ -22,9 +22,9 @@ func TestVersionNews(t *testing.T) {
 	before := l.State().LastEventSeq()
 	l.Lead("")
 	v := &EventReporter{l, t.TempDir(), slog.New(slog.DiscardHandler)}
-	steps := []string{update.Installed, update.Kept, update.Returned, update.Lost, update.Refused, update.Found}
+	steps := []string{update.StepInstalled, update.StepConfirmed, update.StepRolledBack, update.StepLost, update.StepRefused, update.StepFound}
 	for i, step := range steps {
-		raw := must.Get(yaml.Marshal(update.Note{Step: step, Version: "2", Before: "1", By: "anna"}))(t)
+		raw := must.Get(yaml.Marshal(update.Event{Step: step, Version: "2", Before: "1", By: "anna"}))(t)
 		must.Write(t, filepath.Join(v.Dir, string(rune('a'+i))+".yaml"), raw)
 	}
 	left := func() int { return len(must.Get(os.ReadDir(v.Dir))(t)) }
