@@ -102,7 +102,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 			subject = " for pool " + c.Pool
 		}
 	case alert.Acknowledge:
-		if a := s.Alerts.Alert(c.Alert); a != nil && !a.Heeded() {
+		if a := s.Alerts.Alert(c.Alert); a != nil && !a.IsAcknowledged() {
 			return "", false
 		}
 	case drill.Begin, drill.Skip, drill.AddNote:

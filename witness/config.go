@@ -158,8 +158,8 @@ func (c *Config) Collector(name string) *audit.Collector {
 }
 
 // AlertConfig returns what is declared about alerts.
-func (c *Config) AlertConfig() alert.Declared {
-	return alert.Declared{Policy: c.Alerts, Receivers: c.Receivers, Checks: c.Checks}
+func (c *Config) AlertConfig() alert.Config {
+	return alert.Config{Policy: c.Alerts, Receivers: c.Receivers, Checks: c.Checks}
 }
 
 // HasReceivers says whether anybody is told of alerts.
@@ -185,12 +185,12 @@ func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 			}
 		}
 		for i := range c.Receivers {
-			if !yield(c.Receivers[i].Place(), c.Receivers[i].Settings) {
+			if !yield(c.Receivers[i].SecretScope(), c.Receivers[i].Settings) {
 				return
 			}
 		}
 		for i := range c.Checks {
-			if !yield(c.Checks[i].Place(), c.Checks[i].Settings) {
+			if !yield(c.Checks[i].SecretScope(), c.Checks[i].Settings) {
 				return
 			}
 		}
@@ -211,10 +211,10 @@ func (c Config) WithSettings(change func(place string, settings map[string]strin
 	}
 	c.Receivers, c.Checks = slices.Clone(c.Receivers), slices.Clone(c.Checks)
 	for i := range c.Receivers {
-		c.Receivers[i].Settings = change(c.Receivers[i].Place(), c.Receivers[i].Settings)
+		c.Receivers[i].Settings = change(c.Receivers[i].SecretScope(), c.Receivers[i].Settings)
 	}
 	for i := range c.Checks {
-		c.Checks[i].Settings = change(c.Checks[i].Place(), c.Checks[i].Settings)
+		c.Checks[i].Settings = change(c.Checks[i].SecretScope(), c.Checks[i].Settings)
 	}
 	return c
 }

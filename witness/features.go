@@ -147,5 +147,5 @@ func (tx *applier) trail() audit.Tx    { return audit.Tx{Tx: &tx.Tx, State: &tx.
 func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Drills} }
 
 func (tx *applier) alerts() alert.Tx {
-	return alert.Tx{Tx: &tx.Tx, Board: &tx.State.Alerts, Drills: tx.drills()}
+	return alert.Tx{Tx: &tx.Tx, Alerts: &tx.State.Alerts, Drills: tx.drills()}
 }

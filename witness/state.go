@@ -35,7 +35,7 @@ type State struct {
 	audit.Trail
 	recovery.Book
 	Drills drill.Diary
-	Alerts alert.Board
+	Alerts alert.State
 
 	Config *Config
 

@@ -130,7 +130,7 @@ func openLeases(t *testing.T) (*rig, []fault) {
 				r.boot(m)
 			}
 		}},
-		{name: "a site is lost", kind: alert.SiteLost, says: "mail", bring: func() func() {
+		{name: "a site is lost", kind: alert.SiteDown, says: "mail", bring: func() func() {
 			m, _ := r.roles(nil)
 			neighbour, w := r.members[m.site+1], r.Nodes[m.site-1]
 			for _, h := range []*lab.Host{m.host, neighbour.host, w.Host} {
@@ -142,13 +142,13 @@ func openLeases(t *testing.T) (*rig, []fault) {
 				r.boot(m, neighbour)
 			}
 		}},
-		{name: "the standby is lost, and the leader dies before the end", kind: alert.Unprotected, with: alert.WitnessLost, bring: func() func() {
+		{name: "the standby is lost, and the leader dies before the end", kind: alert.Unprotected, with: alert.WitnessDown, bring: func() func() {
 			mend := r.loseStandby()
 			return func() {
 				leader := r.WaitLeader(t)
 				leader.Kill()
 				mend()
-				r.wait(t, "resolved", alert.WitnessLost)
+				r.wait(t, "resolved", alert.WitnessDown)
 				r.Start(t, leader)
 			}
 		}},

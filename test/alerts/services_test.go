@@ -62,7 +62,7 @@ func openServices(t *testing.T) (*rig, []fault) {
 				serve(t, app, ":80", fine)
 			}
 		}},
-		{name: "one witness does not reach a service", kind: alert.CheckPath, says: "w2", bring: func() func() {
+		{name: "one witness does not reach a service", kind: alert.CheckPartlyFailing, says: "w2", bring: func() func() {
 			l.Cut(t, portal, r.Nodes[1].Host)
 			return func() { l.Heal(t, portal) }
 		}},
@@ -70,11 +70,11 @@ func openServices(t *testing.T) (*rig, []fault) {
 			certify("3")
 			return func() { certify("365") }
 		}},
-		{name: "the certificate of a client is near its end", kind: alert.Certificate, says: "patroni", known: "certificate-expiring", bring: func() func() {
+		{name: "the certificate of a client is near its end", kind: alert.CertificateExpiring, says: "patroni", known: "certificate-expiring", bring: func() func() {
 			r.Ctl(t, "cert", "issue", "patroni", "--ttl", "20s", "--out", t.TempDir())
 			return func() { r.Issue(t, "patroni") }
 		}},
-		{name: "a receiver does not answer", kind: alert.Undeliverable, says: "chat", with: alert.PoolDegraded, bring: func() func() {
+		{name: "a receiver does not answer", kind: alert.ReceiverFailing, says: "chat", with: alert.PoolDegraded, bring: func() func() {
 			r.Apply(t, fmt.Sprintf(`receivers: [{name: chat, driver: webhook, settings: {url: "http://%s:8000/"}}]`, app.IP()))
 			mend := loseNorth() // only a message finds that out
 			return func() {

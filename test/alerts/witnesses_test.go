@@ -40,19 +40,19 @@ func openWitnesses(t *testing.T) (*rig, []fault) {
 			kill(r.WaitLeader(t))()
 			return nil
 		}},
-		{name: "a follower is killed", kind: alert.WitnessLost, sample: true, bring: func() func() { return kill(r.follower(t)) }},
-		{name: "the leader is killed", kind: alert.WitnessLost, bring: func() func() { return kill(r.WaitLeader(t)) }},
-		{name: "the leader hangs", kind: alert.WitnessLost, bring: func() func() {
+		{name: "a follower is killed", kind: alert.WitnessDown, sample: true, bring: func() func() { return kill(r.follower(t)) }},
+		{name: "the leader is killed", kind: alert.WitnessDown, bring: func() func() { return kill(r.WaitLeader(t)) }},
+		{name: "the leader hangs", kind: alert.WitnessDown, bring: func() func() {
 			n := r.WaitLeader(t)
 			n.Signal(syscall.SIGSTOP)
 			return func() { n.Signal(syscall.SIGCONT) }
 		}},
-		{name: "a witness is cut off from everybody", kind: alert.WitnessLost, bring: func() func() {
+		{name: "a witness is cut off from everybody", kind: alert.WitnessDown, bring: func() func() {
 			n := r.follower(t)
 			l.Isolate(t, n.Host)
 			return func() { l.Heal(t, n.Host) }
 		}},
-		{name: "a witness is cut off from the others, and reaches the pager", kind: alert.WitnessLost, bring: func() func() {
+		{name: "a witness is cut off from the others, and reaches the pager", kind: alert.WitnessDown, bring: func() func() {
 			n := r.follower(t)
 			l.Split(t, []*lab.Host{n.Host}, lab.Map(r.Others(n), func(n *lab.Node) *lab.Host { return n.Host }))
 			return func() { l.Heal(t, n.Host) }

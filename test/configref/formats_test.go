@@ -140,7 +140,7 @@ func clusterDefaults(keys map[string]*key) map[string]any {
 	backup := &witness.BackupSpec{}
 	stepTimeout := func(kind string) time.Duration { return (&recovery.StepSpec{Kind: kind}).Limit() }
 	drillTimeout := func(kind string) time.Duration { return (&drill.Spec{Kind: kind}).Limit() }
-	checkInterval := func(driver string) time.Duration { return (&alert.Check{Driver: driver}).Period() }
+	checkInterval := func(driver string) time.Duration { return (&alert.Check{Driver: driver}).EffectiveInterval() }
 	return map[string]any{
 		"backup.interval":              shortDuration(backup.EffectiveInterval()),
 		"backup.keep":                  backup.EffectiveKeep(),

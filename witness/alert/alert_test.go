@@ -18,7 +18,7 @@ import (
 // world is a leader that looks every few seconds, and whose messages all arrive.
 type world struct {
 	t *testing.T
-	alert.Declared
+	alert.Config
 	s       *witness.State
 	tracker alert.Tracker
 	now     entry.Time
@@ -47,14 +47,14 @@ func (w *world) do(cmd entry.Command) {
 func (w *world) hold(d time.Duration, conditions ...alert.Condition) *world {
 	for end := w.now.Add(d); w.now < end; {
 		w.now = w.now.Add(w.step)
-		v := alert.View{Board: &w.s.Alerts, Declared: w.Declared, Now: w.now, Wall: monday.Add(w.now.Sub(0))}
-		w.tracker.Look(v, conditions)
-		for _, r := range w.tracker.Due(v) {
+		v := alert.View{State: &w.s.Alerts, Config: w.Config, Now: w.now, Wall: monday.Add(w.now.Sub(0))}
+		w.tracker.Observe(v, conditions)
+		for _, r := range w.tracker.DueRevisions(v) {
 			w.do(r)
 			a := w.s.Alerts.Alert(cmp.Or(r.ID, w.s.Index))
-			for _, to := range r.To {
-				w.do(alert.Delivered{Alert: a.ID, Notice: a.Notice, Receiver: to, Via: "w1"})
-				w.told = append(w.told, fmt.Sprint(to, " ", a.Why, " ", a.Root, " ", a.Severity))
+			for _, to := range r.Receivers {
+				w.do(alert.Delivered{Alert: a.ID, Notification: a.Notification, Receiver: to, Via: "w1"})
+				w.told = append(w.told, fmt.Sprint(to, " ", a.NotificationType, " ", a.RootCause, " ", a.Severity))
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func (w *world) ack() {
 }
 
 func of(kind, cluster string, causes ...string) alert.Condition {
-	c := alert.New(kind, cluster, "%s is %s", cluster, kind)
+	c := alert.NewCondition(kind, cluster, "%s is %s", cluster, kind)
 	c.Cluster, c.Tier, c.Causes = cluster, "gold", causes
 	return c
 }
@@ -118,13 +118,13 @@ func TestWorseIsToldThoughAcknowledged(t *testing.T) {
 	w := newWorld(t)
 	w.hold(10*second, failover).hold(5*minute, unprotected).ack()
 	w.hold(10*second, failover).says("ops raised cluster/shop warning", "ops worsened cluster/shop warning")
-	must.Equal(t, w.last().Heeded(), false)
+	must.Equal(t, w.last().IsAcknowledged(), false)
 	w.hold(second, down).hold(second, failover).says() // each election is one for a moment
 	w.hold(10*second, down).says("ops worsened cluster/shop critical")
 }
 
 func TestLouder(t *testing.T) {
-	w := newWorld(t, alert.Receiver{Name: "pager", Severity: alert.Critical})
+	w := newWorld(t, alert.Receiver{Name: "pager", MinSeverity: alert.Critical})
 	w.hold(40*minute, unprotected).elect().hold(19*minute, unprotected).says("ops raised cluster/shop warning")
 	w.hold(2*minute, unprotected).says("ops escalated cluster/shop critical", "pager escalated cluster/shop critical")
 	w.elect().hold(3*hour, unprotected).says()
@@ -138,7 +138,7 @@ func TestLouder(t *testing.T) {
 }
 
 func TestNextInLine(t *testing.T) {
-	line := []alert.Receiver{{Name: "bob", After: entry.Duration(5 * minute)}, {Name: "carl", After: entry.Duration(10 * minute)}}
+	line := []alert.Receiver{{Name: "bob", EscalationDelay: entry.Duration(5 * minute)}, {Name: "carl", EscalationDelay: entry.Duration(10 * minute)}}
 	w := newWorld(t, line...)
 	w.hold(4*minute, down).says("ops raised cluster/shop critical")
 	w.elect().hold(2*minute, down).says("bob raised cluster/shop critical")
@@ -147,9 +147,9 @@ func TestNextInLine(t *testing.T) {
 }
 
 func TestALostSiteIsOneMessage(t *testing.T) {
-	site := alert.New(alert.SiteLost, "north", "north is lost")
+	site := alert.NewCondition(alert.SiteDown, "north", "north is lost")
 	site.Site, site.Affects = "north", []string{"crm", "shop"}
-	witness := alert.New(alert.WitnessLost, "", "w1 is lost")
+	witness := alert.NewCondition(alert.WitnessDown, "", "w1 is lost")
 	witness.Causes = []string{site.Subject}
 	w := newWorld(t)
 	w.hold(20*second, witness, site).hold(10*second, witness, site, of(alert.Failover, "shop", site.Subject), of(alert.Unprotected, "crm", site.Subject))
@@ -176,11 +176,11 @@ func TestManyAreOne(t *testing.T) {
 
 func TestHeldBack(t *testing.T) {
 	held := unprotected
-	held.Held = "a plan runs"
+	held.SuppressedBy = "a plan runs"
 	w := newWorld(t)
 	w.hold(10*minute, held).hold(3*second, unprotected).hold(minute).says()
 
-	w.Policy.Windows = []alert.Window{{Name: "works", During: []string{"Mon 00:00-02:00"}, Tiers: []string{"gold"}}}
+	w.Policy.MaintenanceWindows = []alert.MaintenanceWindow{{Name: "works", During: []string{"Mon 00:00-02:00"}, Tiers: []string{"gold"}}}
 	w.hold(hour, down).says()
 	w.hold(hour, down).says("ops raised cluster/shop critical")
 	w.hold(10*minute, held).says() // it is not well for that
@@ -196,7 +196,7 @@ func TestSeverityByTierAndHour(t *testing.T) {
 
 // Links that are down and up for random times up to some bounds, under a leader that changes.
 func TestADayOfFlapping(t *testing.T) {
-	lost := alert.New(alert.WitnessLost, "", "w3 is lost")
+	lost := alert.NewCondition(alert.WitnessDown, "", "w3 is lost")
 	for _, most := range [][2]time.Duration{{2 * second, 20 * second}, {20 * second, 20 * second}, {minute, 5 * minute}, {10 * minute, 10 * minute}, {30 * minute, 100 * minute}} {
 		for seed := range uint64(2) {
 			w, r := newWorld(t), rand.New(rand.NewPCG(seed, 0))
@@ -207,7 +207,7 @@ func TestADayOfFlapping(t *testing.T) {
 					w.elect()
 				}
 			}
-			must.Equal(t, len(w.told) <= 3 && w.last().Flapping && w.last().Open() && w.s.Index < 20, true, most, seed, w.told, w.s.Index)
+			must.Equal(t, len(w.told) <= 3 && w.last().Flapping && w.last().IsOpen() && w.s.Index < 20, true, most, seed, w.told, w.s.Index)
 			t.Logf("down up to %s, up for up to %s: %d messages, %d entries", most[0], most[1], len(w.told), w.s.Index-1)
 			w.told = nil
 			w.hold(3 * hour).says("ops resolved witnesses warning")
@@ -237,20 +237,20 @@ func TestReview(t *testing.T) {
 	w.step = minute
 	w.hold(10*minute, down).hold(3*hour).hold(20*minute, down).hold(3*hour).hold(10*minute, of(alert.ClusterDown, "crm")).ack()
 	april := time.Date(2027, 4, 1, 9, 0, 0, 0, time.UTC)
-	must.Equal(t, w.s.Alerts.Monthly(april)[0].Text, "no operator acknowledged 2 of the 3 alerts in 2027-03. Unacknowledged alerts: cluster/shop (2 times)")
-	must.Equal(t, len(w.s.Alerts.Monthly(april.AddDate(0, 0, 9)))+len(w.s.Alerts.Monthly(april.AddDate(0, 1, 0))), 0)
+	must.Equal(t, w.s.Alerts.MonthlyReviewConditions(april)[0].Text, "no operator acknowledged 2 of the 3 alerts in 2027-03. Unacknowledged alerts: cluster/shop (2 times)")
+	must.Equal(t, len(w.s.Alerts.MonthlyReviewConditions(april.AddDate(0, 0, 9)))+len(w.s.Alerts.MonthlyReviewConditions(april.AddDate(0, 1, 0))), 0)
 }
 
 func TestAllFaultsAtOnce(t *testing.T) {
 	cfg := witness.Config{
 		Alerts: alert.Policy{
-			URL: "witness:8443", FlapWindow: -1, Windows: []alert.Window{{Name: "w", Kinds: []string{"fire"}}},
+			ExternalURL: "witness:8443", FlapWindow: -1, MaintenanceWindows: []alert.MaintenanceWindow{{Name: "w", Kinds: []string{"fire"}}},
 			Severities: []alert.SeverityRule{{Tiers: []string{"gold"}, During: []string{"Monday"}, Severity: "page"}},
 		},
 		Receivers: []alert.Receiver{{Name: "a", Driver: "opsgenie", Clusters: []string{"shop"}}},
 	}
 	memlog.Faults(t, cfg, "alerts.external_url", "alerts.flap_window", "has no times", `tier "gold"`, "during[0]", `"page"`, `"opsgenie"`, `cluster "shop"`)
-	must.Contain(t, fmt.Sprint(alert.Unknown(cfg.AlertConfig())), `unknown alert kind "fire"`)
+	must.Contain(t, fmt.Sprint(alert.UnknownKinds(cfg.AlertConfig())), `unknown alert kind "fire"`)
 }
 
 func TestFlappingHidesNoOutageOfWhatWasNeverWell(t *testing.T) {
@@ -260,7 +260,7 @@ func TestFlappingHidesNoOutageOfWhatWasNeverWell(t *testing.T) {
 }
 
 func TestOneOutageHidesNoOther(t *testing.T) {
-	site := alert.New(alert.SiteLost, "north", "north is lost")
+	site := alert.NewCondition(alert.SiteDown, "north", "north is lost")
 	all := []alert.Condition{site, of(alert.ClusterDown, "shop", site.Subject), of(alert.Degraded, "crm", site.Subject)}
 	w := newWorld(t)
 	w.hold(hour, all...).ack()
@@ -290,7 +290,7 @@ func TestAnAlertOutlastsItsReceivers(t *testing.T) {
 }
 
 func TestTenThousandInOneAlert(t *testing.T) {
-	all := []alert.Condition{alert.New(alert.SiteLost, "north", "north is lost")}
+	all := []alert.Condition{alert.NewCondition(alert.SiteDown, "north", "north is lost")}
 	for i := range 10000 {
 		c := of(alert.Unprotected, fmt.Sprint("c", i), all[0].Subject)
 		all = append(all, c)
@@ -300,11 +300,11 @@ func TestTenThousandInOneAlert(t *testing.T) {
 	began := time.Now()
 	w.hold(2*second, all...)
 	t.Logf("%s for a look", time.Since(began)/2)
-	must.Equal(t, len(w.last().Clusters)+len(w.last().Lead().Affects), 10000, "each is kept once")
+	must.Equal(t, len(w.last().Clusters)+len(w.last().WorstCondition().Affects), 10000, "each is kept once")
 }
 
 func TestAFailoverIsNamedBeforeWhatFailsWithIt(t *testing.T) {
-	check := alert.New(alert.CheckFailing, "write", "it fails")
+	check := alert.NewCondition(alert.CheckFailing, "write", "it fails")
 	check.Causes = []string{failover.Subject}
 	w := newWorld(t)
 	w.hold(20*second, of(alert.Suspect, "shop"), check).hold(10*second, failover, check).hold(minute, unprotected, check).says("ops raised cluster/shop critical")

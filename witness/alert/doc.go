@@ -2,5 +2,5 @@
 // package condition does the first, package send the second. Nothing that decides a failover reads it.
 //
 // A [Condition] is one thing that is wrong now, of a row of [Kinds]. A [Tracker] watches them come and go, and concludes
-// an [Alert] for each cause; the [Board] keeps those in the log, with who was told. Start at [Tracker.Due]. docs/guides/alerts.md is the page.
+// an [Alert] for each cause; the [Board] keeps those in the log, with who was told. Start at [Tracker.DueRevisions]. docs/guides/alerts.md is the page.
 package alert

@@ -25,20 +25,20 @@ const (
 	revisions = 10 * time.Second // between two that are news to nobody
 	outage    = 5 * time.Minute  // see staysDown
 	flaps     = 3                // returns of an open alert that make it flapping
-	reminders = 4                // times Policy.LouderAfter between two
+	reminders = 4                // times Policy.EscalateAfter between two
 )
 
-// Follow says that this witness does not lead: it has not seen all that a leader sees.
-func (t *Tracker) Follow() { t.watched = nil }
+// ResetLeaderState says that this witness does not lead: it has not seen all that a leader sees.
+func (t *Tracker) ResetLeaderState() { t.watched = nil }
 
-// Due returns the revisions that the board lacks after the last [Tracker.Look]; none while nothing changes. One that is
+// DueRevisions returns the revisions that the board lacks after the last [Tracker.Observe]; none while nothing changes. One that is
 // not taken is made again. Without a receiver no alert is raised.
-func (t *Tracker) Due(v View) (out []Revise) {
-	if len(v.Receivers) == 0 && v.Board.open.Len() == 0 { // to sort thousands of conditions is not free
+func (t *Tracker) DueRevisions(v View) (out []Revision) {
+	if len(v.Receivers) == 0 && v.State.open.Len() == 0 { // to sort thousands of conditions is not free
 		return nil
 	}
 	groups, watched := t.groups(v), map[uint64]*watch{}
-	for root, a := range v.Board.Open() {
+	for root, a := range v.State.OpenAlerts() {
 		w := cmp.Or(t.watched[a.ID], &watch{first: v.Now, last: v.Now, atRank: v.Now, revised: v.Now})
 		if t.watched != nil && t.watched[a.ID] == nil { // raised by this leader
 			w.first = w.first.Add(-settle)
@@ -52,11 +52,11 @@ func (t *Tracker) Due(v View) (out []Revise) {
 	t.watched = watched
 	for _, root := range slices.Sorted(maps.Keys(groups)) {
 		if g := groups[root]; len(g.proven) > 0 && len(v.Receivers) > 0 {
-			r := Revise{Verdict: g.verdict(Verdict{Root: root}), Why: Raised}
-			last, _ := v.Board.last.Get(root)
-			r.Flapping = g.blinks || last != nil && v.Now.Sub(last.Begun) < v.Policy.flapWindow()
-			r.Flapping = r.Flapping && r.Worst[0].Kind != PagerDrill
-			r.To = v.takers(&Alert{Waits: v.Now}, &r)
+			r := Revision{Assessment: g.verdict(Assessment{RootCause: root}), NotificationType: NotificationRaised}
+			last, _ := v.State.last.Get(root)
+			r.Flapping = g.blinks || last != nil && v.Now.Sub(last.PhaseStartedAt) < v.Policy.flapWindow()
+			r.Flapping = r.Flapping && r.Conditions[0].Kind != AlertDrill
+			r.Receivers = v.takers(&Alert{AwaitingAckSince: v.Now}, &r)
 			out = append(out, r)
 		}
 	}
@@ -64,8 +64,8 @@ func (t *Tracker) Due(v View) (out []Revise) {
 }
 
 // revise returns what is to be said of an open alert, of which g holds now; g may be nil.
-func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
-	r := Revise{ID: a.ID, Version: a.Version, Verdict: a.Verdict}
+func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revision, bool) {
+	r := Revision{ID: a.ID, Version: a.Version, Assessment: a.Assessment}
 	if g == nil {
 		w.gone = true
 		if v.Now.Sub(w.last) < v.quiet(a) || v.Now.Sub(w.first) < settle {
@@ -73,10 +73,10 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 		}
 		for _, d := range a.Deliveries {
 			if slices.ContainsFunc(v.Receivers, func(to Receiver) bool { return to.Name == d.Receiver }) {
-				r.To = append(r.To, d.Receiver)
+				r.Receivers = append(r.Receivers, d.Receiver)
 			}
 		}
-		r.Why = Resolved
+		r.NotificationType = NotificationResolved
 		return r, true
 	}
 	if w.gone {
@@ -85,7 +85,7 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	w.last, w.gone = v.Now, false
 	louder := t.louden(v, a, g)
 	if len(g.proven) > 0 {
-		r.Verdict = g.verdict(a.Verdict)
+		r.Assessment = g.verdict(a.Assessment)
 	}
 	if len(g.proven) > 0 && r.Rank >= a.Rank {
 		w.atRank = v.Now
@@ -94,20 +94,20 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	}
 	switch {
 	case r.Rank > a.Rank:
-		r.Why = textutil.Either(louder[r.Worst[0].Subject], Louder, Worse)
-	case a.Flapping && t.staysDown(v, a, g), v.Now.Sub(a.Begun) >= stormWindow && (g.storm || !a.Flapping && spreads(a.Worst, r.Worst)):
-		r.Why = Worse
+		r.NotificationType = textutil.Either(louder[r.Conditions[0].Subject], NotificationEscalated, NotificationWorsened)
+	case a.Flapping && t.staysDown(v, a, g), v.Now.Sub(a.PhaseStartedAt) >= stormWindow && (g.storm || !a.Flapping && spreads(a.Conditions, r.Conditions)):
+		r.NotificationType = NotificationWorsened
 	case !a.Flapping && (w.returns >= flaps || g.blinks):
-		r.Why, r.Flapping = Flapping, true
-	case len(louder) > 0 && !a.Heeded() && v.Now.Sub(a.At) >= reminders*v.Policy.louderAfter():
-		r.Why = Reminder
+		r.NotificationType, r.Flapping = NotificationFlapping, true
+	case len(louder) > 0 && !a.IsAcknowledged() && v.Now.Sub(a.LastNotifiedAt) >= reminders*v.Policy.louderAfter():
+		r.NotificationType = NotificationReminder
 	}
-	if len(g.proven) > 0 || r.Why != "" {
-		r.To = v.takers(a, &r)
+	if len(g.proven) > 0 || r.NotificationType != "" {
+		r.Receivers = v.takers(a, &r)
 	}
-	same := slices.EqualFunc(r.Worst, a.Worst, func(x, y Condition) bool { return x.Subject == y.Subject && x.Kind == y.Kind }) && r.Rank == a.Rank
+	same := slices.EqualFunc(r.Conditions, a.Conditions, func(x, y Condition) bool { return x.Subject == y.Subject && x.Kind == y.Kind }) && r.Rank == a.Rank
 	joined := len(r.Subjects) > len(a.Subjects)
-	return r, r.Why != "" || len(r.To) > 0 || joined && len(r.Subjects) <= maxWorst || (joined || !same && !a.Flapping) && v.Now.Sub(w.revised) >= revisions
+	return r, r.NotificationType != "" || len(r.Receivers) > 0 || joined && len(r.Subjects) <= maxWorst || (joined || !same && !a.Flapping) && v.Now.Sub(w.revised) >= revisions
 }
 
 // staysDown says whether an outage that began after the last stage of an alert has lasted: flapping must not hide it.
@@ -115,14 +115,14 @@ func (t *Tracker) staysDown(v View, a *Alert, g *group) bool {
 	return slices.ContainsFunc(g.proven, func(c *Condition) bool {
 		s := t.seen[c.Subject]
 		since := max(s.free, s.downSince)
-		return s.down && since > a.Begun && v.Now.Sub(since) >= outage
+		return s.down && since > a.PhaseStartedAt && v.Now.Sub(since) >= outage
 	})
 }
 
 // spreads says whether a service is down that was not before: one outage must not hide the next. Where the worst are all
 // outages, those beyond are not known.
 func spreads(before, now []Condition) bool {
-	down := func(c Condition) bool { return KindOf(c.Kind).Weight == Outage }
+	down := func(c Condition) bool { return KindOf(c.Kind).Weight == WeightOutage }
 	return (len(before) < maxWorst || !down(before[maxWorst-1])) && slices.ContainsFunc(now, func(c Condition) bool {
 		return down(c) && !slices.ContainsFunc(before, func(o Condition) bool { return o.Subject == c.Subject && down(o) })
 	})
@@ -131,7 +131,7 @@ func spreads(before, now []Condition) bool {
 // quiet returns how long all has to be well before an alert ends.
 func (v View) quiet(a *Alert) time.Duration {
 	switch {
-	case a.Test():
+	case a.IsTest():
 		return 0
 	case a.Flapping:
 		return max(v.Policy.flapWindow(), v.Policy.resolveAfter())
@@ -144,10 +144,10 @@ func (t *Tracker) louden(v View, a *Alert, g *group) (subjects map[string]bool) 
 	for i, c := range g.proven {
 		since := t.seen[c.Subject].free
 		if _, known := slices.BinarySearch(a.Subjects, c.Subject); known && !a.Flapping {
-			since = min(since, a.Begun) // it outlasts a leader
+			since = min(since, a.PhaseStartedAt) // it outlasts a leader
 		}
-		was := a.Why != Raised && slices.ContainsFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject && o.Kind == c.Kind && o.Rank() > c.Rank() })
-		if !KindOf(c.Kind).Louder || !was && (a.Heeded() || v.Now.Sub(since) < v.Policy.louderAfter()) {
+		was := a.NotificationType != NotificationRaised && slices.ContainsFunc(a.Conditions, func(o Condition) bool { return o.Subject == c.Subject && o.Kind == c.Kind && o.Rank() > c.Rank() })
+		if !KindOf(c.Kind).Escalates || !was && (a.IsAcknowledged() || v.Now.Sub(since) < v.Policy.louderAfter()) {
 			continue
 		}
 		loud := *c
@@ -161,27 +161,27 @@ func (t *Tracker) louden(v View, a *Alert, g *group) (subjects map[string]bool) 
 }
 
 // verdict returns what is to be said of a group with something proven, after what was said before.
-func (g *group) verdict(before Verdict) Verdict {
+func (g *group) verdict(before Assessment) Assessment {
 	out := before
 	// What the witnesses have done explains the rest: it names the alert, and is as severe as the worst of that.
-	if i := slices.IndexFunc(g.proven, func(c *Condition) bool { return c.Subject == out.Root && KindOf(c.Kind).Weight == Notable }); i >= 0 {
+	if i := slices.IndexFunc(g.proven, func(c *Condition) bool { return c.Subject == out.RootCause && KindOf(c.Kind).Weight == WeightNotable }); i >= 0 {
 		cause := *g.proven[i]
 		cause.Severity = slices.MaxFunc(g.proven, func(a, b *Condition) int { return a.Rank() - b.Rank() }).Severity
 		g.proven[i] = &cause
 	}
 	slices.SortStableFunc(g.proven, func(a, b *Condition) int {
-		return cmp.Or(b.Rank()-a.Rank(), textutil.Either(a.Subject == out.Root, 0, 1)-textutil.Either(b.Subject == out.Root, 0, 1), cmp.Compare(a.Subject, b.Subject))
+		return cmp.Or(b.Rank()-a.Rank(), textutil.Either(a.Subject == out.RootCause, 0, 1)-textutil.Either(b.Subject == out.RootCause, 0, 1), cmp.Compare(a.Subject, b.Subject))
 	})
 	var clusters, tiers []string
-	out.Worst = nil
+	out.Conditions = nil
 	for _, c := range g.proven {
-		if len(out.Worst) < maxWorst {
+		if len(out.Conditions) < maxWorst {
 			kept := *c
 			kept.Affects, kept.AffectsTiers = nil, nil // the verdict has them, and they may be thousands
-			if i := slices.IndexFunc(before.Worst, func(o Condition) bool { return o.Subject == c.Subject }); i >= 0 {
-				kept.Since = min(kept.Since, before.Worst[i].Since)
+			if i := slices.IndexFunc(before.Conditions, func(o Condition) bool { return o.Subject == c.Subject }); i >= 0 {
+				kept.Since = min(kept.Since, before.Conditions[i].Since)
 			}
-			out.Worst = append(out.Worst, kept)
+			out.Conditions = append(out.Conditions, kept)
 		}
 		out.Since = min(cmp.Or(out.Since, c.Since), c.Since)
 		clusters, tiers = append(append(clusters, c.Cluster), c.Affects...), append(append(tiers, c.Tier), c.AffectsTiers...)
@@ -199,14 +199,14 @@ func union(a, b []string) []string {
 }
 
 // takers returns the receivers that are to get the newest notice of an alert after a revision, and are not owed it yet.
-func (v View) takers(a *Alert, r *Revise) (out []string) {
+func (v View) takers(a *Alert, r *Revision) (out []string) {
 	for i := range v.Receivers {
 		to := &v.Receivers[i]
-		owed := a.Delivery(to.Name).Owed
+		owed := a.Delivery(to.Name).LastDue
 		switch {
-		case r.Why == "" && owed == a.Notice:
+		case r.NotificationType == "" && owed == a.Notification:
 		case level(r.Severity) < to.least() || !matches(to.Tiers, r.Tiers...) || !matches(to.Clusters, r.Clusters...) || !during(to.During, v.Wall):
-		case owed == 0 && to.After > 0 && (a.Heeded() || v.Now.Sub(a.Waits) < time.Duration(to.After)):
+		case owed == 0 && to.EscalationDelay > 0 && (a.IsAcknowledged() || v.Now.Sub(a.AwaitingAckSince) < time.Duration(to.EscalationDelay)):
 		default:
 			out = append(out, to.Name)
 		}

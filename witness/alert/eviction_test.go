@@ -8,10 +8,10 @@ import (
 )
 
 func TestUnstableClusterDoesNotEvictTheAlertsOfOthers(t *testing.T) {
-	var b Board
+	var b State
 	addResolved := func(id uint64, cluster string) {
-		verdict := Verdict{Root: fmt.Sprint("cluster/", cluster), Clusters: []string{cluster}}
-		b.put(&Alert{ID: id, Why: Resolved, Verdict: verdict})
+		verdict := Assessment{RootCause: fmt.Sprint("cluster/", cluster), Clusters: []string{cluster}}
+		b.put(&Alert{ID: id, NotificationType: NotificationResolved, Assessment: verdict})
 		b.forget()
 	}
 	addResolved(1, "quiet")

@@ -11,25 +11,25 @@ import (
 
 // Policy declares how conditions become alerts.
 type Policy struct {
-	URL      string `json:"external_url,omitempty" yaml:"external_url,omitempty"` // at which people reach the witnesses, for links; default that of the one that sends
-	Runbooks string `json:"runbook_url,omitempty" yaml:"runbook_url,omitempty"`   // a URL in which {kind} is replaced; default those that the witnesses serve
+	ExternalURL string `json:"external_url,omitempty" yaml:"external_url,omitempty"` // at which people reach the witnesses, for links; default that of the one that sends
+	RunbookURL  string `json:"runbook_url,omitempty" yaml:"runbook_url,omitempty"`   // a URL in which {kind} is replaced; default those that the witnesses serve
 
-	ResolveAfter entry.Duration `json:"resolve_after,omitempty" yaml:"resolve_after,omitempty"`   // all is well for so long before an alert ends; default 1m
-	FlapWindow   entry.Duration `json:"flap_window,omitempty" yaml:"flap_window,omitempty"`       // what comes back within it flaps, and ends only after as long; default 2h
-	LouderAfter  entry.Duration `json:"escalate_after,omitempty" yaml:"escalate_after,omitempty"` // see [Kind.Louder]; default 1h
+	ResolveAfter  entry.Duration `json:"resolve_after,omitempty" yaml:"resolve_after,omitempty"`   // all is well for so long before an alert ends; default 1m
+	FlapWindow    entry.Duration `json:"flap_window,omitempty" yaml:"flap_window,omitempty"`       // what comes back within it flaps, and ends only after as long; default 2h
+	EscalateAfter entry.Duration `json:"escalate_after,omitempty" yaml:"escalate_after,omitempty"` // see [Kind.Escalates]; default 1h
 
-	Severities []SeverityRule `json:"severities,omitempty" yaml:"severities,omitempty"` // the first that matches counts
-	Windows    []Window       `json:"maintenance_windows,omitempty" yaml:"maintenance_windows,omitempty"`
+	Severities         []SeverityRule      `json:"severities,omitempty" yaml:"severities,omitempty"` // the first that matches counts
+	MaintenanceWindows []MaintenanceWindow `json:"maintenance_windows,omitempty" yaml:"maintenance_windows,omitempty"`
 }
 
 // IsZero says whether nothing is declared.
 func (p Policy) IsZero() bool {
-	return p.URL+p.Runbooks == "" && p.ResolveAfter == 0 && p.FlapWindow == 0 && p.LouderAfter == 0 && len(p.Severities)+len(p.Windows) == 0
+	return p.ExternalURL+p.RunbookURL == "" && p.ResolveAfter == 0 && p.FlapWindow == 0 && p.EscalateAfter == 0 && len(p.Severities)+len(p.MaintenanceWindows) == 0
 }
 
 func (p *Policy) resolveAfter() time.Duration { return orDefault(p.ResolveAfter, time.Minute) }
 func (p *Policy) flapWindow() time.Duration   { return orDefault(p.FlapWindow, 2*time.Hour) }
-func (p *Policy) louderAfter() time.Duration  { return orDefault(p.LouderAfter, time.Hour) }
+func (p *Policy) louderAfter() time.Duration  { return orDefault(p.EscalateAfter, time.Hour) }
 
 func orDefault(d entry.Duration, usual time.Duration) time.Duration {
 	return min(cmp.Or(time.Duration(d), usual), entry.Forever)
@@ -44,8 +44,8 @@ type SeverityRule struct {
 	Severity string   `json:"severity" yaml:"severity"`
 }
 
-// Window declares times in which nobody is told of the conditions that it matches. What outlasts it is told at its end.
-type Window struct {
+// MaintenanceWindow declares times in which nobody is told of the conditions that it matches. What outlasts it is told at its end.
+type MaintenanceWindow struct {
 	Name     string   `json:"name" yaml:"name"`
 	During   []string `json:"during" yaml:"during"`
 	Kinds    []string `json:"kinds,omitempty" yaml:"kinds,omitempty"`
@@ -59,17 +59,17 @@ type Receiver struct {
 	Driver   string            `json:"driver" yaml:"driver"`
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 
-	Severity string         `json:"min_severity,omitempty" yaml:"min_severity,omitempty"` // at least; default warning
-	Tiers    []string       `json:"tiers,omitempty" yaml:"tiers,omitempty"`
-	Clusters []string       `json:"clusters,omitempty" yaml:"clusters,omitempty"`
-	During   []string       `json:"during,omitempty" yaml:"during,omitempty"`                               // what is raised at other times waits for these
-	After    entry.Duration `json:"escalation_delay,omitempty" yaml:"escalation_delay,omitempty" zero:"ok"` // the next in line: only if nobody has acknowledged by then
+	MinSeverity     string         `json:"min_severity,omitempty" yaml:"min_severity,omitempty"` // at least; default warning
+	Tiers           []string       `json:"tiers,omitempty" yaml:"tiers,omitempty"`
+	Clusters        []string       `json:"clusters,omitempty" yaml:"clusters,omitempty"`
+	During          []string       `json:"during,omitempty" yaml:"during,omitempty"`                               // what is raised at other times waits for these
+	EscalationDelay entry.Duration `json:"escalation_delay,omitempty" yaml:"escalation_delay,omitempty" zero:"ok"` // the next in line: only if nobody has acknowledged by then
 }
 
-// Place returns what its secrets are sealed for.
-func (r *Receiver) Place() string { return "receiver " + r.Name }
+// SecretScope returns what its secrets are sealed for.
+func (r *Receiver) SecretScope() string { return "receiver " + r.Name }
 
-func (r *Receiver) least() int { return level(cmp.Or(r.Severity, Warning)) }
+func (r *Receiver) least() int { return level(cmp.Or(r.MinSeverity, Warning)) }
 
 // The drivers of receivers.
 const (
@@ -85,8 +85,8 @@ const (
 // Drivers has them all.
 var Drivers = []string{DriverAlertmanager, DriverPagerDuty, DriverSlack, DriverTeams, DriverNtfy, DriverWebhook, DriverEmail}
 
-// Declared is all that the configuration says about alerts.
-type Declared struct {
+// Config is all that the configuration says about alerts.
+type Config struct {
 	Policy    Policy
 	Receivers []Receiver
 	Checks    []Check
@@ -107,10 +107,10 @@ func during(windows []string, t time.Time) bool {
 // grader returns the function that gives a condition its severity at a wall time, and holds it back for a window.
 func (p *Policy) grader(t time.Time) func(*Condition) {
 	rules := slices.DeleteFunc(slices.Clone(p.Severities), func(r SeverityRule) bool { return !during(r.During, t) })
-	windows := slices.DeleteFunc(slices.Clone(p.Windows), func(w Window) bool { return !during(w.During, t) })
+	windows := slices.DeleteFunc(slices.Clone(p.MaintenanceWindows), func(w MaintenanceWindow) bool { return !during(w.During, t) })
 	return func(c *Condition) {
 		kind := KindOf(c.Kind)
-		c.Severity, c.Next = cmp.Or(c.Severity, kind.Severity), cmp.Or(c.Next, kind.Next)
+		c.Severity, c.IfIgnored = cmp.Or(c.Severity, kind.Severity), cmp.Or(c.IfIgnored, kind.IfIgnored)
 		for _, r := range rules {
 			if matches(r.Kinds, c.Kind) && matches(r.Tiers, c.Tier) && matches(r.Clusters, c.Cluster) {
 				c.Severity = r.Severity
@@ -119,7 +119,7 @@ func (p *Policy) grader(t time.Time) func(*Condition) {
 		}
 		for _, w := range windows {
 			if matches(w.Kinds, c.Kind) && matches(w.Tiers, c.Tier) && matches(w.Clusters, c.Cluster) {
-				c.Held = "maintenance window " + w.Name + " is active"
+				c.SuppressedBy = "maintenance window " + w.Name + " is active"
 			}
 		}
 	}

@@ -14,7 +14,7 @@ type Check struct {
 	Name     string            `json:"name" yaml:"name"`
 	Driver   string            `json:"driver" yaml:"driver"`
 	Cluster  string            `json:"cluster,omitempty" yaml:"cluster,omitempty"`   // whose service it looks at
-	Every    entry.Duration    `json:"interval,omitempty" yaml:"interval,omitempty"` // see [Check.Period]
+	Interval entry.Duration    `json:"interval,omitempty" yaml:"interval,omitempty"` // see [Check.EffectiveInterval]
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
@@ -39,15 +39,15 @@ var CheckDrivers = []string{
 // maxChecks bounds the connections that checks have open, too: each has one at a time.
 const maxChecks = 1000
 
-// Place returns what its secrets are sealed for.
-func (c *Check) Place() string { return "check " + c.Name }
+// SecretScope returns what its secrets are sealed for.
+func (c *Check) SecretScope() string { return "check " + c.Name }
 
-// Period is the time between two attempts while it passes: by default 10s, and 10m for a certificate.
-func (c *Check) Period() time.Duration {
+// EffectiveInterval is the time between two attempts while it passes: by default 10s, and 10m for a certificate.
+func (c *Check) EffectiveInterval() time.Duration {
 	if c.Driver == CheckTLS {
-		return cmp.Or(time.Duration(c.Every), 10*time.Minute)
+		return cmp.Or(time.Duration(c.Interval), 10*time.Minute)
 	}
-	return cmp.Or(time.Duration(c.Every), 10*time.Second)
+	return cmp.Or(time.Duration(c.Interval), 10*time.Second)
 }
 
 func validateChecks(v *host.Validator, checks []Check) {
@@ -57,7 +57,7 @@ func validateChecks(v *host.Validator, checks []Check) {
 		at := fmt.Sprintf("checks[%d]", i)
 		v.CheckName(v.DefinedNames("check"), at+".name", c.Name, "check")
 		oneOf(v, at+".driver", c.Driver, CheckDrivers)
-		if every := c.Period(); every < time.Second || every > 24*time.Hour {
+		if every := c.EffectiveInterval(); every < time.Second || every > 24*time.Hour {
 			v.Add(at+".interval", "the interval must be between 1s and 24h, but is %s", every)
 		}
 		switch {
@@ -79,14 +79,14 @@ type CheckResult struct {
 	OK      bool   `json:"ok"`
 	Text    string `json:"text" doc:"result or error message of the check"`
 
-	Age     float64 `json:"age" doc:"seconds since the attempt started"`
-	Took    float64 `json:"took" doc:"duration of the attempt in seconds"`
-	Failing float64 `json:"failing,omitempty" doc:"seconds for which the check has been failing continuously"`
+	Age        float64 `json:"age" doc:"seconds since the attempt started"`
+	Duration   float64 `json:"took" doc:"duration of the attempt in seconds"`
+	FailingFor float64 `json:"failing,omitempty" doc:"seconds for which the check has been failing continuously"`
 
-	Expires  int64 `json:"expires,omitempty" doc:"earliest expiry time in the certificate chain, in Unix seconds"`
-	Expiring bool  `json:"expiring,omitempty" doc:"true if a certificate expires within warn_days"`
-	BackedUp int64 `json:"backed_up,omitempty" doc:"time at which the newest backup finished, in Unix seconds"`
-	Refused  bool  `json:"refused,omitempty" doc:"true if the service rejects the credentials, or lacks the table or privileges that the check needs"`
+	Expires      int64 `json:"expires,omitempty" doc:"earliest expiry time in the certificate chain, in Unix seconds"`
+	Expiring     bool  `json:"expiring,omitempty" doc:"true if a certificate expires within warn_days"`
+	LastBackupAt int64 `json:"backed_up,omitempty" doc:"time at which the newest backup finished, in Unix seconds"`
+	Refused      bool  `json:"refused,omitempty" doc:"true if the service rejects the credentials, or lacks the table or privileges that the check needs"`
 }
 
 // CheckStatus is what the witnesses find of one check.

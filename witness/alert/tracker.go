@@ -12,8 +12,8 @@ import (
 
 // View is what alerts are concluded from.
 type View struct {
-	Board *Board
-	Declared
+	State *State
+	Config
 	Now  entry.Time // the elapsed time of the log, or any other that never steps
 	Wall time.Time  // for hours and windows
 }
@@ -46,8 +46,8 @@ const (
 	blipWindow = 15 * time.Minute
 )
 
-// Look takes all conditions that hold now. It is called about once a second, on followers too.
-func (t *Tracker) Look(v View, conditions []Condition) {
+// Observe takes all conditions that hold now. It is called about once a second, on followers too.
+func (t *Tracker) Observe(v View, conditions []Condition) {
 	if t.seen == nil {
 		t.seen = map[string]*sighting{}
 	}
@@ -61,10 +61,10 @@ func (t *Tracker) Look(v View, conditions []Condition) {
 			s.since, s.free, s.wall, s.there = v.Now, v.Now, v.Wall.UnixMilli(), true
 			s.comings = append(s.comings[max(0, len(s.comings)-blips+1):], v.Now)
 		}
-		if c.Held != "" { // what a plan leaves behind has its whole time to go away
+		if c.SuppressedBy != "" { // what a plan leaves behind has its whole time to go away
 			s.free, s.comings = v.Now, nil
 		}
-		if KindOf(c.Kind).Weight == Outage {
+		if KindOf(c.Kind).Weight == WeightOutage {
 			s.downSince, s.downLast, s.down = textutil.Either(s.down, s.downSince, v.Now), v.Now, true
 		}
 		s.last, c.Since = v.Now, s.wall
@@ -90,9 +90,9 @@ func (t *Tracker) sighting(i int, subject string) *sighting {
 	return t.order[i]
 }
 
-// Describe adds to conditions how severe they are, since when they hold, and which alert they belong to.
-func (t *Tracker) Describe(v View, conditions []Condition) {
-	grade, owners := v.Policy.grader(v.Wall), v.Board.owners()
+// Annotate adds to conditions how severe they are, since when they hold, and which alert they belong to.
+func (t *Tracker) Annotate(v View, conditions []Condition) {
+	grade, owners := v.Policy.grader(v.Wall), v.State.owners()
 	for i := range conditions {
 		c := &conditions[i]
 		grade(c)
@@ -102,17 +102,17 @@ func (t *Tracker) Describe(v View, conditions []Condition) {
 		}
 		if a := owners[c.Subject]; a != nil {
 			c.Alert = a.ID
-			if j := slices.IndexFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject }); j >= 0 {
-				c.Since = min(c.Since, a.Worst[j].Since) // this witness may have been started since
+			if j := slices.IndexFunc(a.Conditions, func(o Condition) bool { return o.Subject == c.Subject }); j >= 0 {
+				c.Since = min(c.Since, a.Conditions[j].Since) // this witness may have been started since
 			}
 		}
 	}
 }
 
 // owners returns the open alerts by the subjects that belong to them.
-func (b *Board) owners() map[string]*Alert {
+func (b *State) owners() map[string]*Alert {
 	out := map[string]*Alert{}
-	for root, a := range b.Open() {
+	for root, a := range b.OpenAlerts() {
 		out[root] = a
 		for _, subject := range a.Subjects {
 			out[subject] = a
@@ -147,12 +147,12 @@ func (t *Tracker) groups(v View) map[string]*group {
 		floor = min(floor, v.Receivers[i].least())
 	}
 	floor = min(floor, level(Warning))
-	owners, wrong, proven := v.Board.owners(), map[string]*Condition{}, map[string]bool{}
-	tellable := func(c *Condition) bool { return c.Held == "" && level(c.Severity) >= floor }
+	owners, wrong, proven := v.State.owners(), map[string]*Condition{}, map[string]bool{}
+	tellable := func(c *Condition) bool { return c.SuppressedBy == "" && level(c.Severity) >= floor }
 	isProven := func(c *Condition) bool {
 		s, kind := t.seen[c.Subject], KindOf(c.Kind)
-		since := textutil.Either(kind.Weight == Outage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
-		return tellable(c) && (v.Now.Sub(since) >= kind.For || s.blinks(v))
+		since := textutil.Either(kind.Weight == WeightOutage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
+		return tellable(c) && (v.Now.Sub(since) >= kind.NotifyAfter || s.blinks(v))
 	}
 	for i := range t.present {
 		if c := &t.present[i]; tellable(c) {
@@ -163,7 +163,7 @@ func (t *Tracker) groups(v View) map[string]*group {
 	rootOf := func(c *Condition) string {
 		for range 4 { // causes of causes
 			if a := owners[c.Subject]; a != nil {
-				return a.Root
+				return a.RootCause
 			}
 			i := slices.IndexFunc(c.Causes, func(cause string) bool { return wrong[cause] != nil })
 			if i < 0 {
@@ -200,13 +200,13 @@ func (v View) mergeStorms(groups map[string]*group, owners map[string]*Alert) {
 		}
 	}
 	lately := map[string]int{}
-	for root, a := range v.Board.Open() {
-		if many := "many/" + a.Stages[0].Kind; v.Now.Sub(a.Begun) < stormWindow {
+	for root, a := range v.State.OpenAlerts() {
+		if many := "many/" + a.Stages[0].Kind; v.Now.Sub(a.PhaseStartedAt) < stormWindow {
 			lately[many] += textutil.Either(root == many, storm, 1)
 		}
 	}
 	for many, roots := range fresh {
-		if len(roots)+lately[many] <= storm && v.Board.open.Len() < MaxOpen {
+		if len(roots)+lately[many] <= storm && v.State.open.Len() < MaxOpen {
 			continue
 		}
 		all := cmp.Or(groups[many], &group{})

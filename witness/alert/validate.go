@@ -17,21 +17,21 @@ const (
 )
 
 // Validate checks what is declared about alerts. Clusters and tiers come before it.
-func Validate(v *host.Validator, d Declared) {
+func Validate(v *host.Validator, d Config) {
 	p := &d.Policy
-	link(v, "alerts.external_url", p.URL)
-	link(v, "alerts.runbook_url", p.Runbooks)
+	link(v, "alerts.external_url", p.ExternalURL)
+	link(v, "alerts.runbook_url", p.RunbookURL)
 	notNegative(v, "alerts.resolve_after", p.ResolveAfter)
 	notNegative(v, "alerts.flap_window", p.FlapWindow)
-	notNegative(v, "alerts.escalate_after", p.LouderAfter)
+	notNegative(v, "alerts.escalate_after", p.EscalateAfter)
 	atMost(v, "alerts.severities", len(p.Severities), maxRules)
 	for i, r := range p.Severities {
 		at := fmt.Sprintf("alerts.severities[%d]", i)
 		oneOf(v, at+".severity", r.Severity, Severities)
 		matcher(v, at, r.Tiers, r.Clusters, r.During)
 	}
-	atMost(v, "alerts.maintenance_windows", len(p.Windows), maxRules)
-	for i, w := range p.Windows {
+	atMost(v, "alerts.maintenance_windows", len(p.MaintenanceWindows), maxRules)
+	for i, w := range p.MaintenanceWindows {
 		at := fmt.Sprintf("alerts.maintenance_windows[%d]", i)
 		v.CheckName(v.DefinedNames("window"), at+".name", w.Name, "window")
 		if len(w.During) == 0 {
@@ -44,18 +44,18 @@ func Validate(v *host.Validator, d Declared) {
 		at := fmt.Sprintf("receivers[%d]", i)
 		v.CheckName(v.DefinedNames("receiver"), at+".name", r.Name, "receiver")
 		oneOf(v, at+".driver", r.Driver, Drivers)
-		if r.Severity != "" {
-			oneOf(v, at+".min_severity", r.Severity, Severities)
+		if r.MinSeverity != "" {
+			oneOf(v, at+".min_severity", r.MinSeverity, Severities)
 		}
-		notNegative(v, at+".escalation_delay", r.After)
+		notNegative(v, at+".escalation_delay", r.EscalationDelay)
 		matcher(v, at, r.Tiers, r.Clusters, r.During)
 	}
 	validateChecks(v, d.Checks)
 }
 
-// Unknown returns the alert kinds that this version does not know. [Validate] cannot check them,
+// UnknownKinds returns the alert kinds that this version does not know. [Validate] cannot check them,
 // because its result is part of the state and later versions add kinds.
-func Unknown(d Declared) (out []host.ValidationError) {
+func UnknownKinds(d Config) (out []host.ValidationError) {
 	look := func(at string, kinds []string) {
 		for j, id := range kinds {
 			if kindsByID[id] == nil {
@@ -66,7 +66,7 @@ func Unknown(d Declared) (out []host.ValidationError) {
 	for i, r := range d.Policy.Severities {
 		look(fmt.Sprintf("alerts.severities[%d]", i), r.Kinds)
 	}
-	for i, w := range d.Policy.Windows {
+	for i, w := range d.Policy.MaintenanceWindows {
 		look(fmt.Sprintf("alerts.maintenance_windows[%d]", i), w.Kinds)
 	}
 	return out

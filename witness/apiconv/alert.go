@@ -13,19 +13,19 @@ func Alert(in *alert.Alert) *api.Alert {
 	return &api.Alert{
 		ID:               in.ID,
 		Version:          in.Version,
-		RootCause:        in.Root,
+		RootCause:        in.RootCause,
 		Severity:         in.Severity,
 		Rank:             in.Rank,
 		Flapping:         in.Flapping,
-		Conditions:       Slice(in.Worst, Condition),
+		Conditions:       Slice(in.Conditions, Condition),
 		Subjects:         in.Subjects,
 		Clusters:         in.Clusters,
 		Tiers:            in.Tiers,
 		Since:            Time(in.Since),
-		RaisedAt:         Time(in.Raised),
-		ResolvedAt:       Time(in.Ended),
-		Notification:     in.Notice,
-		NotificationType: in.Why,
+		RaisedAt:         Time(in.RaisedAt),
+		ResolvedAt:       Time(in.ResolvedAt),
+		Notification:     in.Notification,
+		NotificationType: in.NotificationType,
 		Stages:           Slice(in.Stages, AlertStage),
 		Ack:              AlertAck(in.Ack),
 		Deliveries:       Slice(in.Deliveries, AlertDelivery),
@@ -45,12 +45,12 @@ func Condition(in alert.Condition) api.Condition {
 		Tier:         in.Tier,
 		Affects:      in.Affects,
 		AffectsTiers: in.AffectsTiers,
-		Severe:       in.Grave,
+		Severe:       in.Severe,
 		Text:         in.Text,
-		IfIgnored:    in.Next,
-		NextSteps:    in.Do,
+		IfIgnored:    in.IfIgnored,
+		NextSteps:    in.NextSteps,
 		Causes:       in.Causes,
-		SuppressedBy: in.Held,
+		SuppressedBy: in.SuppressedBy,
 		Severity:     in.Severity,
 		Alert:        in.Alert,
 		Since:        Time(in.Since),
@@ -65,7 +65,7 @@ func AlertStage(in alert.Stage) api.AlertStage {
 		Cluster:      in.Cluster,
 		Site:         in.Site,
 		Tier:         in.Tier,
-		Notification: in.Notice,
+		Notification: in.Notification,
 		Time:         Time(in.Wall),
 	}
 }
@@ -77,7 +77,7 @@ func AlertAck(in *alert.Ack) *api.AlertAck {
 	}
 	return &api.AlertAck{
 		Who:          Attribution(in.Who),
-		Notification: in.Notice,
+		Notification: in.Notification,
 		Time:         Time(in.Wall),
 	}
 }
@@ -86,12 +86,12 @@ func AlertAck(in *alert.Ack) *api.AlertAck {
 func AlertDelivery(in alert.Delivery) api.AlertDelivery {
 	return api.AlertDelivery{
 		Receiver:         in.Receiver,
-		LastDue:          in.Owed,
-		LastDelivered:    in.Told,
-		FirstDelivered:   in.From,
+		LastDue:          in.LastDue,
+		LastDelivered:    in.LastDelivered,
+		FirstDelivered:   in.FirstDelivered,
 		Via:              in.Via,
-		FirstDeliveredAt: Time(in.First),
-		LastDeliveredAt:  Time(in.Last),
+		FirstDeliveredAt: Time(in.FirstDeliveredAt),
+		LastDeliveredAt:  Time(in.LastDeliveredAt),
 	}
 }
 
@@ -113,12 +113,12 @@ func CheckResult(in alert.CheckResult) api.CheckResult {
 		OK:           in.OK,
 		Text:         in.Text,
 		Age:          in.Age,
-		Duration:     in.Took,
-		FailingFor:   in.Failing,
+		Duration:     in.Duration,
+		FailingFor:   in.FailingFor,
 		Expiring:     in.Expiring,
 		Refused:      in.Refused,
 		Expires:      Time(1000 * in.Expires),
-		LastBackupAt: Time(1000 * in.BackedUp),
+		LastBackupAt: Time(1000 * in.LastBackupAt),
 	}
 }
 

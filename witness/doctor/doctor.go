@@ -35,7 +35,7 @@ func RunChecks[S any](ctx context.Context, r *Result, table []Check[S], s S) {
 	for _, c := range table {
 		for _, p := range c.Run(ctx, s) {
 			k := alert.KindOf(cmp.Or(p.Kind, c.ID))
-			p.Kind, p.Subject, p.Severity, p.IfIgnored = k.ID, cmp.Or(p.Subject, k.ID), cmp.Or(p.Severity, k.Severity), cmp.Or(p.IfIgnored, k.Next)
+			p.Kind, p.Subject, p.Severity, p.IfIgnored = k.ID, cmp.Or(p.Subject, k.ID), cmp.Or(p.Severity, k.Severity), cmp.Or(p.IfIgnored, k.IfIgnored)
 			r.Problems = append(r.Problems, p)
 		}
 	}
@@ -64,7 +64,7 @@ func (r *Result) WriteText(w io.Writer) {
 			fmt.Fprintln(w, "    no action is needed now, because the witnesses handle this automatically. "+
 				"Follow the progress with `witnessctl status --watch`")
 		case len(p.NextSteps) == 0:
-			fmt.Fprintf(w, "    next step: %s\n", alert.KindOf(p.Kind).Do)
+			fmt.Fprintf(w, "    next step: %s\n", alert.KindOf(p.Kind).Steps)
 		case len(p.NextSteps) == 1 && p.NextSteps[0].Command == "":
 			fmt.Fprintf(w, "    next step: %s\n", p.NextSteps[0].Text)
 		default:

@@ -63,8 +63,8 @@ var MachineChecks = []Check[*Machine]{
 	{ID: "dns-port", Description: "the DNS port responds (checked only while the witness is running)", Run: checkDNS},
 	{ID: "peers", Description: "the other witnesses are reachable, with a round-trip time well below the heartbeat timeout", Run: checkPeers},
 	{ID: "clock", Description: "the clock is synchronized", Run: checkClock},
-	{ID: alert.Certificate, Description: "the configured certificates are not about to expire", Run: checkCertificates},
-	{ID: alert.Hardware, Description: "the power supply, temperature, disk wear, VM generation ID and configured watchdog show no problem", Run: checkHardware},
+	{ID: alert.CertificateExpiring, Description: "the configured certificates are not about to expire", Run: checkCertificates},
+	{ID: alert.WitnessHardware, Description: "the power supply, temperature, disk wear, VM generation ID and configured watchdog show no problem", Run: checkHardware},
 }
 
 func checkConfig(_ context.Context, p *Machine) []api.Condition {

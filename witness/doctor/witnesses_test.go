@@ -40,7 +40,7 @@ func TestClusterChecks(t *testing.T) {
 		RunChecks(t.Context(), &r, WitnessChecks, &c.c)
 		for _, p := range r.Problems {
 			got = append(got, p.Kind)
-			if p.Text == "" || len(p.NextSteps) == 0 || alert.KindOf(p.Kind).Means == "" {
+			if p.Text == "" || len(p.NextSteps) == 0 || alert.KindOf(p.Kind).Impact == "" {
 				t.Errorf("%s: %+v", c.name, p)
 			}
 		}

@@ -44,7 +44,7 @@ func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput)
 	out, sees := api.AlertsBody{Receivers: len(s.Config.Receivers)}, a.sees(ctx, s)
 	var alerts []*alert.Alert
 	for _, al := range s.Alerts.All() {
-		if (in.All || al.Open()) && seesAll(sees, al.Scope()) {
+		if (in.All || al.IsOpen()) && seesAll(sees, al.Scope()) {
 			alerts = append(alerts, al)
 		}
 	}

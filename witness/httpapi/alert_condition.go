@@ -46,13 +46,13 @@ func (a *API) conditions(ctx context.Context, v witness.View, healths map[string
 
 // urgency is highest for what is grave, and lowest for advice.
 func urgency(c *alert.Condition) int {
-	return textutil.Either(c.Grave, 2, textutil.Either(c.Severity == alert.Info, 0, 1))
+	return textutil.Either(c.Severe, 2, textutil.Either(c.Severity == alert.Info, 0, 1))
 }
 
 // visible says whether a condition is for a reader who does not see everything. Each depends on the witnesses.
 func visible(c *alert.Condition, sees func(cluster, host string) bool) bool {
 	switch {
-	case c.Kind == alert.Undeclared: // its scope may be the name of another
+	case c.Kind == alert.ClusterNotConfigured: // its scope may be the name of another
 		return false
 	case c.Host != "" && c.Subject == alert.Subject(alert.Unfenceable, c.Host) && sees("", c.Host):
 		return true
@@ -63,7 +63,7 @@ func visible(c *alert.Condition, sees func(cluster, host string) bool) bool {
 	case len(c.Affects) > 0:
 		return seesAll(sees, c.Affects)
 	}
-	return c.Subject == alert.Subject(alert.WitnessLost, "") || slices.Contains([]string{alert.NoQuorum, alert.Membership, alert.Voters, alert.Placement}, c.Kind)
+	return c.Subject == alert.Subject(alert.WitnessDown, "") || slices.Contains([]string{alert.NoQuorum, alert.MembershipChangePending, alert.WitnessCount, alert.WitnessPlacement}, c.Kind)
 }
 
 // room returns how full this witness is; for a reader who does not see everything, with what is their own.
@@ -87,7 +87,7 @@ func (a *API) ownConditions(_ context.Context, v witness.View, healths map[strin
 		return o
 	}}
 	out, s := table.Fresh(v, healths), v.State
-	new(alert.Tracker).Describe(alert.View{Board: &s.Alerts, Declared: s.Config.AlertConfig(), Wall: time.UnixMilli(s.Wall)}, out)
+	new(alert.Tracker).Annotate(alert.View{State: &s.Alerts, Config: s.Config.AlertConfig(), Wall: time.UnixMilli(s.Wall)}, out)
 	return out
 }
 
@@ -98,7 +98,7 @@ type runbookInput struct {
 // runbook needs no principal: it is the documentation, and whoever follows the link of a message has a browser and no token.
 func runbook(_ context.Context, in *runbookInput) (*file, error) {
 	k := alert.KindOf(in.Kind)
-	if k.Means == "" {
+	if k.Impact == "" {
 		return nil, errorf(entry.CodeNotFound, "unknown alert kind %q. List the kinds with `witnessctl alert kinds`", in.Kind)
 	}
 	return &file{"text/plain; charset=utf-8", []byte(k.Runbook())}, nil

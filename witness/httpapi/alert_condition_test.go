@@ -38,9 +38,9 @@ func TestWhoSeesWhichCondition(t *testing.T) {
 func TestManyClustersHideNoWitness(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Conditions: func(context.Context, witness.View, map[string]health.Health) []alert.Condition {
-		return append(slices.Repeat([]alert.Condition{{Kind: alert.Degraded, Cluster: "demo"}}, 150), alert.Condition{Kind: alert.Certificate})
+		return append(slices.Repeat([]alert.Condition{{Kind: alert.Degraded, Cluster: "demo"}}, 150), alert.Condition{Kind: alert.CertificateExpiring})
 	}})
 	got := want[adminapi.StatusBody](d, http.StatusOK, "GET", "/v1/status", "").Conditions
 	must.Equal(t, len(got), 101)
-	must.Equal(t, got[len(got)-1].Kind, alert.Certificate)
+	must.Equal(t, got[len(got)-1].Kind, alert.CertificateExpiring)
 }

@@ -294,7 +294,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
 		if id == "acknowledge-alert" {
-			fresh.mem.Do(t, alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Severity: alert.Warning, Worst: make([]alert.Condition, 1)}})
+			fresh.mem.Do(t, alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{Severity: alert.Warning, Conditions: make([]alert.Condition, 1)}})
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
 		last := l.State().LastEventSeq()

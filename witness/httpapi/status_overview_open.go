@@ -18,13 +18,13 @@ import (
 )
 
 func openAlerts(s *witness.State, sees func(cluster, host string) bool) (out []api.OpenAlert, total int) {
-	all := slices.DeleteFunc(textutil.Values(s.Alerts.Open()), func(al *alert.Alert) bool { return !sees("", "") && !seesAll(sees, al.Scope()) })
+	all := slices.DeleteFunc(textutil.Values(s.Alerts.OpenAlerts()), func(al *alert.Alert) bool { return !sees("", "") && !seesAll(sees, al.Scope()) })
 	slices.SortFunc(all, func(x, y *alert.Alert) int {
-		return cmp.Or(textutil.Either(x.Heeded(), 1, 0)-textutil.Either(y.Heeded(), 1, 0), y.Rank-x.Rank, cmp.Compare(y.ID, x.ID))
+		return cmp.Or(textutil.Either(x.IsAcknowledged(), 1, 0)-textutil.Either(y.IsAcknowledged(), 1, 0), y.Rank-x.Rank, cmp.Compare(y.ID, x.ID))
 	})
 	out = make([]api.OpenAlert, min(len(all), maxListed))
 	for i, al := range all[:len(out)] {
-		if out[i] = (api.OpenAlert{ID: al.ID, Text: al.Lead().Sentence(), Severity: al.Severity}); al.Heeded() {
+		if out[i] = (api.OpenAlert{ID: al.ID, Text: al.WorstCondition().Describe(), Severity: al.Severity}); al.IsAcknowledged() {
 			out[i].AcknowledgedBy = textutil.OrUnknown(al.Ack.Who.String())
 		}
 	}

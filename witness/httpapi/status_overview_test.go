@@ -61,7 +61,7 @@ func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
 	d.loseHolder()
 	c := alert.Condition{Kind: alert.Failover, Subject: "cluster/demo", Cluster: "demo", Severity: alert.Warning, Text: "it fails over"}
-	d.apply(alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Root: c.Subject, Severity: c.Severity, Worst: []alert.Condition{c}, Clusters: []string{"demo"}}})
+	d.apply(alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{RootCause: c.Subject, Severity: c.Severity, Conditions: []alert.Condition{c}, Clusters: []string{"demo"}}})
 	d.apply(alert.Acknowledge{Alert: d.mem.State().Index, Who: entry.Attribution{By: "anna"}})
 
 	own := d.overview("bot", "")
@@ -154,7 +154,7 @@ func BenchmarkOverview(b *testing.B) {
 	d := &demo{mem: mem, ctx: b.Context()}
 	d.serve(httpapi.Options{Authenticator: &doorman{}, EvaluateHealth: func(v witness.View) ([]health.Health, []alert.Condition) {
 		healths, all := table.Survey(v)
-		new(alert.Tracker).Describe(alert.View{Board: &v.State.Alerts, Declared: v.State.Config.AlertConfig()}, all)
+		new(alert.Tracker).Annotate(alert.View{State: &v.State.Alerts, Config: v.State.Config.AlertConfig()}, all)
 		return healths, all
 	}})
 	for _, c := range [][3]string{

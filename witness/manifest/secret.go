@@ -56,10 +56,10 @@ func secretives(cfg *witness.Config) (out []secretive) {
 		out = append(out, secretive{e.Place(), fmt.Sprintf("endpoints[%d]", i), fmt.Sprintf("endpoint %q", e.Name), e.Driver + " " + e.Cluster, e.Settings})
 	}
 	for i, r := range cfg.Receivers {
-		out = append(out, secretive{r.Place(), fmt.Sprintf("receivers[%d]", i), fmt.Sprintf("receiver %q", r.Name), r.Driver, r.Settings})
+		out = append(out, secretive{r.SecretScope(), fmt.Sprintf("receivers[%d]", i), fmt.Sprintf("receiver %q", r.Name), r.Driver, r.Settings})
 	}
 	for i, c := range cfg.Checks {
-		out = append(out, secretive{c.Place(), fmt.Sprintf("checks[%d]", i), fmt.Sprintf("check %q", c.Name), c.Driver + " " + c.Cluster, c.Settings})
+		out = append(out, secretive{c.SecretScope(), fmt.Sprintf("checks[%d]", i), fmt.Sprintf("check %q", c.Name), c.Driver + " " + c.Cluster, c.Settings})
 	}
 	return out
 }

@@ -32,12 +32,12 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 				}
 				labels := []string{c.Name, c.Driver, c.Cluster}
 				put("check_success", flag(r.OK), labels...)
-				put("check_duration_seconds", r.Took, labels...)
+				put("check_duration_seconds", r.Duration, labels...)
 				if r.Expires != 0 {
 					put("check_certificate_expiry_timestamp_seconds", float64(r.Expires), labels...)
 				}
-				if r.BackedUp != 0 {
-					put("check_backup_timestamp_seconds", float64(r.BackedUp), labels...)
+				if r.LastBackupAt != 0 {
+					put("check_backup_timestamp_seconds", float64(r.LastBackupAt), labels...)
 				}
 			}
 		}

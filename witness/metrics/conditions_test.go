@@ -13,9 +13,9 @@ import (
 func TestConditionsAreBounded(t *testing.T) {
 	var all []alert.Condition
 	for i := range 2 * maxConditions {
-		all = append(all, alert.Condition{Kind: alert.Unproven, Subject: fmt.Sprint(i), Severity: alert.Info})
+		all = append(all, alert.Condition{Kind: alert.UntestedDevice, Subject: fmt.Sprint(i), Severity: alert.Info})
 	}
-	backup := alert.Condition{Kind: alert.Backup, Subject: "witness-backup-stale", Severity: alert.Warning}
+	backup := alert.Condition{Kind: alert.WitnessBackupStale, Subject: "witness-backup-stale", Severity: alert.Warning}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(NewConditionCollector(func() []alert.Condition { return append(all, backup, backup) }))
 	families := must.Get(reg.Gather())(t)

@@ -111,8 +111,8 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 // AlarmGate is the id of the gate at which a drill of the pager waits until its test alert is acknowledged. No declared id has a colon.
 const AlarmGate = "alert:acknowledge"
 
-// Acknowledged opens the [AlarmGate] of an execution, unless its time is over.
-func (tx Tx) Acknowledged(id uint64, who entry.Attribution) {
+// AcknowledgeTestAlert opens the [AlarmGate] of an execution, unless its time is over.
+func (tx Tx) AcknowledgeTestAlert(id uint64, who entry.Attribution) {
 	e := tx.State.Execution(id)
 	if e == nil || !e.Alarms() || tx.now() > e.Step(AlarmGate).Began.Add(e.Step(AlarmGate).Limit()) {
 		return

@@ -150,9 +150,9 @@ func (a *app) reviewAlerts(ctx context.Context, args []string) error {
 	return do(ctx, a, get("/v1/alert-review", query("month", optional(args, 0))), func(w io.Writer, body *adminapi.AlertReviewBody) {
 		readOnlyNote(w, &body.Meta)
 		t, count := &table{head: []string{"Count", "Kind", "Subject", "Severity", "Longest duration", "Last alert"}}, 0
-		for _, u := range body.Unheeded {
+		for _, u := range body.Unacknowledged {
 			count += u.Count
-			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.Root, u.Severity, textutil.Span(u.Longest.Std().Round(time.Second)), fmt.Sprint(u.Last))
+			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.RootCause, u.Severity, textutil.Span(u.Longest.Std().Round(time.Second)), fmt.Sprint(u.LastAlertID))
 		}
 		fmt.Fprintf(w, "%s: %s sent, %d not acknowledged\n", body.Month, textutil.Count(body.Alerts, "alert"), count)
 		if count > 0 {

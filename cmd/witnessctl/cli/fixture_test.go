@@ -121,7 +121,7 @@ type checker struct{ httpapi.Checker }
 func (checker) Statuses(v witness.View) (out []alert.CheckStatus) {
 	for _, c := range v.State.Config.Checks {
 		out = append(out, alert.CheckStatus{Name: c.Name, Driver: c.Driver, Verdict: "path", Results: []alert.CheckResult{
-			{Witness: "w1", OK: true, Text: "10.0.1.7:5672 takes connections", Age: 1, Took: 0.00123}, {Witness: "w2", Text: "no answer within 2s", Age: 3, Took: 2.001},
+			{Witness: "w1", OK: true, Text: "10.0.1.7:5672 takes connections", Age: 1, Duration: 0.00123}, {Witness: "w2", Text: "no answer within 2s", Age: 3, Duration: 2.001},
 		}})
 	}
 	return out

@@ -160,6 +160,6 @@ func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
 
 func TestACheckIsNotFiledUnderWitnesses(t *testing.T) {
 	var out strings.Builder
-	writeAttention(&out, new(apiconv.Condition(alert.New(alert.CheckFailing, "web", "check web fails"))))
+	writeAttention(&out, new(apiconv.Condition(alert.NewCondition(alert.CheckFailing, "web", "check web fails"))))
 	must.Equal(t, out.String(), "? checks: check web fails\n")
 }

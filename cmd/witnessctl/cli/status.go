@@ -228,7 +228,7 @@ func (a *app) explainWord(_ context.Context, args []string) error {
 	}
 	kind := alert.KindOf(args[0])
 	switch {
-	case len(found) == 0 && kind.Means == "":
+	case len(found) == 0 && kind.Impact == "":
 		return fmt.Errorf("%q is not a health status, a cause or an alert kind. The statuses are %s. "+
 			"Run `witnessctl alert kinds` to list the alert kinds", args[0], strings.Join(slices.Compact(known), ", "))
 	case len(found) == 0:
@@ -241,7 +241,7 @@ func (a *app) explainWord(_ context.Context, args []string) error {
 				fmt.Fprintf(w, "    %s\n", c.NextStep)
 			}
 		}
-		if kind.Means != "" {
+		if kind.Impact != "" {
 			fmt.Fprint(w, "\n", kind.Runbook())
 		}
 	})

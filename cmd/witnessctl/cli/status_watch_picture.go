@@ -76,7 +76,7 @@ func (v *picture) writeUnderWay(w io.Writer) {
 
 func (v *picture) writeAttention(w io.Writer) {
 	for i := range v.Conditions {
-		if at := &v.Conditions[i]; !headline(&v.Health, at) && at.Kind != alert.Approval { // that is a gate
+		if at := &v.Conditions[i]; !headline(&v.Health, at) && at.Kind != alert.ApprovalPending { // that is a gate
 			writeAttention(w, at)
 		}
 	}

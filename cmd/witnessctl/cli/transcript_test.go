@@ -202,12 +202,12 @@ func (tr *trio) event(what string) {
 		tr.mem.Configure(tr.t, func(cfg *witness.Config) {
 			cfg.Receivers = []alert.Receiver{{Name: "pager", Driver: "ntfy"}, {Name: "mail", Driver: "email"}}
 		})
-		c := alert.New(alert.ClusterDown, "demo", "down: db1 could not be proven off")
-		c.Cluster, c.Severity, c.Next, c.Do = "demo", alert.Critical, "it stays down", []api.Remedy{{Command: "witnessctl fence confirm-off db1"}}
-		tr.apply(alert.Revise{Why: alert.Raised, To: []string{"pager", "mail"}, Verdict: alert.Verdict{
-			Root: c.Subject, Severity: c.Severity, Since: tr.mem.State().Wall, Worst: []alert.Condition{c}, Clusters: []string{"demo"},
+		c := alert.NewCondition(alert.ClusterDown, "demo", "down: db1 could not be proven off")
+		c.Cluster, c.Severity, c.IfIgnored, c.NextSteps = "demo", alert.Critical, "it stays down", []api.Remedy{{Command: "witnessctl fence confirm-off db1"}}
+		tr.apply(alert.Revision{NotificationType: alert.NotificationRaised, Receivers: []string{"pager", "mail"}, Assessment: alert.Assessment{
+			RootCause: c.Subject, Severity: c.Severity, Since: tr.mem.State().Wall, Conditions: []alert.Condition{c}, Clusters: []string{"demo"},
 		}})
-		tr.apply(alert.Delivered{Alert: tr.mem.State().Index, Notice: 1, Receiver: "pager", Via: "w1"})
+		tr.apply(alert.Delivered{Alert: tr.mem.State().Index, Notification: 1, Receiver: "pager", Via: "w1"})
 	case "w2 dies":
 		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
 	default:

@@ -78,8 +78,8 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 	var age time.Duration
 	for _, o := range reports {
 		silence := now.Sub(o.at)
-		if a := silence + span(o.Age); o.Label != "" && (r.BackedUp == 0 || a < age) && (!faulty || silence < agentSilence) {
-			age, r.BackedUp = a, now.Add(-a).Unix()
+		if a := silence + span(o.Age); o.Label != "" && (r.LastBackupAt == 0 || a < age) && (!faulty || silence < agentSilence) {
+			age, r.LastBackupAt = a, now.Add(-a).Unix()
 			r.Text = fmt.Sprintf("the newest backup (%s) finished %s ago", o.Label, textutil.Span(a))
 			if silence >= agentSilence {
 				r.Text += fmt.Sprintf(", and the agent on %s has not reported for %s", o.Host, textutil.Span(silence))
@@ -87,7 +87,7 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 		}
 	}
 	switch {
-	case r.BackedUp == 0:
+	case r.LastBackupAt == 0:
 		return fault
 	case age > most:
 		return fmt.Errorf("%s. The check's `max_age` is %s", r.Text, textutil.Span(most))

@@ -177,7 +177,7 @@ func (tr *trio) sees(d time.Duration) string {
 func TestServiceOrPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		check := spec("tcp address=db:1")
-		check.Every = entry.Duration(2 * time.Second)
+		check.Interval = entry.Duration(2 * time.Second)
 		tr := newTrio(t, check)
 		index := tr.State().Index
 		tr.hangs.Store("w2", true)
@@ -201,7 +201,7 @@ func TestServiceOrPath(t *testing.T) {
 func TestOthersLookAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		check := spec("tcp address=db:1")
-		check.Every = entry.Duration(time.Hour)
+		check.Interval = entry.Duration(time.Hour)
 		tr := newTrio(t, check)
 		for name := range tr.all {
 			tr.hangs.Store(name, true)
@@ -232,8 +232,8 @@ func TestBackups(t *testing.T) {
 
 func TestNoVerdictEndsNothing(t *testing.T) {
 	l := memlog.Start(t)
-	c := alert.New(alert.CheckFailing, "c", "it fails")
-	l.Must(alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Critical, Worst: []alert.Condition{c}}})
+	c := alert.NewCondition(alert.CheckFailing, "c", "it fails")
+	l.Must(alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Critical, Conditions: []alert.Condition{c}}})
 	for verdict, want := range map[string]int{unknown: 1, passing: 0} {
 		must.Equal(t, len(conditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: verdict}}, nil)), want, verdict)
 	}
@@ -241,8 +241,8 @@ func TestNoVerdictEndsNothing(t *testing.T) {
 
 func TestAFailureRenewsNoCertificate(t *testing.T) {
 	l := memlog.Start(t)
-	c := alert.New(alert.TLSExpiring, "c", "it ends soon")
-	l.Must(alert.Revise{Why: alert.Raised, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Warning, Worst: []alert.Condition{c}}})
+	c := alert.NewCondition(alert.TLSExpiring, "c", "it ends soon")
+	l.Must(alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Warning, Conditions: []alert.Condition{c}}})
 	must.Contain(t, fmt.Sprint(conditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: failing}}, nil)), alert.CheckFailing, alert.TLSExpiring)
 }
 

@@ -71,7 +71,7 @@ type result struct {
 
 func (r result) at(now time.Time) alert.CheckResult {
 	if r.Age = now.Sub(r.began).Seconds(); !r.OK {
-		r.Failing = now.Sub(r.failed).Seconds()
+		r.FailingFor = now.Sub(r.failed).Seconds()
 	}
 	return r.CheckResult
 }
@@ -131,7 +131,7 @@ func (c *Checker) follow(ctx context.Context, s *witness.State) {
 
 // watch makes attempts, never in step with other witnesses or checks.
 func (c *Checker) watch(ctx context.Context, w *watch) {
-	every, failures, failed := w.spec.Period(), 0, time.Time{}
+	every, failures, failed := w.spec.EffectiveInterval(), 0, time.Time{}
 	for pause := rand.N(min(every, 2*time.Second)); ; {
 		select {
 		case <-ctx.Done():
@@ -164,7 +164,7 @@ func (c *Checker) watch(ctx context.Context, w *watch) {
 func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.CheckResult, known bool) {
 	var p probe
 	var timeout time.Duration
-	given, err := c.Reveal(spec.Place(), spec.Settings)
+	given, err := c.Reveal(spec.SecretScope(), spec.Settings)
 	if err == nil {
 		p, timeout, err = c.open(spec, given)
 	}
@@ -173,7 +173,7 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 		defer cancel()
 		began := time.Now()
 		err = p(ctx, &r)
-		r.Took = time.Since(began).Seconds()
+		r.Duration = time.Since(began).Seconds()
 	}
 	if r.Witness, r.OK = c.Node.Name(), err == nil; err != nil {
 		late := "no response within " + timeout.String()
@@ -220,7 +220,7 @@ func (c *Checker) Statuses(v witness.View) []alert.CheckStatus {
 			for _, name := range v.Voters {
 				r, tried := w.results[name]
 				// A minute is the longest that an attempt takes.
-				if tried && now.Sub(r.began) < spec.Period()+2*time.Minute && (name == c.Node.Name() || c.peers[name].heard(now)) {
+				if tried && now.Sub(r.began) < spec.EffectiveInterval()+2*time.Minute && (name == c.Node.Name() || c.peers[name].heard(now)) {
 					results = append(results, r.at(now))
 				}
 			}

@@ -27,7 +27,7 @@ func verdict(results []alert.CheckResult, voters int) string {
 	failed, near, since := 0, 0, 0.0
 	for _, r := range results {
 		if !r.OK {
-			failed, since = failed+1, max(since, r.Failing)
+			failed, since = failed+1, max(since, r.FailingFor)
 		} else if r.Expiring {
 			near++
 		}
@@ -61,8 +61,8 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		}
 		look := []api.Remedy{{Command: "witnessctl check list " + st.Name}}
 		add := func(kind, format string, args ...any) *alert.Condition {
-			c := alert.New(kind, st.Name, "check %s%s", st.Name, fmt.Sprintf(format, args...))
-			c.Do = look
+			c := alert.NewCondition(kind, st.Name, "check %s%s", st.Name, fmt.Sprintf(format, args...))
+			c.NextSteps = look
 			out = append(out, About(s, st.Cluster, c))
 			return &out[len(out)-1]
 		}
@@ -70,17 +70,17 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		case st.Driver == alert.CheckLag: // it only sets limits
 			continue
 		case st.Verdict == unknown:
-			for _, kind := range []string{alert.CheckFailing, alert.TLSExpiring, alert.BackupStale} {
+			for _, kind := range []string{alert.CheckFailing, alert.TLSExpiring, alert.ClusterBackupStale} {
 				unsure[alert.Subject(kind, st.Name)] = true
 			}
 			continue
 		case st.Verdict == failing && st.Driver == alert.CheckBackup:
-			add(alert.BackupStale, " is failing: %s", fault)
+			add(alert.ClusterBackupStale, " is failing: %s", fault)
 		case st.Verdict == failing:
-			add(alert.CheckFailing, " is failing from %s. Cause: %s", strings.Join(from, ", "), fault).Grave = true
+			add(alert.CheckFailing, " is failing from %s. Cause: %s", strings.Join(from, ", "), fault).Severe = true
 			unsure[alert.Subject(alert.TLSExpiring, st.Name)] = end == "" // nobody was shown a newer one
 		case st.Verdict == path && st.Driver != alert.CheckBackup: // every witness has the same reports, a moment later
-			add(alert.CheckPath, " is failing only from %s. Cause: %s", strings.Join(from, ", "), fault).Witness = from[0]
+			add(alert.CheckPartlyFailing, " is failing only from %s. Cause: %s", strings.Join(from, ", "), fault).Witness = from[0]
 		}
 		if end != "" {
 			add(alert.TLSExpiring, " found that %s", end)
@@ -90,18 +90,18 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		if name := l.cluster + "/" + l.member; l.kind == "" {
 			unsure[alert.Subject(alert.LagHigh, name)] = true
 		} else {
-			c := alert.New(l.kind, name, "%s", l.text)
-			c.Host, c.Do = l.host, []api.Remedy{{Command: "witnessctl cluster show " + l.cluster}}
+			c := alert.NewCondition(l.kind, name, "%s", l.text)
+			c.Host, c.NextSteps = l.host, []api.Remedy{{Command: "witnessctl cluster show " + l.cluster}}
 			out = append(out, About(s, l.cluster, c))
 		}
 	}
 	if len(unsure) == 0 {
 		return out
 	}
-	for _, a := range s.Alerts.Open() {
-		for _, c := range a.Worst {
+	for _, a := range s.Alerts.OpenAlerts() {
+		for _, c := range a.Conditions {
 			if unsure[c.Subject] {
-				c.Severity, c.Held, c.Causes = "", "", nil // as things are now
+				c.Severity, c.SuppressedBy, c.Causes = "", "", nil // as things are now
 				out = append(out, About(s, c.Cluster, c))
 			}
 		}
@@ -116,12 +116,12 @@ func About(s *witness.State, name string, c alert.Condition) alert.Condition {
 		return c
 	}
 	c.Cluster, c.Tier = name, cl.Spec.Tier
-	if c.Kind == alert.TLSExpiring || c.Kind == alert.BackupStale { // neither a failover nor a plan explains these
+	if c.Kind == alert.TLSExpiring || c.Kind == alert.ClusterBackupStale { // neither a failover nor a plan explains these
 		return c
 	}
 	for _, m := range cl.Spec.Members {
 		if h := s.Config.Host(m.Host); h != nil && h.Site != "" {
-			if site := alert.Subject(alert.SiteLost, h.Site); !slices.Contains(c.Causes, site) {
+			if site := alert.Subject(alert.SiteDown, h.Site); !slices.Contains(c.Causes, site) {
 				c.Causes = append(c.Causes, site)
 			}
 		}
@@ -134,9 +134,9 @@ func About(s *witness.State, name string, c alert.Condition) alert.Condition {
 	}
 	lag := c.Kind == alert.LagHigh || c.Kind == alert.LagRising
 	if e := s.Executing(name); e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, disturbs) && (lag || !e.Aftercare()) {
-		c.Held = fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
+		c.SuppressedBy = fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
 	} else if run := cl.CurrentTransition(); run != nil && run.Kind == cluster.TransitionSwitchover {
-		c.Held = "a switchover is in progress"
+		c.SuppressedBy = "a switchover is in progress"
 	}
 	return c
 }

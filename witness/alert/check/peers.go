@@ -64,7 +64,7 @@ func (c *Checker) Answer(_ context.Context, _ string, req []byte) ([]byte, error
 	c.mu.Lock()
 	now := time.Now()
 	for name, w := range c.watches {
-		if r, tried := w.results[c.Node.Name()]; tried && now.Sub(r.began).Seconds()-r.Took <= back {
+		if r, tried := w.results[c.Node.Name()]; tried && now.Sub(r.began).Seconds()-r.Duration <= back {
 			out.Results = append(out.Results, newsOfCheck{name, w.sum, r.at(now)})
 		}
 		if w.spec.Driver != alert.CheckBackup {
@@ -127,7 +127,7 @@ func (c *Checker) fetch(ctx context.Context, name string, p *peer, back float64)
 			w.doubt()
 		}
 		n.Witness = name
-		w.results[name] = result{n.CheckResult, asked.Add(-span(n.Age)), asked.Add(-span(n.Failing))}
+		w.results[name] = result{n.CheckResult, asked.Add(-span(n.Age)), asked.Add(-span(n.FailingFor))}
 	}
 	for _, n := range got.Reports {
 		c.keep(n.Cluster, n.BackupReport, asked.Add(-span(n.Heard)))

@@ -36,7 +36,7 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 		for _, m := range c.Spec.Members {
 			o.Causes = append(o.Causes, lostSite(siteOf(s, m.Host))...)
 		}
-		o.Causes, o.Held = distinct(o.Causes), cmp.Or(o.Held, expected(v, c, o.Kind))
+		o.Causes, o.SuppressedBy = distinct(o.Causes), cmp.Or(o.SuppressedBy, expected(v, c, o.Kind))
 	}
 	for _, m := range c.Spec.Members {
 		told := func(o alert.Condition) bool { return o.Subject == alert.Subject(alert.Unfenceable, m.Host) }
@@ -45,7 +45,7 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 		}
 	}
 	if hosts, cost, do := s.UntestedHosts(c.Name); len(hosts) > 0 {
-		out = append(out, with(alert.New(alert.Unproven, c.Name, "the fence devices of %s are untested: %s", strings.Join(hosts, ", "), cost), do...))
+		out = append(out, with(alert.NewCondition(alert.UntestedDevice, c.Name, "the fence devices of %s are untested: %s", strings.Join(hosts, ", "), cost), do...))
 	}
 	out = append(out, ofIdentity(v, c)...)
 	out = append(out, ofProtection(s, c, &h, out)...)
@@ -55,7 +55,7 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 		if key != "" {
 			what, do = "the etcd key "+key+" uses", api.Remedy{Text: "reduce the size of the key's value. For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:", Command: "etcdctl get " + key}
 		}
-		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected", what, 100*used, cluster.ClusterQuota>>10), do))
+		out = append(out, with(alert.NewCondition(alert.ClusterQuotaHigh, c.Name, "%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected", what, 100*used, cluster.ClusterQuota>>10), do))
 	}
 	for i := range out {
 		out[i].Cluster, out[i].Tier, out[i].Site = c.Name, c.Spec.Tier, siteOf(s, out[i].Host)
@@ -69,7 +69,7 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 	kind, name := kindOfWord[h.Status], c.Name
 	switch {
 	case h.Cause == health.CauseNoPrimaryYet, h.Cause == health.CauseNoVote && c.Epoch == 0:
-		kind = alert.NeverHeld
+		kind = alert.NoPrimaryYet
 	case h.Cause == health.CauseWrongDevice: // it stays one alert when another member takes over
 		kind, name = alert.WrongDevice, c.PrimaryHost
 	case h.Cause == health.CauseDeviceUnreachable && s.NoWitnessCanFence(c.PrimaryHost):
@@ -81,25 +81,25 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 		if kind == alert.Unfenceable {
 			o.Causes = deviceCauses(v, c.PrimaryHost)
 		} else if h.Cause == health.CauseDeviceUnreachable { // those that could are away
-			o.Causes, o.Held = []string{theWitnesses}, practised(v)
+			o.Causes, o.SuppressedBy = []string{theWitnesses}, practised(v)
 		}
 		out = append(out, o)
 	}
 	if h.Status.OK() || kind == alert.Unfenceable || kind == alert.WrongDevice {
 		if way := witness.Remediation(v, c.Name); len(way.IneligibleMembers) > 0 {
-			o := alert.New(alert.Degraded, c.Name, "%s", strings.Join(way.IneligibleMembers, ", "))
+			o := alert.NewCondition(alert.Degraded, c.Name, "%s", strings.Join(way.IneligibleMembers, ", "))
 			if h.Status.OK() { // else the health has these steps
-				o.Do = way.NextSteps
+				o.NextSteps = way.NextSteps
 			}
 			out = append(out, o)
 		} else if i := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return m.Name != c.Primary && gone(v, m.Host) }); i >= 0 {
 			m := c.Spec.Members[i]
-			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s is unreachable and has no connection to the witnesses", m.Name), api.Remedy{Text: "check host " + m.Host + " and its network connection"}))
+			out = append(out, with(alert.NewCondition(alert.Degraded, c.Name, "%s is unreachable and has no connection to the witnesses", m.Name), api.Remedy{Text: "check host " + m.Host + " and its network connection"}))
 		}
 	}
 	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Status.Rank() < health.Failover.Rank() {
-		o := alert.New(alert.Failover, c.Name, "%s has replaced %s as primary", run.To, run.From)
-		o.Host, o.Next = c.PrimaryHost, run.To+" remains the primary"
+		o := alert.NewCondition(alert.Failover, c.Name, "%s has replaced %s as primary", run.To, run.From)
+		o.Host, o.IfIgnored = c.PrimaryHost, run.To+" remains the primary"
 		out = append(out, o)
 	}
 	return out
@@ -167,7 +167,7 @@ func explains(st *recovery.Step, c *cluster.Cluster, kind string) bool {
 // ofUndeclared names the Patroni clusters that keep their keys here, and stand in no configuration.
 func ofUndeclared(s *witness.State) (out []alert.Condition) {
 	for _, u := range s.UnconfiguredClusters() {
-		c := with(alert.New(alert.Undeclared, u.Namespace+"/"+u.Scope, "%s", u), u.NextSteps()...)
+		c := with(alert.NewCondition(alert.ClusterNotConfigured, u.Namespace+"/"+u.Scope, "%s", u), u.NextSteps()...)
 		c.Cluster = u.Scope
 		out = append(out, c)
 	}
@@ -180,8 +180,8 @@ func ofHost(v witness.View, name string) []alert.Condition {
 	var c alert.Condition
 	switch wrong := s.WrongDevices(name); {
 	case len(wrong) > 0:
-		c = with(alert.New(alert.WrongDevice, name, "fence device %s reports %s as off, but the host is running: %s", wrong[0].Device, name, wrong[0].WrongReason), host.WrongDeviceSteps(name, wrong...)...)
-		c.Grave = len(s.ReadyWitnesses(name)) == 0
+		c = with(alert.NewCondition(alert.WrongDevice, name, "fence device %s reports %s as off, but the host is running: %s", wrong[0].Device, name, wrong[0].WrongReason), host.WrongDeviceSteps(name, wrong...)...)
+		c.Severe = len(s.ReadyWitnesses(name)) == 0
 	case s.NoWitnessCanFence(name):
 		var faults []string
 		for _, p := range s.Host(name).FencePaths {
@@ -189,9 +189,9 @@ func ofHost(v witness.View, name string) []alert.Condition {
 				faults = append(faults, text)
 			}
 		}
-		c = with(alert.New(alert.Unfenceable, name, "%s cannot be fenced. Its fence devices have failed on every witness that checked them. Cause: %s", name, strings.Join(faults, "; ")),
+		c = with(alert.NewCondition(alert.Unfenceable, name, "%s cannot be fenced. Its fence devices have failed on every witness that checked them. Cause: %s", name, strings.Join(faults, "; ")),
 			api.Remedy{Text: "fix the fence device or its configuration, and test it again:", Command: "witnessctl fence test " + name})
-		c.Grave, c.Causes = true, deviceCauses(v, name)
+		c.Severe, c.Causes = true, deviceCauses(v, name)
 	default:
 		return nil
 	}

@@ -26,14 +26,14 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		}
 		for i := range p.Overrides {
 			if f := &p.Overrides[i]; f.Expires == 0 {
-				c := alert.New(alert.PoolOverride, p.Name, "pool %s has a manual override with no expiry (%s). It was set by %s, who gave the reason %q", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
+				c := alert.NewCondition(alert.PoolOverride, p.Name, "pool %s has a manual override with no expiry (%s). It was set by %s, who gave the reason %q", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
 				add(with(c, api.Remedy{Text: "remove the override when it is no longer needed:", Command: back(p.Name, f)}), record, p.Spec.Zone)
 			}
 		}
 	}
 	for _, f := range s.ExternalRecords() {
 		if !f.Done && f.Reason != "" {
-			c := alert.New(alert.ExternalRecord, f.Spec.Provider, "this DNS record has not been updated to %s at DNS provider %s. Cause: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
+			c := alert.NewCondition(alert.ExternalRecordFailing, f.Spec.Provider, "this DNS record has not been updated to %s at DNS provider %s. Cause: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
 			add(c, f.Spec.Record, f.Spec.Zone)
 		}
 	}
@@ -43,7 +43,7 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 			if text := w.Warning().String(); text != "" {
 				do := api.Remedy{Text: "make the client that uses this DNS update key delete its obsolete records, " +
 					"or move permanent records into the Quorate configuration. To see the records, run:", Command: "witnessctl dns show " + name}
-				add(with(alert.New(alert.ZoneRoom, name, "%s", text), do), "@", name)
+				add(with(alert.NewCondition(alert.ZoneQuotaHigh, name, "%s", text), do), "@", name)
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 // ofPool is for one that has a target down.
 func ofPool(s *witness.State, p *pool.Pool) alert.Condition {
 	up := slices.ContainsFunc(p.Targets, func(t pool.TargetState) bool { return t.Up })
-	c := alert.New(textutil.Either(up, alert.PoolDegraded, alert.PoolDown), p.Name, "pool %s: %s", p.Name, p.Why)
+	c := alert.NewCondition(textutil.Either(up, alert.PoolDegraded, alert.PoolDown), p.Name, "pool %s: %s", p.Name, p.Why)
 	for i := range p.Targets {
 		if t := &p.Spec.Targets[i]; !p.Targets[i].Up {
 			c.Causes = slices.Insert(c.Causes, 0, lostSite(siteOf(s, t.Host))...)

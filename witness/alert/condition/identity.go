@@ -16,7 +16,7 @@ func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 	for _, m := range c.Spec.Members {
 		known := c.Identity(m.Name, v.Now)
 		if known.Conflict != message.None {
-			conflict := alert.New(alert.MemberConflict, c.Name+"/"+m.Name, "%s", known.Conflict)
+			conflict := alert.NewCondition(alert.MemberConflict, c.Name+"/"+m.Name, "%s", known.Conflict)
 			conflict.Host = m.Host
 			out = append(out, conflict)
 		}
@@ -29,7 +29,7 @@ func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 		}
 	}
 	if len(weaknesses) > 0 && c.ProtectsLeaderKey() {
-		out = append(out, alert.New(alert.WeakIdentity, c.Name,
+		out = append(out, alert.NewCondition(alert.WeakIdentity, c.Name,
 			"a member of %s could be mistaken for another member: %s", c.Name, textutil.Some(weaknesses, 4)))
 	}
 	return out

@@ -26,7 +26,7 @@ type Own struct {
 }
 
 // ownKinds are those that [Own.Conditions] makes.
-var ownKinds = []string{alert.Certificate, alert.Hardware, alert.Refused, alert.Room, alert.Audit, alert.Backup, alert.JobPanic}
+var ownKinds = []string{alert.CertificateExpiring, alert.WitnessHardware, alert.ClientRejected, alert.WitnessQuotaHigh, alert.AuditLogFailing, alert.WitnessBackupStale, alert.JobPanic}
 
 // ownCertificates names those of all witnesses: they are mostly made on one day, and one file may serve several ports.
 const ownCertificates = "witnesses"
@@ -39,15 +39,15 @@ func (o *Own) Conditions(wall time.Time) []alert.Condition {
 		out = append(out, ofDifference(&d))
 	}
 	for _, text := range o.Audit {
-		out = append(out, alert.New(alert.Audit, "", "%s", text))
+		out = append(out, alert.NewCondition(alert.AuditLogFailing, "", "%s", text))
 	}
 	if o.BackupLate && o.BackupFault != "" {
-		out = append(out, alert.New(alert.Backup, "", "this witness has no recent backup. Cause: %s", o.BackupFault))
+		out = append(out, alert.NewCondition(alert.WitnessBackupStale, "", "this witness has no recent backup. Cause: %s", o.BackupFault))
 	} else if o.BackupLate {
-		out = append(out, with(alert.New(alert.Backup, "", "this witness has no recent backup"), api.Remedy{Text: "find the cause in the log of the witness:", Host: name, Command: "journalctl -u witnessd"}))
+		out = append(out, with(alert.NewCondition(alert.WitnessBackupStale, "", "this witness has no recent backup"), api.Remedy{Text: "find the cause in the log of the witness:", Host: name, Command: "journalctl -u witnessd"}))
 	}
 	for _, function := range o.Panics {
-		out = append(out, with(alert.New(alert.JobPanic, "", "a background job crashed with a panic in %s", function),
+		out = append(out, with(alert.NewCondition(alert.JobPanic, "", "a background job crashed with a panic in %s", function),
 			api.Remedy{Text: "find the stack trace in the log of the witness, and report it as a bug:", Host: name, Command: "journalctl -u witnessd"}))
 	}
 	for i := range out {
@@ -58,7 +58,7 @@ func (o *Own) Conditions(wall time.Time) []alert.Condition {
 
 var kindOfDifference = map[string]string{
 	"drift.settings": alert.DriftSettings, "drift.clock": alert.DriftClock,
-	"drift.certificate": alert.Certificate, "drift.hardware": alert.Hardware, "drift.disk": alert.Hardware, "drift.refused": alert.Refused,
+	"drift.certificate": alert.CertificateExpiring, "drift.hardware": alert.WitnessHardware, "drift.disk": alert.WitnessHardware, "drift.refused": alert.ClientRejected,
 }
 
 func ofDifference(d *drift.Difference) alert.Condition {
@@ -66,16 +66,16 @@ func ofDifference(d *drift.Difference) alert.Condition {
 	switch kind {
 	case alert.Drift:
 		name = strings.TrimPrefix(d.ID, "drift.")
-	case alert.Certificate:
+	case alert.CertificateExpiring:
 		name = ownCertificates
-	case alert.Hardware:
+	case alert.WitnessHardware:
 		name = d.Witnesses[0]
 	}
-	c := with(alert.New(kind, name, "%s", d.Text), d.NextSteps...)
-	if c.Grave = d.Severe; slices.Contains(ownKinds, kind) {
+	c := with(alert.NewCondition(kind, name, "%s", d.Text), d.NextSteps...)
+	if c.Severe = d.Severe; slices.Contains(ownKinds, kind) {
 		c.Witness, c.Text = d.Witnesses[0], strings.TrimPrefix(d.Text, d.Witnesses[0]+": ")
 	}
-	if kind == alert.Refused && !d.Severe { // any stranger can cause it
+	if kind == alert.ClientRejected && !d.Severe { // any stranger can cause it
 		c.Subject, c.Severity = alert.Subject(kind, "others"), alert.Info
 	}
 	return c
@@ -91,7 +91,7 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 		}
 		for _, c := range said {
 			c.Site = m.EffectiveSite(s.Config.Witnesses)
-			if c.Causes = nil; !m.IsHealthy() && c.Kind != alert.Certificate { // a full disk is told once
+			if c.Causes = nil; !m.IsHealthy() && c.Kind != alert.CertificateExpiring { // a full disk is told once
 				c.Causes = append(lostSite(c.Site), theWitnesses)
 			}
 			out = append(out, c)
@@ -110,9 +110,9 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 }
 
 // remembered returns what the open alerts have of a witness's own: that it is silent since this one was started mends nothing.
-func remembered(board *alert.Board, name string) (out []alert.Condition) {
-	for _, a := range board.Open() {
-		for _, c := range a.Worst {
+func remembered(board *alert.State, name string) (out []alert.Condition) {
+	for _, a := range board.OpenAlerts() {
+		for _, c := range a.Conditions {
 			if c.Witness == name && slices.Contains(ownKinds, c.Kind) {
 				c.Severity = ""
 				out = append(out, c)
@@ -132,35 +132,35 @@ func Room(node string, uses []connlimit.Use) (out []alert.Condition) {
 		if u.What == "memory" || u.What == "keys" {
 			amount = fmt.Sprintf("%.1f of %d MiB", float64(u.Used)/(1<<20), u.Limit>>20)
 		}
-		c := alert.New(alert.Room, u.Port+"/"+u.What, "high quota usage on the %s port (%s): %s", u.Port, u.What, amount)
+		c := alert.NewCondition(alert.WitnessQuotaHigh, u.Port+"/"+u.What, "high quota usage on the %s port (%s): %s", u.Port, u.What, amount)
 		c.Witness = node
 		switch {
 		case u.Owner != "":
 			c.Text += " used by " + u.Owner + ". Requests over this quota are rejected, but other clients are not affected"
-			c.Do = []api.Remedy{{Text: "stop the client that is filling its quota. To see which cluster the client belongs to, run:", Command: "witnessctl access list"}}
+			c.NextSteps = []api.Remedy{{Text: "stop the client that is filling its quota. To see which cluster the client belongs to, run:", Command: "witnessctl access list"}}
 			if u.What == "leases" {
-				c.Do = append(c.Do, api.Remedy{Text: "revoke unused etcd leases with `etcdctl lease revoke ID`, or wait until they expire. Never " +
+				c.NextSteps = append(c.NextSteps, api.Remedy{Text: "revoke unused etcd leases with `etcdctl lease revoke ID`, or wait until they expire. Never " +
 					"revoke a lease that has keys (check with `etcdctl lease timetolive --keys ID`). To list the " +
 					"leases, run this as " + u.Owner + ":", Command: "etcdctl lease list"})
 			}
 		case u.What == "load":
 			c.Text = "this witness is overloaded and rejects some status updates from database members. " +
 				"The replication positions that it shows may be out of date. Lease renewals and failovers have priority"
-			c.Do = []api.Remedy{{Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. To check for other causes, run:", Command: "witnessctl doctor"}}
+			c.NextSteps = []api.Remedy{{Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. To check for other causes, run:", Command: "witnessctl doctor"}}
 		case u.What == "unauthenticated":
 			c.Text += " used by unauthenticated connections. Configured hosts and known clients have a separate quota"
-			c.Do = []api.Remedy{{Text: "block the sources of the unauthenticated connections with a firewall. To list all connections, run:", Host: node, Command: "ss -tn"}}
+			c.NextSteps = []api.Remedy{{Text: "block the sources of the unauthenticated connections with a firewall. To list all connections, run:", Host: node, Command: "ss -tn"}}
 		case u.What == "keys":
 			c.Text += " used. When the quota is full, only the clusters in the Quorate configuration can write keys"
-			c.Do = []api.Remedy{{Text: "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:", Command: "etcdctl get --keys-only --prefix ''"}}
+			c.NextSteps = []api.Remedy{{Text: "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:", Command: "etcdctl get --keys-only --prefix ''"}}
 		case u.What == "connections" && u.Port == "etcd":
 			c.Text += " used by all clients together. If another witness fails, this witness must also accept the " +
 				"connections of that witness's clients"
-			c.Do = []api.Remedy{{Text: "give the witness more memory and a higher open-file limit, or raise `etcd.max_connections` in witnessd.yaml. " +
+			c.NextSteps = []api.Remedy{{Text: "give the witness more memory and a higher open-file limit, or raise `etcd.max_connections` in witnessd.yaml. " +
 				"Then restart the witness:", Host: node, Command: "systemctl restart witnessd"}}
 		default:
 			c.Text += " used by all clients together"
-			c.Do = []api.Remedy{{Text: "give each cluster its own service account, so that it has a separate quota (see docs/reference/limits.md). " +
+			c.NextSteps = []api.Remedy{{Text: "give each cluster its own service account, so that it has a separate quota (see docs/reference/limits.md). " +
 				"To list the existing accounts, run:", Command: "witnessctl access list"}}
 		}
 		out = append(out, c)

@@ -11,10 +11,10 @@ import (
 // Pager is the source of what is told about the telling itself: the test alert of a drill, and the review of the last month.
 func Pager(v witness.View) []alert.Condition {
 	s := v.State
-	out := s.Alerts.Monthly(time.Now())
+	out := s.Alerts.MonthlyReviewConditions(time.Now())
 	if run := s.Drills.Running; run != nil {
 		if e := s.Execution(run.Execution); e != nil && e.Alarms() {
-			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "TEST: drill %s raised this alert, and nothing is wrong. Acknowledge it as you would a real alert", run.Drill)
+			c := alert.NewCondition(alert.AlertDrill, fmt.Sprint(e.ID), "TEST: drill %s raised this alert, and nothing is wrong. Acknowledge it as you would a real alert", run.Drill)
 			for _, aim := range e.Aims {
 				c.Cluster, c.Tier = aim.Cluster, aim.Tier
 			}

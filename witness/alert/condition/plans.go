@@ -25,8 +25,8 @@ func ofRequests(s *witness.State) (out []alert.Condition) {
 		if r.Host != "" {
 			name, _, _ = s.MemberOn(r.Host)
 		}
-		c := about(s, name, alert.New(alert.Approval, fmt.Sprint("request/", id), "request %d by %s (%s of %s) is waiting for approval from a second user. The requester's reason: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
-		if c.Host, c.Do = r.Host, health.ApprovalSteps(id); name != "" && s.Cluster(name) != nil && s.Cluster(name).LacksLivePrimary() {
+		c := about(s, name, alert.NewCondition(alert.ApprovalPending, fmt.Sprint("request/", id), "request %d by %s (%s of %s) is waiting for approval from a second user. The requester's reason: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
+		if c.Host, c.NextSteps = r.Host, health.ApprovalSteps(id); name != "" && s.Cluster(name) != nil && s.Cluster(name).LacksLivePrimary() {
 			c.Causes = []string{alert.Subject(alert.ClusterDown, name)}
 		}
 		out = append(out, c)
@@ -42,13 +42,13 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 		switch gates := e.OpenGates(); {
 		case e.Alarms(): // its gate is the acknowledgement of its test alert
 		case len(gates) > 0:
-			c := with(alert.New(alert.Approval, fmt.Sprint("execution/", e.ID), "execution %d of plan %s is waiting for approval at step %s", e.ID, e.Plan, gates[0]),
+			c := with(alert.NewCondition(alert.ApprovalPending, fmt.Sprint("execution/", e.ID), "execution %d of plan %s is waiting for approval at step %s", e.ID, e.Plan, gates[0]),
 				api.Remedy{Text: "review the execution:", Command: show()},
 				api.Remedy{Text: "approve the step (or deny it instead):", Command: fmt.Sprintf("witnessctl execution approve %d --reason 'reviewed'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
 		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v).Sub(e.Ended) < 24*time.Hour:
 			result := textutil.Either(e.State == recovery.Completed, "completed with a problem", e.State)
-			c := alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, result, e.Why)
+			c := alert.NewCondition(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, result, e.Why)
 			c = with(c, api.Remedy{Command: show()})
 			c.Causes = troubled(e.Clusters())
 			out = append(out, aboutAll(s, e.Clusters(), c))
@@ -61,7 +61,7 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 // ofDrills names those whose last result is bad, and those whose date has passed with no leader to say so.
 func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
 	for _, r := range s.Drills.Troubles() {
-		c := with(alert.New(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Sentence()),
+		c := with(alert.NewCondition(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Sentence()),
 			api.Remedy{Text: "fix the cause, and run the drill again:", Command: "witnessctl drill run " + r.Drill + " --reason 'cause fixed'"},
 			api.Remedy{Text: "or accept the drill's result, which clears this alert:", Command: fmt.Sprintf("witnessctl report accept %d --reason 'known issue'", r.ID)})
 		c.Causes = troubled(r.Clusters)
@@ -70,7 +70,7 @@ func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
 	for i := range s.Config.Drills {
 		spec := &s.Config.Drills[i]
 		if t := s.Drills.Date(spec.Name); t != nil && t.From != 0 && wall.Sub(time.UnixMilli(t.Until)) > time.Minute {
-			out = append(out, about(s, spec.Cluster, alert.New(alert.DrillOverdue, spec.Name, "drill %s is overdue according to this witness's clock, and no result has been recorded", spec.Name)))
+			out = append(out, about(s, spec.Cluster, alert.NewCondition(alert.DrillOverdue, spec.Name, "drill %s is overdue according to this witness's clock, and no result has been recorded", spec.Name)))
 		}
 	}
 	return out

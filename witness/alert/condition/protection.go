@@ -20,23 +20,23 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 	if len(c.ExpectedEvidence) > 0 {
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
-				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Kind), "failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s", e.Kind, e.Reason)
+				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind), "failover can no longer rely on %s as evidence that the old primary has stopped. Cause: %s", e.Kind, e.Reason)
 				out = append(out, with(lost, e.NextSteps...))
 			}
 		}
 	}
 	if text := s.SyncPlacementWarning(c); text != "" {
-		placement := alert.New(alert.SyncAtOneSite, c.Name, "%s", text)
+		placement := alert.NewCondition(alert.SyncAtOneSite, c.Name, "%s", text)
 		elsewhere := func(m cluster.MemberSpec) bool { return s.SiteOf(m.Host) != s.SiteOf(c.PrimaryHost) }
 		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
 			placement.Severity = alert.Info
 		}
 		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous. For instructions, run:", Command: "witnessctl explain " + alert.SyncAtOneSite}))
 	}
-	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.Unproven })
+	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.UntestedDevice })
 	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntestedDevice && untested
 	if h.Status == health.Partial && !reported {
-		out = append(out, with(alert.New(alert.Partial, c.Name, "%s", h.Reason), h.NextSteps...))
+		out = append(out, with(alert.NewCondition(alert.Partial, c.Name, "%s", h.Reason), h.NextSteps...))
 	}
 	return out
 }

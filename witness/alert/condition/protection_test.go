@@ -17,7 +17,7 @@ func TestPartialProtectionNotifiesNobody(t *testing.T) {
 	w := newWorld(t, 1)
 	must.Equal(t, w.View().Health("c0").Status, health.Partial)
 	must.Equal(t, w.pass(5*time.Minute), "")
-	listed := slices.ContainsFunc(w.table.Last(), func(c alert.Condition) bool { return c.Kind == alert.Partial && len(c.Do) > 0 })
+	listed := slices.ContainsFunc(w.table.Last(), func(c alert.Condition) bool { return c.Kind == alert.Partial && len(c.NextSteps) > 0 })
 	must.Equal(t, listed, true, w.table.Last())
 }
 
@@ -29,11 +29,11 @@ func TestLostEvidenceRaisesAnAlert(t *testing.T) {
 
 	w.put(0, "config", `{"ttl":30}`, 0)
 	must.Equal(t, w.View().Health("c0").Cause, health.CauseEvidenceLost)
-	must.Equal(t, w.pass(time.Minute), alert.Raised+" "+alert.EvidenceLost)
+	must.Equal(t, w.pass(time.Minute), alert.NotificationRaised+" "+alert.EvidenceLost)
 
 	w.put(0, "config", synchronousMode, 0)
 	w.put(0, "sync", `{"leader":"m1","sync_standby":"m2"}`, 0)
-	must.Equal(t, w.pass(time.Minute), alert.Resolved)
+	must.Equal(t, w.pass(time.Minute), alert.NotificationResolved)
 }
 
 func TestSynchronousStandbyAtThePrimarysSiteRaisesAnAlert(t *testing.T) {
@@ -44,8 +44,8 @@ func TestSynchronousStandbyAtThePrimarysSiteRaisesAnAlert(t *testing.T) {
 	w.Must(t, witness.Configure{Config: cfg})
 	w.put(0, "config", synchronousMode, 0)
 	w.put(0, "sync", `{"leader":"m1","sync_standby":"m2"}`, 0)
-	must.Equal(t, w.pass(2*time.Minute), alert.Raised+" "+alert.SyncAtOneSite)
+	must.Equal(t, w.pass(2*time.Minute), alert.NotificationRaised+" "+alert.SyncAtOneSite)
 
 	w.put(0, "sync", `{"leader":"m1","sync_standby":"m3"}`, 0)
-	must.Equal(t, w.pass(time.Minute), alert.Resolved)
+	must.Equal(t, w.pass(time.Minute), alert.NotificationResolved)
 }

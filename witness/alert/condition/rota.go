@@ -148,7 +148,7 @@ func (r *rota) watch(j *judged) {
 }
 
 func changesWithTime(c alert.Condition) bool {
-	return !slices.Contains([]string{alert.Unproven, alert.NeverHeld, alert.Partial, alert.SyncAtOneSite}, c.Kind)
+	return !slices.Contains([]string{alert.UntestedDevice, alert.NoPrimaryYet, alert.Partial, alert.SyncAtOneSite}, c.Kind)
 }
 
 // dependsOnWitnesses reports whether the outcome of a site failure can change when a witness is

@@ -42,7 +42,7 @@ func lostSite(site string) []string {
 	if site == "" {
 		return nil
 	}
-	return []string{alert.Subject(alert.SiteLost, site)}
+	return []string{alert.Subject(alert.SiteDown, site)}
 }
 
 // unreached says whether most witnesses cannot reach a host, and whether it has a connection to one all the same. Unlike a
@@ -98,13 +98,13 @@ func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Conditi
 			continue
 		}
 		clusters = distinct(clusters)
-		c := alert.New(alert.SiteLost, site.Name, "site %s is down (no response from %s). Affected clusters: %s", site.Name, textutil.Some(names, 5), textutil.Some(clusters, 20))
-		c.Site, c.Grave, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
-		c.Do = []api.Remedy{{Text: "find out whether the site has lost power or only its network connection"}}
+		c := alert.NewCondition(alert.SiteDown, site.Name, "site %s is down (no response from %s). Affected clusters: %s", site.Name, textutil.Some(names, 5), textutil.Some(clusters, 20))
+		c.Site, c.Severe, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
+		c.NextSteps = []api.Remedy{{Text: "find out whether the site has lost power or only its network connection"}}
 		if planned {
-			c.Held = "a plan or switchover is in progress for all clusters at the site"
+			c.SuppressedBy = "a plan or switchover is in progress for all clusters at the site"
 		}
-		for root := range s.Alerts.Open() {
+		for root := range s.Alerts.OpenAlerts() {
 			if root == theWitnesses && len(there) > 0 { // hosts that nobody probes are missed later than a witness: it is that alert, worse
 				c.Causes = []string{theWitnesses}
 			}

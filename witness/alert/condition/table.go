@@ -116,7 +116,7 @@ func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex
 	}
 	for i, appliances := first, member.ApplianceNames(o.Members); i < len(out) && len(appliances) > 0; i++ {
 		if c := &out[i]; c.Cluster == "" && c.Host == "" { // a host may have the name of a witness
-			c.Do = health.AdaptForAppliances(c.Do, appliances)
+			c.NextSteps = health.AdaptForAppliances(c.NextSteps, appliances)
 		}
 	}
 	return out
@@ -127,14 +127,14 @@ func elapsed(v witness.View) entry.Time { return max(v.Now, v.State.Now).Add(v.S
 
 // ofHealth words a health as the status does.
 func ofHealth(kind, name string, h *health.Health) alert.Condition {
-	c := alert.New(kind, name, "%s: %s", h.Status, h.Reason)
-	c.Grave, c.Do = true, h.NextSteps
+	c := alert.NewCondition(kind, name, "%s: %s", h.Status, h.Reason)
+	c.Severe, c.NextSteps = true, h.NextSteps
 	return c
 }
 
 // with returns a condition with the steps that end it.
 func with(c alert.Condition, do ...api.Remedy) alert.Condition {
-	c.Do = do
+	c.NextSteps = do
 	return c
 }
 

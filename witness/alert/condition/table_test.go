@@ -112,7 +112,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 		{"a wrong device", alert.WrongDevice, func(w *world) { w.signal(host.SignalPower, "c8-1", true, "w1") }, func(w *world) {
 			w.Must(w.t, host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: "c8-1", Device: "c8-1", FollowsHost: true}}})
 		}},
-		{"a witness, the only one that reaches a BMC", alert.WitnessLost, func(w *world) {
+		{"a witness, the only one that reaches a BMC", alert.WitnessDown, func(w *world) {
 			w.signal(host.SignalFence, "c7-1", true, "w2", "w3")
 			w.SetAlive("w2", "w3")
 		}, heal},
@@ -122,7 +122,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 		}, heal},
 		{"rolled back", alert.WitnessRolledBack, impair(health.ImpairedRolledBack), heal},
 		{"wiped", alert.WitnessWiped, impair(health.ImpairedWiped), heal},
-		{"certificates", alert.Certificate, func(w *world) { w.says(Own{Self: drift.WitnessReport{Node: "w1", Certificates: soon}}) }, heal},
+		{"certificates", alert.CertificateExpiring, func(w *world) { w.says(Own{Self: drift.WitnessReport{Node: "w1", Certificates: soon}}) }, heal},
 	} {
 		w.Advance(3 * time.Hour) // what comes back sooner flaps
 		c.fault(w)
@@ -146,8 +146,8 @@ func TestALostSiteIsOneAlert(t *testing.T) {
 		w.SetAlive("w2", "w3")
 		w.failOver(1)
 		must.Equal(t, w.pass(6*time.Second), want)
-		for _, a := range w.State().Alerts.Open() {
-			must.Equal(t, fmt.Sprint(a.Lead().Text, a.Clusters), "site s1 is down (no response from witness w1, c0-1, c1-1). Affected clusters: c0, c1[c0 c1]")
+		for _, a := range w.State().Alerts.OpenAlerts() {
+			must.Equal(t, fmt.Sprint(a.WorstCondition().Text, a.Clusters), "site s1 is down (no response from witness w1, c0-1, c1-1). Affected clusters: c0, c1[c0 c1]")
 		}
 		heal(w)
 		must.Equal(t, w.pass(time.Minute), "")
@@ -241,7 +241,7 @@ func TestAScheduledSwitchoverHoldsNothingBack(t *testing.T) {
 func TestRecordsAreToldWithoutAQuorum(t *testing.T) {
 	w := newWorld(t, 1)
 	w.lost, w.table.Observe = time.Hour, func() Observed { return Observed{Asks: true} }
-	must.Contain(t, fmt.Sprint(w.table.Fresh(w.View(), nil)), alert.NoQuorum, alert.Unguarded)
+	must.Contain(t, fmt.Sprint(w.table.Fresh(w.View(), nil)), alert.NoQuorum, alert.AccessControlDisabled)
 }
 
 // No look comes between the changes: a survey finds each by itself.

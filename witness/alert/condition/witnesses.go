@@ -16,7 +16,7 @@ import (
 )
 
 // theWitnesses is the one subject of all that keeps witnesses from their part: a link that flaps blames now one, now another.
-var theWitnesses = alert.Subject(alert.WitnessLost, "")
+var theWitnesses = alert.Subject(alert.WitnessDown, "")
 
 var kindOfImpairment = map[string]string{
 	health.ImpairedDiskFull: alert.WitnessDisk, health.ImpairedDiskError: alert.WitnessDisk,
@@ -33,22 +33,22 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		var c alert.Condition
 		switch {
 		case s.WitnessRemovalIndex(m.Name) != 0:
-			c = with(alert.New(alert.Membership, m.Name, "the removal of this witness has not finished"),
+			c = with(alert.NewCondition(alert.MembershipChangePending, m.Name, "the removal of this witness has not finished"),
 				api.Remedy{Text: "finish the removal:", Command: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
 		case !m.IsHealthy():
-			c = with(alert.New(alert.WitnessLost, "", "this witness is unreachable from the other witnesses"), health.UnreachableWitnessSteps(m.Name)...)
+			c = with(alert.NewCondition(alert.WitnessDown, "", "this witness is unreachable from the other witnesses"), health.UnreachableWitnessSteps(m.Name)...)
 			if i := m.Impaired; i != nil {
-				c = with(alert.New(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessLost), "", "%s", i.Reason), i.NextSteps()...)
+				c = with(alert.NewCondition(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessDown), "", "%s", i.Reason), i.NextSteps()...)
 			}
-			c.Site, c.Held = m.EffectiveSite(s.Config.Witnesses), practised(v)
+			c.Site, c.SuppressedBy = m.EffectiveSite(s.Config.Witnesses), practised(v)
 			if c.Causes = lostSite(c.Site); !h.Status.OK() { // it is told of as the reason
 				if m.Voter {
-					kind, causes = textutil.Either(c.Kind == alert.WitnessLost, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
+					kind, causes = textutil.Either(c.Kind == alert.WitnessDown, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
 				}
 				continue
 			}
 		case !m.Voter && h.Status.OK():
-			c = with(alert.New(alert.Membership, m.Name, "this witness has joined but is not a voter, so it does not count toward the quorum"), health.PromoteWitnessStep(m.Name))
+			c = with(alert.NewCondition(alert.MembershipChangePending, m.Name, "this witness has joined but is not a voter, so it does not count toward the quorum"), health.PromoteWitnessStep(m.Name))
 		default:
 			continue
 		}
@@ -58,21 +58,21 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 	switch n := len(v.Voters); {
 	case v.NoQuorumFor > 0:
 		c := ofHealth(alert.NoQuorum, "", &h)
-		c.Held = practised(v)
+		c.SuppressedBy = practised(v)
 		out = slices.Insert(out, 0, c)
 	case !h.Status.OK():
-		c := ofHealth(cmp.Or(kind, alert.Voters), "", &h)
-		c.Causes, c.Held = causes, practised(v)
+		c := ofHealth(cmp.Or(kind, alert.WitnessCount), "", &h)
+		c.Causes, c.SuppressedBy = causes, practised(v)
 		if h.Status == health.Down && kind != "" { // a leader is left to say so, but hardly for long
 			c.Severity = alert.Critical
 		}
 		out = slices.Insert(out, 0, c)
 	case n%2 == 0:
-		out = append(out, with(alert.New(alert.Voters, "", "%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{Text: "add or remove one witness to get an odd number"}))
+		out = append(out, with(alert.NewCondition(alert.WitnessCount, "", "%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{Text: "add or remove one witness to get an odd number"}))
 	}
 	for _, r := range member.VoterPlacementRisks(o.Members, s.Config.Witnesses, o.Heartbeat) {
 		if r.Fatal {
-			out = append(out, alert.New(alert.Placement, r.Kind+"/"+r.Name, "%s", r.Text))
+			out = append(out, alert.NewCondition(alert.WitnessPlacement, r.Kind+"/"+r.Name, "%s", r.Text))
 		}
 	}
 	return out
@@ -100,7 +100,7 @@ const remindFor = 24 * time.Hour
 func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
 	for _, f := range s.FormerAddresses(member.PeerAddresses(o.Members)) {
 		if len(s.Config.Clusters) > 0 && !f.Reverted && wall.Sub(time.UnixMilli(f.ChangedAt)) < remindFor {
-			out = append(out, with(alert.New(alert.Former, f.Peer, "clients may still be configured to use %s", f), api.Remedy{
+			out = append(out, with(alert.NewCondition(alert.StaleWitnessAddress, f.Peer, "clients may still be configured to use %s", f), api.Remedy{
 				Text: "remove the old witness address from `etcd3.hosts` in Patroni, the quorum device's `host` in corosync.conf, " +
 					"the server lists of witness-agent and fence_witness, and any DNS forwarders. " +
 					"Quorate cannot read these files, so it shows this reminder for one day",
@@ -115,7 +115,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 		if len(zones) == 0 {
 			continue
 		}
-		c := with(alert.New(alert.NameServer, f.Peer, "the zone's `ns` setting still lists %s. DNS queries to the old address time out", f),
+		c := with(alert.NewCondition(alert.StaleNameServer, f.Peer, "the zone's `ns` setting still lists %s. DNS queries to the old address time out", f),
 			api.Remedy{Text: "replace the old address in the zone's `ns` setting and in the parent zone's glue records. " +
 				"Then apply the configuration:", Command: "witnessctl apply -f quorate.yaml"})
 		if c.DNS = zones[0]; len(zones) > 1 {
@@ -129,15 +129,15 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 // ofRecords has what the state says of access, collectors and certificates.
 func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 	if o.Asks && s.Index > 0 && !s.HasPrincipals() {
-		out = append(out, with(alert.New(alert.Unguarded, "", "access control is disabled. Anyone who can reach an unencrypted port has full access"),
+		out = append(out, with(alert.NewCondition(alert.AccessControlDisabled, "", "access control is disabled. Anyone who can reach an unencrypted port has full access"),
 			api.Remedy{Text: "create the first administrator. The command prints a token, and all clients must authenticate from then on:", Command: `witnessctl access grant "$USER" admin --reason 'first administrator'`}))
 	}
 	for _, text := range s.CollectorWarnings() {
-		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))
+		out = append(out, alert.NewCondition(alert.AuditLogFailing, "collectors", "%s", text))
 	}
 	for _, c := range s.Certificates() {
 		if c.WarningDays != 0 {
-			out = append(out, with(alert.New(alert.Certificate, textutil.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.ExpiryMessage()), c.RenewalRemedies()...))
+			out = append(out, with(alert.NewCondition(alert.CertificateExpiring, textutil.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.ExpiryMessage()), c.RenewalRemedies()...))
 		}
 	}
 	return out

@@ -108,10 +108,10 @@ func (w *world) observe() Observed {
 }
 
 // look is one of the watcher of a leader.
-func (w *world) look(v witness.View) []alert.Revise {
-	view := alert.View{Board: &v.State.Alerts, Declared: v.State.Config.AlertConfig(), Now: v.Now, Wall: time.Now()}
-	w.tracker.Look(view, w.table.Conditions(v))
-	return w.tracker.Due(view)
+func (w *world) look(v witness.View) []alert.Revision {
+	view := alert.View{State: &v.State.Alerts, Config: v.State.Config.AlertConfig(), Now: v.Now, Wall: time.Now()}
+	w.tracker.Observe(view, w.table.Conditions(v))
+	return w.tracker.DueRevisions(view)
 }
 
 func (w *world) wait(d time.Duration) {
@@ -119,10 +119,10 @@ func (w *world) wait(d time.Duration) {
 	for ; d > 0; d -= time.Second / 2 {
 		w.Advance(time.Second / 2)
 		for _, r := range w.look(w.View()) {
-			if w.Must(w.t, r); r.Why == alert.Resolved {
-				w.told = append(w.told, r.Why)
-			} else if r.Why != "" {
-				w.told = append(w.told, r.Why+" "+r.Worst[0].Kind)
+			if w.Must(w.t, r); r.NotificationType == alert.NotificationResolved {
+				w.told = append(w.told, r.NotificationType)
+			} else if r.NotificationType != "" {
+				w.told = append(w.told, r.NotificationType+" "+r.Conditions[0].Kind)
 			}
 		}
 	}

@@ -78,11 +78,11 @@ func labels(m *message, s alert.Stage) map[string]string {
 	for word := range strings.FieldsFuncSeq(s.Kind, func(r rune) bool { return r == '-' }) {
 		name += strings.ToUpper(word[:1]) + word[1:]
 	}
-	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.Short(m.alert.Root), "witness_cluster": m.trio}
+	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.Short(m.alert.RootCause), "witness_cluster": m.trio}
 	if !m.lone {
-		maps.Copy(out, map[string]string{"cluster": s.Cluster, "site": s.Site, "tier": s.Tier, "alert_id": fmt.Sprint(m.alert.ID), "stage": fmt.Sprint(s.Notice)})
+		maps.Copy(out, map[string]string{"cluster": s.Cluster, "site": s.Site, "tier": s.Tier, "alert_id": fmt.Sprint(m.alert.ID), "stage": fmt.Sprint(s.Notification)})
 	}
-	if m.alert.Test() || s.Kind == testKind {
+	if m.alert.IsTest() || s.Kind == testKind {
 		out["test"] = "true"
 	} else if m.brief {
 		out["late"] = "true" // or the end of the alert itself would end this one unseen
@@ -121,11 +121,11 @@ func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all
 		all = all[max(0, len(all)-1):]
 	}
 	for _, a := range slices.Backward(all) {
-		d, ended := a.Delivery(receiver), time.UnixMilli(a.Ended)
-		switch owed := d.Told < d.Owed; {
-		case a.Open() && !s.lone:
+		d, ended := a.Delivery(receiver), time.UnixMilli(a.ResolvedAt)
+		switch owed := d.LastDelivered < d.LastDue; {
+		case a.IsOpen() && !s.lone:
 			out = append(out, s.word(a, d).alerts(now, life)...)
-		case a.Open():
+		case a.IsOpen():
 			// A knock first: if the way opened between the question and the post, no answer would pass for no leader.
 			if _, err := am.client.Do(ctx, postJSON(am.url.JoinPath("api/v2/alerts"), []posted{})); err != nil {
 				return err
@@ -133,9 +133,9 @@ func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all
 			if logged := fromLog(active(), s.trio); !am.overruled(logged, s, a, now) {
 				out = append(s.word(a, d).alerts(now, life), prolonged(logged, life)...)
 			}
-		case late(a, d), !owed && d.First == d.Last: // it goes as a brief message
+		case late(a, d), !owed && d.FirstDeliveredAt == d.LastDeliveredAt: // it goes as a brief message
 		case owed || now.Sub(ended) < silencesKept:
-			stages, fresh := s.word(a, d).alerts(now, ended), owed || now.Sub(time.UnixMilli(d.Last)) < tail*am.resend
+			stages, fresh := s.word(a, d).alerts(now, ended), owed || now.Sub(time.UnixMilli(d.LastDeliveredAt)) < tail*am.resend
 			inhibited := am.wasInhibited(a.ID, stages, fresh, active, now)
 			for _, p := range stages {
 				anew := s.lone && slices.ContainsFunc(active(), func(o posted) bool { return maps.Equal(o.Labels, p.Labels) && o.StartsAt.After(ended) })

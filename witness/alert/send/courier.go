@@ -93,7 +93,7 @@ func (c *Courier) Run(ctx context.Context) error {
 
 func (c *Courier) open(spec alert.Receiver) *receiver {
 	r := &receiver{Receiver: spec}
-	settings, sealed := c.Reveal(spec.Place(), spec.Settings)
+	settings, sealed := c.Reveal(spec.SecretScope(), spec.Settings)
 	if sealed == nil {
 		r.Settings = settings
 	}
@@ -177,8 +177,8 @@ func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
 			}
 		}
 		if len(faults) > 0 {
-			found := alert.New(alert.Undeliverable, name, "cannot deliver alerts to receiver %s: %s", name, strings.Join(faults, "; "))
-			found.Do = []api.Remedy{{Text: "fix the receiver or its settings, and test delivery from each witness:", Command: "witnessctl alert test " + name}}
+			found := alert.NewCondition(alert.ReceiverFailing, name, "cannot deliver alerts to receiver %s: %s", name, strings.Join(faults, "; "))
+			found.NextSteps = []api.Remedy{{Text: "fix the receiver or its settings, and test delivery from each witness:", Command: "witnessctl alert test " + name}}
 			out = append(out, found)
 		}
 	}

@@ -186,7 +186,7 @@ func TestANewLeaderNeitherRepeatsNorForgets(t *testing.T) {
 		x.see(5*time.Second, slow("shop"))
 		must.Equal(t, x.told("a"), "w1 [warning] slow: shop")
 		x.Witness("w1").CutOff(true) // it does not know that it leads no more
-		x.Must(t, alert.Revise{Why: alert.Raised, To: []string{"a"}, Verdict: alert.Verdict{Root: "cluster/mail", Rank: 3, Severity: alert.Warning, Worst: []alert.Condition{slow("mail")}}})
+		x.Must(t, alert.Revision{NotificationType: alert.NotificationRaised, Receivers: []string{"a"}, Assessment: alert.Assessment{RootCause: "cluster/mail", Rank: 3, Severity: alert.Warning, Conditions: []alert.Condition{slow("mail")}}})
 		x.see(time.Minute, slow("shop"), slow("mail"))
 		must.Equal(t, x.told("a"), "")
 		x.Lead("w2")
@@ -273,7 +273,7 @@ func TestWhatEndedUntold(t *testing.T) {
 
 func TestNewsHasNoEndForPeople(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
-		x.see(time.Minute, alert.New(alert.AlertsUnheeded, "", "three"))
+		x.see(time.Minute, alert.NewCondition(alert.AlertsUnacknowledged, "", "three"))
 		x.see(time.Minute)
 		must.Equal(t, len(x.take("chat")), 1)
 		must.Equal(t, len(memlog.Commands[alert.Delivered](x.Node)), 2)
@@ -298,7 +298,7 @@ func TestPagerDuty(t *testing.T) {
 	}, to("pd", alert.DriverPagerDuty, "url", "http://pd/", "token", strings.Repeat("0", 32)))
 }
 
-var noQuorum = []alert.Condition{alert.New(alert.NoQuorum, "", "1 of 3")}
+var noQuorum = []alert.Condition{alert.NewCondition(alert.NoQuorum, "", "1 of 3")}
 
 func TestWithoutAQuorum(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
@@ -319,7 +319,7 @@ func TestAWitnessThatWasCutOffFromAllAddsNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
 		x.Witness("w3").CutOff(true)
 		x.do(time.Second, func() { x.cut["w3"], x.wrong["w3"] = true, noQuorum })
-		x.see(5*time.Minute, alert.New(alert.WitnessLost, "", "w3"))
+		x.see(5*time.Minute, alert.NewCondition(alert.WitnessDown, "", "w3"))
 		x.Witness("w3").CutOff(false)
 		x.do(5*time.Minute, func() { x.cut["w3"], x.wrong = false, nil })
 		must.Equal(t, x.told("a"), "w1 [warning] a witness is down\nw1 [resolved] a witness is down")

@@ -1,4 +1,4 @@
-// Package send delivers what an [alert.Board] owes to receivers. It decides nothing: who is told of what is on the board.
+// Package send delivers what an [alert.State] owes to receivers. It decides nothing: who is told of what is on the board.
 //
 // A [Courier] has a lane for each receiver, which words a message, hands it to the receiver's driver, here or on another
 // witness, and records that it was taken. A message comes at least once: twice if a leader dies between sending and

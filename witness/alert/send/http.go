@@ -67,7 +67,7 @@ func openWebhook(o *opening) []target {
 	o.readLogin(options.Fields{"url": &address, "secret": &o.client.Secret})
 	u := o.address("url", address)
 	return []target{o.poster(u, func(m *message) []webhook.Request {
-		kind, data := m.alert.Why, object{"title": m.title, "text": m.body, "link": m.link, "witness": m.witness}
+		kind, data := m.alert.NotificationType, object{"title": m.title, "text": m.body, "link": m.link, "witness": m.witness}
 		if m.stage().Kind == testKind {
 			kind = "test"
 		} else {
@@ -91,13 +91,13 @@ func openPagerDuty(o *opening) []target {
 		o.Add("token: must be the 32-character integration key for the PagerDuty Events API v2")
 	}
 	p.poster = o.poster(o.address("url", address), func(m *message) (out []webhook.Request) {
-		if s := m.stage(); m.alert.Open() && m.lastPlace(s) && s.Notice == m.alert.Notice { // or it would not ring
+		if s := m.stage(); m.alert.IsOpen() && m.lastPlace(s) && s.Notification == m.alert.Notification { // or it would not ring
 			out = append(out, postJSON(p.url, p.event(m, s, "resolve")))
 		}
 		if !m.ends() {
 			out = append(out, p.trigger(m))
 		}
-		if !m.alert.Open() {
+		if !m.alert.IsOpen() {
 			out = append(out, p.each(m, "resolve")...)
 		}
 		return out
@@ -111,7 +111,7 @@ func (m *message) lastPlace(s alert.Stage) bool {
 }
 
 func (p *pagerDuty) event(m *message, s alert.Stage, action string) object {
-	key := m.key + textutil.Either(m.lone, "", textutil.Either(m.lastPlace(s), "/last", fmt.Sprintf("/%d", s.Notice)))
+	key := m.key + textutil.Either(m.lone, "", textutil.Either(m.lastPlace(s), "/last", fmt.Sprintf("/%d", s.Notification)))
 	return object{"routing_key": p.routingKey, "event_action": action, "dedup_key": key}
 }
 
@@ -123,7 +123,7 @@ func (p *pagerDuty) trigger(m *message) webhook.Request {
 	}
 	event["client"], event["client_url"], event["links"] = "Quorate", m.link, links
 	event["payload"] = object{
-		"summary": textutil.Truncate(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": textutil.Short(m.alert.Root),
+		"summary": textutil.Truncate(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": textutil.Short(m.alert.RootCause),
 		"custom_details": object{"text": m.body, "witness": m.witness},
 	}
 	return postJSON(p.url, event)
@@ -202,7 +202,7 @@ func openNtfy(o *opening) []target {
 	u.Path = "/" // only there JSON is read
 	return []target{o.poster(u, func(m *message) []webhook.Request {
 		priority := map[string]int{alert.Info: 2, alert.Warning: 3, alert.Critical: 5}[m.alert.Severity]
-		if !m.alert.Open() {
+		if !m.alert.IsOpen() {
 			priority = min(priority, 3)
 		}
 		body := object{"topic": topic, "title": textutil.Truncate(m.title, 250), "message": textutil.Truncate(m.body, 3000), "priority": priority, "click": m.link}

@@ -41,9 +41,9 @@ type lane struct {
 	notes  map[uint64]note // by alert
 	via    string          // the witness that got through last
 	pause  time.Duration   // after the last failure
-	idle   alert.Board     // on which there is nothing to do before wake
+	idle   alert.State     // on which there is nothing to do before wake
 	wake   time.Time
-	synced alert.Board // that an Alertmanager has got, and gets again at resend
+	synced alert.State // that an Alertmanager has got, and gets again at resend
 	resend time.Time
 }
 
@@ -64,7 +64,7 @@ func (l *lane) run(ctx context.Context) {
 
 // step makes one delivery, if there is one to make, and returns how long to wait before the next.
 func (l *lane) step(ctx context.Context) time.Duration {
-	board := l.box.Board()
+	board := l.box.State()
 	if board == nil {
 		l.fault.Store(nil)
 		l.pause, l.wake, l.resend = 0, time.Time{}, time.Time{}
@@ -81,7 +81,7 @@ func (l *lane) step(ctx context.Context) time.Duration {
 		if !l.barrier(ctx) {
 			return every
 		}
-		if board = l.box.Board(); board == nil {
+		if board = l.box.State(); board == nil {
 			return every
 		}
 		o, due = l.next(board)
@@ -99,7 +99,7 @@ func (l *lane) step(ctx context.Context) time.Duration {
 	if l.pause = 0; len(o.Alerts) == 0 {
 		l.synced, l.resend = *board, time.Now().Add(l.to.targets[l.target].(*alertmanager).resend)
 	} else if a := board.Alert(o.Alerts[0]); o.Ack {
-		l.notes[a.ID] = note{acked: a.Ack.Notice}
+		l.notes[a.ID] = note{acked: a.Ack.Notification}
 	}
 	for _, d := range taken {
 		l.record(ctx, d)
@@ -119,7 +119,7 @@ func (l *lane) reportDelay() (stop func()) {
 }
 
 // next returns what is to be sent: what is open comes before what has ended.
-func (l *lane) next(board *alert.Board) (order, bool) {
+func (l *lane) next(board *alert.State) (order, bool) {
 	o, now := order{Receiver: l.to.Name, Target: l.target}, time.Now()
 	all := l.mine(board)
 	_, syncs := l.to.targets[l.target].(*alertmanager)
@@ -130,15 +130,15 @@ func (l *lane) next(board *alert.Board) (order, bool) {
 	var open, ended, missed, heeded []uint64
 	for _, a := range all {
 		switch d, n := a.Delivery(l.to.Name), l.notes[a.ID]; {
-		case n.notice == a.Notice && now.Before(n.again):
+		case n.notice == a.Notification && now.Before(n.again):
 		case late(a, d):
 			missed = append(missed, a.ID)
 		case syncs:
-		case d.Told < d.Owed && a.Open():
+		case d.LastDelivered < d.LastDue && a.IsOpen():
 			open = append(open, a.ID)
-		case d.Told < d.Owed:
+		case d.LastDelivered < d.LastDue:
 			ended = append(ended, a.ID)
-		case acks && a.Open() && a.Heeded() && n.acked != a.Ack.Notice:
+		case acks && a.IsOpen() && a.IsAcknowledged() && n.acked != a.Ack.Notification:
 			heeded = append(heeded, a.ID)
 		}
 	}
@@ -154,23 +154,23 @@ func (l *lane) next(board *alert.Board) (order, bool) {
 	return o, len(o.Alerts) > 0
 }
 
-func (l *lane) mine(board *alert.Board) []*alert.Alert {
+func (l *lane) mine(board *alert.State) []*alert.Alert {
 	return slices.DeleteFunc(owed(board, l.to.Name), func(a *alert.Alert) bool { return l.notes[a.ID].moot })
 }
 
 // rest notes that nothing is to be done now. Only what was refused is still a fault.
-func (l *lane) rest(board *alert.Board) {
+func (l *lane) rest(board *alert.State) {
 	l.idle, l.wake, l.pause = *board, time.Now().Add(time.Hour), 0
 	if l.resend.After(time.Now()) {
 		l.wake = l.resend
 	}
 	maps.DeleteFunc(l.notes, func(id uint64, n note) bool {
 		a := board.Alert(id)
-		return a == nil || !n.moot && !a.Open() && a.Delivery(l.to.Name).Told == a.Notice
+		return a == nil || !n.moot && !a.IsOpen() && a.Delivery(l.to.Name).LastDelivered == a.Notification
 	})
 	var fault *string
 	for _, id := range slices.Sorted(maps.Keys(l.notes)) {
-		if n := l.notes[id]; n.notice == board.Alert(id).Notice && n.again.After(time.Now()) {
+		if n := l.notes[id]; n.notice == board.Alert(id).Notification && n.again.After(time.Now()) {
 			fault = &n.refusal
 			if n.again.Before(l.wake) {
 				l.wake = n.again
@@ -181,7 +181,7 @@ func (l *lane) rest(board *alert.Board) {
 }
 
 // fail notes a failure, and returns how long to wait.
-func (l *lane) fail(ctx context.Context, o order, board *alert.Board, err error) time.Duration {
+func (l *lane) fail(ctx context.Context, o order, board *alert.State, err error) time.Duration {
 	if ctx.Err() != nil {
 		return 0
 	}
@@ -192,7 +192,7 @@ func (l *lane) fail(ctx context.Context, o order, board *alert.Board, err error)
 	}
 	if refused(f) && len(o.Alerts) > 0 { // the others need not wait for it
 		for _, id := range o.Alerts {
-			l.notes[id] = note{notice: board.Alert(id).Notice, again: time.Now().Add(refusedFor), refusal: f.Text}
+			l.notes[id] = note{notice: board.Alert(id).Notification, again: time.Now().Add(refusedFor), refusal: f.Text}
 		}
 		return time.Second
 	}
@@ -216,7 +216,7 @@ func refused(f *webhook.Failure) bool {
 func (l *lane) record(ctx context.Context, d alert.Delivered) {
 	for {
 		rctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), logTime)
-		err := l.box.Record(rctx, d)
+		err := l.box.RecordDelivery(rctx, d)
 		cancel()
 		if err == nil {
 			l.sent.Inc()
@@ -229,13 +229,13 @@ func (l *lane) record(ctx context.Context, d alert.Delivered) {
 
 // review drops a lone alert that could not be delivered, if the witness is back and finds that the others have raised an
 // alert meanwhile: they had a majority, and have told what there was to tell.
-func (l *lane) review(ctx context.Context, board *alert.Board) {
+func (l *lane) review(ctx context.Context, board *alert.State) {
 	if l.fault.Load() == nil || !l.barrier(ctx) {
 		return
 	}
 	for _, a := range l.mine(board) {
 		for _, other := range l.Node.State().Alerts.All() {
-			if a.Delivery(l.to.Name).Told == 0 && other.Raised >= a.Since && other.Raised <= a.Raised+maxPause.Milliseconds() {
+			if a.Delivery(l.to.Name).LastDelivered == 0 && other.RaisedAt >= a.Since && other.RaisedAt <= a.RaisedAt+maxPause.Milliseconds() {
 				l.notes[a.ID] = note{moot: true}
 			}
 		}

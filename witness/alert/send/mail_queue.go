@@ -134,9 +134,9 @@ func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool
 // isOutdated reports whether any witness has sent a later message about the same alert. A queued
 // mail must not announce a problem after its resolution.
 func (c *Courier) isOutdated(receiver string, m *message) bool {
-	if m.lone || m.brief || alert.KindOf(m.stage().Kind).Once { // The Raft log records no later mail for these.
+	if m.lone || m.brief || alert.KindOf(m.stage().Kind).SkipResolved { // The Raft log records no later mail for these.
 		return false
 	}
 	current := c.Node.State().Alerts.Alert(m.alert.ID)
-	return current != nil && current.Delivery(receiver).Told > m.alert.Notice
+	return current != nil && current.Delivery(receiver).LastDelivered > m.alert.Notification
 }

@@ -68,7 +68,7 @@ func startWithRelay(t *testing.T, r *slowRelay, recipients string) *trio {
 
 func deliveryErrors(x *trio) (text string) {
 	for _, c := range x.couriers["w1"].Conditions(x.View()) {
-		text += c.Sentence()
+		text += c.Describe()
 	}
 	return text
 }

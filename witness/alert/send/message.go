@@ -20,7 +20,7 @@ type sender struct {
 	lone          bool // the alert is not in the log
 }
 
-func (s sender) base() string { return strings.TrimSuffix(cmp.Or(s.policy.URL, s.api), "/") }
+func (s sender) base() string { return strings.TrimSuffix(cmp.Or(s.policy.ExternalURL, s.api), "/") }
 
 // message is the newest notice of an alert in words, for one receiver. Its texts have no control character but the line
 // breaks of the body; what a format takes for markup is that format's to escape.
@@ -37,40 +37,40 @@ type message struct {
 }
 
 // late says whether an alert has ended before a receiver has heard of it.
-func late(a *alert.Alert, d alert.Delivery) bool { return !a.Open() && d.Told == 0 }
+func late(a *alert.Alert, d alert.Delivery) bool { return !a.IsOpen() && d.LastDelivered == 0 }
 
 // word returns the message about an alert for a receiver.
 func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
-	lead, base := a.Lead(), s.base()
+	lead, base := a.WorstCondition(), s.base()
 	m := &message{sender: s, alert: a, stages: stagesFor(a, d), brief: late(a, d), key: fmt.Sprintf("quorate/%s/%d", s.trio, a.ID)}
-	m.id, m.link = fmt.Sprintf("%s/%d", m.key, a.Notice), fmt.Sprintf("%s/#/alerts/%d", base, a.ID)
+	m.id, m.link = fmt.Sprintf("%s/%d", m.key, a.Notification), fmt.Sprintf("%s/#/alerts/%d", base, a.ID)
 	if s.lone {
 		m.key, m.id, m.link = "quorate/"+s.trio+"/"+alert.NoQuorum, m.id+"/"+s.witness, base+"/#/"
 	}
-	m.runbook = strings.ReplaceAll(cmp.Or(s.policy.Runbooks, base+"/v1/runbooks/{kind}"), "{kind}", lead.Kind)
+	m.runbook = strings.ReplaceAll(cmp.Or(s.policy.RunbookURL, base+"/v1/runbooks/{kind}"), "{kind}", lead.Kind)
 
 	what := alert.KindOf(lead.Kind).Title
 	_, name, _ := strings.Cut(lead.Subject, "/")
-	if told := m.stage(); !a.Open() && told.Kind != lead.Kind { // an end has the title of what was told
+	if told := m.stage(); !a.IsOpen() && told.Kind != lead.Kind { // an end has the title of what was told
 		what, name = alert.KindOf(told.Kind).Title, cmp.Or(told.Cluster, told.Site)
 	}
-	if strings.HasPrefix(a.Root, "many/") {
+	if strings.HasPrefix(a.RootCause, "many/") {
 		what += ": " + textutil.Short(name) + " and others"
-	} else if name != "" && lead.Kind != alert.PagerDrill { // whose name is the number of its execution
+	} else if name != "" && lead.Kind != alert.AlertDrill { // whose name is the number of its execution
 		what += ": " + textutil.Short(name)
 	}
 	marks := []string{a.Severity}
 	switch {
 	case m.brief:
 		marks = append(marks, "already resolved")
-	case !a.Open():
-		marks[0] = alert.Resolved
+	case !a.IsOpen():
+		marks[0] = alert.NotificationResolved
 	case a.Flapping:
-		marks = append(marks, alert.Flapping)
-	case a.Why != alert.Raised:
-		marks = append(marks, a.Why)
+		marks = append(marks, alert.NotificationFlapping)
+	case a.NotificationType != alert.NotificationRaised:
+		marks = append(marks, a.NotificationType)
 	}
-	if a.Test() {
+	if a.IsTest() {
 		marks = slices.Insert(marks, 0, "TEST")
 	}
 	m.say(marks, what, s.lines(a))
@@ -90,29 +90,29 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 			out = append(out, fmt.Sprintf(format, args...))
 		}
 	}
-	lead, open := a.Lead(), a.Open()
-	add(a.Test(), "This is a TEST. Nothing is wrong.")
-	add(true, "%s%s", textutil.Either(open, "", "Resolved: "), textutil.Clip(lead.Sentence()))
+	lead, open := a.WorstCondition(), a.IsOpen()
+	add(a.IsTest(), "This is a TEST. Nothing is wrong.")
+	add(true, "%s%s", textutil.Either(open, "", "Resolved: "), textutil.Clip(lead.Describe()))
 	add(s.lone && open, "Witness %s sent this alert on its own. The other witnesses may still have a quorum.", s.witness)
 	add(len(a.Clusters) > 0, "Affected clusters: %s", textutil.Some(a.Clusters, 20))
 	add(true, "Started: %s", stamp(a.Since))
-	add(!open, "Ended: %s", stamp(a.Ended))
+	add(!open, "Ended: %s", stamp(a.ResolvedAt))
 	if open {
 		add(a.Flapping, "This alert is flapping. It stays open until the problem has stopped recurring.")
-		add(lead.Next != "", "If no action is taken: %s", lead.Next)
-		if a.Heeded() {
+		add(lead.IfIgnored != "", "If no action is taken: %s", lead.IfIgnored)
+		if a.IsAcknowledged() {
 			add(true, "Acknowledged by %s at %s", textutil.OrUnknown(a.Ack.Who.String()), stamp(a.Ack.Wall))
 		} else {
 			add(!s.lone, "Acknowledge: witnessctl alert ack %d", a.ID)
 		}
 	}
 	advise := open // with the steps of the worst condition that has any
-	for i, c := range a.Worst {
-		add(i > 0, "Related: %s", textutil.Clip(c.Sentence()))
-		for _, r := range c.Do {
+	for i, c := range a.Conditions {
+		add(i > 0, "Related: %s", textutil.Clip(c.Describe()))
+		for _, r := range c.NextSteps {
 			add(advise, "Action: %s", strings.TrimSpace(r.Text+" "+r.FormatCommand()))
 		}
-		advise = advise && len(c.Do) == 0
+		advise = advise && len(c.NextSteps) == 0
 	}
 	return out
 }
@@ -120,12 +120,12 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 // digest returns one message for several alerts, the oldest first, that have ended before a receiver has heard of them.
 func (s sender) digest(all []*alert.Alert) *message {
 	worst := slices.MaxFunc(all, func(a, b *alert.Alert) int { return cmp.Or(a.Rank-b.Rank, cmp.Compare(a.ID, b.ID)) })
-	m := s.word(worst, alert.Delivery{Owed: worst.Notice})
+	m := s.word(worst, alert.Delivery{LastDue: worst.Notification})
 	m.key, m.id = m.key+"/missed", m.id+"/missed"
 	lines := []string{"These alerts were raised and resolved while this receiver was unreachable. " +
 		"Run `witnessctl alert show ID` for details. Most recent alerts:"}
 	for _, a := range slices.Backward(all[max(0, len(all)-20):]) {
-		lines = append(lines, fmt.Sprintf("Alert %d (%s): %s, started %s", a.ID, a.Severity, textutil.Short(a.Root), stamp(a.Since)))
+		lines = append(lines, fmt.Sprintf("Alert %d (%s): %s, started %s", a.ID, a.Severity, textutil.Short(a.RootCause), stamp(a.Since)))
 	}
 	m.say([]string{worst.Severity, "already resolved"}, textutil.Count(len(all), "alert")+" could not be delivered", lines)
 	return m
@@ -136,11 +136,11 @@ const testKind = "receiver-test"
 
 // test returns a message that proves the way from this witness to a receiver, at the least severity that it takes.
 func (s sender) test(to *alert.Receiver, now time.Time) *message {
-	wall, severity := now.UnixMilli(), cmp.Or(to.Severity, alert.Warning)
-	a := &alert.Alert{ID: uint64(wall), Raised: wall, Ended: wall, Notice: 1, Why: alert.Resolved, Stages: []alert.Stage{{Kind: testKind, Severity: severity, Notice: 1, Wall: wall}}}
-	a.Root, a.Severity, a.Since, a.Worst = testKind+"/"+s.witness, severity, wall, []alert.Condition{{Kind: testKind}}
-	m := s.word(a, alert.Delivery{Owed: 1})
-	m.key = "quorate/" + s.trio + "/" + a.Root + "/" + fmt.Sprint(wall)
+	wall, severity := now.UnixMilli(), cmp.Or(to.MinSeverity, alert.Warning)
+	a := &alert.Alert{ID: uint64(wall), RaisedAt: wall, ResolvedAt: wall, Notification: 1, NotificationType: alert.NotificationResolved, Stages: []alert.Stage{{Kind: testKind, Severity: severity, Notification: 1, Wall: wall}}}
+	a.RootCause, a.Severity, a.Since, a.Conditions = testKind+"/"+s.witness, severity, wall, []alert.Condition{{Kind: testKind}}
+	m := s.word(a, alert.Delivery{LastDue: 1})
+	m.key = "quorate/" + s.trio + "/" + a.RootCause + "/" + fmt.Sprint(wall)
 	m.id, m.link, m.runbook = m.key, s.base()+"/#/", ""
 	m.say([]string{"TEST"}, s.witness+" can send alerts to "+to.Name, []string{"This is a TEST sent by `witnessctl alert test`. Nothing is wrong, and no action is required."})
 	return m
@@ -149,10 +149,10 @@ func (s sender) test(to *alert.Receiver, now time.Time) *message {
 // stagesFor returns the stages of an alert that a receiver has or is to get: not one that was over when it first heard of the alert.
 func stagesFor(a *alert.Alert, d alert.Delivery) []alert.Stage {
 	out := a.Stages
-	for len(out) > 1 && out[len(out)-1].Notice > d.Owed {
+	for len(out) > 1 && out[len(out)-1].Notification > d.LastDue {
 		out = out[:len(out)-1]
 	}
-	for len(out) > 1 && (d.Told == 0 || out[1].Notice <= d.From) {
+	for len(out) > 1 && (d.LastDelivered == 0 || out[1].Notification <= d.FirstDelivered) {
 		out = out[1:]
 	}
 	return out
@@ -162,7 +162,7 @@ func stagesFor(a *alert.Alert, d alert.Delivery) []alert.Stage {
 func (m *message) stage() alert.Stage { return m.stages[len(m.stages)-1] }
 
 // ends says whether it tells of the end of something that the receiver knows.
-func (m *message) ends() bool { return !m.alert.Open() && !m.brief }
+func (m *message) ends() bool { return !m.alert.IsOpen() && !m.brief }
 
 // links returns the lines for a format that has no place of its own for them.
 func (m *message) links() string {

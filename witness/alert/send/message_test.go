@@ -30,10 +30,10 @@ const noon = 1_800_014_400_000
 // raised returns an alert that has just been raised, after some changes.
 func raised(c alert.Condition, changes ...func(*alert.Alert)) *alert.Alert {
 	kind := alert.KindOf(c.Kind)
-	c.Next = "it goes on"
+	c.IfIgnored = "it goes on"
 	a := &alert.Alert{
-		ID: 4711, Notice: 1, Why: alert.Raised, Stages: []alert.Stage{{Kind: c.Kind, Severity: kind.Severity, Site: c.Site, Notice: 1, Wall: noon}},
-		Verdict: alert.Verdict{Root: c.Subject, Severity: kind.Severity, Since: noon - 3000, Worst: []alert.Condition{c}, Clusters: c.Affects},
+		ID: 4711, Notification: 1, NotificationType: alert.NotificationRaised, Stages: []alert.Stage{{Kind: c.Kind, Severity: kind.Severity, Site: c.Site, Notification: 1, Wall: noon}},
+		Assessment: alert.Assessment{RootCause: c.Subject, Severity: kind.Severity, Since: noon - 3000, Conditions: []alert.Condition{c}, Clusters: c.Affects},
 	}
 	for _, change := range changes {
 		change(a)
@@ -41,7 +41,9 @@ func raised(c alert.Condition, changes ...func(*alert.Alert)) *alert.Alert {
 	return a
 }
 
-func ended(a *alert.Alert) { a.Why, a.Notice, a.Ended = alert.Resolved, 2, noon+90_000 }
+func ended(a *alert.Alert) {
+	a.NotificationType, a.Notification, a.ResolvedAt = alert.NotificationResolved, 2, noon+90_000
+}
 
 // examples has a receiver of each driver that sends one message at a time; all its secrets say hush.
 var examples = []alert.Receiver{
@@ -71,25 +73,25 @@ func formats(t *testing.T, m *message) map[string][]byte {
 }
 
 func TestWording(t *testing.T) {
-	site := alert.New(alert.SiteLost, "north", "site north is lost: nothing there answers")
+	site := alert.NewCondition(alert.SiteDown, "north", "site north is lost: nothing there answers")
 	site.Site, site.Affects = "north", []string{"mail", "shop"}
-	site.Do = []api.Remedy{{Text: "once you have seen that it is off:", Command: "witnessctl fence confirm-off db1"}}
-	shop := alert.New(alert.Failover, "shop", "pg1 is lost, pg2 takes over")
+	site.NextSteps = []api.Remedy{{Text: "once you have seen that it is off:", Command: "witnessctl fence confirm-off db1"}}
+	shop := alert.NewCondition(alert.Failover, "shop", "pg1 is lost, pg2 takes over")
 	shop.Cluster = "shop"
-	first, told := alert.Delivery{Owed: 1}, alert.Delivery{Owed: 2, Told: 1}
+	first, told := alert.Delivery{LastDue: 1}, alert.Delivery{LastDue: 2, LastDelivered: 1}
 	lone, linked := w1, w1
-	lone.lone, linked.policy = true, &alert.Policy{URL: "https://witness/", Runbooks: "https://wiki/{kind}.html"}
-	lost := w1.word(raised(site, func(a *alert.Alert) { a.Worst = append(a.Worst, shop) }), first)
+	lone.lone, linked.policy = true, &alert.Policy{ExternalURL: "https://witness/", RunbookURL: "https://wiki/{kind}.html"}
+	lost := w1.word(raised(site, func(a *alert.Alert) { a.Conditions = append(a.Conditions, shop) }), first)
 	var got bytes.Buffer
 	for _, m := range []*message{
 		lost,
 		w1.word(raised(site, ended), told),
 		w1.word(raised(shop, ended), first),
 		linked.word(raised(shop, func(a *alert.Alert) {
-			a.Flapping, a.Ack = true, &alert.Ack{Who: entry.Attribution{By: "anna"}, Wall: noon, Notice: 1}
+			a.Flapping, a.Ack = true, &alert.Ack{Who: entry.Attribution{By: "anna"}, Wall: noon, Notification: 1}
 		}), first),
-		w1.word(raised(shop, func(a *alert.Alert) { a.Root, a.Clusters = "many/failover", []string{"mail", "shop"} }), first),
-		w1.word(raised(alert.New(alert.PagerDrill, "pager", "drill pager asks for an acknowledgement")), first),
+		w1.word(raised(shop, func(a *alert.Alert) { a.RootCause, a.Clusters = "many/failover", []string{"mail", "shop"} }), first),
+		w1.word(raised(alert.NewCondition(alert.AlertDrill, "pager", "drill pager asks for an acknowledgement")), first),
 		lone.word(raised(noQuorum[0]), first),
 		w1.digest([]*alert.Alert{raised(shop, ended), raised(site, ended, func(a *alert.Alert) { a.ID = 4800 })}),
 		w1.test(&alert.Receiver{Name: "pager"}, time.UnixMilli(noon)),
@@ -111,9 +113,9 @@ func TestWording(t *testing.T) {
 // hostile returns a message that is as long as can be, of names that try to be markup.
 func hostile(filler string) *message {
 	text := "<!channel> [a](http://evil) =?utf-8?q?x?= \r\nBcc: x@evil\r\n.\r\n\x1b[2J\xff" + strings.Repeat(filler, 2000)
-	c := alert.New(alert.ClusterDown, text, "%s", text)
-	c.Do = slices.Repeat([]api.Remedy{{Text: text}}, 20)
-	return w1.word(raised(c, func(a *alert.Alert) { a.Worst = slices.Repeat(a.Worst, 10) }), alert.Delivery{Owed: 1})
+	c := alert.NewCondition(alert.ClusterDown, text, "%s", text)
+	c.NextSteps = slices.Repeat([]api.Remedy{{Text: text}}, 20)
+	return w1.word(raised(c, func(a *alert.Alert) { a.Conditions = slices.Repeat(a.Conditions, 10) }), alert.Delivery{LastDue: 1})
 }
 
 // The limits are those that the services document.
@@ -185,25 +187,25 @@ func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
 }
 
 func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
-	var b alert.Board
-	v := alert.Verdict{Root: "cluster/shop", Severity: alert.Warning, Worst: []alert.Condition{slow("shop")}}
-	_, _ = b.Revise(alert.Revise{Verdict: v, Why: alert.Raised, To: []string{"a"}}, alert.Moment{Index: 1, Wall: 1})
-	_, _ = b.Revise(alert.Revise{ID: 1, Version: 1, Verdict: v, Why: alert.Worse, To: []string{"a"}}, alert.Moment{Index: 2, Wall: 2})
-	a, _ := b.Delivered(alert.Delivered{Alert: 1, Notice: 1, Receiver: "a"}, 3)
+	var b alert.State
+	v := alert.Assessment{RootCause: "cluster/shop", Severity: alert.Warning, Conditions: []alert.Condition{slow("shop")}}
+	_, _ = b.ApplyRevision(alert.Revision{Assessment: v, NotificationType: alert.NotificationRaised, Receivers: []string{"a"}}, alert.Timestamp{Index: 1, Wall: 1})
+	_, _ = b.ApplyRevision(alert.Revision{ID: 1, Version: 1, Assessment: v, NotificationType: alert.NotificationWorsened, Receivers: []string{"a"}}, alert.Timestamp{Index: 2, Wall: 2})
+	a, _ := b.RecordDelivery(alert.Delivered{Alert: 1, Notification: 1, Receiver: "a"}, 3)
 	must.Equal(t, len(stagesFor(a, a.Delivery("a"))), 2)
 }
 
 // A failover that has succeeded needs nothing; the host that it left off does.
 func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
-	left := alert.New(alert.Unprotected, "shop", "db1 is off")
-	left.Do = []api.Remedy{{Command: "witnessctl fence on db1"}}
-	a := raised(alert.New(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) { a.Worst = append(a.Worst, left) })
+	left := alert.NewCondition(alert.Unprotected, "shop", "db1 is off")
+	left.NextSteps = []api.Remedy{{Command: "witnessctl fence on db1"}}
+	a := raised(alert.NewCondition(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) { a.Conditions = append(a.Conditions, left) })
 	must.Contain(t, w1.word(a, alert.Delivery{}).body, "db1 is off\nAction: $ witnessctl fence on db1")
 	ended(a)
 	must.Equal(t, strings.Contains(w1.word(a, alert.Delivery{}).body, "Action:"), false)
 }
 
 func TestTheTitleOfADrillHasNoNumberToMistakeForThatOfTheAlert(t *testing.T) {
-	m := w1.word(raised(alert.New(alert.PagerDrill, "230", "nothing is wrong")), alert.Delivery{})
+	m := w1.word(raised(alert.NewCondition(alert.AlertDrill, "230", "nothing is wrong")), alert.Delivery{})
 	must.Equal(t, m.title, "[TEST, critical] test alert from a drill, nothing is wrong (prod)")
 }

@@ -40,8 +40,8 @@ func (c *Courier) barrier(ctx context.Context) bool {
 }
 
 // owed returns the alerts of which a receiver is or was to be told, the oldest first.
-func owed(board *alert.Board, receiver string) []*alert.Alert {
-	return slices.DeleteFunc(textutil.Values(board.All()), func(a *alert.Alert) bool { return a.Delivery(receiver).Owed == 0 })
+func owed(board *alert.State, receiver string) []*alert.Alert {
+	return slices.DeleteFunc(textutil.Values(board.All()), func(a *alert.Alert) bool { return a.Delivery(receiver).LastDue == 0 })
 }
 
 func (c *Courier) sender(lone bool) sender {
@@ -49,7 +49,7 @@ func (c *Courier) sender(lone bool) sender {
 }
 
 // deliver tries one witness after the other, first the one that got through last. A lone alert is on no other's board.
-func (l *lane) deliver(ctx context.Context, o order, board *alert.Board) ([]alert.Delivered, error) {
+func (l *lane) deliver(ctx context.Context, o order, board *alert.State) ([]alert.Delivered, error) {
 	self := l.Node.Name()
 	witnesses := []string{self}
 	if !l.lone {
@@ -93,8 +93,8 @@ func (c *Courier) carry(ctx context.Context, s sender, to *receiver, o order, al
 	var named, due []*alert.Alert
 	for _, a := range all {
 		if d := a.Delivery(to.Name); slices.Contains(o.Alerts, a.ID) || len(o.Alerts) == 0 && !late(a, d) {
-			if named = append(named, a); d.Told < d.Owed {
-				due, taken = append(due, a), append(taken, alert.Delivered{Alert: a.ID, Notice: a.Notice, Receiver: to.Name, Via: s.witness})
+			if named = append(named, a); d.LastDelivered < d.LastDue {
+				due, taken = append(due, a), append(taken, alert.Delivered{Alert: a.ID, Notification: a.Notification, Receiver: to.Name, Via: s.witness})
 			}
 		}
 	}
@@ -104,7 +104,7 @@ func (c *Courier) carry(ctx context.Context, s sender, to *receiver, o order, al
 	switch {
 	case len(o.Alerts) == 0 && syncs:
 		return taken, am.sync(ctx, s, to.Name, all)
-	case o.Ack && acks && len(named) == 1 && named[0].Heeded():
+	case o.Ack && acks && len(named) == 1 && named[0].IsAcknowledged():
 		return nil, pager.do(ctx, pager.each(s.word(named[0], named[0].Delivery(to.Name)), "acknowledge"))
 	case o.Ack || len(o.Alerts) == 0 || len(due) == 0:
 		return nil, nil
@@ -112,7 +112,7 @@ func (c *Courier) carry(ctx context.Context, s sender, to *receiver, o order, al
 		return taken, target.send(ctx, s.digest(due))
 	}
 	m := s.word(due[0], due[0].Delivery(to.Name))
-	if m.ends() && alert.KindOf(m.stage().Kind).Once && !acks && to.Driver != alert.DriverWebhook { // news has no end for people
+	if m.ends() && alert.KindOf(m.stage().Kind).SkipResolved && !acks && to.Driver != alert.DriverWebhook { // news has no end for people
 		return taken, nil
 	}
 	return taken, target.send(ctx, m)

@@ -124,7 +124,7 @@ func TestAlertmanagerPassesOnWhatIsBrief(t *testing.T) {
 	must.Equal(t, probe(t, to("", alert.DriverAlertmanager, "url", m.url)), "faults [] doubts []")
 	must.Contain(t, probe(t, to("", alert.DriverAlertmanager, "url", m.url+" "+m.url+"/x")), "404 Not Found. Check that server's log for the cause] doubts", "cluster of size 1, but the receiver's `url` lists 2")
 	must.NoError(t, m.couriers["w1"].test(t.Context(), "am"))
-	must.NoError(t, m.couriers["w1"].opened()["am"].targets[0].send(t.Context(), w1.word(raised(gone("shop"), ended), alert.Delivery{Owed: 2})))
+	must.NoError(t, m.couriers["w1"].opened()["am"].targets[0].send(t.Context(), w1.word(raised(gone("shop"), ended), alert.Delivery{LastDue: 2})))
 	m.paged("firing QuorateReceiverTest", "resolved QuorateReceiverTest", "firing QuorateAllGone", "resolved QuorateAllGone")
 }
 
@@ -132,7 +132,7 @@ func TestAlertmanagerPagesOnceWithoutAQuorum(t *testing.T) {
 	full(t)
 	m := newManager(t)
 	m.do(0, func() {
-		m.wrong["w3"], m.wrong["w1"] = noQuorum, []alert.Condition{alert.New(alert.WitnessLost, "", "w3")}
+		m.wrong["w3"], m.wrong["w1"] = noQuorum, []alert.Condition{alert.NewCondition(alert.WitnessDown, "", "w3")}
 	})
 	m.paged("firing QuorateWitnessDown")
 	time.Sleep(5 * time.Second)

@@ -27,7 +27,7 @@ type Watcher struct {
 	mu      sync.Mutex
 	tracker alert.Tracker
 	lone    alert.Tracker
-	board   alert.Board // of lone
+	board   alert.State // of lone
 	index   uint64      // of its last revision: the time, so that a new start repeats none, but never lower than before
 	started time.Time
 }
@@ -60,24 +60,24 @@ func (w *Watcher) conditions(v witness.View) (conditions []alert.Condition) {
 	if err == nil {
 		return conditions
 	}
-	for _, open := range v.State.Alerts.Open() {
-		for _, c := range open.Worst {
+	for _, open := range v.State.Alerts.OpenAlerts() {
+		for _, c := range open.Conditions {
 			if c.Kind != alert.JobPanic {
 				conditions = append(conditions, c)
 			}
 		}
 	}
-	crashed := alert.New(alert.JobPanic, "", "alert evaluation has crashed, so no other alert can be raised or resolved. Report this as a bug. Cause: %s", err)
+	crashed := alert.NewCondition(alert.JobPanic, "", "alert evaluation has crashed, so no other alert can be raised or resolved. Report this as a bug. Cause: %s", err)
 	crashed.Witness = w.Node.Name()
 	return append(conditions, crashed)
 }
 
 func (w *Watcher) view(s *witness.State) alert.View {
 	now := time.Now()
-	return alert.View{Board: &s.Alerts, Declared: s.Config.AlertConfig(), Now: w.Node.ElapsedAt(now), Wall: now}
+	return alert.View{State: &s.Alerts, Config: s.Config.AlertConfig(), Now: w.Node.ElapsedAt(now), Wall: now}
 }
 
-func (w *Watcher) look() []alert.Revise {
+func (w *Watcher) look() []alert.Revision {
 	v := w.Node.View()
 	conditions := w.conditions(v)
 	w.mu.Lock()
@@ -85,34 +85,34 @@ func (w *Watcher) look() []alert.Revise {
 	view := w.view(v.State)
 	if i := slices.IndexFunc(conditions, func(c alert.Condition) bool { return c.Kind == alert.NoQuorum }); i >= 0 {
 		w.lookAlone(view, conditions[i:i+1])
-		w.tracker.Look(view, conditions)
-		w.tracker.Follow()
+		w.tracker.Observe(view, conditions)
+		w.tracker.ResetLeaderState()
 		return nil
 	}
 	w.lookAlone(view, nil)
-	w.tracker.Look(view, conditions)
+	w.tracker.Observe(view, conditions)
 	if !w.Node.IsLeader() {
-		w.tracker.Follow()
+		w.tracker.ResetLeaderState()
 		return nil
 	}
-	return w.tracker.Due(view)
+	return w.tracker.DueRevisions(view)
 }
 
 func (w *Watcher) lookAlone(v alert.View, conditions []alert.Condition) {
-	v.Board, v.Now = &w.board, entry.Time(time.Since(w.started))
-	w.lone.Look(v, conditions)
-	for _, r := range w.lone.Due(v) {
+	v.State, v.Now = &w.board, entry.Time(time.Since(w.started))
+	w.lone.Observe(v, conditions)
+	for _, r := range w.lone.DueRevisions(v) {
 		wall := v.Wall.UnixMilli()
 		w.index = max(w.index+1, uint64(wall))
-		_, _ = w.board.Revise(r, alert.Moment{Index: w.index, Wall: wall, Elapsed: v.Now}) // nobody else revises it
+		_, _ = w.board.ApplyRevision(r, alert.Timestamp{Index: w.index, Wall: wall, Elapsed: v.Now}) // nobody else revises it
 	}
 }
 
-// Describe adds to conditions what [alert.Tracker.Describe] knows.
+// Describe adds to conditions what [alert.Tracker.Annotate] knows.
 func (w *Watcher) Describe(s *witness.State, conditions []alert.Condition) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.tracker.Describe(w.view(s), conditions)
+	w.tracker.Annotate(w.view(s), conditions)
 }
 
 // Logged returns the outbox of the alerts in the log.
@@ -123,30 +123,30 @@ func (w *Watcher) Lone() alert.Outbox { return loneOutbox{w} }
 
 type logOutbox struct{ node witness.Node }
 
-func (o logOutbox) Board() *alert.Board {
+func (o logOutbox) State() *alert.State {
 	if !o.node.IsLeader() {
 		return nil
 	}
 	return &o.node.State().Alerts
 }
 
-func (o logOutbox) Record(ctx context.Context, d alert.Delivered) error {
+func (o logOutbox) RecordDelivery(ctx context.Context, d alert.Delivered) error {
 	_, err := o.node.Propose(ctx, d) // through the next leader, if need be: it would send it again
 	return err
 }
 
 type loneOutbox struct{ w *Watcher }
 
-func (o loneOutbox) Board() *alert.Board {
+func (o loneOutbox) State() *alert.State {
 	o.w.mu.Lock()
 	defer o.w.mu.Unlock()
 	return new(o.w.board)
 }
 
-func (o loneOutbox) Record(_ context.Context, d alert.Delivered) error {
+func (o loneOutbox) RecordDelivery(_ context.Context, d alert.Delivered) error {
 	o.w.mu.Lock()
 	defer o.w.mu.Unlock()
-	if _, err := o.w.board.Delivered(d, time.Now().UnixMilli()); err != nil {
+	if _, err := o.w.board.RecordDelivery(d, time.Now().UnixMilli()); err != nil {
 		return err
 	}
 	return nil

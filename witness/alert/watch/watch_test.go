@@ -18,14 +18,14 @@ import (
 // An Alertmanager gets only the last of the lone alerts.
 func TestTheNewestIsLastThoughTheClockIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, lost := &Watcher{started: time.Now()}, []alert.Condition{alert.New(alert.NoQuorum, "", "1 of 3")}
+		w, lost := &Watcher{started: time.Now()}, []alert.Condition{alert.NewCondition(alert.NoQuorum, "", "1 of 3")}
 		for i, conditions := range [][]alert.Condition{lost, nil, lost} {
 			for range 100 {
 				time.Sleep(time.Second)
-				w.lookAlone(alert.View{Declared: alert.Declared{Receivers: []alert.Receiver{{Name: "ops"}}}, Wall: time.Now().Add(time.Duration(-i) * time.Hour)}, conditions)
+				w.lookAlone(alert.View{Config: alert.Config{Receivers: []alert.Receiver{{Name: "ops"}}}, Wall: time.Now().Add(time.Duration(-i) * time.Hour)}, conditions)
 			}
 		}
-		must.Equal(t, w.board.Save()[1].Open(), true)
+		must.Equal(t, w.board.Save()[1].IsOpen(), true)
 	})
 }
 
@@ -39,8 +39,8 @@ func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
 		time.Sleep(time.Minute)
 		stop()
 		var kinds []string
-		for _, open := range n.State().Alerts.Open() {
-			kinds = append(kinds, open.Worst[0].Kind)
+		for _, open := range n.State().Alerts.OpenAlerts() {
+			kinds = append(kinds, open.Conditions[0].Kind)
 		}
 		must.Equal(t, strings.Join(kinds, ","), alert.JobPanic)
 	})

@@ -80,7 +80,7 @@ func ManifestChecks(device func(host.Device) error) manifest.Checks {
 			for i, c := range cfg.Checks {
 				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)
 			}
-			out = append(out, alert.Unknown(cfg.AlertConfig())...)
+			out = append(out, alert.UnknownKinds(cfg.AlertConfig())...)
 			return append(out, unknownZones(cfg)...)
 		},
 	}
@@ -108,7 +108,7 @@ func unknownZones(cfg *witness.Config) (out []host.ValidationError) {
 	for i, rule := range cfg.Alerts.Severities {
 		check("alerts.severities[%d].during", i, rule.During)
 	}
-	for i, window := range cfg.Alerts.Windows {
+	for i, window := range cfg.Alerts.MaintenanceWindows {
 		check("alerts.maintenance_windows[%d].during", i, window.During)
 	}
 	for i, receiver := range cfg.Receivers {

@@ -11,9 +11,9 @@ import (
 // authorQuorate is the author of a note that no single witness or user has caused.
 const authorQuorate = "quorate"
 
-// Paged records the delivery of a test alert in the report of a running drill. via names the witness
+// RecordTestAlertDelivery records the delivery of a test alert in the report of a running drill. via names the witness
 // from which the receiver accepted the alert. It is empty if the delivery failed.
-func (tx Tx) Paged(execution uint64, receiver, via string) {
+func (tx Tx) RecordTestAlertDelivery(execution uint64, receiver, via string) {
 	d := tx.State
 	e := d.book.Execution(execution)
 	if e == nil || !e.Open() {

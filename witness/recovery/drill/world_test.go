@@ -143,10 +143,10 @@ func (w *world) work(e *recovery.Execution) {
 		case s.ID == drill.StepLeave:
 			w.away = w.now.Add(w.s.Drills.Running.For + 5*time.Second)
 		case s.ID == recovery.AlarmGate && !w.deaf && w.led.Add(w.s.Leaderless).Sub(s.Began) >= 5*time.Minute:
-			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "test")
-			_ = w.do(alert.Revise{Why: alert.Raised, To: []string{"pager", "broken"}, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Critical, Worst: []alert.Condition{c}}})
+			c := alert.NewCondition(alert.AlertDrill, fmt.Sprint(e.ID), "test")
+			_ = w.do(alert.Revision{NotificationType: alert.NotificationRaised, Receivers: []string{"pager", "broken"}, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Critical, Conditions: []alert.Condition{c}}})
 			id := w.s.Index
-			_ = w.do(alert.Delivered{Alert: id, Notice: 1, Receiver: "pager", Via: "w1"})
+			_ = w.do(alert.Delivered{Alert: id, Notification: 1, Receiver: "pager", Via: "w1"})
 			_ = w.do(alert.Acknowledge{Alert: id, Who: entry.Attribution{By: "bob"}})
 		case s.Endpoint != "" || s.Agent != "" && !w.deaf:
 			if slices.Contains(s.Checks, recovery.CheckLoss) {

@@ -121,8 +121,8 @@ func (l *Learner) sample(v witness.View, now time.Time) {
 	}
 	for i, c := range checks {
 		for _, r := range c.Results {
-			if r.Witness == l.Node.Name() && r.OK && r.Age < 60+r.Took && c.Driver != alert.CheckLag && c.Driver != alert.CheckBackup {
-				add(baseline.Check, c.Name, setupOf(v.State.Config.Checks[i]), r.Took)
+			if r.Witness == l.Node.Name() && r.OK && r.Age < 60+r.Duration && c.Driver != alert.CheckLag && c.Driver != alert.CheckBackup {
+				add(baseline.Check, c.Name, setupOf(v.State.Config.Checks[i]), r.Duration)
 			}
 		}
 	}
@@ -139,7 +139,7 @@ func (l *Learner) sample(v witness.View, now time.Time) {
 
 // setupOf changes with what a check does, and not with its secrets.
 func setupOf(c alert.Check) uint32 {
-	c.Settings, c.Every = maps.Clone(c.Settings), 0
+	c.Settings, c.Interval = maps.Clone(c.Settings), 0
 	maps.DeleteFunc(c.Settings, func(name, _ string) bool { return entry.IsSecretSetting(name) })
 	raw, _ := json.Marshal(c) // of texts
 	return crc32.ChecksumIEEE(raw)

@@ -132,12 +132,12 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			if f.Measure < 0 || f.Measure >= len(baseline.Measures) { // of a newer version
 				continue
 			}
-			c := alert.New(alert.Abnormal, baseline.Measures[f.Measure].Name+"/"+f.Name, "%s", f.Text)
+			c := alert.NewCondition(alert.BaselineAnomaly, baseline.Measures[f.Measure].Name+"/"+f.Name, "%s", f.Text)
 			cluster, declared := clusterOf(v.State.Config, f.Measure, f.Name)
 			if !declared || said[c.Subject] {
 				continue
 			}
-			said[c.Subject], c.Witness, c.Do = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Command: "witnessctl check baselines " + f.Name}}
+			said[c.Subject], c.Witness, c.NextSteps = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Command: "witnessctl check baselines " + f.Name}}
 			switch c = check.About(v.State, cluster, c); f.Measure {
 			case baseline.Connect:
 				c.Host = f.Name
