@@ -39,8 +39,8 @@ have happened, based on the data of all witnesses.`,
 func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 	t := &table{head: []string{"Metric", "Subject", "Latest", "Median", "Threshold", "Week"}}
 	for _, p := range body.Series {
-		value := func(v float64) string { return textutil.Either(v == 0, "-", baseline.Show(p.Unit, v)) }
-		t.add(p.Measure, p.Name, value(p.Latest)+textutil.Either(p.Abnormal, ", abnormal", ""), value(p.Median), textutil.Either(p.Limit == 0, "learning", value(p.Limit)), sparkline(p.Week))
+		value := func(v float64) string { return textutil.Either(v == 0, "-", baseline.FormatValue(p.Unit, v)) }
+		t.add(p.Metric, p.Name, value(p.Latest)+textutil.Either(p.Abnormal, ", abnormal", ""), value(p.Median), textutil.Either(p.Threshold == 0, "learning", value(p.Threshold)), sparkline(p.Week))
 	}
 	if len(body.Series) == 0 {
 		fmt.Fprintf(w, "Witness %s has no matching measurements yet. It takes a sample every minute.\n", body.Node)
@@ -50,26 +50,26 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 	if body.Omitted > 0 {
 		fmt.Fprintf(w, "%d more measurements are not shown. Give the name of a cluster, check, host or witness to narrow the list.\n", body.Omitted)
 	}
-	for _, one := range body.Timeouts {
+	for _, one := range body.TTLAnalyses {
 		writeTimeouts(w, one)
 	}
-	if len(body.Timeouts) > 0 && len(body.Silent) > 0 {
-		fmt.Fprintf(w, "\nThe lease statistics are incomplete, because there was no response from %s.\n", strings.Join(body.Silent, " and "))
+	if len(body.TTLAnalyses) > 0 && len(body.UnreachableWitnesses) > 0 {
+		fmt.Fprintf(w, "\nThe lease statistics are incomplete, because there was no response from %s.\n", strings.Join(body.UnreachableWitnesses, " and "))
 	}
 }
 
-func writeTimeouts(w io.Writer, t baseline.Timeouts) {
+func writeTimeouts(w io.Writer, t baseline.TTLAnalysis) {
 	const day = 24 * 60 * 60
 	if t.Observed == 0 {
 		fmt.Fprintf(w, "\n%s: no lease renewal has been observed yet\n", t.Cluster)
 		return
 	}
 	observed := textutil.Either(t.Observed < 2*day, since(t.Observed), fmt.Sprintf("%d days", int(t.Observed/day)))
-	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n", t.Cluster, t.Latest, textutil.Either(t.Observed < 14*day, " (less than 14 days of data, which is too little to justify a shorter TTL)", ""))
+	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n", t.Cluster, t.LongestDelay, textutil.Either(t.Observed < 14*day, " (less than 14 days of data, which is too little to justify a shorter TTL)", ""))
 	for _, c := range t.Candidates {
-		count := textutil.Either(c.Failovers == 0, "no unnecessary failover", textutil.Either(c.More, "at least ", "")+textutil.Count(c.Failovers, "unnecessary failover"))
+		count := textutil.Either(c.Failovers == 0, "no unnecessary failover", textutil.Either(c.IsLowerBound, "at least ", "")+textutil.Count(c.Failovers, "unnecessary failover"))
 		fmt.Fprintf(w, "  lease TTL of %2g s, renewed every %.3g s%s: this TTL would have caused %s in %s\n",
-			c.TTL, c.Pause, textutil.Either(c.Present, " (current setting)", ""), count, observed)
+			c.TTL, c.RenewInterval, textutil.Either(c.IsCurrent, " (current setting)", ""), count, observed)
 	}
 }
 

@@ -151,21 +151,21 @@ func (checker) RunOnce(_ context.Context, checks []alert.Check) map[string]alert
 // baselines are those of five days with a batch job each night, of which the last hour is slow, and of one late renewal in 80 days.
 func baselines(context.Context, string, func(string, string) bool) baseline.Report {
 	var s baseline.Series
-	var late baseline.Silences
-	m, now := &baseline.Measures[baseline.Check], time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
+	var late baseline.RenewalDelays
+	m, now := &baseline.Metrics[baseline.MetricCheck], time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
 	for left := 5*24*60 + 14*60; left > 0; left, now = left-1, now.Add(time.Minute) {
 		s.Add(m, now, 0, textutil.Either(left < 60, 1.5, textutil.Either(now.Hour() == 2, 0.3, 0.02)))
 	}
 	for i := range 80 * 24 {
 		late.Add(now.Add(-time.Duration(i)*time.Hour), time.Hour, time.Hour-textutil.Either(i == 100, 2500*time.Millisecond, 0))
 	}
-	p := s.Picture(m, now)
-	ttl := func(s time.Duration) baseline.Timing {
-		return baseline.Timing{TTL: s * time.Second, Pause: s * time.Second / 3}
+	p := s.Summarize(m, now)
+	ttl := func(s time.Duration) baseline.LeaseTiming {
+		return baseline.LeaseTiming{TTL: s * time.Second, RenewInterval: s * time.Second / 3}
 	}
-	timeouts := baseline.Suggest(now, []baseline.Silences{late}, ttl(10), []baseline.Timing{ttl(3), ttl(5)})
+	timeouts := baseline.AnalyzeTTLs(now, []baseline.RenewalDelays{late}, ttl(10), []baseline.LeaseTiming{ttl(3), ttl(5)})
 	p.Name, timeouts.Cluster = "demo-write", "demo"
-	return baseline.Report{Series: []baseline.Picture{p}, Timeouts: []baseline.Timeouts{timeouts}, Silent: []string{"w3"}}
+	return baseline.Report{Series: []baseline.SeriesSummary{p}, TTLAnalyses: []baseline.TTLAnalysis{timeouts}, UnreachableWitnesses: []string{"w3"}}
 }
 
 // cutOff is the same witness without its quorum.

@@ -25,7 +25,7 @@ func alarms(seed uint64, days int, factor func(minute int) float64) (began []flo
 		if r.IntN(50) == 0 {
 			value *= 20
 		}
-		if s.Add(&Measures[Check], monday.Add(time.Duration(minute)*time.Minute), 0, value); s.Abnormal && !was {
+		if s.Add(&Metrics[MetricCheck], monday.Add(time.Duration(minute)*time.Minute), 0, value); s.Abnormal && !was {
 			began = append(began, math.Round(float64(minute)/day*100)/100)
 		}
 	}
@@ -61,8 +61,8 @@ func TestWhatIsLearned(t *testing.T) {
 		"the batch comes at noon":         {func(m int) float64 { return times(15, m%day/60 == 2 || m/60 == 20*24+12) }, "[20.51]"},
 		"a bad day is bad next week":      {func(m int) float64 { return times(10, m/day == 15 || m/day == 22) }, "[15.01 22.01]"},
 		"a bad second day":                {func(m int) float64 { return times(10, m/60 == 36 || m/60 == 60) }, "[1.51 2.51]"},
-		"a weekly job, only the first":    {func(m int) float64 { return times(10, m/60%Hours == 6*24+3) }, "[6.13]"},
-		"a new one, normal in a month":    {func(m int) float64 { return times(10, m > 14*day && m/60%Hours == 3) }, "[14.13 21.13 28.13]"},
+		"a weekly job, only the first":    {func(m int) float64 { return times(10, m/60%HoursPerWeek == 6*24+3) }, "[6.13]"},
+		"a new one, normal in a month":    {func(m int) float64 { return times(10, m > 14*day && m/60%HoursPerWeek == 3) }, "[14.13 21.13 28.13]"},
 		"ten minutes are no alarm":        {func(m int) float64 { return times(50, m/10 == 3000) }, "[]"},
 		"what is small is never alarming": {func(m int) float64 { return times(0.01, m < 20*day) / 2 }, "[]"},
 	} {
@@ -84,20 +84,20 @@ func TestSlowDecayIsToldEarly(t *testing.T) {
 }
 
 func TestTimeouts(t *testing.T) {
-	lease := func(ttl time.Duration) Timing { return Timing{ttl * time.Second, ttl * time.Second / 3} }
-	var w1, w2 Silences
-	pause := lease(9).Pause
+	lease := func(ttl time.Duration) LeaseTiming { return LeaseTiming{ttl * time.Second, ttl * time.Second / 3} }
+	var w1, w2 RenewalDelays
+	pause := lease(9).RenewInterval
 	w1.Add(monday.AddDate(0, 0, -100), 8*time.Second, pause) // too long ago
 	w1.Add(monday.AddDate(0, 0, -30), pause+2500*time.Millisecond, pause)
 	for i := range 1000 {
 		w2.Add(monday.Add(time.Duration(i)*4500*time.Millisecond), 4500*time.Millisecond, pause)
 	}
-	got := Suggest(monday.AddDate(0, 0, 1), []Silences{w1, w2}, lease(9), []Timing{lease(2), lease(3), lease(6), lease(9)})
-	must.Equal(t, fmt.Sprintf("%.1f %.1f", got.Observed, got.Latest), "4506.0 2.5")
-	must.Equal(t, fmt.Sprint(got.Candidates[0].More, got.Candidates[1:]), "true [{3 1 false 1 false} {6 2 false 0 false} {9 3 true 0 false}]")
+	got := AnalyzeTTLs(monday.AddDate(0, 0, 1), []RenewalDelays{w1, w2}, lease(9), []LeaseTiming{lease(2), lease(3), lease(6), lease(9)})
+	must.Equal(t, fmt.Sprintf("%.1f %.1f", got.Observed, got.LongestDelay), "4506.0 2.5")
+	must.Equal(t, fmt.Sprint(got.Candidates[0].IsLowerBound, got.Candidates[1:]), "true [{3 1 false 1 false} {6 2 false 0 false} {9 3 true 0 false}]")
 }
 
 // docs/dev/alerts.md says so, and files have that layout.
 func TestSizes(t *testing.T) {
-	must.Equal(t, fmt.Sprint(binary.Size(Series{}), binary.Size(Silences{})), "455 162")
+	must.Equal(t, fmt.Sprint(binary.Size(Series{}), binary.Size(RenewalDelays{})), "455 162")
 }

@@ -12,44 +12,44 @@ import (
 	"time"
 )
 
-// Measure says what a series is of.
-type Measure struct {
-	Name  string
-	Unit  string // seconds or bytes
-	Text  string // stands before the name of a series
-	Most  int    // series
-	least float64
-	floor float64 // below it nothing is abnormal, however calm it was before
-	above int     // codes by which a value has to exceed the usual high
+// Metric says what a series is of.
+type Metric struct {
+	Name        string
+	Unit        string // seconds or bytes
+	Description string // stands before the name of a series
+	MaxSeries   int    // series
+	least       float64
+	floor       float64 // below it nothing is abnormal, however calm it was before
+	above       int     // codes by which a value has to exceed the usual high
 }
 
 // The measures, by their place in [Measures]. The numbers are on disk.
 const (
-	RoundTrip = iota
-	Connect
-	Check
-	Lag
-	Renewal
+	MetricRoundTrip = iota
+	MetricConnect
+	MetricCheck
+	MetricLag
+	MetricRenewal
 )
 
-// Measures has them all. A pause between renewals is steady and not far from its limit, so less than twice is abnormal there.
-var Measures = [...]Measure{
-	RoundTrip: {"round-trip", "seconds", "the round-trip time to witness", 20, 1e-5, 0.02, octave},
-	Connect:   {"connect", "seconds", "the connection time to host", 2000, 1e-5, 0.02, octave},
-	Check:     {"check", "seconds", "the duration of check", 1000, 1e-5, 0.1, octave},
-	Lag:       {"lag", "bytes", "the replication lag of", 10_000, 1, 256 << 10, octave},
-	Renewal:   {"renewal", "seconds", "the lease renewal interval of", 10_000, 1e-5, 1, octave / 2},
+// Metrics has them all. A pause between renewals is steady and not far from its limit, so less than twice is abnormal there.
+var Metrics = [...]Metric{
+	MetricRoundTrip: {"round-trip", "seconds", "the round-trip time to witness", 20, 1e-5, 0.02, octave},
+	MetricConnect:   {"connect", "seconds", "the connection time to host", 2000, 1e-5, 0.02, octave},
+	MetricCheck:     {"check", "seconds", "the duration of check", 1000, 1e-5, 0.1, octave},
+	MetricLag:       {"lag", "bytes", "the replication lag of", 10_000, 1, 256 << 10, octave},
+	MetricRenewal:   {"renewal", "seconds", "the lease renewal interval of", 10_000, 1e-5, 1, octave / 2},
 }
 
 // A value is kept as a code of one byte, its logarithm in steps of 9 %; 0 is none.
 const octave = 8
 
-func (m *Measure) code(value float64) uint8 {
+func (m *Metric) code(value float64) uint8 {
 	return uint8(min(255, 1+math.Round(octave*math.Log2(max(value/m.least, 1)))))
 }
 
-// Value returns what a code stands for; 0 for none.
-func (m *Measure) Value(code uint8) float64 {
+// Decode returns what a code stands for; 0 for none.
+func (m *Metric) Decode(code uint8) float64 {
 	if code == 0 {
 		return 0
 	}
@@ -57,8 +57,8 @@ func (m *Measure) Value(code uint8) float64 {
 }
 
 const (
-	// Hours are those of a week, from Monday 00:00 UTC.
-	Hours = 7 * 24
+	// HoursPerWeek are those of a week, from Monday 00:00 UTC.
+	HoursPerWeek = 7 * 24
 
 	leastSamples = 30 // that an hour needs to be learned from
 	leastHours   = 24 // that stand in for an hour of which nothing is known
@@ -74,51 +74,51 @@ const (
 type Series struct {
 	// Of each hour: the median, and the value that a tenth of its minutes reach. The second is the spread: the deviation from the
 	// median would not see a batch job of twenty minutes.
-	Median, High [Hours]uint8
-	Odd          [Hours / 4]uint8 // two bits an hour: in how many weeks in a row it was unlike that
+	Median, High   [HoursPerWeek]uint8
+	DeviatingWeeks [HoursPerWeek / 4]uint8 // two bits an hour: in how many weeks in a row it was unlike that
 
-	Minutes  [60]uint8 // of the hour that runs
-	Last     int64     // minute of the newest sample, since 1970
-	Beyond   uint32    // a bit for each of the last samples
-	Abnormal bool
-	Setup    uint32 // of what is measured, such as the settings of a check
+	Minutes       [60]uint8 // of the hour that runs
+	LastMinute    int64     // minute of the newest sample, since 1970
+	OverLimitBits uint32    // a bit for each of the last samples
+	Abnormal      bool
+	SetupID       uint32 // of what is measured, such as the settings of a check
 }
 
 func minuteOf(t time.Time) int64 { return max(0, t.Unix()/60) }
 
 // hourOf knows that 1970 began on a Thursday.
-func hourOf(minute int64) int { return int((minute/60 + 3*24) % Hours) }
+func hourOf(minute int64) int { return int((minute/60 + 3*24) % HoursPerWeek) }
 
 // Add takes the sample of a minute. Under another setup nothing of what was learned holds.
-func (s *Series) Add(m *Measure, t time.Time, setup uint32, value float64) {
+func (s *Series) Add(m *Metric, t time.Time, setup uint32, value float64) {
 	minute, code := minuteOf(t), m.code(value)
-	if setup != s.Setup {
-		*s = Series{Setup: setup}
+	if setup != s.SetupID {
+		*s = Series{SetupID: setup}
 	}
-	if minute/60 != s.Last/60 {
-		s.learn(m, hourOf(s.Last))
+	if minute/60 != s.LastMinute/60 {
+		s.learn(m, hourOf(s.LastMinute))
 	}
-	if minute-s.Last > stale {
-		s.Beyond = 0
+	if minute-s.LastMinute > stale {
+		s.OverLimitBits = 0
 	}
-	s.Minutes[minute%60], s.Last, s.Beyond = code, minute, s.Beyond<<1&(1<<window-1)
+	s.Minutes[minute%60], s.LastMinute, s.OverLimitBits = code, minute, s.OverLimitBits<<1&(1<<window-1)
 	if limit := s.limit(m, hourOf(minute)); limit > 0 && code > limit {
-		s.Beyond |= 1
+		s.OverLimitBits |= 1
 	}
-	n := bits.OnesCount32(s.Beyond)
+	n := bits.OnesCount32(s.OverLimitBits)
 	s.Abnormal = n >= onset || s.Abnormal && n > offset
 }
 
-func (s *Series) odd(hour int) int { return int(s.Odd[hour/4] >> (hour % 4 * 2) & 3) }
+func (s *Series) odd(hour int) int { return int(s.DeviatingWeeks[hour/4] >> (hour % 4 * 2) & 3) }
 
 func (s *Series) setOdd(hour, n int) {
-	s.Odd[hour/4] = s.Odd[hour/4]&^(3<<(hour%4*2)) | uint8(n)<<(hour%4*2)
+	s.DeviatingWeeks[hour/4] = s.DeviatingWeeks[hour/4]&^(3<<(hour%4*2)) | uint8(n)<<(hour%4*2)
 }
 
 // limit returns the highest code that is normal in an hour, or 0. The hours beside it count too: jobs come late, and clocks are put
 // forward. An hour that is not known has the limit of the highest one that is.
-func (s *Series) limit(m *Measure, hour int) uint8 {
-	high := max(s.High[(hour+Hours-1)%Hours], s.High[hour], s.High[(hour+1)%Hours])
+func (s *Series) limit(m *Metric, hour int) uint8 {
+	high := max(s.High[(hour+HoursPerWeek-1)%HoursPerWeek], s.High[hour], s.High[(hour+1)%HoursPerWeek])
 	if s.High[hour] == 0 {
 		if high = 0; s.known() < leastHours {
 			return 0
@@ -143,7 +143,7 @@ func (s *Series) known() (n int) {
 
 // learn ends an hour. One that is unlike its normal changes nothing, unless it is so for the third week in a row; the fourth if it
 // is lower, so that a job which has moved to another hour is known there before it is forgotten here.
-func (s *Series) learn(m *Measure, hour int) {
+func (s *Series) learn(m *Metric, hour int) {
 	all := s.Minutes
 	clear(s.Minutes[:])
 	codes := slices.DeleteFunc(all[:], func(code uint8) bool { return code == 0 })
@@ -169,41 +169,43 @@ func (s *Series) learn(m *Measure, hour int) {
 	s.setOdd(hour, odd)
 }
 
-// Alarming says whether it is abnormal, and that is known of now.
-func (s *Series) Alarming(now time.Time) bool { return s.Abnormal && minuteOf(now)-s.Last <= stale }
-
-// Picture is a series as people see it. Its values are in its unit, to 5 %; 0 = not known.
-type Picture struct {
-	Measure  string    `json:"measure" enum:"round-trip,connect,check,lag,renewal"`
-	Name     string    `json:"name" doc:"name of the witness, host, check or cluster"`
-	Cluster  string    `json:"cluster,omitempty"`
-	Unit     string    `json:"unit" enum:"seconds,bytes"`
-	Latest   float64   `json:"latest" doc:"latest sample; 0 if there is no recent sample"`
-	Median   float64   `json:"median" doc:"median for this hour of the week, or for all hours if this hour has no data"`
-	Limit    float64   `json:"limit" doc:"threshold above which a value is abnormal in this hour; 0 if there is not enough data"`
-	Abnormal bool      `json:"abnormal,omitempty"`
-	Week     []float64 `json:"week,omitempty" doc:"median for each hour of the week, starting on Monday at 00:00 UTC"`
+// IsAbnormalAt says whether it is abnormal, and that is known of now.
+func (s *Series) IsAbnormalAt(now time.Time) bool {
+	return s.Abnormal && minuteOf(now)-s.LastMinute <= stale
 }
 
-// Picture describes it at a time. The caller knows its name.
-func (s *Series) Picture(m *Measure, now time.Time) Picture {
+// SeriesSummary is a series as people see it. Its values are in its unit, to 5 %; 0 = not known.
+type SeriesSummary struct {
+	Metric    string    `json:"measure" enum:"round-trip,connect,check,lag,renewal"`
+	Name      string    `json:"name" doc:"name of the witness, host, check or cluster"`
+	Cluster   string    `json:"cluster,omitempty"`
+	Unit      string    `json:"unit" enum:"seconds,bytes"`
+	Latest    float64   `json:"latest" doc:"latest sample; 0 if there is no recent sample"`
+	Median    float64   `json:"median" doc:"median for this hour of the week, or for all hours if this hour has no data"`
+	Threshold float64   `json:"limit" doc:"threshold above which a value is abnormal in this hour; 0 if there is not enough data"`
+	Abnormal  bool      `json:"abnormal,omitempty"`
+	Week      []float64 `json:"week,omitempty" doc:"median for each hour of the week, starting on Monday at 00:00 UTC"`
+}
+
+// Summarize describes it at a time. The caller knows its name.
+func (s *Series) Summarize(m *Metric, now time.Time) SeriesSummary {
 	hour, all := hourOf(minuteOf(now)), s.Median
-	p := Picture{Measure: m.Name, Unit: m.Unit, Median: m.Value(s.Median[hour]), Limit: m.Value(s.limit(m, hour)), Abnormal: s.Alarming(now)}
-	if minuteOf(now)-s.Last <= stale {
-		p.Latest = m.Value(s.Minutes[s.Last%60])
+	p := SeriesSummary{Metric: m.Name, Unit: m.Unit, Median: m.Decode(s.Median[hour]), Threshold: m.Decode(s.limit(m, hour)), Abnormal: s.IsAbnormalAt(now)}
+	if minuteOf(now)-s.LastMinute <= stale {
+		p.Latest = m.Decode(s.Minutes[s.LastMinute%60])
 	}
 	for _, code := range all {
-		p.Week = append(p.Week, m.Value(code))
+		p.Week = append(p.Week, m.Decode(code))
 	}
 	if known := slices.DeleteFunc(all[:], func(code uint8) bool { return code == 0 }); p.Median == 0 && len(known) > 0 {
 		slices.Sort(known)
-		p.Median = m.Value(known[len(known)/2])
+		p.Median = m.Decode(known[len(known)/2])
 	}
 	return p
 }
 
-// Show writes a value of a unit for people.
-func Show(unit string, value float64) string {
+// FormatValue writes a value of a unit for people.
+func FormatValue(unit string, value float64) string {
 	names, base := []string{"µs", "ms", "s"}, 1e-6
 	if unit == "bytes" {
 		names, base = []string{"B", "kB", "MB", "GB"}, 1

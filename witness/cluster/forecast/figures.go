@@ -161,7 +161,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 		f.note("forecast.loss", "", "no eligible replica has reported a position that can be compared with the primary's")
 		return "An unknown amount of data would be lost. "
 	case *f.Lag > 0:
-		amount = textutil.Either(c.Traits().WALPositions, baseline.Show("bytes", float64(*f.Lag))+" of WAL",
+		amount = textutil.Either(c.Traits().WALPositions, baseline.FormatValue("bytes", float64(*f.Lag))+" of WAL",
 			textutil.Count(uint64(*f.Lag), "position")+" of the replication log (bytes for Redis, transactions for MariaDB)")
 	}
 	f.note("forecast.loss", "",

@@ -24,7 +24,7 @@ func (l *Learner) clear() {
 	for i := range l.series {
 		l.series[i] = map[string]*baseline.Series{}
 	}
-	l.silences = map[string]*baseline.Silences{}
+	l.silences = map[string]*baseline.RenewalDelays{}
 }
 
 // load never fails: what is lost is learned again.
@@ -65,7 +65,7 @@ func (l *Learner) read() error {
 		}
 		switch of := int(head[0]); {
 		case of == ofSilences:
-			s := new(baseline.Silences)
+			s := new(baseline.RenewalDelays)
 			l.silences[string(name)], err = s, binary.Read(r, binary.LittleEndian, s)
 		case of < len(l.series):
 			s := new(baseline.Series)

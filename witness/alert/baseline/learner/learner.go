@@ -44,8 +44,8 @@ type Learner struct {
 	findings map[string]findings      // by witness
 
 	mu       sync.Mutex
-	series   [len(baseline.Measures)]map[string]*baseline.Series // by measure and name
-	silences map[string]*baseline.Silences                       // by cluster
+	series   [len(baseline.Metrics)]map[string]*baseline.Series // by measure and name
+	silences map[string]*baseline.RenewalDelays                 // by cluster
 
 	holders map[string]*holder // by cluster; of Run alone, as is polled
 	polled  time.Time
@@ -104,8 +104,8 @@ func (l *Learner) sample(v witness.View, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	add := func(measure int, name string, setup uint32, value float64) {
-		m, s := &baseline.Measures[measure], l.series[measure][name]
-		if s == nil && len(l.series[measure]) < m.Most {
+		m, s := &baseline.Metrics[measure], l.series[measure][name]
+		if s == nil && len(l.series[measure]) < m.MaxSeries {
 			s = new(baseline.Series)
 			l.series[measure][name] = s
 		}
@@ -114,24 +114,24 @@ func (l *Learner) sample(v witness.View, now time.Time) {
 		}
 	}
 	for name, took := range trips {
-		add(baseline.RoundTrip, name, 0, took.Seconds())
+		add(baseline.MetricRoundTrip, name, 0, took.Seconds())
 	}
 	for name, took := range connects {
-		add(baseline.Connect, name, 0, took.Seconds())
+		add(baseline.MetricConnect, name, 0, took.Seconds())
 	}
 	for i, c := range checks {
 		for _, r := range c.Results {
 			if r.Witness == l.Node.Name() && r.OK && r.Age < 60+r.Duration && c.Driver != alert.CheckLag && c.Driver != alert.CheckBackup {
-				add(baseline.Check, c.Name, setupOf(v.State.Config.Checks[i]), r.Duration)
+				add(baseline.MetricCheck, c.Name, setupOf(v.State.Config.Checks[i]), r.Duration)
 			}
 		}
 	}
 	for name, bytes := range lags {
-		add(baseline.Lag, name, 0, float64(bytes))
+		add(baseline.MetricLag, name, 0, float64(bytes))
 	}
 	for name, h := range l.holders {
 		if h.longest > 0 {
-			add(baseline.Renewal, name, uint32(h.pause.Milliseconds()), h.longest.Seconds())
+			add(baseline.MetricRenewal, name, uint32(h.pause.Milliseconds()), h.longest.Seconds())
 			h.longest = 0
 		}
 	}
@@ -148,14 +148,14 @@ func setupOf(c alert.Check) uint32 {
 // clusterOf says whether what a series is of is declared, and to which cluster it belongs.
 func clusterOf(cfg *witness.Config, measure int, name string) (cluster string, declared bool) {
 	switch measure {
-	case baseline.Connect:
+	case baseline.MetricConnect:
 		return "", cfg.Host(name) != nil
-	case baseline.Check:
+	case baseline.MetricCheck:
 		if i := slices.IndexFunc(cfg.Checks, func(c alert.Check) bool { return c.Name == name }); i >= 0 {
 			return cfg.Checks[i].Cluster, true
 		}
 		return "", false
-	case baseline.Lag, baseline.Renewal:
+	case baseline.MetricLag, baseline.MetricRenewal:
 		return name, cfg.Cluster(name) != nil
 	}
 	return "", true
@@ -169,8 +169,8 @@ func (l *Learner) forget(v witness.View) {
 	for measure, all := range l.series {
 		maps.DeleteFunc(all, func(name string, _ *baseline.Series) bool {
 			_, declared := clusterOf(cfg, measure, name)
-			return !declared || measure == baseline.RoundTrip && !slices.Contains(v.Voters, name) && !slices.Contains(v.NonVoters, name)
+			return !declared || measure == baseline.MetricRoundTrip && !slices.Contains(v.Voters, name) && !slices.Contains(v.NonVoters, name)
 		})
 	}
-	maps.DeleteFunc(l.silences, func(name string, _ *baseline.Silences) bool { return cfg.Cluster(name) == nil })
+	maps.DeleteFunc(l.silences, func(name string, _ *baseline.RenewalDelays) bool { return cfg.Cluster(name) == nil })
 }

@@ -96,8 +96,8 @@ func TestSilencesOfAllLeaders(t *testing.T) {
 		last = time.Now()
 		renew(10, 1)
 		got := both[0].Report(t.Context(), "demo", all)
-		must.Equal(t, fmt.Sprint(got.Silent, got.Timeouts), "[w3] [{demo 103 17 [{20 5 false 2 false} {30 10 true 0 false} {45 10 false 0 false} {60 10 false 0 false}]}]")
-		must.Equal(t, len(both[0].Report(t.Context(), "", func(string, string) bool { return false }).Timeouts), 0)
+		must.Equal(t, fmt.Sprint(got.UnreachableWitnesses, got.TTLAnalyses), "[w3] [{demo 103 17 [{20 5 false 2 false} {30 10 true 0 false} {45 10 false 0 false} {60 10 false 0 false}]}]")
+		must.Equal(t, len(both[0].Report(t.Context(), "", func(string, string) bool { return false }).TTLAnalyses), 0)
 	})
 }
 
@@ -105,20 +105,20 @@ func TestSilencesOfAllLeaders(t *testing.T) {
 func BenchmarkFull(b *testing.B) {
 	l := &Learner{File: filepath.Join(b.TempDir(), "baselines")}
 	l.clear()
-	for measure, m := range baseline.Measures {
-		for i := range m.Most {
+	for measure, m := range baseline.Metrics {
+		for i := range m.MaxSeries {
 			s := new(baseline.Series)
 			for h := range s.High {
 				s.Median[h], s.High[h] = uint8(80+rand.N(4)), uint8(90+rand.N(8))
 			}
-			l.series[measure][fmt.Sprint("cluster-", i)], l.silences[fmt.Sprint("cluster-", i)] = s, new(baseline.Silences)
+			l.series[measure][fmt.Sprint("cluster-", i)], l.silences[fmt.Sprint("cluster-", i)] = s, new(baseline.RenewalDelays)
 		}
 	}
 	b.Run("minute", func(b *testing.B) {
 		for now := time.Now(); b.Loop(); now = now.Add(time.Minute) {
 			for measure, all := range l.series {
 				for _, s := range all {
-					s.Add(&baseline.Measures[measure], now, 0, 0.01)
+					s.Add(&baseline.Metrics[measure], now, 0, 0.01)
 				}
 			}
 			l.abnormal(now)

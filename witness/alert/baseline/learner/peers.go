@@ -27,8 +27,8 @@ const (
 )
 
 type answer struct {
-	Findings []finding                    `json:"findings,omitempty"`
-	Silences map[string]baseline.Silences `json:"silences,omitempty"`
+	Findings []finding                         `json:"findings,omitempty"`
+	Silences map[string]baseline.RenewalDelays `json:"silences,omitempty"`
 }
 
 // finding is a series that is abnormal.
@@ -49,7 +49,7 @@ func (l *Learner) abnormal(now time.Time) (out []finding) {
 	defer l.mu.Unlock()
 	for measure, all := range l.series {
 		for name, s := range all {
-			if s.Alarming(now) {
+			if s.IsAbnormalAt(now) {
 				out = append(out, finding{Measure: measure, Name: name})
 			}
 		}
@@ -57,9 +57,9 @@ func (l *Learner) abnormal(now time.Time) (out []finding) {
 	slices.SortFunc(out, func(a, b finding) int { return cmp.Or(a.Measure-b.Measure, cmp.Compare(a.Name, b.Name)) })
 	out = out[:min(len(out), maxListed)]
 	for i, f := range out {
-		m := &baseline.Measures[f.Measure]
-		p := l.series[f.Measure][f.Name].Picture(m, now)
-		out[i].Text = fmt.Sprintf("%s %s is %s, measured from %s. The usual value at this hour is %s", m.Text, f.Name, baseline.Show(m.Unit, p.Latest), l.Node.Name(), baseline.Show(m.Unit, p.Median))
+		m := &baseline.Metrics[f.Measure]
+		p := l.series[f.Measure][f.Name].Summarize(m, now)
+		out[i].Text = fmt.Sprintf("%s %s is %s, measured from %s. The usual value at this hour is %s", m.Description, f.Name, baseline.FormatValue(m.Unit, p.Latest), l.Node.Name(), baseline.FormatValue(m.Unit, p.Median))
 	}
 	return out
 }
@@ -80,7 +80,7 @@ func (l *Learner) Answer(_ context.Context, _ string, req []byte) ([]byte, error
 		return nil, err
 	}
 	l.quick.Lock()
-	out := answer{l.findings[l.Node.Name()].all, map[string]baseline.Silences{}}
+	out := answer{l.findings[l.Node.Name()].all, map[string]baseline.RenewalDelays{}}
 	l.quick.Unlock()
 	l.mu.Lock()
 	for _, name := range clusters {
@@ -129,19 +129,19 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			continue
 		}
 		for _, f := range l.findings[from].all {
-			if f.Measure < 0 || f.Measure >= len(baseline.Measures) { // of a newer version
+			if f.Measure < 0 || f.Measure >= len(baseline.Metrics) { // of a newer version
 				continue
 			}
-			c := alert.NewCondition(alert.BaselineAnomaly, baseline.Measures[f.Measure].Name+"/"+f.Name, "%s", f.Text)
+			c := alert.NewCondition(alert.BaselineAnomaly, baseline.Metrics[f.Measure].Name+"/"+f.Name, "%s", f.Text)
 			cluster, declared := clusterOf(v.State.Config, f.Measure, f.Name)
 			if !declared || said[c.Subject] {
 				continue
 			}
 			said[c.Subject], c.Witness, c.NextSteps = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Command: "witnessctl check baselines " + f.Name}}
 			switch c = check.About(v.State, cluster, c); f.Measure {
-			case baseline.Connect:
+			case baseline.MetricConnect:
 				c.Host = f.Name
-			case baseline.Check:
+			case baseline.MetricCheck:
 				c.Causes = append(c.Causes, alert.Subject(alert.CheckFailing, f.Name))
 			}
 			out = append(out, c)
@@ -154,9 +154,9 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 // cluster or a host; what is of neither is asked for as "", "".
 func (l *Learner) Report(ctx context.Context, name string, sees func(cluster, host string) bool) baseline.Report {
 	v, now := l.Node.View(), time.Now()
-	out := baseline.Report{Timeouts: []baseline.Timeouts{}}
+	out := baseline.Report{TTLAnalyses: []baseline.TTLAnalysis{}}
 	out.Series, out.Omitted = l.pictures(v.State.Config, now, func(measure int, of, cluster string) bool {
-		return (name == "" || name == of || name == cluster) && sees(cluster, textutil.Either(measure == baseline.Connect, of, ""))
+		return (name == "" || name == of || name == cluster) && sees(cluster, textutil.Either(measure == baseline.MetricConnect, of, ""))
 	})
 	var clusters []string
 	for of, c := range v.State.Clusters() {
@@ -164,10 +164,10 @@ func (l *Learner) Report(ctx context.Context, name string, sees func(cluster, ho
 			clusters = append(clusters, of)
 		}
 	}
-	seen := map[string][]baseline.Silences{}
+	seen := map[string][]baseline.RenewalDelays{}
 	for i, a := range l.ask(ctx, v.Voters, clusters) {
 		if a == nil {
-			out.Silent = append(out.Silent, v.Voters[i])
+			out.UnreachableWitnesses = append(out.UnreachableWitnesses, v.Voters[i])
 			continue
 		}
 		for of, s := range a.Silences {
@@ -176,14 +176,14 @@ func (l *Learner) Report(ctx context.Context, name string, sees func(cluster, ho
 	}
 	for _, of := range clusters {
 		c := v.State.Cluster(of)
-		t := baseline.Suggest(now, seen[of], timing(c), candidates(c))
+		t := baseline.AnalyzeTTLs(now, seen[of], timing(c), candidates(c))
 		t.Cluster = of
-		out.Timeouts = append(out.Timeouts, t)
+		out.TTLAnalyses = append(out.TTLAnalyses, t)
 	}
 	return out
 }
 
-func (l *Learner) pictures(cfg *witness.Config, now time.Time, wanted func(measure int, name, cluster string) bool) (out []baseline.Picture, omitted int) {
+func (l *Learner) pictures(cfg *witness.Config, now time.Time, wanted func(measure int, name, cluster string) bool) (out []baseline.SeriesSummary, omitted int) {
 	type one struct {
 		calm, measure int
 		name, cluster string
@@ -194,14 +194,14 @@ func (l *Learner) pictures(cfg *witness.Config, now time.Time, wanted func(measu
 	for measure := range l.series {
 		for name, s := range l.series[measure] {
 			if cluster, declared := clusterOf(cfg, measure, name); declared && wanted(measure, name, cluster) {
-				all = append(all, one{textutil.Either(s.Alarming(now), 0, 1), measure, name, cluster})
+				all = append(all, one{textutil.Either(s.IsAbnormalAt(now), 0, 1), measure, name, cluster})
 			}
 		}
 	}
 	slices.SortFunc(all, func(a, b one) int { return cmp.Or(a.calm-b.calm, a.measure-b.measure, cmp.Compare(a.name, b.name)) })
-	out = make([]baseline.Picture, min(len(all), maxListed))
+	out = make([]baseline.SeriesSummary, min(len(all), maxListed))
 	for i, o := range all[:len(out)] {
-		out[i] = l.series[o.measure][o.name].Picture(&baseline.Measures[o.measure], now)
+		out[i] = l.series[o.measure][o.name].Summarize(&baseline.Metrics[o.measure], now)
 		out[i].Name, out[i].Cluster = o.name, o.cluster
 	}
 	return out, len(all) - len(out)

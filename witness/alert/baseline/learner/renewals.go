@@ -47,14 +47,14 @@ func (l *Learner) watchRenewals(s *witness.State, now time.Time) {
 		if !ok {
 			continue
 		}
-		h, renewed, pause := l.holders[name], before.Add(-since), timing(c).Pause
+		h, renewed, pause := l.holders[name], before.Add(-since), timing(c).RenewInterval
 		if h == nil || h.epoch != c.Epoch || h.pause != pause {
 			h = &holder{epoch: c.Epoch, pause: pause, renewed: renewed}
 			l.holders[name] = h
 		}
 		if gap := renewed.Sub(h.renewed); gap > jitter {
-			if l.silences[name] == nil && len(l.silences) < baseline.Measures[baseline.Renewal].Most {
-				l.silences[name] = new(baseline.Silences)
+			if l.silences[name] == nil && len(l.silences) < baseline.Metrics[baseline.MetricRenewal].MaxSeries {
+				l.silences[name] = new(baseline.RenewalDelays)
 			}
 			if seen := l.silences[name]; seen != nil {
 				seen.Add(renewed, gap, pause)
@@ -67,27 +67,27 @@ func (l *Learner) watchRenewals(s *witness.State, now time.Time) {
 }
 
 // timing returns that of a cluster with a lease. The defaults are Patroni's.
-func timing(c *cluster.Cluster) baseline.Timing {
+func timing(c *cluster.Cluster) baseline.LeaseTiming {
 	if c.Traits().AgentSessions {
-		return baseline.Timing{TTL: lease.TTL(c.Spec), Pause: lease.TTL(c.Spec) / 3}
+		return baseline.LeaseTiming{TTL: lease.TTL(c.Spec), RenewInterval: lease.TTL(c.Spec) / 3}
 	}
 	seconds := func(n, usual int64) time.Duration {
 		return time.Duration(cmp.Or(min(max(n, 0), 3600), usual)) * time.Second
 	}
-	return baseline.Timing{TTL: seconds(c.Settings.TTL, 30), Pause: seconds(c.Settings.RenewInterval, 10)}
+	return baseline.LeaseTiming{TTL: seconds(c.Settings.TTL, 30), RenewInterval: seconds(c.Settings.RenewInterval, 10)}
 }
 
 // candidates returns other timings that a cluster could have. Recent Patroni versions reject a ttl under 20, and all require that loop_wait +
 // 2 retry_timeout ≤ ttl: a quarter for the loop leaves room for that.
-func candidates(c *cluster.Cluster) (out []baseline.Timing) {
+func candidates(c *cluster.Cluster) (out []baseline.LeaseTiming) {
 	if c.Traits().AgentSessions {
 		for _, ttl := range []time.Duration{2, 3, 5, 10, 20, 30} {
-			out = append(out, baseline.Timing{TTL: ttl * time.Second, Pause: ttl * time.Second / 3})
+			out = append(out, baseline.LeaseTiming{TTL: ttl * time.Second, RenewInterval: ttl * time.Second / 3})
 		}
 		return out
 	}
 	for _, ttl := range []time.Duration{20, 30, 45, 60} {
-		out = append(out, baseline.Timing{TTL: ttl * time.Second, Pause: min(timing(c).Pause, ttl/4*time.Second)})
+		out = append(out, baseline.LeaseTiming{TTL: ttl * time.Second, RenewInterval: min(timing(c).RenewInterval, ttl/4*time.Second)})
 	}
 	return out
 }
