@@ -41,8 +41,8 @@ func (p *parts) openAlerts() error {
 func (p *parts) openChecks() {
 	p.checks = &check.Checker{Env: p.plans.Env, DialOwn: dialHosts, Reveal: p.secrets.DecryptSettings}
 	p.node.Handle(check.Method, p.checks.Answer)
-	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, Trips: p.trips, File: filepath.Join(p.cfg.DataDir, "baselines"), Log: p.log}
-	p.node.Handle(learner.Method, p.learner.Answer)
+	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, RoundTripTimes: p.trips, File: filepath.Join(p.cfg.DataDir, "baselines"), Log: p.log}
+	p.node.Handle(learner.RPCMethod, p.learner.HandleRPC)
 	p.table.Sources = append(p.table.Sources, p.checks.Conditions, p.learner.Conditions)
 	p.reg.MustRegister(metrics.NewCheckCollector(p.node, p.checks))
 }

@@ -76,7 +76,7 @@ func (p *parts) workers() []worker {
 		Overload:    p.life.Overload,
 		Log:         log,
 		Timing:      cfg.Probe,
-		OnLatency:   p.learner.Connected,
+		OnLatency:   p.learner.RecordConnectTime,
 	}
 	node.SetMeasuredDetection(reporter.DetectionTime)
 	all := append(p.servers,

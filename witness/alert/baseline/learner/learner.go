@@ -32,11 +32,11 @@ type Checker interface {
 
 // Learner is that part of one witness. The exported fields are set before it is used.
 type Learner struct {
-	Node    witness.Node
-	Checker Checker
-	Trips   func() map[string]time.Duration // to the other witnesses that answer
-	File    string
-	Log     *slog.Logger
+	Node           witness.Node
+	Checker        Checker
+	RoundTripTimes func() map[string]time.Duration // to the other witnesses that answer
+	File           string
+	Log            *slog.Logger
 
 	// Probes and the table of conditions have a lock of their own, and never wait for the work of a minute.
 	quick    sync.Mutex
@@ -51,8 +51,8 @@ type Learner struct {
 	polled  time.Time
 }
 
-// Connected notes how long a host took to accept a probe.
-func (l *Learner) Connected(host string, took time.Duration) {
+// RecordConnectTime notes how long a host took to accept a probe.
+func (l *Learner) RecordConnectTime(host string, took time.Duration) {
 	l.quick.Lock()
 	defer l.quick.Unlock()
 	if l.connects == nil {
@@ -98,7 +98,7 @@ func (l *Learner) sample(v witness.View, now time.Time) {
 	connects := l.connects
 	l.connects = nil
 	l.quick.Unlock()
-	trips, checks, lags := l.Trips(), l.Checker.Statuses(v), map[string]int64{}
+	trips, checks, lags := l.RoundTripTimes(), l.Checker.Statuses(v), map[string]int64{}
 	l.Checker.ForEachLag(func(cluster, _ string, bytes int64, _ time.Duration) { lags[cluster] = max(lags[cluster], bytes) })
 
 	l.mu.Lock()

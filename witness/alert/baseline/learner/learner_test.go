@@ -22,10 +22,10 @@ import (
 func start(t *testing.T, n *memlog.Node, dir string, trip *atomic.Int64) (l *Learner, stop func()) {
 	c := &check.Checker{}
 	c.Node = n
-	l = &Learner{Node: n, Checker: c, File: filepath.Join(dir, n.Name()), Log: slog.New(slog.DiscardHandler), Trips: func() map[string]time.Duration {
+	l = &Learner{Node: n, Checker: c, File: filepath.Join(dir, n.Name()), Log: slog.New(slog.DiscardHandler), RoundTripTimes: func() map[string]time.Duration {
 		return map[string]time.Duration{"w3": time.Duration(trip.Load())}
 	}}
-	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.Answer(ctx, "", req) })
+	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.HandleRPC(ctx, "", req) })
 	return l, memlog.Go(t, l.Run)
 }
 
@@ -75,7 +75,7 @@ func TestSilencesOfAllLeaders(t *testing.T) {
 		for _, name := range []string{"w1", "w2"} {
 			l := &Learner{Node: renewing{log.Witness(name), &last}}
 			l.clear()
-			log.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.Answer(ctx, "", req) })
+			log.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.HandleRPC(ctx, "", req) })
 			both = append(both, l)
 		}
 		renew := func(gaps ...int) {

@@ -17,8 +17,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Method is the call by which a witness asks another what it finds abnormal, and for the silences of the clusters that it names.
-const Method = "baseline.report"
+// RPCMethod is the call by which a witness asks another what it finds abnormal, and for the silences of the clusters that it names.
+const RPCMethod = "baseline.report"
 
 const (
 	callTime    = 2 * time.Second
@@ -27,15 +27,15 @@ const (
 )
 
 type answer struct {
-	Findings []finding                         `json:"findings,omitempty"`
-	Silences map[string]baseline.RenewalDelays `json:"silences,omitempty"`
+	Findings      []finding                         `json:"findings,omitempty"`
+	RenewalDelays map[string]baseline.RenewalDelays `json:"silences,omitempty"`
 }
 
 // finding is a series that is abnormal.
 type finding struct {
-	Measure int    `json:"measure"`
-	Name    string `json:"name"`
-	Text    string `json:"text"`
+	Metric int    `json:"measure"`
+	Name   string `json:"name"`
+	Text   string `json:"text"`
 }
 
 type findings struct {
@@ -50,15 +50,15 @@ func (l *Learner) abnormal(now time.Time) (out []finding) {
 	for measure, all := range l.series {
 		for name, s := range all {
 			if s.IsAbnormalAt(now) {
-				out = append(out, finding{Measure: measure, Name: name})
+				out = append(out, finding{Metric: measure, Name: name})
 			}
 		}
 	}
-	slices.SortFunc(out, func(a, b finding) int { return cmp.Or(a.Measure-b.Measure, cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(out, func(a, b finding) int { return cmp.Or(a.Metric-b.Metric, cmp.Compare(a.Name, b.Name)) })
 	out = out[:min(len(out), maxListed)]
 	for i, f := range out {
-		m := &baseline.Metrics[f.Measure]
-		p := l.series[f.Measure][f.Name].Summarize(m, now)
+		m := &baseline.Metrics[f.Metric]
+		p := l.series[f.Metric][f.Name].Summarize(m, now)
 		out[i].Text = fmt.Sprintf("%s %s is %s, measured from %s. The usual value at this hour is %s", m.Description, f.Name, baseline.FormatValue(m.Unit, p.Latest), l.Node.Name(), baseline.FormatValue(m.Unit, p.Median))
 	}
 	return out
@@ -73,8 +73,8 @@ func (l *Learner) note(name string, all []finding) {
 	l.findings[name] = findings{all, time.Now()}
 }
 
-// Answer answers [Method].
-func (l *Learner) Answer(_ context.Context, _ string, req []byte) ([]byte, error) {
+// HandleRPC answers [Method].
+func (l *Learner) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var clusters []string
 	if err := json.Unmarshal(req, &clusters); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (l *Learner) Answer(_ context.Context, _ string, req []byte) ([]byte, error
 	l.mu.Lock()
 	for _, name := range clusters {
 		if s := l.silences[name]; s != nil {
-			out.Silences[name] = *s
+			out.RenewalDelays[name] = *s
 		}
 	}
 	l.mu.Unlock()
@@ -101,7 +101,7 @@ func (l *Learner) ask(ctx context.Context, witnesses, clusters []string) []*answ
 	var all panics.Group
 	for i, name := range witnesses {
 		all.Go(func() {
-			if raw, err := l.Node.Call(ctx, name, Method, req); err != nil || json.Unmarshal(raw, &out[i]) != nil {
+			if raw, err := l.Node.Call(ctx, name, RPCMethod, req); err != nil || json.Unmarshal(raw, &out[i]) != nil {
 				out[i] = nil
 			}
 		})
@@ -129,16 +129,16 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			continue
 		}
 		for _, f := range l.findings[from].all {
-			if f.Measure < 0 || f.Measure >= len(baseline.Metrics) { // of a newer version
+			if f.Metric < 0 || f.Metric >= len(baseline.Metrics) { // of a newer version
 				continue
 			}
-			c := alert.NewCondition(alert.BaselineAnomaly, baseline.Metrics[f.Measure].Name+"/"+f.Name, "%s", f.Text)
-			cluster, declared := clusterOf(v.State.Config, f.Measure, f.Name)
+			c := alert.NewCondition(alert.BaselineAnomaly, baseline.Metrics[f.Metric].Name+"/"+f.Name, "%s", f.Text)
+			cluster, declared := clusterOf(v.State.Config, f.Metric, f.Name)
 			if !declared || said[c.Subject] {
 				continue
 			}
 			said[c.Subject], c.Witness, c.NextSteps = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Command: "witnessctl check baselines " + f.Name}}
-			switch c = check.About(v.State, cluster, c); f.Measure {
+			switch c = check.About(v.State, cluster, c); f.Metric {
 			case baseline.MetricConnect:
 				c.Host = f.Name
 			case baseline.MetricCheck:
@@ -170,7 +170,7 @@ func (l *Learner) Report(ctx context.Context, name string, sees func(cluster, ho
 			out.UnreachableWitnesses = append(out.UnreachableWitnesses, v.Voters[i])
 			continue
 		}
-		for of, s := range a.Silences {
+		for of, s := range a.RenewalDelays {
 			seen[of] = append(seen[of], s)
 		}
 	}
