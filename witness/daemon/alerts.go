@@ -39,8 +39,8 @@ func (p *parts) openAlerts() error {
 
 // openChecks adds what the witnesses find by trying services themselves, and by measuring.
 func (p *parts) openChecks() {
-	p.checks = &check.Checker{Env: p.plans.Env, DialOwn: dialHosts, Reveal: p.secrets.DecryptSettings}
-	p.node.Handle(check.Method, p.checks.Answer)
+	p.checks = &check.Checker{Env: p.plans.Env, DialResolver: dialHosts, DecryptSettings: p.secrets.DecryptSettings}
+	p.node.Handle(check.RPCMethod, p.checks.HandleRPC)
 	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, RoundTripTimes: p.trips, File: filepath.Join(p.cfg.DataDir, "baselines"), Log: p.log}
 	p.node.Handle(learner.RPCMethod, p.learner.HandleRPC)
 	p.table.Sources = append(p.table.Sources, p.checks.Conditions, p.learner.Conditions)

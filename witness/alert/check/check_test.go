@@ -27,7 +27,7 @@ import (
 )
 
 func checker(n witness.Node, dial func(context.Context, string, string) (net.Conn, error)) *Checker {
-	return &Checker{Env: synthetic.Env{Node: n, Dial: dial}, Reveal: func(_ string, s map[string]string) (map[string]string, error) { return s, nil }}
+	return &Checker{Env: synthetic.Env{Node: n, Dial: dial}, DecryptSettings: func(_ string, s map[string]string) (map[string]string, error) { return s, nil }}
 }
 
 // spec reads "driver name=value; …".
@@ -150,7 +150,7 @@ func (tr *trio) start(t *testing.T, name string) {
 		conn, _ := net.Pipe()
 		return conn, nil
 	})
-	tr.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return c.Answer(ctx, "", req) })
+	tr.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return c.HandleRPC(ctx, "", req) })
 	tr.all[name], tr.stops[name] = c, memlog.Go(t, c.Run)
 }
 

@@ -37,8 +37,8 @@ const (
 // Checker is that part of one witness. The exported fields are set before it is used.
 type Checker struct {
 	synthetic.Env
-	DialOwn func(ctx context.Context, network, address string) (net.Conn, error) // to the resolvers of this machine
-	Reveal  func(place string, settings map[string]string) (map[string]string, error)
+	DialResolver    func(ctx context.Context, network, address string) (net.Conn, error) // to the resolvers of this machine
+	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
 
 	mu      sync.Mutex
 	watches map[string]*watch    // by check
@@ -164,7 +164,7 @@ func (c *Checker) watch(ctx context.Context, w *watch) {
 func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.CheckResult, known bool) {
 	var p probe
 	var timeout time.Duration
-	given, err := c.Reveal(spec.SecretScope(), spec.Settings)
+	given, err := c.DecryptSettings(spec.SecretScope(), spec.Settings)
 	if err == nil {
 		p, timeout, err = c.open(spec, given)
 	}

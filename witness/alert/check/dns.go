@@ -62,7 +62,7 @@ func (c *Checker) dns(s *settings) probe {
 			if resolvers, err = parent.SystemResolvers(); err != nil {
 				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings. Cause: %w", err)
 			}
-			dial = c.DialOwn
+			dial = c.DialResolver
 		}
 		typ := textutil.Either(slices.ContainsFunc(want, func(ip string) bool { return !strings.Contains(ip, ":") }), dns.TypeA, dns.TypeAAAA)
 		for _, resolver := range resolvers {

@@ -63,7 +63,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		add := func(kind, format string, args ...any) *alert.Condition {
 			c := alert.NewCondition(kind, st.Name, "check %s%s", st.Name, fmt.Sprintf(format, args...))
 			c.NextSteps = look
-			out = append(out, About(s, st.Cluster, c))
+			out = append(out, AddClusterContext(s, st.Cluster, c))
 			return &out[len(out)-1]
 		}
 		switch {
@@ -92,7 +92,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		} else {
 			c := alert.NewCondition(l.kind, name, "%s", l.text)
 			c.Host, c.NextSteps = l.host, []api.Remedy{{Command: "witnessctl cluster show " + l.cluster}}
-			out = append(out, About(s, l.cluster, c))
+			out = append(out, AddClusterContext(s, l.cluster, c))
 		}
 	}
 	if len(unsure) == 0 {
@@ -102,15 +102,15 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		for _, c := range a.Conditions {
 			if unsure[c.Subject] {
 				c.Severity, c.SuppressedBy, c.Causes = "", "", nil // as things are now
-				out = append(out, About(s, c.Cluster, c))
+				out = append(out, AddClusterContext(s, c.Cluster, c))
 			}
 		}
 	}
 	return out
 }
 
-// About adds to a condition what follows from its cluster, if it has one: the tier, what would explain it, and what holds it back.
-func About(s *witness.State, name string, c alert.Condition) alert.Condition {
+// AddClusterContext adds to a condition what follows from its cluster, if it has one: the tier, what would explain it, and what holds it back.
+func AddClusterContext(s *witness.State, name string, c alert.Condition) alert.Condition {
 	cl := s.Cluster(name)
 	if cl == nil {
 		return c

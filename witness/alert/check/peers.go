@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Method is the call by which a witness fetches what another has found.
-const Method = "check.results"
+// RPCMethod is the call by which a witness fetches what another has found.
+const RPCMethod = "check.results"
 
 const (
 	callTime    = 2 * time.Second
@@ -43,19 +43,19 @@ type news struct {
 }
 
 type newsOfCheck struct {
-	Check string `json:"check"`
-	Sum   uint32 `json:"sum"`
+	Check    string `json:"check"`
+	Checksum uint32 `json:"sum"`
 	alert.CheckResult
 }
 
 type newsOfBackup struct {
-	Cluster string  `json:"cluster"`
-	Heard   float64 `json:"heard"`
+	Cluster     string  `json:"cluster"`
+	ReceivedAgo float64 `json:"heard"`
 	api.BackupReport
 }
 
-// Answer answers [Method].
-func (c *Checker) Answer(_ context.Context, _ string, req []byte) ([]byte, error) {
+// HandleRPC answers [Method].
+func (c *Checker) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var back float64
 	if err := json.Unmarshal(req, &back); err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (c *Checker) fetch(ctx context.Context, name string, p *peer, back float64)
 	// Ages are counted back from before the call: a report that goes to and fro must never seem newer than it is.
 	asked, got := time.Now(), news{}
 	req, _ := json.Marshal(back) // a number
-	raw, err := c.Node.Call(ctx, name, Method, req)
+	raw, err := c.Node.Call(ctx, name, RPCMethod, req)
 	if err == nil {
 		err = json.Unmarshal(raw, &got)
 	}
@@ -118,7 +118,7 @@ func (c *Checker) fetch(ctx context.Context, name string, p *peer, back float64)
 	p.asked, p.answered = asked, time.Now()
 	for _, n := range got.Results {
 		w := c.watches[n.Check]
-		if w == nil || w.sum != n.Sum {
+		if w == nil || w.sum != n.Checksum {
 			continue
 		}
 		// Who finds something new has the others look at once, however seldom they would.
@@ -130,6 +130,6 @@ func (c *Checker) fetch(ctx context.Context, name string, p *peer, back float64)
 		w.results[name] = result{n.CheckResult, asked.Add(-span(n.Age)), asked.Add(-span(n.FailingFor))}
 	}
 	for _, n := range got.Reports {
-		c.keep(n.Cluster, n.BackupReport, asked.Add(-span(n.Heard)))
+		c.keep(n.Cluster, n.BackupReport, asked.Add(-span(n.ReceivedAgo)))
 	}
 }

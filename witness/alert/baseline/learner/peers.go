@@ -138,7 +138,7 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 				continue
 			}
 			said[c.Subject], c.Witness, c.NextSteps = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Command: "witnessctl check baselines " + f.Name}}
-			switch c = check.About(v.State, cluster, c); f.Metric {
+			switch c = check.AddClusterContext(v.State, cluster, c); f.Metric {
 			case baseline.MetricConnect:
 				c.Host = f.Name
 			case baseline.MetricCheck:
