@@ -19,13 +19,13 @@ import (
 
 // openAlerts connects what finds conditions with what tells of them.
 func (p *parts) openAlerts() error {
-	p.reports = &condition.Reports{Node: p.node, Own: p.own}
-	p.node.Handle(condition.Method, p.reports.Answer)
-	p.table = &condition.Table{Observe: func() condition.Observed {
+	p.reports = &condition.Collector{Node: p.node, LocalStatus: p.own}
+	p.node.Handle(condition.RPCMethod, p.reports.HandleRPC)
+	p.table = &condition.Evaluator{Observe: func() condition.Observed {
 		n := httpBackend{p.node}.NodeInfo()
-		return condition.Observed{Members: n.Witnesses, Heartbeat: n.HeartbeatTimeout, Asks: true, Drift: p.drift.LastDifferences(), Said: p.reports.Said()}
+		return condition.Observed{Witnesses: n.Witnesses, HeartbeatTimeout: n.HeartbeatTimeout, SupportsAuth: true, Drift: p.drift.LastDifferences(), Reports: p.reports.Reports()}
 	}}
-	p.table.Sources = append(p.table.Sources, condition.Pager)
+	p.table.Sources = append(p.table.Sources, condition.AlertingConditions)
 	p.openChecks()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
 	p.courier = &send.Courier{
@@ -50,10 +50,10 @@ func (p *parts) openChecks() {
 // panicAlertTime is how long the alert about a panic stays open.
 const panicAlertTime = 10 * time.Minute
 
-func (p *parts) own() condition.Own {
+func (p *parts) own() condition.LocalStatus {
 	backups := p.backups.Status()
-	own := condition.Own{
-		Self: p.self(), Room: p.uses(), Audit: p.trail.Warnings(), BackupLate: backups.Overdue, BackupFault: backups.LastError,
+	own := condition.LocalStatus{
+		Self: p.self(), QuotaUsage: p.uses(), AuditProblems: p.trail.Warnings(), BackupOverdue: backups.Overdue, BackupError: backups.LastError,
 	}
 	for _, record := range panics.Recent(time.Now().Add(-panicAlertTime)) {
 		own.Panics = append(own.Panics, record.Function)
@@ -63,22 +63,22 @@ func (p *parts) own() condition.Own {
 
 // conditions is for people who ask: what this witness knows of itself is of this moment too.
 func (p *parts) conditions(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
-	p.reports.Ask(ctx, p.cfg.Name)
-	all := p.table.Fresh(v, healths)
+	p.reports.Refresh(ctx, p.cfg.Name)
+	all := p.table.Evaluate(v, healths)
 	p.watcher.Describe(v.State, all)
 	return all
 }
 
 // survey is for those who look on.
 func (p *parts) survey(v witness.View) ([]health.Health, []alert.Condition) {
-	healths, all := p.table.Survey(v)
+	healths, all := p.table.EvaluateChanged(v)
 	p.watcher.Describe(v.State, all)
 	return healths, all
 }
 
 // lastConditions is for the metrics: a scrape judges nothing.
 func (p *parts) lastConditions() []alert.Condition {
-	all := p.table.Last()
+	all := p.table.LastConditions()
 	p.watcher.Describe(p.node.State(), all)
 	return all
 }

@@ -65,8 +65,8 @@ type parts struct {
 	plans    *runner.Runner
 	checks   *check.Checker
 	learner  *learner.Learner
-	reports  *condition.Reports
-	table    *condition.Table
+	reports  *condition.Collector
+	table    *condition.Evaluator
 	watcher  *watch.Watcher
 	courier  *send.Courier
 

@@ -38,7 +38,7 @@ func (a *API) conditions(ctx context.Context, v witness.View, healths map[string
 	out := a.opts.Conditions(ctx, v, healths)
 	if !sees("", "") {
 		out = slices.DeleteFunc(out, func(c alert.Condition) bool { return !visible(&c, sees) })
-		out = append(out, condition.Room(a.b.NodeInfo().Name, a.room(ctx, sees))...)
+		out = append(out, condition.QuotaConditions(a.b.NodeInfo().Name, a.room(ctx, sees))...)
 	}
 	slices.SortStableFunc(out, func(x, y alert.Condition) int { return urgency(&y) - urgency(&x) })
 	return list(out)
@@ -78,15 +78,15 @@ func (a *API) room(ctx context.Context, sees func(cluster, host string) bool) []
 
 // ownConditions is Options.Conditions of a witness that tracks none: all date from its last entry.
 func (a *API) ownConditions(_ context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
-	table := condition.Table{Observe: func() condition.Observed {
+	table := condition.Evaluator{Observe: func() condition.Observed {
 		n := a.b.NodeInfo()
-		o := condition.Observed{Members: n.Witnesses, Heartbeat: n.HeartbeatTimeout, Asks: a.opts.Authenticator != nil}
+		o := condition.Observed{Witnesses: n.Witnesses, HeartbeatTimeout: n.HeartbeatTimeout, SupportsAuth: a.opts.Authenticator != nil}
 		if a.opts.Drift != nil {
 			o.Drift = a.opts.Drift.LastDifferences()
 		}
 		return o
 	}}
-	out, s := table.Fresh(v, healths), v.State
+	out, s := table.Evaluate(v, healths), v.State
 	new(alert.Tracker).Annotate(alert.View{State: &s.Alerts, Config: s.Config.AlertConfig(), Wall: time.UnixMilli(s.Wall)}, out)
 	return out
 }

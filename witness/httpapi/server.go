@@ -81,10 +81,10 @@ type Options struct {
 	Membership Membership
 	// Drift compares the witnesses; nil compares nothing.
 	Drift DriftDetector
-	// Conditions returns those that hold in a view, as [condition.Table.Fresh] does, with all that a tracker adds; nil finds
+	// Conditions returns those that hold in a view, as [condition.Evaluator.Evaluate] does, with all that a tracker adds; nil finds
 	// those that follow from Backend and Drift.
 	Conditions func(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition
-	// EvaluateHealth is [condition.Table.Survey], with all that a tracker adds; nil judges every cluster each time.
+	// EvaluateHealth is [condition.Evaluator.EvaluateChanged], with all that a tracker adds; nil judges every cluster each time.
 	EvaluateHealth func(witness.View) ([]health.Health, []alert.Condition)
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report

@@ -39,7 +39,7 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 	} else {
 		healths = only(healths, func(h health.Health) bool { return sees(h.Cluster, "") })
 		conditions = only(conditions, func(c *alert.Condition) bool { return visible(c, sees) })
-		conditions = worstFirst(conditions, condition.Room(n.Name, a.room(ctx, sees)))
+		conditions = worstFirst(conditions, condition.QuotaConditions(n.Name, a.room(ctx, sees)))
 	}
 	out.Health = health.Overall(out.WitnessHealth, healths)
 	out.Conditions, out.ConditionsTotal = []api.Condition{}, len(conditions)

@@ -149,11 +149,11 @@ func BenchmarkOverview(b *testing.B) {
 	mem.Must(b, keys...)
 	mem.Must(b, access.SetPrincipal{Principal: access.Principal{Name: "all", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}, By: "test"},
 		access.SetPrincipal{Principal: access.Principal{Name: "half", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer", Tier: "gold"}}}, By: "test"})
-	table := &condition.Table{Observe: func() condition.Observed { return condition.Observed{Members: mem.NodeInfo().Witnesses} }}
+	table := &condition.Evaluator{Observe: func() condition.Observed { return condition.Observed{Witnesses: mem.NodeInfo().Witnesses} }}
 	table.Conditions(mem.View())
 	d := &demo{mem: mem, ctx: b.Context()}
 	d.serve(httpapi.Options{Authenticator: &doorman{}, EvaluateHealth: func(v witness.View) ([]health.Health, []alert.Condition) {
-		healths, all := table.Survey(v)
+		healths, all := table.EvaluateChanged(v)
 		new(alert.Tracker).Annotate(alert.View{State: &v.State.Alerts, Config: v.State.Config.AlertConfig()}, all)
 		return healths, all
 	}})

@@ -31,7 +31,7 @@ func BenchmarkTenThousand(b *testing.B) {
 	}{{"idle", 0, false}, {"writing", 100 << 10, false}, {"lagging", 16 << 20, false}, {"all at each look", 0, true}} {
 		b.Run(c.name, func(b *testing.B) {
 			w.look(w.View())
-			must.Equal(b, len(w.table.Last()) >= clusters, true)
+			must.Equal(b, len(w.table.LastConditions()) >= clusters, true)
 			var used time.Duration
 			for b.Loop() {
 				var views []witness.View

@@ -15,14 +15,14 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// Own is what only one witness knows of itself.
-type Own struct {
-	Self        drift.WitnessReport // its name, certificates, machine, and whom it has refused
-	Room        []connlimit.Use
-	Audit       []string // what is wrong with its archive
-	BackupLate  bool
-	BackupFault string
-	Panics      []string // the functions that have panicked recently
+// LocalStatus is what only one witness knows of itself.
+type LocalStatus struct {
+	Self          drift.WitnessReport // its name, certificates, machine, and whom it has refused
+	QuotaUsage    []connlimit.Use
+	AuditProblems []string // what is wrong with its archive
+	BackupOverdue bool
+	BackupError   string
+	Panics        []string // the functions that have panicked recently
 }
 
 // ownKinds are those that [Own.Conditions] makes.
@@ -32,18 +32,18 @@ var ownKinds = []string{alert.CertificateExpiring, alert.WitnessHardware, alert.
 const ownCertificates = "witnesses"
 
 // Conditions judges it at a wall time. Only the machine has a subject for each witness: the rest befalls all alike.
-func (o *Own) Conditions(wall time.Time) []alert.Condition {
+func (o *LocalStatus) Conditions(wall time.Time) []alert.Condition {
 	name := o.Self.Node
-	out := Room(name, o.Room)
+	out := QuotaConditions(name, o.QuotaUsage)
 	for _, d := range drift.Compare([]drift.ReceivedReport{{WitnessReport: o.Self}}, wall) {
 		out = append(out, ofDifference(&d))
 	}
-	for _, text := range o.Audit {
+	for _, text := range o.AuditProblems {
 		out = append(out, alert.NewCondition(alert.AuditLogFailing, "", "%s", text))
 	}
-	if o.BackupLate && o.BackupFault != "" {
-		out = append(out, alert.NewCondition(alert.WitnessBackupStale, "", "this witness has no recent backup. Cause: %s", o.BackupFault))
-	} else if o.BackupLate {
+	if o.BackupOverdue && o.BackupError != "" {
+		out = append(out, alert.NewCondition(alert.WitnessBackupStale, "", "this witness has no recent backup. Cause: %s", o.BackupError))
+	} else if o.BackupOverdue {
 		out = append(out, with(alert.NewCondition(alert.WitnessBackupStale, "", "this witness has no recent backup"), api.Remedy{Text: "find the cause in the log of the witness:", Host: name, Command: "journalctl -u witnessd"}))
 	}
 	for _, function := range o.Panics {
@@ -84,8 +84,8 @@ func ofDifference(d *drift.Difference) alert.Condition {
 // ofReports has what the witnesses say of themselves, and how they differ.
 func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 	s := v.State
-	for _, m := range o.Members {
-		said, heard := o.Said[m.Name]
+	for _, m := range o.Witnesses {
+		said, heard := o.Reports[m.Name]
 		if !heard && !m.Alive {
 			said = remembered(&s.Alerts, m.Name)
 		}
@@ -100,9 +100,9 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 	for i := range o.Drift {
 		d := &o.Drift[i]
 		c := ofDifference(d)
-		_, heard := o.Said[c.Witness] // The own report of a witness is more recent.
+		_, heard := o.Reports[c.Witness] // The own report of a witness is more recent.
 		away := func(m member.WitnessInfo) bool { return m.Name == d.Witnesses[0] && !m.Alive }
-		if !heard && (d.ID != drift.IDUnreachable || s.WitnessRemovalIndex(d.Witnesses[0]) == 0 && !slices.ContainsFunc(o.Members, away)) {
+		if !heard && (d.ID != drift.IDUnreachable || s.WitnessRemovalIndex(d.Witnesses[0]) == 0 && !slices.ContainsFunc(o.Witnesses, away)) {
 			out = append(out, c)
 		}
 	}
@@ -122,8 +122,8 @@ func remembered(board *alert.State, name string) (out []alert.Condition) {
 	return out
 }
 
-// Room names what is nearly full at one witness.
-func Room(node string, uses []connlimit.Use) (out []alert.Condition) {
+// QuotaConditions names what is nearly full at one witness.
+func QuotaConditions(node string, uses []connlimit.Use) (out []alert.Condition) {
 	for _, u := range uses {
 		if u.Ratio() < nearlyFull {
 			continue

@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 )
 
-// Pager is the source of what is told about the telling itself: the test alert of a drill, and the review of the last month.
-func Pager(v witness.View) []alert.Condition {
+// AlertingConditions is the source of what is told about the telling itself: the test alert of a drill, and the review of the last month.
+func AlertingConditions(v witness.View) []alert.Condition {
 	s := v.State
 	out := s.Alerts.MonthlyReviewConditions(time.Now())
 	if run := s.Drills.Running; run != nil {

@@ -17,8 +17,8 @@ func TestPartialProtectionNotifiesNobody(t *testing.T) {
 	w := newWorld(t, 1)
 	must.Equal(t, w.View().Health("c0").Status, health.Partial)
 	must.Equal(t, w.pass(5*time.Minute), "")
-	listed := slices.ContainsFunc(w.table.Last(), func(c alert.Condition) bool { return c.Kind == alert.Partial && len(c.NextSteps) > 0 })
-	must.Equal(t, listed, true, w.table.Last())
+	listed := slices.ContainsFunc(w.table.LastConditions(), func(c alert.Condition) bool { return c.Kind == alert.Partial && len(c.NextSteps) > 0 })
+	must.Equal(t, listed, true, w.table.LastConditions())
 }
 
 func TestLostEvidenceRaisesAnAlert(t *testing.T) {

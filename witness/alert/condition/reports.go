@@ -14,28 +14,28 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 )
 
-// Method is the call between witnesses that [Reports.Answer] answers.
-const Method = "alert.own"
+// RPCMethod is the call between witnesses that [Reports.HandleRPC] answers.
+const RPCMethod = "alert.own"
 
 const (
 	askEvery = 2 * time.Second
 	maxOwn   = 50 // conditions in one report
 )
 
-// Reports asks all witnesses what only they know. Followers do so too, and keep the last word of one that falls silent, so that
+// Collector asks all witnesses what only they know. Followers do so too, and keep the last word of one that falls silent, so that
 // a new leader knows as much as the old one. The fields are set before Run.
-type Reports struct {
-	Node witness.Node
-	Own  func() Own
+type Collector struct {
+	Node        witness.Node
+	LocalStatus func() LocalStatus
 
 	mu     sync.Mutex
 	said   map[string][]alert.Condition // replaced, never changed
 	hashes map[string][]byte
 }
 
-// Answer gives the conditions of this witness, or nothing to whoever shows their hash.
-func (r *Reports) Answer(_ context.Context, _ string, known []byte) ([]byte, error) {
-	all := new(r.Own()).Conditions(time.Now())
+// HandleRPC gives the conditions of this witness, or nothing to whoever shows their hash.
+func (r *Collector) HandleRPC(_ context.Context, _ string, known []byte) ([]byte, error) {
+	all := new(r.LocalStatus()).Conditions(time.Now())
 	raw, err := json.Marshal(all[:min(len(all), maxOwn)])
 	if sum := sha256.Sum256(raw); bytes.Equal(sum[:], known) {
 		return nil, nil
@@ -44,7 +44,7 @@ func (r *Reports) Answer(_ context.Context, _ string, known []byte) ([]byte, err
 }
 
 // Run asks until ctx ends.
-func (r *Reports) Run(ctx context.Context) error {
+func (r *Collector) Run(ctx context.Context) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for {
@@ -52,7 +52,7 @@ func (r *Reports) Run(ctx context.Context) error {
 		v := r.Node.View()
 		for _, names := range [][]string{v.Voters, v.NonVoters} {
 			for _, name := range names {
-				wg.Go(func() { r.Ask(ctx, name) })
+				wg.Go(func() { r.Refresh(ctx, name) })
 			}
 		}
 		wg.Wait()
@@ -64,15 +64,15 @@ func (r *Reports) Run(ctx context.Context) error {
 	}
 }
 
-// Ask renews the report of one witness, which may be this one. Without an answer the last one stays.
-func (r *Reports) Ask(ctx context.Context, name string) {
+// Refresh renews the report of one witness, which may be this one. Without an answer the last one stays.
+func (r *Collector) Refresh(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, askEvery)
 	defer cancel()
 	r.mu.Lock()
 	known := r.hashes[name]
 	r.mu.Unlock()
 	var said []alert.Condition
-	raw, err := r.Node.Call(ctx, name, Method, known)
+	raw, err := r.Node.Call(ctx, name, RPCMethod, known)
 	if err != nil || len(raw) == 0 || json.Unmarshal(raw, &said) != nil {
 		return
 	}
@@ -85,8 +85,8 @@ func (r *Reports) Ask(ctx context.Context, name string) {
 	r.said[name], r.hashes[name] = said, sum[:]
 }
 
-// Said returns the last report of each witness that has given one. It must not be changed.
-func (r *Reports) Said() map[string][]alert.Condition {
+// Reports returns the last report of each witness that has given one. It must not be changed.
+func (r *Collector) Reports() map[string][]alert.Condition {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.said

@@ -76,7 +76,7 @@ func silent(v witness.View, name string) bool {
 func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Condition) {
 	s := v.State
 	for _, site := range s.Config.Sites {
-		there := slices.DeleteFunc(slices.Clone(o.Members), func(m member.WitnessInfo) bool { return m.EffectiveSite(s.Config.Witnesses) != site.Name })
+		there := slices.DeleteFunc(slices.Clone(o.Witnesses), func(m member.WitnessInfo) bool { return m.EffectiveSite(s.Config.Witnesses) != site.Name })
 		if slices.ContainsFunc(there, func(m member.WitnessInfo) bool { return m.Alive }) || slices.ContainsFunc(hosts.bySite[site.Name], func(h string) bool { return !silent(v, h) }) {
 			continue
 		}

@@ -20,15 +20,15 @@ import (
 
 // Observed is what a witness knows beside its view.
 type Observed struct {
-	Members   []member.WitnessInfo
-	Heartbeat time.Duration                // after which a silent leader counts as dead
-	Asks      bool                         // it would ask who calls, if anybody were declared
-	Drift     []drift.Difference           // of the last comparison
-	Said      map[string][]alert.Condition // the last report of each witness that has given one
+	Witnesses        []member.WitnessInfo
+	HeartbeatTimeout time.Duration                // after which a silent leader counts as dead
+	SupportsAuth     bool                         // it would ask who calls, if anybody were declared
+	Drift            []drift.Difference           // of the last comparison
+	Reports          map[string][]alert.Condition // the last report of each witness that has given one
 }
 
-// Table finds all conditions. The fields are set before it is used; its methods are safe for concurrent use.
-type Table struct {
+// Evaluator finds all conditions. The fields are set before it is used; its methods are safe for concurrent use.
+type Evaluator struct {
 	Observe func() Observed
 	// Sources know of further conditions. None waits for the network; each is safe for concurrent use.
 	Sources []func(witness.View) []alert.Condition
@@ -44,7 +44,7 @@ const election = 4 * time.Second
 
 // Conditions returns all that hold, for whoever asks twice a second: it judges again only the clusters that give reason to, and
 // during an election nothing. What it returns must not be changed, and is good until the next call.
-func (t *Table) Conditions(v witness.View) []alert.Condition {
+func (t *Evaluator) Conditions(v witness.View) []alert.Condition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.began.IsZero() {
@@ -61,16 +61,16 @@ func (t *Table) Conditions(v witness.View) []alert.Condition {
 	return t.last
 }
 
-// Last returns a copy of what [Table.Conditions] has last returned.
-func (t *Table) Last() []alert.Condition {
+// LastConditions returns a copy of what [Table.Conditions] has last returned.
+func (t *Evaluator) LastConditions() []alert.Condition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.last)
 }
 
-// Survey returns the health of all clusters, by name, and all conditions, at a small part of the cost of [Table.Fresh]: it judges
+// EvaluateChanged returns the health of all clusters, by name, and all conditions, at a small part of the cost of [Table.Evaluate]: it judges
 // only what has changed. What time or lag alone changes is as [Table.Conditions] has last found it. Without a quorum it has no healths.
-func (t *Table) Survey(v witness.View) ([]health.Health, []alert.Condition) {
+func (t *Evaluator) EvaluateChanged(v witness.View) ([]health.Health, []alert.Condition) {
 	if v.NoQuorumFor > 0 {
 		return nil, t.complete(nil, v, nil)
 	}
@@ -86,8 +86,8 @@ func (t *Table) Survey(v witness.View) ([]health.Health, []alert.Condition) {
 	return healths, t.complete(append(out, r.undeclared...), v, &r.hosts)
 }
 
-// Fresh returns all that hold in this very view; of the clusters, about those whose health is given.
-func (t *Table) Fresh(v witness.View, healths map[string]health.Health) []alert.Condition {
+// Evaluate returns all that hold in this very view; of the clusters, about those whose health is given.
+func (t *Evaluator) Evaluate(v witness.View, healths map[string]health.Health) []alert.Condition {
 	var out []alert.Condition
 	if v.NoQuorumFor == 0 {
 		for name, c := range v.State.Clusters() {
@@ -102,7 +102,7 @@ func (t *Table) Fresh(v witness.View, healths map[string]health.Health) []alert.
 
 // complete adds to the conditions of the clusters all others. Without a quorum the state is old, and says only what may be
 // the reason: a certificate, or an address.
-func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex) []alert.Condition {
+func (t *Evaluator) complete(out []alert.Condition, v witness.View, hosts *hostIndex) []alert.Condition {
 	s, o, wall, first := v.State, t.Observe(), time.Now(), len(out)
 	if v.NoQuorumFor == 0 {
 		for _, name := range hosts.alone {
@@ -114,7 +114,7 @@ func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex
 	for _, source := range t.Sources {
 		out = append(out, source(v)...)
 	}
-	for i, appliances := first, member.ApplianceNames(o.Members); i < len(out) && len(appliances) > 0; i++ {
+	for i, appliances := first, member.ApplianceNames(o.Witnesses); i < len(out) && len(appliances) > 0; i++ {
 		if c := &out[i]; c.Cluster == "" && c.Host == "" { // a host may have the name of a witness
 			c.NextSteps = health.AdaptForAppliances(c.NextSteps, appliances)
 		}

@@ -58,7 +58,7 @@ func impair(cause string) func(*world) {
 
 func heal(w *world) { w.impaired, w.said = nil, map[string][]alert.Condition{}; w.SetAlive(trio...) }
 
-func (w *world) says(o Own) { w.said["w1"] = o.Conditions(time.Now()) }
+func (w *world) says(o LocalStatus) { w.said["w1"] = o.Conditions(time.Now()) }
 
 // Each fault is one message within ten seconds, nothing more while it lasts, and one end. There are more clusters than the
 // table comes to in turn meanwhile; the first one is hit.
@@ -118,11 +118,11 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 		}, heal},
 		{"a full disk", alert.WitnessDisk, func(w *world) {
 			impair(health.ImpairedDiskFull)(w)
-			w.says(Own{Self: drift.WitnessReport{Node: "w1", DiskStalls: 1}, BackupLate: true})
+			w.says(LocalStatus{Self: drift.WitnessReport{Node: "w1", DiskStalls: 1}, BackupOverdue: true})
 		}, heal},
 		{"rolled back", alert.WitnessRolledBack, impair(health.ImpairedRolledBack), heal},
 		{"wiped", alert.WitnessWiped, impair(health.ImpairedWiped), heal},
-		{"certificates", alert.CertificateExpiring, func(w *world) { w.says(Own{Self: drift.WitnessReport{Node: "w1", Certificates: soon}}) }, heal},
+		{"certificates", alert.CertificateExpiring, func(w *world) { w.says(LocalStatus{Self: drift.WitnessReport{Node: "w1", Certificates: soon}}) }, heal},
 	} {
 		w.Advance(3 * time.Hour) // what comes back sooner flaps
 		c.fault(w)
@@ -190,7 +190,7 @@ func TestWithoutAQuorum(t *testing.T) {
 
 func TestSilenceMendsNothing(t *testing.T) {
 	w := newWorld(t, 1)
-	w.says(Own{Self: drift.WitnessReport{Node: "w1"}, BackupLate: true})
+	w.says(LocalStatus{Self: drift.WitnessReport{Node: "w1"}, BackupOverdue: true})
 	must.Equal(t, w.pass(10*time.Second), "raised witness-backup-stale")
 	w.SetAlive("w2", "w3")
 	w.said, w.tracker = nil, alert.Tracker{} // the leader is one that has never heard w1
@@ -200,31 +200,31 @@ func TestSilenceMendsNothing(t *testing.T) {
 func TestReports(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
 		late, sent := make(chan struct{}), make(chan int, 100)
-		other := Reports{Own: func() Own {
+		other := Collector{LocalStatus: func() LocalStatus {
 			select {
 			case <-late:
-				return Own{BackupLate: true}
+				return LocalStatus{BackupOverdue: true}
 			default:
-				return Own{}
+				return LocalStatus{}
 			}
 		}}
 		n.Witness("w2").Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
-			raw, err := other.Answer(ctx, "w1", req)
+			raw, err := other.HandleRPC(ctx, "w1", req)
 			if len(raw) > 0 {
 				sent <- len(raw)
 			}
 			return raw, err
 		})
-		r, entries := &Reports{Node: n}, len(n.Entries())
+		r, entries := &Collector{Node: n}, len(n.Entries())
 		memlog.Go(t, r.Run)
 		time.Sleep(time.Minute + time.Second)
 		close(late)
 		time.Sleep(askEvery)
-		must.Equal(t, len(r.Said()["w2"]), 1)
+		must.Equal(t, len(r.Reports()["w2"]), 1)
 		time.Sleep(time.Minute)
 		n.Witness("w2").CutOff(true)
 		time.Sleep(time.Minute)
-		must.Equal(t, fmt.Sprint(len(r.Said()["w2"]), len(sent), len(n.Entries())-entries), "1 2 0", "conditions, reports, entries")
+		must.Equal(t, fmt.Sprint(len(r.Reports()["w2"]), len(sent), len(n.Entries())-entries), "1 2 0", "conditions, reports, entries")
 	})
 }
 
@@ -240,8 +240,8 @@ func TestAScheduledSwitchoverHoldsNothingBack(t *testing.T) {
 // Certificates that have ended, or an address that was left, may be why the quorum is lost.
 func TestRecordsAreToldWithoutAQuorum(t *testing.T) {
 	w := newWorld(t, 1)
-	w.lost, w.table.Observe = time.Hour, func() Observed { return Observed{Asks: true} }
-	must.Contain(t, fmt.Sprint(w.table.Fresh(w.View(), nil)), alert.NoQuorum, alert.AccessControlDisabled)
+	w.lost, w.table.Observe = time.Hour, func() Observed { return Observed{SupportsAuth: true} }
+	must.Contain(t, fmt.Sprint(w.table.Evaluate(w.View(), nil)), alert.NoQuorum, alert.AccessControlDisabled)
 }
 
 // No look comes between the changes: a survey finds each by itself.
@@ -261,12 +261,12 @@ func TestASurveyIsAsFresh(t *testing.T) {
 	} {
 		change()
 		v, want := w.View(), map[string]health.Health{}
-		healths, conditions := w.table.Survey(v)
+		healths, conditions := w.table.EvaluateChanged(v)
 		for _, h := range healths {
 			want[h.Cluster] = v.Health(h.Cluster)
 			must.Equal(t, fmt.Sprint(h), fmt.Sprint(want[h.Cluster]), i)
 		}
 		must.Equal(t, len(healths) == 3, w.lost == 0, i)
-		must.Equal(t, fmt.Sprint(conditions), fmt.Sprint(w.table.Fresh(v, want)), i)
+		must.Equal(t, fmt.Sprint(conditions), fmt.Sprint(w.table.Evaluate(v, want)), i)
 	}
 }

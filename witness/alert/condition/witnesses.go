@@ -29,7 +29,7 @@ var kindOfImpairment = map[string]string{
 func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 	s, h := v.State, v.WitnessHealth()
 	kind, causes := "", []string(nil)
-	for _, m := range o.Members {
+	for _, m := range o.Witnesses {
 		var c alert.Condition
 		switch {
 		case s.WitnessRemovalIndex(m.Name) != 0:
@@ -70,7 +70,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 	case n%2 == 0:
 		out = append(out, with(alert.NewCondition(alert.WitnessCount, "", "%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{Text: "add or remove one witness to get an odd number"}))
 	}
-	for _, r := range member.VoterPlacementRisks(o.Members, s.Config.Witnesses, o.Heartbeat) {
+	for _, r := range member.VoterPlacementRisks(o.Witnesses, s.Config.Witnesses, o.HeartbeatTimeout) {
 		if r.Fatal {
 			out = append(out, alert.NewCondition(alert.WitnessPlacement, r.Kind+"/"+r.Name, "%s", r.Text))
 		}
@@ -98,7 +98,7 @@ const remindFor = 24 * time.Hour
 // ofFormer names the addresses that a witness has left, and that others may still use. An address in a zone that is of no witness
 // may be right: a router in front of one, or a secondary.
 func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
-	for _, f := range s.FormerAddresses(member.PeerAddresses(o.Members)) {
+	for _, f := range s.FormerAddresses(member.PeerAddresses(o.Witnesses)) {
 		if len(s.Config.Clusters) > 0 && !f.Reverted && wall.Sub(time.UnixMilli(f.ChangedAt)) < remindFor {
 			out = append(out, with(alert.NewCondition(alert.StaleWitnessAddress, f.Peer, "clients may still be configured to use %s", f), api.Remedy{
 				Text: "remove the old witness address from `etcd3.hosts` in Patroni, the quorum device's `host` in corosync.conf, " +
@@ -128,7 +128,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 
 // ofRecords has what the state says of access, collectors and certificates.
 func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
-	if o.Asks && s.Index > 0 && !s.HasPrincipals() {
+	if o.SupportsAuth && s.Index > 0 && !s.HasPrincipals() {
 		out = append(out, with(alert.NewCondition(alert.AccessControlDisabled, "", "access control is disabled. Anyone who can reach an unencrypted port has full access"),
 			api.Remedy{Text: "create the first administrator. The command prints a token, and all clients must authenticate from then on:", Command: `witnessctl access grant "$USER" admin --reason 'first administrator'`}))
 	}

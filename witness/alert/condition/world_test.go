@@ -22,7 +22,7 @@ import (
 type world struct {
 	*memlog.Node
 	t        testing.TB
-	table    Table
+	table    Evaluator
 	tracker  alert.Tracker
 	impaired []health.Impairment
 	lost     time.Duration
@@ -96,13 +96,13 @@ func (w *world) View() witness.View {
 }
 
 func (w *world) observe() Observed {
-	v, o := w.View(), Observed{Said: w.said}
+	v, o := w.View(), Observed{Reports: w.said}
 	for _, name := range trio {
 		m := member.WitnessInfo{Name: name, Site: "s" + name[1:], Voter: true, Alive: slices.Contains(v.Alive, name)}
 		if len(w.impaired) > 0 && w.impaired[0].Witness == name {
 			m.Impaired = &w.impaired[0]
 		}
-		o.Members = append(o.Members, m)
+		o.Witnesses = append(o.Witnesses, m)
 	}
 	return o
 }
