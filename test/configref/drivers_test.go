@@ -57,14 +57,14 @@ func providerNames() []string {
 }
 
 func openReceiver(driver string, settings map[string]string) (any, error) {
-	// send.Check skips the settings that name a file. All receivers read those through webhook.Client.
+	// send.ValidateReceiver skips the settings that name a file. All receivers read those through webhook.Client.
 	files := maps.Clone(settings)
 	for name := range options.WithoutFiles(settings) {
 		delete(files, name)
 	}
 	errs := options.Errors{Driver: driver}
 	new(webhook.Client).Read(&errs, nil, files, options.Fields{})
-	return nil, errors.Join(errs.Err(), send.Check(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
+	return nil, errors.Join(errs.Err(), send.ValidateReceiver(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
 }
 
 func openCheck(driver string, settings map[string]string) (any, error) {

@@ -28,11 +28,11 @@ func (p *parts) openAlerts() error {
 	p.table.Sources = append(p.table.Sources, condition.AlertingConditions)
 	p.openChecks()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
-	p.courier = &send.Courier{
-		Node: p.node, Logged: p.watcher.Logged(), Lone: p.watcher.Lone(), Trio: p.cfg.Cluster, API: p.cfg.HTTP.Advertise,
-		Dial: dialProviders(p.cfg.Fencing.AllowLocal), Reveal: p.secrets.DecryptSettings, Metrics: send.NewMetrics(p.reg), Log: p.log,
+	p.courier = &send.Notifier{
+		Node: p.node, ReplicatedOutbox: p.watcher.Logged(), LocalOutbox: p.watcher.Lone(), WitnessCluster: p.cfg.Cluster, APIURL: p.cfg.HTTP.Advertise,
+		Dial: dialProviders(p.cfg.Fencing.AllowLocal), DecryptSettings: p.secrets.DecryptSettings, Metrics: send.NewMetrics(p.reg), Log: p.log,
 	}
-	p.node.Handle(send.Method, p.courier.Answer)
+	p.node.Handle(send.RPCMethod, p.courier.HandleRPC)
 	p.table.Sources = append(p.table.Sources, p.courier.Conditions)
 	return nil
 }

@@ -68,7 +68,7 @@ type parts struct {
 	reports  *condition.Collector
 	table    *condition.Evaluator
 	watcher  *watch.Watcher
-	courier  *send.Courier
+	courier  *send.Notifier
 
 	fronts
 }

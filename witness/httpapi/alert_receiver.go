@@ -17,8 +17,8 @@ import (
 
 // ReceiverTester tries those who are told of alerts.
 type ReceiverTester interface {
-	// Test has every witness send a marked message, and returns by witness why it was not taken, or "". The error is not-found.
-	Test(ctx context.Context, receiver string) (map[string]string, error)
+	// SendTest has every witness send a marked message, and returns by witness why it was not taken, or "". The error is not-found.
+	SendTest(ctx context.Context, receiver string) (map[string]string, error)
 	// Probe tries a receiver from this witness and tells nobody anything. It returns what can only be wrong, and what may be.
 	Probe(ctx context.Context, r *alert.Receiver) (faults, doubts []string)
 }
@@ -34,7 +34,7 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (api.Receiver
 		return out, err
 	}
 	defer release()
-	faults, err := a.opts.Receivers.Test(ctx, in.Name)
+	faults, err := a.opts.Receivers.SendTest(ctx, in.Name)
 	for _, name := range textutil.SortedKeys(faults) {
 		out.Messages = append(out.Messages, api.ReceiverTestResult{Witness: name, Accepted: faults[name] == "", Error: faults[name]})
 	}

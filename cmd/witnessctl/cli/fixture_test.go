@@ -49,7 +49,7 @@ type trio struct {
 // receivers: w3 reaches no mail server, and none takes a login.
 type receivers struct{}
 
-func (receivers) Test(_ context.Context, name string) (map[string]string, error) {
+func (receivers) SendTest(_ context.Context, name string) (map[string]string, error) {
 	return map[string]string{"w1": "", "w2": "", "w3": map[string]string{"mail": "mx:587 did not answer: no route to host"}[name]}, nil
 }
 

@@ -59,11 +59,11 @@ func openAlertmanagers(o *opening) (out []target) {
 
 // posted is an alert of the API. The last three fields are only read.
 type posted struct {
-	Labels      map[string]string `json:"labels"`
-	Annotations map[string]string `json:"annotations"`
-	StartsAt    time.Time         `json:"startsAt"`
-	EndsAt      time.Time         `json:"endsAt"`
-	Link        string            `json:"generatorURL,omitempty"`
+	Labels       map[string]string `json:"labels"`
+	Annotations  map[string]string `json:"annotations"`
+	StartsAt     time.Time         `json:"startsAt"`
+	EndsAt       time.Time         `json:"endsAt"`
+	GeneratorURL string            `json:"generatorURL,omitempty"`
 
 	UpdatedAt   time.Time `json:"updatedAt,omitzero"`
 	Fingerprint string    `json:"fingerprint,omitempty"`
@@ -99,7 +99,7 @@ func (m *message) alerts(now, ends time.Time) (out []posted) {
 	}
 	for _, s := range m.stages {
 		starts := time.UnixMilli(min(s.Wall, now.UnixMilli(), ends.UnixMilli())) // it may be by the clock of another leader
-		out = append(out, posted{Labels: labels(m, s), Annotations: notes, StartsAt: starts.UTC(), EndsAt: ends.UTC(), Link: m.link})
+		out = append(out, posted{Labels: labels(m, s), Annotations: notes, StartsAt: starts.UTC(), EndsAt: ends.UTC(), GeneratorURL: m.link})
 	}
 	return out
 }
@@ -159,7 +159,7 @@ func fromLog(active []posted, trio string) []posted {
 func prolonged(logged []posted, life time.Time) (out []posted) {
 	for _, o := range logged {
 		delete(o.Annotations, "witness") // it proves no leader any more
-		out = append(out, posted{Labels: o.Labels, Annotations: o.Annotations, StartsAt: o.StartsAt, EndsAt: life.UTC(), Link: o.Link})
+		out = append(out, posted{Labels: o.Labels, Annotations: o.Annotations, StartsAt: o.StartsAt, EndsAt: life.UTC(), GeneratorURL: o.GeneratorURL})
 	}
 	return out
 }

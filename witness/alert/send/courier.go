@@ -19,17 +19,17 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Courier is all that one witness sends. The fields are set before Run.
-type Courier struct {
-	Node         witness.Node
-	Logged, Lone alert.Outbox
-	Trio         string // the name of the witnesses together
-	API          string // URL of this one, for links
-	Dial         Dial
-	// Reveal returns settings with their secrets in clear.
-	Reveal  func(place string, settings map[string]string) (map[string]string, error)
-	Metrics Metrics
-	Log     *slog.Logger
+// Notifier is all that one witness sends. The fields are set before Run.
+type Notifier struct {
+	Node                          witness.Node
+	ReplicatedOutbox, LocalOutbox alert.Outbox
+	WitnessCluster                string // the name of the witnesses together
+	APIURL                        string // URL of this one, for links
+	Dial                          Dial
+	// DecryptSettings returns settings with their secrets in clear.
+	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
+	Metrics         Metrics
+	Log             *slog.Logger
 
 	mu        sync.Mutex
 	receivers map[string]*receiver // replaced, never changed
@@ -65,7 +65,7 @@ type receiver struct {
 const reopen = 5 * time.Second
 
 // Run keeps lanes for the receivers that are declared, until ctx ends. What was owed to one that is removed is dropped.
-func (c *Courier) Run(ctx context.Context) error {
+func (c *Notifier) Run(ctx context.Context) error {
 	var lanes panics.Jobs
 	defer lanes.Wait()
 	var config *witness.Config
@@ -91,9 +91,9 @@ func (c *Courier) Run(ctx context.Context) error {
 	})
 }
 
-func (c *Courier) open(spec alert.Receiver) *receiver {
+func (c *Notifier) open(spec alert.Receiver) *receiver {
 	r := &receiver{Receiver: spec}
-	settings, sealed := c.Reveal(spec.SecretScope(), spec.Settings)
+	settings, sealed := c.DecryptSettings(spec.SecretScope(), spec.Settings)
 	if sealed == nil {
 		r.Settings = settings
 	}
@@ -103,7 +103,7 @@ func (c *Courier) open(spec alert.Receiver) *receiver {
 }
 
 // follow starts and stops lanes, and says whether all receivers can be used.
-func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []alert.Receiver) (usable bool) {
+func (c *Notifier) follow(ctx context.Context, lanes *panics.Jobs, declared []alert.Receiver) (usable bool) {
 	before, next := c.opened(), map[string]*receiver{}
 	usable = true
 	for _, spec := range declared {
@@ -141,7 +141,7 @@ func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []ale
 			}
 			for _, lone := range []bool{false, true} {
 				l := &lane{
-					Courier: c, to: r, target: i, lone: lone, box: textutil.Either(lone, c.Lone, c.Logged), notes: map[uint64]note{},
+					Notifier: c, to: r, target: i, lone: lone, box: textutil.Either(lone, c.LocalOutbox, c.ReplicatedOutbox), notes: map[uint64]note{},
 					sent: c.Metrics.sent.WithLabelValues(name), failed: c.Metrics.failed.WithLabelValues(name),
 				}
 				r.lanes = append(r.lanes, l)
@@ -155,14 +155,14 @@ func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []ale
 	return usable
 }
 
-func (c *Courier) opened() map[string]*receiver {
+func (c *Notifier) opened() map[string]*receiver {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.receivers
 }
 
 // Conditions returns one for each receiver that has not taken what this witness has for it.
-func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
+func (c *Notifier) Conditions(witness.View) (out []alert.Condition) {
 	all := c.opened()
 	for _, name := range textutil.SortedKeys(all) {
 		var faults []string

@@ -31,7 +31,7 @@ import (
 type trio struct {
 	*memlog.Node
 	t        *testing.T
-	couriers map[string]*Courier
+	couriers map[string]*Notifier
 	stop     map[string]func()
 
 	mu     sync.Mutex
@@ -58,13 +58,13 @@ func hook(name string) alert.Receiver {
 
 // start runs a trio; without dial its receivers are in memory.
 func start(t *testing.T, dial Dial, receivers ...alert.Receiver) *trio {
-	x := &trio{Node: memlog.New("w1", "w2", "w3"), t: t, couriers: map[string]*Courier{}, stop: map[string]func(){}, wrong: map[string][]alert.Condition{}, cut: map[string]bool{}}
+	x := &trio{Node: memlog.New("w1", "w2", "w3"), t: t, couriers: map[string]*Notifier{}, stop: map[string]func(){}, wrong: map[string][]alert.Condition{}, cut: map[string]bool{}}
 	x.declare(receivers...)
 	for _, name := range []string{"w1", "w2", "w3"} {
 		n := x.Witness(name)
-		c := &Courier{
-			Node: n, Trio: "prod", API: "https://" + name + ":7443", Dial: dial, Metrics: NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.DiscardHandler),
-			Reveal: func(_ string, s map[string]string) (map[string]string, error) { return s, nil },
+		c := &Notifier{
+			Node: n, WitnessCluster: "prod", APIURL: "https://" + name + ":7443", Dial: dial, Metrics: NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.DiscardHandler),
+			DecryptSettings: func(_ string, s map[string]string) (map[string]string, error) { return s, nil },
 		}
 		if dial == nil {
 			c.Dial = x.dial(name)
@@ -74,8 +74,8 @@ func start(t *testing.T, dial Dial, receivers ...alert.Receiver) *trio {
 			defer x.mu.Unlock()
 			return slices.Concat(x.wrong[""], x.wrong[name], c.Conditions(v))
 		}}
-		c.Logged, c.Lone, x.couriers[name] = w.Logged(), w.Lone(), c
-		n.Handle(c.Answer)
+		c.ReplicatedOutbox, c.LocalOutbox, x.couriers[name] = w.Logged(), w.Lone(), c
+		n.Handle(c.HandleRPC)
 		memlog.Go(t, w.Run)
 		x.stop[name] = memlog.Go(t, c.Run)
 	}
@@ -204,13 +204,13 @@ func TestAnotherWitnessIsTried(t *testing.T) {
 		must.Equal(t, x.told("a"), "w3 [warning] slow: shop")
 		must.Equal(t, memlog.Commands[alert.Delivered](x.Node)[0].Via, "w3")
 
-		reached := must.Get(x.couriers["w2"].Test(t.Context(), "a"))(t)
+		reached := must.Get(x.couriers["w2"].SendTest(t.Context(), "a"))(t)
 		must.Equal(t, fmt.Sprint(reached), "map[w1:a did not respond: no route to host w2:a did not respond: no route to host w3:]")
 		must.Equal(t, x.told("a"), "w3 [TEST] w3 can send alerts to a")
 
 		id := memlog.Commands[alert.Delivered](x.Node)[0].Alert
 		for _, abuse := range []string{`"receiver":"b"`, `"receiver":"a","target":1`, `"receiver":"a"`, fmt.Sprintf(`"receiver":"a","alerts":[%d]`, id), `"receiver":"a","ack":true`} {
-			_, _ = x.couriers["w3"].Answer(t.Context(), "w1", []byte("{"+abuse+"}"))
+			_, _ = x.couriers["w3"].HandleRPC(t.Context(), "w1", []byte("{"+abuse+"}"))
 			must.Equal(t, x.told("a"), "", abuse)
 		}
 	}, hook("a"))

@@ -30,7 +30,7 @@ const (
 
 // lane takes what one outbox owes to one target, a message at a time.
 type lane struct {
-	*Courier
+	*Notifier
 	to           *receiver
 	target       int
 	box          alert.Outbox

@@ -133,7 +133,7 @@ func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool
 
 // isOutdated reports whether any witness has sent a later message about the same alert. A queued
 // mail must not announce a problem after its resolution.
-func (c *Courier) isOutdated(receiver string, m *message) bool {
+func (c *Notifier) isOutdated(receiver string, m *message) bool {
 	if m.lone || m.brief || alert.KindOf(m.stage().Kind).SkipResolved { // The Raft log records no later mail for these.
 		return false
 	}

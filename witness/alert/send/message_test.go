@@ -176,7 +176,7 @@ func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
 		{5, to("", alert.DriverEmail, "url", "mx:25", "ehlo", "a b", "user", "q", "password", "hush", "plaintext", "true")},
 	} {
 		text := ""
-		if err := Check(&c.Receiver, "***"); err != nil {
+		if err := ValidateReceiver(&c.Receiver, "***"); err != nil {
 			text = err.Error()
 		}
 		if strings.Count(text, c.Driver+": ") != c.faults || strings.Contains(text, "hush") {

@@ -52,9 +52,9 @@ func open(driver string, settings map[string]string, dial Dial) ([]target, error
 	return targets, o.Err()
 }
 
-// Check returns all faults of the settings of a receiver that can be found without a witness, one on each line. A secret
+// ValidateReceiver returns all faults of the settings of a receiver that can be found without a witness, one on each line. A secret
 // that is sealed, or is mask, passes; so does ca_file, which is on the witnesses.
-func Check(r *alert.Receiver, mask string) error {
+func ValidateReceiver(r *alert.Receiver, mask string) error {
 	settings := options.WithoutFiles(r.Settings)
 	for name, value := range settings {
 		if entry.IsSecretSetting(name) && value == mask {

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
-// Method is the call by which one witness has another send something: see [Courier.Answer].
-const Method = "alert.send"
+// RPCMethod is the call by which one witness has another send something: see [Courier.HandleRPC].
+const RPCMethod = "alert.send"
 
 // order is one delivery. It only names things that are in the log: no secret travels, and nobody can have a witness send
 // another text, or to another address.
@@ -29,11 +29,11 @@ type order struct {
 
 // receipt answers an order.
 type receipt struct {
-	Taken   []alert.Delivered `json:"taken,omitempty"`
-	Failure *webhook.Failure  `json:"failure,omitempty"`
+	Delivered []alert.Delivered `json:"taken,omitempty"`
+	Failure   *webhook.Failure  `json:"failure,omitempty"`
 }
 
-func (c *Courier) barrier(ctx context.Context) bool {
+func (c *Notifier) barrier(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, logTime)
 	defer cancel()
 	return c.Node.Barrier(ctx) == nil
@@ -44,8 +44,8 @@ func owed(board *alert.State, receiver string) []*alert.Alert {
 	return slices.DeleteFunc(textutil.Values(board.All()), func(a *alert.Alert) bool { return a.Delivery(receiver).LastDue == 0 })
 }
 
-func (c *Courier) sender(lone bool) sender {
-	return sender{trio: c.Trio, witness: c.Node.Name(), api: c.API, policy: &c.Node.State().Config.Alerts, lone: lone}
+func (c *Notifier) sender(lone bool) sender {
+	return sender{trio: c.WitnessCluster, witness: c.Node.Name(), api: c.APIURL, policy: &c.Node.State().Config.Alerts, lone: lone}
 }
 
 // deliver tries one witness after the other, first the one that got through last. A lone alert is on no other's board.
@@ -80,7 +80,7 @@ func (l *lane) deliver(ctx context.Context, o order, board *alert.State) ([]aler
 }
 
 // carry sends from here what an order names of a receiver's alerts, and returns what is to be recorded.
-func (c *Courier) carry(ctx context.Context, s sender, to *receiver, o order, all []*alert.Alert) (taken []alert.Delivered, err error) {
+func (c *Notifier) carry(ctx context.Context, s sender, to *receiver, o order, all []*alert.Alert) (taken []alert.Delivered, err error) {
 	if to.err != nil {
 		return nil, fmt.Errorf("witness %s cannot use the receiver's settings: %w", s.witness, to.err)
 	}
@@ -128,7 +128,7 @@ func callTime(spec *alert.Receiver) time.Duration {
 }
 
 // ask has another witness carry out an order.
-func (c *Courier) ask(ctx context.Context, name string, o order) ([]alert.Delivered, error) {
+func (c *Notifier) ask(ctx context.Context, name string, o order) ([]alert.Delivered, error) {
 	limit := attemptTime
 	if spec, err := c.declared(o.Receiver); err == nil {
 		limit = callTime(spec)
@@ -136,7 +136,7 @@ func (c *Courier) ask(ctx context.Context, name string, o order) ([]alert.Delive
 	ctx, cancel := context.WithTimeout(ctx, limit+2*logTime)
 	defer cancel()
 	request, _ := json.Marshal(o) // of texts and numbers
-	answer, err := c.Node.Call(ctx, name, Method, request)
+	answer, err := c.Node.Call(ctx, name, RPCMethod, request)
 	var r receipt
 	if err == nil {
 		err = json.Unmarshal(answer, &r)
@@ -144,11 +144,11 @@ func (c *Courier) ask(ctx context.Context, name string, o order) ([]alert.Delive
 	if err == nil && r.Failure != nil {
 		err = r.Failure
 	}
-	return r.Taken, err
+	return r.Delivered, err
 }
 
-// Answer carries out the order of another witness, from the log as it is now.
-func (c *Courier) Answer(ctx context.Context, _ string, request []byte) ([]byte, error) {
+// HandleRPC carries out the order of another witness, from the log as it is now.
+func (c *Notifier) HandleRPC(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	var o order
 	if err := json.Unmarshal(request, &o); err != nil {
 		return nil, entry.Errorf(entry.CodeInvalid, "another witness sent a malformed request to deliver a notification")
@@ -164,7 +164,7 @@ func (c *Courier) Answer(ctx context.Context, _ string, request []byte) ([]byte,
 	case to == nil || o.Target < 0 || o.Target >= len(to.targets):
 		return nil, entry.Errorf(entry.CodeNotFound, "the receiver is not configured on witness %s", c.Node.Name())
 	default:
-		r.Taken, err = c.carry(ctx, c.sender(false), to, o, owed(&c.Node.State().Alerts, to.Name))
+		r.Delivered, err = c.carry(ctx, c.sender(false), to, o, owed(&c.Node.State().Alerts, to.Name))
 	}
 	if err != nil {
 		r = receipt{Failure: failure(err)}

@@ -48,7 +48,7 @@ func full(t *testing.T) {
 }
 
 func probe(t *testing.T, r alert.Receiver) string {
-	c := &Courier{Dial: loopback, Reveal: func(_ string, s map[string]string) (map[string]string, error) { return s, nil }}
+	c := &Notifier{Dial: loopback, DecryptSettings: func(_ string, s map[string]string) (map[string]string, error) { return s, nil }}
 	faults, doubts := c.Probe(t.Context(), &r)
 	return fmt.Sprint("faults ", faults, " doubts ", doubts)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
-func (c *Courier) declared(name string) (*alert.Receiver, error) {
+func (c *Notifier) declared(name string) (*alert.Receiver, error) {
 	all := c.Node.State().Config.Receivers
 	if i := slices.IndexFunc(all, func(r alert.Receiver) bool { return r.Name == name }); i >= 0 {
 		return &all[i], nil
@@ -20,9 +20,9 @@ func (c *Courier) declared(name string) (*alert.Receiver, error) {
 	return nil, entry.Errorf(entry.CodeNotFound, "receiver %q is not configured. Run `witnessctl alert test` without a name to test all receivers", name)
 }
 
-// Test has every witness send a marked message to a receiver, and returns by witness why it was not taken, or "". Nothing
+// SendTest has every witness send a marked message to a receiver, and returns by witness why it was not taken, or "". Nothing
 // enters the log. The error is not-found for a receiver that is not declared.
-func (c *Courier) Test(ctx context.Context, receiver string) (map[string]string, error) {
+func (c *Notifier) SendTest(ctx context.Context, receiver string) (map[string]string, error) {
 	if _, err := c.declared(receiver); err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (c *Courier) Test(ctx context.Context, receiver string) (map[string]string,
 	return out, nil
 }
 
-func (c *Courier) test(ctx context.Context, name string) error {
+func (c *Notifier) test(ctx context.Context, name string) error {
 	spec, err := c.declared(name)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ const probeTime = 15 * time.Second
 
 // Probe finds out from here what it can about a receiver, which need not be declared yet, and tells nobody anything. It
 // returns what can only be wrong, and what may be, such as that no answer comes.
-func (c *Courier) Probe(ctx context.Context, spec *alert.Receiver) (faults, doubts []string) {
+func (c *Notifier) Probe(ctx context.Context, spec *alert.Receiver) (faults, doubts []string) {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
 	for _, err := range c.each(ctx, spec, target.probe) {
@@ -68,7 +68,7 @@ func (c *Courier) Probe(ctx context.Context, spec *alert.Receiver) (faults, doub
 }
 
 // each does something with all targets of a receiver.
-func (c *Courier) each(ctx context.Context, spec *alert.Receiver, do func(target, context.Context) error) []error {
+func (c *Notifier) each(ctx context.Context, spec *alert.Receiver, do func(target, context.Context) error) []error {
 	r := c.open(*spec)
 	if r.err != nil {
 		return []error{r.err}

@@ -75,7 +75,7 @@ func ManifestChecks(device func(host.Device) error) manifest.Checks {
 				}
 			}
 			for i, r := range cfg.Receivers {
-				out = append(out, faults("receivers", "receiver", i, r.Name, send.Check(&r, manifest.SecretMask))...)
+				out = append(out, faults("receivers", "receiver", i, r.Name, send.ValidateReceiver(&r, manifest.SecretMask))...)
 			}
 			for i, c := range cfg.Checks {
 				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)
