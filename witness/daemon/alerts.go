@@ -29,7 +29,7 @@ func (p *parts) openAlerts() error {
 	p.openChecks()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
 	p.courier = &send.Notifier{
-		Node: p.node, ReplicatedOutbox: p.watcher.Logged(), LocalOutbox: p.watcher.Lone(), WitnessCluster: p.cfg.Cluster, APIURL: p.cfg.HTTP.Advertise,
+		Node: p.node, ReplicatedOutbox: p.watcher.ReplicatedOutbox(), LocalOutbox: p.watcher.LocalOutbox(), WitnessCluster: p.cfg.Cluster, APIURL: p.cfg.HTTP.Advertise,
 		Dial: dialProviders(p.cfg.Fencing.AllowLocal), DecryptSettings: p.secrets.DecryptSettings, Metrics: send.NewMetrics(p.reg), Log: p.log,
 	}
 	p.node.Handle(send.RPCMethod, p.courier.HandleRPC)
@@ -65,21 +65,21 @@ func (p *parts) own() condition.LocalStatus {
 func (p *parts) conditions(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
 	p.reports.Refresh(ctx, p.cfg.Name)
 	all := p.table.Evaluate(v, healths)
-	p.watcher.Describe(v.State, all)
+	p.watcher.Annotate(v.State, all)
 	return all
 }
 
 // survey is for those who look on.
 func (p *parts) survey(v witness.View) ([]health.Health, []alert.Condition) {
 	healths, all := p.table.EvaluateChanged(v)
-	p.watcher.Describe(v.State, all)
+	p.watcher.Annotate(v.State, all)
 	return healths, all
 }
 
 // lastConditions is for the metrics: a scrape judges nothing.
 func (p *parts) lastConditions() []alert.Condition {
 	all := p.table.LastConditions()
-	p.watcher.Describe(p.node.State(), all)
+	p.watcher.Annotate(p.node.State(), all)
 	return all
 }
 

@@ -95,7 +95,7 @@ func (p *parts) workers() []worker {
 		// Telling people.
 		p.reports.Run,
 		p.watcher.Run,
-		func(ctx context.Context) error { return watch.Keep(ctx, node, node.TakeSnapshot) },
+		func(ctx context.Context) error { return watch.SnapshotOnConfigChange(ctx, node, node.TakeSnapshot) },
 		p.courier.Run,
 
 		// Trust.

@@ -74,7 +74,7 @@ func start(t *testing.T, dial Dial, receivers ...alert.Receiver) *trio {
 			defer x.mu.Unlock()
 			return slices.Concat(x.wrong[""], x.wrong[name], c.Conditions(v))
 		}}
-		c.ReplicatedOutbox, c.LocalOutbox, x.couriers[name] = w.Logged(), w.Lone(), c
+		c.ReplicatedOutbox, c.LocalOutbox, x.couriers[name] = w.ReplicatedOutbox(), w.LocalOutbox(), c
 		n.Handle(c.HandleRPC)
 		memlog.Go(t, w.Run)
 		x.stop[name] = memlog.Go(t, c.Run)

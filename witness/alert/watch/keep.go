@@ -10,9 +10,9 @@ import (
 	"github.com/quorate/quorate/witness/secret"
 )
 
-// Keep takes a snapshot whenever there is something new about whom to tell, until ctx ends. A witness that is started without a
+// SnapshotOnConfigChange takes a snapshot whenever there is something new about whom to tell, until ctx ends. A witness that is started without a
 // majority may apply nothing of its log: only so it knows who is to hear of that.
-func Keep(ctx context.Context, node witness.Node, snapshot func(context.Context) error) error {
+func SnapshotOnConfigChange(ctx context.Context, node witness.Node, snapshot func(context.Context) error) error {
 	type needed struct {
 		policy    alert.Policy
 		receivers []alert.Receiver

@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Every is the time between two looks.
-const Every = 500 * time.Millisecond
+// PollInterval is the time between two looks.
+const PollInterval = 500 * time.Millisecond
 
 // Watcher is the tracker of one witness. The fields are set before Run.
 type Watcher struct {
@@ -35,7 +35,7 @@ type Watcher struct {
 // Run looks until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
 	w.started = time.Now()
-	for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = Every {
+	for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = PollInterval {
 		_ = panics.Catch(func() { w.turn(ctx) }) // The next turn tries again.
 	}
 	return nil
@@ -108,18 +108,18 @@ func (w *Watcher) lookAlone(v alert.View, conditions []alert.Condition) {
 	}
 }
 
-// Describe adds to conditions what [alert.Tracker.Annotate] knows.
-func (w *Watcher) Describe(s *witness.State, conditions []alert.Condition) {
+// Annotate adds to conditions what [alert.Tracker.Annotate] knows.
+func (w *Watcher) Annotate(s *witness.State, conditions []alert.Condition) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.tracker.Annotate(w.view(s), conditions)
 }
 
-// Logged returns the outbox of the alerts in the log.
-func (w *Watcher) Logged() alert.Outbox { return logOutbox{w.Node} }
+// ReplicatedOutbox returns the outbox of the alerts in the log.
+func (w *Watcher) ReplicatedOutbox() alert.Outbox { return logOutbox{w.Node} }
 
-// Lone returns the outbox of the alert that this witness has no quorum.
-func (w *Watcher) Lone() alert.Outbox { return loneOutbox{w} }
+// LocalOutbox returns the outbox of the alert that this witness has no quorum.
+func (w *Watcher) LocalOutbox() alert.Outbox { return loneOutbox{w} }
 
 type logOutbox struct{ node witness.Node }
 

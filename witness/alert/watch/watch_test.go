@@ -54,7 +54,7 @@ func TestANewDataKeyIsKept(t *testing.T) {
 		cfg.Receivers = []alert.Receiver{{Name: "ops", Driver: alert.DriverNtfy}}
 		n.Must(t, witness.Configure{Config: cfg})
 		stop := memlog.Go(t, func(ctx context.Context) error {
-			return Keep(ctx, n, func(context.Context) error { snapshots++; return nil })
+			return SnapshotOnConfigChange(ctx, n, func(context.Context) error { snapshots++; return nil })
 		})
 		synctest.Wait()
 		n.Must(t, member.NodeKey{Node: "w1", PublicKey: "key"}, secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}})
