@@ -82,7 +82,7 @@ type applier struct {
 func (tx *applier) ArchivedSeq() uint64 { return tx.State.MinArchivedSeq() }
 
 func (tx *applier) WitnessRemoved(name string) {
-	tx.pools().ForgetResults(func(w string) bool { return w == name })
+	tx.pools().DropProbeResults(func(w string) bool { return w == name })
 }
 
 func (tx *applier) SecretsResealed() { tx.secrets().DropUnusedDataKeys() }

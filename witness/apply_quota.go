@@ -97,7 +97,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 			return "", false
 		}
 		subject = s.executionSubject(e)
-	case pool.PoolOrder:
+	case pool.OverrideRequest:
 		if s.Pool(c.Pool) != nil {
 			subject = " for pool " + c.Pool
 		}

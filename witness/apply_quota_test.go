@@ -30,7 +30,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		recovery.Answer{},
 		recovery.PauseCmd{},
 		recovery.Abort{},
-		pool.PoolOrder{},
+		pool.OverrideRequest{},
 		alert.Acknowledge{},
 		drill.Begin{},
 		drill.Skip{},

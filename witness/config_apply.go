@@ -100,7 +100,7 @@ func (s *State) ConfigLosses(next *Config) []host.Loss {
 	next = next.Indexed()
 	s.Registry.Losses(&l, next, next.Clusters)
 	s.ZoneLosses(&l, s.Config.Zones, next.Zones)
-	s.Table.Losses(&l, next.Pools)
+	s.Table.AddPoolRemovals(&l, next.Pools)
 	s.ExternalLosses(&l, next.ExternalRecords)
 	return l.Losses
 }

@@ -82,7 +82,7 @@ func asCommands[C entry.Command](of []C) (out []entry.Command) {
 func AbandonedActions(v View) []*cluster.Action { return v.Clusters().AbandonedActions() }
 
 // DecidePools returns the verdicts on pools that the state lacks.
-func DecidePools(v View) []pool.PoolVerdict { return v.pools().DecidePools() }
+func DecidePools(v View) []pool.Decision { return v.pools().DecidePools() }
 
 // Evaluate evaluates all rules for one cluster, for decisions and for non-decisions alike.
 func Evaluate(v View, name string) cluster.Verdict { return v.Clusters().Evaluate(name) }
@@ -127,10 +127,10 @@ func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 
 // PreviewPool returns the verdict on a pool that would follow an order, and changes nothing. It returns an
 // error for an order that would be refused.
-func PreviewPool(v View, c pool.PoolOrder) (pool.PoolVerdict, *entry.Error) {
+func PreviewPool(v View, c pool.OverrideRequest) (pool.Decision, *entry.Error) {
 	next, res, _ := v.State.Apply(entry.Entry{Index: v.State.Index + 1, Term: v.State.Term, Stamp: entry.Stamp{Time: v.Now, Wall: v.State.Wall}, Cmd: c})
 	if res.Err != nil {
-		return pool.PoolVerdict{}, res.Err
+		return pool.Decision{}, res.Err
 	}
 	v.State = next
 	return pool.Decide(v.pools(), next.Pool(c.Pool)), nil

@@ -70,7 +70,7 @@ var subjects = []subject{
 		commands:  within((*applier).pools, pool.Commands),
 		configure: func(a *applier, _ *Config) { a.pools().Configure(a.State.Config.Pools) },
 		restore: func(a *applier, c *Restore) {
-			a.pools().ForgetResults(func(string) bool { return c.LostWitnesses == nil })
+			a.pools().DropProbeResults(func(string) bool { return c.LostWitnesses == nil })
 		},
 		duties: []Job{{"pools", 250 * time.Millisecond, true, func(v View) []entry.Command { return asCommands(DecidePools(v)) }}},
 	},

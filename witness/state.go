@@ -91,7 +91,7 @@ func (s *State) ChangedHosts(old *State) iter.Seq[string] {
 }
 
 // SamePools says whether nothing about pools has changed from one state to another.
-func (s *State) SamePools(o *State) bool { return s.Table.Same(&o.Table) }
+func (s *State) SamePools(o *State) bool { return s.Table.SamePools(&o.Table) }
 
 // CheckInvariants checks the safety rules that can be seen in one state and in the step from prev to it. It returns one line for each
 // fault; the simulator calls it after every entry.

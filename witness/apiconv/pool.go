@@ -16,10 +16,10 @@ func Pool(in *pool.Pool, clock Clock) *api.Pool {
 		Version:    in.Version,
 		Targets:    eachAt(in.Targets, clock, PoolTarget),
 		Chosen:     in.Chosen,
-		LastChosen: in.Last,
+		LastChosen: in.LastChosen,
 		Index:      in.Index,
-		Reason:     in.Why,
-		LowTTL:     in.Low,
+		Reason:     in.Reason,
+		LowTTL:     in.LowTTL,
 		Overrides:  eachAt(in.Overrides, clock, Override),
 		Since:      clock.Time(in.Since),
 	}
@@ -30,7 +30,7 @@ func PoolTarget(in pool.TargetState, clock Clock) api.PoolTarget {
 	return api.PoolTarget{
 		Name:      in.Name,
 		Up:        in.Up,
-		Evaluated: in.Judged,
+		Evaluated: in.Evaluated,
 		Results:   eachAt(in.Results, clock, ProbeResult),
 		Since:     clock.Time(in.Since),
 	}

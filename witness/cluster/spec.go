@@ -98,7 +98,7 @@ type MemberSpec struct {
 	Port   uint16 `json:"port,omitempty" yaml:"port,omitempty"`       // of the service; default 5432
 	NodeID uint32 `json:"node_id,omitempty" yaml:"node_id,omitempty"` // corosync's nodeid
 
-	// DNSRecords has further records for the names of the roles that the member has, as TargetSpec.Data.
+	// DNSRecords has further records for the names of the roles that the member has, as TargetSpec.DNSRecords.
 	DNSRecords map[string]string `json:"dns_records,omitempty" yaml:"dns_records,omitempty"`
 }
 

@@ -24,7 +24,7 @@ func answered(s *witness.State, p *pool.Pool) []string {
 		t := &p.Spec.Targets[i]
 		in := slices.Contains(p.Chosen, t.Name)
 		if len(p.Chosen) == 0 {
-			in = p.Spec.Answers.WhenEmpty == "all" || p.Spec.Answers.WhenEmpty == "last-good" && slices.Contains(p.Last, t.Name)
+			in = p.Spec.DNSPolicy.WhenEmpty == "all" || p.Spec.DNSPolicy.WhenEmpty == "last-good" && slices.Contains(p.LastChosen, t.Name)
 		}
 		if in && (t.Host == "" || !s.Host(t.Host).Fenced) {
 			out = append(out, t.Name)
@@ -63,7 +63,7 @@ func (a *API) orderPool(ctx context.Context, in *poolOrderInput) (api.OverrideRe
 	if err != nil {
 		return api.OverrideResponse{}, err
 	}
-	order := pool.PoolOrder{Pool: in.Pool, Target: o.Target, State: o.State, For: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason, Anyway: o.Force}
+	order := pool.OverrideRequest{Pool: in.Pool, Target: o.Target, State: o.State, Duration: span, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason, Force: o.Force}
 	if !o.DryRun {
 		res, err := a.propose(ctx, order)
 		return api.OverrideResponse{ID: res.ID}, err
@@ -76,7 +76,7 @@ func (a *API) orderPool(ctx context.Context, in *poolOrderInput) (api.OverrideRe
 	if refused != nil {
 		return api.OverrideResponse{}, refused
 	}
-	return api.OverrideResponse{Meta: a.meta(v.State), Chosen: next.Chosen, DryRunSummary: next.Why}, nil
+	return api.OverrideResponse{Meta: a.meta(v.State), Chosen: next.Chosen, DryRunSummary: next.Reason}, nil
 }
 
 type prepareInput struct {

@@ -12,24 +12,24 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// PoolOrder is the word of a person about a pool.
-type PoolOrder struct {
-	Pool   string        `json:"pool"`
-	Target string        `json:"target,omitempty"`
-	State  string        `json:"state"`
-	For    time.Duration `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
-	By     string        `json:"by"`
-	Reason string        `json:"reason"`
-	Anyway bool          `json:"anyway,omitempty"` // fewer than min_up may be left
+// OverrideRequest is the word of a person about a pool.
+type OverrideRequest struct {
+	Pool     string        `json:"pool"`
+	Target   string        `json:"target,omitempty"`
+	State    string        `json:"state"`
+	Duration time.Duration `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
+	By       string        `json:"by"`
+	Reason   string        `json:"reason"`
+	Force    bool          `json:"anyway,omitempty"` // fewer than min_up may be left
 }
 
-func (PoolOrder) CommandName() string { return "pool-override" }
+func (OverrideRequest) CommandName() string { return "pool-override" }
 
-func (c PoolOrder) Requester() (by string, what message.Message) {
+func (c OverrideRequest) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.override-pool", "state", c.State, "target", c.Target, "pool", c.Pool)
 }
 
-var _ entry.Attributable = PoolOrder{}
+var _ entry.Attributable = OverrideRequest{}
 
 // maxOverrides bounds what people can say about one pool.
 const maxOverrides = 200
@@ -84,9 +84,9 @@ func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
 	}
 }
 
-// ForgetResults forgets what witnesses saw that are not there any more, but for the last result of a
+// DropProbeResults forgets what witnesses saw that are not there any more, but for the last result of a
 // target: without any nobody would have looked at it yet, and what was decided would not hold.
-func (tx Tx) ForgetResults(of func(witness string) bool) {
+func (tx Tx) DropProbeResults(of func(witness string) bool) {
 	gone := func(s ProbeResult) bool { return of(s.Witness) }
 	for name, old := range tx.State.pools.All() {
 		p := *old
@@ -103,9 +103,9 @@ func (tx Tx) ForgetResults(of func(witness string) bool) {
 }
 
 // poolVerdict takes a decision over, unless the state has moved on.
-func (tx Tx) poolVerdict(c PoolVerdict) {
+func (tx Tx) poolVerdict(c Decision) {
 	old := tx.State.Pool(c.Pool)
-	if old == nil || old.Version != c.Parent {
+	if old == nil || old.Version != c.BaseVersion {
 		tx.Err = entry.Errorf(entry.CodeConflict, "pool %s changed while its DNS targets were being chosen, so that choice was discarded", c.Pool)
 		return
 	}
@@ -124,7 +124,7 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 		if up != t.Up {
 			t.Since, turned = tx.State.Now, true
 		}
-		t.Up, t.Judged = up, true
+		t.Up, t.Evaluated = up, true
 	}
 	p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool {
 		if f.IsExpired(tx.State.Now) {
@@ -140,31 +140,31 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 	moved := !slices.Equal(p.Chosen, c.Chosen)
 	if moved {
 		if len(p.Chosen) > 0 {
-			p.Last = p.Chosen
+			p.LastChosen = p.Chosen
 		}
 		p.Chosen, p.Since = c.Chosen, tx.State.Now
 	}
-	if moved || p.Low != c.Low || p.Index == 0 {
+	if moved || p.LowTTL != c.LowTTL || p.Index == 0 {
 		tx.State.DNSIndex = tx.Entry.Index
 	}
-	p.Low, p.Why, p.Index, p.Version = c.Low, c.Why, tx.Entry.Index, tx.Entry.Index
+	p.LowTTL, p.Reason, p.Index, p.Version = c.LowTTL, c.Reason, tx.Entry.Index, tx.Entry.Index
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	if moved || turned {
 		level := entry.SeverityInfo
-		if len(p.Chosen) == 0 || p.Spec.BelowMinUp == BelowAll && len(c.Up) < p.Spec.least() {
+		if len(p.Chosen) == 0 || p.Spec.BelowMinUp == BelowMinUpAll && len(c.Up) < p.Spec.least() {
 			level = entry.SeverityAlert
 		} else if len(c.Up) < len(p.Targets) {
 			level = entry.SeverityWarn
 		}
 		tx.Emit(entry.Event{
 			Kind: "pool", Severity: level,
-			Message: message.New("dns.pool-changed", "pool", p.Name, "reason", p.Why),
+			Message: message.New("dns.pool-changed", "pool", p.Name, "reason", p.Reason),
 		})
 	}
 }
 
 // poolOrder writes down what somebody says. The leader's next verdict follows it.
-func (tx Tx) poolOrder(c PoolOrder) {
+func (tx Tx) poolOrder(c OverrideRequest) {
 	old := tx.State.Pool(c.Pool)
 	if old == nil {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "pool %q does not exist", c.Pool)
@@ -183,8 +183,8 @@ func (tx Tx) poolOrder(c PoolOrder) {
 	})
 	if c.State != entry.OverrideClear && c.State != entry.OverrideRelease {
 		f := entry.Override{Target: c.Target, State: c.State, By: textutil.Short(c.By), Reason: textutil.Short(c.Reason), Wall: tx.State.Wall}
-		if c.For > 0 {
-			f.Expires = tx.State.Now.Add(min(c.For, entry.Forever))
+		if c.Duration > 0 {
+			f.Expires = tx.State.Now.Add(min(c.Duration, entry.Forever))
 		}
 		p.Overrides = append(p.Overrides, f)
 	}
@@ -194,17 +194,17 @@ func (tx Tx) poolOrder(c PoolOrder) {
 	tx.Emit(entry.Event{
 		Kind: "pool-override", Severity: entry.SeverityWarn,
 		Message: message.New("dns.pool-override",
-			"pool", p.Name, "state", c.State, "target", c.Target, "for_seconds", min(c.For, entry.Forever),
+			"pool", p.Name, "state", c.State, "target", c.Target, "for_seconds", min(c.Duration, entry.Forever),
 			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)),
 	})
 }
 
-func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {
-	t, hold := p.Spec.Target(c.Target), p.Overridden(entry.OverrideHold, tx.State.Now)
+func (tx Tx) checkOverride(p *Pool, c OverrideRequest) *entry.Error {
+	t, hold := p.Spec.Target(c.Target), p.ActiveOverride(entry.OverrideHold, tx.State.Now)
 	switch {
 	case !slices.Contains(overrideStates, c.State):
 		return entry.Errorf(entry.CodeInvalid, "unknown override state %q. Use one of %s", c.State, strings.Join(overrideStates, ", "))
-	case c.For < 0:
+	case c.Duration < 0:
 		return entry.Errorf(entry.CodeInvalid, "the duration of an override cannot be negative")
 	case strings.TrimSpace(c.Reason) == "" || strings.TrimSpace(c.By) == "":
 		return entry.Errorf(entry.CodeInvalid, "an override requires a user name and a reason, which are recorded in the event log")
@@ -224,9 +224,9 @@ func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {
 		return entry.Errorf(entry.CodeNotFound, "pool %s has no target %q", p.Name, c.Target)
 	case len(p.Overrides) >= maxOverrides:
 		return entry.Errorf(entry.CodeExhausted, "pool %s has reached the limit of %d overrides. Clear some overrides first", p.Name, len(p.Overrides))
-	case c.State == entry.OverrideUp && tx.State.TargetOff(t):
+	case c.State == entry.OverrideUp && tx.State.IsTargetFenced(t):
 		return entry.Refusedf("pool.fenced", "cannot mark the target as up because its host %s is fenced. The target can be used again when the host is back on", t.Host)
-	case c.State != entry.OverrideDown || c.Anyway:
+	case c.State != entry.OverrideDown || c.Force:
 		return nil
 	}
 	left := 0

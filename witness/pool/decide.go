@@ -9,21 +9,21 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// PoolVerdict is what the leader decided about a pool.
-type PoolVerdict struct {
-	Pool   string   `json:"pool"`
-	Parent uint64   `json:"parent"`           // Pool.Version that it was made for
-	Up     []string `json:"up,omitempty"`     // healthy targets
-	Chosen []string `json:"chosen,omitempty"` // those that are answered
-	Low    bool     `json:"low,omitempty"`    // with the TTL for bad days
-	Why    string   `json:"why"`
+// Decision is what the leader decided about a pool.
+type Decision struct {
+	Pool        string   `json:"pool"`
+	BaseVersion uint64   `json:"parent"`           // Pool.Version that it was made for
+	Up          []string `json:"up,omitempty"`     // healthy targets
+	Chosen      []string `json:"chosen,omitempty"` // those that are answered
+	LowTTL      bool     `json:"low,omitempty"`    // with the TTL for bad days
+	Reason      string   `json:"why"`
 }
 
-func (PoolVerdict) CommandName() string { return "pool-verdict" }
+func (Decision) CommandName() string { return "pool-verdict" }
 
 // DecidePools returns the verdicts that the state lacks.
-func (v View) DecidePools() []PoolVerdict {
-	var out []PoolVerdict
+func (v View) DecidePools() []Decision {
+	var out []Decision
 	for _, p := range v.State.Pools() {
 		if next := Decide(v, p); !settled(v, p, &next) {
 			out = append(out, next)
@@ -33,19 +33,19 @@ func (v View) DecidePools() []PoolVerdict {
 }
 
 // settled says whether the state has what a verdict says.
-func settled(v View, p *Pool, next *PoolVerdict) bool {
+func settled(v View, p *Pool, next *Decision) bool {
 	for i := range p.Targets {
 		if t := &p.Targets[i]; t.Up != slices.Contains(next.Up, t.Name) {
 			return false
 		}
 	}
 	over := func(f entry.Override) bool { return f.IsExpired(v.Now) }
-	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.Low == next.Low && !slices.ContainsFunc(p.Overrides, over)
+	return p.Index != 0 && slices.Equal(p.Chosen, next.Chosen) && p.LowTTL == next.LowTTL && !slices.ContainsFunc(p.Overrides, over)
 }
 
 // Decide returns what the verdict on a pool should be now, whether the state has it or not.
-func Decide(v View, p *Pool) PoolVerdict {
-	next := PoolVerdict{Pool: p.Name, Parent: p.Version}
+func Decide(v View, p *Pool) Decision {
+	next := Decision{Pool: p.Name, BaseVersion: p.Version}
 	var down []string
 	for i := range p.Targets {
 		t := &p.Targets[i]
@@ -57,8 +57,8 @@ func Decide(v View, p *Pool) PoolVerdict {
 	}
 	var why string
 	next.Chosen, why = choose(v, p, next.Up)
-	next.Low = len(down) > 0 || p.Overridden(entry.OverridePrepare, v.Now) != nil
-	next.Why = strings.Join(append([]string{why}, down...), "; ")
+	next.LowTTL = len(down) > 0 || p.ActiveOverride(entry.OverridePrepare, v.Now) != nil
+	next.Reason = strings.Join(append([]string{why}, down...), "; ")
 	return next
 }
 
@@ -66,7 +66,7 @@ func Decide(v View, p *Pool) PoolVerdict {
 // vote, once more than half of them have looked; without a majority things stay as they
 // are.
 func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
-	if v.State.TargetOff(p.Spec.Target(t.Name)) {
+	if v.State.IsTargetFenced(p.Spec.Target(t.Name)) {
 		return false, "its host is fenced"
 	}
 	if f := p.overrideOf(t.Name, v.Now); f != nil && f.State != entry.OverridePrimary {
@@ -89,7 +89,7 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 	up = t.Up
 	switch {
 	case len(t.Results) == 0:
-		return p.Spec.Unknown != "down", "no health check has run yet"
+		return p.Spec.InitialState != "down", "no health check has run yet"
 	case 2*votes <= len(v.Alive):
 		return up, "too few witnesses have reported a health check result"
 	case 2*against > votes:
@@ -97,7 +97,7 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 	case 2*against < votes:
 		up = true
 	}
-	if up && !t.Up && t.Judged && v.Now.Sub(t.Since) < time.Duration(p.Spec.HoldDown) {
+	if up && !t.Up && t.Evaluated && v.Now.Sub(t.Since) < time.Duration(p.Spec.HoldDown) {
 		return false, fmt.Sprintf("it passes health checks again, but stays down until the `hold_down` time of %s has passed", time.Duration(p.Spec.HoldDown))
 	}
 	return up, fmt.Sprintf("the health check fails on %d of %d witnesses (%s)", against, votes, detail)
@@ -121,12 +121,12 @@ func choose(v View, p *Pool, up []string) (chosen []string, why string) {
 	if len(up) == 0 {
 		return nil, "no target is healthy, so " + emptyText(p)
 	}
-	if p.Spec.Choice != "" && p.Spec.Choice != ChoiceOrdered {
-		return up, "DNS returns the healthy targets " + choiceText[p.Spec.Choice]
+	if p.Spec.RoutingPolicy != "" && p.Spec.RoutingPolicy != RoutingOrdered {
+		return up, "DNS returns the healthy targets " + choiceText[p.Spec.RoutingPolicy]
 	}
 	level, why := chooseLevel(v, p, up)
 	for _, name := range up {
-		if p.Spec.Target(name).Level == level {
+		if p.Spec.Target(name).Priority == level {
 			chosen = append(chosen, name)
 		}
 	}
@@ -137,15 +137,15 @@ func choose(v View, p *Pool, up []string) (chosen []string, why string) {
 func emptyText(p *Pool) string {
 	last := p.Chosen
 	if len(last) == 0 {
-		last = p.Last
+		last = p.LastChosen
 	}
-	switch policy := p.Spec.Answers.WhenEmpty; {
+	switch policy := p.Spec.DNSPolicy.WhenEmpty; {
 	case policy == "last-good" && len(last) > 0:
 		return "DNS keeps returning " + strings.Join(last, ", ") + " (when_empty: last-good)"
 	case policy == "all":
 		return "DNS returns all targets that are not fenced (when_empty: all)"
 	case policy == "fixed":
-		return "DNS returns " + strings.Join(p.Spec.Answers.Fixed, ", ") + " (when_empty: fixed)"
+		return "DNS returns " + strings.Join(p.Spec.DNSPolicy.Fixed, ", ") + " (when_empty: fixed)"
 	case policy == "servfail":
 		return "DNS returns SERVFAIL (when_empty: servfail)"
 	}
@@ -153,7 +153,7 @@ func emptyText(p *Pool) string {
 }
 
 var choiceText = map[string]string{
-	ChoiceAll: "to all clients", ChoiceWeighted: "by weight, one per client network", ChoiceNetwork: "according to the client's network",
+	RoutingAll: "to all clients", RoutingWeighted: "by weight, one per client network", RoutingNetwork: "according to the client's network",
 }
 
 // chooseLevel returns the level of an ordered pool that is answered: the best one, unless
@@ -161,7 +161,7 @@ var choiceText = map[string]string{
 func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
 	best, present, healthy := 1<<30, 1<<30, false
 	for _, name := range up {
-		l := p.Spec.Target(name).Level
+		l := p.Spec.Target(name).Priority
 		best = min(best, l)
 		if slices.Contains(p.Chosen, name) {
 			present, healthy = min(present, l), true
@@ -179,7 +179,7 @@ func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
 			after = failbackDefault
 		}
 		steady := func(t TargetState) bool {
-			return t.Up && p.Spec.Target(t.Name).Level == best && v.Now.Sub(t.Since) >= after
+			return t.Up && p.Spec.Target(t.Name).Priority == best && v.Now.Sub(t.Since) >= after
 		}
 		if !slices.ContainsFunc(p.Targets, steady) {
 			return present, fmt.Sprintf(" (priority %d; priority %d is healthy again, but failback waits until it has been healthy for %s)", present, best, after)
@@ -194,8 +194,8 @@ func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
 // least is how many targets of a pool should be on.
 func (p *PoolSpec) least() int { return max(p.MinUp, 1) }
 
-// Overridden returns the order of a state for the pool as a whole that is not over, or nil.
-func (p *Pool) Overridden(state string, now entry.Time) *entry.Override {
+// ActiveOverride returns the order of a state for the pool as a whole that is not over, or nil.
+func (p *Pool) ActiveOverride(state string, now entry.Time) *entry.Override {
 	for i := range p.Overrides {
 		if f := &p.Overrides[i]; f.State == state && !f.IsExpired(now) {
 			return f
@@ -207,12 +207,12 @@ func (p *Pool) Overridden(state string, now entry.Time) *entry.Override {
 // mayBeOn says whether nothing but checks speaks against a target.
 func mayBeOn(s *Table, p *Pool, target string, now entry.Time) bool {
 	f := p.overrideOf(target, now)
-	return !s.TargetOff(p.Spec.Target(target)) && (f == nil || f.State != entry.OverrideDown)
+	return !s.IsTargetFenced(p.Spec.Target(target)) && (f == nil || f.State != entry.OverrideDown)
 }
 
 // keep returns what stays answered because somebody holds the pool.
 func keep(v View, p *Pool) ([]string, *entry.Override) {
-	f := p.Overridden(entry.OverrideHold, v.Now)
+	f := p.ActiveOverride(entry.OverrideHold, v.Now)
 	if f == nil {
 		return nil, nil
 	}
@@ -222,12 +222,12 @@ func keep(v View, p *Pool) ([]string, *entry.Override) {
 // doubt returns the targets that are answered instead of the healthy ones if the checks leave too few: so
 // many do not fall at once, and the few would not bear the load of all.
 func doubt(v View, p *Pool, up int) (out []string) {
-	if p.Spec.BelowMinUp != BelowAll || up >= p.Spec.least() {
+	if p.Spec.BelowMinUp != BelowMinUpAll || up >= p.Spec.least() {
 		return nil
 	}
 	for i := range p.Targets {
 		t := &p.Targets[i]
-		waits := p.Spec.Unknown == "down" && len(t.Results) == 0 // there is no check to doubt
+		waits := p.Spec.InitialState == "down" && len(t.Results) == 0 // there is no check to doubt
 		if !waits && mayBeOn(v.State, p, t.Name, v.Now) {
 			out = append(out, t.Name)
 		}
@@ -239,9 +239,9 @@ func doubt(v View, p *Pool, up int) (out []string) {
 // since the verdict still counts: the next one follows at once.
 func (s *Table) mayAnswer(p *Pool, target string, up []string) bool {
 	t := p.Spec.Target(target)
-	if t == nil || s.TargetOff(t) {
+	if t == nil || s.IsTargetFenced(t) {
 		return false
 	}
 	held := slices.ContainsFunc(p.Overrides, func(f entry.Override) bool { return f.State == entry.OverrideHold }) && slices.Contains(p.Chosen, target)
-	return slices.Contains(up, target) || held || p.Spec.BelowMinUp == BelowAll && len(up) < p.Spec.least()
+	return slices.Contains(up, target) || held || p.Spec.BelowMinUp == BelowMinUpAll && len(up) < p.Spec.least()
 }

@@ -14,33 +14,33 @@ func TestPoolOrdersAreRefused(t *testing.T) {
 	p := scenario.NewPool(t, func(s *pool.PoolSpec) { s.MinUp = 2 })
 	p.Step("all c down")
 	for _, tt := range []struct {
-		order pool.PoolOrder
+		order pool.OverrideRequest
 		want  string
 	}{
-		{pool.PoolOrder{Pool: "x", Target: "a", State: "down", By: "anna", Reason: "x"}, `pool "x" does not exist`},
-		{pool.PoolOrder{Pool: "web", Target: "x", State: "down", By: "anna", Reason: "x"}, "no target"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "away", By: "anna", Reason: "x"}, "unknown override state"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna"}, "requires a user name and a reason"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "prepare", By: "anna", Reason: "x"}, "a whole pool. Omit the target"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna", Reason: "x"}, "`min_up` requires 2"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", For: -1, By: "anna", Reason: "x"}, "negative"},
+		{pool.OverrideRequest{Pool: "x", Target: "a", State: "down", By: "anna", Reason: "x"}, `pool "x" does not exist`},
+		{pool.OverrideRequest{Pool: "web", Target: "x", State: "down", By: "anna", Reason: "x"}, "no target"},
+		{pool.OverrideRequest{Pool: "web", Target: "a", State: "away", By: "anna", Reason: "x"}, "unknown override state"},
+		{pool.OverrideRequest{Pool: "web", Target: "a", State: "down", By: "anna"}, "requires a user name and a reason"},
+		{pool.OverrideRequest{Pool: "web", Target: "a", State: "prepare", By: "anna", Reason: "x"}, "a whole pool. Omit the target"},
+		{pool.OverrideRequest{Pool: "web", Target: "a", State: "down", By: "anna", Reason: "x"}, "`min_up` requires 2"},
+		{pool.OverrideRequest{Pool: "web", Target: "a", State: "down", Duration: -1, By: "anna", Reason: "x"}, "negative"},
 	} {
 		p.Refused(tt.order, tt.want)
 	}
-	p.RefusedAs(entry.CodeConflict, "", pool.PoolVerdict{Pool: "web", Parent: 1})                                                // a stale verdict
-	p.RefusedAs(entry.CodeRefused, "plan.unsafe", pool.PoolVerdict{Pool: "web", Parent: p.Web().Version, Chosen: []string{"a"}}) // it is not healthy
+	p.RefusedAs(entry.CodeConflict, "", pool.Decision{Pool: "web", BaseVersion: 1})                                                // a stale verdict
+	p.RefusedAs(entry.CodeRefused, "plan.unsafe", pool.Decision{Pool: "web", BaseVersion: p.Web().Version, Chosen: []string{"a"}}) // it is not healthy
 }
 
 // What is held is changed by nobody else.
 func TestHeldPool(t *testing.T) {
 	p := scenario.NewPool(t, nil)
-	order := func(state, target string) pool.PoolOrder {
-		return pool.PoolOrder{Pool: "web", State: state, Target: target, By: "anna", Reason: "the network is rebuilt"}
+	order := func(state, target string) pool.OverrideRequest {
+		return pool.OverrideRequest{Pool: "web", State: state, Target: target, By: "anna", Reason: "the network is rebuilt"}
 	}
 	p.Must(order(entry.OverrideDown, "c"))
 	p.Must(order(entry.OverridePrepare, ""))
 	p.Must(order(entry.OverrideHold, ""))
-	for _, o := range []pool.PoolOrder{order(entry.OverrideDown, "a"), order(entry.OverrideClear, ""), order(entry.OverrideClear, "c"), order(entry.OverridePrepare, ""), order(entry.OverridePrimary, "b")} {
+	for _, o := range []pool.OverrideRequest{order(entry.OverrideDown, "a"), order(entry.OverrideClear, ""), order(entry.OverrideClear, "c"), order(entry.OverridePrepare, ""), order(entry.OverridePrimary, "b")} {
 		p.RefusedAs(entry.CodeRefused, "pool.on-hold", o, "anna")
 	}
 	p.RefusedAs(entry.CodeInvalid, "", order(entry.OverrideHold, "a")) // a target cannot be held
@@ -54,8 +54,8 @@ func TestHeldPool(t *testing.T) {
 func TestPoolFaults(t *testing.T) {
 	cfg := scenario.PoolConfig(func(p *pool.PoolSpec) {
 		p.BelowMinUp = "some"
-		p.Zone, p.Choice, p.Failback, p.MinUp, p.Check = "b.test", "best", "never", -1, pool.CheckSpec{Kind: "tcp", Path: "x", Interval: 1}
-		p.Answers = host.DNSPolicy{WhenEmpty: "fixed", WhenStale: "all", Fixed: nil}
+		p.Zone, p.RoutingPolicy, p.Failback, p.MinUp, p.Check = "b.test", "best", "never", -1, pool.CheckSpec{Kind: "tcp", Path: "x", Interval: 1}
+		p.DNSPolicy = host.DNSPolicy{WhenEmpty: "fixed", WhenStale: "all", Fixed: nil}
 		p.Targets = append(p.Targets, pool.TargetSpec{Name: "a", Host: "h9"}, pool.TargetSpec{Name: "d"}, pool.TargetSpec{Name: "e", Addresses: []string{"x"}, Networks: []string{"10.0.0.0"}})
 	})
 	memlog.Faults(t, cfg,
@@ -63,8 +63,8 @@ func TestPoolFaults(t *testing.T) {
 		"dns_policy.when_stale", "dns_policy.fixed", `"a" is defined twice`, `"h9", which is not configured`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "which requires `routing_policy: network`",
 	)
 	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) {
-		p.Check, p.Answers = pool.CheckSpec{Kind: pool.CheckNone}, host.DNSPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
-		p.Targets = []pool.TargetSpec{{Name: "a", Data: map[string]string{"CNAME": "a.cdn.test."}}}
+		p.Check, p.DNSPolicy = pool.CheckSpec{Kind: pool.CheckNone}, host.DNSPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
+		p.Targets = []pool.TargetSpec{{Name: "a", DNSRecords: map[string]string{"CNAME": "a.cdn.test."}}}
 	})
 	memlog.OneFault(t, cfg, "cannot fall back to fixed addresses")
 	memlog.OneFault(t, scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 }), "is 4, but the pool has only 3 targets")

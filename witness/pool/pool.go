@@ -38,8 +38,8 @@ type View struct {
 	host.Presence
 }
 
-// Same says whether nothing about pools has changed from one state to another.
-func (s *Table) Same(o *Table) bool { return s.pools == o.pools }
+// SamePools says whether nothing about pools has changed from one state to another.
+func (s *Table) SamePools(o *Table) bool { return s.pools == o.pools }
 
 // Load takes the pools of a snapshot.
 func (s *Table) Load(pools []*Pool) error {
@@ -62,26 +62,26 @@ func (s *Table) Load(pools []*Pool) error {
 
 // Pool is what the witnesses know of a pool, and what they decided to answer for it.
 type Pool struct {
-	Name      string           `json:"name"`
-	Spec      *PoolSpec        `json:"-"`
-	Version   uint64           `json:"version"` // index of the last entry that a decision must not ignore
-	Targets   []TargetState    `json:"targets"` // in the order of the declaration
-	Chosen    []string         `json:"chosen,omitempty"`
-	Last      []string         `json:"last,omitempty"`  // what was chosen before nothing was left
-	Index     uint64           `json:"index,omitempty"` // of the entry that chose; 0 = nobody has looked yet
-	Since     entry.Time       `json:"since,omitempty"`
-	Why       string           `json:"why,omitempty"`
-	Low       bool             `json:"low,omitempty"`       // the TTL for bad days holds
-	Overrides []entry.Override `json:"overrides,omitempty"` // what people said, the latest last
+	Name       string           `json:"name"`
+	Spec       *PoolSpec        `json:"-"`
+	Version    uint64           `json:"version"` // index of the last entry that a decision must not ignore
+	Targets    []TargetState    `json:"targets"` // in the order of the declaration
+	Chosen     []string         `json:"chosen,omitempty"`
+	LastChosen []string         `json:"last,omitempty"`  // what was chosen before nothing was left
+	Index      uint64           `json:"index,omitempty"` // of the entry that chose; 0 = nobody has looked yet
+	Since      entry.Time       `json:"since,omitempty"`
+	Reason     string           `json:"why,omitempty"`
+	LowTTL     bool             `json:"low,omitempty"`       // the TTL for bad days holds
+	Overrides  []entry.Override `json:"overrides,omitempty"` // what people said, the latest last
 }
 
 // TargetState is what is known of one target.
 type TargetState struct {
-	Name    string        `json:"name"`
-	Up      bool          `json:"up"`
-	Since   entry.Time    `json:"since,omitempty"`
-	Judged  bool          `json:"judged,omitempty"`  // Up is a verdict, not an assumption
-	Results []ProbeResult `json:"results,omitempty"` // one for each witness that has looked, by name
+	Name      string        `json:"name"`
+	Up        bool          `json:"up"`
+	Since     entry.Time    `json:"since,omitempty"`
+	Evaluated bool          `json:"judged,omitempty"`  // Up is a verdict, not an assumption
+	Results   []ProbeResult `json:"results,omitempty"` // one for each witness that has looked, by name
 }
 
 // ProbeResult is what one witness saw when it last changed its mind.
@@ -110,8 +110,8 @@ func (s *Table) Pool(name string) *Pool { p, _ := s.pools.Get(name); return p }
 // Pools returns all pools by name.
 func (s *Table) Pools() iter.Seq2[string, *Pool] { return s.pools.All() }
 
-// TargetOff says whether a target can be answered on no account: its host is proven off.
-func (s *Table) TargetOff(t *TargetSpec) bool { return t.Host != "" && s.Host(t.Host).Fenced }
+// IsTargetFenced says whether a target can be answered on no account: its host is proven off.
+func (s *Table) IsTargetFenced(t *TargetSpec) bool { return t.Host != "" && s.Host(t.Host).Fenced }
 
 const (
 	minInterval     = entry.Duration(100 * time.Millisecond)
@@ -121,18 +121,18 @@ const (
 // usual are the targets that are answered before anybody has looked: what the first
 // verdict says as well if all are up.
 func (p *PoolSpec) usual() []string {
-	if p.Unknown == "down" {
+	if p.InitialState == "down" {
 		return nil
 	}
 	best := 1 << 30
-	if p.Choice == "" || p.Choice == ChoiceOrdered {
+	if p.RoutingPolicy == "" || p.RoutingPolicy == RoutingOrdered {
 		for i := range p.Targets {
-			best = min(best, p.Targets[i].Level)
+			best = min(best, p.Targets[i].Priority)
 		}
 	}
 	var out []string
 	for i := range p.Targets {
-		if best == 1<<30 || p.Targets[i].Level == best {
+		if best == 1<<30 || p.Targets[i].Priority == best {
 			out = append(out, p.Targets[i].Name)
 		}
 	}
@@ -156,7 +156,7 @@ func (tx Tx) Configure(specs []PoolSpec) {
 		}
 		p.Spec, p.Version, p.Targets = spec, tx.Entry.Index, nil
 		for _, t := range spec.Targets {
-			state := TargetState{Name: t.Name, Up: spec.Unknown != "down", Since: tx.State.Now}
+			state := TargetState{Name: t.Name, Up: spec.InitialState != "down", Since: tx.State.Now}
 			if old != nil {
 				if j := slices.IndexFunc(old.Targets, func(o TargetState) bool { return o.Name == t.Name }); j >= 0 {
 					state = old.Targets[j]
@@ -165,7 +165,7 @@ func (tx Tx) Configure(specs []PoolSpec) {
 			p.Targets = append(p.Targets, state)
 		}
 		gone := func(name string) bool { return spec.Target(name) == nil }
-		p.Chosen, p.Last = slices.DeleteFunc(slices.Clone(p.Chosen), gone), slices.DeleteFunc(slices.Clone(p.Last), gone)
+		p.Chosen, p.LastChosen = slices.DeleteFunc(slices.Clone(p.Chosen), gone), slices.DeleteFunc(slices.Clone(p.LastChosen), gone)
 		p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool { return f.Target != "" && gone(f.Target) })
 		tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	}
@@ -181,7 +181,7 @@ func (s *Table) PoolAddresses(name string) (now, otherwise []string) {
 		for i := range p.Spec.Targets {
 			t := &p.Spec.Targets[i]
 			switch {
-			case !chosen(t.Name) || s.TargetOff(t):
+			case !chosen(t.Name) || s.IsTargetFenced(t):
 			case len(t.Addresses) > 0:
 				out = append(out, t.Addresses...)
 			default:
@@ -190,19 +190,19 @@ func (s *Table) PoolAddresses(name string) (now, otherwise []string) {
 		}
 		return out
 	}
-	switch p.Spec.Answers.WhenEmpty {
+	switch p.Spec.DNSPolicy.WhenEmpty {
 	case "last-good":
-		otherwise = of(func(name string) bool { return slices.Contains(p.Last, name) })
+		otherwise = of(func(name string) bool { return slices.Contains(p.LastChosen, name) })
 	case "all":
 		otherwise = of(func(string) bool { return true })
 	case "fixed":
-		otherwise = p.Spec.Answers.Fixed
+		otherwise = p.Spec.DNSPolicy.Fixed
 	}
 	return of(func(name string) bool { return slices.Contains(p.Chosen, name) }), otherwise
 }
 
-// Losses adds the pools whose names would end with the next configuration.
-func (s *Table) Losses(l *host.LossCollector, next []PoolSpec) {
+// AddPoolRemovals adds the pools whose names would end with the next configuration.
+func (s *Table) AddPoolRemovals(l *host.LossCollector, next []PoolSpec) {
 	owners := make(map[string]string, len(next))
 	for i := range next {
 		owners[next[i].Name] = next[i].owner()

@@ -18,7 +18,7 @@ import (
 
 // few doubts the checks when they leave fewer than n targets.
 func few(n int, choice string) func(*pool.PoolSpec) {
-	return func(p *pool.PoolSpec) { p.MinUp, p.BelowMinUp, p.Choice = n, pool.BelowAll, choice }
+	return func(p *pool.PoolSpec) { p.MinUp, p.BelowMinUp, p.RoutingPolicy = n, pool.BelowMinUpAll, choice }
 }
 
 func TestPoolAnswers(t *testing.T) {
@@ -37,20 +37,20 @@ func TestPoolAnswers(t *testing.T) {
 		}, "all a down → b | all b down → c | wait 1h → c | all a up → c | wait 59s → c | all a down → c | all a up → c | wait 59s → c | wait 1s → a"},
 		{"a failing level leaves no choice", func(p *pool.PoolSpec) { p.Failback = pool.FailbackManual }, "all a down → b | all b down → c | all a up → c | all c down → a"},
 		{"hold-down", func(p *pool.PoolSpec) { p.HoldDown = entry.Duration(time.Minute) }, "all a down → b | all a up → b | wait 59s → b | wait 1s → a b"},
-		{"all", func(p *pool.PoolSpec) { p.Choice = pool.ChoiceAll }, "w1 c up → a b c | all a down → b c"},
+		{"all", func(p *pool.PoolSpec) { p.RoutingPolicy = pool.RoutingAll }, "w1 c up → a b c | all a down → b c"},
 		{"forced", nil, "force a down 10m → b | wait 9m → b | wait 1m → a b | all b down → a | force b up → a b | force b clear → a"},
 		{"primary", nil, "force c primary → c | all c down → a b | all c up → c | force - clear → a b"},
 		{"proven off counts more than people", nil, "force a up → a b | h1 off → b | h1 on → a b"},
-		{"too few to be true", few(2, pool.ChoiceAll), "all a down → b c | all b down → a b c | all c down → a b c | h1 off → b c | force b down → c | all b up → c | force b clear → b c | h1 on → a b c | all c up → b c"},
+		{"too few to be true", few(2, pool.RoutingAll), "all a down → b c | all b down → a b c | all c down → a b c | h1 off → b c | force b down → c | all b up → c | force b clear → b c | h1 on → a b c | all c up → b c"},
 		{"too few of all levels", few(2, ""), "all a down → b | all b down → a b c | all a up → a"},
-		{"too few, and a person knows better", few(3, pool.ChoiceAll), "force b primary → b | all b down → a b c | force b clear → a b c | all b up → a b c"},
+		{"too few, and a person knows better", few(3, pool.RoutingAll), "force b primary → b | all b down → a b c | force b clear → a b c | all b up → a b c"},
 		{"too few, and nobody else is there", few(3, ""), "force a down → b | h1 off → b"},
-		{"too few, as nobody has looked yet", func(p *pool.PoolSpec) { p.BelowMinUp, p.Unknown = pool.BelowAll, "down" }, "wait 1s →  | all c down → c | all a up → a"},
+		{"too few, as nobody has looked yet", func(p *pool.PoolSpec) { p.BelowMinUp, p.InitialState = pool.BelowMinUpAll, "down" }, "wait 1s →  | all c down → c | all a up → a"},
 		{"held", nil, "force - hold 10m → a b | all a down → a b | all b down → a b | wait 9m → a b | wait 1m → c"},
 		{"held but for the proof that a host is off", nil, "all c up → a b | force - hold → a b | h1 off → b | all b down → b | force - release → c"},
 		{"held until nothing is left of it", nil, "force b down → a | force - hold → a | all a down → a | h1 off → c | all c down → c | h1 on → c"},
 		{"no check", func(p *pool.PoolSpec) { p.Check = pool.CheckSpec{Kind: pool.CheckNone} }, "wait 1s → a b | force a down → b"},
-		{"down until somebody has looked", func(p *pool.PoolSpec) { p.Unknown = "down" }, "wait 1s →  | w1 b up →  | w2 b up → b"},
+		{"down until somebody has looked", func(p *pool.PoolSpec) { p.InitialState = "down" }, "wait 1s →  | w1 b up →  | w2 b up → b"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := scenario.NewPool(t, tt.edit)
@@ -58,7 +58,7 @@ func TestPoolAnswers(t *testing.T) {
 				what, want, _ := strings.Cut(step, " → ")
 				p.Step(what)
 				if got := strings.Join(p.Web().Chosen, " "); got != strings.TrimSpace(want) {
-					t.Fatalf("after %q: %q is answered, want %q; %s", what, got, want, p.Web().Why)
+					t.Fatalf("after %q: %q is answered, want %q; %s", what, got, want, p.Web().Reason)
 				}
 			}
 			if p.Restart(); p.Web().Spec == nil {
@@ -95,20 +95,20 @@ func TestPoolTTLAndSerial(t *testing.T) {
 	p.Settle()
 	at := p.State().DNSIndex
 	p.Step("w1 a down")
-	if p.State().DNSIndex != at || p.Web().Low {
+	if p.State().DNSIndex != at || p.Web().LowTTL {
 		t.Error("one witness changed an answer")
 	}
 	p.Step("w2 a down")
-	if p.State().DNSIndex == at || !p.Web().Low {
+	if p.State().DNSIndex == at || !p.Web().LowTTL {
 		t.Error("a target fell, and the answer is the same")
 	}
 	p.Step("all a up")
 	p.Step("force - prepare 10m")
-	if !p.Web().Low {
+	if !p.Web().LowTTL {
 		t.Error("a change is coming, and the TTL is high")
 	}
 	p.Step("wait 10m")
-	if web := p.Web(); web.Low || len(web.Overrides) > 0 {
+	if web := p.Web(); web.LowTTL || len(web.Overrides) > 0 {
 		t.Errorf("the change is over: %+v", web)
 	}
 }
@@ -125,7 +125,7 @@ func TestPoolHostThatIsOnAgain(t *testing.T) {
 	expect := func(want string) {
 		t.Helper()
 		if got := strings.Join(p.Web().Chosen, " "); got != want {
-			t.Errorf("%q is answered, want %q: %s", got, want, p.Web().Why)
+			t.Errorf("%q is answered, want %q: %s", got, want, p.Web().Reason)
 		}
 	}
 	expect("b")
@@ -147,10 +147,10 @@ func TestPoolsAtRandom(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		p := scenario.NewPool(t, func(s *pool.PoolSpec) {
-			s.Choice = []string{"", pool.ChoiceAll}[rnd.IntN(2)]
+			s.RoutingPolicy = []string{"", pool.RoutingAll}[rnd.IntN(2)]
 			s.Failback = []string{"", pool.FailbackDelayed, pool.FailbackManual}[rnd.IntN(3)]
 			s.HoldDown = entry.Duration(rnd.IntN(3)) * entry.Duration(time.Minute)
-			s.MinUp, s.BelowMinUp = rnd.IntN(4), []string{"", pool.BelowAll}[rnd.IntN(2)]
+			s.MinUp, s.BelowMinUp = rnd.IntN(4), []string{"", pool.BelowMinUpAll}[rnd.IntN(2)]
 		})
 		for range 200 {
 			target, updown := string(rune('a'+rnd.IntN(3))), []string{"up", "down"}[rnd.IntN(2)]
@@ -164,7 +164,7 @@ func TestPoolsAtRandom(t *testing.T) {
 			case 3:
 				p.Step("h1 " + []string{"on", "off"}[rnd.IntN(2)])
 			case 4:
-				if p.Web().Overridden(entry.OverrideHold, p.Now()) != nil {
+				if p.Web().ActiveOverride(entry.OverrideHold, p.Now()) != nil {
 					p.Step("force - release")
 				} else {
 					p.Step(fmt.Sprintf("force - hold %dm", rnd.IntN(5)))
@@ -180,11 +180,11 @@ func TestPoolsAtRandom(t *testing.T) {
 					up++
 				}
 			}
-			loose := po.Overridden(entry.OverrideHold, p.Now()) != nil || po.Spec.BelowMinUp == pool.BelowAll && up < max(po.Spec.MinUp, 1)
+			loose := po.ActiveOverride(entry.OverrideHold, p.Now()) != nil || po.Spec.BelowMinUp == pool.BelowMinUpAll && up < max(po.Spec.MinUp, 1)
 			for _, name := range po.Chosen {
 				i := slices.IndexFunc(po.Targets, func(t pool.TargetState) bool { return t.Name == name })
-				if !po.Targets[i].Up && !loose || p.State().TargetOff(po.Spec.Target(name)) {
-					t.Fatalf("seed %d: %s is answered and is not healthy: %s", seed, name, po.Why)
+				if !po.Targets[i].Up && !loose || p.State().IsTargetFenced(po.Spec.Target(name)) {
+					t.Fatalf("seed %d: %s is answered and is not healthy: %s", seed, name, po.Reason)
 				}
 			}
 			if healthy := slices.ContainsFunc(po.Targets, func(t pool.TargetState) bool { return t.Up }); healthy != (len(po.Chosen) > 0) && (healthy || !loose) {

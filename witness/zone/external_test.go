@@ -124,9 +124,9 @@ func TestExternalRecordOnBadDays(t *testing.T) {
 		"": {}, "nodata": {}, "servfail": {}, "last-good": {"192.0.2.3"}, "all": {"192.0.2.1", "192.0.2.2", "192.0.2.3"}, "fixed": {"203.0.113.9"},
 	} {
 		p, _ := external(t, func(s *pool.PoolSpec) {
-			s.Unknown, s.Answers = "down", host.DNSPolicy{WhenEmpty: policy}
+			s.InitialState, s.DNSPolicy = "down", host.DNSPolicy{WhenEmpty: policy}
 			if policy == "fixed" {
-				s.Answers.Fixed = []string{"203.0.113.9"}
+				s.DNSPolicy.Fixed = []string{"203.0.113.9"}
 			}
 		})
 		if got := planned(p); len(want) == 0 && got != nil {

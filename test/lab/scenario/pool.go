@@ -22,7 +22,7 @@ type Pool struct {
 // PoolConfig declares the pool web in the zone a.test: the targets a (on the host h1) and b, and c on a second level. edit may be nil.
 func PoolConfig(edit func(*pool.PoolSpec)) witness.Config {
 	p := pool.PoolSpec{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Port: 80}, Targets: []pool.TargetSpec{
-		{Name: "a", Host: "h1", Level: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Level: 1}, {Name: "c", Addresses: []string{"192.0.2.3"}, Level: 2},
+		{Name: "a", Host: "h1", Priority: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Priority: 1}, {Name: "c", Addresses: []string{"192.0.2.3"}, Priority: 2},
 	}}
 	if edit != nil {
 		edit(&p)
@@ -71,9 +71,9 @@ func (p *Pool) Step(what string) {
 		}
 		p.Advance(d)
 	case f[0] == "force":
-		o := pool.PoolOrder{Pool: "web", State: f[2], Target: strings.Trim(f[1], "-"), By: "anna", Reason: "test", Anyway: true}
+		o := pool.OverrideRequest{Pool: "web", State: f[2], Target: strings.Trim(f[1], "-"), By: "anna", Reason: "test", Force: true}
 		if len(f) > 3 {
-			o.For, _ = time.ParseDuration(f[3])
+			o.Duration, _ = time.ParseDuration(f[3])
 		}
 		if err := p.Do(o).Err; err != nil && err.Rule == "" { // rules are tested elsewhere
 			p.T.Fatal(err)

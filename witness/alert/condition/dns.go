@@ -53,7 +53,7 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 // ofPool is for one that has a target down.
 func ofPool(s *witness.State, p *pool.Pool) alert.Condition {
 	up := slices.ContainsFunc(p.Targets, func(t pool.TargetState) bool { return t.Up })
-	c := alert.NewCondition(textutil.Either(up, alert.PoolDegraded, alert.PoolDown), p.Name, "pool %s: %s", p.Name, p.Why)
+	c := alert.NewCondition(textutil.Either(up, alert.PoolDegraded, alert.PoolDown), p.Name, "pool %s: %s", p.Name, p.Reason)
 	for i := range p.Targets {
 		if t := &p.Spec.Targets[i]; !p.Targets[i].Up {
 			c.Causes = slices.Insert(c.Causes, 0, lostSite(siteOf(s, t.Host))...)

@@ -134,7 +134,7 @@ func TestWebChecks(t *testing.T) {
 			if tt.path == "/slow" {
 				timeout = 200 * time.Millisecond
 			}
-			spec := pool.CheckSpec{Kind: kind, Port: uint16(port), Path: tt.path, Text: tt.text, Status: tt.status, Timeout: entry.Duration(timeout)}
+			spec := pool.CheckSpec{Kind: kind, Port: uint16(port), Path: tt.path, BodyContains: tt.text, Status: tt.status, Timeout: entry.Duration(timeout)}
 			j := job{spec: withDefaults(spec, "www.a.test"), addresses: []string{"127.0.0.1"}}
 			err := j.once(t.Context(), (&net.Dialer{}).DialContext)
 			if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {

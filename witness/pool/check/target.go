@@ -84,7 +84,7 @@ func fetch(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) err
 		return err
 	}
 	req.Host = c.Host
-	_, err = Fetch(dial, &tls.Config{ServerName: c.Host, InsecureSkipVerify: true}, req, c.Status, c.Text)
+	_, err = Fetch(dial, &tls.Config{ServerName: c.Host, InsecureSkipVerify: true}, req, c.Status, c.BodyContains)
 	return err
 }
 

@@ -20,7 +20,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 	l := memlog.New()
 	cfg := witness.Config{
 		Zones:     []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
-		Pools:     []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1"}, Level: 1}}}},
+		Pools:     []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.1"}, Priority: 1}}}},
 		Providers: []zone.Provider{{Name: "p", Driver: "powerdns"}, {Name: "q", Driver: "powerdns"}},
 	}
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
@@ -84,7 +84,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 
 	// The pool has moved on, and the new plans are not in the log yet: the old ones name what is down, or off.
 	item = f.next(l.State(), now)["provider p"]
-	l.Must(t, pool.PoolVerdict{Pool: "web", Parent: l.State().Pool("web").Version})
+	l.Must(t, pool.Decision{Pool: "web", BaseVersion: l.State().Pool("web").Version})
 	if got := f.next(l.State(), now); len(got) > 0 {
 		t.Errorf("an outdated plan has its turn: %v", got)
 	}

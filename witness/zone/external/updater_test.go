@@ -40,7 +40,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 	l.Must(t, witness.Configure{Config: witness.Config{
 		Zones: []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}},
 		Pools: []pool.PoolSpec{{Name: "web", Zone: "a.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
-			{Name: "a", Addresses: []string{"192.0.2.1", "2001:db8::1"}, Level: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Level: 2},
+			{Name: "a", Addresses: []string{"192.0.2.1", "2001:db8::1"}, Priority: 1}, {Name: "b", Addresses: []string{"192.0.2.2"}, Priority: 2},
 		}}},
 		Providers:       []zone.Provider{{Name: "other", Driver: driver, Settings: settings}},
 		ExternalRecords: []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
@@ -76,7 +76,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		return nil
 	}
 	old := written("192.0.2.1", "2001:db8::1")
-	l.Must(t, pool.PoolOrder{Pool: "web", Target: "a", State: entry.OverrideDown, By: "anna", Reason: "test"})
+	l.Must(t, pool.OverrideRequest{Pool: "web", Target: "a", State: entry.OverrideDown, By: "anna", Reason: "test"})
 	written("192.0.2.2")
 	stop()
 	if _, err := f.write(t.Context(), old, at); err == nil || !strings.Contains(err.Error(), "is newer than the update of this witness") {

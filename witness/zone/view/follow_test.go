@@ -117,7 +117,7 @@ func TestFollowingEqualsBuilding(t *testing.T) {
 		case 3:
 			f.fence(c, m)
 		case 4:
-			f.apply(pool.PoolOrder{Pool: "web", Target: pick("a", "b"), State: pick(entry.OverrideDown, entry.OverrideUp), By: "anna", Reason: "test"})
+			f.apply(pool.OverrideRequest{Pool: "web", Target: pick("a", "b"), State: pick(entry.OverrideDown, entry.OverrideUp), By: "anna", Reason: "test"})
 			for _, verdict := range witness.DecidePools(witness.View{State: f.s}) {
 				f.apply(verdict)
 			}

@@ -24,7 +24,7 @@ func TestClientsOfASite(t *testing.T) {
 		{Name: "moon", Networks: []string{"10.5.0.0/16"}},
 		{Name: "mars"},
 	}
-	p := pool.PoolSpec{Name: "web", Zone: "db.test", Choice: pool.ChoiceNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}}
+	p := pool.PoolSpec{Name: "web", Zone: "db.test", RoutingPolicy: pool.RoutingNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}}
 	for i, site := range []string{"paris", "rome", "boston", "mars"} {
 		name := site[:1]
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: site, Addresses: []string{"192.0.2." + string(rune('1'+i))}})
@@ -42,7 +42,7 @@ func TestClientsOfASite(t *testing.T) {
 		{"r", map[string]string{"10.1.0.9": "4", "10.2.0.9": "4"}},
 	} {
 		if step.down != "" {
-			f.Must(pool.PoolOrder{Pool: "web", Target: step.down, State: entry.OverrideDown, By: "anna", Reason: "test"})
+			f.Must(pool.OverrideRequest{Pool: "web", Target: step.down, State: entry.OverrideDown, By: "anna", Reason: "test"})
 		}
 		for _, verdict := range witness.DecidePools(witness.View{State: f.State()}) {
 			f.Must(verdict)
@@ -64,7 +64,7 @@ func TestClientsOfASite(t *testing.T) {
 func TestNetworksOfSitesAreChecked(t *testing.T) {
 	cfg := config("")
 	cfg.Hosts[0].Site = "paris"
-	cfg.Pools = []pool.PoolSpec{{Name: "web", Zone: "db.test", Choice: pool.ChoiceNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Host: "db1"}}}}
+	cfg.Pools = []pool.PoolSpec{{Name: "web", Zone: "db.test", RoutingPolicy: pool.RoutingNetwork, Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "a", Host: "db1"}}}}
 	for network, want := range map[string]string{"": "but no client networks", "10.1.0.0": "is not a network", "10.1.0.0/16": ""} {
 		cfg.Sites = []host.Site{{Name: "paris"}}
 		if network != "" {

@@ -29,28 +29,28 @@ func poolView(s *witness.State, p *pool.Pool, off []netip.Addr) dnsfailover.Pool
 		}
 		return out
 	}
-	view.Index, view.Targets, view.LastTargets = p.Index, pick(p.Chosen), pick(p.Last)
-	if p.Spec.Choice == pool.ChoiceNetwork {
+	view.Index, view.Targets, view.LastTargets = p.Index, pick(p.Chosen), pick(p.LastChosen)
+	if p.Spec.RoutingPolicy == pool.RoutingNetwork {
 		nearBy(s.Config, p.Spec, view.Targets)
 	}
-	if p.Low {
-		view.Policy.TTL = lowTTL(&p.Spec.Answers, s.Config, p.Spec.Zone)
+	if p.LowTTL {
+		view.Policy.TTL = lowTTL(&p.Spec.DNSPolicy, s.Config, p.Spec.Zone)
 	}
 	return view
 }
 
 // poolSpec is a pool as it is declared.
 func poolSpec(cfg *witness.Config, spec *pool.PoolSpec, fenced func(host string) bool) dnsfailover.PoolView {
-	view := dnsfailover.PoolView{Name: spec.Name, Zone: spec.Zone, Record: cmp.Or(spec.Record, spec.Name), Policy: policy(&spec.Answers)}
-	switch spec.Choice {
-	case pool.ChoiceWeighted:
+	view := dnsfailover.PoolView{Name: spec.Name, Zone: spec.Zone, Record: cmp.Or(spec.Record, spec.Name), Policy: policy(&spec.DNSPolicy)}
+	switch spec.RoutingPolicy {
+	case pool.RoutingWeighted:
 		view.RoutingPolicy = dnsfailover.RoutingWeighted
-	case pool.ChoiceNetwork:
+	case pool.RoutingNetwork:
 		view.RoutingPolicy = dnsfailover.RoutingNetwork
 	}
 	for i := range spec.Targets {
 		t := &spec.Targets[i]
-		out := dnsfailover.PoolTarget{Name: t.Name, Weight: uint32(t.Weight), Records: t.Data, Fenced: t.Host != "" && fenced(t.Host)}
+		out := dnsfailover.PoolTarget{Name: t.Name, Weight: uint32(t.Weight), Records: t.DNSRecords, Fenced: t.Host != "" && fenced(t.Host)}
 		addresses := t.Addresses
 		if h := cfg.Host(t.Host); h != nil && len(addresses) == 0 {
 			addresses = h.Addresses

@@ -13,7 +13,7 @@ import (
 func Why(s *witness.State, name, role string) (why string, entry uint64) {
 	if role == "pool" {
 		if p := s.Pool(name); p != nil {
-			return p.Why, p.Index
+			return p.Reason, p.Index
 		}
 		return "", 0
 	}

@@ -42,7 +42,7 @@ func TestWrittenRecordsBesideNewDeclaredOnes(t *testing.T) {
 		cfg := config("")
 		switch declared {
 		case "pool h":
-			cfg.Pools = []pool.PoolSpec{{Name: "h", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "x", Data: map[string]string{"TXT": "new"}}}}}
+			cfg.Pools = []pool.PoolSpec{{Name: "h", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{{Name: "x", DNSRecords: map[string]string{"TXT": "new"}}}}}
 		case "cluster h":
 			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "h", Kind: patroni.Name, Fencing: cluster.FencingNone, Zone: "db.test", Members: []cluster.MemberSpec{{Name: "x", Host: "db2"}}})
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: "db2", Addresses: []string{"10.0.1.2"}})

@@ -103,7 +103,7 @@ func TestDataOfMembers(t *testing.T) {
 func TestDataOfTargetThatIsOff(t *testing.T) {
 	cfg := config("")
 	cfg.Pools = []pool.PoolSpec{{Name: "web", Zone: "db.test", Check: pool.CheckSpec{Kind: pool.CheckNone}, Targets: []pool.TargetSpec{
-		{Name: "x", Addresses: []string{"10.0.1.1"}, Data: map[string]string{"MX": "10 x"}}, {Name: "y", Addresses: []string{"10.0.1.2"}, Data: map[string]string{"MX": "10 y"}},
+		{Name: "x", Addresses: []string{"10.0.1.1"}, DNSRecords: map[string]string{"MX": "10 x"}}, {Name: "y", Addresses: []string{"10.0.1.2"}, DNSRecords: map[string]string{"MX": "10 y"}},
 	}}}
 	f := newFixture(t, cfg)
 	f.confirmOff("db1")
@@ -137,7 +137,7 @@ func TestCheckOfManyPools(t *testing.T) {
 // the two would not be answered, and secondaries would not take the zone.
 func TestNamesOfPoolsApart(t *testing.T) {
 	p := func(name, record, data string) pool.PoolSpec {
-		return pool.PoolSpec{Name: name, Record: record, Zone: "db.test", Targets: []pool.TargetSpec{{Name: "x", Addresses: []string{"192.0.2.7"}, Data: map[string]string{data: "x"}}}}
+		return pool.PoolSpec{Name: name, Record: record, Zone: "db.test", Targets: []pool.TargetSpec{{Name: "x", Addresses: []string{"192.0.2.7"}, DNSRecords: map[string]string{data: "x"}}}}
 	}
 	alias := p("root", "@", "CNAME")
 	alias.Targets[0].Addresses = nil
