@@ -106,7 +106,7 @@ func (c *Checker) tcp(s *settings) probe {
 	s.hostPort(address)
 	return func(ctx context.Context, r *alert.CheckResult) error {
 		r.Text = address + " accepts connections"
-		return target.Connect(ctx, c.Dial, address)
+		return target.ProbeTCP(ctx, c.Dial, address)
 	}
 }
 
@@ -190,7 +190,7 @@ func (c *Checker) http(s *settings) probe {
 			}
 			return conn, err
 		}
-		got, err := target.Fetch(dial, config, req, int(status), text)
+		got, err := target.ProbeHTTP(dial, config, req, int(status), text)
 		r.Text = fmt.Sprintf("%s returned HTTP status %d", req.URL.Host, got)
 		if err != nil {
 			r.Refused = got == http.StatusUnauthorized || got == http.StatusForbidden

@@ -52,7 +52,7 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 			addr := net.JoinHostPort(address, strconv.Itoa(int(j.spec.Port)))
 			results <- panics.Try(func() error {
 				if j.spec.Kind == pool.CheckTCP {
-					return Connect(ctx, dial, addr)
+					return ProbeTCP(ctx, dial, addr)
 				}
 				return fetch(ctx, dial, addr, &j.spec)
 			})
@@ -67,8 +67,8 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 	return err
 }
 
-// Connect returns nil if host:port takes a TCP connection.
-func Connect(ctx context.Context, dial dialer, addr string) error {
+// ProbeTCP returns nil if host:port takes a TCP connection.
+func ProbeTCP(ctx context.Context, dial dialer, addr string) error {
 	conn, err := dial(ctx, "tcp", addr)
 	if err != nil {
 		return err
@@ -84,13 +84,13 @@ func fetch(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec) err
 		return err
 	}
 	req.Host = c.Host
-	_, err = Fetch(dial, &tls.Config{ServerName: c.Host, InsecureSkipVerify: true}, req, c.Status, c.BodyContains)
+	_, err = ProbeHTTP(dial, &tls.Config{ServerName: c.Host, InsecureSkipVerify: true}, req, c.Status, c.BodyContains)
 	return err
 }
 
-// Fetch makes a request over a connection of its own, and follows no redirect. It returns the status of the answer, if any, and
+// ProbeHTTP makes a request over a connection of its own, and follows no redirect. It returns the status of the answer, if any, and
 // an error unless that is want (0 = 200 to 399) and the first 64 KiB have the text. No error has the URL.
-func Fetch(dial dialer, trust *tls.Config, req *http.Request, want int, text string) (status int, err error) {
+func ProbeHTTP(dial dialer, trust *tls.Config, req *http.Request, want int, text string) (status int, err error) {
 	req.Header.Set("User-Agent", "quorate-check")
 	client := http.Client{
 		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: trust},
