@@ -85,11 +85,11 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 		subject = s.clusterSubject(c.Cluster)
 	case lease.SetMaintenance:
 		subject = s.clusterSubject(c.Cluster)
-	case recovery.StartCmd:
+	case recovery.StartCommand:
 		subject = s.executionSubject(&c.Execution)
-	case recovery.Answer:
+	case recovery.SubmitApproval:
 		subject = s.executionSubject(s.Execution(c.Execution))
-	case recovery.PauseCmd:
+	case recovery.PauseCommand:
 		subject = s.executionSubject(s.Execution(c.Execution))
 	case recovery.Abort:
 		e := s.Execution(c.Execution)
@@ -145,8 +145,8 @@ func (s *State) requestSubject(r *cluster.Request) string {
 }
 
 func (s *State) executionSubject(e *recovery.Execution) string {
-	if e == nil || len(e.Aims) == 0 {
+	if e == nil || len(e.Targets) == 0 {
 		return ""
 	}
-	return s.clusterSubject(e.Aims[0].Cluster)
+	return s.clusterSubject(e.Targets[0].Cluster)
 }

@@ -180,7 +180,7 @@ func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 			}
 		}
 		for i := range c.Endpoints {
-			if !yield(c.Endpoints[i].Place(), c.Endpoints[i].Settings) {
+			if !yield(c.Endpoints[i].SecretScope(), c.Endpoints[i].Settings) {
 				return
 			}
 		}
@@ -207,7 +207,7 @@ func (c Config) WithSettings(change func(place string, settings map[string]strin
 		c.Providers[i].Settings = change(c.Providers[i].Place(), c.Providers[i].Settings)
 	}
 	for i := range c.Endpoints {
-		c.Endpoints[i].Settings = change(c.Endpoints[i].Place(), c.Endpoints[i].Settings)
+		c.Endpoints[i].Settings = change(c.Endpoints[i].SecretScope(), c.Endpoints[i].Settings)
 	}
 	c.Receivers, c.Checks = slices.Clone(c.Receivers), slices.Clone(c.Checks)
 	for i := range c.Receivers {

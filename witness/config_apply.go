@@ -64,7 +64,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", text)
 		return
 	}
-	if err := cmp.Or(tx.clusters().CheckReconfigure(cfg, cfg.Clusters), tx.State.Book.MayReplace(cfg)); err != nil {
+	if err := cmp.Or(tx.clusters().CheckReconfigure(cfg, cfg.Clusters), tx.State.State.CheckConfigChange(cfg)); err != nil {
 		tx.Err = err
 		return
 	}

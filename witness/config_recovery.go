@@ -13,8 +13,8 @@ import (
 )
 
 // RecoveryConfig returns what is declared for plans.
-func (c *Config) RecoveryConfig() recovery.Declared {
-	return recovery.Declared{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
+func (c *Config) RecoveryConfig() recovery.Specs {
+	return recovery.Specs{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
 }
 
 // Objectives returns what the tier of a cluster promises.

@@ -34,7 +34,7 @@ func (v View) pools() pool.View { return pool.View{State: &v.State.Table, Presen
 
 // Recovery returns the view of plans and executions at a wall time. It knows of standbys what they report: see [recovery.View].
 func (v View) Recovery(wall time.Time) recovery.View {
-	return recovery.View{Book: &v.State.Book, Presence: v.Presence, Wall: wall, Elapsed: max(v.Now, v.State.Now).Add(v.State.Leaderless)}
+	return recovery.View{State: &v.State.State, Presence: v.Presence, Wall: wall, Elapsed: max(v.Now, v.State.Now).Add(v.State.Leaderless)}
 }
 
 // Decide returns the next plan, or nil when there is nothing to do. It looks

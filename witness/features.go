@@ -136,7 +136,7 @@ func (tx *applier) clusters() cluster.Tx {
 	return cluster.Tx{Tx: tx.hosts(), State: &tx.State.Registry}
 }
 
-func (tx *applier) plans() recovery.Tx { return recovery.Tx{Tx: tx.clusters(), State: &tx.State.Book} }
+func (tx *applier) plans() recovery.Tx { return recovery.Tx{Tx: tx.clusters(), State: &tx.State.State} }
 func (tx *applier) pools() pool.Tx     { return pool.Tx{Tx: tx.hosts(), State: &tx.State.Table} }
 func (tx *applier) zones() zone.Tx     { return zone.Tx{Tx: tx.hosts(), State: &tx.State.Zones} }
 func (tx *applier) access() access.Tx  { return access.Tx{Tx: tx.hosts(), State: &tx.State.Directory} }

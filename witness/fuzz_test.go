@@ -63,10 +63,10 @@ func judgeAll(s *witness.State) {
 	plans := v.Recovery(time.UnixMilli(s.Wall))
 	for name := range s.Clusters() {
 		witness.Evaluate(v, name)
-		_, _ = plans.Compose(recovery.Wish{Plan: name, Who: entry.Attribution{By: "anna", Reason: "x"}})
-		plans.After(name)
+		_, _ = plans.BuildExecution(recovery.StartRequest{Plan: name, Who: entry.Attribution{By: "anna", Reason: "x"}})
+		plans.PostFailoverCommand(name)
 	}
-	for _, cmd := range plans.Due() {
+	for _, cmd := range plans.DueCommands() {
 		_, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
 	}
 	for _, r := range s.Requests() {

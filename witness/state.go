@@ -33,7 +33,7 @@ type State struct {
 	member.Roster
 	secret.Keyring
 	audit.Trail
-	recovery.Book
+	recovery.State
 	Drills drill.Diary
 	Alerts alert.State
 
@@ -57,14 +57,14 @@ func (s *State) wire() {
 	hosts := &s.Inventory
 	hosts.Log, hosts.Config = &s.Log, s.Config
 	s.Registry.Inventory, s.Registry.Config, s.Kinds, s.AccessChecker = hosts, s.Config, AllKinds, &s.Directory
-	s.Policy = &s.Book
+	s.Policy = &s.State
 	s.Table.Inventory, s.Table.Config = hosts, s.Config
 	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
 	s.Directory.Inventory, s.Scopes = hosts, s
 	s.Roster.Access = &s.Directory
 	s.Roster.Log, s.Trail.Log, s.KeyUsers = &s.Log, &s.Log, s
-	s.Book.StandOn(&s.Registry, s.Config, &s.Directory)
-	s.Drills.StandOn(&s.Book, &s.Registry, s.Config)
+	s.State.SetDependencies(&s.Registry, s.Config, &s.Directory)
+	s.Drills.StandOn(&s.State, &s.Registry, s.Config)
 }
 
 // declare makes the look-up tables for a new configuration.

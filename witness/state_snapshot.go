@@ -95,7 +95,7 @@ func (s *State) Marshal() ([]byte, error) {
 		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.UnreachableWitnesses, Majority: s.QuorumRestoredAt, RiskyChange: s.RiskyChange, Serials: s.Serials, KV: s.KV,
 		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.AllCollectorProgress(),
 	}
-	snap.Executions, snap.Followed = s.Book.Save()
+	snap.Executions, snap.Followed = s.State.Save()
 	snap.Drills, snap.Alerts = s.Drills.Save(), s.Alerts.Save()
 	snap.Events, snap.EventSeq, snap.Head, snap.Base, snap.RateLimits = s.Log.Save()
 	snap.Clusters, snap.Retired, snap.Actions, snap.Requests, snap.GrantedAt, snap.Remaining = s.Registry.Save()
@@ -142,7 +142,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Directory.Load(snap.Principals, snap.BreakGlass, snap.OpenClusters, snap.AccessReports, snap.SignedOut),
 		s.Roster.Load(snap.NodeKeys, snap.Former, snap.Removed, snap.CA, snap.Invites, snap.Certs),
 		s.Trail.Load(snap.Signers, snap.Forwards),
-		s.Book.Load(snap.Executions, snap.Followed),
+		s.State.Load(snap.Executions, snap.Followed),
 		s.Drills.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
 	); err != nil {

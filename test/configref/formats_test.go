@@ -138,7 +138,7 @@ type prose string
 
 func clusterDefaults(keys map[string]*key) map[string]any {
 	backup := &witness.BackupSpec{}
-	stepTimeout := func(kind string) time.Duration { return (&recovery.StepSpec{Kind: kind}).Limit() }
+	stepTimeout := func(kind string) time.Duration { return (&recovery.StepSpec{Kind: kind}).EffectiveTimeout() }
 	drillTimeout := func(kind string) time.Duration { return (&drill.Spec{Kind: kind}).Limit() }
 	checkInterval := func(driver string) time.Duration { return (&alert.Check{Driver: driver}).EffectiveInterval() }
 	return map[string]any{

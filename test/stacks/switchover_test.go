@@ -176,7 +176,7 @@ func (s *stack) failOver(t *testing.T) {
 	failed.Panic(t)
 	s.primary = s.other(failed)
 
-	reported := s.reportedRTO(t, recovery.ModeAfter)
+	reported := s.reportedRTO(t, recovery.ModeAfterFailover)
 	pooled.waitForWrite(t)
 	direct.waitForWrite(t)
 	t.Logf("a client that bypasses the applications' pooler had an outage of %.2f s", longestGap(since, direct).Seconds())

@@ -12,9 +12,9 @@ func Execution(in *recovery.Execution) *api.Execution {
 	if in == nil {
 		return nil
 	}
-	clock := Clock{in.Wall, in.Began}
+	clock := Clock{in.Wall, in.Started}
 	verdict, reason := "", message.None
-	if in.Drill != "" && !in.Open() {
+	if in.Drill != "" && !in.IsOpen() {
 		verdict, reason = drill.Judge(in)
 	}
 	return &api.Execution{
@@ -23,23 +23,23 @@ func Execution(in *recovery.Execution) *api.Execution {
 		Hash:           in.Hash,
 		Mode:           in.Mode,
 		Drill:          in.Drill,
-		FailbackOf:     in.BackOf,
+		FailbackOf:     in.FailbackOf,
 		To:             in.To,
-		IdempotencyKey: in.Key,
+		IdempotencyKey: in.IdempotencyKey,
 		Who:            Attribution(in.Who),
-		OnBehalfOf:     in.For,
+		OnBehalfOf:     in.OnBehalfOf,
 		Override:       in.Override,
-		ConfigVersion:  in.Config,
-		Targets:        Slice(in.Aims, ClusterTarget),
-		Preconditions:  Slice(in.Gates, Finding),
+		ConfigVersion:  in.ConfigVersion,
+		Targets:        Slice(in.Targets, ClusterTarget),
+		Preconditions:  Slice(in.Preconditions, Finding),
 		Steps:          eachAt(in.Steps, clock, ExecutionStep),
 		State:          in.State,
-		FinalState:     in.Ending,
-		Reason:         in.Why.String(),
-		NextStep:       in.WayOut.String(),
+		FinalState:     in.FinalState,
+		Reason:         in.Reason.String(),
+		NextStep:       in.NextStep.String(),
 		Verdict:        verdict,
 		VerdictReason:  reason.String(),
-		Finalizing:     in.Aftercare(),
+		Finalizing:     in.IsFinalizing(),
 		Paused:         Pause(in.Paused, clock),
 		Pauses:         Slice(in.Pauses, func(p recovery.Pause) api.Pause { return *Pause(&p, clock) }),
 		Started:        Time(in.Wall),
@@ -51,13 +51,13 @@ func Execution(in *recovery.Execution) *api.Execution {
 }
 
 // ClusterTarget converts a stored value to [api.ClusterTarget].
-func ClusterTarget(in recovery.Aim) api.ClusterTarget {
+func ClusterTarget(in recovery.ClusterTarget) api.ClusterTarget {
 	return api.ClusterTarget{
 		Cluster:     in.Cluster,
 		Tier:        in.Tier,
 		RTO:         api.Duration(in.RTO),
 		RPO:         (*api.Duration)(in.RPO),
-		Destination: in.Goal,
+		Destination: in.Destination,
 		From:        in.From,
 		To:          in.To,
 		Epoch:       in.Epoch,
@@ -73,7 +73,7 @@ func ExecutionStep(in *recovery.Step, clock Clock) *api.ExecutionStep {
 		ID:                in.ID,
 		Kind:              in.Kind,
 		Description:       in.Describe().String(),
-		Disruptive:        in.Disrupts(),
+		Disruptive:        in.IsDisruptive(),
 		Needs:             in.Needs,
 		When:              in.When,
 		Timeout:           api.Duration(in.Timeout),
@@ -85,26 +85,26 @@ func ExecutionStep(in *recovery.Step, clock Clock) *api.ExecutionStep {
 		Action:            in.Action,
 		Command:           in.Command,
 		Checks:            in.Checks,
-		Duration:          api.Duration(in.For),
+		Duration:          api.Duration(in.Duration),
 		Until:             in.Until,
-		Message:           in.Text,
+		Message:           in.Message,
 		Approvers:         in.Approvers,
-		RequiredApprovals: in.Count,
-		EscalateAfter:     api.Duration(in.NextAfter),
+		RequiredApprovals: in.RequiredApprovals,
+		EscalateAfter:     api.Duration(in.EscalateAfter),
 		Undoes:            in.Undoes,
 		State:             in.State,
-		Dispatched:        in.Begun,
-		Started:           clock.Time(in.Began),
+		Dispatched:        in.Dispatched,
+		Started:           clock.Time(in.Started),
 		Ended:             clock.Time(in.Ended),
 		Epoch:             in.Epoch,
 		From:              in.From,
 		Target:            in.Target,
 		Agent:             in.Agent,
-		FencedHost:        in.Off,
+		FencedHost:        in.FencedHost,
 		Request:           in.Request,
-		Preconditions:     Slice(in.Gates, Finding),
+		Preconditions:     Slice(in.Preconditions, Finding),
 		Approvals:         eachAt(in.Approvals, clock, StepApproval),
-		ApproversNotified: in.Asked,
+		ApproversNotified: in.ApproversNotified,
 		Outcome:           StepOutcome(in.Outcome),
 	}
 }
@@ -113,7 +113,7 @@ func ExecutionStep(in *recovery.Step, clock Clock) *api.ExecutionStep {
 func StepApproval(in recovery.Approval, clock Clock) api.StepApproval {
 	return api.StepApproval{
 		Who:        Attribution(in.Who),
-		OnBehalfOf: in.For,
+		OnBehalfOf: in.OnBehalfOf,
 		Deny:       in.Deny,
 		Hash:       in.Hash,
 		Time:       clock.Time(in.At),
@@ -130,7 +130,7 @@ func Pause(in *recovery.Pause, clock Clock) *api.Pause {
 		Reason:    in.Reason,
 		Index:     in.Index,
 		ResumedBy: in.ResumedBy,
-		Started:   clock.Time(in.Began),
+		Started:   clock.Time(in.Started),
 		Until:     clock.Time(in.Until),
 		Ended:     clock.Time(in.Ended),
 	}
@@ -144,10 +144,10 @@ func StepOutcome(in recovery.Outcome) api.StepOutcome {
 		Rule:        in.Rule,
 		Findings:    Slice(in.Findings, Finding),
 		From:        in.From,
-		TargetLag:   StandbyLag(in.Expected),
+		TargetLag:   StandbyLag(in.TargetLag),
 		Tables:      Slice(in.Tables, TableSummary),
-		Measurement: Measurement(in.Measured),
-		EffectDelay: api.Duration(in.TookEffect),
+		Measurement: Measurement(in.Measurement),
+		EffectDelay: api.Duration(in.EffectDelay),
 		Unconfirmed: in.Unconfirmed,
 	}
 }

@@ -7,23 +7,23 @@ import (
 )
 
 // StandbyLag converts a stored value to [api.StandbyLag].
-func StandbyLag(in *recovery.Standby) *api.StandbyLag {
+func StandbyLag(in *recovery.StandbyLag) *api.StandbyLag {
 	if in == nil {
 		return nil
 	}
 	return &api.StandbyLag{
 		Member:           in.Member,
-		IneligibleReason: in.Unfit,
+		IneligibleReason: in.IneligibleReason,
 		LagBytes:         in.LagBytes,
 		Lag:              api.Duration(in.Lag),
-		Measured:         in.Timed,
+		Measured:         in.Measured,
 		Sync:             in.Sync,
-		Text:             in.Behind(),
+		Text:             in.DescribeLag(),
 	}
 }
 
 // TableSummary converts a stored value to [api.TableSummary].
-func TableSummary(in recovery.Table) api.TableSummary {
+func TableSummary(in recovery.TableStats) api.TableSummary {
 	return api.TableSummary{
 		Name:     in.Name,
 		Rows:     in.Rows,
@@ -66,8 +66,8 @@ func DataLoss(in *recovery.Loss) *api.DataLoss {
 		Transactions: in.Transactions,
 		InDoubt:      in.InDoubt,
 		Time:         api.Duration(in.Time),
-		IsLowerBound: in.AtLeast,
-		UpperBound:   api.Duration(in.AtMost),
+		IsLowerBound: in.IsLowerBound,
+		UpperBound:   api.Duration(in.UpperBound),
 		Bytes:        in.Bytes,
 		XIDs:         in.XIDs,
 	}
@@ -77,7 +77,7 @@ func DataLoss(in *recovery.Loss) *api.DataLoss {
 func PlanForecast(in recovery.Forecast) api.PlanForecast {
 	return api.PlanForecast{
 		Cluster:   in.Cluster,
-		TargetLag: StandbyLag(in.Expected),
+		TargetLag: StandbyLag(in.TargetLag),
 		Outages:   Durations(in.Outages),
 	}
 }
@@ -100,13 +100,13 @@ func DrillResult(in *drill.Result) *api.DrillResult {
 		Ran:              in.Held(),
 		ScheduledAt:      Time(in.Planned),
 		Time:             Time(in.Wall),
-		AutomaticTime:    api.Duration(in.Machine),
-		ManualTime:       api.Duration(in.People),
+		AutomaticTime:    api.Duration(in.AutomaticTime),
+		ManualTime:       api.Duration(in.ManualTime),
 		Measured:         in.Measured,
 		RecoveryTime:     api.Duration(in.RecoveryTime),
-		LossMeasured:     in.Counted,
+		LossMeasured:     in.LossMeasured,
 		LostTime:         api.Duration(in.LostTime),
-		LostTransactions: in.Lost,
+		LostTransactions: in.LostTransactions,
 	}
 }
 

@@ -128,7 +128,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.ConfigC
 	out.Valid = true
 	out.Changes = append(out.Changes, manifest.Diff(s.Config, cfg)...)
 	out.Losses = append(out.Losses, s.ConfigLosses(cfg)...)
-	find := []func(*witness.Config) []host.ValidationError{(*witness.Config).Warnings, func(c *witness.Config) []host.ValidationError { return s.Unopenable(c) }}
+	find := []func(*witness.Config) []host.ValidationError{(*witness.Config).Warnings, func(c *witness.Config) []host.ValidationError { return s.UnsatisfiableApprovals(c) }}
 	if a.opts.ZoneWarnings != nil {
 		find = append(find, a.opts.ZoneWarnings)
 	}

@@ -55,9 +55,9 @@ func startedAndWaiting(path, body string) func(*sharedWorld) {
 // movedFromDB2 records an execution that has moved cache from db2, so that it can be reversed.
 func movedFromDB2(w *sharedWorld) {
 	s := w.mem.State()
-	w.apply(recovery.StartCmd{Execution: recovery.Execution{
-		Plan: "cache", Mode: recovery.ModePlanned, Who: entry.Attribution{By: "test", Reason: "r"}, Config: s.ConfigVersion,
-		Aims: []recovery.Aim{{Cluster: "cache", From: "db2", Epoch: s.Cluster("cache").Epoch}},
+	w.apply(recovery.StartCommand{Execution: recovery.Execution{
+		Plan: "cache", Mode: recovery.ModePlanned, Who: entry.Attribution{By: "test", Reason: "r"}, ConfigVersion: s.ConfigVersion,
+		Targets: []recovery.ClusterTarget{{Cluster: "cache", From: "db2", Epoch: s.Cluster("cache").Epoch}},
 	}})
 }
 
@@ -282,7 +282,7 @@ func TestEveryEffect(t *testing.T) {
 
 func TestExpiredTokenStopsAPlan(t *testing.T) {
 	w := newSharedAPI().newWorld(t, func(cfg *witness.Config) {
-		wait := recovery.StepSpec{ID: "later", Kind: recovery.StepWait, For: entry.Duration(2 * time.Hour)}
+		wait := recovery.StepSpec{ID: "later", Kind: recovery.StepWait, Duration: entry.Duration(2 * time.Hour)}
 		cfg.Plans[0].Steps = slices.Insert(cfg.Plans[0].Steps, 0, wait)
 	})
 	w.mustPost(repairStarts, reason)

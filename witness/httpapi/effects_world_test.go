@@ -162,7 +162,7 @@ func (w *sharedWorld) freezeOrders() {
 // leaves automatic failovers alone, so that every effect is that of a request.
 func (w *sharedWorld) decide() bool {
 	before := w.mem.State().Index
-	for _, cmd := range w.mem.View().Recovery(time.Now()).Due() {
+	for _, cmd := range w.mem.View().Recovery(time.Now()).DueCommands() {
 		_, _ = w.mem.Apply(cmd) // One command may end the execution of the next.
 	}
 	if plan := witness.Decide(w.mem.View()); plan != nil && plan.Request != 0 {

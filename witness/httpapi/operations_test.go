@@ -289,8 +289,8 @@ func TestEveryChangeSaysWho(t *testing.T) {
 			tc.path = order.Header.Get("Location") + "/cancel"
 		}
 		if strings.HasPrefix(tc.path, "/v1/executions/99999") { // one that has taken the cluster from pg2
-			earlier := recovery.Execution{Mode: recovery.ModePlanned, Who: want, Config: l.State().ConfigVersion, Aims: []recovery.Aim{{Cluster: "demo", From: "pg2", Epoch: 1}}}
-			fresh.mem.Do(t, recovery.StartCmd{Execution: earlier})
+			earlier := recovery.Execution{Mode: recovery.ModePlanned, Who: want, ConfigVersion: l.State().ConfigVersion, Targets: []recovery.ClusterTarget{{Cluster: "demo", From: "pg2", Epoch: 1}}}
+			fresh.mem.Do(t, recovery.StartCommand{Execution: earlier})
 			tc.path = strings.Replace(tc.path, "99999", fmt.Sprint(l.State().Index), 1)
 		}
 		if id == "acknowledge-alert" {

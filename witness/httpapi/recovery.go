@@ -26,7 +26,7 @@ type PlanRunner interface {
 	// View returns what executions are composed from.
 	View(witness.View) recovery.View
 	// RunChecks has endpoints do checks, and returns their outcomes in the same order.
-	RunChecks(ctx context.Context, checks []recovery.Work) []recovery.Outcome
+	RunChecks(ctx context.Context, checks []recovery.StepInput) []recovery.Outcome
 	// QueueAbort keeps an abort for which there is no leader.
 	QueueAbort(recovery.Abort, entry.Attribution)
 }
@@ -45,7 +45,7 @@ func (a *API) checks(s *witness.State) manifest.Checks {
 		if a.opts.ConfigChecks.Settings != nil {
 			faults = a.opts.ConfigChecks.Settings(cfg)
 		}
-		return append(faults, s.Strangers(cfg.Plans)...)
+		return append(faults, s.UnknownApprovers(cfg.Plans)...)
 	}
 	return out
 }
@@ -106,7 +106,7 @@ type planInput struct {
 
 // plan returns a plan to somebody who may do something to all of its clusters.
 func (a *API) plan(ctx context.Context, s *witness.State, name string, may access.Permission) (*recovery.PlanSpec, error) {
-	p := recovery.PlanNamed(s.Config, name)
+	p := recovery.ResolvePlan(s.Config, name)
 	if err := a.permitAll(ctx, s, may, cmp.Or(p, &recovery.PlanSpec{}).Clusters); err != nil || p != nil {
 		return p, err
 	}
@@ -120,7 +120,7 @@ func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adm
 	}
 	declared := s.Config.RecoveryConfig().Plan(in.Plan)
 	if in.Generated {
-		p.Steps = recovery.Generate(s.Config, p.Clusters)
+		p.Steps = recovery.GenerateSteps(s.Config, p.Clusters)
 	}
 	return adminapi.PlanBody{Plan: *p, Generated: in.Generated || declared == nil || len(declared.Steps) == 0}, nil
 }
@@ -135,7 +135,7 @@ func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, 
 	if _, err := a.plan(ctx, a.b.State(), in.Plan, access.PermissionSwitchover); err != nil {
 		return nil, err
 	}
-	return a.start(ctx, recovery.Wish{Plan: in.Plan}, in.IdempotencyInput, in.Body)
+	return a.start(ctx, recovery.StartRequest{Plan: in.Plan}, in.IdempotencyInput, in.Body)
 }
 
 type backInput struct {
@@ -152,7 +152,7 @@ func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, e
 	if in.Body.To != "" {
 		return nil, errorf(entry.CodeInvalid, "to: a failback accepts no target, because each cluster returns to its previous primary. Omit `to`")
 	}
-	return a.start(ctx, recovery.Wish{Plan: e.Plan, BackOf: in.ID}, in.IdempotencyInput, in.Body)
+	return a.start(ctx, recovery.StartRequest{Plan: e.Plan, FailbackOf: in.ID}, in.IdempotencyInput, in.Body)
 }
 
 // attribution returns who stands below a command, and the person for whom a program asks.
@@ -163,25 +163,25 @@ func attribution(ctx context.Context, by, reason string) (entry.Attribution, str
 	return who, sig.person
 }
 
-func (a *API) start(ctx context.Context, w recovery.Wish, in IdempotencyInput, o api.StartExecutionRequest) (*executionOutput, error) {
+func (a *API) start(ctx context.Context, w recovery.StartRequest, in IdempotencyInput, o api.StartExecutionRequest) (*executionOutput, error) {
 	s, err := a.read(ctx, true) // a repetition finds the first, and nothing is composed from an old state
 	if err != nil {
 		return nil, err
 	}
-	w.Who, w.For = attribution(ctx, o.By, o.Reason)
+	w.Who, w.OnBehalfOf = attribution(ctx, o.By, o.Reason)
 	w.Credential = callerOf(ctx).credential
-	w.To, w.Mode, w.Override, w.Key = o.To, cmp.Or(o.Mode, recovery.ModePlanned), o.Override, strings.Trim(in.IdempotencyKey, `"`)
+	w.To, w.Mode, w.Override, w.IdempotencyKey = o.To, cmp.Or(o.Mode, recovery.ModePlanned), o.Override, strings.Trim(in.IdempotencyKey, `"`)
 	if o.DryRun {
 		w.Who.By, w.Who.Reason = cmp.Or(w.Who.By, "an operator"), cmp.Or(w.Who.Reason, "a dry run")
-	} else if old := s.KeyedExecution(w.Who.Principal, w.Key); old != nil {
-		if old.Plan != w.Plan || old.To != w.To || old.Mode != w.Mode || old.BackOf != w.BackOf {
+	} else if old := s.ExecutionByKey(w.Who.Principal, w.IdempotencyKey); old != nil {
+		if old.Plan != w.Plan || old.To != w.To || old.Mode != w.Mode || old.FailbackOf != w.FailbackOf {
 			return nil, errorf(entry.CodeConflict, "the idempotency key was already used for execution %d of plan %s. Use a new key for a different request", old.ID, old.Plan)
 		}
 		callerOf(ctx).header.Set(HeaderReplayed, "true")
 		return a.started(ctx, old.ID), nil
 	}
 	view := a.plans(s)
-	e, refused := view.Compose(w)
+	e, refused := view.BuildExecution(w)
 	if e == nil {
 		return nil, refused
 	}
@@ -196,8 +196,8 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in IdempotencyInput, o
 		return nil, errorf(entry.CodeConflict, "nothing was started, because the dry run is out of date. "+
 			"The plan, a current primary or a member to be promoted has changed since the dry run. Repeat the dry run")
 	}
-	res, err := a.propose(ctx, recovery.StartCmd{Execution: *e, Arrived: max(a.b.ElapsedAt(callerOf(ctx).arrived), 1)})
-	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) && w.Key == "" { // libraries repeat a 503 by themselves
+	res, err := a.propose(ctx, recovery.StartCommand{Execution: *e, ComposedAt: max(a.b.ElapsedAt(callerOf(ctx).arrived), 1)})
+	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) && w.IdempotencyKey == "" { // libraries repeat a 503 by themselves
 		return nil, errorf(entry.CodeInDoubt, "the execution may have started, but no quorum of witnesses confirmed it. Do not repeat the request. "+
 			"Check GET /v1/executions?consistent=1. To make future requests safe to retry, send an %s header", api.HeaderIdempotencyKey)
 	} else if err != nil {
@@ -208,7 +208,7 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in IdempotencyInput, o
 
 // mayExecute checks that the caller has the permissions for every step of an execution.
 func (a *API) mayExecute(ctx context.Context, s *witness.State, e *recovery.Execution) error {
-	return a.permitNeeds(ctx, s, s.Book.Needs(e))
+	return a.permitNeeds(ctx, s, s.State.ExecutionPermissions(e))
 }
 
 func (a *API) started(ctx context.Context, id uint64) *executionOutput {
@@ -221,7 +221,7 @@ func (a *API) started(ctx context.Context, id uint64) *executionOutput {
 const tryTime = 8 * time.Second
 
 func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, e *recovery.Execution) api.ExecutionBody {
-	if checks := view.Checks(e); a.opts.Plans != nil {
+	if checks := view.InitialChecks(e); a.opts.Plans != nil {
 		ctx, cancel := context.WithTimeout(ctx, tryTime)
 		defer cancel()
 		for i, o := range a.opts.Plans.RunChecks(ctx, checks) {
@@ -231,7 +231,7 @@ func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, 
 	}
 	out := a.executionBody(s, e)
 	for i, step := range e.Steps {
-		if aim := e.Aim(step.Cluster); step.To == "" && aim != nil {
+		if aim := e.Target(step.Cluster); step.To == "" && aim != nil {
 			expected := recovery.Step{StepSpec: step.StepSpec, Target: aim.To}
 			out.Execution.Steps[i].Description = expected.Describe().String()
 		}

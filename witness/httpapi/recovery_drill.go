@@ -63,7 +63,7 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (a
 		}
 	}
 	if run := s.Drills.Running; run != nil && s.Config.Drill(run.Drill) == nil { // declared no more, and still to be aborted
-		if e := s.Execution(run.Execution); e != nil && seesAll(sees, e.Clusters()) && (len(e.Aims) > 0 || sees("", "")) {
+		if e := s.Execution(run.Execution); e != nil && seesAll(sees, e.Clusters()) && (len(e.Targets) > 0 || sees("", "")) {
 			out.Drills = append(out.Drills, api.DrillView{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, LastResult: apiconv.DrillResult(last[run.Drill])})
 		}
 	}
@@ -99,7 +99,7 @@ func (a *API) runDrill(ctx context.Context, in *drillInput) (api.CommitResponse,
 	if refused != nil {
 		return api.CommitResponse{}, refused
 	}
-	begin.Start.Execution.For = person
+	begin.Start.Execution.OnBehalfOf = person
 	begin.Start.Execution.Credential = callerOf(ctx).credential
 	if err := a.mayExecute(ctx, s, &begin.Start.Execution); err != nil {
 		return api.CommitResponse{}, err

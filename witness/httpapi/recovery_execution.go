@@ -21,7 +21,7 @@ type executionOutput struct {
 }
 
 func (a *API) executionBody(s *witness.State, e *recovery.Execution) api.ExecutionBody {
-	return api.ExecutionBody{Meta: a.meta(s), Execution: apiconv.Execution(e), Waiting: a.plans(s).Waiting(e)}
+	return api.ExecutionBody{Meta: a.meta(s), Execution: apiconv.Execution(e), Waiting: a.plans(s).WaitReasons(e)}
 }
 
 // execution returns one to somebody who may do something to all of its clusters.
@@ -44,7 +44,7 @@ func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionI
 		return api.ExecutionBody{}, err
 	}
 	out := a.executionBody(s, e)
-	out.CanApprove = only(e.OpenGates(), func(id string) bool { return mayAgree(ctx, s, e, e.Step(id)) })
+	out.CanApprove = only(e.PendingApprovalSteps(), func(id string) bool { return mayAgree(ctx, s, e, e.Step(id)) })
 	return out, nil
 }
 
@@ -52,12 +52,12 @@ func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionI
 func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate *recovery.Step) bool {
 	who := callerOf(ctx).who
 	if who.AuthDisabled {
-		return gate.ID != recovery.AlarmGate
+		return gate.ID != recovery.AlertAckStepID
 	}
-	c := recovery.Answer{Roles: s.RolesAllowing(who, access.PermissionApprove, s.AffectedBy(e))}
+	c := recovery.SubmitApproval{Roles: s.RolesAllowing(who, access.PermissionApprove, s.ClustersAffectedBy(e))}
 	c.Approval.Who = entry.Attribution{Principal: who.Name, By: cmp.Or(who.BreakGlassUser, who.Name), Reason: "any"}
 	c.Approval.Who.Accounts = who.Accounts
-	return len(c.Roles) > 0 && s.Objection(e, gate, c, s.Elapsed()) == nil
+	return len(c.Roles) > 0 && s.CheckApproval(e, gate, c, s.Elapsed()) == nil
 }
 
 type executionsInput struct {
@@ -71,7 +71,7 @@ type executionsInput struct {
 func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executionsInput) (out api.ExecutionsBody, _ error) {
 	all, sees := []*recovery.Execution{}, a.sees(ctx, s)
 	for _, e := range s.Executions() {
-		if cmp.Or(in.Plan, e.Plan) == e.Plan && (in.Cluster == "" || e.Aim(in.Cluster) != nil) && in.has(time.UnixMilli(e.Wall)) && seesAll(sees, e.Clusters()) {
+		if cmp.Or(in.Plan, e.Plan) == e.Plan && (in.Cluster == "" || e.Target(in.Cluster) != nil) && in.has(time.UnixMilli(e.Wall)) && seesAll(sees, e.Clusters()) {
 			all = append(all, e)
 		}
 	}
@@ -96,12 +96,12 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (api.Execu
 			return api.ExecutionBody{}, err
 		}
 		if !deny {
-			if err := a.permitAll(ctx, s, access.PermissionApprove, s.AffectedBy(e)); err != nil {
+			if err := a.permitAll(ctx, s, access.PermissionApprove, s.ClustersAffectedBy(e)); err != nil {
 				return api.ExecutionBody{}, err
 			}
 		}
-		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesAllowing(callerOf(ctx).who, access.PermissionApprove, s.AffectedBy(e))}
-		if open := e.OpenGates(); cmd.Step == "" && len(open) == 1 {
+		cmd := recovery.SubmitApproval{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesAllowing(callerOf(ctx).who, access.PermissionApprove, s.ClustersAffectedBy(e))}
+		if open := e.PendingApprovalSteps(); cmd.Step == "" && len(open) == 1 {
 			cmd.Step = open[0]
 		} else if cmd.Step == "" {
 			return api.ExecutionBody{}, errorf(entry.CodeConflict, "execution %d is %s", e.ID, textutil.Either(len(open) == 0,
@@ -109,7 +109,7 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (api.Execu
 				"waiting at several approval steps. Specify one of these steps: "+textutil.Some(open, 5)))
 		}
 		cmd.Approval = recovery.Approval{Deny: deny, Credential: callerOf(ctx).credential}
-		cmd.Approval.Who, cmd.Approval.For = attribution(ctx, in.Body.By, in.Body.Reason)
+		cmd.Approval.Who, cmd.Approval.OnBehalfOf = attribution(ctx, in.Body.By, in.Body.Reason)
 		if _, err := a.propose(ctx, cmd); err != nil {
 			return api.ExecutionBody{}, err
 		}
@@ -146,7 +146,7 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 		cmd.Operator = &recovery.Operator{Principal: who.Principal, Credential: callerOf(ctx).credential}
 	}
 	_, err = a.propose(ctx, cmd)
-	kept := entry.ErrorCode(err) == entry.CodeNoQuorum && a.opts.Plans != nil && e.Open()
+	kept := entry.ErrorCode(err) == entry.CodeNoQuorum && a.opts.Plans != nil && e.IsOpen()
 	if kept {
 		a.opts.Plans.QueueAbort(cmd, who)
 	} else if err != nil {

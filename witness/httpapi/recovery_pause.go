@@ -27,7 +27,7 @@ func (a *API) pauseExecution(resume bool) func(context.Context, *pauseInput) (ap
 			return api.ExecutionBody{}, err
 		}
 		who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
-		if _, err := a.propose(ctx, recovery.PauseCmd{Execution: e.ID, Resume: resume, Who: who}); err != nil {
+		if _, err := a.propose(ctx, recovery.PauseCommand{Execution: e.ID, Resume: resume, Who: who}); err != nil {
 			return api.ExecutionBody{}, err
 		}
 		return a.executionNow(e), nil

@@ -43,22 +43,22 @@ func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (
 		return api.TasksBody{}, err
 	}
 	tasks := []api.Task{}
-	for _, work := range s.Tasks(in.Cluster, in.Host, a.b.ElapsedAt(time.Now())) {
+	for _, work := range s.AgentTasks(in.Cluster, in.Host, a.b.ElapsedAt(time.Now())) {
 		tasks = append(tasks, toTask(&work))
 	}
 	return api.TasksBody{Tasks: tasks}, nil
 }
 
-func toTask(w *recovery.Work) api.Task {
+func toTask(w *recovery.StepInput) api.Task {
 	task := api.Task{
-		Key:         w.Key,
+		Key:         w.IdempotencyKey,
 		Execution:   w.Execution,
 		Plan:        w.Plan,
 		Mode:        w.Mode,
 		Step:        api.TaskStep{ID: w.Step.ID, Kind: w.Step.Kind, Command: w.Step.Command},
 		Epoch:       w.Epoch,
-		SecondsLeft: seconds(w.Left),
-		Primary:     toTaskMember(w.Holder),
+		SecondsLeft: seconds(w.Remaining),
+		Primary:     toTaskMember(w.Primary),
 		Target:      toTaskMember(w.Target),
 	}
 	for _, m := range w.Members {
@@ -67,7 +67,7 @@ func toTask(w *recovery.Work) api.Task {
 	return task
 }
 
-func toTaskMember(p recovery.Place) api.TaskMember {
+func toTaskMember(p recovery.MemberLocation) api.TaskMember {
 	return api.TaskMember{Member: p.Member, Host: p.Host, Site: p.Site, Address: p.Address, Port: p.Port, Node: p.Node}
 }
 
@@ -100,7 +100,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
 	case o.From != "" && c.Spec.Member(o.From) == nil:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid, "the field `from` is invalid, because %q is not a member of %s", o.From, in.Cluster)
-	case step.Over():
+	case step.HasEnded():
 		return api.TaskOutcomeResponse{}, nil
 	}
 	outcome := recovery.Outcome{OK: o.OK, Text: o.Text, From: o.From}
@@ -109,7 +109,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 	}
 	_, err = a.propose(ctx, recovery.EndStep{Execution: in.Execution, Step: in.Step, Agent: o.Host, Outcome: outcome})
 	if err != nil {
-		if e := a.b.State().Execution(in.Execution); e != nil && e.Step(in.Step).Over() { // its twin at another witness was faster
+		if e := a.b.State().Execution(in.Execution); e != nil && e.Step(in.Step).HasEnded() { // its twin at another witness was faster
 			return api.TaskOutcomeResponse{}, nil
 		}
 	}

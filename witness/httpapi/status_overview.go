@@ -97,7 +97,7 @@ func service(s *witness.State, h health.Health, last *drill.Result, sees func(cl
 	if last.Measured {
 		out.LastDrill.RTO = new(seconds(last.RecoveryTime))
 	}
-	if last.Counted {
+	if last.LossMeasured {
 		out.LastDrill.RPO = new(seconds(last.LostTime))
 	}
 	return out

@@ -35,15 +35,15 @@ func openAlerts(s *witness.State, sees func(cluster, host string) bool) (out []a
 func gates(ctx context.Context, v witness.View, sees func(cluster, host string) bool) []api.PendingApproval {
 	s, who, out := v.State, callerOf(ctx).who, []api.PendingApproval{}
 	for _, e := range s.OpenExecutions() {
-		for _, id := range e.OpenGates() {
-			if id == recovery.AlarmGate || !seesAll(sees, e.Clusters()) { // that one is opened by acknowledging an alert
+		for _, id := range e.PendingApprovalSteps() {
+			if id == recovery.AlertAckStepID || !seesAll(sees, e.Clusters()) { // that one is opened by acknowledging an alert
 				continue
 			}
 			step := e.Step(id)
-			text := fmt.Sprintf("%s is waiting for approval at step %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), requestReason(e.Who.Reason))
+			text := fmt.Sprintf("%s is waiting for approval at step %s%s%s", executionName(e), id, textutil.Either(step.Message == "", "", " ("+step.Message+")"), requestReason(e.Who.Reason))
 			out = append(out, api.PendingApproval{
 				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
-				SecondsLeft: seconds(max(step.Began.Add(step.Limit()).Sub(v.Now)-s.Leaderless, 0)), CanApprove: mayAgree(ctx, s, e, step),
+				SecondsLeft: seconds(max(step.Started.Add(step.EffectiveTimeout()).Sub(v.Now)-s.Leaderless, 0)), CanApprove: mayAgree(ctx, s, e, step),
 			})
 		}
 	}
@@ -83,7 +83,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 			continue
 		}
 		if total++; total <= maxListed {
-			over := only(e.Steps, (*recovery.Step).Over)
+			over := only(e.Steps, (*recovery.Step).HasEnded)
 			out = append(out, api.Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s finished", executionName(e), textutil.Either(e.Paused == nil, e.State, "paused"), len(over), textutil.Count(len(e.Steps), "step"))})
 		}
 	}

@@ -81,7 +81,7 @@ func TestAnApprovalIsOfferedOnlyToWhomTheGateWouldTake(t *testing.T) {
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","reason":"smoke"}`, "Who", "fencer")
 	started, _ := d.call("POST", "/v1/plans/gated/executions", `{"reason":"patches"}`, "Who", "admin")
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
-	d.apply(d.mem.View().Recovery(time.Now()).Due()...)
+	d.apply(d.mem.View().Recovery(time.Now()).DueCommands()...)
 	for who, offered := range map[string]string{"approver": "true true [ask]", "admin": "false true []", "viewer": "false false []"} {
 		gates, one := d.overview(who, "").PendingApprovals, want[api.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)
 		must.Equal(t, fmt.Sprint(gates[0].CanApprove, gates[1].CanApprove, one.CanApprove), offered, who)
@@ -92,18 +92,18 @@ func TestOverviewHasTheDrillThatMeasured(t *testing.T) {
 	d, _ := guarded(t)
 	d.crowd()
 	id := uint64(0)
-	after := func(who, name, verdict string, f recovery.Figures, clusters ...string) string {
+	after := func(who, name, verdict string, f recovery.Metrics, clusters ...string) string {
 		id++
-		results := []*drill.Result{{ID: id, Drill: name, Verdict: verdict, Clusters: append(clusters, "demo"), Figures: f}}
+		results := []*drill.Result{{ID: id, Drill: name, Verdict: verdict, Clusters: append(clusters, "demo"), Metrics: f}}
 		must.NoError(t, d.mem.State().Drills.Load(&drill.Stored{Results: results}))
 		_, last, _ := strings.Cut(d.expect(http.StatusOK, "GET", "/v1/overview?q=demo&consistent=1", "", "Who", who), `"drill":`)
 		return last
 	}
-	has(t, after("bot", "move", drill.Passed, recovery.Figures{Measured: true, Counted: true, RecoveryTime: time.Second}), `"move"`, `"result":"passed","rto":1,"rpo":0}`)
-	has(t, after("bot", "dry", drill.Passed, recovery.Figures{}), `"move"`)
-	has(t, after("bot", "late", drill.Missed, recovery.Figures{}), `"move"`)
-	has(t, after("bot", "spare", drill.Failed, recovery.Figures{}), `"result":"failed"}`)
-	must.Equal(t, after("bot", "site", drill.Passed, recovery.Figures{}, "c007"), "")
+	has(t, after("bot", "move", drill.Passed, recovery.Metrics{Measured: true, LossMeasured: true, RecoveryTime: time.Second}), `"move"`, `"result":"passed","rto":1,"rpo":0}`)
+	has(t, after("bot", "dry", drill.Passed, recovery.Metrics{}), `"move"`)
+	has(t, after("bot", "late", drill.Missed, recovery.Metrics{}), `"move"`)
+	has(t, after("bot", "spare", drill.Failed, recovery.Metrics{}), `"result":"failed"}`)
+	must.Equal(t, after("bot", "site", drill.Passed, recovery.Metrics{}, "c007"), "")
 }
 
 // What Patroni writes, and each new measurement of a round trip, is no change.

@@ -44,8 +44,8 @@ func (a *API) cachedScenarios(v witness.View, h *health.Health) []forecast.Scena
 }
 
 // standbys returns what the database of a cluster reports about its standbys, or nil.
-func (a *API) standbys(s *witness.State, name string) []recovery.Standby {
-	if ask := a.plans(s).Standbys; ask != nil {
+func (a *API) standbys(s *witness.State, name string) []recovery.StandbyLag {
+	if ask := a.plans(s).StandbyLags; ask != nil {
 		return ask(name)
 	}
 	return nil

@@ -53,7 +53,7 @@ func secretives(cfg *witness.Config) (out []secretive) {
 		out = append(out, secretive{p.Place(), fmt.Sprintf("providers[%d]", i), fmt.Sprintf("provider %q", p.Name), p.Driver, p.Settings})
 	}
 	for i, e := range cfg.Endpoints { // its password goes to the members of its cluster
-		out = append(out, secretive{e.Place(), fmt.Sprintf("endpoints[%d]", i), fmt.Sprintf("endpoint %q", e.Name), e.Driver + " " + e.Cluster, e.Settings})
+		out = append(out, secretive{e.SecretScope(), fmt.Sprintf("endpoints[%d]", i), fmt.Sprintf("endpoint %q", e.Name), e.Driver + " " + e.Cluster, e.Settings})
 	}
 	for i, r := range cfg.Receivers {
 		out = append(out, secretive{r.SecretScope(), fmt.Sprintf("receivers[%d]", i), fmt.Sprintf("receiver %q", r.Name), r.Driver, r.Settings})

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Book is the state of this room: the executions.
-type Book struct {
+// State is the state of this room: the executions.
+type State struct {
 	clusters  *cluster.Registry
 	config    Config
 	approvers Approvers
@@ -24,14 +24,14 @@ type Book struct {
 	followed   kv.Map[string, uint64] // by cluster: the epoch up to which its moves are in an execution
 }
 
-// StandOn lets the book see the rooms that it stands on.
-func (b *Book) StandOn(clusters *cluster.Registry, config Config, approvers Approvers) {
+// SetDependencies lets the book see the rooms that it stands on.
+func (b *State) SetDependencies(clusters *cluster.Registry, config Config, approvers Approvers) {
 	b.clusters, b.config, b.approvers = clusters, config, approvers
 }
 
 // Config is what this room asks of the configuration.
 type Config interface {
-	RecoveryConfig() Declared
+	RecoveryConfig() Specs
 	Host(name string) *host.Host
 	Cluster(name string) *cluster.ClusterSpec
 	Traits(spec *cluster.ClusterSpec) cluster.Traits
@@ -49,47 +49,47 @@ type Approvers interface {
 }
 
 // Execution returns the execution with an id, or nil if it is not kept.
-func (b *Book) Execution(id uint64) *Execution {
+func (b *State) Execution(id uint64) *Execution {
 	e, _ := b.executions.Get(id)
 	return e
 }
 
 // Executions returns all that are kept, the oldest first.
-func (b *Book) Executions() iter.Seq2[uint64, *Execution] { return b.executions.All() }
+func (b *State) Executions() iter.Seq2[uint64, *Execution] { return b.executions.All() }
 
 // OpenExecutions returns those that are not over.
-func (b *Book) OpenExecutions() (out []*Execution) {
+func (b *State) OpenExecutions() (out []*Execution) {
 	for id := range b.open.All() {
 		out = append(out, b.Execution(id))
 	}
 	return out
 }
 
-// Executing returns the open execution that covers a cluster, or nil. One at most is busy with it; those of ModeAfter, and aftercare, come last.
+// OpenExecutionFor returns the open execution that covers a cluster, or nil. One at most is busy with it; those of ModeAfterFailover, and aftercare, come last.
 // A drill of the pager only names one.
-func (b *Book) Executing(cluster string) (found *Execution) {
+func (b *State) OpenExecutionFor(cluster string) (found *Execution) {
 	for id := range b.open.All() {
-		if e := b.Execution(id); e.Aim(cluster) != nil && e.Step(AlarmGate) == nil && (found == nil || !found.busy()) {
+		if e := b.Execution(id); e.Target(cluster) != nil && e.Step(AlertAckStepID) == nil && (found == nil || !found.busy()) {
 			found = e
 		}
 	}
 	return found
 }
 
-// KeyedExecution returns the execution that a principal has started with an idempotency key, or nil.
-func (b *Book) KeyedExecution(principal, key string) *Execution {
+// ExecutionByKey returns the execution that a principal has started with an idempotency key, or nil.
+func (b *State) ExecutionByKey(principal, key string) *Execution {
 	for _, e := range b.executions.All() {
-		if key != "" && e.Key == key && e.Who.Principal == principal {
+		if key != "" && e.IdempotencyKey == key && e.Who.Principal == principal {
 			return e
 		}
 	}
 	return nil
 }
 
-// MayReplace refuses a configuration that takes from an open execution what it needs to let clients through again.
-func (b *Book) MayReplace(next Config) *entry.Error {
+// CheckConfigChange refuses a configuration that takes from an open execution what it needs to let clients through again.
+func (b *State) CheckConfigChange(next Config) *entry.Error {
 	for _, e := range b.OpenExecutions() {
-		for _, s := range e.Outstanding(StepDrain, DrainBegin) {
+		for _, s := range e.StepsToUndo(StepDrain, DrainBegin) {
 			if was, now := b.config.RecoveryConfig().Endpoint(s.Endpoint), next.RecoveryConfig().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster || now.Settings["address"] != was.Settings["address"]) {
 				return entry.Refusedf("config.draining", "cannot change or remove endpoint %[2]s while execution %[1]d is draining it. "+
 					"Wait for the execution to finish, or run `witnessctl execution abort %[1]d --reason TEXT`", e.ID, s.Endpoint)
@@ -100,12 +100,12 @@ func (b *Book) MayReplace(next Config) *entry.Error {
 }
 
 // Save returns what a snapshot keeps.
-func (b *Book) Save() ([]*Execution, map[string]uint64) {
+func (b *State) Save() ([]*Execution, map[string]uint64) {
 	return textutil.Values(b.executions.All()), maps.Collect(b.followed.All())
 }
 
 // Load takes back what Save returned.
-func (b *Book) Load(all []*Execution, followed map[string]uint64) error {
+func (b *State) Load(all []*Execution, followed map[string]uint64) error {
 	for name, epoch := range followed {
 		b.followed = b.followed.Set(name, epoch)
 	}
@@ -113,10 +113,10 @@ func (b *Book) Load(all []*Execution, followed map[string]uint64) error {
 		return err
 	}
 	for _, e := range all {
-		if slices.Contains(e.Steps, nil) || e.Mode == ModeAfter && len(e.Aims) != 1 {
+		if slices.Contains(e.Steps, nil) || e.Mode == ModeAfterFailover && len(e.Targets) != 1 {
 			return entry.Errorf(entry.CodeInvalid, "cannot load plan execution %d, because its stored data is incomplete", e.ID)
 		}
-		if e.Open() {
+		if e.IsOpen() {
 			b.open = b.open.Set(e.ID, struct{}{})
 		}
 	}
@@ -124,7 +124,7 @@ func (b *Book) Load(all []*Execution, followed map[string]uint64) error {
 }
 
 // Endpoint returns the declared endpoint called name, or nil.
-func (d Declared) Endpoint(name string) *EndpointSpec {
+func (d Specs) Endpoint(name string) *EndpointSpec {
 	if i := slices.IndexFunc(d.Endpoints, func(e EndpointSpec) bool { return e.Name == name }); i >= 0 {
 		return &d.Endpoints[i]
 	}
@@ -132,7 +132,7 @@ func (d Declared) Endpoint(name string) *EndpointSpec {
 }
 
 // EndpointsOf returns the endpoints of a cluster that have one of some drivers.
-func (d Declared) EndpointsOf(cluster string, drivers ...string) (out []*EndpointSpec) {
+func (d Specs) EndpointsOf(cluster string, drivers ...string) (out []*EndpointSpec) {
 	for i := range d.Endpoints {
 		if e := &d.Endpoints[i]; e.Cluster == cluster && slices.Contains(drivers, e.Driver) {
 			out = append(out, e)
@@ -142,21 +142,21 @@ func (d Declared) EndpointsOf(cluster string, drivers ...string) (out []*Endpoin
 }
 
 // Plan returns the declared plan called name, or nil.
-func (d Declared) Plan(name string) *PlanSpec {
+func (d Specs) Plan(name string) *PlanSpec {
 	if i := slices.IndexFunc(d.Plans, func(p PlanSpec) bool { return p.Name == name }); i >= 0 {
 		return &d.Plans[i]
 	}
 	return nil
 }
 
-// Locate returns where a member is; the zero Place if it is not declared.
-func (b *Book) Locate(spec *cluster.ClusterSpec, member string) Place {
+// LocateMember returns where a member is; the zero Place if it is not declared.
+func (b *State) LocateMember(spec *cluster.ClusterSpec, member string) MemberLocation {
 	m := spec.Member(member)
 	if m == nil {
-		return Place{}
+		return MemberLocation{}
 	}
 	h := b.config.Host(m.Host)
-	return Place{
+	return MemberLocation{
 		Member: m.Name, Host: m.Host, Site: h.Site, Address: h.Addresses[0], Addresses: h.Addresses, Port: m.Port, Node: m.NodeID,
 	}
 }

@@ -4,6 +4,6 @@
 // It decides nothing about who holds a cluster or is powered off. A step that moves something places an order like any
 // person's (package cluster), in the entry that begins it; all rules of safety hold for that order.
 //
-// Start at [PlanSpec] and [Execution]. [View.Compose] makes the one of the other, [View.Due] says what comes next, and
+// Start at [PlanSpec] and [Execution]. [View.BuildExecution] makes the one of the other, [View.DueCommands] says what comes next, and
 // [Commands] has what the log does with it. Package runner is the shell; docs/guides/recovery-plans.md is the page.
 package recovery

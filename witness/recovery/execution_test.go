@@ -17,17 +17,17 @@ import (
 
 const site = "plans: [{name: site, clusters: [app, db]}]\n"
 
-var south = recovery.Wish{Plan: "site", To: "south"}
+var south = recovery.StartRequest{Plan: "site", To: "south"}
 
 func TestThereAndBack(t *testing.T) {
 	r := newRig(t, site)
 	e := r.ends(r.start(south), recovery.Completed, "ss")
 	must.Equal(t, strings.Join(r.told, ", "), "check-db, reach-pool, drain-pool begin, resume-pool end, verify-db, rejoin-db, backup-db")
-	if ttl, db, app := e.Step("lower-ttl-db"), e.Step("resume-pool"), e.Step("switchover-app"); ttl.Ended.Sub(ttl.Began) < 55*time.Second || app.Request < e.Step("switchover-db").Request || app.Began < db.Ended {
+	if ttl, db, app := e.Step("lower-ttl-db"), e.Step("resume-pool"), e.Step("switchover-app"); ttl.Ended.Sub(ttl.Started) < 55*time.Second || app.Request < e.Step("switchover-db").Request || app.Started < db.Ended {
 		t.Errorf("old answers have not expired, or app has moved before db served: %+v %+v %+v", ttl, db, app)
 	}
 	r.refused(south, "switchover.target", "no switchover is needed")
-	r.ends(r.start(recovery.Wish{BackOf: e.ID}), recovery.Completed, "nn")
+	r.ends(r.start(recovery.StartRequest{FailbackOf: e.ID}), recovery.Completed, "nn")
 	must.Equal(t, r.State().Cluster("db").Epoch, 3)
 	must.Equal(t, len(r.State().OpenExecutions()), 0, "a move of an execution is followed by no other")
 }
@@ -44,15 +44,15 @@ func TestEndsAtEveryMoment(t *testing.T) {
 			r.Restarts = false
 			id := r.start(south)
 			for range turns {
-				r.At(r.Now().Add(20 * time.Second * time.Duration(min(len(r.State().Execution(id).Outstanding(recovery.StepDNS, recovery.DNSLower)), 1-min(len(r.told)/3, 1)))))
+				r.At(r.Now().Add(20 * time.Second * time.Duration(min(len(r.State().Execution(id).StepsToUndo(recovery.StepDNS, recovery.DNSLowerTTL)), 1-min(len(r.told)/3, 1)))))
 				r.turn()
 			}
-			open = r.State().Execution(id).Open() && !r.State().Execution(id).Aftercare()
+			open = r.State().Execution(id).IsOpen() && !r.State().Execution(id).IsFinalizing()
 			cut(r, id)
 			e := r.run(id, time.Hour)
 			holders := r.State().Cluster("app").Primary + r.State().Cluster("db").Primary
-			if r.ends(id, e.State, holders); e.Open() || holders == "sn" || open && name == "rollback" && holders != "nn" || r.State().Cluster("db").Epoch > 3 {
-				t.Errorf("%s after %d turns: %s at %s: %s", name, turns, e.State, holders, e.Why)
+			if r.ends(id, e.State, holders); e.IsOpen() || holders == "sn" || open && name == "rollback" && holders != "nn" || r.State().Cluster("db").Epoch > 3 {
+				t.Errorf("%s after %d turns: %s at %s: %s", name, turns, e.State, holders, e.Reason)
 			}
 		}
 	}
@@ -71,41 +71,41 @@ func TestFailures(t *testing.T) {
 	} {
 		r := newRig(t, plan(c.onFailure))
 		r.fails = c.fails
-		must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), c.state, c.holders).WayOut.String(), c.way)
+		must.Contain(t, r.ends(r.start(recovery.StartRequest{Plan: "p"}), c.state, c.holders).NextStep.String(), c.way)
 		must.Contain(t, r.told[len(r.told)-1], " end")
 	}
 	r := newRig(t, plan("stop"))
 	r.deaf = true
-	e := r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn")
-	must.Contain(t, fmt.Sprint(e.Why, e.WayOut), "timed out after 2m0s", "the switchover of db may still complete")
+	e := r.ends(r.start(recovery.StartRequest{Plan: "p"}), recovery.Stopped, "nn")
+	must.Contain(t, fmt.Sprint(e.Reason, e.NextStep), "timed out after 2m0s", "the switchover of db may still complete")
 }
 
 func TestDeadManTimer(t *testing.T) {
 	r := newRig(t, `plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: rest, kind: wait, duration: 1h}]}]`)
-	e, _ := r.view().Compose(recovery.Wish{Plan: "p", Who: anna})
-	must.Contain(t, r.ends(r.Do(recovery.StartCmd{Execution: *e, Within: time.Minute}).ID, recovery.RolledBack, "nn").Why.String(), "execution timer")
+	e, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "p", Who: anna})
+	must.Contain(t, r.ends(r.Do(recovery.StartCommand{Execution: *e, Timeout: time.Minute}).ID, recovery.RolledBack, "nn").Reason.String(), "execution timer")
 }
 
 func TestFailoverPowersTheHolderOff(t *testing.T) {
 	r := newRig(t, "")
-	id := r.start(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover})
+	id := r.start(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover})
 	e := r.run(id, time.Minute)
-	progress, _ := r.view().Progress(e, e.Step("standby-db"))
+	progress, _ := r.view().StepProgress(e, e.Step("standby-db"))
 	must.Contain(t, progress.Text, "witnessctl fence on db-n")
 	must.Equal(t, strings.Join(r.told, ", "), "check-db, follow-pool end, verify-db, rejoin-db, backup-db")
 	r.Refused(recovery.Abort{Execution: id, Rollback: true}, "execution failback")
-	r.refused(recovery.Wish{BackOf: id}, "switchover.target", "cannot promote n") // and not because this one is still open
-	must.Contain(t, r.ends(id, recovery.Completed, "ns").Why.String(), "n has not rejoined as a replica")
+	r.refused(recovery.StartRequest{FailbackOf: id}, "switchover.target", "cannot promote n") // and not because this one is still open
+	must.Contain(t, r.ends(id, recovery.Completed, "ns").Reason.String(), "n has not rejoined as a replica")
 }
 
 func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
 	for _, rollback := range []bool{false, true} {
 		r := newRig(t, "")
-		id := r.start(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover})
+		id := r.start(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover})
 		for !r.State().Host("db-n").Fenced && r.State().Cluster("db").PendingFence == nil && r.turn() {
 		}
 		r.Must(recovery.Abort{Execution: id, Rollback: rollback, By: "bob", Reason: "no"})
-		must.Contain(t, r.ends(id, textutil.Either(rollback, recovery.Stopped, recovery.Aborted), "ns").WayOut.String(), "witnessctl fence on db-n")
+		must.Contain(t, r.ends(id, textutil.Either(rollback, recovery.Stopped, recovery.Aborted), "ns").NextStep.String(), "witnessctl fence on db-n")
 		for r.turn() {
 		}
 		must.Contain(t, strings.Join(r.told, ", "), "follow-pool end", "backup-db")
@@ -115,13 +115,13 @@ func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
 func TestALostPoolerStopsNoFailover(t *testing.T) {
 	r := newRig(t, site)
 	r.fails, r.Restarts = "follow-pool", false
-	r.ends(r.start(recovery.Wish{Plan: "site", To: "south", Mode: recovery.ModeFailover}), recovery.Completed, "ss")
+	r.ends(r.start(recovery.StartRequest{Plan: "site", To: "south", Mode: recovery.ModeFailover}), recovery.Completed, "ss")
 }
 
 func TestTheWayOutMovesOnlyTheRest(t *testing.T) {
 	r := newRig(t, site)
 	r.fails = "resume-pool"
-	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut.String(), "fix the cause and run `witnessctl plan run app --to s ")
+	must.Contain(t, r.ends(r.start(recovery.StartRequest{Plan: "site"}), recovery.Stopped, "ns").NextStep.String(), "fix the cause and run `witnessctl plan run app --to s ")
 }
 
 func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
@@ -131,17 +131,17 @@ func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
 	}
 	open := r.State().OpenExecutions()
 	must.Equal(t, len(open), 1)
-	must.Equal(t, open[0].Aims[0].From+" "+strings.Join(r.told, ", "), "n follow-pool end, verify-db, rejoin-db, backup-db")
-	r.Refused(recovery.StartCmd{Execution: *open[0]}, "have already been started")
+	must.Equal(t, open[0].Targets[0].From+" "+strings.Join(r.told, ", "), "n follow-pool end, verify-db, rejoin-db, backup-db")
+	r.Refused(recovery.StartCommand{Execution: *open[0]}, "have already been started")
 }
 
 func TestStartLooksAgain(t *testing.T) {
 	r := newRig(t, site)
-	e, _ := r.view().Compose(recovery.Wish{Plan: "db", Who: anna, Key: "k"})
-	other, _ := r.view().Compose(recovery.Wish{Plan: "site", Who: anna})
-	id := r.Do(recovery.StartCmd{Execution: *e}).ID
-	must.Equal(t, r.Do(recovery.StartCmd{Execution: *e}).ID, id)
-	r.RefusedAs(entry.CodeRefused, "execution.busy", recovery.StartCmd{Execution: *other})
+	e, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "db", Who: anna, IdempotencyKey: "k"})
+	other, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "site", Who: anna})
+	id := r.Do(recovery.StartCommand{Execution: *e}).ID
+	must.Equal(t, r.Do(recovery.StartCommand{Execution: *e}).ID, id)
+	r.RefusedAs(entry.CodeRefused, "execution.busy", recovery.StartCommand{Execution: *other})
 	r.deaf = true
 	r.run(id, time.Minute)
 	without := config(t, site)
@@ -149,13 +149,13 @@ func TestStartLooksAgain(t *testing.T) {
 	r.RefusedAs(entry.CodeRefused, "config.draining", witness.Configure{Config: without})
 	r.deaf = false
 	r.ends(id, recovery.Completed, "ns")
-	r.Refused(recovery.StartCmd{Execution: *other}, "not started, because the primary of")
+	r.Refused(recovery.StartCommand{Execution: *other}, "not started, because the primary of")
 }
 
 func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
 	r := newRig(t, "")
 	r.deaf = true
-	id := r.start(recovery.Wish{Plan: "db"})
+	id := r.start(recovery.StartRequest{Plan: "db"})
 	r.run(id, time.Minute)
 	r.Must(r.Restore("w1"))
 	must.Equal(t, r.run(id, time.Minute).State, recovery.Stopped)
@@ -171,7 +171,7 @@ func TestPoolersStandBeforeBalancers(t *testing.T) {
 		var order []string
 		var before *recovery.Step
 		for _, s := range e.Steps {
-			if s.Kind == recovery.StepDrain && s.Begun {
+			if s.Kind == recovery.StepDrain && s.Dispatched {
 				if order = append(order, s.Action+" "+s.Endpoint); before != nil && before.Action == s.Action && !slices.Equal(s.Needs, []string{before.ID}) {
 					t.Errorf("%s needs %v", s.ID, s.Needs)
 				}

@@ -9,32 +9,32 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// Figures are what an execution cost, in nanoseconds. Of several moves they have the worst, and the sum of what was lost.
-type Figures struct {
-	Machine time.Duration `json:"automatic_time,omitempty"` // all of its time but People
-	People  time.Duration `json:"manual_time,omitempty"`    // in which a gate was waiting, or it was paused and no step ran
+// Metrics are what an execution cost, in nanoseconds. Of several moves they have the worst, and the sum of what was lost.
+type Metrics struct {
+	AutomaticTime time.Duration `json:"automatic_time,omitempty"` // all of its time but People
+	ManualTime    time.Duration `json:"manual_time,omitempty"`    // in which a gate was waiting, or it was paused and no step ran
 
-	Measured     bool          `json:"measured,omitempty"` // a client has seen a move; else the rest says nothing
-	RecoveryTime time.Duration `json:"recovery_time,omitempty"`
-	Counted      bool          `json:"loss_measured,omitempty"` // and has written at each, so that the loss is known; or some loss was seen
-	LostTime     time.Duration `json:"lost_time,omitempty"`
-	Lost         int64         `json:"lost_transactions,omitempty"` // transactions
+	Measured         bool          `json:"measured,omitempty"` // a client has seen a move; else the rest says nothing
+	RecoveryTime     time.Duration `json:"recovery_time,omitempty"`
+	LossMeasured     bool          `json:"loss_measured,omitempty"` // and has written at each, so that the loss is known; or some loss was seen
+	LostTime         time.Duration `json:"lost_time,omitempty"`
+	LostTransactions int64         `json:"lost_transactions,omitempty"` // transactions
 }
 
-// Figures returns those of an execution that has ended, and a sentence for each objective that it missed. Results of drills
+// Metrics returns those of an execution that has ended, and a sentence for each objective that it missed. Results of drills
 // are made of both, so they are part of the state.
-func (e *Execution) Figures() (f Figures, missed []message.Message) {
+func (e *Execution) Metrics() (f Metrics, missed []message.Message) {
 	blind := false // at some move
 	hasCaveat := false
 	var waits [][2]entry.Time
 	for _, p := range e.Pauses {
 		waits = append(waits, [2]entry.Time{e.still(&p), p.Ended})
 	}
-	for _, s := range slices.SortedStableFunc(slices.Values(e.Steps), func(a, b *Step) int { return cmp.Compare(a.Began, b.Began) }) {
-		if s.Kind == StepApprove && s.Begun {
-			waits = append(waits, [2]entry.Time{s.Began, s.Ended})
+	for _, s := range slices.SortedStableFunc(slices.Values(e.Steps), func(a, b *Step) int { return cmp.Compare(a.Started, b.Started) }) {
+		if s.Kind == StepApprove && s.Dispatched {
+			waits = append(waits, [2]entry.Time{s.Started, s.Ended})
 		}
-		m, aim := s.Outcome.Measured, e.Aim(s.Cluster)
+		m, aim := s.Outcome.Measurement, e.Target(s.Cluster)
 		if m == nil || aim == nil {
 			continue
 		}
@@ -48,7 +48,7 @@ func (e *Execution) Figures() (f Figures, missed []message.Message) {
 		}
 		blind = blind || m.Loss == nil
 		if l := m.Loss; l != nil {
-			f.Counted, f.Lost, f.LostTime = true, f.Lost+l.Transactions, max(f.LostTime, l.Time)
+			f.LossMeasured, f.LostTransactions, f.LostTime = true, f.LostTransactions+l.Transactions, max(f.LostTime, l.Time)
 			if aim.RPO != nil && l.Exceeds(*aim.RPO) {
 				missed = append(missed, message.New("drill.rpo-missed",
 					"cluster", s.Cluster, "loss_seconds", l.Time.Round(time.Millisecond), "rpo_seconds", *aim.RPO))
@@ -56,26 +56,26 @@ func (e *Execution) Figures() (f Figures, missed []message.Message) {
 		}
 	}
 	slices.SortFunc(waits, func(a, b [2]entry.Time) int { return cmp.Compare(a[0], b[0]) })
-	counted := e.Began // waits side by side count once
+	counted := e.Started // waits side by side count once
 	for _, w := range waits {
 		if w[1] > counted {
-			f.People, counted = f.People+w[1].Sub(max(w[0], counted)), w[1]
+			f.ManualTime, counted = f.ManualTime+w[1].Sub(max(w[0], counted)), w[1]
 		}
 	}
 	if hasCaveat { // A lower bound would improve the trend.
 		f.Measured = false
 		f.RecoveryTime = 0
 	}
-	f.Counted = f.Counted && (!blind || f.Lost > 0)
-	f.Machine = e.Ended.Sub(e.Began) - f.People
+	f.LossMeasured = f.LossMeasured && (!blind || f.LostTransactions > 0)
+	f.AutomaticTime = e.Ended.Sub(e.Started) - f.ManualTime
 	return f, missed
 }
 
-// Unmeasured returns one sentence for each cluster that has moved without a measurement from which
+// UnmeasuredReasons returns one sentence for each cluster that has moved without a measurement from which
 // its objectives can be judged.
-func (e *Execution) Unmeasured() (reasons []message.Message) {
-	for _, aim := range e.Aims {
-		hasMoved := e.Mode == ModeAfter || e.HasMoved(aim.Cluster)
+func (e *Execution) UnmeasuredReasons() (reasons []message.Message) {
+	for _, aim := range e.Targets {
+		hasMoved := e.Mode == ModeAfterFailover || e.HasChangedPrimary(aim.Cluster)
 		if reason := e.unmeasured(aim); hasMoved && reason != message.None {
 			reasons = append(reasons, reason)
 		}
@@ -83,17 +83,17 @@ func (e *Execution) Unmeasured() (reasons []message.Message) {
 	return reasons
 }
 
-// HasMoved reports whether a step has given a cluster another primary.
-func (e *Execution) HasMoved(cluster string) bool {
+// HasChangedPrimary reports whether a step has given a cluster another primary.
+func (e *Execution) HasChangedPrimary(cluster string) bool {
 	return slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Cluster == cluster && s.hasMoved() })
 }
 
-func (s *Step) hasMoved() bool { return s.Moves() && s.State == Done && s.From != s.Target }
+func (s *Step) hasMoved() bool { return s.ChangesPrimary() && s.State == Done && s.From != s.Target }
 
-func (e *Execution) unmeasured(aim Aim) message.Message {
+func (e *Execution) unmeasured(aim ClusterTarget) message.Message {
 	isMeasured := false
 	for _, s := range e.Steps {
-		m := s.Outcome.Measured
+		m := s.Outcome.Measurement
 		if m == nil || s.Cluster != aim.Cluster {
 			continue
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
-// Frozen returns a refusal for each freeze that holds a cluster at a time.
-func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
+// FreezeFindings returns a refusal for each freeze that holds a cluster at a time.
+func (d Specs) FreezeFindings(name string, now time.Time) (out []health.Finding) {
 	for _, f := range d.Freezes {
 		for _, text := range f.During {
 			if w, err := calendar.Parse(text); err == nil && w.Contains(now) && (len(f.Clusters) == 0 || slices.Contains(f.Clusters, name)) {
@@ -43,42 +43,42 @@ func refusals(all []health.Finding) []health.Finding {
 
 func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
 	site, met, figures := r.Site, 0, []string{}
-	if spec := w.Book.config.Cluster(s.Cluster); site == "" && spec != nil {
-		site = w.Book.Locate(spec, target).Site
+	if spec := w.State.config.Cluster(s.Cluster); site == "" && spec != nil {
+		site = w.State.LocateMember(spec, target).Site
 	}
 	for _, name := range r.about() {
-		ok, figure := w.meets(r, w.Book.clusters.Cluster(name), site, textutil.Either(name == s.Cluster, target, ""))
+		ok, figure := w.meets(r, w.State.clusters.Cluster(name), site, textutil.Either(name == s.Cluster, target, ""))
 		met, figures = met+textutil.Either(ok, 1, 0), append(figures, name+" "+figure)
 	}
 	want := cmp.Or(r.AtLeast, len(r.about()))
 	what := map[string]string{
-		IsProtected: "be protected", IsAtSite: "have the primary at " + site, HasStandby: "have a replica",
-		IsSynchronous: "have a synchronous standby",
-		HasLowLag:     "have a replication lag of at most " + lagText(r.LagBytes, time.Duration(r.Lag), r.LagBytes > 0, r.Lag > 0),
-	}[r.Always+r.First]
+		ConditionProtected: "be protected", ConditionAtSite: "have the primary at " + site, ConditionHasReplica: "have a replica",
+		ConditionSynchronous: "have a synchronous standby",
+		ConditionLowLag:      "have a replication lag of at most " + lagText(r.MaxLagBytes, time.Duration(r.MaxLagTime), r.MaxLagBytes > 0, r.MaxLagTime > 0),
+	}[r.Invariant+r.Precondition]
 	return health.Finding{
 		Rule: "rule." + r.Name, Verdict: health.VerdictOf(met >= want), Inputs: fmt.Sprintf("met=%d at_least=%d", met, want),
 		Text: fmt.Sprintf("rule %s requires %d of %s to %s %s step %s. Clusters that meet this requirement: %d. Currently, %s", r.Name, want, textutil.Count(len(figures), "cluster"), what,
-			textutil.Either(r.First != "", "before", "after"), s.ID, met, textutil.Some(figures, 5)),
+			textutil.Either(r.Precondition != "", "before", "after"), s.ID, met, textutil.Some(figures, 5)),
 	}
 }
 
 // meets says whether one cluster meets a condition, and the figure. successor is who is to take over, if that is known.
 func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (bool, string) {
-	is, holder := r.Always+r.First, w.holder(c)
-	if is != IsAtSite {
+	is, holder := r.Invariant+r.Precondition, w.holder(c)
+	if is != ConditionAtSite {
 		holder = cmp.Or(w.movingTo(c), holder)
 	}
-	if is == IsAtSite {
+	if is == ConditionAtSite {
 		return w.isAtSite(c, site)
 	}
-	var standbys []Standby
+	var standbys []StandbyLag
 	for _, m := range c.Spec.Members {
-		switch s := w.Standby(c, m.Name); {
+		switch s := w.StandbyLag(c, m.Name); {
 		case m.Name == holder || w.off[m.Host]:
-		case m.Name == w.Book.holder(w.e, c): // it will have handed over, and cannot be measured yet
-			standbys = append(standbys, Standby{Member: m.Name, Timed: true, Sync: w.Standby(c, holder).Sync})
-		case s.Unfit == "" && (r.First == "" || successor == "" || m.Name == successor || is == HasStandby || is == IsProtected):
+		case m.Name == w.State.holder(w.e, c): // it will have handed over, and cannot be measured yet
+			standbys = append(standbys, StandbyLag{Member: m.Name, Measured: true, Sync: w.StandbyLag(c, holder).Sync})
+		case s.IneligibleReason == "" && (r.Precondition == "" || successor == "" || m.Name == successor || is == ConditionHasReplica || is == ConditionProtected):
 			standbys = append(standbys, s)
 		}
 	}
@@ -89,17 +89,17 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 		return false, "has no available replica"
 	}
 	switch is {
-	case IsProtected:
+	case ConditionProtected:
 		h := w.clusters().Health(c.Name)
-		return h.Status.OK() || h.Status == health.Switchover && r.Always != "", "is " + string(h.Status)
-	case HasStandby:
+		return h.Status.OK() || h.Status == health.Switchover && r.Invariant != "", "is " + string(h.Status)
+	case ConditionHasReplica:
 		return true, "has " + textutil.Count(len(standbys), "replica")
 	}
 	var figures []string
 	for _, s := range standbys {
 		ok := s.Sync
-		if is == HasLowLag {
-			ok = (r.LagBytes == 0 || s.LagBytes <= r.LagBytes) && (r.Lag == 0 || s.Timed && s.Lag <= time.Duration(r.Lag))
+		if is == ConditionLowLag {
+			ok = (r.MaxLagBytes == 0 || s.LagBytes <= r.MaxLagBytes) && (r.MaxLagTime == 0 || s.Measured && s.Lag <= time.Duration(r.MaxLagTime))
 		}
 		if figures = append(figures, s.String()); ok {
 			return true, "has " + s.String()
@@ -109,14 +109,14 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 }
 
 // String names the member, and says how far behind it is.
-func (s Standby) String() string { return s.Member + " (" + s.Behind() + ")" }
+func (s StandbyLag) String() string { return s.Member + " (" + s.DescribeLag() + ")" }
 
-// Behind says what a promotion of the member would lose.
-func (s Standby) Behind() string {
+// DescribeLag says what a promotion of the member would lose.
+func (s StandbyLag) DescribeLag() string {
 	switch {
-	case s.Unfit != "":
-		return "not eligible for promotion: " + s.Unfit
-	case !s.Timed:
+	case s.IneligibleReason != "":
+		return "not eligible for promotion: " + s.IneligibleReason
+	case !s.Measured:
 		return fmt.Sprintf("%s behind at its last report; the time lag and sync state are unknown without a working postgres endpoint", textutil.Count(s.LagBytes, "byte"))
 	}
 	return fmt.Sprintf("%s, %s behind", textutil.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))

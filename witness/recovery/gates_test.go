@@ -18,23 +18,23 @@ func gated(gate string) string {
 
 func TestApprovalTakesOtherPeople(t *testing.T) {
 	r := newRig(t, gated("approvers: [approver], required_approvals: 2"))
-	id := r.start(recovery.Wish{Plan: "p"})
+	id := r.start(recovery.StartRequest{Plan: "p"})
 	r.run(id, time.Minute)
 	r.Refused(r.answer(id, "gate", "anna", "admin"), "a different user must approve")
 	r.Refused(recovery.EndStep{Execution: id, Step: "gate", Outcome: recovery.Outcome{OK: true}}, "only by a user's approval")
-	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed")
+	r.Refused(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed")
 	r.Must(r.answer(id, "gate", "bob", "approver"))
 	r.Refused(r.answer(id, "gate", "bob", "approver"), "has already approved")
 	must.Equal(t, r.run(id, time.Minute).Step("move").State, recovery.Pending)
 	r.Must(r.answer(id, "gate", "cara", "approver"))
 	r.ends(id, recovery.Completed, "ns")
-	must.Contain(t, r.ends(r.start(recovery.Wish{BackOf: id}), recovery.Stopped, "ns").Why.String(), "0 of 2 required approvals")
-	must.Equal(t, len(r.State().Strangers(config(t, gated("approvers: [bob, bbo, admin, 'oidc:eve']")).Plans)), 1)
+	must.Contain(t, r.ends(r.start(recovery.StartRequest{FailbackOf: id}), recovery.Stopped, "ns").Reason.String(), "0 of 2 required approvals")
+	must.Equal(t, len(r.State().UnknownApprovers(config(t, gated("approvers: [bob, bbo, admin, 'oidc:eve']")).Plans)), 1)
 }
 
 func TestTheNextInLine(t *testing.T) {
 	r := newRig(t, gated("approvers: [bob, cara], escalate_after: 5m"))
-	id := r.start(recovery.Wish{Plan: "p"})
+	id := r.start(recovery.StartRequest{Plan: "p"})
 	r.Restarts = false
 	r.run(id, 4*time.Minute)
 	r.RefusedAs(entry.CodeRefused, "approval.approver", r.answer(id, "gate", "cara", "approver"))
@@ -46,20 +46,20 @@ func TestTheNextInLine(t *testing.T) {
 
 func TestAGateNeverOpensByItself(t *testing.T) {
 	r := newRig(t, gated("timeout: 1m"))
-	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn").Why.String(), "timed out after 1m")
-	id := r.start(recovery.Wish{Plan: "p"})
+	must.Contain(t, r.ends(r.start(recovery.StartRequest{Plan: "p"}), recovery.Stopped, "nn").Reason.String(), "timed out after 1m")
+	id := r.start(recovery.StartRequest{Plan: "p"})
 	r.turn()
 	deny := r.answer(id, "gate", "bob")
 	deny.Approval.Deny = true
 	r.Must(deny)
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "denied by bob")
-	newRig(t, gated("approvers: [anna]")).refused(recovery.Wish{Plan: "p"}, "approval.no-approver", "other than the requester")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Reason.String(), "denied by bob")
+	newRig(t, gated("approvers: [anna]")).refused(recovery.StartRequest{Plan: "p"}, "approval.no-approver", "other than the requester")
 }
 
 func TestFreeze(t *testing.T) {
 	const freeze = `freezes: [{name: holidays, during: ["2000-01-01..2027-01-05"], clusters: [db], reason: nobody is there}]`
 	r := newRig(t, freeze)
-	r.refused(recovery.Wish{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC. ", "Reason for the freeze: nobody is there")
+	r.refused(recovery.StartRequest{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC. ", "Reason for the freeze: nobody is there")
 	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
 	r.Must(entry.Noop{})
 	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
@@ -67,23 +67,23 @@ func TestFreeze(t *testing.T) {
 	must.Equal(t, verdict.DecisiveRule, "freeze.holidays")
 	direct.Override = []string{"freeze.holidays"}
 	r.Refused(cluster.RequestCmd{Request: direct}, "cannot override")
-	id := r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
+	id := r.start(recovery.StartRequest{Plan: "db", Override: []string{"freeze.holidays"}})
 	r.Says("rule-overridden", `overridden by anna, who gave the reason "practice"`)
 	r.ends(id, recovery.Completed, "ns")
 
 	cfg := r.Config()
 	cfg.Clusters[1].Approval = cluster.ApprovalOverrides
 	r.Must(witness.Configure{Config: cfg})
-	id = r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
+	id = r.start(recovery.StartRequest{Plan: "db", Override: []string{"freeze.holidays"}})
 	must.Equal(t, r.run(id, time.Minute).Step("check-db").State, recovery.Pending, "an override waits for the second person")
 }
 
 func TestAFreezeThatBeginsAtAGateHolds(t *testing.T) {
 	r := newRig(t, gated("required_approvals: 1"))
-	id := r.start(recovery.Wish{Plan: "p"})
+	id := r.start(recovery.StartRequest{Plan: "p"})
 	r.turn()
 	r.Must(witness.Configure{Config: config(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)}, r.answer(id, "gate", "bob"))
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "freeze f")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Reason.String(), "freeze f")
 }
 
 func TestRules(t *testing.T) {
@@ -92,18 +92,18 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
   - {name: spare, clusters: [db], invariant: has-replica}`)
-	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "unknown without a working postgres endpoint")
-	r.standbys = []recovery.Standby{{Member: "s", Timed: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
-	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
+	r.refused(recovery.StartRequest{Plan: "db"}, "rule.close", "unknown without a working postgres endpoint")
+	r.standbys = []recovery.StandbyLag{{Member: "s", Measured: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
+	r.refused(recovery.StartRequest{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0
-	r.refused(recovery.Wish{Plan: "app"}, "rule.db-first", "at south before step switchover-app", "db has its primary at north")
+	r.refused(recovery.StartRequest{Plan: "app"}, "rule.db-first", "at south before step switchover-app", "db has its primary at north")
 	r.refused(south, "rule.one-stays", "requires 1 of 2 clusters to have the primary at north after step switchover-app. Clusters that meet this requirement: 0")
-	r.refused(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare", "db has no available replica")
+	r.refused(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare", "db has no available replica")
 
-	id := r.start(recovery.Wish{Plan: "db"})
+	id := r.start(recovery.StartRequest{Plan: "db"})
 	r.run(id, time.Second)
 	r.standbys[0].Lag = time.Minute // while the old TTL runs out
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "step drain-pool failed: rule close")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Reason.String(), "step drain-pool failed: rule close")
 }
 
 func TestEveryFaultAtOnce(t *testing.T) {
@@ -137,7 +137,7 @@ freezes: [{name: f, during: [soon]}]`),
 // Writing a plan starts from the generated one.
 func TestGeneratedPlanCanBeDeclared(t *testing.T) {
 	cfg := config(t, site)
-	cfg.Plans[0] = *recovery.PlanNamed(&cfg, "site")
+	cfg.Plans[0] = *recovery.ResolvePlan(&cfg, "site")
 	must.Equal(t, len(cfg.Validate(nil)), 0, cfg.Validate(nil))
 }
 
@@ -149,12 +149,12 @@ func TestDryRunOutlastsTheRaceOfStandbys(t *testing.T) {
 	cfg.Hosts, cfg.Clusters[1].Members = append(cfg.Hosts, third), append(cfg.Clusters[1].Members, cluster.MemberSpec{Name: "t", Host: "db-t"})
 	r.Must(witness.Configure{Config: cfg}, memlog.Write("/service/db/members/t", `{"role":"replica","state":"running"}`, 0))
 	compose := func(to, late string) *recovery.Execution {
-		r.standbys = []recovery.Standby{{Member: late, Timed: true, LagBytes: 64}}
-		e, _ := r.view().Compose(recovery.Wish{Plan: "db", To: to, Who: anna})
+		r.standbys = []recovery.StandbyLag{{Member: late, Measured: true, LagBytes: 64}}
+		e, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "db", To: to, Who: anna})
 		return e
 	}
 	shown, started := compose("south", "s"), compose("south", "t")
-	must.Equal(t, shown.Aims[0].To+started.Aims[0].To, "ts")
+	must.Equal(t, shown.Targets[0].To+started.Targets[0].To, "ts")
 	must.Equal(t, started.Hash, shown.Hash)
 	must.Equal(t, compose("s", "t").Hash == shown.Hash, false, "another wish")
 }

@@ -14,11 +14,11 @@ func (p *PlanSpec) steps(cfg Config) []StepSpec {
 	if len(p.Steps) > 0 {
 		return p.Steps
 	}
-	return Generate(cfg, p.Clusters)
+	return GenerateSteps(cfg, p.Clusters)
 }
 
-// PlanNamed returns a declared plan or that of a cluster, with its steps; nil if there is none.
-func PlanNamed(cfg Config, name string) *PlanSpec {
+// ResolvePlan returns a declared plan or that of a cluster, with its steps; nil if there is none.
+func ResolvePlan(cfg Config, name string) *PlanSpec {
 	p := cfg.RecoveryConfig().Plan(name)
 	if p == nil && cfg.Cluster(name) == nil {
 		return nil
@@ -58,13 +58,13 @@ func (w *writer) each(s StepSpec) (out []StepSpec) {
 	return out
 }
 
-// Generate returns the plan that moves some clusters: nothing moves before all are checked, a cluster moves when those that it
+// GenerateSteps returns the plan that moves some clusters: nothing moves before all are checked, a cluster moves when those that it
 // depends on serve again, and all else happens side by side. Those that are not declared are left out.
-func Generate(cfg Config, clusters []string) []StepSpec {
+func GenerateSteps(cfg Config, clusters []string) []StepSpec {
 	clusters = slices.DeleteFunc(slices.Clone(clusters), func(name string) bool { return cfg.Cluster(name) == nil })
 	// Whoever depends on another has all of its dependencies, and that one too.
 	slices.SortStableFunc(clusters, func(a, b string) int { return len(dependencies(cfg, a)) - len(dependencies(cfg, b)) })
-	w := &writer{config: cfg, last: []string{Start}}
+	w := &writer{config: cfg, last: []string{NeedsStart}}
 	var checks, lower []StepSpec
 	for _, name := range clusters {
 		checks = append(checks, StepSpec{ID: "check", Kind: StepCheck, Cluster: name})
@@ -73,7 +73,7 @@ func Generate(cfg Config, clusters []string) []StepSpec {
 			checks = append(checks, StepSpec{ID: "agent", Kind: StepCheck, Cluster: name, Checks: []string{CheckAgent}, When: planned})
 		}
 		if cfg.TTLDifference(cfg.Cluster(name)) > 0 {
-			lower = append(lower, StepSpec{ID: "lower-ttl", Kind: StepDNS, Cluster: name, Action: DNSLower, When: planned})
+			lower = append(lower, StepSpec{ID: "lower-ttl", Kind: StepDNS, Cluster: name, Action: DNSLowerTTL, When: planned})
 		}
 	}
 	w.then(checks...)
@@ -110,7 +110,7 @@ func (w *writer) follow(name string) {
 	}
 	// Nothing is paused after a failover, so these steps run in parallel. An endpoint that was lost
 	// with its site must neither delay the others nor stop the plan.
-	follow := StepSpec{ID: "follow", Kind: StepDrain, Cluster: name, Action: DrainEnd, When: unplanned, OnFailure: FailContinue}
+	follow := StepSpec{ID: "follow", Kind: StepDrain, Cluster: name, Action: DrainEnd, When: unplanned, OnFailure: OnFailureContinue}
 	w.then(w.each(follow)...)
 }
 
@@ -136,25 +136,25 @@ func (w *writer) afterwards(spec *cluster.ClusterSpec, checks ...string) {
 		checks = []string{CheckLoss}
 	}
 	if len(d.EndpointsOf(name, clientDrivers...)) > 0 { // bad news must not keep the backup from being taken
-		w.then(StepSpec{ID: "verify", Kind: StepVerify, Cluster: name, Checks: checks, OnFailure: FailContinue})
+		w.then(StepSpec{ID: "verify", Kind: StepVerify, Cluster: name, Checks: checks, OnFailure: OnFailureContinue})
 	}
 	if w.config.TTLDifference(spec) > 0 {
-		w.then(StepSpec{ID: "restore-ttl", Kind: StepDNS, Cluster: name, Action: DNSRestore, When: planned})
+		w.then(StepSpec{ID: "restore-ttl", Kind: StepDNS, Cluster: name, Action: DNSRestoreTTL, When: planned})
 	}
 	long := entry.Duration(time.Hour)
-	last := []StepSpec{{ID: "standby", Kind: StepWait, Cluster: name, Until: UntilRejoined, Timeout: long, OnFailure: FailContinue}}
+	last := []StepSpec{{ID: "standby", Kind: StepWait, Cluster: name, Until: UntilRejoined, Timeout: long, OnFailure: OnFailureContinue}}
 	if sql {
-		last = append(last, StepSpec{ID: "rejoin", Kind: StepVerify, Cluster: name, Checks: []string{CheckRejoin}, Timeout: long, OnFailure: FailContinue})
+		last = append(last, StepSpec{ID: "rejoin", Kind: StepVerify, Cluster: name, Checks: []string{CheckRejoin}, Timeout: long, OnFailure: OnFailureContinue})
 	}
 	for _, e := range d.EndpointsOf(name, DriverBackup) {
-		last = append(last, StepSpec{ID: "backup", Kind: StepHook, Cluster: name, Command: CommandBackup, Host: e.Settings["host"], Timeout: 12 * long, OnFailure: FailContinue})
+		last = append(last, StepSpec{ID: "backup", Kind: StepHook, Cluster: name, Command: CommandBackup, Host: e.Settings["host"], Timeout: 12 * long, OnFailure: OnFailureContinue})
 	}
 	w.then(last...)
 }
 
 // aftermath returns the steps that follow a move which no execution has made.
 func aftermath(cfg Config, spec *cluster.ClusterSpec) []StepSpec {
-	w := &writer{config: cfg, last: []string{Start}}
+	w := &writer{config: cfg, last: []string{NeedsStart}}
 	w.follow(spec.Name)
 	w.afterwards(spec, CheckLoss, CheckTimeline)
 	return w.steps

@@ -25,7 +25,7 @@ var kinds = []kind{
 	{StepFailover, 5 * time.Minute, []string{"cluster", "to"}, nil, nil},
 	{StepFence, 5 * time.Minute, []string{"host", "action"}, nil, []string{FenceOff, FenceOn}},
 	{StepHook, 5 * time.Minute, []string{"cluster", "host", "endpoint", "command", "message"}, []string{DriverWebhook}, nil},
-	{StepDNS, time.Minute, []string{"cluster", "action"}, nil, []string{DNSLower, DNSRestore}},
+	{StepDNS, time.Minute, []string{"cluster", "action"}, nil, []string{DNSLowerTTL, DNSRestoreTTL}},
 	{StepWait, 2 * time.Minute, []string{"cluster", "duration", "until"}, nil, nil},
 	{StepVerify, 5 * time.Minute, []string{"cluster", "endpoint", "checks"}, clientDrivers, nil},
 	{StepNotify, 30 * time.Second, []string{"cluster", "endpoint", "message"}, []string{DriverWebhook}, nil},
@@ -38,21 +38,21 @@ func kindOf(name string) (kind, bool) {
 	return kind{}, false
 }
 
-// Limit returns the time limit of a step: its own, or that of its kind on top of what it is to wait.
-func (s *StepSpec) Limit() time.Duration {
+// EffectiveTimeout returns the time limit of a step: its own, or that of its kind on top of what it is to wait.
+func (s *StepSpec) EffectiveTimeout() time.Duration {
 	k, _ := kindOf(s.Kind)
-	return cmp.Or(time.Duration(s.Timeout), time.Duration(s.For)+k.timeout)
+	return cmp.Or(time.Duration(s.Timeout), time.Duration(s.Duration)+k.timeout)
 }
 
-// Moves says whether the step gives a cluster another holder.
-func (s *StepSpec) Moves() bool { return s.Kind == StepSwitchover || s.Kind == StepFailover }
+// ChangesPrimary says whether the step gives a cluster another holder.
+func (s *StepSpec) ChangesPrimary() bool { return s.Kind == StepSwitchover || s.Kind == StepFailover }
 
-// Disrupts says whether the step takes something from a cluster. Gates are for these, and once begun they are waited for.
-func (s *StepSpec) Disrupts() bool { return s.Moves() || s.is(StepFence, FenceOff) }
+// IsDisruptive says whether the step takes something from a cluster. Gates are for these, and once begun they are waited for.
+func (s *StepSpec) IsDisruptive() bool { return s.ChangesPrimary() || s.is(StepFence, FenceOff) }
 
 // aftercare says whether a step only makes a cluster whole again, which may take hours.
 func (s *StepSpec) aftercare() bool {
-	return s.OnFailure == FailContinue && (s.Until == UntilRejoined || s.Command == CommandBackup || slices.Equal(s.Checks, []string{CheckRejoin}))
+	return s.OnFailure == OnFailureContinue && (s.Until == UntilRejoined || s.Command == CommandBackup || slices.Equal(s.Checks, []string{CheckRejoin}))
 }
 
 func (s *StepSpec) needsCluster() bool {
@@ -66,14 +66,14 @@ func (s *StepSpec) asksAgent() bool {
 
 func (s *StepSpec) is(kind, action string) bool { return s.Kind == kind && s.Action == action }
 
-// TakenIn says whether the step is one of a mode.
-func (s *StepSpec) TakenIn(mode string) bool {
-	return len(s.When) == 0 || slices.Contains(s.When, mode) || slices.Contains(s.When, map[string]string{ModeDrill: ModePlanned, ModeAfter: ModeFailover}[mode])
+// RunsInMode says whether the step is one of a mode.
+func (s *StepSpec) RunsInMode(mode string) bool {
+	return len(s.When) == 0 || slices.Contains(s.When, mode) || slices.Contains(s.When, map[string]string{ModeDrill: ModePlanned, ModeAfterFailover: ModeFailover}[mode])
 }
 
 // written returns the steps of one mode with all defaults written out. Whoever needs a step that is left out needs what that needed.
 func written(steps []StepSpec, mode string) (out []StepSpec) {
-	instead := map[string][]string{Start: nil}
+	instead := map[string][]string{NeedsStart: nil}
 	for i, s := range steps {
 		if len(s.Needs) == 0 && i > 0 {
 			s.Needs = []string{steps[i-1].ID}
@@ -83,12 +83,12 @@ func written(steps []StepSpec, mode string) (out []StepSpec) {
 			needs = append(needs, instead[id]...)
 		}
 		slices.Sort(needs)
-		if s.Needs = slices.Compact(needs); !s.TakenIn(mode) {
+		if s.Needs = slices.Compact(needs); !s.RunsInMode(mode) {
 			instead[s.ID] = s.Needs
 			continue
 		}
 		instead[s.ID] = []string{s.ID}
-		s.When, s.Timeout, s.OnFailure = nil, entry.Duration(s.Limit()), cmp.Or(s.OnFailure, FailStop)
+		s.When, s.Timeout, s.OnFailure = nil, entry.Duration(s.EffectiveTimeout()), cmp.Or(s.OnFailure, OnFailureStop)
 		out = append(out, s)
 	}
 	return out

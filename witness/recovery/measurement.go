@@ -2,18 +2,18 @@ package recovery
 
 import "time"
 
-// Standby is how far one member is behind its primary, by signs that move on when the member stands still.
-type Standby struct {
-	Member   string        `json:"member"`
-	Unfit    string        `json:"ineligible_reason,omitempty"` // why it must not be promoted; it has no lag then
-	LagBytes uint64        `json:"lag_bytes"`
-	Lag      time.Duration `json:"lag"`                // the span of writes that it lacks, at most
-	Timed    bool          `json:"measured,omitempty"` // false: only the members' own reports are known, and Lag and Sync say nothing
-	Sync     bool          `json:"sync,omitempty"`     // no commit is confirmed before it has it
+// StandbyLag is how far one member is behind its primary, by signs that move on when the member stands still.
+type StandbyLag struct {
+	Member           string        `json:"member"`
+	IneligibleReason string        `json:"ineligible_reason,omitempty"` // why it must not be promoted; it has no lag then
+	LagBytes         uint64        `json:"lag_bytes"`
+	Lag              time.Duration `json:"lag"`                // the span of writes that it lacks, at most
+	Measured         bool          `json:"measured,omitempty"` // false: only the members' own reports are known, and Lag and Sync say nothing
+	Sync             bool          `json:"sync,omitempty"`     // no commit is confirmed before it has it
 }
 
-// Table is what one named table held at one moment.
-type Table struct {
+// TableStats is what one named table held at one moment.
+type TableStats struct {
 	Name     string `json:"name"`
 	Rows     int64  `json:"rows"`
 	Checksum string `json:"checksum,omitempty"`
@@ -49,8 +49,8 @@ type Loss struct {
 	Time         time.Duration `json:"time"`               // the span of writes that is gone
 
 	// The old primary may have served others after this client last got through: Time is then a lower bound.
-	AtLeast bool          `json:"at_least,omitempty"`
-	AtMost  time.Duration `json:"at_most,omitempty"` // of such a one: from the write that survived until the old primary was off; 0 = not known
+	IsLowerBound bool          `json:"at_least,omitempty"`
+	UpperBound   time.Duration `json:"at_most,omitempty"` // of such a one: from the write that survived until the old primary was off; 0 = not known
 
 	// Of all clients, and at least: what the old primary wrote after the last confirmation nobody has seen.
 	Bytes uint64 `json:"bytes,omitempty"` // of WAL
@@ -65,6 +65,6 @@ func (l *Loss) Exceeds(rpo time.Duration) bool {
 // Within reports whether an RPO is proven to be met. A loss between its bounds neither exceeds the
 // RPO nor is within it.
 func (l *Loss) Within(rpo time.Duration) bool {
-	isBounded := !l.AtLeast || l.AtMost > 0 && l.AtMost <= rpo
+	isBounded := !l.IsLowerBound || l.UpperBound > 0 && l.UpperBound <= rpo
 	return isBounded && !l.Exceeds(rpo)
 }

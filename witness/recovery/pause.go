@@ -14,8 +14,8 @@ import (
 
 // Limits of the pauses of one execution. It keeps others from its clusters meanwhile, and what was checked and approved grows old.
 const (
-	MaxPaused = time.Hour // of all together
-	maxPauses = 20
+	MaxPauseTime = time.Hour // of all together
+	maxPauses    = 20
 )
 
 // Pause is a time in which a person keeps steps from beginning. Times are as those of its execution.
@@ -25,26 +25,26 @@ type Pause struct {
 	Wall   int64  `json:"wall"`  // Unix milliseconds at Began
 	Index  uint64 `json:"index"` // of its entry
 
-	Began     entry.Time `json:"started"`
+	Started   entry.Time `json:"started"`
 	Until     entry.Time `json:"until"` // the execution is aborted then
 	Ended     entry.Time `json:"ended,omitempty"`
 	ResumedBy string     `json:"resumed_by,omitempty"` // "" if it ended with the execution
 }
 
-// PauseCmd pauses an execution, or with Resume lets it go on.
-type PauseCmd struct {
+// PauseCommand pauses an execution, or with Resume lets it go on.
+type PauseCommand struct {
 	Execution uint64            `json:"execution"`
 	Resume    bool              `json:"resume,omitempty"`
 	Who       entry.Attribution `json:"who"`
 }
 
-func (PauseCmd) CommandName() string { return "execution-pause" }
+func (PauseCommand) CommandName() string { return "execution-pause" }
 
-func (c PauseCmd) Requester() (by string, what message.Message) {
+func (c PauseCommand) Requester() (by string, what message.Message) {
 	return c.Who.By, message.New("command.pause-execution", "resume", c.Resume, "execution", c.Execution)
 }
 
-func (tx Tx) pause(c PauseCmd) {
+func (tx Tx) pause(c PauseCommand) {
 	e := tx.State.Execution(c.Execution)
 	switch {
 	case e == nil:
@@ -61,20 +61,20 @@ func (tx Tx) pause(c PauseCmd) {
 }
 
 func (tx Tx) hold(e *Execution, who entry.Attribution) {
-	left := MaxPaused
+	left := MaxPauseTime
 	for _, p := range e.Pauses {
-		left -= p.Ended.Sub(p.Began)
+		left -= p.Ended.Sub(p.Started)
 	}
 	if e.Deadline != 0 { // a drill has to stay within its window
 		left = min(left, e.Deadline.Sub(tx.now()))
 	}
 	before := e.Paused
-	e.Paused = &Pause{By: who.String(), Reason: who.Reason, Wall: tx.State.clusters.Wall, Index: tx.Entry.Index, Began: tx.now(), Until: tx.now().Add(left)}
+	e.Paused = &Pause{By: who.String(), Reason: who.Reason, Wall: tx.State.clusters.Wall, Index: tx.Entry.Index, Started: tx.now(), Until: tx.now().Add(left)}
 	abort := fmt.Sprintf("Let the execution continue, or run `witnessctl execution abort %d --reason TEXT`", e.ID)
 	switch {
 	case before != nil:
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has already been paused by %s, who gave the reason %q", e.ID, before.By, before.Reason)
-	case e.Mode == ModeAfter:
+	case e.Mode == ModeAfterFailover:
 		tx.Err = entry.Refusedf("pause.needed", "cannot pause execution %d, because it runs the urgent steps after a change of primary. "+
 			"These steps redirect clients and protect the data. %s", e.ID, abort)
 	case len(e.held()) == 0:
@@ -102,7 +102,7 @@ func (tx Tx) resume(e *Execution, who entry.Attribution) {
 	default:
 		if tx.Err = cmp.Or(people.CheckPrincipalExists(who.Principal), people.CheckPrincipalExists(e.Who.Principal)); tx.Err == nil {
 			tx.event(e, nil, "execution-resumed", entry.SeverityInfo, "", message.New("execution.resumed",
-				"by", who.String(), "paused_seconds", tx.now().Sub(e.Paused.Began), "reason", who.Reason))
+				"by", who.String(), "paused_seconds", tx.now().Sub(e.Paused.Started), "reason", who.Reason))
 			e.unpause(tx.now(), who.String())
 			tx.put(e)
 			tx.ID = e.ID
@@ -117,25 +117,25 @@ func (e *Execution) unpause(now entry.Time, by string) {
 }
 
 // lapsed says why a paused execution must not go on any more, or "".
-func (b *Book) lapsed(e *Execution, now entry.Time) string {
+func (b *State) lapsed(e *Execution, now entry.Time) string {
 	p := e.Paused
 	if p == nil {
 		return ""
 	}
-	for _, a := range e.Aims { // else it might take a cluster from whoever has just saved it
+	for _, a := range e.Targets { // else it might take a cluster from whoever has just saved it
 		c := b.clusters.Cluster(a.Cluster)
 		if c == nil || !c.Traits().SinglePrimary || len(c.Transitions) == 0 {
 			continue
 		}
 		run := c.Transitions[len(c.Transitions)-1]
 		own := func(s *Step) bool {
-			return s.Moves() && s.Cluster == c.Name && s.Begun && s.State != Failed && s.Epoch == run.Epoch
+			return s.ChangesPrimary() && s.Cluster == c.Name && s.Dispatched && s.State != Failed && s.Epoch == run.Epoch
 		}
 		if run.ID > p.Index && !slices.ContainsFunc(e.Steps, own) {
 			return fmt.Sprintf("a %s of %s occurred during the pause, so the remaining steps may no longer be safe", run.Kind, c.Name)
 		}
 	}
-	return textutil.Either(now > p.Until, fmt.Sprintf("the execution was not resumed within %s", textutil.Span(p.Until.Sub(p.Began))), "")
+	return textutil.Either(now > p.Until, fmt.Sprintf("the execution was not resumed within %s", textutil.Span(p.Until.Sub(p.Started))), "")
 }
 
 // held returns the ids of the steps that a pause keeps from beginning: all but those that finish what is begun, with all that
@@ -144,14 +144,14 @@ func (e *Execution) held() map[string]bool {
 	if e.Paused == nil {
 		return nil
 	}
-	free, open := map[string]bool{}, e.Outstanding(StepDrain, DrainBegin)
+	free, open := map[string]bool{}, e.StepsToUndo(StepDrain, DrainBegin)
 	if e.Drill != "" { // a plan may keep a host off: somebody may be working on it
-		open = append(open, e.Outstanding(StepFence, FenceOff)...)
+		open = append(open, e.StepsToUndo(StepFence, FenceOff)...)
 	}
 	for _, s := range open {
 		later := e.Steps[slices.Index(e.Steps, s):]
 		i := slices.IndexFunc(later, func(o *Step) bool {
-			return !o.Over() && o.Kind == s.Kind && o.Action != s.Action && o.Endpoint == s.Endpoint && o.Host == s.Host
+			return !o.HasEnded() && o.Kind == s.Kind && o.Action != s.Action && o.Endpoint == s.Endpoint && o.Host == s.Host
 		})
 		if i < 0 { // only the end of the execution takes it back
 			return nil
@@ -162,7 +162,7 @@ func (e *Execution) held() map[string]bool {
 	for _, s := range e.Steps {
 		i := slices.IndexFunc(s.Needs, func(id string) bool { return astray[id] != "" && cmp.Or(s.Cluster, astray[id]) == astray[id] })
 		switch {
-		case s.Moves() && s.Begun:
+		case s.ChangesPrimary() && s.Dispatched:
 			astray[s.ID] = s.Cluster
 		case i >= 0 && s.is(StepDrain, DrainEnd):
 			free[s.ID] = true
@@ -175,7 +175,7 @@ func (e *Execution) held() map[string]bool {
 		for _, id := range s.Needs {
 			free[id] = free[id] || free[s.ID] && s.State == Pending
 		}
-		if tidies := s.is(StepDrain, DrainEnd) || s.is(StepDNS, DNSRestore); s.State == Pending && !free[s.ID] && !tidies && !s.measures() {
+		if tidies := s.is(StepDrain, DrainEnd) || s.is(StepDNS, DNSRestoreTTL); s.State == Pending && !free[s.ID] && !tidies && !s.measures() {
 			held[s.ID] = true
 		}
 	}
@@ -189,9 +189,9 @@ func (s *StepSpec) measures() bool {
 
 // still returns from when on a pause that has ended was the time of people: before, steps ran to their end.
 func (e *Execution) still(p *Pause) entry.Time {
-	from := p.Began
+	from := p.Started
 	for _, s := range e.Steps {
-		if s.Begun && s.Kind != StepApprove && s.Began < p.Ended {
+		if s.Dispatched && s.Kind != StepApprove && s.Started < p.Ended {
 			from = max(from, s.Ended)
 		}
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-func pause(id uint64) recovery.PauseCmd { return recovery.PauseCmd{Execution: id, Who: anna} }
+func pause(id uint64) recovery.PauseCommand { return recovery.PauseCommand{Execution: id, Who: anna} }
 
-func resume(id uint64) recovery.PauseCmd {
-	return recovery.PauseCmd{Execution: id, Who: anna, Resume: true}
+func resume(id uint64) recovery.PauseCommand {
+	return recovery.PauseCommand{Execution: id, Who: anna, Resume: true}
 }
 
 // Wherever a pause begins, it comes to rest with clients let through to a holder, no further move begins, and all goes on afterwards.
@@ -25,7 +25,7 @@ func TestPauseAtEveryMoment(t *testing.T) {
 		for turns := range 18 {
 			r := newRig(t, site)
 			r.Restarts = turns == 0
-			id := r.start(recovery.Wish{Plan: "site", To: "south", Mode: mode})
+			id := r.start(recovery.StartRequest{Plan: "site", To: "south", Mode: mode})
 			for range turns {
 				if !r.turn() {
 					r.At(r.Now().Add(time.Minute))
@@ -37,12 +37,12 @@ func TestPauseAtEveryMoment(t *testing.T) {
 			e, db := r.run(id, 2*time.Minute), r.State().Cluster("db")
 			rests[r.State().Cluster("app").Primary+db.Primary] = true
 			led := e.Step(map[string]string{recovery.ModePlanned: "resume-pool", recovery.ModeFailover: "follow-pool"}[mode]).State == recovery.Done
-			if e.Paused == nil || len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 || led != (db.Primary == "s") || led != (e.Step("verify-db").State == recovery.Done) {
+			if e.Paused == nil || len(e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin)) > 0 || led != (db.Primary == "s") || led != (e.Step("verify-db").State == recovery.Done) {
 				t.Fatalf("%s, after %d turns: db is at %s, and the steps done are %v", mode, turns, db.Primary, r.told)
 			}
 			r.Must(resume(id))
-			if e = r.run(id, 5*time.Minute); e.Why != message.None || r.State().Cluster("app").Primary != "s" {
-				t.Fatalf("%s, after %d turns: %s: %s", mode, turns, e.State, e.Why)
+			if e = r.run(id, 5*time.Minute); e.Reason != message.None || r.State().Cluster("app").Primary != "s" {
+				t.Fatalf("%s, after %d turns: %s: %s", mode, turns, e.State, e.Reason)
 			}
 		}
 		must.Equal(t, fmt.Sprint(rests), "map[nn:true ns:true ss:true]", mode)
@@ -53,7 +53,7 @@ const slow = `plans: [{name: p, clusters: [db], steps: [{id: nap, kind: wait, du
 
 func paused(t *testing.T) (*rig, uint64) {
 	r := newRig(t, slow)
-	id := r.start(recovery.Wish{Plan: "p"})
+	id := r.start(recovery.StartRequest{Plan: "p"})
 	r.turn()
 	r.Must(pause(id))
 	r.Says("execution-paused", "paused by anna (reason: practice). It will be aborted in 1h")
@@ -64,20 +64,20 @@ func paused(t *testing.T) (*rig, uint64) {
 func TestPauseIsTheTimeOfPeople(t *testing.T) {
 	r, id := paused(t)
 	e := r.run(id, 10*time.Minute)
-	must.Contain(t, r.view().Waiting(e)["move"], "paused by anna")
+	must.Contain(t, r.view().WaitReasons(e)["move"], "paused by anna")
 	r.Refused(pause(id), "already been paused")
-	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed") // decided before the pause
+	r.Refused(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed") // decided before the pause
 	r.Must(resume(id))
 	r.Refused(resume(id), "not paused")
-	f, _ := r.ends(id, recovery.Completed, "ns").Figures()
-	must.Equal(t, fmt.Sprint(f.Machine, f.People), "10s 9m50s")
+	f, _ := r.ends(id, recovery.Completed, "ns").Metrics()
+	must.Equal(t, fmt.Sprint(f.AutomaticTime, f.ManualTime), "10s 9m50s")
 }
 
 func TestPauseEnds(t *testing.T) {
 	r, id := paused(t)
 	r.At(r.Now().Add(40*time.Minute)).Must(resume(id), pause(id))
 	r.At(r.Now().Add(21*time.Minute)).RefusedAs(entry.CodeRefused, "pause.expired", resume(id))
-	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Why.String(), "not resumed within 20m")
+	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Reason.String(), "not resumed within 20m")
 
 	r, id = paused(t)
 	r.Must(recovery.Abort{Execution: id, By: "bob", Reason: "no"})
@@ -97,7 +97,7 @@ func TestPauseHoldsNoFailover(t *testing.T) {
 	r.run(id, time.Minute)
 	r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()})
 	r.RefusedAs(entry.CodeRefused, "pause.expired", resume(id))
-	must.Contain(t, r.run(id, time.Minute).Why.String(), "a failover of db occurred during the pause")
+	must.Contain(t, r.run(id, time.Minute).Reason.String(), "a failover of db occurred during the pause")
 	for i := 0; i < 20 && len(r.State().OpenExecutions()) == 0; i++ {
 		r.turn()
 	}

@@ -18,7 +18,7 @@ var checkRules = []string{
 }
 
 // RuleIDs returns the IDs of the configured freezes and rules, as an override names them.
-func (b *Book) RuleIDs() (ids []string) {
+func (b *State) RuleIDs() (ids []string) {
 	for _, f := range b.config.RecoveryConfig().Freezes {
 		ids = append(ids, "freeze."+f.Name)
 	}
@@ -30,7 +30,7 @@ func (b *Book) RuleIDs() (ids []string) {
 
 // RuleClusters returns the clusters of the configured rules that some overrides name. A rule protects
 // all of its clusters, so overriding it affects all of them. It implements [cluster.Policy].
-func (b *Book) RuleClusters(overrides []string) (names []string) {
+func (b *State) RuleClusters(overrides []string) (names []string) {
 	if len(overrides) == 0 {
 		return nil
 	}
@@ -43,15 +43,15 @@ func (b *Book) RuleClusters(overrides []string) (names []string) {
 }
 
 // overrideErrors returns a validation error for each override that means nothing to an execution.
-func (b *Book) overrideErrors(e *Execution) []string {
+func (b *State) overrideErrors(e *Execution) []string {
 	known := slices.Concat(b.RuleIDs(), cluster.OverridableRules, checkRules)
-	if slices.ContainsFunc(e.Aims, func(a Aim) bool { return b.canAcceptLoss(a.Cluster) }) {
+	if slices.ContainsFunc(e.Targets, func(a ClusterTarget) bool { return b.canAcceptLoss(a.Cluster) }) {
 		known = append(known, cluster.RuleBehind)
 	}
 	return cluster.UnknownOverrides(e.Override, known, "this plan")
 }
 
-func (b *Book) canAcceptLoss(name string) bool {
+func (b *State) canAcceptLoss(name string) bool {
 	c := b.clusters.Cluster(name)
 	return c != nil && c.CanAcceptLoss()
 }
@@ -59,9 +59,9 @@ func (b *Book) canAcceptLoss(name string) bool {
 // Refusals returns the freezes and rules that forbid a switchover or a power-off now. It implements
 // [cluster.Policy]. For a request that is already planned, only freezes are checked: the rules would
 // count the request's own effect against it.
-func (b *Book) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
+func (b *State) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
 	wall := time.UnixMilli(b.clusters.Wall).Add(max(p.Now.Sub(b.clusters.Now), 0))
-	v := View{Book: b, Presence: p, Wall: wall}
+	v := View{State: b, Presence: p, Wall: wall}
 	switch {
 	case r.Execution != 0:
 		return v.stepRefusals(r)
@@ -76,12 +76,12 @@ func (b *Book) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
 // stepRefusals checks the step that made a request again. The request may have waited for an
 // approval since the step began.
 func (v View) stepRefusals(r *cluster.Request) []health.Finding {
-	e := v.Book.Execution(r.Execution)
+	e := v.State.Execution(r.Execution)
 	if e == nil || r.ID == 0 { // A dry run: the caller checks freezes and rules itself.
 		return nil
 	}
 	i := slices.IndexFunc(e.Steps, func(s *Step) bool { return s.Request == r.ID })
-	if i < 0 || e.Steps[i].Undoes != "" || !e.Steps[i].Disrupts() {
+	if i < 0 || e.Steps[i].Undoes != "" || !e.Steps[i].IsDisruptive() {
 		return nil
 	}
 	s := e.Steps[i]
@@ -91,27 +91,27 @@ func (v View) stepRefusals(r *cluster.Request) []health.Finding {
 	if r.Status != cluster.StatusPending {
 		return refusals(out)
 	}
-	if c := v.Book.clusters.Cluster(s.Cluster); s.Kind == StepFailover && c != nil {
+	if c := v.State.clusters.Cluster(s.Cluster); s.Kind == StepFailover && c != nil {
 		out = append(out, v.unfitTarget(e, c, s.Target)...)
 	}
 	// Measurements of replication lag are not part of the state. They were checked at the start.
-	unmeasured := slices.DeleteFunc(slices.Clone(v.Book.config.RecoveryConfig().Rules), RuleSpec.needsMeasurement)
+	unmeasured := slices.DeleteFunc(slices.Clone(v.State.config.RecoveryConfig().Rules), RuleSpec.needsMeasurement)
 	return refusals(append(out, w.rules(unmeasured, about, &s.StepSpec, s.Target)...))
 }
 
 // needsMeasurement reports whether the rule can be met only by a measurement in the database.
 func (r RuleSpec) needsMeasurement() bool {
-	return r.Lag > 0 || r.Always == IsSynchronous || r.First == IsSynchronous
+	return r.MaxLagTime > 0 || r.Invariant == ConditionSynchronous || r.Precondition == ConditionSynchronous
 }
 
 // directSwitchoverRefusals keeps a switchover outside of a plan from bypassing freezes and rules.
 func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
-	config := v.Book.config.RecoveryConfig()
-	for c := range v.Book.clusters.AffectedClusters(name, "") {
+	config := v.State.config.RecoveryConfig()
+	for c := range v.State.clusters.AffectedClusters(name, "") {
 		if c.LacksLivePrimary() {
 			continue
 		}
-		for _, f := range config.Frozen(c.Name, v.Wall) {
+		for _, f := range config.FreezeFindings(c.Name, v.Wall) {
 			f.Text += fmt.Sprintf(". To override the freeze, run the switchover as a plan with `witnessctl switchover %s --override %s`", name, f.Rule)
 			out = append(out, f)
 		}
@@ -130,8 +130,8 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 // member on the host is already down are skipped, so that an operator can always repair an outage.
 func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
 	var about []string
-	for c, member := range v.Book.clusters.MembersOnHost(r.Host) {
-		status := c.Kind().MemberStatus(v.Book.clusters, c, member)
+	for c, member := range v.State.clusters.MembersOnHost(r.Host) {
+		status := c.Kind().MemberStatus(v.State.clusters, c, member)
 		inService := status.Connected || status.IsPrimary && c.Traits().SinglePrimary
 		if inService && !c.IsPrimaryDown() {
 			about = append(about, c.Name)
@@ -141,7 +141,7 @@ func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
 	out := w.freezes(about)
 	if r.Status == cluster.StatusPending {
 		step := &StepSpec{ID: "power-off", Kind: StepFence, Host: r.Host, Action: FenceOff}
-		out = append(out, w.rules(v.Book.config.RecoveryConfig().Rules, about, step, "")...)
+		out = append(out, w.rules(v.State.config.RecoveryConfig().Rules, about, step, "")...)
 	}
 	out = refusals(out)
 	for i, f := range out {

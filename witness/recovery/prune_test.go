@@ -13,11 +13,11 @@ func TestExecutionsDoNotPushOutThoseOfOthers(t *testing.T) {
 	r.Restarts = false
 	run := func(plan, principal string) uint64 {
 		who := entry.Attribution{Principal: principal, By: principal, Reason: "test"}
-		e, err := r.view().Compose(recovery.Wish{Plan: plan, Who: who})
+		e, err := r.view().BuildExecution(recovery.StartRequest{Plan: plan, Who: who})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Must(recovery.StartCmd{Execution: *e})
+		r.Must(recovery.StartCommand{Execution: *e})
 		id := r.State().Index
 		r.Must(recovery.Abort{Execution: id, By: principal, Reason: "test"})
 		r.run(id, 0)

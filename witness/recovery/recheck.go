@@ -41,7 +41,7 @@ func (tx Tx) stopIfStale(e *Execution) *entry.Error {
 
 // RecheckExecution returns the reason why the requests of a running execution must not start any
 // more, or nil. It implements [cluster.Policy].
-func (b *Book) RecheckExecution(id uint64) *entry.Error {
+func (b *State) RecheckExecution(id uint64) *entry.Error {
 	if e := b.Execution(id); e != nil && e.State == Running {
 		return b.recheck(e)
 	}
@@ -50,9 +50,9 @@ func (b *Book) RecheckExecution(id uint64) *entry.Error {
 
 // recheck returns the reason why an execution must not continue, or nil. An execution that only has
 // to route clients, verify data or clean up always continues.
-func (b *Book) recheck(e *Execution) *entry.Error {
-	continues := e.State == Running || e.Ending == RolledBack
-	if !continues || e.Mode == ModeAfter || !slices.ContainsFunc(e.Steps, b.mayStillInterfere) {
+func (b *State) recheck(e *Execution) *entry.Error {
+	continues := e.State == Running || e.FinalState == RolledBack
+	if !continues || e.Mode == ModeAfterFailover || !slices.ContainsFunc(e.Steps, b.mayStillInterfere) {
 		return nil
 	}
 	if e.State == Running { // The requests of a rollback check their own permissions.
@@ -67,29 +67,29 @@ func (b *Book) recheck(e *Execution) *entry.Error {
 }
 
 // mayStillInterfere reports whether the step can still start something that affects a service.
-func (b *Book) mayStillInterfere(s *Step) bool {
+func (b *State) mayStillInterfere(s *Step) bool {
 	if s.Kind == StepHook { // A running hook may be waiting for its agent.
-		return !s.Over() && !s.aftercare()
+		return !s.HasEnded() && !s.aftercare()
 	}
 	switchesPower := s.Kind == StepFence && s.Undoes == ""
-	interferes := s.Moves() || switchesPower || s.is(StepDrain, DrainBegin)
+	interferes := s.ChangesPrimary() || switchesPower || s.is(StepDrain, DrainBegin)
 	r := b.clusters.Request(s.Request)
 	requestWaits := r != nil && r.Effect() == api.EffectPending
 	return interferes && (s.State == Pending || requestWaits)
 }
 
 // recheckPermissions checks the author of an execution and everyone who approved one of its steps.
-func (b *Book) recheckPermissions(e *Execution) *entry.Error {
+func (b *State) recheckPermissions(e *Execution) *entry.Error {
 	people := b.clusters.AccessChecker
-	if err := people.Reauthorize(e.Who.Principal, e.Credential, b.Needs(e)...); err != nil {
+	if err := people.Reauthorize(e.Who.Principal, e.Credential, b.ExecutionPermissions(e)...); err != nil {
 		return err
 	}
 	for _, s := range e.Steps {
-		if len(s.Approvals) == 0 || s.ID == AlarmGate {
+		if len(s.Approvals) == 0 || s.ID == AlertAckStepID {
 			continue
 		}
 		var needs []entry.RequiredPermission
-		for _, name := range b.AffectedBy(e) {
+		for _, name := range b.ClustersAffectedBy(e) {
 			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionApprove, Cluster: name})
 		}
 		for _, a := range s.Approvals {
@@ -101,13 +101,13 @@ func (b *Book) recheckPermissions(e *Execution) *entry.Error {
 	return nil
 }
 
-// Needs returns the permissions that the author of an execution must have: each step requires what
+// ExecutionPermissions returns the permissions that the author of an execution must have: each step requires what
 // its request would require alone. An execution without clusters requires a role without a scope.
-func (b *Book) Needs(e *Execution) (needs []entry.RequiredPermission) {
-	if len(e.Aims) == 0 {
+func (b *State) ExecutionPermissions(e *Execution) (needs []entry.RequiredPermission) {
+	if len(e.Targets) == 0 {
 		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionSwitchover})
 	}
-	for _, a := range e.Aims {
+	for _, a := range e.Targets {
 		needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionSwitchover, Cluster: a.Cluster})
 		if slices.Contains(e.Override, cluster.RuleBehind) {
 			needs = append(needs, entry.RequiredPermission{Permission: entry.PermissionConfirmOff, Cluster: a.Cluster})
@@ -123,19 +123,19 @@ func (b *Book) Needs(e *Execution) (needs []entry.RequiredPermission) {
 }
 
 // poweredHosts returns the hosts that the steps of an execution may power off or on.
-func (b *Book) poweredHosts(e *Execution) (hosts []string) {
+func (b *State) poweredHosts(e *Execution) (hosts []string) {
 	movedBefore := map[string]bool{}
 	for _, s := range e.Steps {
 		if s.Kind == StepFence {
 			hosts = append(hosts, s.Host)
 		}
 		c := b.clusters.Cluster(s.Cluster)
-		if c == nil || !s.Moves() {
+		if c == nil || !s.ChangesPrimary() {
 			continue
 		}
-		primaryIsKnown := c.Traits().SinglePrimary && !movedBefore[c.Name] && e.Aim(c.Name).From != ""
+		primaryIsKnown := c.Traits().SinglePrimary && !movedBefore[c.Name] && e.Target(c.Name).From != ""
 		for _, m := range c.Spec.Members {
-			mayBePrimary := !primaryIsKnown || m.Name == e.Aim(c.Name).From
+			mayBePrimary := !primaryIsKnown || m.Name == e.Target(c.Name).From
 			if s.Kind == StepFailover && mayBePrimary {
 				hosts = append(hosts, m.Host)
 			}
@@ -148,11 +148,11 @@ func (b *Book) poweredHosts(e *Execution) (hosts []string) {
 	return slices.Compact(hosts)
 }
 
-// AffectedBy returns the sorted names of all clusters that an execution may affect. These are the
+// ClustersAffectedBy returns the sorted names of all clusters that an execution may affect. These are the
 // clusters of its plan, the clusters that move with them, and those on the hosts that it switches.
-func (b *Book) AffectedBy(e *Execution) []string {
+func (b *State) ClustersAffectedBy(e *Execution) []string {
 	names := e.Clusters()
-	for _, a := range e.Aims {
+	for _, a := range e.Targets {
 		names = slices.AppendSeq(names, b.clusters.AffectedClusterNames(a.Cluster, ""))
 	}
 	for _, host := range b.poweredHosts(e) {
@@ -162,9 +162,9 @@ func (b *Book) AffectedBy(e *Execution) []string {
 	return slices.Compact(names)
 }
 
-// currentPrimaries returns the value for Execution.Expected that accepts the present situation.
-func (b *Book) currentPrimaries(e *Execution) (all []cluster.Precondition) {
-	for _, name := range b.AffectedBy(e) {
+// currentPrimaries returns the value for Execution.ExpectedEpochs that accepts the present situation.
+func (b *State) currentPrimaries(e *Execution) (all []cluster.Precondition) {
+	for _, name := range b.ClustersAffectedBy(e) {
 		if c := b.clusters.Cluster(name); c != nil && c.Traits().SinglePrimary {
 			all = append(all, b.clusters.PreconditionOf(c, ""))
 		}
@@ -174,8 +174,8 @@ func (b *Book) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 
 // unexpectedPrimary describes the first cluster whose primary is not the one that the execution
 // expects, or returns "".
-func (b *Book) unexpectedPrimary(e *Execution) message.Message {
-	for _, want := range e.Expected {
+func (b *State) unexpectedPrimary(e *Execution) message.Message {
+	for _, want := range e.ExpectedEpochs {
 		c := b.clusters.Cluster(want.Cluster)
 		if c == nil {
 			continue
@@ -204,7 +204,7 @@ func (e *Execution) wouldAcceptUnseenLoss(c *cluster.Cluster, want cluster.Preco
 		return false
 	}
 	for _, s := range e.Steps {
-		if s.Cluster == c.Name && s.Moves() && !s.Over() {
+		if s.Cluster == c.Name && s.ChangesPrimary() && !s.HasEnded() {
 			return s.State == Pending
 		}
 	}
@@ -212,17 +212,17 @@ func (e *Execution) wouldAcceptUnseenLoss(c *cluster.Cluster, want cluster.Preco
 }
 
 // acceptsPrimary reports whether an execution can continue although the primary of a cluster changed.
-func (b *Book) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Precondition) bool {
+func (b *State) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Precondition) bool {
 	var nextMove *Step
 	var runsHook, disruptsLater bool
 	for _, s := range e.Steps {
 		own := s.Cluster == c.Name
 		switch {
-		case s.State == Running && own && s.Moves():
+		case s.State == Running && own && s.ChangesPrimary():
 			return true
 		case s.State == Running && own && s.Kind == StepHook:
 			runsHook = true
-		case s.State != Pending || !s.Disrupts():
+		case s.State != Pending || !s.IsDisruptive():
 		case own && nextMove == nil:
 			nextMove, disruptsLater = s, true
 		case b.willPowerOff(e, s, c.PrimaryHost) && !e.movesBefore(c.Name, s):
@@ -232,7 +232,7 @@ func (b *Book) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Pre
 		}
 	}
 	switch {
-	case e.Aim(c.Name) == nil: // It only shares a host, and its new primary is not in danger.
+	case e.Target(c.Name) == nil: // It only shares a host, and its new primary is not in danger.
 		return true
 	case nextMove != nil:
 		return slices.Contains(b.wanted(e, c, nextMove.To), c.Primary)
@@ -245,12 +245,12 @@ func (b *Book) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Pre
 // movesBefore reports whether a pending step moves a cluster before another step.
 func (e *Execution) movesBefore(name string, later *Step) bool {
 	return slices.ContainsFunc(e.Steps[:slices.Index(e.Steps, later)], func(s *Step) bool {
-		return s.State == Pending && s.Moves() && s.Cluster == name
+		return s.State == Pending && s.ChangesPrimary() && s.Cluster == name
 	})
 }
 
 // willPowerOff reports whether a step would power off a host if it began now.
-func (b *Book) willPowerOff(e *Execution, s *Step, host string) bool {
+func (b *State) willPowerOff(e *Execution, s *Step, host string) bool {
 	c := b.clusters.Cluster(s.Cluster)
 	if s.Kind == StepFailover && c != nil {
 		return c.PrimaryHost == host && !slices.Contains(b.wanted(e, c, s.To), c.Primary)
@@ -260,21 +260,21 @@ func (b *Book) willPowerOff(e *Execution, s *Step, host string) bool {
 
 // expect records the highest epoch of a cluster that the execution accepts without further checks.
 func (e *Execution) expect(name string, epoch uint64) {
-	i := slices.IndexFunc(e.Expected, func(p cluster.Precondition) bool { return p.Cluster == name })
+	i := slices.IndexFunc(e.ExpectedEpochs, func(p cluster.Precondition) bool { return p.Cluster == name })
 	if i >= 0 {
-		e.Expected = slices.Clone(e.Expected)
-		e.Expected[i] = cluster.Precondition{Cluster: name, Epoch: epoch, Role: cluster.RolePrimary}
+		e.ExpectedEpochs = slices.Clone(e.ExpectedEpochs)
+		e.ExpectedEpochs[i] = cluster.Precondition{Cluster: name, Epoch: epoch, Role: cluster.RolePrimary}
 	}
 }
 
 // expectEffect lets an execution accept the changes of primary that a step causes by beginning.
-func (b *Book) expectEffect(e *Execution, s *Step) {
-	if !s.Disrupts() {
+func (b *State) expectEffect(e *Execution, s *Step) {
+	if !s.IsDisruptive() {
 		return
 	}
 	moved := slices.Collect(b.clusters.AffectedClusterNames(s.Cluster, ""))
-	for c := range b.clusters.AffectedClusters(s.Cluster, s.Off) {
-		losesHost := s.Off != "" && c.PrimaryHost == s.Off
+	for c := range b.clusters.AffectedClusters(s.Cluster, s.FencedHost) {
+		losesHost := s.FencedHost != "" && c.PrimaryHost == s.FencedHost
 		moves := slices.Contains(moved, c.Name)
 		switch {
 		case losesHost, moves && (s.Request != 0 || c.LacksLivePrimary()):
@@ -286,25 +286,25 @@ func (b *Book) expectEffect(e *Execution, s *Step) {
 }
 
 // expectOutcome corrects the expected epochs when a step that began has ended.
-func (b *Book) expectOutcome(e *Execution, s *Step) {
+func (b *State) expectOutcome(e *Execution, s *Step) {
 	if r := b.clusters.Request(s.Request); r != nil && r.Effect() == api.EffectNone {
-		for c := range b.clusters.AffectedClusters(s.Cluster, s.Off) {
-			e.Expected = slices.Clone(e.Expected)
-			for i, want := range e.Expected {
+		for c := range b.clusters.AffectedClusters(s.Cluster, s.FencedHost) {
+			e.ExpectedEpochs = slices.Clone(e.ExpectedEpochs)
+			for i, want := range e.ExpectedEpochs {
 				if want.Cluster == c.Name && want.Epoch > c.Epoch {
-					e.Expected[i] = b.clusters.PreconditionOf(c, "")
+					e.ExpectedEpochs[i] = b.clusters.PreconditionOf(c, "")
 				}
 			}
 		}
 		return
 	}
 	c := b.clusters.Cluster(s.Cluster)
-	if c == nil || !s.Begun {
+	if c == nil || !s.Dispatched {
 		return
 	}
-	disruptsLater := slices.ContainsFunc(e.Steps, func(o *Step) bool { return o.State == Pending && o.Disrupts() })
+	disruptsLater := slices.ContainsFunc(e.Steps, func(o *Step) bool { return o.State == Pending && o.IsDisruptive() })
 	switch {
-	case s.Moves() && c.Epoch > s.Epoch:
+	case s.ChangesPrimary() && c.Epoch > s.Epoch:
 		e.expect(c.Name, c.Epoch)
 	case s.Kind == StepHook && !disruptsLater && c.LacksLivePrimary():
 		e.expect(c.Name, c.Epoch+1)

@@ -32,24 +32,24 @@ func (r *rig) stepDown(successor, standby string) {
 
 func TestTwoPlansCannotBreakOneRule(t *testing.T) {
 	r := newRig(t, oneStays)
-	first := r.start(recovery.Wish{Plan: "move-app"})
-	second := r.start(recovery.Wish{Plan: "move-db"})
+	first := r.start(recovery.StartRequest{Plan: "move-app"})
+	second := r.start(recovery.StartRequest{Plan: "move-db"})
 	r.ends(first, recovery.Completed, "sn")
-	must.Contain(t, r.ends(second, recovery.Stopped, "sn").Why.String(), "rule one-stays")
+	must.Contain(t, r.ends(second, recovery.Stopped, "sn").Reason.String(), "rule one-stays")
 }
 
 func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
 	r := newRig(t, oneStays)
-	r.ends(r.start(recovery.Wish{Plan: "move-app"}), recovery.Completed, "sn")
+	r.ends(r.start(recovery.StartRequest{Plan: "move-app"}), recovery.Completed, "sn")
 	r.deaf = true // The way back of app begins, but may still fail.
-	r.run(r.start(recovery.Wish{Plan: "move-app"}), time.Second)
-	r.refused(recovery.Wish{Plan: "move-db"}, "rule.one-stays", "app has its primary at south")
+	r.run(r.start(recovery.StartRequest{Plan: "move-app"}), time.Second)
+	r.refused(recovery.StartRequest{Plan: "move-db"}, "rule.one-stays", "app has its primary at south")
 }
 
 func TestADirectPowerOffObeysRules(t *testing.T) {
 	r := newRig(t, oneStays)
 	r.deaf = true
-	r.run(r.start(recovery.Wish{Plan: "move-app"}), time.Second)
+	r.run(r.start(recovery.StartRequest{Plan: "move-app"}), time.Second)
 	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-n", By: "anna", Reason: "r", Override: []string{"fence.primary"}}
 	r.Must(cluster.RequestCmd{Request: request, ArrivedAt: r.State().Elapsed()})
 	id := r.State().Index
@@ -92,8 +92,8 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 			if tc.before != nil {
 				tc.before(r)
 			}
-			id := r.start(recovery.Wish{Plan: "p", Mode: recovery.ModeFailover})
-			r.Must(r.view().Due()...)
+			id := r.start(recovery.StartRequest{Plan: "p", Mode: recovery.ModeFailover})
+			r.Must(r.view().DueCommands()...)
 			tc.during(r)
 			r.ends(id, tc.state, tc.holders)
 			must.Equal(t, r.State().Host("db-n").Fenced || r.State().Host("db-s").Fenced, false, "as whether a host is off")
@@ -104,11 +104,11 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 // A leader may decide to begin a step just before the permission is revoked.
 func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	r := newRig(t, oneStays)
-	id := r.start(recovery.Wish{Plan: "move-db"})
-	begin := r.view().Due()
+	id := r.start(recovery.StartRequest{Plan: "move-db"})
+	begin := r.view().DueCommands()
 	r.Must(r.Principal("anna", access.KindUser, "viewer"))
 	r.Do(begin[0])
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "a required permission was lost", "anna no longer has the permission switchover")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Reason.String(), "a required permission was lost", "anna no longer has the permission switchover")
 }
 
 func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
@@ -116,7 +116,7 @@ func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
 	for revoked, want := range map[string][2]string{"anna": {recovery.RolledBack, "nn"}, "dora": {recovery.Stopped, "ns"}} {
 		r := newRig(t, plan)
 		r.Must(r.Principal("dora", access.KindUser, "operator"))
-		id := r.start(recovery.Wish{Plan: "p"})
+		id := r.start(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
 		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "dora", Reason: "r", Operator: &recovery.Operator{Principal: "dora"}})
 		r.Must(r.Principal(revoked, access.KindUser, "viewer"))
@@ -138,22 +138,22 @@ plans:
 		},
 	} {
 		r := newRig(t, plans)
-		id := r.start(recovery.Wish{Plan: "p"})
+		id := r.start(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
 		prepare(r)
 		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "anna", Reason: "r", Operator: &recovery.Operator{Principal: "anna"}})
-		must.Contain(t, r.ends(id, recovery.Stopped, "ns").WayOut.String(), want)
+		must.Contain(t, r.ends(id, recovery.Stopped, "ns").NextStep.String(), want)
 	}
 }
 
 func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
 	r := newRig(t, oneStays)
 	r.Must(r.Principal("anna", access.KindUser, "operator cluster=db"))
-	e, err := r.view().Compose(recovery.Wish{Plan: "move-db", Override: []string{"rule.one-stays"}, Who: anna})
+	e, err := r.view().BuildExecution(recovery.StartRequest{Plan: "move-db", Override: []string{"rule.one-stays"}, Who: anna})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Refused(recovery.StartCmd{Execution: *e}, "app")
+	r.Refused(recovery.StartCommand{Execution: *e}, "app")
 
 	r.Must(r.Principal("anna", access.KindUser, "fencer cluster=db"))
 	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-s", By: "anna", Principal: "anna", Reason: "r"}

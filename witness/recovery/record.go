@@ -18,7 +18,7 @@ func (tx Tx) now() entry.Time { return tx.State.clusters.Elapsed() }
 // copy returns an execution that may be changed, but for its steps: see edit.
 func (e *Execution) copy() *Execution {
 	out := *e
-	out.Steps, out.Aims = slices.Clone(e.Steps), slices.Clone(e.Aims)
+	out.Steps, out.Targets = slices.Clone(e.Steps), slices.Clone(e.Targets)
 	return &out
 }
 
@@ -31,7 +31,7 @@ func (e *Execution) edit(id string) *Step {
 
 func (tx Tx) put(e *Execution) {
 	b := tx.State
-	if b.executions, b.open = b.executions.Set(e.ID, e), b.open.Delete(e.ID); e.Open() {
+	if b.executions, b.open = b.executions.Set(e.ID, e), b.open.Delete(e.ID); e.IsOpen() {
 		b.open = b.open.Set(e.ID, struct{}{})
 	}
 }
@@ -42,7 +42,7 @@ func (tx Tx) put(e *Execution) {
 func (tx Tx) prune() {
 	b := tx.State
 	for b.executions.Len()-b.open.Len() > keepExecutions {
-		finished := slices.DeleteFunc(textutil.Values(b.executions.All()), (*Execution).Open)
+		finished := slices.DeleteFunc(textutil.Values(b.executions.All()), (*Execution).IsOpen)
 		finished = textutil.OfLargestOwners(finished, func(e *Execution) string { return strings.Join(e.Clusters(), " ") })
 		finished = textutil.OfLargestOwners(finished, func(e *Execution) string { return e.Who.Principal })
 		oldest := finished[max(0, slices.IndexFunc(finished, tx.isMinor))]
@@ -52,8 +52,8 @@ func (tx Tx) prune() {
 
 // isMinor reports whether an execution disrupted nothing, and is too old to count as a fresh check.
 func (tx Tx) isMinor(e *Execution) bool {
-	matters := func(s *Step) bool { return s.Disrupts() || e.Drill != "" && s.Kind != StepCheck }
-	recent := tx.now().Sub(e.Ended) < fresh && e.Mode != ModeAfter
+	matters := func(s *Step) bool { return s.IsDisruptive() || e.Drill != "" && s.Kind != StepCheck }
+	recent := tx.now().Sub(e.Ended) < fresh && e.Mode != ModeAfterFailover
 	return !recent && !slices.ContainsFunc(e.Steps, matters)
 }
 
@@ -63,8 +63,8 @@ func (tx Tx) event(e *Execution, s *Step, kind, level, rule string, text message
 		Kind: kind, Severity: level, Rule: rule, Execution: e.ID,
 		Message: message.New("execution.event", "execution", e.ID, "event", text),
 	}
-	if len(e.Aims) == 1 {
-		ev.Cluster = e.Aims[0].Cluster
+	if len(e.Targets) == 1 {
+		ev.Cluster = e.Targets[0].Cluster
 	}
 	if s != nil {
 		ev.Message = message.New("step.event", "execution", e.ID, "step", s.ID, "event", text)
@@ -77,7 +77,7 @@ func (tx Tx) event(e *Execution, s *Step, kind, level, rule string, text message
 // overridden records each rule that said no and did not count, once.
 func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
 	for _, f := range findings {
-		told := s != nil && slices.ContainsFunc(e.Gates, func(g health.Finding) bool { return g.Rule == f.Rule && g.Verdict == f.Verdict })
+		told := s != nil && slices.ContainsFunc(e.Preconditions, func(g health.Finding) bool { return g.Rule == f.Rule && g.Verdict == f.Verdict })
 		if f.Verdict == health.Overridden && !told {
 			tx.event(e, nil, "rule-overridden", entry.SeverityWarn, textutil.Short(f.Rule), message.Text(tx.TruncateClientText(f.Text)))
 		}
@@ -103,7 +103,7 @@ func (s *Step) Describe() message.Message {
 			"cluster", s.Cluster, "endpoint", s.Endpoint, "by_agent", s.asksAgent(), "target", to)
 	case StepApprove:
 		return message.New("step.approve",
-			"count", max(s.Count, 1), "approvers", message.JoinFirst(s.Approvers, 5), "text", s.Text)
+			"count", max(s.RequiredApprovals, 1), "approvers", message.JoinFirst(s.Approvers, 5), "text", s.Message)
 	case StepDrain:
 		return message.New("step.drain", "begin", s.Action == DrainBegin, "endpoint", s.Endpoint)
 	case StepSwitchover:
@@ -120,11 +120,11 @@ func (s *Step) Describe() message.Message {
 		return message.New("step.dns", "action", s.Action, "cluster", s.Cluster)
 	case StepWait:
 		return message.New("step.wait",
-			"until", s.Until, "cluster", s.Cluster, "wait_seconds", time.Duration(s.For))
+			"until", s.Until, "cluster", s.Cluster, "wait_seconds", time.Duration(s.Duration))
 	case StepDrill:
-		return message.Text(s.Text)
+		return message.Text(s.Message)
 	case StepVerify:
 		return message.New("step.verify", "cluster", s.Cluster, "checks", message.JoinFirst(s.Checks, 5))
 	}
-	return message.New("step.notify", "text", s.Text)
+	return message.New("step.notify", "text", s.Message)
 }

@@ -55,7 +55,7 @@ type rig struct {
 	fails    string   // the id of a step whose endpoint or agent fails
 	deaf     bool     // Patroni does not hand over
 	told     []string // the steps that endpoints and agents have done
-	standbys []recovery.Standby
+	standbys []recovery.StandbyLag
 }
 
 var anna = entry.Attribution{Principal: "anna", By: "anna", Reason: "practice"}
@@ -85,25 +85,25 @@ func (r *rig) lead(name, member string, replicas ...string) {
 
 func (r *rig) view() recovery.View {
 	v := witness.View{State: r.State(), Presence: host.Presence{Now: r.Now(), Voters: []string{"w1"}, Alive: []string{"w1"}}}.Recovery(time.Date(2026, 12, 24, 12, 0, 0, 0, time.UTC))
-	v.Standbys = func(string) []recovery.Standby { return r.standbys }
+	v.StandbyLags = func(string) []recovery.StandbyLag { return r.standbys }
 	return v
 }
 
-func (r *rig) start(w recovery.Wish) uint64 {
+func (r *rig) start(w recovery.StartRequest) uint64 {
 	r.T.Helper()
 	w.Who = anna
-	e, err := r.view().Compose(w)
+	e, err := r.view().BuildExecution(w)
 	if err != nil {
 		r.T.Fatal(err)
 	}
-	r.Must(recovery.StartCmd{Execution: *e})
+	r.Must(recovery.StartCommand{Execution: *e})
 	return r.State().Index
 }
 
-func (r *rig) refused(w recovery.Wish, rule string, parts ...string) {
+func (r *rig) refused(w recovery.StartRequest, rule string, parts ...string) {
 	r.T.Helper()
 	w.Who = anna
-	_, err := r.view().Compose(w)
+	_, err := r.view().BuildExecution(w)
 	if err == nil || err.Rule != rule {
 		r.T.Fatalf("%v, and not a refusal by %s", err, rule)
 	}
@@ -113,7 +113,7 @@ func (r *rig) refused(w recovery.Wish, rule string, parts ...string) {
 // turn lets leader and world do one thing each, and says whether anything happened.
 func (r *rig) turn() bool {
 	before := r.State().Index
-	for _, cmd := range r.view().Due() {
+	for _, cmd := range r.view().DueCommands() {
 		r.Do(cmd)
 		r.Do(cmd) // as a leader does that has not heard of the first
 	}
@@ -127,7 +127,7 @@ func (r *rig) turn() bool {
 	}
 	for name, c := range r.State().Clusters() {
 		r.patroni(name, c)
-		if cmd, ok := r.view().After(name); ok {
+		if cmd, ok := r.view().PostFailoverCommand(name); ok {
 			r.Must(cmd)
 		}
 	}
@@ -158,7 +158,7 @@ func (r *rig) patroni(name string, c *cluster.Cluster) {
 
 // run plays for some time, or until the execution is over, and returns it.
 func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
-	for until := r.Now().Add(limit); r.State().Execution(id).Open(); {
+	for until := r.Now().Add(limit); r.State().Execution(id).IsOpen(); {
 		if !r.turn() {
 			if r.Now() >= until {
 				break
@@ -173,17 +173,17 @@ func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
 func (r *rig) ends(id uint64, state, holders string) *recovery.Execution {
 	r.T.Helper()
 	e := r.run(id, 2*time.Hour)
-	must.Equal(r.T, fmt.Sprint(e.State, " ", r.State().Cluster("app").Primary, r.State().Cluster("db").Primary), state+" "+holders, e.Why)
-	if len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 && r.fails == "" || r.State().Cluster("db").PreparedChange != nil {
+	must.Equal(r.T, fmt.Sprint(e.State, " ", r.State().Cluster("app").Primary, r.State().Cluster("db").Primary), state+" "+holders, e.Reason)
+	if len(e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin)) > 0 && r.fails == "" || r.State().Cluster("db").PreparedChange != nil {
 		r.T.Error("a drain or a low TTL is left")
 	}
-	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.WayOut == message.None {
+	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.NextStep == message.None {
 		r.T.Error("there is no way out")
 	}
 	memlog.CheckNoWording(r.T, r.Entries(), r.State())
 	return e
 }
 
-func (r *rig) answer(id uint64, step, who string, roles ...string) recovery.Answer {
-	return recovery.Answer{Execution: id, Step: step, Roles: roles, Approval: recovery.Approval{Who: entry.Attribution{Principal: who, By: who, Reason: "seen"}}}
+func (r *rig) answer(id uint64, step, who string, roles ...string) recovery.SubmitApproval {
+	return recovery.SubmitApproval{Execution: id, Step: step, Roles: roles, Approval: recovery.Approval{Who: entry.Attribution{Principal: who, By: who, Reason: "seen"}}}
 }

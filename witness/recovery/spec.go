@@ -9,10 +9,10 @@ import (
 
 // PlanSpec declares a recovery plan.
 type PlanSpec struct {
-	Name      string         `json:"name" yaml:"name"`
-	Clusters  []string       `json:"clusters" yaml:"clusters"`                                   // that it may touch
-	Objective entry.Duration `json:"target_duration,omitempty" yaml:"target_duration,omitempty"` // for the whole of it, without the time that people take; 0 = none
-	Steps     []StepSpec     `json:"steps,omitempty" yaml:"steps,omitempty"`                     // none = those of [Generate]
+	Name           string         `json:"name" yaml:"name"`
+	Clusters       []string       `json:"clusters" yaml:"clusters"`                                   // that it may touch
+	TargetDuration entry.Duration `json:"target_duration,omitempty" yaml:"target_duration,omitempty"` // for the whole of it, without the time that people take; 0 = none
+	Steps          []StepSpec     `json:"steps,omitempty" yaml:"steps,omitempty"`                     // none = those of [Generate]
 }
 
 // StepSpec is one step of a plan. Each kind refuses the settings of the others: see kinds.
@@ -31,13 +31,13 @@ type StepSpec struct {
 	Action   string         `json:"action,omitempty" yaml:"action,omitempty"`     // drain: begin, end; dns: lower-ttl, restore-ttl; fence: off, on
 	Command  string         `json:"command,omitempty" yaml:"command,omitempty"`   // hook: as the agent's own configuration names it
 	Checks   []string       `json:"checks,omitempty" yaml:"checks,omitempty"`     // verify: see CheckLoss and the others; check: CheckAgent
-	For      entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"` // wait: so long
+	Duration entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"` // wait: so long
 	Until    string         `json:"until,omitempty" yaml:"until,omitempty"`       // wait: see UntilWritable and the others
-	Text     string         `json:"message,omitempty" yaml:"message,omitempty"`   // approve, notify: what people are told
+	Message  string         `json:"message,omitempty" yaml:"message,omitempty"`   // approve, notify: what people are told
 
-	Approvers []string       `json:"approvers,omitempty" yaml:"approvers,omitempty"`                   // roles or principals; none = whoever may approve
-	Count     int            `json:"required_approvals,omitempty" yaml:"required_approvals,omitempty"` // of different people; default 1
-	NextAfter entry.Duration `json:"escalate_after,omitempty" yaml:"escalate_after,omitempty"`         // Approvers are a line: one more of them is asked each time this has passed
+	Approvers         []string       `json:"approvers,omitempty" yaml:"approvers,omitempty"`                   // roles or principals; none = whoever may approve
+	RequiredApprovals int            `json:"required_approvals,omitempty" yaml:"required_approvals,omitempty"` // of different people; default 1
+	EscalateAfter     entry.Duration `json:"escalate_after,omitempty" yaml:"escalate_after,omitempty"`         // Approvers are a line: one more of them is asked each time this has passed
 }
 
 // The kinds of step.
@@ -58,16 +58,16 @@ const (
 
 // The values of a step's settings.
 const (
-	Start  = "start"  // in Needs
-	Origin = "origin" // in To: where the cluster was when the execution began
+	NeedsStart = "start"  // in Needs
+	ToOrigin   = "origin" // in To: where the cluster was when the execution began
 
-	FailStop     = "stop"
-	FailContinue = "continue"
-	FailRollback = "rollback"
+	OnFailureStop     = "stop"
+	OnFailureContinue = "continue"
+	OnFailureRollback = "rollback"
 
-	DrainBegin, DrainEnd = "begin", "end"
-	DNSLower, DNSRestore = "lower-ttl", "restore-ttl"
-	FenceOff, FenceOn    = "off", "on"
+	DrainBegin, DrainEnd       = "begin", "end"
+	DNSLowerTTL, DNSRestoreTTL = "lower-ttl", "restore-ttl"
+	FenceOff, FenceOn          = "off", "on"
 
 	UntilWritable  = "writable"  // the holder takes writes
 	UntilRejoined  = "rejoined"  // whoever held the cluster at the start could take it over again
@@ -84,10 +84,10 @@ const (
 
 // The modes of an execution.
 const (
-	ModePlanned  = "planned"        // holders are alive, and hand over
-	ModeFailover = "failover"       // holders are lost, or are given up
-	ModeDrill    = "drill"          // planned, for practice; a step for "planned" is taken too
-	ModeAfter    = "after-failover" // follows a failover that the witnesses made by themselves
+	ModePlanned       = "planned"        // holders are alive, and hand over
+	ModeFailover      = "failover"       // holders are lost, or are given up
+	ModeDrill         = "drill"          // planned, for practice; a step for "planned" is taken too
+	ModeAfterFailover = "after-failover" // follows a failover that the witnesses made by themselves
 )
 
 // EndpointSpec declares something beside a cluster that steps speak to.
@@ -98,8 +98,8 @@ type EndpointSpec struct {
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
-// Place returns what its secrets are sealed for.
-func (e *EndpointSpec) Place() string { return "endpoint " + e.Name }
+// SecretScope returns what its secrets are sealed for.
+func (e *EndpointSpec) SecretScope() string { return "endpoint " + e.Name }
 
 // The drivers of endpoints.
 const (
@@ -135,25 +135,25 @@ type FreezeSpec struct {
 
 // RuleSpec declares a condition for the steps that move some clusters. It has one of Always and First.
 type RuleSpec struct {
-	Name     string   `json:"name" yaml:"name"`
-	Clusters []string `json:"clusters" yaml:"clusters"`                                         // whose steps it is for
-	Always   string   `json:"invariant,omitempty" yaml:"invariant,omitempty"`                   // a condition that must stay true: no step is begun after which it would not be
-	First    string   `json:"precondition,omitempty" yaml:"precondition,omitempty"`             // a condition that must be true before a step is begun
-	Of       []string `json:"condition_clusters,omitempty" yaml:"condition_clusters,omitempty"` // the clusters that the condition is about; default Clusters
+	Name              string   `json:"name" yaml:"name"`
+	Clusters          []string `json:"clusters" yaml:"clusters"`                                         // whose steps it is for
+	Invariant         string   `json:"invariant,omitempty" yaml:"invariant,omitempty"`                   // a condition that must stay true: no step is begun after which it would not be
+	Precondition      string   `json:"precondition,omitempty" yaml:"precondition,omitempty"`             // a condition that must be true before a step is begun
+	ConditionClusters []string `json:"condition_clusters,omitempty" yaml:"condition_clusters,omitempty"` // the clusters that the condition is about; default Clusters
 
-	AtLeast  int            `json:"at_least,omitempty" yaml:"at_least,omitempty"`         // of them that meet it; default all
-	Site     string         `json:"site,omitempty" yaml:"site,omitempty"`                 // at-site; in a First the default is where the step leads
-	Lag      entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"` // lag: at most
-	LagBytes uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`           // lag: at most
+	AtLeast     int            `json:"at_least,omitempty" yaml:"at_least,omitempty"`         // of them that meet it; default all
+	Site        string         `json:"site,omitempty" yaml:"site,omitempty"`                 // at-site; in a First the default is where the step leads
+	MaxLagTime  entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"` // lag: at most
+	MaxLagBytes uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`           // lag: at most
 }
 
 // The conditions of rules.
 const (
-	IsProtected   = "protected"   // the next failure would be survived
-	IsAtSite      = "at-site"     // the holder is at a site
-	HasStandby    = "has-replica" // a member beside the holder is on and in touch
-	HasLowLag     = "low-lag"     // whoever would take over is not further behind
-	IsSynchronous = "synchronous" // whoever would take over is a synchronous standby
+	ConditionProtected   = "protected"   // the next failure would be survived
+	ConditionAtSite      = "at-site"     // the holder is at a site
+	ConditionHasReplica  = "has-replica" // a member beside the holder is on and in touch
+	ConditionLowLag      = "low-lag"     // whoever would take over is not further behind
+	ConditionSynchronous = "synchronous" // whoever would take over is a synchronous standby
 )
 
 // Objectives are what is promised of a cluster.
@@ -167,8 +167,8 @@ type Objectives struct {
 // IsSet reports whether there is any objective.
 func (o Objectives) IsSet() bool { return o.RTO > 0 || o.RPO != nil }
 
-// Declared is the part of the configuration that this room reads.
-type Declared struct {
+// Specs is the part of the configuration that this room reads.
+type Specs struct {
 	Plans     []PlanSpec
 	Endpoints []EndpointSpec
 	Freezes   []FreezeSpec

@@ -15,12 +15,12 @@ import (
 
 // View is what executions are composed and driven from. It is no part of the state.
 type View struct {
-	Book *Book
+	State *State
 	host.Presence
 	Wall    time.Time  // for freezes
 	Elapsed entry.Time // see entry.Log.Elapsed
-	// Standbys returns what the database itself says, or nil if that is not known now; it may be nil.
-	Standbys func(cluster string) []Standby
+	// StandbyLags returns what the database itself says, or nil if that is not known now; it may be nil.
+	StandbyLags func(cluster string) []StandbyLag
 	// IsReadOnly reports whether a member's PostgreSQL is configured to reject writes. It may be nil.
 	IsReadOnly func(cluster, member string) bool
 	// HasSecondaries reports whether this witness notifies DNS secondaries.
@@ -29,21 +29,21 @@ type View struct {
 
 // ChecksSecondaries reports whether the outcome of a step comes from queries to the DNS secondaries.
 func (v View) ChecksSecondaries(s *Step) bool {
-	return v.HasSecondaries && s.is(StepDNS, DNSLower) && s.For > 0
+	return v.HasSecondaries && s.is(StepDNS, DNSLowerTTL) && s.Duration > 0
 }
 
 func (v View) clusters() cluster.View {
-	return cluster.View{State: v.Book.clusters, Presence: v.Presence}
+	return cluster.View{State: v.State.clusters, Presence: v.Presence}
 }
 
 // holder returns who holds a cluster with a live lease, or "". Where the witnesses have only the vote, it is what the agents said
 // in this execution.
-func (b *Book) holder(e *Execution, c *cluster.Cluster) string {
+func (b *State) holder(e *Execution, c *cluster.Cluster) string {
 	if c.Traits().SinglePrimary {
 		return textutil.Either(c.LacksLivePrimary(), "", c.Primary)
 	}
 	for _, s := range slices.Backward(e.Steps) {
-		if s.Moves() && s.Cluster == c.Name && s.State == Done {
+		if s.ChangesPrimary() && s.Cluster == c.Name && s.State == Done {
 			return s.Target
 		}
 	}
@@ -51,10 +51,10 @@ func (b *Book) holder(e *Execution, c *cluster.Cluster) string {
 }
 
 // wanted returns the members at one of which a step wants its cluster.
-func (b *Book) wanted(e *Execution, c *cluster.Cluster, to string) (members []string) {
-	aim := cmp.Or(e.Aim(c.Name), &Aim{})
-	switch to = cmp.Or(to, aim.Goal); to {
-	case Origin:
+func (b *State) wanted(e *Execution, c *cluster.Cluster, to string) (members []string) {
+	aim := cmp.Or(e.Target(c.Name), &ClusterTarget{})
+	switch to = cmp.Or(to, aim.Destination); to {
+	case ToOrigin:
 		return MembersAt(b.config, c.Spec, aim.From)
 	case "":
 		for _, m := range c.Spec.Members {
@@ -67,26 +67,26 @@ func (b *Book) wanted(e *Execution, c *cluster.Cluster, to string) (members []st
 	return MembersAt(b.config, c.Spec, to)
 }
 
-// Standby returns how far a member is behind: as the database says, or else as the members have last reported.
-func (v View) Standby(c *cluster.Cluster, member string) Standby {
-	out, m := Standby{Member: member}, c.MemberNamed(member)
-	if v.Standbys != nil {
-		for _, s := range v.Standbys(c.Name) {
+// StandbyLag returns how far a member is behind: as the database says, or else as the members have last reported.
+func (v View) StandbyLag(c *cluster.Cluster, member string) StandbyLag {
+	out, m := StandbyLag{Member: member}, c.MemberNamed(member)
+	if v.StandbyLags != nil {
+		for _, s := range v.StandbyLags(c.Name) {
 			if s.Member == member {
 				out = s
 			}
 		}
 	}
 	switch spec := c.Spec.Member(member); {
-	case spec == nil || v.Book.clusters.Host(spec.Host).Fenced:
-		out.Unfit = "its host is powered off"
+	case spec == nil || v.State.clusters.Host(spec.Host).Fenced:
+		out.IneligibleReason = "its host is powered off"
 	case !c.Traits().SinglePrimary:
-		out.Unfit = c.Kind().Connection(c, member).IneligibleReason
+		out.IneligibleReason = c.Kind().Connection(c, member).IneligibleReason
 	case m == nil:
-		out.Unfit = "it is not reporting its status"
+		out.IneligibleReason = "it is not reporting its status"
 	default:
-		out.Unfit = cmp.Or(out.Unfit, v.Book.clusters.IneligibleReason(c, m))
-		if !out.Timed {
+		out.IneligibleReason = cmp.Or(out.IneligibleReason, v.State.clusters.IneligibleReason(c, m))
+		if !out.Measured {
 			out.LagBytes = uint64(c.Lag(m))
 		}
 	}
@@ -95,18 +95,20 @@ func (v View) Standby(c *cluster.Cluster, member string) Standby {
 
 // target returns the member that a step leads to: the holder if the cluster is there, or else the one that would lose least.
 func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
-	members, holder := v.Book.wanted(e, c, to), v.Book.holder(e, c)
+	members, holder := v.State.wanted(e, c, to), v.State.holder(e, c)
 	if len(members) == 0 || slices.Contains(members, holder) {
 		return textutil.Either(len(members) == 0, "", holder)
 	}
-	if c.Traits().SinglePrimary && cmp.Or(to, e.Aim(c.Name).Goal) == "" { // the cluster's own preferences, such as Patroni's failover_priority
-		if p := v.preview(e, c, "").Decision; p != nil && len(p.Actions) > 0 && v.Standby(c, p.Actions[0].To).Unfit == "" {
+	if c.Traits().SinglePrimary && cmp.Or(to, e.Target(c.Name).Destination) == "" { // the cluster's own preferences, such as Patroni's failover_priority
+		if p := v.preview(e, c, "").Decision; p != nil && len(p.Actions) > 0 && v.StandbyLag(c, p.Actions[0].To).IneligibleReason == "" {
 			return p.Actions[0].To
 		}
 	}
-	rank := func(s Standby) int { return textutil.Either(s.Unfit != "", 2, textutil.Either(s.Sync, 0, 1)) }
+	rank := func(s StandbyLag) int {
+		return textutil.Either(s.IneligibleReason != "", 2, textutil.Either(s.Sync, 0, 1))
+	}
 	return slices.MinFunc(members, func(a, b string) int {
-		x, y := v.Standby(c, a), v.Standby(c, b)
+		x, y := v.StandbyLag(c, a), v.StandbyLag(c, b)
 		return cmp.Or(rank(x)-rank(y), cmp.Compare(x.LagBytes, y.LagBytes))
 	})
 }
@@ -114,7 +116,7 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 // order returns the order that an execution gives, but for its kind and what it is about.
 func (e *Execution) order() cluster.Request {
 	r := cluster.Request{
-		By: textutil.Short(e.Who.String()), Reason: e.Who.Reason, OnBehalfOf: e.For, Execution: max(e.ID, 1),
+		By: textutil.Short(e.Who.String()), Reason: e.Who.Reason, OnBehalfOf: e.OnBehalfOf, Execution: max(e.ID, 1),
 		Principal: e.Who.Principal, Credential: e.Credential, Accounts: e.Who.Accounts,
 	}
 	if op := e.RollbackBy; op != nil {
@@ -174,12 +176,12 @@ func (v View) refusal(r cluster.Request) []health.Finding {
 
 // victim returns the host that a failover powers off: "" if the holder is lost already, or where it is wanted.
 func (v View) victim(e *Execution, c *cluster.Cluster, s *StepSpec, target string) (host string, single bool) {
-	if holder := v.Book.holder(e, c); c.Traits().SinglePrimary || holder != "" {
-		return textutil.Either(holder == target, "", v.Book.Locate(c.Spec, holder).Host), true
+	if holder := v.State.holder(e, c); c.Traits().SinglePrimary || holder != "" {
+		return textutil.Either(holder == target, "", v.State.LocateMember(c.Spec, holder).Host), true
 	}
-	stay, hosts := v.Book.wanted(e, c, s.To), []string{}
+	stay, hosts := v.State.wanted(e, c, s.To), []string{}
 	for _, m := range c.Spec.Members {
-		if !slices.Contains(stay, m.Name) && !v.Book.clusters.Host(m.Host).Fenced {
+		if !slices.Contains(stay, m.Name) && !v.State.clusters.Host(m.Host).Fenced {
 			hosts, host = append(hosts, m.Host), m.Host
 		}
 	}
@@ -190,14 +192,14 @@ func (v View) victim(e *Execution, c *cluster.Cluster, s *StepSpec, target strin
 func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target string) []health.Finding {
 	switch {
 	case target == "":
-		return []health.Finding{no("plan.target", "%s has no member that matches the target %q", c.Name, cmp.Or(s.To, e.Aim(c.Name).Goal))}
-	case target == v.Book.holder(e, c):
+		return []health.Finding{no("plan.target", "%s has no member that matches the target %q", c.Name, cmp.Or(s.To, e.Target(c.Name).Destination))}
+	case target == v.State.holder(e, c):
 		return nil
-	case !c.Traits().SinglePrimary && cmp.Or(s.To, e.Aim(c.Name).Goal) == "":
+	case !c.Traits().SinglePrimary && cmp.Or(s.To, e.Target(c.Name).Destination) == "":
 		return []health.Finding{no("plan.target", "a target is required for %s, because only Pacemaker knows where its resources run. "+
 			"Name the target node or site with `--to`", c.Name)}
 	}
-	if host := v.Book.Locate(c.Spec, target).Host; v.Book.clusters.Host(host).Fenced {
+	if host := v.State.LocateMember(c.Spec, target).Host; v.State.clusters.Host(host).Fenced {
 		return []health.Finding{no("switchover.target", "cannot promote %s, because its host %s is powered off. "+
 			"Save any data that exists only on that host, then run `witnessctl fence on %[2]s --reason TEXT`", target, host)}
 	}
@@ -219,7 +221,7 @@ func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target str
 
 // unfitTarget refuses a move to a member that cannot take over.
 func (v View) unfitTarget(e *Execution, c *cluster.Cluster, target string) []health.Finding {
-	why := v.Standby(c, target).Unfit
+	why := v.StandbyLag(c, target).IneligibleReason
 	if why == "" {
 		return nil
 	}

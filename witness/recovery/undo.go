@@ -15,16 +15,16 @@ import (
 // halt begins the end of an execution that does not complete. Steps that have not begun never will, and those that run are ended,
 // but for what cannot be taken back: that is waited for, so that clients are led to whoever holds afterwards.
 func (tx Tx) halt(e *Execution, ending string, why message.Message) {
-	e.State, e.Ending, e.Why, e.Tidied = Undoing, ending, why.Truncate(entry.MaxClientText), false
+	e.State, e.FinalState, e.Reason, e.UndoStepsAdded = Undoing, ending, why.Truncate(entry.MaxClientText), false
 	if ending == RolledBack { // The way back starts from wherever the clusters are now.
-		e.Expected = tx.State.currentPrimaries(e)
+		e.ExpectedEpochs = tx.State.currentPrimaries(e)
 	}
-	tx.event(e, nil, "execution-halted", entry.SeverityWarn, "", e.Why)
+	tx.event(e, nil, "execution-halted", entry.SeverityWarn, "", e.Reason)
 	for _, s := range e.Steps {
 		if s.State == Running {
 			tx.CancelRequest(s.Request, message.New("execution.halted", "execution", e.ID))
 		}
-		if s.State == Pending || s.State == Running && !s.Moves() && s.Kind != StepFence {
+		if s.State == Pending || s.State == Running && !s.ChangesPrimary() && s.Kind != StepFence {
 			s = e.edit(s.ID)
 			if s.State == Running {
 				s.Outcome.Cause = message.New("step.interrupted")
@@ -43,11 +43,11 @@ func (tx Tx) settle(e *Execution) {
 		tx.put(e)
 	}()
 	tx.leave(e)
-	if slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.Over() }) {
+	if slices.ContainsFunc(e.Steps, func(s *Step) bool { return !s.HasEnded() }) {
 		return
 	}
-	if !e.Tidied {
-		e.Tidied = true
+	if !e.UndoStepsAdded {
+		e.UndoStepsAdded = true
 		if undo := tx.undo(e); len(undo) > 0 {
 			e.State, e.Steps = Undoing, append(e.Steps, undo...)
 			return
@@ -61,23 +61,23 @@ func (tx Tx) settle(e *Execution) {
 			failed = append(failed, message.New("step.failed", "step", s.ID, "cause", s.Outcome.Summary()))
 		}
 	}
-	e.State, e.Ending, e.Ended = textutil.OrName(e.Ending, Completed), "", tx.now()
-	e.Expected = nil
-	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Aims, func(a Aim) bool { return tx.State.moved(e, a.Cluster) }) {
+	e.State, e.FinalState, e.Ended = textutil.OrName(e.FinalState, Completed), "", tx.now()
+	e.ExpectedEpochs = nil
+	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Targets, func(a ClusterTarget) bool { return tx.State.moved(e, a.Cluster) }) {
 		e.State = Stopped
 	}
-	e.Why = cmp.Or(e.Why, message.Join(append(failed, left...))).Truncate(entry.MaxClientText)
-	e.WayOut = tx.wayOut(e, left).Truncate(entry.MaxClientText)
+	e.Reason = cmp.Or(e.Reason, message.Join(append(failed, left...))).Truncate(entry.MaxClientText)
+	e.NextStep = tx.wayOut(e, left).Truncate(entry.MaxClientText)
 	level := textutil.Either(e.State == Stopped || len(failed) > 0, entry.SeverityAlert, textutil.Either(e.State == Completed, entry.SeverityInfo, entry.SeverityWarn))
 	tx.event(e, nil, "execution-"+e.State, level, "", message.New("execution.ended",
-		"state", e.State, "took_seconds", e.Ended.Sub(e.Began), "cause", e.Why, "next_steps", e.WayOut))
+		"state", e.State, "took_seconds", e.Ended.Sub(e.Started), "cause", e.Reason, "next_steps", e.NextStep))
 }
 
-// leave gives a move to an execution of ModeAfter if this one does not lead clients to the new holder, or ends before its backup.
+// leave gives a move to an execution of ModeAfterFailover if this one does not lead clients to the new holder, or ends before its backup.
 func (tx Tx) leave(e *Execution) {
 	b := tx.State
 	for i, move := range e.Steps {
-		if followed, _ := b.followed.Get(move.Cluster); !move.Moves() || !move.Begun || followed != move.Epoch+1 {
+		if followed, _ := b.followed.Get(move.Cluster); !move.ChangesPrimary() || !move.Dispatched || followed != move.Epoch+1 {
 			continue
 		}
 		for _, at := range b.config.RecoveryConfig().EndpointsOf(move.Cluster, DriverHAProxy, DriverPgBouncer, DriverBackup) {
@@ -85,21 +85,21 @@ func (tx Tx) leave(e *Execution) {
 			sees := slices.ContainsFunc(e.Steps[i:], func(s *Step) bool {
 				return s.State != Skipped && (backup && s.Cluster == at.Cluster && s.Command == CommandBackup || s.Endpoint == at.Name && s.Action == DrainEnd)
 			})
-			undoes := !backup && !e.Tidied && slices.ContainsFunc(e.Outstanding(StepDrain, DrainBegin), func(s *Step) bool { return s.Endpoint == at.Name })
-			if !sees && !undoes && (!backup || e.Ending == Stopped || e.Ending == Aborted) {
+			undoes := !backup && !e.UndoStepsAdded && slices.ContainsFunc(e.StepsToUndo(StepDrain, DrainBegin), func(s *Step) bool { return s.Endpoint == at.Name })
+			if !sees && !undoes && (!backup || e.FinalState == Stopped || e.FinalState == Aborted) {
 				b.followed = b.followed.Set(move.Cluster, move.Epoch)
 			}
 		}
 	}
 }
 
-// Outstanding returns the steps whose effect lasts, and that no later step has taken back: drains, low TTLs, hosts that are off.
-func (e *Execution) Outstanding(kind, action string) (out []*Step) {
+// StepsToUndo returns the steps whose effect lasts, and that no later step has taken back: drains, low TTLs, hosts that are off.
+func (e *Execution) StepsToUndo(kind, action string) (out []*Step) {
 	for _, s := range e.Steps {
 		same := func(o *Step) bool { return o.Cluster == s.Cluster && o.Endpoint == s.Endpoint && o.Host == s.Host }
 		switch {
 		case s.Kind != kind:
-		case s.Action == action && s.Begun:
+		case s.Action == action && s.Dispatched:
 			out = append(slices.DeleteFunc(out, same), s)
 		case s.Action != action && s.State == Done:
 			out = slices.DeleteFunc(out, same)
@@ -110,7 +110,7 @@ func (e *Execution) Outstanding(kind, action string) (out []*Step) {
 
 // holdsBack says whether clients of a cluster wait in a drain.
 func (e *Execution) holdsBack(cluster string) bool {
-	return slices.ContainsFunc(e.Outstanding(StepDrain, DrainBegin), func(s *Step) bool { return s.Cluster == cluster })
+	return slices.ContainsFunc(e.StepsToUndo(StepDrain, DrainBegin), func(s *Step) bool { return s.Cluster == cluster })
 }
 
 // undo returns the steps that tidy up. Each is taken whatever became of the one before.
@@ -119,11 +119,11 @@ func (tx Tx) undo(e *Execution) (out []*Step) {
 	then := func(of *Step, specs ...StepSpec) {
 		needs := last
 		for i, s := range specs {
-			s.ID, s.Needs, s.When, s.OnFailure, s.For, s.Timeout = fmt.Sprintf("undo.%d", len(e.Steps)+len(out)), needs, nil, FailContinue, 0, 0
+			s.ID, s.Needs, s.When, s.OnFailure, s.Duration, s.Timeout = fmt.Sprintf("undo.%d", len(e.Steps)+len(out)), needs, nil, OnFailureContinue, 0, 0
 			for e.Step(s.ID) != nil {
 				s.ID += "x"
 			}
-			s.Timeout = entry.Duration(3 * s.Limit()) // nobody comes after it
+			s.Timeout = entry.Duration(3 * s.EffectiveTimeout()) // nobody comes after it
 			out, last = append(out, &Step{StepSpec: s, Undoes: of.ID, State: Pending, Added: tx.now()}), append(slices.Clip(last[:min(i, len(last))]), s.ID)
 		}
 	}
@@ -141,45 +141,47 @@ func (tx Tx) undo(e *Execution) (out []*Step) {
 			then(of, specs...)
 		}
 	}
-	if held := e.Outstanding(StepDrain, DrainBegin); len(held) > 0 {
+	if held := e.StepsToUndo(StepDrain, DrainBegin); len(held) > 0 {
 		drain(held[0], DrainEnd, held)
 	}
 	on := map[string]bool{}
-	for _, s := range e.Outstanding(StepFence, FenceOff) { // a drill leaves nothing off, however it ends, and also if nothing proved it off
+	for _, s := range e.StepsToUndo(StepFence, FenceOff) { // a drill leaves nothing off, however it ends, and also if nothing proved it off
 		r, off := tx.State.clusters.Request(s.Request), tx.State.clusters.Host(s.Host).Fenced
-		if on[s.Host] = s.Off != "" && (off && e.Ending == RolledBack || e.Drill != "" && (off || r != nil && r.Effect() == api.EffectUnknown)); on[s.Host] {
+		if on[s.Host] = s.FencedHost != "" && (off && e.FinalState == RolledBack || e.Drill != "" && (off || r != nil && r.Effect() == api.EffectUnknown)); on[s.Host] {
 			then(s, with(FenceOn, s)...)
 		}
 	}
-	if e.Ending == RolledBack {
+	if e.FinalState == RolledBack {
 		seen := map[string]bool{}
 		for _, s := range e.Steps { // in the order of the plan, which is that of the dependencies
-			if !s.Moves() || seen[s.Cluster] || !tx.State.moved(e, s.Cluster) {
+			if !s.ChangesPrimary() || seen[s.Cluster] || !tx.State.moved(e, s.Cluster) {
 				continue
 			}
 			seen[s.Cluster] = true
 			// A holder that was given up may have what nobody else has: only a person powers it on.
-			if home := tx.State.Locate(tx.State.config.Cluster(s.Cluster), e.Aim(s.Cluster).From).Host; tx.State.clusters.Host(home).Fenced && !on[home] {
+			if home := tx.State.LocateMember(tx.State.config.Cluster(s.Cluster), e.Target(s.Cluster).From).Host; tx.State.clusters.Host(home).Fenced && !on[home] {
 				continue
 			}
 			drains := slices.DeleteFunc(slices.Clone(e.Steps), func(o *Step) bool { return o.Kind != StepDrain || o.Cluster != s.Cluster })
 			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilRejoined})
 			drain(s, DrainBegin, drains)
-			then(s, StepSpec{Kind: StepSwitchover, Cluster: s.Cluster, To: Origin})
+			then(s, StepSpec{Kind: StepSwitchover, Cluster: s.Cluster, To: ToOrigin})
 			then(s, StepSpec{Kind: StepWait, Cluster: s.Cluster, Until: UntilWritable})
 			drain(s, DrainEnd, drains)
 		}
 	}
-	if low := e.Outstanding(StepDNS, DNSLower); len(low) > 0 {
-		then(low[0], with(DNSRestore, low...)...)
+	if low := e.StepsToUndo(StepDNS, DNSLowerTTL); len(low) > 0 {
+		then(low[0], with(DNSRestoreTTL, low...)...)
 	}
 	return out
 }
 
 // moved says whether a step has taken a cluster from where it was, and it is not back.
-func (b *Book) moved(e *Execution, name string) bool {
-	c, from := b.clusters.Cluster(name), e.Aim(name).From
-	tried := slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Moves() && s.Cluster == name && (s.Request != 0 || s.State == Done) })
+func (b *State) moved(e *Execution, name string) bool {
+	c, from := b.clusters.Cluster(name), e.Target(name).From
+	tried := slices.ContainsFunc(e.Steps, func(s *Step) bool {
+		return s.ChangesPrimary() && s.Cluster == name && (s.Request != 0 || s.State == Done)
+	})
 	return tried && c != nil && from != "" && b.holder(e, c) != from
 }
 
@@ -189,37 +191,37 @@ func (tx Tx) wayOut(e *Execution, left []message.Message) message.Message {
 	for _, text := range left {
 		out = append(out, message.New("remedy.manual-step", "step", text))
 	}
-	for _, a := range e.Aims {
+	for _, a := range e.Targets {
 		c := tx.State.clusters.Cluster(a.Cluster)
 		switch {
-		case c == nil || e.Why == message.None:
+		case c == nil || e.Reason == message.None:
 		case c.IsPrimaryDown():
 			out = append(out, message.New("remedy.no-primary", "cluster", c.Name))
 		case tx.State.moved(e, c.Name):
 			moved = append(moved, message.New("remedy.moved", "cluster", c.Name, "member", tx.State.holder(e, c)))
 		}
-		if c != nil && e.Why != message.None && (c.CurrentTransition() != nil && c.CurrentTransition().Kind == cluster.TransitionSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
-			return s.Moves() && s.Cluster == c.Name && s.Agent != "" && s.State == Failed
+		if c != nil && e.Reason != message.None && (c.CurrentTransition() != nil && c.CurrentTransition().Kind == cluster.TransitionSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
+			return s.ChangesPrimary() && s.Cluster == c.Name && s.Agent != "" && s.State == Failed
 		})) {
 			out = append(out, message.New("remedy.switchover-pending", "cluster", c.Name))
 		}
 	}
 	for _, s := range e.Steps {
-		if s.Off != "" && tx.State.clusters.Host(s.Off).Fenced && e.Why != message.None {
-			out = append(out, message.New("remedy.power-on", "host", s.Off))
+		if s.FencedHost != "" && tx.State.clusters.Host(s.FencedHost).Fenced && e.Reason != message.None {
+			out = append(out, message.New("remedy.power-on", "host", s.FencedHost))
 		}
 	}
 	if len(moved) > 0 && e.State != Completed {
 		out = append(out, message.New("remedy.fail-back", "moved", message.JoinFirst(moved, 5), "execution", e.ID))
 	}
 	switch {
-	case e.Why == message.None || e.Mode == ModeAfter && e.State == Aborted:
-	case e.State == Completed || e.Mode == ModeAfter:
+	case e.Reason == message.None || e.Mode == ModeAfterFailover && e.State == Aborted:
+	case e.State == Completed || e.Mode == ModeAfterFailover:
 		out = append(out, message.New("remedy.show-execution", "execution", e.ID))
 	case e.Drill != "":
 		out = append(out, message.New("remedy.repeat-drill", "drill", e.Drill))
-	case e.BackOf != 0:
-		out = append(out, message.New("remedy.repeat-failback", "execution", e.BackOf))
+	case e.FailbackOf != 0:
+		out = append(out, message.New("remedy.repeat-failback", "execution", e.FailbackOf))
 	default:
 		if again := tx.again(e, len(moved) > 0); len(again) > 0 {
 			out = append(out, message.New("remedy.continue", "commands", message.JoinFirst(again, 5)))
@@ -234,19 +236,19 @@ func (tx Tx) again(e *Execution, moved bool) (out []message.Message) {
 		out = append(out, message.New("remedy.run-plan",
 			"plan", plan, "target", to, "failover", e.Mode == ModeFailover))
 	}
-	var rest []Aim
-	for _, a := range e.Aims {
+	var rest []ClusterTarget
+	for _, a := range e.Targets {
 		if !tx.State.moved(e, a.Cluster) {
 			rest = append(rest, a)
 		}
 	}
 	switch generated := tx.State.config.RecoveryConfig().Plan(e.Plan) == nil || len(tx.State.config.RecoveryConfig().Plan(e.Plan).Steps) == 0; {
 	case len(rest) == 0 && generated:
-	case moved && slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.To == Origin && s.Undoes == "" }): // its origin would be where it is now
-	case e.To != "" || len(e.Aims) > 1 && !moved:
+	case moved && slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.To == ToOrigin && s.Undoes == "" }): // its origin would be where it is now
+	case e.To != "" || len(e.Targets) > 1 && !moved:
 		run(e.Plan, e.To)
-	case len(e.Aims) == 1:
-		run(e.Plan, e.Aims[0].To)
+	case len(e.Targets) == 1:
+		run(e.Plan, e.Targets[0].To)
 	default:
 		for _, a := range rest {
 			run(a.Cluster, a.To)

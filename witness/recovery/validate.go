@@ -121,33 +121,35 @@ func (c checker) freeze(at string, f *FreezeSpec) {
 func (c checker) rule(at string, r *RuleSpec) {
 	c.CheckName(c.DefinedNames("rule"), at+".name", r.Name, "rule")
 	c.clusters(at+".clusters", r.Clusters)
-	c.clusters(at+".condition_clusters", r.Of)
+	c.clusters(at+".condition_clusters", r.ConditionClusters)
 	if len(r.Clusters) == 0 {
 		c.Add(at, "rule %q must list at least one cluster", r.Name)
 	}
-	if (r.Always == "") == (r.First == "") {
+	if (r.Invariant == "") == (r.Precondition == "") {
 		c.Add(at, "rule %q must set exactly one of `invariant` (must stay true) and `precondition` (must be true before a step)", r.Name)
 		return
 	}
-	is := r.Always + r.First
-	c.choice(at+textutil.Either(r.First == "", ".invariant", ".precondition"), is, IsProtected, IsAtSite, HasStandby, HasLowLag, IsSynchronous)
+	is := r.Invariant + r.Precondition
+	c.choice(at+textutil.Either(r.Precondition == "", ".invariant", ".precondition"), is, ConditionProtected, ConditionAtSite, ConditionHasReplica, ConditionLowLag, ConditionSynchronous)
 	if r.AtLeast < 0 || r.AtLeast > len(r.about()) {
 		c.Add(at+".at_least", "rule %q checks %s, so at_least cannot be %d. `at_least` sets how many of those clusters must meet the rule", r.Name, textutil.Count(len(r.about()), "cluster"), r.AtLeast)
 	}
 	switch {
-	case r.Site != "" && is != IsAtSite:
+	case r.Site != "" && is != ConditionAtSite:
 		c.Add(at+".site", "`site` cannot be used with the condition %s. It applies only to `at-site`", is)
 	case r.Site != "" && !c.DefinedNames("site")[r.Site]:
 		c.AddMissing("site", r.Site, at+".site", "site %q is not configured", r.Site)
-	case r.Site == "" && r.Always == IsAtSite:
+	case r.Site == "" && r.Invariant == ConditionAtSite:
 		c.Add(at, "rule %q requires `site`, because its invariant is `at-site`. Name the site where the primary must stay", r.Name)
 	}
-	switch hasLimit := r.Lag > 0 || r.LagBytes > 0; {
-	case is == HasLowLag && (r.Lag < 0 || !hasLimit):
+	switch hasLimit := r.MaxLagTime > 0 || r.MaxLagBytes > 0; {
+	case is == ConditionLowLag && (r.MaxLagTime < 0 || !hasLimit):
 		c.Add(at, "the condition `low-lag` requires a positive `max_lag_time` (such as 2s) or `max_lag` (in bytes)")
-	case is != HasLowLag && (r.Lag < 0 || hasLimit):
+	case is != ConditionLowLag && (r.MaxLagTime < 0 || hasLimit):
 		c.Add(at, "`max_lag_time` and `max_lag` cannot be used with the condition %s. They apply only to `low-lag`", is)
 	}
 }
 
-func (r *RuleSpec) about() []string { return textutil.Either(len(r.Of) > 0, r.Of, r.Clusters) }
+func (r *RuleSpec) about() []string {
+	return textutil.Either(len(r.ConditionClusters) > 0, r.ConditionClusters, r.Clusters)
+}

@@ -51,7 +51,7 @@ func (c checker) course(at string, p *PlanSpec) {
 			switch s := &w.steps[i]; {
 			case s.is(StepDrain, DrainBegin):
 				w.drain(s)
-			case s.Moves():
+			case s.ChangesPrimary():
 				w.order(s)
 			}
 			w.majority(&w.steps[i])
@@ -78,11 +78,11 @@ func (w *course) longest(takes func(*StepSpec) time.Duration) (most time.Duratio
 // allowed is the time that the author of a plan gives a step: its wait, or the time limit that they wrote. A default is for
 // what hangs, and says nothing of how long a step takes.
 func (w *course) allowed(s *StepSpec) time.Duration {
-	return cmp.Or(time.Duration(s.For), textutil.Either(s.Kind == StepApprove, 0, w.limits[s.ID]))
+	return cmp.Or(time.Duration(s.Duration), textutil.Either(s.Kind == StepApprove, 0, w.limits[s.ID]))
 }
 
 func (w *course) length() {
-	if takes, objective := w.longest(w.allowed), time.Duration(w.plan.Objective); objective > 0 && takes > objective {
+	if takes, objective := w.longest(w.allowed), time.Duration(w.plan.TargetDuration); objective > 0 && takes > objective {
 		w.add(nil, "the waits and timeouts of plan %q add up to %s, which exceeds its target_duration of %s. "+
 			"Shorten them, or raise `target_duration`", w.plan.Name, takes, objective)
 	}
@@ -119,14 +119,14 @@ func (w *course) drain(begin *StepSpec) {
 func (w *course) order(s *StepSpec) {
 	first := map[string]bool{} // the clusters that have moved by then
 	for i := range w.steps {
-		if o := &w.steps[i]; o.Moves() && w.follows(s, o) {
+		if o := &w.steps[i]; o.ChangesPrimary() && w.follows(s, o) {
 			first[o.Cluster] = true
 		}
 	}
 	needs := dependencies(w.config, s.Cluster)
 	for i := range w.steps {
 		switch o := &w.steps[i]; {
-		case !o.Moves() || o == s || w.follows(s, o):
+		case !o.ChangesPrimary() || o == s || w.follows(s, o):
 		case o.Cluster == s.Cluster && !w.follows(o, s):
 			w.add(s, "steps %q and %q would change the primary of cluster %q at the same time. Use `needs` to order them", s.ID, o.ID, s.Cluster)
 			return

@@ -24,7 +24,7 @@ func (c checker) plan(at string, p *PlanSpec) {
 		c.Add(at+".name", "the name %q is already used by a cluster. "+
 			"Quorate generates a default plan with each cluster's name. Choose another name", p.Name)
 	}
-	if p.Objective < 0 {
+	if p.TargetDuration < 0 {
 		c.Add(at+".target_duration", "the target duration must not be negative")
 	}
 	if len(p.Clusters) == 0 || len(p.Clusters) > maxClusters || len(p.Steps) > maxSteps || len(p.steps(c.config)) > maxSteps {
@@ -32,7 +32,7 @@ func (c checker) plan(at string, p *PlanSpec) {
 		return
 	}
 	c.clusters(at+".clusters", p.Clusters)
-	seen := map[string]bool{Start: true}
+	seen := map[string]bool{NeedsStart: true}
 	for i := range p.Steps {
 		s, here := &p.Steps[i], fmt.Sprintf("%s.steps[%d]", at, i)
 		for j, id := range s.Needs {
@@ -40,8 +40,8 @@ func (c checker) plan(at string, p *PlanSpec) {
 				c.Add(fmt.Sprintf("%s.needs[%d]", here, j), "no earlier step has the ID %q. A step can depend only on steps that are listed before it", id)
 			}
 		}
-		if s.ID == Start {
-			c.Add(here+".id", "the ID %q is reserved for the start of the plan. Choose another ID", Start)
+		if s.ID == NeedsStart {
+			c.Add(here+".id", "the ID %q is reserved for the start of the plan. Choose another ID", NeedsStart)
 		} else {
 			c.CheckName(seen, here+".id", s.ID, "step")
 		}
@@ -68,25 +68,25 @@ func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
 	}
 	set := map[string]bool{
 		"cluster": s.Cluster != "", "to": s.To != "", "host": s.Host != "", "endpoint": s.Endpoint != "", "action": s.Action != "", "command": s.Command != "",
-		"checks": len(s.Checks) > 0, "duration": s.For != 0, "until": s.Until != "", "message": s.Text != "", "approvers": len(s.Approvers) > 0, "required_approvals": s.Count != 0,
-		"escalate_after": s.NextAfter != 0,
+		"checks": len(s.Checks) > 0, "duration": s.Duration != 0, "until": s.Until != "", "message": s.Message != "", "approvers": len(s.Approvers) > 0, "required_approvals": s.RequiredApprovals != 0,
+		"escalate_after": s.EscalateAfter != 0,
 	}
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] && !slices.Contains(k.settings, key) {
 			c.Add(at+"."+key, "%s cannot be used in a step of kind %s", key, s.Kind)
 		}
 	}
-	c.OneOf(at+".on_failure", s.OnFailure, "", FailStop, FailContinue, FailRollback)
+	c.OneOf(at+".on_failure", s.OnFailure, "", OnFailureStop, OnFailureContinue, OnFailureRollback)
 	for i, mode := range s.When {
 		c.choice(fmt.Sprintf("%s.when[%d]", at, i), mode, ModePlanned, ModeFailover, ModeDrill)
 	}
 	if k.actions != nil {
 		c.choice(at+".action", s.Action, k.actions...)
 	}
-	if min(s.Timeout, s.For, s.NextAfter) < 0 || max(s.Timeout, s.For, s.NextAfter) > entry.Duration(maxTimeout) {
+	if min(s.Timeout, s.Duration, s.EscalateAfter) < 0 || max(s.Timeout, s.Duration, s.EscalateAfter) > entry.Duration(maxTimeout) {
 		c.Add(at, "`timeout`, `duration` and `escalate_after` of step %q must each be between 0s and %s", s.ID, maxTimeout)
 	}
-	if len(s.Text) > textutil.MaxNote {
+	if len(s.Message) > textutil.MaxNote {
 		c.Add(at+".message", "the message must be at most %d characters long", textutil.MaxNote)
 	}
 	spec := c.config.Cluster(s.Cluster)
@@ -112,8 +112,8 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 	if s.Host != "" && c.config.Host(s.Host) == nil {
 		c.AddMissing("host", s.Host, at+".host", "host %q is not configured", s.Host)
 	}
-	if spec != nil && s.To != "" && s.To != Origin && len(MembersAt(c.config, spec, s.To)) == 0 {
-		c.Add(at+".to", "target %q must be a member of cluster %q, a site with such a member, or %q (the original primary)", s.To, spec.Name, Origin)
+	if spec != nil && s.To != "" && s.To != ToOrigin && len(MembersAt(c.config, spec, s.To)) == 0 {
+		c.Add(at+".to", "target %q must be a member of cluster %q, a site with such a member, or %q (the original primary)", s.To, spec.Name, ToOrigin)
 	}
 	for i, check := range s.Checks {
 		c.choice(fmt.Sprintf("%s.checks[%d]", at, i), check, textutil.Either(s.Kind == StepCheck, []string{CheckAgent}, []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin})...)
@@ -140,8 +140,8 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 	case StepDNS:
 		lacks(spec != nil && spec.Zone == "", "a cluster that has a DNS zone")
 	case StepWait:
-		lacks((s.For == 0) == (s.Until == ""), "exactly one of `duration` and `until`")
-		lacks(s.Timeout != 0 && s.Timeout <= s.For, "a timeout that is longer than its duration")
+		lacks((s.Duration == 0) == (s.Until == ""), "exactly one of `duration` and `until`")
+		lacks(s.Timeout != 0 && s.Timeout <= s.Duration, "a timeout that is longer than its duration")
 	case StepCheck:
 		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster, and must not set `endpoint`. The step's `agent` check queries Pacemaker through witness-agent")
 	case StepVerify:
@@ -150,7 +150,7 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 		lacks(spec != nil && len(client) == 0, "a postgres, mariadb, redis or tcp endpoint for its cluster")
 		lacks(len(client) > 0 && client[0].Driver != DriverPostgres && slices.ContainsFunc(s.Checks, func(c string) bool { return c != CheckLoss }), "a postgres endpoint for any check other than `loss`")
 	case StepNotify:
-		lacks(s.Text == "", "a message")
+		lacks(s.Message == "", "a message")
 	case StepApprove:
 		c.gate(at, s)
 	}
@@ -158,7 +158,7 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 
 // gate refuses an approval that could never be complete, whoever is declared.
 func (c checker) gate(at string, s *StepSpec) {
-	if s.OnFailure == FailContinue {
+	if s.OnFailure == OnFailureContinue {
 		c.Add(at+".on_failure", "approval step %q cannot use `continue`, because the plan would proceed without approval. Use `stop` or `rollback`", s.ID)
 	}
 	for i, name := range s.Approvers {
@@ -167,16 +167,16 @@ func (c checker) gate(at string, s *StepSpec) {
 		}
 	}
 	people := len(s.Approvers) > 0 && !slices.Contains(s.Approvers, roleApprover) && !slices.Contains(s.Approvers, roleAdmin)
-	if s.Count < 0 || s.Count > maxApprovals || people && s.Count > len(s.Approvers) {
+	if s.RequiredApprovals < 0 || s.RequiredApprovals > maxApprovals || people && s.RequiredApprovals > len(s.Approvers) {
 		c.Add(at+".required_approvals", "approval step %q cannot require %d approvals. The number must be between 1 and %d%s",
-			s.ID, s.Count, maxApprovals, textutil.Either(people, ", and must not exceed the number of listed approvers", ""))
+			s.ID, s.RequiredApprovals, maxApprovals, textutil.Either(people, ", and must not exceed the number of listed approvers", ""))
 	}
-	switch last := time.Duration(s.NextAfter) * time.Duration(len(s.Approvers)-1); {
-	case s.NextAfter > 0 && len(s.Approvers) < 2:
+	switch last := time.Duration(s.EscalateAfter) * time.Duration(len(s.Approvers)-1); {
+	case s.EscalateAfter > 0 && len(s.Approvers) < 2:
 		c.Add(at+".escalate_after", "approval step %q has no approver to escalate to. List at least two approvers", s.ID)
-	case s.NextAfter > 0 && last >= s.Limit():
+	case s.EscalateAfter > 0 && last >= s.EffectiveTimeout():
 		c.Add(at+".escalate_after", "the last approver would be notified after %s, but approval step %q times out after %s. "+
-			"Shorten `escalate_after`, or raise `timeout`", last, s.ID, s.Limit())
+			"Shorten `escalate_after`, or raise `timeout`", last, s.ID, s.EffectiveTimeout())
 	}
 }
 

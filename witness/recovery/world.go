@@ -29,7 +29,7 @@ func (v View) world(e *Execution) *world { return v.worldWithout(e, nil) }
 // worldWithout returns the world with all work in progress except one step of the execution.
 func (v View) worldWithout(e *Execution, except *Step) *world {
 	w := &world{View: v, e: e, primary: map[string]string{}, moving: map[string]string{}, off: map[string]bool{}}
-	for _, other := range v.Book.OpenExecutions() {
+	for _, other := range v.State.OpenExecutions() {
 		if other.ID == e.ID {
 			continue
 		}
@@ -39,7 +39,7 @@ func (v View) worldWithout(e *Execution, except *Step) *world {
 			}
 		}
 	}
-	for _, a := range v.Book.clusters.PendingActions() {
+	for _, a := range v.State.clusters.PendingActions() {
 		isOwn := except != nil && a.Request == except.Request
 		if a.Kind == cluster.ActionFenceOff && !isOwn {
 			w.off[a.Host] = true
@@ -58,7 +58,7 @@ func (w *world) addOtherStep(s *Step, target string) {
 	if host := w.poweredOffBy(&s.StepSpec, target); host != "" {
 		w.off[host] = true
 	}
-	if s.Moves() {
+	if s.ChangesPrimary() {
 		w.recordMove(w.moving, s.Cluster, target)
 	}
 }
@@ -71,20 +71,20 @@ func (w *world) do(s *StepSpec, target string) {
 	if s.is(StepFence, FenceOn) {
 		delete(w.off, s.Host)
 	}
-	if s.Moves() {
+	if s.ChangesPrimary() {
 		w.recordMove(w.primary, s.Cluster, target)
 	}
 }
 
 // recordMove enters the new primary of a cluster, and of the clusters that move with it.
 func (w *world) recordMove(primaries map[string]string, name, target string) {
-	c := w.Book.clusters.Cluster(name)
+	c := w.State.clusters.Cluster(name)
 	if c == nil {
 		return
 	}
 	primaries[name] = target
-	host := w.Book.Locate(c.Spec, target).Host
-	for other := range w.Book.clusters.AffectedClusters(name, "") {
+	host := w.State.LocateMember(c.Spec, target).Host
+	for other := range w.State.clusters.AffectedClusters(name, "") {
 		if m := other.Spec.MemberOn(host); m != nil {
 			primaries[other.Name] = m.Name
 		}
@@ -92,7 +92,7 @@ func (w *world) recordMove(primaries map[string]string, name, target string) {
 }
 
 func (w *world) holder(c *cluster.Cluster) string {
-	return cmp.Or(w.primary[c.Name], w.Book.holder(w.e, c))
+	return cmp.Or(w.primary[c.Name], w.State.holder(w.e, c))
 }
 
 // poweredOffBy returns the host that a step powers off, or "".
@@ -100,48 +100,48 @@ func (w *world) poweredOffBy(s *StepSpec, target string) string {
 	if s.is(StepFence, FenceOff) {
 		return s.Host
 	}
-	c := w.Book.clusters.Cluster(s.Cluster)
+	c := w.State.clusters.Cluster(s.Cluster)
 	if s.Kind != StepFailover || c == nil || w.holder(c) == target {
 		return ""
 	}
-	return w.Book.Locate(c.Spec, w.holder(c)).Host
+	return w.State.LocateMember(c.Spec, w.holder(c)).Host
 }
 
 // affected returns the names of the clusters that a step disrupts, including those outside the plan.
 func (w *world) affected(s *StepSpec, target string) []string {
-	return slices.Collect(w.Book.clusters.AffectedClusterNames(s.Cluster, w.poweredOffBy(s, target)))
+	return slices.Collect(w.State.clusters.AffectedClusterNames(s.Cluster, w.poweredOffBy(s, target)))
 }
 
 // pass checks the freezes and rules for a disruptive step, and then records the step as done.
 func (w *world) pass(s *StepSpec, target string) []health.Finding {
-	if s.Moves() && target == w.holder(w.Book.clusters.Cluster(s.Cluster)) { // Nothing will happen.
+	if s.ChangesPrimary() && target == w.holder(w.State.clusters.Cluster(s.Cluster)) { // Nothing will happen.
 		return nil
 	}
 	about := w.affected(s, target)
-	return append(w.freezes(about), w.rules(w.Book.config.RecoveryConfig().Rules, about, s, target)...)
+	return append(w.freezes(about), w.rules(w.State.config.RecoveryConfig().Rules, about, s, target)...)
 }
 
 // passUndo checks a move of a rollback. Rules about the order of steps do not apply, because a
 // rollback reverses that order. A freeze stops only a rollback that an operator has asked for: an
 // automatic one is part of the change that began before the freeze.
 func (w *world) passUndo(s *StepSpec, target string) (out []health.Finding) {
-	if target == w.holder(w.Book.clusters.Cluster(s.Cluster)) {
+	if target == w.holder(w.State.clusters.Cluster(s.Cluster)) {
 		return nil
 	}
 	about := w.affected(s, target)
 	if w.e.RollbackBy != nil {
 		out = w.freezes(about)
 	}
-	always := slices.DeleteFunc(slices.Clone(w.Book.config.RecoveryConfig().Rules), func(r RuleSpec) bool { return r.Always != IsAtSite })
+	always := slices.DeleteFunc(slices.Clone(w.State.config.RecoveryConfig().Rules), func(r RuleSpec) bool { return r.Invariant != ConditionAtSite })
 	return append(out, w.rules(always, about, s, target)...)
 }
 
 func (w *world) freezes(about []string) (out []health.Finding) {
 	for _, name := range about {
-		if w.Book.clusters.Cluster(name).IsPrimaryDown() {
+		if w.State.clusters.Cluster(name).IsPrimaryDown() {
 			continue
 		}
-		for _, f := range w.Book.config.RecoveryConfig().Frozen(name, w.Wall) {
+		for _, f := range w.State.config.RecoveryConfig().FreezeFindings(name, w.Wall) {
 			out = append(out, w.e.judged(f))
 		}
 	}
@@ -153,7 +153,7 @@ func (w *world) rules(rules []RuleSpec, about []string, s *StepSpec, target stri
 	check := func(beforeStep bool) {
 		for _, r := range rules {
 			applies := slices.ContainsFunc(about, func(name string) bool { return slices.Contains(r.Clusters, name) })
-			if applies && beforeStep == (r.First != "") {
+			if applies && beforeStep == (r.Precondition != "") {
 				out = append(out, w.e.judged(w.rule(&r, s, target)))
 			}
 		}
@@ -172,12 +172,12 @@ func (w *world) strandedNeighbours(s *StepSpec, target string) (out []health.Fin
 	if host == "" {
 		return nil
 	}
-	onHost := slices.Collect(w.Book.clusters.AffectedClusters("", host))
+	onHost := slices.Collect(w.State.clusters.AffectedClusters("", host))
 	if len(onHost) < 2 {
 		return nil
 	}
 	for _, c := range onHost {
-		primaryIsHere := w.Book.Locate(c.Spec, w.holder(c)).Host == host
+		primaryIsHere := w.State.LocateMember(c.Spec, w.holder(c)).Host == host
 		if c.Name != s.Cluster && primaryIsHere && !w.hasSuccessor(c, host) {
 			out = append(out, w.e.judged(no(cluster.RuleSharedHost,
 				"%s also runs the healthy primary of %s, and no other member of %[2]s could be promoted. "+
@@ -192,8 +192,8 @@ func (w *world) hasSuccessor(c *cluster.Cluster, host string) bool {
 		if m.Host == host || w.off[m.Host] {
 			return false
 		}
-		handsOverEarlier := m.Name == w.Book.holder(w.e, c)
-		return handsOverEarlier || w.Standby(c, m.Name).Unfit == ""
+		handsOverEarlier := m.Name == w.State.holder(w.e, c)
+		return handsOverEarlier || w.StandbyLag(c, m.Name).IneligibleReason == ""
 	})
 }
 
@@ -203,10 +203,10 @@ func (w *world) isAtSite(c *cluster.Cluster, site string) (ok bool, status strin
 	if primary == "" {
 		return false, "has no known primary"
 	}
-	if to := w.movingTo(c); to != "" && w.Book.Locate(c.Spec, to).Site != site {
-		return false, "is moving its primary to " + w.Book.Locate(c.Spec, to).Site
+	if to := w.movingTo(c); to != "" && w.State.LocateMember(c.Spec, to).Site != site {
+		return false, "is moving its primary to " + w.State.LocateMember(c.Spec, to).Site
 	}
-	at := w.Book.Locate(c.Spec, primary)
+	at := w.State.LocateMember(c.Spec, primary)
 	if w.off[at.Host] {
 		return false, "is losing its primary on " + at.Host
 	}

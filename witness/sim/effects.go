@@ -71,11 +71,11 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 				w.checkSwitchover(prev.Request(cmd.Decision.Request), w.hostNamed(item.To))
 			}
 		}
-	case recovery.BeginStep:
+	case recovery.StartStep:
 		// A plan that brings a service home may allow another service to leave.
 		step := next.Execution(cmd.Execution).Step(cmd.Step)
 		// The step has not begun if this entry stopped its execution.
-		if step.Begun && step.Moves() && w.hostNamed(step.Target).site == homeSite {
+		if step.Dispatched && step.ChangesPrimary() && w.hostNamed(step.Target).site == homeSite {
 			w.serviceNamed(step.Cluster).plannedExit = nil
 		}
 	case cluster.ActionResult:

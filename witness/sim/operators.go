@@ -170,10 +170,10 @@ func (w *world) approveWaiting() {
 		}
 	}
 	for _, e := range l.st.OpenExecutions() {
-		for _, gate := range e.OpenGates() {
+		for _, gate := range e.PendingApprovalSteps() {
 			w.trace("%s approves execution %d", approver, e.ID)
 			who := entry.Attribution{By: approver, Principal: approver, Reason: "simulated"}
-			l.propose(recovery.Answer{
+			l.propose(recovery.SubmitApproval{
 				Execution: e.ID,
 				Step:      gate,
 				Approval:  recovery.Approval{Who: who, Hash: e.Hash},
@@ -186,11 +186,11 @@ func (w *world) approveWaiting() {
 func (w *world) startPlan() {
 	name := pick(w, w.services...).name
 	wish := pick(w,
-		recovery.Wish{Plan: name},
-		recovery.Wish{Plan: name, Mode: recovery.ModeFailover},
-		recovery.Wish{Plan: "rescue-" + name, Mode: recovery.ModeFailover},
-		recovery.Wish{Plan: "move-" + name},
-		recovery.Wish{Plan: "repair-" + name},
+		recovery.StartRequest{Plan: name},
+		recovery.StartRequest{Plan: name, Mode: recovery.ModeFailover},
+		recovery.StartRequest{Plan: "rescue-" + name, Mode: recovery.ModeFailover},
+		recovery.StartRequest{Plan: "move-" + name},
+		recovery.StartRequest{Plan: "repair-" + name},
 	)
 	if len(w.prev.Config.Freezes) > 0 && w.chance(4) {
 		wish.Override = []string{"freeze." + freezeName}
@@ -203,29 +203,29 @@ func (w *world) startTwoPlans() {
 	site := pick(w, homeSite, remoteSite)
 	for i, s := range w.services[:2] {
 		w.after(w.between(0, time.Second), nil, func() {
-			w.execute(w.operators[i], recovery.Wish{Plan: s.name, To: site})
+			w.execute(w.operators[i], recovery.StartRequest{Plan: s.name, To: site})
 		})
 	}
 }
 
 // execute composes an execution and starts it if the HTTP API would.
-func (w *world) execute(o *operator, wish recovery.Wish) {
+func (w *world) execute(o *operator, wish recovery.StartRequest) {
 	l := w.leader()
 	if l == nil {
 		return
 	}
 	wish.Who = entry.Attribution{By: o.name, Principal: o.name, Reason: "simulated"}
-	e, refusal := l.view().Recovery(w.wallClock()).Compose(wish)
+	e, refusal := l.view().Recovery(w.wallClock()).BuildExecution(wish)
 	if refusal != nil {
 		w.trace("%s cannot start plan %s: %s", o.name, wish.Plan, refusal)
 		return
 	}
-	if !o.isAuthorized(l.st, l.st.Book.Needs(e)) {
+	if !o.isAuthorized(l.st, l.st.State.ExecutionPermissions(e)) {
 		w.report.Forbidden++
 		return
 	}
 	in := w.intend(l, o, wish.Override)
-	cmd := recovery.StartCmd{Execution: *e, Arrived: l.clock().Add(l.st.Leaderless)}
+	cmd := recovery.StartCommand{Execution: *e, ComposedAt: l.clock().Add(l.st.Leaderless)}
 	l.proposeThen(cmd, func(res witness.Result) {
 		w.report.Executions++
 		w.intents[res.ID] = in

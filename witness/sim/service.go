@@ -92,7 +92,7 @@ func (w *world) declareLeases() witness.Config {
 		cfg.Plans = append(cfg.Plans, plansOf(w, w.serviceNamed(name))...)
 	}
 	if w.chance(2) {
-		rule := recovery.RuleSpec{Name: ruleName, Always: recovery.IsAtSite, Site: homeSite, AtLeast: 1}
+		rule := recovery.RuleSpec{Name: ruleName, Invariant: recovery.ConditionAtSite, Site: homeSite, AtLeast: 1}
 		for _, s := range w.services[:2] {
 			s.underRule = true
 			rule.Clusters = append(rule.Clusters, s.name)
@@ -137,7 +137,7 @@ func (w *world) declareService(name string) cluster.ClusterSpec {
 // plansOf returns plans that wait before they act, so that the cluster can change in the meantime.
 func plansOf(w *world, s *service) []recovery.PlanSpec {
 	gate := recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove}
-	wait := recovery.StepSpec{ID: "wait", Kind: recovery.StepWait, For: entry.Duration(20 * time.Second)}
+	wait := recovery.StepSpec{ID: "wait", Kind: recovery.StepWait, Duration: entry.Duration(20 * time.Second)}
 	plan := func(name string, step recovery.StepSpec) recovery.PlanSpec {
 		step.ID = name
 		steps := []recovery.StepSpec{pick(w, gate, wait), step}
@@ -155,7 +155,7 @@ func (n *node) drivePlans() {
 	if !n.ready || n.driving > 0 {
 		return
 	}
-	for _, cmd := range n.view().Recovery(n.w.wallClock()).Due() {
+	for _, cmd := range n.view().Recovery(n.w.wallClock()).DueCommands() {
 		n.driving++
 		n.propose(cmd, func(witness.Result) { n.driving-- })
 	}

@@ -87,8 +87,8 @@ func (a *app) showPlan(c *cobra.Command) action {
 				p.Name += "-plan"
 			}
 			fmt.Fprintf(w, "plans:\n  - name: %s\n    clusters: %s\n", oneLine(p.Name), oneLine(p.Clusters))
-			if p.Objective != 0 {
-				fmt.Fprintf(w, "    target_duration: %s\n", oneLine(p.Objective))
+			if p.TargetDuration != 0 {
+				fmt.Fprintf(w, "    target_duration: %s\n", oneLine(p.TargetDuration))
 			}
 			fmt.Fprintln(w, "    steps:")
 			for _, s := range p.Steps {
@@ -210,7 +210,7 @@ func objection(body *api.ExecutionBody) *api.Error {
 		}
 	}
 	for _, s := range body.Execution.Steps {
-		if s.State == recovery.Failed && s.OnFailure != recovery.FailContinue {
+		if s.State == recovery.Failed && s.OnFailure != recovery.OnFailureContinue {
 			texts, rules = append(texts, "step "+s.ID+" would fail: "+s.Outcome.Text), append(rules, cmp.Or(s.Outcome.Rule, "plan.check"))
 		}
 	}

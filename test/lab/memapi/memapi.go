@@ -137,7 +137,7 @@ func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.Act
 				b.Do(t, end)
 			}
 		}
-		steps := b.View().Recovery(time.Now()).Due()
+		steps := b.View().Recovery(time.Now()).DueCommands()
 		for _, cmd := range steps {
 			_, _ = b.Apply(cmd) // one of them may end the execution
 		}

@@ -71,7 +71,7 @@ func TestDrains(t *testing.T) {
 		do(t, r.balancer(t, 9999, "pooled"), w, false, "sessions from before an HAProxy reload")
 		w.Poolers = []string{first.Host.IP() + ":6432"}
 		do(t, r.balancer(t, 9999, "pooled"), w, true, "is ready to redirect clients")
-		w.Left = lab.Bound / 60 // This error is retried until the step's time is over.
+		w.Remaining = lab.Bound / 60 // This error is retried until the step's time is over.
 		do(t, r.balancer(t, 9999, "port"), w, false, "must pass only on the primary")
 		do(t, r.balancer(t, 9999, "unreachable"), w, false, "health check fails to connect")
 	})
@@ -95,7 +95,7 @@ func TestDrains(t *testing.T) {
 		// A leader is deposed while its PAUSE waits.
 		ctx, depose := context.WithCancel(t.Context())
 		outcome := make(chan recovery.Outcome, 1)
-		go func() { outcome <- pooler.Do(ctx, r.work(begin, first)) }()
+		go func() { outcome <- pooler.RunStep(ctx, r.work(begin, first)) }()
 		lab.WaitFor(t, lab.Bound, "the pause", func() bool { return r.paused(t, "behind") })
 		depose()
 		if got := <-outcome; got.OK || r.paused(t, "behind") || r.paused(t, "named") {

@@ -116,7 +116,7 @@ func TestLayouts(t *testing.T) {
 	r.order(t, second)
 
 	after := r.work(end, second)
-	after.Former = first.Name
+	after.PreviousPrimary = first.Name
 	do(t, balancer, after, true, "sends clients to pg2")
 	do(t, reloaded, after, true, "sends clients to pg2")
 	if ofOldWorker() == nil {
@@ -181,9 +181,9 @@ func (r *rig) drainsWithoutEffect(t *testing.T, primary, replica *patroni.Member
 		settings := map[string]string{"address": r.at(9999), "backend": "slow"}
 		return must.Get(haproxy.Open(r.ignoring(command, "clear counters"), settings))(t)
 	}
-	brief := func(action string, holder *patroni.Member) recovery.Work {
+	brief := func(action string, holder *patroni.Member) recovery.StepInput {
 		w := r.work(action, holder)
-		w.Left = lab.Bound / 30
+		w.Remaining = lab.Bound / 30
 		return w
 	}
 	do(t, pooler(`PAUSE "behind"`), brief(begin, primary), false, "are not listed as paused")

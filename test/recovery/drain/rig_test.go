@@ -211,13 +211,13 @@ func (r *rig) clientsAt(t *testing.T, port int, databases ...string) (stop func(
 }
 
 // work is a check (no action) or a drain; holder may be nil.
-func (r *rig) work(action string, holder *patroni.Member) recovery.Work {
-	w := recovery.Work{Mode: recovery.ModePlanned, Left: time.Minute, Step: recovery.StepSpec{Kind: recovery.StepDrain, Action: action}}
+func (r *rig) work(action string, holder *patroni.Member) recovery.StepInput {
+	w := recovery.StepInput{Mode: recovery.ModePlanned, Remaining: time.Minute, Step: recovery.StepSpec{Kind: recovery.StepDrain, Action: action}}
 	w.IsPatroni = true
 	for _, m := range r.cluster.Members {
-		place := recovery.Place{Member: m.Name, Address: m.Host.IP(), Port: 5432}
+		place := recovery.MemberLocation{Member: m.Name, Address: m.Host.IP(), Port: 5432}
 		if w.Members = append(w.Members, place); m == holder {
-			w.Holder = place
+			w.Primary = place
 		} else if action == "" {
 			w.Step.Kind, w.Target = recovery.StepCheck, place
 		}
@@ -226,11 +226,11 @@ func (r *rig) work(action string, holder *patroni.Member) recovery.Work {
 }
 
 // do wants an outcome that is good or not, and says something.
-func do(t *testing.T, d recovery.Driver, w recovery.Work, ok bool, says string) {
+func do(t *testing.T, d recovery.Driver, w recovery.StepInput, ok bool, says string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), w.Left)
+	ctx, cancel := context.WithTimeout(t.Context(), w.Remaining)
 	defer cancel()
-	got := d.Do(ctx, w)
+	got := d.RunStep(ctx, w)
 	t.Log(got.Text)
 	if got.OK != ok || !strings.Contains(got.Text, says) || strings.Contains(got.Text, "hush") {
 		t.Fatalf("%s %s: %+v, want %v and %q", w.Step.Kind, w.Step.Action, got, ok, says)

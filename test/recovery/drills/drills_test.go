@@ -224,7 +224,7 @@ func (r *rig) deadMan(t *testing.T) {
 	leader := r.WaitLeader(t)
 	leader.Kill()
 	boots()
-	r.ends(t, id, drill.Failed, recovery.DeadMan)
+	r.ends(t, id, drill.Failed, recovery.TimerActor)
 	r.Start(t, leader)
 }
 

@@ -117,7 +117,7 @@ func (r *rig) round(t *testing.T, step string) {
 			t.Errorf("%s has lost the acknowledged rows %v", r.databases[i].name, lost)
 		}
 	}
-	if len(outstanding(e, recovery.StepDrain, recovery.DrainBegin))+len(outstanding(e, recovery.StepDNS, recovery.DNSLower)) > 0 || strings.Contains(r.constraints(t), "quorate") {
+	if len(outstanding(e, recovery.StepDrain, recovery.DrainBegin))+len(outstanding(e, recovery.StepDNS, recovery.DNSLowerTTL)) > 0 || strings.Contains(r.constraints(t), "quorate") {
 		t.Error("a drain, a low TTL or a constraint is left")
 	}
 	r.assertOnce(t, e, epochs, starts)
@@ -255,8 +255,8 @@ func outstanding(e *api.Execution, kind, action string) []*recovery.Step {
 	for _, s := range e.Steps {
 		stored.Steps = append(stored.Steps, &recovery.Step{
 			StepSpec: recovery.StepSpec{ID: s.ID, Kind: s.Kind, Action: s.Action, Cluster: s.Cluster, Endpoint: s.Endpoint, Host: s.Host},
-			State:    s.State, Begun: s.Dispatched, Undoes: s.Undoes,
+			State:    s.State, Dispatched: s.Dispatched, Undoes: s.Undoes,
 		})
 	}
-	return stored.Outstanding(kind, action)
+	return stored.StepsToUndo(kind, action)
 }

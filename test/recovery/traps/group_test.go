@@ -116,14 +116,14 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 		cfg.Clusters[0].Members = append(cfg.Clusters[0].Members, cluster.MemberSpec{Name: name, Host: name})
 	}
 	g.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg}, cluster.LeaseGrant{ID: 1, TTL: 3600}, memlog.Create("/service/demo/leader", "pg1", 1))
-	g.run = recovery.Execution{ID: 1, State: recovery.Running, Aims: []recovery.Aim{{Cluster: "demo", From: "pg1", Epoch: 1}}}
+	g.run = recovery.Execution{ID: 1, State: recovery.Running, Targets: []recovery.ClusterTarget{{Cluster: "demo", From: "pg1", Epoch: 1}}}
 	g.publish()
 	g.driver = must.Get(g.driverWith(settings))(t)
 	must.Run(t, func(ctx context.Context) error { g.driver.Run(ctx); return nil })
 	lab.WaitFor(t, lab.Bound, "all standbys in step", func() bool {
 		all := g.driver.Standbys()
 		for _, s := range all {
-			if !s.Timed || s.Unfit != "" {
+			if !s.Measured || s.IneligibleReason != "" {
 				return false
 			}
 		}
@@ -142,14 +142,14 @@ func (g *group) driverWith(settings map[string]string) (*postgres.Driver, error)
 // publish shows the driver the log and the execution as they are now.
 func (g *group) publish() {
 	s, run := memlog.Reloaded(g.t, g.Node.State()), g.run
-	must.NoError(g.t, s.Book.Load([]*recovery.Execution{&run}, nil))
+	must.NoError(g.t, s.State.Load([]*recovery.Execution{&run}, nil))
 	g.state.Store(s)
 }
 
 // step notes one that has ended now.
 func (g *group) step(spec recovery.StepSpec, began entry.Time, epoch uint64, o recovery.Outcome) {
 	spec.Cluster = "demo"
-	g.run.Steps = append(g.run.Steps, &recovery.Step{StepSpec: spec, State: recovery.Done, Began: began, Ended: g.now(), Epoch: epoch, From: "pg1", Outcome: o})
+	g.run.Steps = append(g.run.Steps, &recovery.Step{StepSpec: spec, State: recovery.Done, Started: began, Ended: g.now(), Epoch: epoch, From: "pg1", Outcome: o})
 	g.publish()
 }
 
@@ -173,7 +173,7 @@ func (g *group) do(spec recovery.StepSpec, rule string, says ...string) recovery
 		limit *= 2
 		ctx, cancel := context.WithTimeout(ctx, map[bool]time.Duration{true: limit, false: time.Minute}[rule == "rejoin.verified"])
 		defer cancel()
-		o := g.driver.Do(ctx, recovery.Work{Execution: 1, Mode: cmp.Or(g.run.Mode, recovery.ModePlanned), Step: spec, Left: time.Minute, Target: recovery.Place{Member: spec.To}})
+		o := g.driver.RunStep(ctx, recovery.StepInput{Execution: 1, Mode: cmp.Or(g.run.Mode, recovery.ModePlanned), Step: spec, Remaining: time.Minute, Target: recovery.MemberLocation{Member: spec.To}})
 		return o, cmp.Or(lab.Unless(o.Rule == rule && o.OK == (rule == ""), o), lab.Has(fmt.Sprint(o.Text, o.Findings), says...))
 	})
 	g.t.Logf("%s: %s", spec.Kind, o.Text)

@@ -26,15 +26,15 @@ func TestStandbyThatStandsStill(t *testing.T) {
 	receiver := b.sql("SELECT pid FROM pg_stat_wal_receiver")
 	b.sh("kill -STOP " + receiver)
 	o := g.check("pg2", "standby.receiving", "although pg1 reports it as streaming")
-	t.Logf("replay_lag says %s, we say %s", a.sql("SELECT replay_lag FROM pg_stat_replication"), o.Expected.Lag)
-	if o.Expected.LagBytes == 0 || o.Expected.Lag == 0 {
-		t.Errorf("a frozen standby has no lag: %+v", o.Expected)
+	t.Logf("replay_lag says %s, we say %s", a.sql("SELECT replay_lag FROM pg_stat_replication"), o.TargetLag.Lag)
+	if o.TargetLag.LagBytes == 0 || o.TargetLag.Lag == 0 {
+		t.Errorf("a frozen standby has no lag: %+v", o.TargetLag)
 	}
 	a.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
 	g.check("pg2", "standby.receiving", "is not connected to pg1")
 
 	a.KillAll(t)
-	g.run.Mode, g.run.Aims[0].RPO = recovery.ModeFailover, new(time.Second)
+	g.run.Mode, g.run.Targets[0].RPO = recovery.ModeFailover, new(time.Second)
 	g.publish()
 	g.check("pg2", "loss.expected", "missing writes would be lost. The RPO is 1s", "pg1 is not responding as primary")
 	g.run.Override = []string{"loss.expected"}
@@ -72,7 +72,7 @@ func TestCancelledCommitIsNoSuccessButALoss(t *testing.T) {
 	a.KillAll(t)
 	has, _ := strconv.ParseInt(b.sql("SELECT n FROM quorate.marker"), 10, 64) // one more than was confirmed, if only its answer was cut
 	g.promote(recovery.StepFailover, b)
-	l := g.verify("loss timeline", "", "had been committed with a warning", "only pg1 has the WAL").Measured.Loss
+	l := g.verify("loss timeline", "", "had been committed with a warning", "only pg1 has the WAL").Measurement.Loss
 	if l.Transactions != told-has || l.Transactions < 2 || l.InDoubt != 1 || l.Confirmed != told || l.Bytes == 0 {
 		t.Errorf("told of %d, %d survived: %+v", told, has, l)
 	}
@@ -124,7 +124,7 @@ func TestTables(t *testing.T) {
 	g.check("pg1", "")
 	move(b, a)
 	second := g.verify("loss timeline checksums", "", "timeline 3 continues timeline 2")
-	if x, y := first.Measured, second.Measured; y.Loss.Survived <= x.Loss.Survived || y.Loss.Transactions != 0 {
+	if x, y := first.Measurement, second.Measurement; y.Loss.Survived <= x.Loss.Survived || y.Loss.Transactions != 0 {
 		t.Errorf("there %+v, back %+v", x.Loss, y.Loss)
 	}
 	a.sql("UPDATE orders SET n = -2 WHERE n = 2")
@@ -187,7 +187,7 @@ func TestLoginAndRights(t *testing.T) {
 		}
 		d := must.Get(g.driverWith(all))(t)
 		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
-			return fmt.Sprintf("%+v", d.Do(ctx, recovery.Work{Left: time.Millisecond, Step: recovery.StepSpec{Kind: recovery.StepVerify, Checks: []string{"timeline"}}})), nil
+			return fmt.Sprintf("%+v", d.RunStep(ctx, recovery.StepInput{Remaining: time.Millisecond, Step: recovery.StepSpec{Kind: recovery.StepVerify, Checks: []string{"timeline"}}})), nil
 		}, says)
 	}
 	const in = "OK:true "

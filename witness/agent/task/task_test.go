@@ -60,20 +60,20 @@ func (m *machine) start(script string) (stop func()) {
 
 // hook begins an execution with the one step "s".
 func (m *machine) hook(command string, limit time.Duration) uint64 {
-	e, refused := m.log.View().Recovery(time.Now()).Compose(recovery.Wish{Who: entry.Attribution{By: "anna", Reason: "test"}, Spec: &recovery.PlanSpec{
+	e, refused := m.log.View().Recovery(time.Now()).BuildExecution(recovery.StartRequest{Who: entry.Attribution{By: "anna", Reason: "test"}, Spec: &recovery.PlanSpec{
 		Name: "p", Clusters: []string{"web"}, Steps: []recovery.StepSpec{{ID: "s", Kind: recovery.StepHook, Cluster: "web", Host: "n1", Command: command, Timeout: entry.Duration(limit)}},
 	}})
 	if refused != nil {
 		m.Fatal(refused)
 	}
-	id := must.Get(m.log.Apply(recovery.StartCmd{Execution: *e}))(m).ID
-	m.log.Do(m, m.log.View().Recovery(time.Now()).Due()...)
+	id := must.Get(m.log.Apply(recovery.StartCommand{Execution: *e}))(m).ID
+	m.log.Do(m, m.log.View().Recovery(time.Now()).DueCommands()...)
 	return id
 }
 
 func (m *machine) ends(id uint64, state, says string) {
 	m.Helper()
-	lab.WaitFor(m, lab.Bound, "the end of the step", func() bool { return m.log.State().Execution(id).Steps[0].Over() })
+	lab.WaitFor(m, lab.Bound, "the end of the step", func() bool { return m.log.State().Execution(id).Steps[0].HasEnded() })
 	if s := m.log.State().Execution(id).Steps[0]; s.State != state || !strings.Contains(s.Outcome.Text, says) || strings.Contains(s.Outcome.Text, "hunter2") {
 		m.Errorf("it is %s: %s; want %s: %s", s.State, s.Outcome.Text, state, says)
 	}
@@ -163,7 +163,7 @@ func TestOrphan(t *testing.T) {
 	orphan := exec.CommandContext(t.Context(), "sh", "-c", "exec sleep 600")
 	orphan.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must.NoError(t, orphan.Start())
-	key := recovery.Key(m.log.State().ClusterID, id, "s")
+	key := recovery.StepKey(m.log.State().ClusterID, id, "s")
 	must.NoError(t, errors.Join(old.journal.write(&record{Key: key, Job: "job"}), old.journal.note(key, orphan.Process.Pid)))
 	if _, err := openJournal(old.journal.dir); err == nil {
 		t.Error("two agents have one journal")

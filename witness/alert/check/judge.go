@@ -130,10 +130,10 @@ func AddClusterContext(s *witness.State, name string, c alert.Condition) alert.C
 	// Not before a plan has disturbed anything: it may wait at a gate for hours. And when it only waits for standbys, the service
 	// has to be up again.
 	disturbs := func(st *recovery.Step) bool {
-		return st.Begun && st.Disrupts() && (st.Cluster == "" || st.Cluster == name)
+		return st.Dispatched && st.IsDisruptive() && (st.Cluster == "" || st.Cluster == name)
 	}
 	lag := c.Kind == alert.LagHigh || c.Kind == alert.LagRising
-	if e := s.Executing(name); e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, disturbs) && (lag || !e.Aftercare()) {
+	if e := s.OpenExecutionFor(name); e != nil && e.Mode != recovery.ModeAfterFailover && slices.ContainsFunc(e.Steps, disturbs) && (lag || !e.IsFinalizing()) {
 		c.SuppressedBy = fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
 	} else if run := cl.CurrentTransition(); run != nil && run.Kind == cluster.TransitionSwitchover {
 		c.SuppressedBy = "a switchover is in progress"

@@ -71,11 +71,11 @@ func TestLagNeedsNoCheck(t *testing.T) {
 	found := c.Conditions(log.View())[0]
 	must.Equal(t, fmt.Sprint(found.Subject, ": ", found.Text, found.Causes, found.SuppressedBy), "lag/demo/pg2: pg2 is 4999999 bytes behind pg1 (the limit is 1048576 bytes)[cluster/demo]")
 
-	log.Must(recovery.StartCmd{Execution: recovery.Execution{
-		Plan: "move", Who: entry.Attribution{By: "anna", Reason: "test"}, Mode: recovery.ModePlanned, Config: log.State().ConfigVersion, Aims: []recovery.Aim{{Cluster: "demo", From: "pg1", Epoch: 1}},
+	log.Must(recovery.StartCommand{Execution: recovery.Execution{
+		Plan: "move", Who: entry.Attribution{By: "anna", Reason: "test"}, Mode: recovery.ModePlanned, ConfigVersion: log.State().ConfigVersion, Targets: []recovery.ClusterTarget{{Cluster: "demo", From: "pg1", Epoch: 1}},
 		Steps: []*recovery.Step{{StepSpec: recovery.StepSpec{ID: "off", Kind: recovery.StepSwitchover, Cluster: "demo"}}},
 	}})
 	must.Equal(t, c.Conditions(log.View())[0].SuppressedBy, "", "nothing has begun")
-	log.State().Executing("demo").Steps[0].Begun = true
+	log.State().OpenExecutionFor("demo").Steps[0].Dispatched = true
 	must.Contain(t, c.Conditions(log.View())[0].SuppressedBy, "of plan move is running")
 }

@@ -132,13 +132,13 @@ func inGoodOrder(c *cluster.Cluster, run *cluster.Transition) bool {
 // expected says which plan or switchover causes a condition of a cluster, or "". None expects it to be down, or to lose a holder
 // that it has not powered off itself.
 func expected(v witness.View, c *cluster.Cluster, kind string) string {
-	run, e := c.CurrentTransition(), v.State.Executing(c.Name)
+	run, e := c.CurrentTransition(), v.State.OpenExecutionFor(c.Name)
 	switch {
 	case !slices.Contains([]string{alert.Failover, alert.Switchover, alert.Suspect, alert.Unprotected, alert.Degraded}, kind):
 		return ""
 	case run != nil && run.Kind == cluster.TransitionSwitchover, run == nil && c.IsSwitchoverDue(v.State.Wall):
 		return "a switchover is in progress"
-	case e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, func(st *recovery.Step) bool { return explains(st, c, kind) }):
+	case e != nil && e.Mode != recovery.ModeAfterFailover && slices.ContainsFunc(e.Steps, func(st *recovery.Step) bool { return explains(st, c, kind) }):
 		return fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
 	case kind == alert.Failover:
 		return ""
@@ -151,9 +151,9 @@ func expected(v witness.View, c *cluster.Cluster, kind string) string {
 
 // explains says whether a step of a plan has done what leads to a condition of a cluster.
 func explains(st *recovery.Step, c *cluster.Cluster, kind string) bool {
-	off := c.Spec.MemberOn(st.Off)
+	off := c.Spec.MemberOn(st.FencedHost)
 	switch {
-	case !st.Begun || !st.Disrupts() || st.Cluster != c.Name && off == nil:
+	case !st.Dispatched || !st.IsDisruptive() || st.Cluster != c.Name && off == nil:
 		return false
 	case kind != alert.Failover:
 		return true
@@ -161,7 +161,7 @@ func explains(st *recovery.Step, c *cluster.Cluster, kind string) bool {
 		return off.Name == c.Primary || len(c.Transitions) > 0 && off.Name == c.Transitions[len(c.Transitions)-1].From
 	}
 	found := st.Epoch == c.Epoch || st.Epoch+1 == c.Epoch && !c.LacksLivePrimary() // it is about the holder whom the step has found
-	return found && (st.Kind == recovery.StepFailover || st.Moves() && !st.Over())
+	return found && (st.Kind == recovery.StepFailover || st.ChangesPrimary() && !st.HasEnded())
 }
 
 // ofUndeclared names the Patroni clusters that keep their keys here, and stand in no configuration.

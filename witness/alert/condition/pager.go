@@ -13,9 +13,9 @@ func AlertingConditions(v witness.View) []alert.Condition {
 	s := v.State
 	out := s.Alerts.MonthlyReviewConditions(time.Now())
 	if run := s.Drills.Running; run != nil {
-		if e := s.Execution(run.Execution); e != nil && e.Alarms() {
+		if e := s.Execution(run.Execution); e != nil && e.AwaitsAlertAck() {
 			c := alert.NewCondition(alert.AlertDrill, fmt.Sprint(e.ID), "TEST: drill %s raised this alert, and nothing is wrong. Acknowledge it as you would a real alert", run.Drill)
-			for _, aim := range e.Aims {
+			for _, aim := range e.Targets {
 				c.Cluster, c.Tier = aim.Cluster, aim.Tier
 			}
 			out = append(out, c)

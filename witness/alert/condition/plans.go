@@ -39,16 +39,16 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 	s, later := v.State, map[string]bool{}
 	for _, e := range slices.Backward(textutil.Values(s.Executions())) {
 		show := func() string { return fmt.Sprint("witnessctl execution show ", e.ID) }
-		switch gates := e.OpenGates(); {
-		case e.Alarms(): // its gate is the acknowledgement of its test alert
+		switch gates := e.PendingApprovalSteps(); {
+		case e.AwaitsAlertAck(): // its gate is the acknowledgement of its test alert
 		case len(gates) > 0:
 			c := with(alert.NewCondition(alert.ApprovalPending, fmt.Sprint("execution/", e.ID), "execution %d of plan %s is waiting for approval at step %s", e.ID, e.Plan, gates[0]),
 				api.Remedy{Text: "review the execution:", Command: show()},
 				api.Remedy{Text: "approve the step (or deny it instead):", Command: fmt.Sprintf("witnessctl execution approve %d --reason 'reviewed'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
-		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v).Sub(e.Ended) < 24*time.Hour:
+		case e.Reason != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v).Sub(e.Ended) < 24*time.Hour:
 			result := textutil.Either(e.State == recovery.Completed, "completed with a problem", e.State)
-			c := alert.NewCondition(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, result, e.Why)
+			c := alert.NewCondition(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, result, e.Reason)
 			c = with(c, api.Remedy{Command: show()})
 			c.Causes = troubled(e.Clusters())
 			out = append(out, aboutAll(s, e.Clusters(), c))

@@ -19,7 +19,7 @@ var anna = entry.Attribution{By: "anna", Reason: "practice"}
 func (w *world) drive() {
 	for range 20 {
 		plans := w.View().Recovery(time.Now())
-		for _, cmd := range append(plans.Due(), w.View().Drills(plans).Due()...) {
+		for _, cmd := range append(plans.DueCommands(), w.View().Drills(plans).Due()...) {
 			_, _ = w.Apply(cmd) // one of them may end the execution
 		}
 		if witness.Decide(w.View()) != nil {
@@ -41,15 +41,15 @@ func (w *world) practise(spec drill.Spec) {
 
 func (w *world) execute(steps ...recovery.StepSpec) {
 	w.t.Helper()
-	e, err := w.View().Recovery(time.Now()).Compose(recovery.Wish{Plan: "p", Spec: &recovery.PlanSpec{Name: "p", Clusters: []string{"c0"}, Steps: steps}, Who: anna})
+	e, err := w.View().Recovery(time.Now()).BuildExecution(recovery.StartRequest{Plan: "p", Spec: &recovery.PlanSpec{Name: "p", Clusters: []string{"c0"}, Steps: steps}, Who: anna})
 	must.Equal(w.t, err, nil)
-	w.Must(w.t, recovery.StartCmd{Execution: *e})
+	w.Must(w.t, recovery.StartCommand{Execution: *e})
 	w.drive()
 }
 
 func TestAPlanHoldsBackOnlyWhatItCauses(t *testing.T) {
 	spare := recovery.StepSpec{ID: "off", Kind: recovery.StepFence, Action: recovery.FenceOff, Host: "c0-3"}
-	pause := recovery.StepSpec{ID: "pause", Kind: recovery.StepWait, For: entry.Duration(time.Hour)}
+	pause := recovery.StepSpec{ID: "pause", Kind: recovery.StepWait, Duration: entry.Duration(time.Hour)}
 	gate := recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove}
 
 	w := newWorld(t, 1)

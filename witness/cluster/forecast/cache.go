@@ -49,7 +49,7 @@ func (k *Cache) Lookup(v witness.View, c *cluster.Cluster, h *health.Health) (sc
 }
 
 // Refresh plays the scenarios of a cluster and caches them. The result must not be changed.
-func (k *Cache) Refresh(v witness.View, c *cluster.Cluster, h *health.Health, standbys []recovery.Standby) []Scenario {
+func (k *Cache) Refresh(v witness.View, c *cluster.Cluster, h *health.Health, standbys []recovery.StandbyLag) []Scenario {
 	scenarios := Compute(v, c, standbys).Scenarios
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -122,7 +122,7 @@ func about(d time.Duration) string {
 
 // loss sets what the best of the successors lacks, which is the one that wins, and returns a sentence about it or "". A look at an
 // asynchronous standby is no bound for the next moment.
-func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
+func (f *Forecast) loss(t *trial, standbys []recovery.StandbyLag) string {
 	f.lossText = "unknown"
 	s, c := t.before.State, t.was
 	switch {
@@ -139,7 +139,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 	var timed []time.Duration
 	var lags []int64
 	for _, name := range t.successors {
-		if i := slices.IndexFunc(standbys, func(s recovery.Standby) bool { return s.Member == name && s.Timed && s.Unfit == "" }); i >= 0 {
+		if i := slices.IndexFunc(standbys, func(s recovery.StandbyLag) bool { return s.Member == name && s.Measured && s.IneligibleReason == "" }); i >= 0 {
 			timed = append(timed, standbys[i].Lag)
 		}
 		if !t.model.isLagKnown(t, name) {

@@ -50,7 +50,7 @@ const (
 )
 
 // Compute returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
-func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecast {
+func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.StandbyLag) Forecast {
 	now := v.Health(c.Name)
 	first, t := forScenario(v, c, &now, cluster.ScenarioHost, standbys)
 	scenarios := []Scenario{first.summarize(cluster.ScenarioHost, t, standbys)}
@@ -71,7 +71,7 @@ func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Fo
 }
 
 // forScenario returns the forecast for one scenario, and its trial if one was played.
-func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.Standby) (Forecast, *trial) {
+func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.StandbyLag) (Forecast, *trial) {
 	var t *trial
 	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []api.Finding{}, NextSteps: []api.Remedy{}}
 	if now.Status != health.Partial { // Those steps belong to one scenario, which lists them itself.
@@ -106,7 +106,7 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 }
 
 // tell words a trial.
-func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
+func (f *Forecast) tell(t *trial, standbys []recovery.StandbyLag) {
 	f.Outcome, f.FailedMember = t.outcome, t.member
 	f.note("forecast.failure", "",
 		"the forecast assumes that %s loses power. "+

@@ -58,7 +58,7 @@ var (
 	broken = says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc", Down: true})
 )
 
-func sentence(l *memlog.Log, standbys ...recovery.Standby) string {
+func sentence(l *memlog.Log, standbys ...recovery.StandbyLag) string {
 	return strings.TrimPrefix(forecast.Compute(l.View(), l.Demo(), standbys).Summary, "If pg1 failed now, ")
 }
 
@@ -102,7 +102,7 @@ func TestSentences(t *testing.T) {
 		must.Equal(t, l.State().Hash(), before, want)
 	}
 	l := demo(t, nil)
-	must.Contain(t, sentence(l, recovery.Standby{Member: "pg2", Timed: true, Lag: 200 * time.Millisecond}), "About 0.2 s of writes would be lost.")
+	must.Contain(t, sentence(l, recovery.StandbyLag{Member: "pg2", Measured: true, Lag: 200 * time.Millisecond}), "About 0.2 s of writes would be lost.")
 	v := l.View()
 	v.NoQuorumFor = time.Second
 	must.Equal(t, forecast.Compute(v, l.Demo(), nil).Outcome, forecast.Unknown)

@@ -38,7 +38,7 @@ const (
 
 // summarize turns the forecast for one scenario into its public form. t is nil if no trial was
 // played.
-func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) Scenario {
+func (f *Forecast) summarize(id string, t *trial, standbys []recovery.StandbyLag) Scenario {
 	s := Scenario{ID: id, Outcome: Unknown, Summary: f.Summary, Candidates: []string{}, NextSteps: f.NextSteps}
 	if f.Outcome == Down || f.Outcome == AlreadyDown {
 		s.Outcome = Manual

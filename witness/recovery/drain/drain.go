@@ -71,7 +71,7 @@ func IsPlain(name string) bool {
 
 // Step is one step of a plan, while a driver runs it.
 type Step struct {
-	recovery.Work
+	recovery.StepInput
 	started time.Time
 
 	mu         sync.Mutex
@@ -81,7 +81,7 @@ type Step struct {
 }
 
 // NewStep must be called when the driver receives the work.
-func NewStep(w recovery.Work) *Step { return &Step{Work: w, started: time.Now()} }
+func NewStep(w recovery.StepInput) *Step { return &Step{StepInput: w, started: time.Now()} }
 
 // RecordEffect records that an instance has just begun to hold clients back, or to let them through.
 // The outage starts with the first instance and ends with the last.
@@ -89,7 +89,7 @@ func (s *Step) RecordEffect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.tookEffect == 0 || s.Step.Action == recovery.DrainEnd {
-		s.tookEffect = max(s.Step.Limit()-s.Left, 0) + time.Since(s.started)
+		s.tookEffect = max(s.Step.EffectiveTimeout()-s.Remaining, 0) + time.Since(s.started)
 	}
 }
 
@@ -118,7 +118,7 @@ func (s *Step) Each(
 	return recovery.Outcome{
 		OK:          errors.Join(errs...) == nil,
 		Text:        strings.Join(texts, "; "),
-		TookEffect:  s.tookEffect,
+		EffectDelay: s.tookEffect,
 		Unconfirmed: s.unconfirmed.Load(),
 	}
 }
@@ -133,7 +133,7 @@ func (s *Step) runAt(
 	if owner.Fenced {
 		return "was skipped, because " + owner.Host + " is fenced", nil
 	}
-	hasFailed := s.IsUnplanned() && owner.Member != "" && owner.Member == s.Former
+	hasFailed := s.IsUnplanned() && owner.Member != "" && owner.Member == s.PreviousPrimary
 	if !hasFailed {
 		return repeat(ctx, address, do)
 	}
@@ -173,7 +173,7 @@ func HasEnded(ctx context.Context) bool {
 
 // IsUnplanned reports whether the step follows the loss of a primary.
 func (s *Step) IsUnplanned() bool {
-	return s.Mode == recovery.ModeFailover || s.Mode == recovery.ModeAfter
+	return s.Mode == recovery.ModeFailover || s.Mode == recovery.ModeAfterFailover
 }
 
 // Patience returns how long a drain waits for clients to finish. That is the configured time, but at
@@ -182,12 +182,12 @@ func (s *Step) Patience(configured time.Duration) time.Duration {
 	if s.IsUnplanned() {
 		return 0
 	}
-	return min(configured, s.Left/2)
+	return min(configured, s.Remaining/2)
 }
 
 // MemberAt returns the member on a host, given as an address or a name, or the zero value. The port
 // matters only if several members share the host. A name matches by its first label.
-func (s *Step) MemberAt(host, port string) (found recovery.Place) {
+func (s *Step) MemberAt(host, port string) (found recovery.MemberLocation) {
 	if strings.HasPrefix(host, "primary."+s.Step.Cluster+".") { // This name follows the primary.
 		return found
 	}
@@ -205,7 +205,7 @@ func (s *Step) MemberAt(host, port string) (found recovery.Place) {
 }
 
 // HasPooler reports whether a PgBouncer on a member's host is an endpoint of the cluster.
-func (s *Step) HasPooler(member recovery.Place) bool {
+func (s *Step) HasPooler(member recovery.MemberLocation) bool {
 	return slices.ContainsFunc(options.List(strings.Join(s.Poolers, ",")), func(address string) bool {
 		host, _, _ := net.SplitHostPort(address)
 		return s.MemberAt(host, "").Address == member.Address

@@ -8,9 +8,9 @@ import (
 )
 
 func TestServiceNameIsNotAHostName(t *testing.T) {
-	step := NewStep(recovery.Work{
+	step := NewStep(recovery.StepInput{
 		Step:    recovery.StepSpec{Cluster: "shop"},
-		Members: []recovery.Place{{Member: "pg1", Host: "primary", Address: "10.0.0.1"}},
+		Members: []recovery.MemberLocation{{Member: "pg1", Host: "primary", Address: "10.0.0.1"}},
 	})
 	must.Equal(t, step.MemberAt("primary.example.org", "5432").Member, "pg1")
 	must.Equal(t, step.MemberAt("primary.shop.db.example.org", "5432").Member, "")

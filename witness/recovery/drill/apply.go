@@ -119,7 +119,7 @@ func (tx Tx) begin(c Begin) {
 		}
 	}
 	switch busy := d.busy(); {
-	case spec == nil || e.Mode != recovery.ModeDrill || e.Key != "" || c.Start.Within <= 0:
+	case spec == nil || e.Mode != recovery.ModeDrill || e.IdempotencyKey != "" || c.Start.Timeout <= 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot start the drill. The request must name a configured drill and have a timeout")
 	case busy != "":
 		tx.Err = entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busy)
@@ -171,36 +171,36 @@ func (d *Diary) busy() string {
 
 func (tx Tx) close(c Close) {
 	run, e := tx.State.Running, tx.State.book.Execution(c.Execution)
-	if run == nil || run.Execution != c.Execution || e != nil && e.Open() {
-		cause := textutil.Either(e != nil && e.Open(), "is still running", "is not the current drill")
+	if run == nil || run.Execution != c.Execution || e != nil && e.IsOpen() {
+		cause := textutil.Either(e != nil && e.IsOpen(), "is still running", "is not the current drill")
 		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record a drill result for execution %d, because it %s",
 			c.Execution, cause)
 		return
 	}
-	e = cmp.Or(e, &recovery.Execution{Why: message.New("drill.execution-gone"), Wall: tx.State.clusters.Wall})
+	e = cmp.Or(e, &recovery.Execution{Reason: message.New("drill.execution-gone"), Wall: tx.State.clusters.Wall})
 	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, Planned: run.Planned, Wall: e.Wall}
 	r.Verdict, r.Why = Judge(e)
 	if r.Kind == Switchover && (r.Verdict == Passed || r.Verdict == NotMeasured) { // only those are tested
 		r.Clusters = moved(e)
 	}
-	r.Figures, _ = e.Figures()
+	r.Metrics, _ = e.Metrics()
 	tx.State.Running = nil
 	tx.record(r)
 }
 
 // moved returns the clusters that a step has handed to another member.
 func moved(e *recovery.Execution) []string {
-	return slices.DeleteFunc(e.Clusters(), func(name string) bool { return !e.HasMoved(name) })
+	return slices.DeleteFunc(e.Clusters(), func(name string) bool { return !e.HasChangedPrimary(name) })
 }
 
 // Judge returns the verdict on an execution that has ended, and why unless it has passed.
 func Judge(e *recovery.Execution) (verdict string, why message.Message) {
-	_, missed := e.Figures()
+	_, missed := e.Metrics()
 	failed := slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
-	if e.Drill != "" && slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Moves() }) && len(moved(e)) == 0 {
+	if e.Drill != "" && slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.ChangesPrimary() }) && len(moved(e)) == 0 {
 		missed = append(missed, message.New("drill.nothing-moved"))
 	}
-	isComplete, unmeasured := e.State == recovery.Completed && !failed, e.Unmeasured()
+	isComplete, unmeasured := e.State == recovery.Completed && !failed, e.UnmeasuredReasons()
 	switch {
 	case isComplete && len(missed) > 0:
 		return Failed, message.Join(missed)
@@ -209,9 +209,9 @@ func Judge(e *recovery.Execution) (verdict string, why message.Message) {
 	case isComplete:
 		return Passed, message.None
 	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !e.TimedOut:
-		return Aborted, e.Why
+		return Aborted, e.Reason
 	}
-	return Failed, e.Why
+	return Failed, e.Reason
 }
 
 func (tx Tx) skip(c Skip) {

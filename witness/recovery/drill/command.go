@@ -23,12 +23,12 @@ type Announce struct {
 	Held    string `json:"held,omitempty"`
 }
 
-// Begin starts a drill that [View.Compose] has made.
+// Begin starts a drill that [View.BuildExecution] has made.
 type Begin struct {
-	Start   recovery.StartCmd `json:"start"`
-	Subject string            `json:"subject,omitempty"` // see Run
-	Version uint64            `json:"version,omitempty"` // of the date that it keeps; 0 = by hand, which leaves the calendar alone
-	Wall    int64             `json:"wall,omitempty"`    // by the clock that found it due
+	Start   recovery.StartCommand `json:"start"`
+	Subject string                `json:"subject,omitempty"` // see Run
+	Version uint64                `json:"version,omitempty"` // of the date that it keeps; 0 = by hand, which leaves the calendar alone
+	Wall    int64                 `json:"wall,omitempty"`    // by the clock that found it due
 }
 
 // Close writes the result of the drill whose execution has ended.

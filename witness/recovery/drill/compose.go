@@ -36,17 +36,17 @@ func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) 
 	}
 	cfg := v.Diary.config
 	if spec.Kind == DryRun {
-		if _, err := v.View.Compose(recovery.Wish{Plan: cmp.Or(spec.Plan, spec.Cluster), To: spec.To, Who: who}); err != nil {
+		if _, err := v.View.BuildExecution(recovery.StartRequest{Plan: cmp.Or(spec.Plan, spec.Cluster), To: spec.To, Who: who}); err != nil {
 			return Begin{}, entry.Refusedf(rulePlan, "the dry run found that the plan would be refused: %s", err.Msg)
 		}
 	}
 	plan := &recovery.PlanSpec{Name: spec.Name, Clusters: spec.Clusters(cfg.RecoveryConfig()), Steps: spec.steps(cfg, subject)}
-	e, err := v.View.Compose(recovery.Wish{Spec: plan, Mode: recovery.ModeDrill, To: spec.To, Drill: spec.Name, Who: who})
+	e, err := v.View.BuildExecution(recovery.StartRequest{Spec: plan, Mode: recovery.ModeDrill, To: spec.To, Drill: spec.Name, Who: who})
 	if err != nil {
 		return Begin{}, err
 	}
-	if i := slices.IndexFunc(e.Aims, func(a recovery.Aim) bool { return a.To != "" && a.To == a.From }); i >= 0 && spec.Kind == Switchover {
-		return Begin{}, entry.Refusedf(RuleSubject, "the drill would test nothing, because %s is already the primary of %s. Switch back first, or remove `to` from the drill", e.Aims[i].To, e.Aims[i].Cluster)
+	if i := slices.IndexFunc(e.Targets, func(a recovery.ClusterTarget) bool { return a.To != "" && a.To == a.From }); i >= 0 && spec.Kind == Switchover {
+		return Begin{}, entry.Refusedf(RuleSubject, "the drill would test nothing, because %s is already the primary of %s. Switch back first, or remove `to` from the drill", e.Targets[i].To, e.Targets[i].Cluster)
 	}
 	has := func(kind string) bool {
 		return slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Kind == kind })
@@ -55,7 +55,7 @@ func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) 
 		return Begin{}, entry.Refusedf(RuleSubject, "a switchover drill requires a plan with a switchover step. "+
 			"Any failover step must have `when: [failover]`, so that the drill skips it")
 	}
-	return Begin{Start: recovery.StartCmd{Execution: *e, Within: spec.Limit(), Arrived: v.Elapsed}, Subject: subject}, nil
+	return Begin{Start: recovery.StartCommand{Execution: *e, Timeout: spec.Limit(), ComposedAt: v.Elapsed}, Subject: subject}, nil
 }
 
 func (v View) hindrance(spec *Spec) *entry.Error {
@@ -146,8 +146,8 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 	switch s.Kind {
 	case DryRun:
 		var checks []recovery.StepSpec
-		for _, step := range recovery.Generate(cfg, s.Clusters(cfg.RecoveryConfig())) {
-			if step.Needs, step.OnFailure = []string{recovery.Start}, recovery.FailContinue; step.Kind == recovery.StepCheck {
+		for _, step := range recovery.GenerateSteps(cfg, s.Clusters(cfg.RecoveryConfig())) {
+			if step.Needs, step.OnFailure = []string{recovery.NeedsStart}, recovery.OnFailureContinue; step.Kind == recovery.StepCheck {
 				checks = append(checks, step)
 			}
 		}
@@ -157,28 +157,28 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 	case FenceTest:
 		steps := []recovery.StepSpec{{ID: "off", Kind: recovery.StepFence, Host: subject, Action: recovery.FenceOff}}
 		if lasts > 0 {
-			steps = append(steps, recovery.StepSpec{ID: "stay-off", Kind: recovery.StepWait, For: lasts})
+			steps = append(steps, recovery.StepSpec{ID: "stay-off", Kind: recovery.StepWait, Duration: lasts})
 		}
 		return append(steps,
 			recovery.StepSpec{ID: "on", Kind: recovery.StepFence, Host: subject, Action: recovery.FenceOn},
-			recovery.StepSpec{ID: stepReturn, Kind: recovery.StepDrill, Text: "wait until " + subject + " has rejoined as a replica", Timeout: long},
+			recovery.StepSpec{ID: stepReturn, Kind: recovery.StepDrill, Message: "wait until " + subject + " has rejoined as a replica", Timeout: long},
 			recovery.StepSpec{ID: "protected", Kind: recovery.StepWait, Cluster: s.Cluster, Until: recovery.UntilProtected, Timeout: long})
 	case WitnessLoss:
 		return []recovery.StepSpec{
-			{ID: StepLeave, Kind: recovery.StepDrill, Text: "witness " + subject + " goes offline", Timeout: entry.Duration(30 * time.Second)},
-			{ID: StepServe, Kind: recovery.StepDrill, Text: "the other witnesses keep working without " + subject, Timeout: long},
-			{ID: stepReturn, Kind: recovery.StepDrill, Text: "witness " + subject + " comes back online automatically", Timeout: long},
+			{ID: StepLeave, Kind: recovery.StepDrill, Message: "witness " + subject + " goes offline", Timeout: entry.Duration(30 * time.Second)},
+			{ID: StepServe, Kind: recovery.StepDrill, Message: "the other witnesses keep working without " + subject, Timeout: long},
+			{ID: stepReturn, Kind: recovery.StepDrill, Message: "witness " + subject + " comes back online automatically", Timeout: long},
 		}
 	case Restore:
 		return []recovery.StepSpec{{ID: "restore", Kind: recovery.StepHook, Cluster: s.Cluster, Host: subject, Command: recovery.CommandRestore, Timeout: limit}}
 	}
 	// The gate closes before the dead-man timer does, since it says better why.
-	return []recovery.StepSpec{{ID: recovery.AlarmGate, Kind: recovery.StepApprove, Text: "an operator acknowledges the test alert", Timeout: limit - limit/10}}
+	return []recovery.StepSpec{{ID: recovery.AlertAckStepID, Kind: recovery.StepApprove, Message: "an operator acknowledges the test alert", Timeout: limit - limit/10}}
 }
 
 // thereAndBack returns the plan, the generated way back unless the plan has its own, and the wait until all is protected.
 func (s *Spec) thereAndBack(cfg Config) []recovery.StepSpec {
-	plan := recovery.PlanNamed(cfg, cmp.Or(s.Plan, s.Cluster))
+	plan := recovery.ResolvePlan(cfg, cmp.Or(s.Plan, s.Cluster))
 	generated := s.Plan == "" || len(cfg.RecoveryConfig().Plan(s.Plan).Steps) == 0
 	steps := slices.Clone(plan.Steps)
 	all := func() (ids []string) {
@@ -195,23 +195,23 @@ func (s *Spec) thereAndBack(cfg Config) []recovery.StepSpec {
 	}
 	for i := range steps {
 		if generated {
-			leaveOut(&steps[i], recovery.DNSRestore)
+			leaveOut(&steps[i], recovery.DNSRestoreTTL)
 		}
-		steps[i].OnFailure = cmp.Or(steps[i].OnFailure, recovery.FailRollback)
+		steps[i].OnFailure = cmp.Or(steps[i].OnFailure, recovery.OnFailureRollback)
 	}
 	there, goesOnly := all(), slices.DeleteFunc(slices.Clone(plan.Clusters), func(name string) bool {
-		moves := slices.DeleteFunc(slices.Clone(steps), func(step recovery.StepSpec) bool { return !step.Moves() || step.Cluster != name })
-		return len(moves) == 0 || moves[len(moves)-1].To == recovery.Origin
+		moves := slices.DeleteFunc(slices.Clone(steps), func(step recovery.StepSpec) bool { return !step.ChangesPrimary() || step.Cluster != name })
+		return len(moves) == 0 || moves[len(moves)-1].To == recovery.ToOrigin
 	})
-	for _, step := range recovery.Generate(cfg, goesOnly) {
-		leaveOut(&step, textutil.Either(generated, recovery.DNSLower, ""))
+	for _, step := range recovery.GenerateSteps(cfg, goesOnly) {
+		leaveOut(&step, textutil.Either(generated, recovery.DNSLowerTTL, ""))
 		needs := step.Needs
-		step.ID, step.Needs, step.OnFailure = "back:"+step.ID, nil, cmp.Or(step.OnFailure, recovery.FailRollback) // no declared id has a colon
+		step.ID, step.Needs, step.OnFailure = "back:"+step.ID, nil, cmp.Or(step.OnFailure, recovery.OnFailureRollback) // no declared id has a colon
 		for _, id := range needs {
-			step.Needs = append(step.Needs, textutil.Either(id == recovery.Start, there, []string{"back:" + id})...)
+			step.Needs = append(step.Needs, textutil.Either(id == recovery.NeedsStart, there, []string{"back:" + id})...)
 		}
-		if step.Moves() {
-			step.To = recovery.Origin
+		if step.ChangesPrimary() {
+			step.To = recovery.ToOrigin
 		}
 		steps = append(steps, step)
 	}

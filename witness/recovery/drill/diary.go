@@ -15,7 +15,7 @@ import (
 
 // Diary is the state of this room: when each drill comes next, the one that runs, and what came of those before.
 type Diary struct {
-	book     *recovery.Book
+	book     *recovery.State
 	clusters *cluster.Registry
 	config   Config
 
@@ -26,7 +26,7 @@ type Diary struct {
 }
 
 // StandOn lets the diary see the rooms that it stands on.
-func (d *Diary) StandOn(book *recovery.Book, clusters *cluster.Registry, config Config) {
+func (d *Diary) StandOn(book *recovery.State, clusters *cluster.Registry, config Config) {
 	d.book, d.clusters, d.config = book, clusters, config
 }
 
@@ -70,7 +70,7 @@ type Result struct {
 	Planned  int64           `json:"planned,omitempty" doc:"scheduled time in Unix milliseconds; absent for a manual run"`
 	Wall     int64           `json:"wall" doc:"time at which the drill started or was abandoned, in Unix milliseconds"`
 	Again    int             `json:"repeats,omitempty" doc:"number of earlier dry runs in the same month that had the same result and are not stored separately"`
-	recovery.Figures
+	recovery.Metrics
 }
 
 // The verdicts. The first four are of drills that were held.
@@ -174,12 +174,12 @@ type Trend struct {
 
 // TrendOf sums up results of one drill, the oldest first. Its figure is the recovery time where that was measured.
 func TrendOf(results []*Result) Trend {
-	t, of := Trend{Verdicts: map[string]int{}, Figure: "automated time"}, func(r *Result) (time.Duration, bool) { return r.Machine, r.Verdict == Passed }
+	t, of := Trend{Verdicts: map[string]int{}, Figure: "automated time"}, func(r *Result) (time.Duration, bool) { return r.AutomaticTime, r.Verdict == Passed }
 	switch {
 	case slices.ContainsFunc(results, func(r *Result) bool { return r.Measured }):
 		t.Figure, of = "recovery time", func(r *Result) (time.Duration, bool) { return r.RecoveryTime, r.Measured }
 	case slices.ContainsFunc(results, func(r *Result) bool { return r.Kind == Alert }):
-		t.Figure, of = "time to acknowledge", func(r *Result) (time.Duration, bool) { return r.People, r.Verdict == Passed }
+		t.Figure, of = "time to acknowledge", func(r *Result) (time.Duration, bool) { return r.ManualTime, r.Verdict == Passed }
 	}
 	var all []time.Duration
 	top, first := time.Duration(1), max(0, len(results)-24)

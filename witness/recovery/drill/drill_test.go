@@ -48,7 +48,7 @@ func TestEachKindPasses(t *testing.T) {
 	}
 	must.Equal(t, said, "  s w1 w2 scratch    ")
 	must.Equal(t, w.s.Cluster("db").Epoch, 6, "there and back, twice")
-	must.Equal(t, w.s.Drills.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
+	must.Equal(t, w.s.Drills.Results("page")[0].ManualTime.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
 	notes := w.s.Drills.Notes(w.s.Drills.Results("page")[0].ID)
 	must.Contain(t, fmt.Sprint(notes), "receiver pager accepted the test alert", "receiver broken had NOT accepted")
 	if stored := string(must.Get(json.Marshal(notes))(t)); strings.Contains(stored, "the test alert") {
@@ -75,8 +75,8 @@ func TestSpareComesBack(t *testing.T) {
 
 // A pause leaves no spare off, no witness away, and no cluster at the other side.
 func TestPause(t *testing.T) {
-	pause := func(w *world) recovery.PauseCmd {
-		return recovery.PauseCmd{Execution: w.s.Drills.Running.Execution, Who: anna}
+	pause := func(w *world) recovery.PauseCommand {
+		return recovery.PauseCommand{Execution: w.s.Drills.Running.Execution, Who: anna}
 	}
 	w := started(t, "spare")
 	w.play(w.at("off"))
@@ -167,7 +167,7 @@ func TestNoWindowIsAnAlert(t *testing.T) {
 func TestTrend(t *testing.T) {
 	var all []*drill.Result
 	for i, verdict := range []string{drill.Passed, drill.Passed, drill.Missed, drill.Failed, drill.Passed} {
-		all = append(all, &drill.Result{Verdict: verdict, Figures: recovery.Figures{Measured: i != 2, RecoveryTime: time.Duration(i*i) * time.Second}})
+		all = append(all, &drill.Result{Verdict: verdict, Metrics: recovery.Metrics{Measured: i != 2, RecoveryTime: time.Duration(i*i) * time.Second}})
 	}
 	got := drill.TrendOf(all)
 	must.Equal(t, got.Line+" "+got.Median.String()+" "+got.Worst.String(), "▁▁.x█ 5s 16s")
@@ -206,7 +206,7 @@ func TestNoWayBackTooLate(t *testing.T) {
 		mishap(w)
 		w.play(func() bool { return w.s.Drills.Running == nil })
 		must.Equal(t, w.s.Execution(id).State, recovery.Aborted, why)
-		must.Contain(t, w.s.Execution(id).Why.String(), why)
+		must.Contain(t, w.s.Execution(id).Reason.String(), why)
 	}
 }
 
@@ -229,6 +229,6 @@ func TestPeopleCrowdNothingOut(t *testing.T) {
 // Or no plan could start for half an hour, and the alerts of the cluster's checks would be held back.
 func TestADrillOfThePagerOccupiesNoCluster(t *testing.T) {
 	w := started(t, "page")
-	w.play(w.at(recovery.AlarmGate))
-	must.Equal(t, w.s.Executing("db") == nil, true)
+	w.play(w.at(recovery.AlertAckStepID))
+	must.Equal(t, w.s.OpenExecutionFor("db") == nil, true)
 }

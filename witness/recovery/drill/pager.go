@@ -16,10 +16,10 @@ const authorQuorate = "quorate"
 func (tx Tx) RecordTestAlertDelivery(execution uint64, receiver, via string) {
 	d := tx.State
 	e := d.book.Execution(execution)
-	if e == nil || !e.Open() {
+	if e == nil || !e.IsOpen() {
 		return
 	}
-	elapsed := d.clusters.Elapsed().Sub(e.Began)
+	elapsed := d.clusters.Elapsed().Sub(e.Started)
 	d.notes = append(slices.Clip(d.notes), Note{
 		Of:   execution,
 		Kind: NoteObservation,

@@ -54,7 +54,7 @@ func (tx Tx) record(r *Result) {
 func (r *Result) Sentence() message.Message {
 	switch r.Verdict {
 	case Passed:
-		return message.New("drill.passed", "took_seconds", r.Machine+r.People, "execution", r.ID)
+		return message.New("drill.passed", "took_seconds", r.AutomaticTime+r.ManualTime, "execution", r.ID)
 	case NotMeasured:
 		return message.New("drill.not-measured", "execution", r.ID, "cause", r.Why)
 	case Failed:
@@ -108,7 +108,7 @@ func (tx Tx) note(c AddNote) {
 		tx.Err = gone
 	case e == nil && d.Result(n.Of) == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "execution or drill result %d does not exist or is no longer stored", n.Of)
-	case n.Kind == NoteAccepted && e != nil && e.Open():
+	case n.Kind == NoteAccepted && e != nil && e.IsOpen():
 		tx.Err = entry.Errorf(entry.CodeConflict, "cannot accept the result of execution %d, because it is still running", n.Of)
 	case n.Kind == NoteAccepted && !slices.ContainsFunc(d.Notes(n.Of), func(o Note) bool { return o.Kind == NoteAccepted }): // there is always room for the first
 	case len(slices.DeleteFunc(slices.Clone(d.notes), func(o Note) bool { return o.Fixed || d.stale(o) })) >= keepNotes:

@@ -1,7 +1,7 @@
 // Package drill practises recovery on a calendar. A drill is an execution of package recovery in mode drill; this room says when
 // one is due, that one was missed, and keeps what came of each for years.
 //
-// Only the leader decides by a wall clock, in [View.Due]; what it concludes is an entry. Start at [Spec] and [Diary]. Package away is
+// Only the leader decides by a wall clock, in [View.DueCommands]; what it concludes is an entry. Start at [Spec] and [Diary]. Package away is
 // the shell of a witness that leaves; docs/guides/drills.md is the page.
 package drill
 
@@ -123,7 +123,7 @@ func (s *Spec) Notice() time.Duration {
 }
 
 // Clusters returns those that the drill is about; none for the loss of a witness.
-func (s *Spec) Clusters(d recovery.Declared) []string {
+func (s *Spec) Clusters(d recovery.Specs) []string {
 	if p := d.Plan(s.Plan); p != nil {
 		return p.Clusters
 	}

@@ -113,7 +113,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	case Switchover:
 		if p := d.Plan(s.Plan); p != nil {
 			lacks(slices.ContainsFunc(p.Steps, func(step recovery.StepSpec) bool {
-				return step.Kind == recovery.StepFailover && step.TakenIn(recovery.ModeDrill)
+				return step.Kind == recovery.StepFailover && step.RunsInMode(recovery.ModeDrill)
 			}), "a plan that does not power off a primary. Add `when: [failover]` to the plan's failover steps")
 		}
 	case FenceTest:

@@ -18,9 +18,9 @@ func (v View) watch() entry.Command {
 	if run == nil {
 		return nil
 	}
-	e := v.Book.Execution(run.Execution)
+	e := v.State.Execution(run.Execution)
 	switch {
-	case e == nil || !e.Open():
+	case e == nil || !e.IsOpen():
 		return Close{Execution: run.Execution}
 	case e.State != recovery.Running:
 		return nil
@@ -28,7 +28,7 @@ func (v View) watch() entry.Command {
 	end := func(s *recovery.Step, ok bool, format string, args ...any) entry.Command {
 		return recovery.EndStep{Execution: e.ID, Step: s.ID, Outcome: recovery.Outcome{OK: ok, Text: fmt.Sprintf(format, args...)}}
 	}
-	for _, a := range e.Aims { // the way back would lead to the member that has failed
+	for _, a := range e.Targets { // the way back would lead to the member that has failed
 		if c := v.Diary.clusters.Cluster(a.Cluster); run.Kind == Switchover && c != nil && c.Traits().SinglePrimary &&
 			slices.ContainsFunc(c.Transitions, func(r *cluster.Transition) bool { return r.ID > e.ID && r.Kind == cluster.TransitionFailover }) {
 			return recovery.Abort{Execution: e.ID, By: Calendar, Reason: "a drill cannot continue during a real failure, and " + c.Name + " has had a failover"}
@@ -46,18 +46,18 @@ func (v View) watch() entry.Command {
 	s, heard := e.Steps[i], slices.Contains(v.Alive, run.Subject)
 	switch {
 	case run.Kind == FenceTest:
-		if c := v.Diary.clusters.Cluster(e.Aims[0].Cluster); c != nil && c.Spec.MemberOn(run.Subject) != nil {
+		if c := v.Diary.clusters.Cluster(e.Targets[0].Cluster); c != nil && c.Spec.MemberOn(run.Subject) != nil {
 			// Its key may outlive the power-off: only a report of a later life counts.
 			member := c.Spec.MemberOn(run.Subject).Name
-			if standby := v.Standby(c, member); standby.Unfit == "" && c.Kind().MemberStatus(v.Diary.clusters, c, member).SinceIndex > e.Step("on").Request {
+			if standby := v.StandbyLag(c, member); standby.IneligibleReason == "" && c.Kind().MemberStatus(v.Diary.clusters, c, member).SinceIndex > e.Step("on").Request {
 				return end(s, true, "%s has rejoined as a replica", member)
 			}
 		}
 	case s.ID == StepLeave && !heard:
 		return end(s, true, "witness %s is offline, and %s is the Raft leader", run.Subject, v.Self())
-	case s.ID == StepServe && v.Elapsed.Sub(s.Began) > settles && v.unwell() != "":
+	case s.ID == StepServe && v.Elapsed.Sub(s.Started) > settles && v.unwell() != "":
 		return end(s, false, "while witness %s was offline, %s", run.Subject, v.unwell())
-	case s.ID == StepServe && v.Elapsed.Sub(e.Step(StepLeave).Began) < run.For: // a witness that is back early says why, by an abort
+	case s.ID == StepServe && v.Elapsed.Sub(e.Step(StepLeave).Started) < run.For: // a witness that is back early says why, by an abort
 	case s.ID == StepServe && heard:
 		return end(s, false, "witness %s came back before the drill could confirm that the other witnesses work without it", run.Subject)
 	case s.ID == StepServe:
@@ -96,7 +96,7 @@ func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery
 // failure says which cluster has got into trouble that is not of the drill's making, or "".
 func (v View) failure(run *Run, e *recovery.Execution) string {
 	for name, c := range v.Diary.clusters.Clusters() {
-		if run.Kind == Switchover && e.Aim(name) != nil { // they are meant to move
+		if run.Kind == Switchover && e.Target(name) != nil { // they are meant to move
 			continue
 		}
 		if h := v.Health(name); h.Status.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {

@@ -108,7 +108,7 @@ func (w *world) leaderless(d time.Duration) {
 func (w *world) turn(d time.Duration) {
 	w.now, w.led = w.now.Add(d), w.led.Add(d)
 	_, v := w.view()
-	for _, cmd := range append(v.Due(), v.View.Due()...) {
+	for _, cmd := range append(v.Due(), v.View.DueCommands()...) {
 		if _ = w.do(memlog.Decoded(w.t, cmd)); w.led.Sub(0)%7 == 0 {
 			_ = w.do(cmd) // as a leader does that has not heard of the first
 		}
@@ -142,7 +142,7 @@ func (w *world) work(e *recovery.Execution) {
 		case s.State != recovery.Running:
 		case s.ID == drill.StepLeave:
 			w.away = w.now.Add(w.s.Drills.Running.For + 5*time.Second)
-		case s.ID == recovery.AlarmGate && !w.deaf && w.led.Add(w.s.Leaderless).Sub(s.Began) >= 5*time.Minute:
+		case s.ID == recovery.AlertAckStepID && !w.deaf && w.led.Add(w.s.Leaderless).Sub(s.Started) >= 5*time.Minute:
 			c := alert.NewCondition(alert.AlertDrill, fmt.Sprint(e.ID), "test")
 			_ = w.do(alert.Revision{NotificationType: alert.NotificationRaised, Receivers: []string{"pager", "broken"}, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Critical, Conditions: []alert.Condition{c}}})
 			id := w.s.Index
@@ -150,7 +150,7 @@ func (w *world) work(e *recovery.Execution) {
 			_ = w.do(alert.Acknowledge{Alert: id, Who: entry.Attribution{By: "bob"}})
 		case s.Endpoint != "" || s.Agent != "" && !w.deaf:
 			if slices.Contains(s.Checks, recovery.CheckLoss) {
-				end.Outcome.Measured = &recovery.Measurement{RecoveryTime: w.outage, Loss: &recovery.Loss{}}
+				end.Outcome.Measurement = &recovery.Measurement{RecoveryTime: w.outage, Loss: &recovery.Loss{}}
 			}
 			_ = w.do(end)
 		}

@@ -39,8 +39,8 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	return d, faults.Err()
 }
 
-// Do implements [recovery.Driver].
-func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+// RunStep implements [recovery.Driver].
+func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	run := (*job).end
 	switch {
 	case w.Step.Kind == recovery.StepCheck:
@@ -88,7 +88,7 @@ func (j *job) memberOf(s server) string {
 	if m := j.step.MemberAt(s.address, s.port); m.Member != "" {
 		return m.Member
 	}
-	if slices.ContainsFunc(j.step.Members, func(m recovery.Place) bool { return m.Member == s.name }) {
+	if slices.ContainsFunc(j.step.Members, func(m recovery.MemberLocation) bool { return m.Member == s.name }) {
 		return s.name
 	}
 	return ""
@@ -96,12 +96,12 @@ func (j *job) memberOf(s server) string {
 
 // isOther reports whether a server connects to a member that is not the primary.
 func (j *job) isOther(s server) bool {
-	member, holder := j.memberOf(s), j.step.Holder.Member
+	member, holder := j.memberOf(s), j.step.Primary.Member
 	return member != "" && holder != "" && member != holder
 }
 
 func (j *job) isHolder(s server) bool {
-	return j.step.Holder.Member != "" && j.memberOf(s) == j.step.Holder.Member
+	return j.step.Primary.Member != "" && j.memberOf(s) == j.step.Primary.Member
 }
 
 func filter(servers []server, keep func(server) bool) []server {
@@ -131,7 +131,7 @@ func (j *job) check(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	if j.mayMissOldSessions(servers, j.step.Holder.Member) && !j.step.IsUnplanned() {
+	if j.mayMissOldSessions(servers, j.step.Primary.Member) && !j.step.IsUnplanned() {
 		return "", drain.Refusal(oldSessionsWarning)
 	}
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
@@ -203,7 +203,7 @@ func (j *job) checkBackend(backend string, servers []server) error {
 		return nil
 	}
 	// Without a server for the primary, the driver could not end the sessions on it.
-	for _, m := range []recovery.Place{j.step.Target, j.step.Holder} {
+	for _, m := range []recovery.MemberLocation{j.step.Target, j.step.Primary} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
 			return drain.Refusal(fmt.Sprintf("no server in backend %s has the address %s or the name %s. A drain requires one backend with a server for "+
 				"each member (see docs/guides/connection-draining.md). "+
@@ -256,7 +256,7 @@ func (j *job) waitForSessions(ctx context.Context, servers []server) (string, er
 		isOver := open == 0 || time.Since(changed) > idle || time.Now().After(deadline)
 		if isOver || !retry.Sleep(ctx, drain.PollInterval) {
 			return fmt.Sprintf("sends no new sessions to %s, which still has %s",
-				j.step.Holder.Member, textutil.Count(open, "open session")), nil
+				j.step.Primary.Member, textutil.Count(open, "open session")), nil
 		}
 	}
 }
@@ -276,7 +276,7 @@ func (j *job) end(ctx context.Context) (string, error) {
 	if drained := filter(servers, j.isDrainedMember); len(drained) > 0 {
 		return "", fmt.Errorf("server %s is still draining after `set server %[1]s state ready`", drained[0])
 	}
-	holder := j.step.Holder.Member
+	holder := j.step.Primary.Member
 	if holder == "" {
 		return "is no longer draining any server", nil
 	}
@@ -294,7 +294,7 @@ func (j *job) end(ctx context.Context) (string, error) {
 		return "", err
 	}
 	text := "sends clients to " + holder
-	if j.mayMissOldSessions(servers, j.step.Former) {
+	if j.mayMissOldSessions(servers, j.step.PreviousPrimary) {
 		j.step.MarkUnconfirmed()
 		text += ". However, " + oldSessionsWarning
 	}

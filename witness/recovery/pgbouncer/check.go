@@ -35,7 +35,7 @@ func (j *job) check(ctx context.Context) (string, error) {
 			for _, pool := range pools {
 				switch clients := pool.number("cl_active") + pool.number("cl_waiting"); {
 				case pool["database"] != db["name"]:
-				case isLocal && j.owner(p).Member == j.step.Holder.Member:
+				case isLocal && j.owner(p).Member == j.step.Primary.Member:
 					localClients += clients
 				case !isLocal && pool["pool_mode"] == "session":
 					sessionClients += clients
@@ -150,7 +150,7 @@ func (j *job) isBehindFloatingAddress(ctx context.Context, p *process, db row) b
 	if j.owner(p).Member != "" {
 		return false
 	}
-	mayBeLocal := isSocket(db["host"]) || isLoopback(db["host"]) && db["port"] == portOf(j.step.Holder)
+	mayBeLocal := isSocket(db["host"]) || isLoopback(db["host"]) && db["port"] == portOf(j.step.Primary)
 	if !mayBeLocal {
 		return false
 	}

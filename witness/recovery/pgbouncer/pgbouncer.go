@@ -83,8 +83,8 @@ func (d *Driver) Run(ctx context.Context) {
 	group.Wait()
 }
 
-// Do implements [recovery.Driver].
-func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+// RunStep implements [recovery.Driver].
+func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	run := (*job).end
 	switch {
 	case w.Step.Kind == recovery.StepCheck:
@@ -118,11 +118,11 @@ func (j *job) show(ctx context.Context, p *process, list, column string) ([]row,
 }
 
 // owner returns the member on whose host a process runs, or the zero value.
-func (j *job) owner(p *process) recovery.Place {
+func (j *job) owner(p *process) recovery.MemberLocation {
 	return j.step.MemberAt(p.remoteHost, "")
 }
 
-func portOf(m recovery.Place) string { return strconv.Itoa(int(cmp.Or(m.Port, 5432))) }
+func portOf(m recovery.MemberLocation) string { return strconv.Itoa(int(cmp.Or(m.Port, 5432))) }
 
 // serverAt returns the member whose PostgreSQL listens at a host and port, or "". Another port on a
 // member's host belongs to a load balancer.

@@ -37,7 +37,7 @@ func (j *job) end(ctx context.Context) (string, error) {
 	} else if repaired != "" {
 		return repaired, nil
 	}
-	if j.step.Holder.Member == "" {
+	if j.step.Primary.Member == "" {
 		return "has resumed its clients", nil
 	}
 	databases, err := j.requireDatabases(ctx, j.processes[0])
@@ -51,10 +51,10 @@ func (j *job) end(ctx context.Context) (string, error) {
 // auth_query needs a working pool. It returns the step's text if all databases reach the primary.
 // Otherwise it returns "", and leaves the caller enough time to try again and to report the error.
 func (j *job) repairKnownPools(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, j.step.Left/2)
+	ctx, cancel := context.WithTimeout(ctx, j.step.Remaining/2)
 	defer cancel()
 	databases, err := j.show(ctx, j.processes[0], "DATABASES", "name")
-	if err != nil || j.step.Holder.Member == "" {
+	if err != nil || j.step.Primary.Member == "" {
 		return ""
 	}
 	text, err := j.confirmRouting(ctx, databases)
@@ -66,13 +66,13 @@ func (j *job) repairKnownPools(ctx context.Context) string {
 
 // confirmRouting tests those databases that should lead to the primary, and describes the result.
 func (j *job) confirmRouting(ctx context.Context, databases []row) (string, error) {
-	holder, first := j.step.Holder.Member, j.processes[0]
+	holder, first := j.step.Primary.Member, j.processes[0]
 	owner := j.owner(first).Member
 	toHolder := slices.DeleteFunc(databases, func(db row) bool { return j.isLocal(first, db) && owner != holder })
 	switch {
 	case len(toHolder) > 0:
 		return j.confirm(ctx, toHolder)
-	case owner == j.step.Former:
+	case owner == j.step.PreviousPrimary:
 		return "has disconnected the clients of the former primary " + owner, nil
 	}
 	return "is not paused", nil
@@ -82,7 +82,7 @@ func (j *job) confirmRouting(ctx context.Context, databases []row) (string, erro
 func (j *job) release(ctx context.Context) error {
 	return j.eachProcess(func(p *process) error {
 		var err error
-		if j.step.Holder.Member != "" {
+		if j.step.Primary.Member != "" {
 			err = j.leaveFormerPrimary(ctx, p)
 		}
 		return errors.Join(err, j.resume(ctx, p))
@@ -137,7 +137,7 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 				return err
 			}
 			wait = max(wait, expiry)
-		} else if j.owner(p).Member == j.step.Former {
+		} else if j.owner(p).Member == j.step.PreviousPrimary {
 			// The clients would otherwise stay connected, and get read-only errors from a replica. A load
 			// balancer cannot end the sessions of a process that a reload has replaced. KILL also pauses.
 			if err := p.exec(ctx, "KILL %q", db["name"]); err != nil {
@@ -145,7 +145,7 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 			}
 		}
 	}
-	retry.Sleep(ctx, min(wait, j.step.Left*3/4))
+	retry.Sleep(ctx, min(wait, j.step.Remaining*3/4))
 	return nil
 }
 
@@ -154,7 +154,7 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 // closed, and the client would then wait forever. KILL affects all clients of a database, so it is not
 // used if some of them are in another pooling mode.
 func (j *job) endStaleSessions(ctx context.Context, p *process, db row) error {
-	hasStaleConnections := j.step.Former != "" && isPaused(db) && db.number("current_connections") > 0
+	hasStaleConnections := j.step.PreviousPrimary != "" && isPaused(db) && db.number("current_connections") > 0
 	if !hasStaleConnections {
 		return nil
 	}
@@ -177,7 +177,7 @@ func (j *job) cacheExpiry(ctx context.Context, p *process, db row) (wait time.Du
 	for _, host := range hosts {
 		if member := j.otherServerAt(host, db["port"]); member != "" {
 			return 0, drain.Refusal(fmt.Sprintf("database %s connects to %s, but the primary is %s. Correct pgbouncer.ini and run RELOAD",
-				db["name"], member, j.step.Holder.Member))
+				db["name"], member, j.step.Primary.Member))
 		}
 	}
 	if !isPaused(db) {
@@ -196,7 +196,7 @@ func (j *job) cacheExpiry(ctx context.Context, p *process, db row) (wait time.Du
 
 // otherServerAt is like serverAt, but returns "" for the primary.
 func (j *job) otherServerAt(host, port string) string {
-	if member := j.serverAt(host, port); member != j.step.Holder.Member {
+	if member := j.serverAt(host, port); member != j.step.Primary.Member {
 		return member
 	}
 	return ""
@@ -212,13 +212,13 @@ func (j *job) confirm(ctx context.Context, databases []row) (string, error) {
 		defer restore()
 	}
 	j.step.RecordEffect() // Without a test client, this is a lower bound for the end of the outage.
-	text := "sends clients to " + j.step.Holder.Member
+	text := "sends clients to " + j.step.Primary.Member
 	for _, db := range databases {
 		err := j.confirmDatabase(ctx, db)
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
 			text = fmt.Sprintf("has resumed its clients, and lists no connection to a member other than %s. However, %v",
-				j.step.Holder.Member, err)
+				j.step.Primary.Member, err)
 			continue
 		}
 		if err != nil {
@@ -376,7 +376,7 @@ func (j *job) probePrimary(ctx context.Context, database string) error {
 	if err != nil {
 		return err
 	}
-	holder := j.step.Holder
+	holder := j.step.Primary
 	member := j.step.MemberAt(found.address, portOf(holder)).Member
 	if found.isReplica || member != "" && member != holder.Member {
 		return fmt.Errorf("a test connection to database %s reached %s instead of the primary. To find the cause, %w",
@@ -392,7 +392,7 @@ func (j *job) isFull(ctx context.Context, database string) bool {
 		entries, _ := p.run(ctx, "SHOW DATABASES", func(db row) bool { return db["name"] == database })
 		active, _ := p.run(ctx, "SHOW SERVERS", func(s row) bool {
 			// A connection from before RECONNECT may be waiting for the failed host.
-			isCurrent := s["close_needed"] != "1" || j.serverAt(s["addr"], s["port"]) == j.step.Holder.Member
+			isCurrent := s["close_needed"] != "1" || j.serverAt(s["addr"], s["port"]) == j.step.Primary.Member
 			return s["database"] == database && s["state"] == "active" && isCurrent
 		})
 		return slices.ContainsFunc(entries, func(db row) bool {

@@ -35,7 +35,7 @@ func (j *job) check(ctx context.Context) {
 	planned := j.Mode != recovery.ModeFailover
 	no := textutil.Either(planned, health.No, health.Wait) // of what only costs time: with a primary that is lost, waiting costs more
 	if planned {
-		j.findings = append(j.findings, j.client.Ready(ctx, j.Work))
+		j.findings = append(j.findings, j.client.Ready(ctx, j.StepInput))
 	}
 	v := j.await(ctx, 3*j.client.Timeout, func(v *survey) bool {
 		s := v.member(j.Target.Member)
@@ -56,17 +56,17 @@ func (j *job) check(ctx context.Context) {
 		return
 	}
 	b := v.standby(s)
-	if b.Unfit == "" && s.Err != nil {
-		b.Unfit = textutil.Clip("its PostgreSQL server is not responding: " + s.Err.Error())
+	if b.IneligibleReason == "" && s.Err != nil {
+		b.IneligibleReason = textutil.Clip("its PostgreSQL server is not responding: " + s.Err.Error())
 	}
-	if j.expected = &b; b.Unfit != "" {
-		j.say(ruleFit, health.No, "cannot promote %s, because %s. Fix this member, or choose another member", s.Member, b.Unfit)
+	if j.expected = &b; b.IneligibleReason != "" {
+		j.say(ruleFit, health.No, "cannot promote %s, because %s. Fix this member, or choose another member", s.Member, b.IneligibleReason)
 		return
 	}
 	j.find(ruleFit, health.Yes, "%s has the same timeline history as %s", s.Member, v.primary.Member)
 	if v.alive {
 		later := j.receiving(ctx, v, s, no)
-		if now := later.member(s.Member); now != nil && later.primary != nil && later.standby(now).Unfit == "" {
+		if now := later.member(s.Member); now != nil && later.primary != nil && later.standby(now).IneligibleReason == "" {
 			b = later.standby(now)
 		}
 	}
@@ -131,9 +131,9 @@ func (j *job) writes() bool {
 }
 
 // expect holds the loss that a promotion would bring now against the objective.
-func (j *job) expect(b recovery.Standby, planned bool) {
+func (j *job) expect(b recovery.StandbyLag, planned bool) {
 	text, rpo := []string{b.Member + " is " + textutil.Count(b.LagBytes, "byte") + " behind"}, j.move.Aim.RPO
-	if b.Timed {
+	if b.Measured {
 		text[0] += " (at most " + synthetic.Seconds(b.Lag) + " of writes)"
 	}
 	text = append(text, textutil.Either(b.Sync, "It is synchronous, so no acknowledged commit would be lost",
@@ -144,7 +144,7 @@ func (j *job) expect(b recovery.Standby, planned bool) {
 		j.say(ruleExpected, health.Yes, "%s", summary)
 	case *rpo == 0 && planned: // The switchover itself loses nothing.
 		j.say(ruleExpected, health.Wait, "%s. The RPO is 0s, which requires synchronous replication", summary)
-	case *rpo == 0, b.Lag > *rpo, !b.Timed && b.LagBytes > 0:
+	case *rpo == 0, b.Lag > *rpo, !b.Measured && b.LagBytes > 0:
 		j.say(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could exceed it. Wait for the replica to catch up, choose another member, "+
 			"or accept the loss with `--override %s`", summary, *rpo, ruleExpected)
 	default:

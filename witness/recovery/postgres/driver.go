@@ -80,9 +80,9 @@ func (d *Driver) Run(ctx context.Context) {
 	group.Wait()
 }
 
-// Do does a step of kind check or verify. It changes nothing in the database.
-func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
-	j := &job{Driver: d, Work: w, move: synthetic.MoveOf(d.client.Node.State(), w, d.client.Cluster), sessions: d.sessions()}
+// RunStep does a step of kind check or verify. It changes nothing in the database.
+func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
+	j := &job{Driver: d, StepInput: w, move: synthetic.MoveOf(d.client.Node.State(), w, d.client.Cluster), sessions: d.sessions()}
 	defer j.sessions.close()
 	if w.Step.Kind == recovery.StepCheck {
 		j.check(ctx)
@@ -91,21 +91,21 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	}
 	out := synthetic.Judge(j.move.Execution, strings.Join(j.said, "; "), j.findings)
 	// Objectives come after the verdict: one that was missed is a result.
-	out.Findings, out.Expected, out.Tables, out.Measured = append(out.Findings, j.objectives...), j.expected, j.digests, j.measured
+	out.Findings, out.TargetLag, out.Tables, out.Measurement = append(out.Findings, j.objectives...), j.expected, j.digests, j.measured
 	return out
 }
 
 // job is one step that is being done.
 type job struct {
 	*Driver
-	recovery.Work
+	recovery.StepInput
 	move     synthetic.Move
 	sessions *sessions
 
 	said                 []string // the parts of its sentence
 	findings, objectives []health.Finding
-	expected             *recovery.Standby
-	digests              []recovery.Table
+	expected             *recovery.StandbyLag
+	digests              []recovery.TableStats
 	measured             *recovery.Measurement
 }
 

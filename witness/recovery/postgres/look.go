@@ -212,7 +212,7 @@ func (d *Driver) IsReadOnly(member string) bool {
 
 // Standbys returns the lag of each member other than the primary. It never blocks. It returns nil
 // unless the members were queried recently, in this epoch, and this witness has seen the primary.
-func (d *Driver) Standbys() (out []recovery.Standby) {
+func (d *Driver) Standbys() (out []recovery.StandbyLag) {
 	v := d.recentSurvey()
 	if v == nil || v.primary == nil {
 		return nil

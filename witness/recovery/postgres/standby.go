@@ -42,19 +42,19 @@ func (s *server) sender(member string) *sender {
 }
 
 // standby judges one member. The survey has a primary.
-func (v *survey) standby(s *server) recovery.Standby {
-	out, has, row := recovery.Standby{Member: s.Member}, s.Position, v.primary.sender(s.Member)
+func (v *survey) standby(s *server) recovery.StandbyLag {
+	out, has, row := recovery.StandbyLag{Member: s.Member}, s.Position, v.primary.sender(s.Member)
 	switch {
 	case s.Err != nil && row != nil && v.alive: // only this witness does not get there
 		has = row.Flushed
 	case s.Err != nil:
-		out.Unfit = "its PostgreSQL server is not responding: " + s.Err.Error()
+		out.IneligibleReason = "its PostgreSQL server is not responding: " + s.Err.Error()
 	case !s.Standby:
-		out.Unfit = "it is running as a primary"
+		out.IneligibleReason = "it is running as a primary"
 	default:
-		out.Unfit = fork(s, v.primary)
+		out.IneligibleReason = fork(s, v.primary)
 	}
-	if out.Unfit = textutil.Clip(out.Unfit); out.Unfit != "" { // it has words of the server
+	if out.IneligibleReason = textutil.Clip(out.IneligibleReason); out.IneligibleReason != "" { // it has words of the server
 		return out
 	}
 	want, seen := v.primary.Position, v.primary.At
@@ -72,7 +72,7 @@ func (v *survey) standby(s *server) recovery.Standby {
 	// In quorum mode no one standby has everything, unless it is the only one.
 	out.Sync = waits && (v.alive || v.at-v.primary.At < syncAge) && row != nil && (row.Sync == "sync" || row.Sync == "quorum" &&
 		!slices.ContainsFunc(v.primary.Senders, func(o sender) bool { return o.Sync == "quorum" && o != *row }))
-	out.Lag, out.Timed = synthetic.Behind(v.attempts, v.primary.Timeline, has, seen)
+	out.Lag, out.Measured = synthetic.Behind(v.attempts, v.primary.Timeline, has, seen)
 	if out.LagBytes = want - min(has, want); out.LagBytes == 0 {
 		out.Lag = 0
 	}
@@ -85,7 +85,7 @@ func (v *survey) best() string {
 		return ""
 	}
 	behind := func(s *server) uint64 {
-		if b := v.standby(s); b.Unfit == "" {
+		if b := v.standby(s); b.IneligibleReason == "" {
 			return b.LagBytes
 		}
 		return ^uint64(0)

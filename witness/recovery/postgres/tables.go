@@ -17,15 +17,15 @@ const (
 	maxTables  = 20
 )
 
-func (j *job) digest(ctx context.Context, member, table string) (recovery.Table, error) {
+func (j *job) digest(ctx context.Context, member, table string) (recovery.TableStats, error) {
 	// The server must not read on for a step that is over.
-	text, err := j.sessions.ask(ctx, member, fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)", j.Left.Milliseconds(), pgclient.Quote(table)))
+	text, err := j.sessions.ask(ctx, member, fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)", j.Remaining.Milliseconds(), pgclient.Quote(table)))
 	rows, sum, _ := strings.Cut(text, " ")
-	return recovery.Table{Name: table, Rows: int64(number(rows)), Checksum: textutil.Clip(sum)}, err
+	return recovery.TableStats{Name: table, Rows: int64(number(rows)), Checksum: textutil.Clip(sum)}, err
 }
 
 // digestAll reads the named tables on the primary.
-func (j *job) digestAll(ctx context.Context, member, no string) (out []recovery.Table) {
+func (j *job) digestAll(ctx context.Context, member, no string) (out []recovery.TableStats) {
 	for _, name := range j.tables {
 		if t, err := j.digest(ctx, member, name); err != nil {
 			j.find(ruleTables, no, "cannot read table %s on %s: %v", name, member, err)
@@ -37,14 +37,14 @@ func (j *job) digestAll(ctx context.Context, member, no string) (out []recovery.
 }
 
 // before returns the tables as the last step before the move found them, and whether clients have been held back ever since.
-func (j *job) before() (tables []recovery.Table, held bool) {
+func (j *job) before() (tables []recovery.TableStats, held bool) {
 	var last *recovery.Step
 	steps := j.client.Node.State().Execution(j.Execution)
 	if steps == nil || j.move.Step == nil {
 		return nil, false
 	}
 	for _, s := range steps.Steps {
-		if s.Cluster == j.client.Cluster && len(s.Outcome.Tables) > 0 && s.Ended <= j.move.Step.Began && (last == nil || s.Ended >= last.Ended) {
+		if s.Cluster == j.client.Cluster && len(s.Outcome.Tables) > 0 && s.Ended <= j.move.Step.Started && (last == nil || s.Ended >= last.Ended) {
 			last = s
 		}
 	}
@@ -52,9 +52,9 @@ func (j *job) before() (tables []recovery.Table, held bool) {
 		return nil, false
 	}
 	for _, s := range steps.Steps {
-		if s.Kind == recovery.StepDrain && s.Cluster == j.client.Cluster && s.Action == recovery.DrainBegin && s.State == recovery.Done && s.Ended <= last.Began {
+		if s.Kind == recovery.StepDrain && s.Cluster == j.client.Cluster && s.Action == recovery.DrainBegin && s.State == recovery.Done && s.Ended <= last.Started {
 			held = held || !slices.ContainsFunc(steps.Steps, func(o *recovery.Step) bool {
-				return o.Kind == recovery.StepDrain && o.Endpoint == s.Endpoint && o.Action == recovery.DrainEnd && o.Began >= s.Ended
+				return o.Kind == recovery.StepDrain && o.Endpoint == s.Endpoint && o.Action == recovery.DrainEnd && o.Started >= s.Ended
 			})
 		}
 	}
@@ -64,12 +64,14 @@ func (j *job) before() (tables []recovery.Table, held bool) {
 // compare holds each table against what it was before the move. While clients write, a difference proves nothing; then a standby
 // is the next best thing to hold it against.
 func (j *job) compare(ctx context.Context, v *survey, checksums bool) {
-	same := func(a, b recovery.Table) bool { return a.Rows == b.Rows && (!checksums || a.Checksum == b.Checksum) }
+	same := func(a, b recovery.TableStats) bool {
+		return a.Rows == b.Rows && (!checksums || a.Checksum == b.Checksum)
+	}
 	before, held := j.before()
 	j.digests = j.digestAll(ctx, v.primary.Member, health.No)
 	proven := 0
 	for _, now := range j.digests {
-		i := slices.IndexFunc(before, func(t recovery.Table) bool { return t.Name == now.Name })
+		i := slices.IndexFunc(before, func(t recovery.TableStats) bool { return t.Name == now.Name })
 		switch {
 		case i >= 0 && same(before[i], now):
 			j.find(ruleTables, health.Yes, "table %s is unchanged after the change of primary: %s", now.Name, show(now))
@@ -87,7 +89,7 @@ func (j *job) compare(ctx context.Context, v *survey, checksums bool) {
 
 // againstStandby reads a table on a standby that has replayed all that was there at the first reading on the primary. A difference
 // counts only if the primary still has the same afterwards.
-func (j *job) againstStandby(ctx context.Context, first recovery.Table, same func(a, b recovery.Table) bool) {
+func (j *job) againstStandby(ctx context.Context, first recovery.TableStats, same func(a, b recovery.TableStats) bool) {
 	var s, primary *server
 	j.await(ctx, 3*j.client.Timeout, func(v *survey) bool {
 		if primary == nil && v.alive {
@@ -118,6 +120,6 @@ func (j *job) againstStandby(ctx context.Context, first recovery.Table, same fun
 	j.find(ruleTables, health.No, "table %s has %s on %s, but %s on %s at the same WAL position. One of the two copies is corrupt", first.Name, show(first), primary.Member, show(copied), s.Member)
 }
 
-func show(t recovery.Table) string {
+func show(t recovery.TableStats) string {
 	return fmt.Sprintf("%s (checksum %s)", textutil.Count(int(t.Rows), "row"), t.Checksum)
 }

@@ -28,7 +28,7 @@ func (j *job) verify(ctx context.Context) {
 	if !slices.ContainsFunc(j.Step.Checks, func(check string) bool { return check != recovery.CheckLoss }) {
 		return
 	}
-	v := j.await(ctx, j.Left, func(v *survey) bool { return v.alive })
+	v := j.await(ctx, j.Remaining, func(v *survey) bool { return v.alive })
 	if !v.alive {
 		j.say(rulePrimary, health.No, "cannot verify the data, because the primary is not responding. Run `witnessctl status` to check the cluster. Cause: %v", cmp.Or(v.trouble, errNoPrimary))
 		return

@@ -168,7 +168,7 @@ func figure(t *drill.Trend) string {
 }
 
 func lost(r *drill.Result) string {
-	return textutil.Either(r.Counted, textutil.Count(int(r.Lost), "transaction")+" lost", "data loss not measured")
+	return textutil.Either(r.LossMeasured, textutil.Count(int(r.LostTransactions), "transaction")+" lost", "data loss not measured")
 }
 
 func (p *page) results(all []*drill.Result, none string) {
@@ -177,7 +177,7 @@ func (p *page) results(all []*drill.Result, none string) {
 		var said []string
 		for _, text := range []string{
 			textutil.Either(r.Measured, "recovery time "+took(r.RecoveryTime)+", "+lost(r), ""),
-			textutil.Either(r.Held() && r.Machine > 0, "automated time "+took(r.Machine), ""), textutil.Either(r.People > 0, "manual time "+took(r.People), ""),
+			textutil.Either(r.Held() && r.AutomaticTime > 0, "automated time "+took(r.AutomaticTime), ""), textutil.Either(r.ManualTime > 0, "manual time "+took(r.ManualTime), ""),
 			r.Subject, textutil.Either(r.Again > 0, fmt.Sprintf("earlier runs in this month with the same result: %d", r.Again), ""), r.Why.String(),
 		} {
 			if text != "" {

@@ -18,10 +18,10 @@ import (
 // execution has the fields that DORA, ISO 22301 and SOC 2 ask for; docs/dev/recovery.md lists them.
 func (p *page) execution(r *Report) {
 	e, res := r.Execution, r.Result
-	summary := fmt.Sprintf("Ran for %s with no manual steps.", took(res.Machine))
-	if res.People > 0 {
+	summary := fmt.Sprintf("Ran for %s with no manual steps.", took(res.AutomaticTime))
+	if res.ManualTime > 0 {
 		summary = fmt.Sprintf("Automated steps took %s, and waiting for operators took %s.",
-			took(res.Machine), took(res.People))
+			took(res.AutomaticTime), took(res.ManualTime))
 	}
 	if res.Measured {
 		summary = fmt.Sprintf("Recovery time %s, %s. %s", took(res.RecoveryTime), lost(res), summary)
@@ -42,8 +42,8 @@ func (p *page) execution(r *Report) {
 	p.facts(
 		"Kind", strings.TrimSpace(res.Kind+textutil.Either(res.Subject == "", "", " ("+res.Subject+")")),
 		"Real or simulated", textutil.Either(res.Kind == drill.DryRun, "simulated (nothing was changed)", cmp.Or(nature, "real, follow-up steps after a failover or switchover that no plan had started")),
-		"Scheduled", textutil.Either(res.Planned == 0, "not scheduled", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", with a timeout of "+took(e.Deadline.Sub(e.Began))),
-		"Ran from", when(e.Wall)+" to "+when(e.Wall+e.Ended.Sub(e.Began).Milliseconds()),
+		"Scheduled", textutil.Either(res.Planned == 0, "not scheduled", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", with a timeout of "+took(e.Deadline.Sub(e.Started))),
+		"Ran from", when(e.Wall)+" to "+when(e.Wall+e.Ended.Sub(e.Started).Milliseconds()),
 		"Reason", e.Who.Reason+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"),
 		"Scenario", notes(r, drill.NoteScenario), "Assumptions", notes(r, drill.NoteAssumption), "Third parties", notes(r, drill.NoteThirdParty),
 		"Repeated failure", gap,
@@ -80,7 +80,7 @@ func objective(d *time.Duration) string {
 	return took(*d)
 }
 
-func rtoOf(aim *recovery.Aim) *time.Duration {
+func rtoOf(aim *recovery.ClusterTarget) *time.Duration {
 	if aim.RTO == 0 {
 		return nil
 	}
@@ -89,9 +89,9 @@ func rtoOf(aim *recovery.Aim) *time.Duration {
 
 func (p *page) aims(r *Report) {
 	p.heading("Objectives (set before the start)")
-	p.facts("Pass criteria", r.Aim, "Additional objectives (assessed manually)", notes(r, drill.NoteAim), "Policy", fmt.Sprint("configuration version ", r.Execution.Config))
+	p.facts("Pass criteria", r.Aim, "Additional objectives (assessed manually)", notes(r, drill.NoteAim), "Policy", fmt.Sprint("configuration version ", r.Execution.ConfigVersion))
 	var rows [][]string
-	for _, a := range r.Execution.Aims {
+	for _, a := range r.Execution.Targets {
 		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + textutil.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})
 	}
 	p.table("Cluster|Tier|RTO|RPO|Primary|Sites", rows, "")
@@ -123,7 +123,7 @@ func (p *page) measured(e *recovery.Execution) {
 	p.heading("Measured recovery time and data loss")
 	var rows, how [][]string
 	for _, s := range e.Steps {
-		m, aim := s.Outcome.Measured, e.Aim(s.Cluster)
+		m, aim := s.Outcome.Measurement, e.Target(s.Cluster)
 		if m == nil || aim == nil {
 			continue
 		}
@@ -133,8 +133,8 @@ func (p *page) measured(e *recovery.Execution) {
 			if aim.RPO != nil {
 				loss = against(l.Time, *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
 			}
-			if l.AtLeast {
-				loss = "at least " + loss + textutil.Either(l.AtMost > 0, ", at most "+took(l.AtMost), "")
+			if l.IsLowerBound {
+				loss = "at least " + loss + textutil.Either(l.UpperBound > 0, ", at most "+took(l.UpperBound), "")
 			}
 			loss = fmt.Sprintf("%s; %s lost, %d with unknown outcome", loss, textutil.Count(int(l.Transactions), "transaction"), l.InDoubt)
 		}
@@ -171,23 +171,25 @@ type bar struct {
 // timeline adds the steps that started, in charts that each fit on a printed page.
 func (p *page) timeline(e *recovery.Execution) {
 	const left, width, rowHeight, rowsPerChart = 170, 410, 14, 30
-	total := max(e.Ended.Sub(e.Began), time.Millisecond)
+	total := max(e.Ended.Sub(e.Started), time.Millisecond)
 	// Integer arithmetic gives the same HTML, and therefore the same hash, on every CPU architecture.
-	x := func(at entry.Time) int { return left + int(width*at.Sub(e.Began).Milliseconds()/total.Milliseconds()) }
-	started := slices.DeleteFunc(slices.Clone(e.Steps), func(s *recovery.Step) bool { return !s.Begun })
+	x := func(at entry.Time) int {
+		return left + int(width*at.Sub(e.Started).Milliseconds()/total.Milliseconds())
+	}
+	started := slices.DeleteFunc(slices.Clone(e.Steps), func(s *recovery.Step) bool { return !s.Dispatched })
 	for steps := range slices.Chunk(started, rowsPerChart) {
 		c := &chart{Height: rowHeight*len(steps) + 20}
 		for i := range 5 {
 			at := total * time.Duration(i) / 4
-			c.Ticks = append(c.Ticks, tick{X: x(e.Began.Add(at)), Label: took(at)})
+			c.Ticks = append(c.Ticks, tick{X: x(e.Started.Add(at)), Label: took(at)})
 		}
 		for i, s := range steps {
 			b := bar{
-				X:      x(s.Began),
+				X:      x(s.Started),
 				Y:      18 + rowHeight*i,
-				Width:  max(x(s.Ended)-x(s.Began), 2),
+				Width:  max(x(s.Ended)-x(s.Started), 2),
 				Step:   textutil.Truncate(s.ID, 30),
-				Label:  took(s.Ended.Sub(s.Began)),
+				Label:  took(s.Ended.Sub(s.Started)),
 				Colour: "#2f6db5",
 			}
 			b.LabelX = b.X + b.Width + 4
@@ -207,7 +209,7 @@ func (p *page) timeline(e *recovery.Execution) {
 func (p *page) steps(e *recovery.Execution) {
 	var rows [][]string
 	for _, s := range e.Steps {
-		at := textutil.Either(!s.Begun, "", took(s.Began.Sub(e.Began)))
+		at := textutil.Either(!s.Dispatched, "", took(s.Started.Sub(e.Started)))
 		rows = append(rows, []string{at, s.ID, s.Kind + textutil.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Summary().String()})
 	}
 	p.table("Started after|Step|Kind|State|Outcome", rows, "")
@@ -218,19 +220,19 @@ func (p *page) people(e *recovery.Execution) {
 	who := func(name, person string) string {
 		return name + textutil.Either(person == "", "", " on behalf of "+person)
 	}
-	rows := [][]string{{who(e.Who.String(), e.For), "requested the execution", "", e.Who.Reason}}
+	rows := [][]string{{who(e.Who.String(), e.OnBehalfOf), "requested the execution", "", e.Who.Reason}}
 	for _, s := range e.Steps {
-		line := textutil.Either(len(s.Approvers) == 0, "", "; approvers notified: "+strings.Join(s.Approvers[:max(0, min(s.Asked, len(s.Approvers)))], ", then "))
+		line := textutil.Either(len(s.Approvers) == 0, "", "; approvers notified: "+strings.Join(s.Approvers[:max(0, min(s.ApproversNotified, len(s.Approvers)))], ", then "))
 		for _, a := range s.Approvals {
-			rows = append(rows, []string{who(a.Who.String(), a.For), textutil.Either(a.Deny, "denied step ", "approved step ") + s.ID + line, took(a.At.Sub(s.Began)), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
+			rows = append(rows, []string{who(a.Who.String(), a.OnBehalfOf), textutil.Either(a.Deny, "denied step ", "approved step ") + s.ID + line, took(a.At.Sub(s.Started)), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
 		}
-		if s.Kind == recovery.StepApprove && s.Begun && len(s.Approvals) == 0 {
-			rows = append(rows, []string{"no approver", "responded to step " + s.ID + line, took(s.Ended.Sub(s.Began)), ""})
+		if s.Kind == recovery.StepApprove && s.Dispatched && len(s.Approvals) == 0 {
+			rows = append(rows, []string{"no approver", "responded to step " + s.ID + line, took(s.Ended.Sub(s.Started)), ""})
 		}
 	}
 	for _, pause := range e.Pauses {
-		role := "paused the execution for " + took(pause.Ended.Sub(pause.Began)) + textutil.Either(pause.ResumedBy == "", ", until it ended", "; "+pause.ResumedBy+" resumed it")
-		rows = append(rows, []string{pause.By, role, took(pause.Began.Sub(e.Began)), pause.Reason})
+		role := "paused the execution for " + took(pause.Ended.Sub(pause.Started)) + textutil.Either(pause.ResumedBy == "", ", until it ended", "; "+pause.ResumedBy+" resumed it")
+		rows = append(rows, []string{pause.By, role, took(pause.Started.Sub(e.Started)), pause.Reason})
 	}
 	p.table("User|Action|Elapsed|Comment", rows, "")
 }
@@ -244,9 +246,9 @@ func (p *page) findings(e *recovery.Execution) {
 			}
 		}
 	}
-	deviate("start of execution", e.Gates)
+	deviate("start of execution", e.Preconditions)
 	for _, s := range e.Steps {
-		deviate(s.ID, s.Gates)
+		deviate(s.ID, s.Preconditions)
 		if s.State == recovery.Failed {
 			deviations = append(deviations, []string{s.ID, "failed", s.Outcome.Summary().String()})
 		}
@@ -258,7 +260,7 @@ func (p *page) findings(e *recovery.Execution) {
 		}
 	}
 	if e.State != recovery.Completed {
-		deviations = append(deviations, []string{"end of execution", e.State, strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Why, e.WayOut), "; ")})
+		deviations = append(deviations, []string{"end of execution", e.State, strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Reason, e.NextStep), "; ")})
 	}
 	p.heading("Data checks")
 	p.table("Step|Check|Passed|Finding", data, "No data checks were run.")

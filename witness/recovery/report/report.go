@@ -123,11 +123,11 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		}
 		return r, nil
 	}
-	e := s.Book.Execution(w.Execution)
+	e := s.State.Execution(w.Execution)
 	switch run := s.Drills.Running; {
 	case e == nil:
 		return nil, entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored. For older drill results, use `witnessctl report --year YEAR`", w.Execution)
-	case e.Open() || run != nil && run.Execution == e.ID || e.LastEvent > w.Head:
+	case e.IsOpen() || run != nil && run.Execution == e.ID || e.LastEvent > w.Head:
 		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. Run `witnessctl execution show %[1]d` to see its progress", e.ID)
 	}
 	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Drills.Notes(e.ID), map[string][]string{}
@@ -135,15 +135,15 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 	for _, name := range e.Clusters() {
 		if spec := s.Config.Cluster(name); spec != nil {
 			for _, m := range spec.Members {
-				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrName(s.Book.Locate(spec, m.Name).Site, "an unspecified site"))
+				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrName(s.State.LocateMember(spec, m.Name).Site, "an unspecified site"))
 			}
 		}
 	}
 	if e.Drill != "" {
 		r.Earlier = slices.DeleteFunc(s.Drills.Results(e.Drill), func(o *drill.Result) bool { return o.ID >= e.ID })
 	}
-	for id, o := range s.Book.Executions() {
-		if e.Drill == "" && id < e.ID && o.Plan == e.Plan && o.Mode == e.Mode && !o.Open() {
+	for id, o := range s.State.Executions() {
+		if e.Drill == "" && id < e.ID && o.Plan == e.Plan && o.Mode == e.Mode && !o.IsOpen() {
 			r.Earlier = append(r.Earlier, resultOf(s, o))
 		}
 	}
@@ -162,7 +162,7 @@ func resultOf(s *witness.State, e *recovery.Execution) *drill.Result {
 		r.Kind = spec.Kind
 	}
 	r.Verdict, r.Why = drill.Judge(e)
-	r.Figures, _ = e.Figures()
+	r.Metrics, _ = e.Metrics()
 	return r
 }
 

@@ -56,22 +56,22 @@ func newRig(t *testing.T) *rig {
 		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), report.Key{Witness: name}
 	}
 	who := entry.Attribution{By: hostile, Reason: hostile, Ticket: hostile}
-	r.Must(t, recovery.StartCmd{Execution: recovery.Execution{
-		Plan: hostile, Mode: recovery.ModePlanned, Who: who, Config: r.State().ConfigVersion,
-		Aims:  []recovery.Aim{{Cluster: "demo", Epoch: 1, Objectives: recovery.Objectives{RTO: time.Second}}},
-		Steps: []*recovery.Step{{StepSpec: recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove, Timeout: entry.Duration(time.Hour)}}, {StepSpec: recovery.StepSpec{ID: hostile, Kind: recovery.StepVerify, Cluster: "demo"}}},
+	r.Must(t, recovery.StartCommand{Execution: recovery.Execution{
+		Plan: hostile, Mode: recovery.ModePlanned, Who: who, ConfigVersion: r.State().ConfigVersion,
+		Targets: []recovery.ClusterTarget{{Cluster: "demo", Epoch: 1, Objectives: recovery.Objectives{RTO: time.Second}}},
+		Steps:   []*recovery.Step{{StepSpec: recovery.StepSpec{ID: "gate", Kind: recovery.StepApprove, Timeout: entry.Duration(time.Hour)}}, {StepSpec: recovery.StepSpec{ID: hostile, Kind: recovery.StepVerify, Cluster: "demo"}}},
 	}})
 	r.id = r.State().Index
-	r.Must(t, recovery.PauseCmd{Execution: r.id, Who: who})
+	r.Must(t, recovery.PauseCommand{Execution: r.id, Who: who})
 	r.Advance(time.Second)
-	r.Must(t, recovery.PauseCmd{Execution: r.id, Who: who, Resume: true})
-	r.Must(t, recovery.BeginStep{Execution: r.id, Step: "gate"}, recovery.BeginStep{Execution: r.id, Step: hostile, Epoch: 1})
+	r.Must(t, recovery.PauseCommand{Execution: r.id, Who: who, Resume: true})
+	r.Must(t, recovery.StartStep{Execution: r.id, Step: "gate"}, recovery.StartStep{Execution: r.id, Step: hostile, Epoch: 1})
 	r.Advance(40 * time.Second)
-	r.Must(t, recovery.Answer{Execution: r.id, Step: "gate", Approval: recovery.Approval{Who: entry.Attribution{By: "bob", Reason: hostile}}})
+	r.Must(t, recovery.SubmitApproval{Execution: r.id, Step: "gate", Approval: recovery.Approval{Who: entry.Attribution{By: "bob", Reason: hostile}}})
 	r.Advance(2 * time.Second)
 	r.Must(t, recovery.EndStep{Execution: r.id, Step: hostile, Outcome: recovery.Outcome{
-		OK: true, Text: hostile, Findings: []health.Finding{{Rule: hostile, Text: hostile}}, Tables: []recovery.Table{{Name: hostile, Rows: 3}},
-		Measured: &recovery.Measurement{Method: hostile, RecoveryTime: 1500 * time.Millisecond, Phases: []recovery.Phase{{Name: hostile}}, Loss: &recovery.Loss{Transactions: 2}},
+		OK: true, Text: hostile, Findings: []health.Finding{{Rule: hostile, Text: hostile}}, Tables: []recovery.TableStats{{Name: hostile, Rows: 3}},
+		Measurement: &recovery.Measurement{Method: hostile, RecoveryTime: 1500 * time.Millisecond, Phases: []recovery.Phase{{Name: hostile}}, Loss: &recovery.Loss{Transactions: 2}},
 	}}, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAction, Text: message.Text(hostile), Owner: hostile, Due: "2027-04-01", Who: who}})
 	return r
 }

@@ -76,7 +76,7 @@ func (r *Runner) open(ctx context.Context, s *witness.State) {
 	r.config = s.Config
 	next := map[string]*endpoint{}
 	for _, spec := range s.Config.Endpoints {
-		settings, err := r.Reveal(spec.Place(), spec.Settings)
+		settings, err := r.Reveal(spec.SecretScope(), spec.Settings)
 		if err != nil { // the data key of a new witness may be on its way
 			r.config = nil
 		}
@@ -125,7 +125,7 @@ func (r *Runner) database(cluster string) *postgres.Driver {
 }
 
 // Standbys implements the field of [recovery.View].
-func (r *Runner) Standbys(cluster string) []recovery.Standby {
+func (r *Runner) Standbys(cluster string) []recovery.StandbyLag {
 	if db := r.database(cluster); db != nil {
 		return db.Standbys()
 	}
@@ -138,7 +138,7 @@ func (r *Runner) isReadOnly(cluster, member string) bool {
 }
 
 // checkSecondaries runs a step that lowers the TTL of a cluster's names.
-func (r *Runner) checkSecondaries(ctx context.Context, w recovery.Work) recovery.Outcome {
+func (r *Runner) checkSecondaries(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	config := r.Node.State().Config
 	spec := config.Cluster(w.Step.Cluster)
 	if spec == nil {
@@ -146,11 +146,11 @@ func (r *Runner) checkSecondaries(ctx context.Context, w recovery.Work) recovery
 	}
 	_, low := config.PrimaryTTLs(spec)
 	name := "primary." + spec.Name + "." + textutil.FQDN(spec.Zone)
-	return secondary.Check{Secondaries: r.Secondaries, Name: name, LowTTL: low}.Do(ctx, w)
+	return secondary.Check{Secondaries: r.Secondaries, Name: name, LowTTL: low}.RunStep(ctx, w)
 }
 
 // do has the driver of its endpoint do some work.
-func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
+func (r *Runner) do(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	if w.Step.Kind == recovery.StepDNS {
 		return r.checkSecondaries(ctx, w)
 	}
@@ -171,7 +171,7 @@ func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
 		return recovery.Outcome{Text: "the step timed out before endpoint " + w.Step.Endpoint + " could be contacted"}
 	}
 	var outcome recovery.Outcome
-	if err := panics.Catch(func() { outcome = e.driver.Do(ctx, w) }); err != nil {
+	if err := panics.Catch(func() { outcome = e.driver.RunStep(ctx, w) }); err != nil {
 		return recovery.Outcome{Text: fmt.Sprintf("the driver of endpoint %s crashed: %v", w.Step.Endpoint, err)}
 	}
 	return outcome

@@ -13,9 +13,9 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-type driverFunc func(context.Context, recovery.Work)
+type driverFunc func(context.Context, recovery.StepInput)
 
-func (f driverFunc) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+func (f driverFunc) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	f(ctx, w)
 	return recovery.Outcome{OK: true}
 }
@@ -33,20 +33,20 @@ func TestALateDrainIsTakenBack(t *testing.T) {
 		}}}
 		l.Must(witness.Configure{Config: cfg})
 		r := &Runner{Env: Env{Node: l.Node, Log: slog.New(slog.DiscardHandler)}}
-		e, refusal := r.View(l.View()).Compose(recovery.Wish{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
+		e, refusal := r.View(l.View()).BuildExecution(recovery.StartRequest{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
 		if refusal != nil {
 			t.Fatal(refusal)
 		}
-		l.Must(recovery.StartCmd{Execution: *e})
+		l.Must(recovery.StartCommand{Execution: *e})
 		id, done := l.State().Index, recovery.Outcome{OK: true}
-		l.Must(r.View(l.View()).Due()...)
+		l.Must(r.View(l.View()).DueCommands()...)
 
 		var told []string
-		r.endpoints = map[string]*endpoint{"pool": {turn: make(chan struct{}, 1), driver: driverFunc(func(_ context.Context, w recovery.Work) {
-			if told = append(told, w.Step.Action+" "+w.Holder.Member); len(told) == 1 {
+		r.endpoints = map[string]*endpoint{"pool": {turn: make(chan struct{}, 1), driver: driverFunc(func(_ context.Context, w recovery.StepInput) {
+			if told = append(told, w.Step.Action+" "+w.Primary.Member); len(told) == 1 {
 				for _, cmd := range []entry.Command{
 					recovery.EndStep{Execution: id, Step: "hold", Outcome: done},
-					recovery.BeginStep{Execution: id, Step: "free", Epoch: w.Epoch},
+					recovery.StartStep{Execution: id, Step: "free", Epoch: w.Epoch},
 					recovery.EndStep{Execution: id, Step: "free", Outcome: done},
 				}[:steps] {
 					must.Get(l.Apply(cmd))(t)

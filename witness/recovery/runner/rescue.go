@@ -78,7 +78,7 @@ func (r *Runner) rescue(ctx context.Context, v witness.View) {
 		return
 	}
 	for _, e := range v.State.OpenExecutions() {
-		for _, s := range e.Outstanding(recovery.StepDrain, recovery.DrainBegin) {
+		for _, s := range e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin) {
 			at := step{e.ID, s.ID}
 			if r.rescued[at] || v.NoQuorumFor < leaderless && !r.Aborted(e.ID) {
 				continue
@@ -87,7 +87,7 @@ func (r *Runner) rescue(ctx context.Context, v witness.View) {
 				r.rescued = map[step]bool{}
 			}
 			r.rescued[at] = true
-			w := v.State.Work(e, s, s.Began)
+			w := v.State.StepInput(e, s, s.Started)
 			r.wg.Loop(ctx, func() {
 				r.letThrough(ctx, w, "the witnesses have no Raft leader, so this witness is ending a connection drain to unblock clients")
 			})
@@ -97,7 +97,7 @@ func (r *Runner) rescue(ctx context.Context, v witness.View) {
 
 // takeBack ends a drain that this witness has just begun, unless the majority still wants it. A leader that stood still after it had
 // proven to be one may begin a drain after its successor has ended it, and nobody else would know.
-func (r *Runner) takeBack(ctx context.Context, w recovery.Work) {
+func (r *Runner) takeBack(ctx context.Context, w recovery.StepInput) {
 	if w.Step.Kind != recovery.StepDrain || w.Step.Action != recovery.DrainBegin {
 		return
 	}
@@ -115,13 +115,13 @@ func draining(s *witness.State, endpoint string) bool {
 		return there(s) && s.Action == recovery.DrainEnd && s.State == recovery.Running
 	}
 	return slices.ContainsFunc(s.OpenExecutions(), func(e *recovery.Execution) bool {
-		return slices.ContainsFunc(e.Outstanding(recovery.StepDrain, recovery.DrainBegin), there) && !slices.ContainsFunc(e.Steps, ending)
+		return slices.ContainsFunc(e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin), there) && !slices.ContainsFunc(e.Steps, ending)
 	})
 }
 
 // letThrough ends the drain that some work has begun, and redirects nothing.
-func (r *Runner) letThrough(ctx context.Context, w recovery.Work, why string) {
-	w.Step.Action, w.Holder, w.Left, w.Key = recovery.DrainEnd, recovery.Place{}, rescueMax, w.Key+"-rescue"
+func (r *Runner) letThrough(ctx context.Context, w recovery.StepInput, why string) {
+	w.Step.Action, w.Primary, w.Remaining, w.IdempotencyKey = recovery.DrainEnd, recovery.MemberLocation{}, rescueMax, w.IdempotencyKey+"-rescue"
 	ctx, cancel := context.WithTimeout(ctx, rescueMax)
 	defer cancel()
 	o := r.do(ctx, w)

@@ -49,7 +49,7 @@ const (
 // View returns what executions are composed from, now.
 func (r *Runner) View(v witness.View) recovery.View {
 	view := v.Recovery(time.Now())
-	view.Standbys = r.Standbys
+	view.StandbyLags = r.Standbys
 	view.IsReadOnly = r.isReadOnly
 	view.HasSecondaries = len(r.Secondaries) > 0
 	return view
@@ -70,14 +70,14 @@ func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Co
 		return
 	}
 	var all panics.Group
-	for _, cmd := range append(view.Due(), r.aftermaths(view, v.State)...) {
+	for _, cmd := range append(view.DueCommands(), r.aftermaths(view, v.State)...) {
 		all.Go(func() { propose(cmd) })
 	}
 	all.Wait()
 }
 
 // RunChecks has endpoints do the checks of a dry run, side by side.
-func (r *Runner) RunChecks(ctx context.Context, checks []recovery.Work) []recovery.Outcome {
+func (r *Runner) RunChecks(ctx context.Context, checks []recovery.StepInput) []recovery.Outcome {
 	var all panics.Group
 	out := make([]recovery.Outcome, len(checks))
 	for i, w := range checks {
@@ -106,7 +106,7 @@ func (r *Runner) aftermaths(view recovery.View, s *witness.State) (out []entry.C
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if cmd, ok := view.After(name); ok {
+		if cmd, ok := view.PostFailoverCommand(name); ok {
 			out = append(out, cmd)
 		}
 	}
@@ -119,13 +119,13 @@ func (r *Runner) aftermaths(view recovery.View, s *witness.State) (out []entry.C
 // work stops what is over or another leader's, and starts the running steps that speak to an endpoint.
 func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
 	for at, stop := range r.working {
-		if !leads || !running(view.Book, at) || r.leadsTo[at] != leadsTo(view, at) {
+		if !leads || !running(view.State, at) || r.leadsTo[at] != leadsTo(view, at) {
 			stop()
 			delete(r.working, at)
 			delete(r.leadsTo, at)
 		}
 	}
-	for _, e := range view.Book.OpenExecutions() {
+	for _, e := range view.State.OpenExecutions() {
 		for _, s := range e.Steps {
 			at := step{e.ID, s.ID}
 			needsDriver := s.State == recovery.Running && (s.Endpoint != "" || view.ChecksSecondaries(s))
@@ -145,30 +145,30 @@ func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
 // leadsTo returns the holder to which a running end of a drain leads clients; "" for other steps. With another one it is begun anew,
 // or it would go on closing the sessions of the new primary.
 func leadsTo(view recovery.View, at step) string {
-	e := view.Book.Execution(at.execution)
+	e := view.State.Execution(at.execution)
 	if s := e.Step(at.id); s.Kind == recovery.StepDrain && s.Action == recovery.DrainEnd {
-		return view.Book.Work(e, s, 0).Holder.Member
+		return view.State.StepInput(e, s, 0).Primary.Member
 	}
 	return ""
 }
 
-func running(b *recovery.Book, at step) bool {
+func running(b *recovery.State, at step) bool {
 	e := b.Execution(at.execution)
 	return e != nil && e.Step(at.id) != nil && e.Step(at.id).State == recovery.Running
 }
 
 // execute does one step as a leader that has proven to be one, and commits its outcome. It returns what the driver was given, if anything.
-func (r *Runner) execute(ctx context.Context, at step) (w recovery.Work) {
+func (r *Runner) execute(ctx context.Context, at step) (w recovery.StepInput) {
 	if !retry(ctx, r.Node.VerifyLeader) {
 		return w
 	}
 	view := r.View(r.Node.View())
-	if !running(view.Book, at) {
+	if !running(view.State, at) {
 		return w
 	}
-	e := view.Book.Execution(at.execution)
-	w = view.Book.Work(e, e.Step(at.id), view.Elapsed)
-	dctx, cancel := context.WithTimeout(ctx, w.Left-min(margin, w.Left/10))
+	e := view.State.Execution(at.execution)
+	w = view.State.StepInput(e, e.Step(at.id), view.Elapsed)
+	dctx, cancel := context.WithTimeout(ctx, w.Remaining-min(margin, w.Remaining/10))
 	defer cancel()
 	end := recovery.EndStep{Execution: at.execution, Step: at.id, Outcome: r.do(dctx, w)}
 	retry(ctx, func(ctx context.Context) error { // only the first one counts; once it is there, ctx ends

@@ -32,7 +32,7 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 	for _, name := range []string{"w1", "w2"} {
 		node := n.Witness(name)
 		open := func(Env, *recovery.EndpointSpec, map[string]string) (recovery.Driver, error) {
-			return driverFunc(func(ctx context.Context, w recovery.Work) {
+			return driverFunc(func(ctx context.Context, w recovery.StepInput) {
 				mu.Lock()
 				lines = append(lines, strings.TrimSpace(name+" "+w.Step.ID+" "+w.Step.Action))
 				if mu.Unlock(); name == "w1" && w.Step.ID == "call" {
@@ -57,8 +57,8 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 			return nil
 		})
 	}
-	e, _ := runners["w1"].View(n.View()).Compose(recovery.Wish{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
-	id = must.Get(n.Apply(recovery.StartCmd{Execution: *e}))(t).ID
+	e, _ := runners["w1"].View(n.View()).BuildExecution(recovery.StartRequest{Plan: "p", Who: entry.Attribution{By: "anna", Reason: "test"}})
+	id = must.Get(n.Apply(recovery.StartCommand{Execution: *e}))(t).ID
 	return id, runners, func() string {
 		time.Sleep(3 * time.Second)
 		synctest.Wait()

@@ -32,10 +32,10 @@ type Check struct {
 	LowTTL      uint32   // This is in seconds.
 }
 
-// Do runs a step that lowers the TTL. It returns when all answers with the old TTL have expired. A
+// RunStep runs a step that lowers the TTL. It returns when all answers with the old TTL have expired. A
 // secondary that is down is only reported, because it must not prevent the evacuation of its site.
-func (c Check) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
-	stepStart := time.Now().Add(w.Left - w.Step.Limit())
+func (c Check) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
+	stepStart := time.Now().Add(w.Remaining - w.Step.EffectiveTimeout())
 	results := make([]result, len(c.Secondaries))
 	var group panics.Group
 	for i, address := range c.Secondaries {
@@ -56,7 +56,7 @@ func (c Check) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 		return recovery.Outcome{Text: "not all DNS secondaries serve the lowered TTL. " +
 			"Clients would keep using the old primary's cached address for longer. Details: " + text}
 	}
-	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.For)))) {
+	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.Duration)))) {
 		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. " +
 			"A DNS secondary received the lowered TTL late. Raise the step's timeout"}
 	}

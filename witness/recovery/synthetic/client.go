@@ -90,7 +90,7 @@ func (c *Client) every() time.Duration {
 	cl := s.Cluster(c.Cluster)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := s.Executing(c.Cluster); e != nil && !e.Aftercare() || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
+	if e := s.OpenExecutionFor(c.Cluster); e != nil && !e.IsFinalizing() || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
 		(c.trouble != nil || cl != nil && (cl.LacksLivePrimary() || cl.CurrentTransition() != nil || cl.OverdueRenewal != nil || !cl.AcceptsWrites())) {
 		return Fast
 	}
@@ -242,7 +242,7 @@ func (c *Client) DialPrimary(ctx context.Context) (conn net.Conn, err error) {
 
 // AddressOf returns the host:port of a declared member.
 func (c *Client) AddressOf(s *witness.State, cl *cluster.Cluster, m *cluster.MemberSpec) string {
-	return net.JoinHostPort(s.Locate(cl.Spec, m.Name).Address, c.port(cl, m))
+	return net.JoinHostPort(s.LocateMember(cl.Spec, m.Name).Address, c.port(cl, m))
 }
 
 func (c *Client) port(cl *cluster.Cluster, m *cluster.MemberSpec) string {

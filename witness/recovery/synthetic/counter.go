@@ -58,8 +58,8 @@ func NewCounter(env Env, cluster string, s Settings, db Database) *Counter {
 	return c
 }
 
-// Do runs a step of kind check or verify. It changes nothing in the database.
-func (c *Counter) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+// RunStep runs a step of kind check or verify. It changes nothing in the database.
+func (c *Counter) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	m := MoveOf(c.Node.State(), w, c.Cluster)
 	if w.Step.Kind == recovery.StepCheck {
 		return c.check(ctx, w, m)
@@ -78,7 +78,7 @@ func (c *Counter) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	}
 	out := Judge(m.Execution, o.Sentence(), o.Violations(m))
 	out.Findings = append(out.Findings, o.Against(m.Aim.Objectives)...)
-	out.Measured = &o.Measurement
+	out.Measurement = &o.Measurement
 	return out
 }
 

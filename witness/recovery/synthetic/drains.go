@@ -23,9 +23,9 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 	config := c.Node.State().Config.RecoveryConfig()
 	for _, e := range config.EndpointsOf(c.Cluster, recovery.DriverHAProxy, recovery.DriverPgBouncer) {
 		begin, end := m.drainOf(e.Name)
-		wasPaused := begin != nil && begin.Outcome.TookEffect > 0
+		wasPaused := begin != nil && begin.Outcome.EffectDelay > 0
 		if wasPaused {
-			from = min(from, c.local(begin.Began.Add(begin.Outcome.TookEffect)))
+			from = min(from, c.local(begin.Started.Add(begin.Outcome.EffectDelay)))
 		}
 		if !isDirect && !wasPaused {
 			continue
@@ -33,8 +33,8 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 		if end == nil || isDirect && end.Outcome.Unconfirmed {
 			bypassed = append(bypassed, e.Name)
 		}
-		if end != nil && end.Outcome.TookEffect > 0 {
-			until = max(until, c.local(end.Began.Add(end.Outcome.TookEffect)))
+		if end != nil && end.Outcome.EffectDelay > 0 {
+			until = max(until, c.local(end.Started.Add(end.Outcome.EffectDelay)))
 			included = append(included, e.Name)
 		}
 	}
@@ -53,15 +53,15 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 // Each is nil if there is none.
 func (m Move) drainOf(endpoint string) (begin, end *recovery.Step) {
 	steps := slices.SortedStableFunc(slices.Values(m.Execution.Steps), func(a, b *recovery.Step) int {
-		return cmp.Compare(a.Began, b.Began)
+		return cmp.Compare(a.Started, b.Started)
 	})
 	for _, s := range steps {
 		switch {
 		case s.Kind != recovery.StepDrain || s.Endpoint != endpoint || s.State != recovery.Done:
-		case s.Action == recovery.DrainBegin && s.Began <= m.over:
+		case s.Action == recovery.DrainBegin && s.Started <= m.over:
 			begin = cmp.Or(begin, s)
 		case s.Action != recovery.DrainEnd:
-		case s.Began < m.begun: // It has ended an earlier drain.
+		case s.Started < m.begun: // It has ended an earlier drain.
 			begin = nil
 		default:
 			return begin, s

@@ -25,7 +25,7 @@ func TestRecoveryTimeIncludesDrains(t *testing.T) {
 	const s = time.Second
 	step := func(endpoint, action string, began, tookEffect time.Duration) *recovery.Step {
 		spec := recovery.StepSpec{Kind: recovery.StepDrain, Endpoint: endpoint, Action: action}
-		return &recovery.Step{StepSpec: spec, State: recovery.Done, Began: entry.Time(began), Outcome: recovery.Outcome{TookEffect: tookEffect}}
+		return &recovery.Step{StepSpec: spec, State: recovery.Done, Started: entry.Time(began), Outcome: recovery.Outcome{EffectDelay: tookEffect}}
 	}
 	pause, resume := step("pool", recovery.DrainBegin, 7*s, s), step("pool", recovery.DrainEnd, 28*s, s)
 	route := step("proxy", recovery.DrainEnd, 14*s, s)
@@ -65,7 +65,7 @@ func TestAnRPOOfZeroAllowsNoLoss(t *testing.T) {
 	for want, loss := range map[string]recovery.Loss{
 		health.Yes:  {},
 		health.No:   {Transactions: 1},
-		health.Wait: {AtLeast: true, AtMost: time.Second},
+		health.Wait: {IsLowerBound: true, UpperBound: time.Second},
 	} {
 		o := Outage{Measurement: recovery.Measurement{Loss: &loss}}
 		if found := o.Against(recovery.Objectives{RPO: new(time.Duration(0))}); len(found) != 1 || found[0].Verdict != want {

@@ -171,8 +171,8 @@ func (o *Outage) bound(off time.Duration) {
 	if o.Loss == nil || o.First.Timeline == o.Last.Timeline || o.Last.Sync && o.Synchronous+o.Unsaved == 0 {
 		return
 	}
-	if o.Loss.AtLeast = true; o.survived >= 0 {
-		o.Loss.AtMost = max(off, o.Last.Ended) - o.survived
+	if o.Loss.IsLowerBound = true; o.survived >= 0 {
+		o.Loss.UpperBound = max(off, o.Last.Ended) - o.survived
 	}
 }
 

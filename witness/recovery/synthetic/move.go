@@ -18,7 +18,7 @@ import (
 // Move is the change of holder that a step of an execution looks back on.
 type Move struct {
 	Execution *recovery.Execution
-	Aim       recovery.Aim
+	Aim       recovery.ClusterTarget
 	Step      *recovery.Step      // nil if the witnesses moved it by themselves, or nobody has
 	Run       *cluster.Transition // nil if the epoch has not changed
 	Epoch     uint64              // before
@@ -31,21 +31,21 @@ type Move struct {
 const clockError = 300 * time.Millisecond
 
 // MoveOf returns the last move of a cluster in an execution. One that is not kept counts as one without steps and aims.
-func MoveOf(s *witness.State, w recovery.Work, name string) Move {
+func MoveOf(s *witness.State, w recovery.StepInput, name string) Move {
 	m := Move{Execution: cmp.Or(w.DryRun, s.Execution(w.Execution), &recovery.Execution{})}
-	if aim := m.Execution.Aim(name); aim != nil {
+	if aim := m.Execution.Target(name); aim != nil {
 		m.Aim = *aim
 	}
-	m.Epoch, m.From, m.begun, m.over = m.Aim.Epoch, m.Aim.From, m.Execution.Began, m.Execution.Began
+	m.Epoch, m.From, m.begun, m.over = m.Aim.Epoch, m.Aim.From, m.Execution.Started, m.Execution.Started
 	measured := false
 	for _, st := range m.Execution.Steps {
-		measured = measured || st.Cluster == name && st.Outcome.Measured != nil
+		measured = measured || st.Cluster == name && st.Outcome.Measurement != nil
 	}
 	for _, st := range m.Execution.Steps {
 		// The first to be measured of a failover is the loss of the holder, whoever saw to it: a switchover may follow, and loses nothing.
 		moves := st.Kind == recovery.StepFailover || st.Kind == recovery.StepSwitchover && (measured || m.Execution.Mode != recovery.ModeFailover)
-		if moves && st.Cluster == name && st.State == recovery.Done && (m.Step == nil || st.Began >= m.Step.Began) {
-			m.Step, m.begun, m.over = st, st.Began, st.Ended
+		if moves && st.Cluster == name && st.State == recovery.Done && (m.Step == nil || st.Started >= m.Step.Started) {
+			m.Step, m.begun, m.over = st, st.Started, st.Ended
 			if st.Kind == recovery.StepSwitchover || measured {
 				m.Epoch, m.From = st.Epoch, cmp.Or(st.Outcome.From, st.From)
 			}
@@ -81,7 +81,7 @@ func Pause(ctx context.Context) bool {
 
 // Ready waits until attempts are confirmed at the fast rate, so that a move that follows is measured at that. It gives up
 // after some timeouts of an attempt.
-func (c *Client) Ready(ctx context.Context, w recovery.Work) health.Finding {
+func (c *Client) Ready(ctx context.Context, w recovery.StepInput) health.Finding {
 	ctx, cancel := context.WithTimeout(ctx, 5*c.Timeout+time.Second)
 	defer cancel()
 	for began := c.Now(); ; {
@@ -98,7 +98,7 @@ func (c *Client) Ready(ctx context.Context, w recovery.Work) health.Finding {
 }
 
 // check runs a step of kind check for a driver that does not query the members.
-func (c *Client) check(ctx context.Context, w recovery.Work, m Move) recovery.Outcome {
+func (c *Client) check(ctx context.Context, w recovery.StepInput, m Move) recovery.Outcome {
 	if w.Mode == recovery.ModeFailover {
 		return recovery.Outcome{OK: true, Text: "the service was not tested, because it may already be down when a failover starts"}
 	}
@@ -118,7 +118,7 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 			o.Method = fmt.Sprintf("A synthetic client on %s %s through %s every %s while the primary changes. "+
 				"The recovery time starts at the client's last successful attempt before the outage. "+
 				"It ends at the first of %d consecutive successful attempts", o.Witness, c.Does, c.Through(), Fast, steady)
-			now := MoveOf(c.Node.State(), recovery.Work{Execution: m.Execution.ID}, c.Cluster)
+			now := MoveOf(c.Node.State(), recovery.StepInput{Execution: m.Execution.ID}, c.Cluster)
 			if o.Phases = c.phases(now, &o); m.Step == nil || m.Step.Kind != recovery.StepSwitchover {
 				off := o.First.Ended // without a proof: by then clients go to the new one
 				if now.Run != nil && now.Run.Phase("fenced") != nil {
@@ -150,7 +150,7 @@ func (c *Client) phases(m Move, o *Outage) (out []recovery.Phase) {
 		}
 	}
 	if m.Step != nil && (run == nil || run.Phase("decided") == nil) { // the history of an order to power off begins with its proof
-		add("decided", c.local(m.Step.Began))
+		add("decided", c.local(m.Step.Started))
 	}
 	writable := o.First.Ended
 	if run != nil && run.Phase(cluster.PhaseWritable) != nil { // earlier than the client saw it if a pooler held that back
@@ -179,7 +179,7 @@ func (c *Client) unlowered(m Move) time.Duration {
 	cfg := c.Node.State().Config
 	spec := cfg.Cluster(c.Cluster)
 	if spec == nil || slices.ContainsFunc(m.Execution.Steps, func(s *recovery.Step) bool {
-		return s.Cluster == c.Cluster && s.Action == recovery.DNSLower && s.State == recovery.Done && s.Ended <= m.begun.Add(clockError)
+		return s.Cluster == c.Cluster && s.Action == recovery.DNSLowerTTL && s.State == recovery.Done && s.Ended <= m.begun.Add(clockError)
 	}) {
 		return 0
 	}

@@ -32,7 +32,7 @@ func (o *Outage) Sentence() string {
 	switch l := o.Loss; {
 	case l == nil:
 		return text
-	case l.Transactions == 0 && l.AtLeast:
+	case l.Transactions == 0 && l.IsLowerBound:
 		text += fmt.Sprintf(". The last test transaction from %s (number %d) survived", o.Witness, l.Survived)
 	case l.Transactions == 0:
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)", l.Survived, o.Witness)
@@ -49,7 +49,7 @@ func (o *Outage) Sentence() string {
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)", o.Loss.InDoubt)
 	}
-	if o.Loss.AtLeast {
+	if o.Loss.IsLowerBound {
 		text += ". Other clients may have continued to write, so the data loss is " + o.point()
 	}
 	return text
@@ -58,7 +58,7 @@ func (o *Outage) Sentence() string {
 // point is the recovery point, or what is known of it.
 func (o *Outage) point() string {
 	l := o.Loss
-	return textutil.Either(l.AtLeast, "at least ", "") + Seconds(l.Time) + textutil.Either(l.AtMost > 0, ", at most "+Seconds(l.AtMost), "")
+	return textutil.Either(l.IsLowerBound, "at least ", "") + Seconds(l.Time) + textutil.Either(l.UpperBound > 0, ", at most "+Seconds(l.UpperBound), "")
 }
 
 // Against compares the outage with the objectives. A missed objective is a result, and stops no plan.

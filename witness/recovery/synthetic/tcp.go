@@ -35,8 +35,8 @@ func (connector) Write(ctx context.Context, connect func(context.Context) (net.C
 	return err
 }
 
-// Do does a check, and of a verify the recovery time.
-func (t *TCP) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+// RunStep does a check, and of a verify the recovery time.
+func (t *TCP) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	m := MoveOf(t.Node.State(), w, t.Cluster)
 	switch {
 	case w.Step.Kind == recovery.StepCheck:
@@ -54,5 +54,5 @@ func (t *TCP) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 			"If " + t.Through() + " is a proxy, point the endpoint at the service itself"}
 	}
 	o.Caveat = "a tcp endpoint only opens connections and does not test writes"
-	return recovery.Outcome{OK: true, Text: o.Sentence(), Findings: o.Against(m.Aim.Objectives), Measured: &o.Measurement}
+	return recovery.Outcome{OK: true, Text: o.Sentence(), Findings: o.Against(m.Aim.Objectives), Measurement: &o.Measurement}
 }

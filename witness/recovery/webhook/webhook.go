@@ -46,17 +46,17 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 
 // stepData is the data of the event that a webhook receives.
 type stepData struct {
-	recovery.Work
+	recovery.StepInput
 	Left api.Duration `json:"seconds_left"` // The remaining time of the step, in seconds.
 }
 
-// Do implements [recovery.Driver].
-func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+// RunStep implements [recovery.Driver].
+func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
 	if w.Step.Kind != recovery.StepHook && w.Step.Kind != recovery.StepNotify {
 		return recovery.Outcome{Text: "a webhook endpoint does not support steps of kind " + w.Step.Kind}
 	}
-	data := stepData{Work: w, Left: api.Duration(w.Left)}
-	event := Event(d.url, w.Key, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, data)
+	data := stepData{StepInput: w, Left: api.Duration(w.Remaining)}
+	event := Event(d.url, w.IdempotencyKey, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, data)
 	response, err := d.retry(ctx, event)
 	if err != nil {
 		return recovery.Outcome{Text: err.Error()}
@@ -66,10 +66,10 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	}
 	status := *d.confirmURL
 	query := status.Query()
-	query.Set("id", w.Key)
+	query.Set("id", w.IdempotencyKey)
 	status.RawQuery = query.Encode()
 	pending := []int{http.StatusAccepted, http.StatusNotFound}
-	if _, err := d.retry(ctx, Request{Method: http.MethodGet, URL: &status, Key: w.Key, Pending: pending}); err != nil {
+	if _, err := d.retry(ctx, Request{Method: http.MethodGet, URL: &status, Key: w.IdempotencyKey, Pending: pending}); err != nil {
 		return recovery.Outcome{Text: "the webhook accepted the request, but confirm_url has not confirmed its effect: " + err.Error()}
 	}
 	return recovery.Outcome{OK: true, Text: response + ", and confirm_url has confirmed the effect"}

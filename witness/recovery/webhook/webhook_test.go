@@ -20,9 +20,9 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-var work = recovery.Work{
-	Key: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7,
-	Left: 90500 * time.Millisecond,
+var work = recovery.StepInput{
+	IdempotencyKey: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7,
+	Remaining: 90500 * time.Millisecond,
 }
 
 const secret = "whsec_hushKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw=="
@@ -76,11 +76,11 @@ func TestAnswers(t *testing.T) {
 			http.Error(w, "hush4", status)
 		}))
 		settings := map[string]string{"url": server.URL + "/hush3", "token": "hush1", "secret": secret}
-		if got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).Do(ctx, work); got.OK || !strings.Contains(got.Text, "is not trusted") {
+		if got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).RunStep(ctx, work); got.OK || !strings.Contains(got.Text, "is not trusted") {
 			t.Errorf("an unknown certificate: %+v", got)
 		}
 		settings["cert_sha256"] = fmt.Sprintf("%x", sha256.Sum256(server.Certificate().Raw))
-		got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).Do(ctx, work)
+		got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).RunStep(ctx, work)
 		if got.OK != c.ok || !strings.Contains(got.Text, c.says) || strings.Contains(got.Text, "hush") || int(calls.Load()) != len(c.answers) {
 			t.Errorf("%v: %+v after %d calls", c.answers, got, calls.Load())
 		}

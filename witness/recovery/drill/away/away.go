@@ -55,7 +55,7 @@ type Aborts interface {
 func (l *Leaver) Answer(_ context.Context, _ string, req []byte) ([]byte, error) {
 	id, _ := strconv.ParseUint(string(req), 10, 64) // 0 is no execution
 	v := l.Node.View()
-	switch e := v.State.Book.Execution(id); {
+	switch e := v.State.State.Execution(id); {
 	case l.Aborts.Aborted(id), v.State.Index >= id && (e == nil || e.State != recovery.Running):
 		return []byte(unwanted), nil
 	case v.NoQuorumFor > 0:
