@@ -100,7 +100,7 @@ func matches(list []string, names ...string) bool {
 func during(windows []string, t time.Time) bool {
 	return len(windows) == 0 || slices.ContainsFunc(windows, func(text string) bool {
 		w, err := calendar.Parse(text)
-		return err == nil && w.Known() && w.Contains(t)
+		return err == nil && w.HasKnownZone() && w.Contains(t)
 	})
 }
 

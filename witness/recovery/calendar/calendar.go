@@ -39,7 +39,7 @@ const Horizon = 5 * 366 * day
 //   - hours: 09:00-16:00, without its end; 22:00-04:00 belongs to the day on which it begins
 //   - a zone: UTC (the default), +01:00 or Europe/Dublin
 //
-// An unknown zone is not an error. See [Window.Known] and [CheckZone].
+// An unknown zone is not an error. See [Window.HasKnownZone] and [CheckZone].
 func Parse(text string) (Window, error) {
 	w, err := parseSyntax(text)
 	if w.zoneName != "" {
@@ -87,7 +87,7 @@ func parseSyntax(text string) (Window, error) {
 
 // CheckZone returns an error if a valid window names a zone that this process does not know.
 func CheckZone(text string) error {
-	if w, err := Parse(text); err == nil && !w.Known() {
+	if w, err := Parse(text); err == nil && !w.HasKnownZone() {
 		return fmt.Errorf("unknown time zone %s (tzdata %s). Use a name such as Europe/Dublin, or an offset such as +01:00",
 			w.zoneName, zones().version)
 	}
@@ -176,13 +176,13 @@ func sinceMidnight(t time.Time) time.Duration {
 	return time.Duration(h*3600+m*60+s)*time.Second + time.Duration(t.Nanosecond())
 }
 
-// Known reports whether the window's zone is in the time zone data of this process.
-func (w Window) Known() bool { return w.zone != nil }
+// HasKnownZone reports whether the window's zone is in the time zone data of this process.
+func (w Window) HasKnownZone() bool { return w.zone != nil }
 
-// Contains says whether t is in the window. One that is not [Window.Known] contains everything, so that a freeze holds; who
+// Contains says whether t is in the window. One that is not [Window.HasKnownZone] contains everything, so that a freeze holds; who
 // takes a window as a permission has to ask for that first.
 func (w Window) Contains(t time.Time) bool {
-	if !w.Known() {
+	if !w.HasKnownZone() {
 		return true
 	}
 	t = t.In(w.zone)
@@ -206,7 +206,7 @@ func (w Window) Next(t time.Time) time.Time { return w.until(t, true) }
 
 func (w Window) until(t time.Time, inside bool) time.Time {
 	limit := t.Add(Horizon)
-	for ; t.Before(limit); t = w.Edge(t) {
+	for ; t.Before(limit); t = w.NextBoundary(t) {
 		if w.Contains(t) == inside {
 			return t
 		}
@@ -214,9 +214,9 @@ func (w Window) until(t time.Time, inside bool) time.Time {
 	return limit
 }
 
-// Edge returns a moment after t, at most a day later, before which [Window.Contains] says the same as at t.
-func (w Window) Edge(t time.Time) time.Time {
-	if !w.Known() {
+// NextBoundary returns a moment after t, at most a day later, before which [Window.Contains] says the same as at t.
+func (w Window) NextBoundary(t time.Time) time.Time {
+	if !w.HasKnownZone() {
 		return t.Add(day)
 	}
 	t = t.In(w.zone)

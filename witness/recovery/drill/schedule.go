@@ -153,7 +153,7 @@ func (v View) times(spec *Spec) times {
 }
 
 func (c times) free(t time.Time) bool {
-	return (len(c.windows) == 0 || slices.ContainsFunc(c.windows, func(w calendar.Window) bool { return w.Known() && w.Contains(t) })) &&
+	return (len(c.windows) == 0 || slices.ContainsFunc(c.windows, func(w calendar.Window) bool { return w.HasKnownZone() && w.Contains(t) })) &&
 		!slices.ContainsFunc(c.closed, func(w calendar.Window) bool { return w.Contains(t) })
 }
 
@@ -163,7 +163,7 @@ func (c times) while(is bool, t, limit time.Time) time.Time {
 	for t.Before(limit) && c.free(t) == is {
 		next := limit
 		for _, w := range all {
-			if edge := w.Edge(t); edge.Before(next) {
+			if edge := w.NextBoundary(t); edge.Before(next) {
 				next = edge
 			}
 		}
