@@ -22,10 +22,10 @@ import (
 // Dial opens a connection from this witness.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Refusal is an error that a retry would not resolve. Its text names the next step.
-type Refusal string
+// PermanentError is an error that a retry would not resolve. Its text names the next step.
+type PermanentError string
 
-func (r Refusal) Error() string { return string(r) }
+func (r PermanentError) Error() string { return string(r) }
 
 const (
 	// PollInterval is the time between two queries of an instance.
@@ -34,8 +34,8 @@ const (
 	failedHostTimeout = time.Second
 )
 
-// Addresses parses the setting "address", which is a list of HOST:PORT.
-func Addresses(faults *options.Errors, setting string) []string {
+// ParseAddresses parses the setting "address", which is a list of HOST:PORT.
+func ParseAddresses(faults *options.Errors, setting string) []string {
 	list := options.List(setting)
 	if len(list) == 0 {
 		faults.Add("address: is required, in the form HOST:PORT. Separate multiple addresses with commas")
@@ -49,22 +49,22 @@ func Addresses(faults *options.Errors, setting string) []string {
 	return list
 }
 
-// Names parses a list of names that will be used in commands.
-func Names(faults *options.Errors, key, setting string) []string {
+// ParseNames parses a list of names that will be used in commands.
+func ParseNames(faults *options.Errors, key, setting string) []string {
 	list := options.List(setting)
 	if len(list) == 0 {
 		faults.Add("%s: is required. Separate multiple names with commas", key)
 	}
 	for _, name := range list {
-		if !IsPlain(name) {
+		if !IsSafeName(name) {
 			faults.Add("%s: %q may contain only letters, digits and _ . : -", key, name)
 		}
 	}
 	return list
 }
 
-// IsPlain reports whether a name can be used in a command without escaping.
-func IsPlain(name string) bool {
+// IsSafeName reports whether a name can be used in a command without escaping.
+func IsSafeName(name string) bool {
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:-"
 	return name != "" && strings.Trim(name, allowed) == ""
 }
@@ -97,9 +97,9 @@ func (s *Step) RecordEffect() {
 // step succeeds. The reported RTO is then a lower bound.
 func (s *Step) MarkUnconfirmed() { s.unconfirmed.Store(true) }
 
-// Each calls do for all addresses in parallel. It retries after any error but a [Refusal], until the
+// RunOnAll calls do for all addresses in parallel. It retries after any error but a [Refusal], until the
 // context ends. The step succeeds if all calls do. Each text follows "PRODUCT at ADDRESS".
-func (s *Step) Each(
+func (s *Step) RunOnAll(
 	ctx context.Context, product string, addresses []string, do func(ctx context.Context, address string) (string, error),
 ) recovery.Outcome {
 	texts, errs := make([]string, len(addresses)), make([]error, len(addresses))
@@ -140,7 +140,7 @@ func (s *Step) runAt(
 	ctx, cancel := context.WithTimeout(ctx, failedHostTimeout)
 	defer cancel()
 	text, err := repeat(ctx, address, do)
-	if err != nil && !errors.As(err, new(Refusal)) {
+	if err != nil && !errors.As(err, new(PermanentError)) {
 		s.MarkUnconfirmed()
 		return "was skipped, because it did not respond as expected. It runs on the host of the failed primary, so it may be down", nil
 	}
@@ -155,18 +155,18 @@ func repeat(
 		if err == nil {
 			return text, nil
 		}
-		if cause == nil || !HasEnded(ctx) { // The error before a timeout explains more than the timeout.
+		if cause == nil || !IsContextDone(ctx) { // The error before a timeout explains more than the timeout.
 			cause = err
 		}
-		if errors.As(err, new(Refusal)) || !retry.Sleep(ctx, pause) {
+		if errors.As(err, new(PermanentError)) || !retry.Sleep(ctx, pause) {
 			return "", cause
 		}
 	}
 }
 
-// HasEnded reports whether a context is done. A network call can fail at the deadline a moment before
+// IsContextDone reports whether a context is done. A network call can fail at the deadline a moment before
 // the context itself reports it.
-func HasEnded(ctx context.Context) bool {
+func IsContextDone(ctx context.Context) bool {
 	deadline, hasDeadline := ctx.Deadline()
 	return ctx.Err() != nil || hasDeadline && !time.Now().Before(deadline)
 }
@@ -176,9 +176,9 @@ func (s *Step) IsUnplanned() bool {
 	return s.Mode == recovery.ModeFailover || s.Mode == recovery.ModeAfterFailover
 }
 
-// Patience returns how long a drain waits for clients to finish. That is the configured time, but at
+// DrainTimeout returns how long a drain waits for clients to finish. That is the configured time, but at
 // most half of the step's time limit, and 0 for a primary that has failed.
-func (s *Step) Patience(configured time.Duration) time.Duration {
+func (s *Step) DrainTimeout(configured time.Duration) time.Duration {
 	if s.IsUnplanned() {
 		return 0
 	}

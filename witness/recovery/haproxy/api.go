@@ -78,7 +78,7 @@ func (a api) exec(ctx context.Context, commands ...string) error {
 			return err
 		}
 		if response != "" {
-			return drain.Refusal(fmt.Sprintf("the command %q failed. Check that the stats socket has `level admin`. Response: %.100q", command, response))
+			return drain.PermanentError(fmt.Sprintf("the command %q failed. Check that the stats socket has `level admin`. Response: %.100q", command, response))
 		}
 	}
 	return nil
@@ -99,7 +99,7 @@ func (a api) workers(ctx context.Context) (current api, old []api, err error) {
 		switch {
 		case strings.HasPrefix(line, "# "):
 			section = strings.TrimSpace(line[2:])
-		case len(fields) < 2 || fields[1] != "worker" || !drain.IsPlain(fields[0]):
+		case len(fields) < 2 || fields[1] != "worker" || !drain.IsSafeName(fields[0]):
 		case section == "workers":
 			current = api{a.dial, a.address, "@!" + fields[0] + " "}
 		case section == "old workers":
@@ -120,11 +120,11 @@ func (a api) servers(ctx context.Context, backends []string) (all []server, err 
 		}
 		rows := table(strings.TrimPrefix(response, "1\n"), " ")
 		if len(rows) == 0 {
-			return nil, drain.Refusal(fmt.Sprintf("no servers were found in backend %s. Correct the endpoint's `backend` setting. HAProxy's response: %.60q",
+			return nil, drain.PermanentError(fmt.Sprintf("no servers were found in backend %s. Correct the endpoint's `backend` setting. HAProxy's response: %.60q",
 				backend, response))
 		}
 		for _, row := range rows {
-			if !drain.IsPlain(row["srv_name"]) {
+			if !drain.IsSafeName(row["srv_name"]) {
 				continue
 			}
 			s := parseServer(backend, row)
@@ -156,7 +156,7 @@ func parseServer(backend string, row map[string]string) server {
 	s.checked = number("srv_check_state")&enabled != 0
 	s.agent = number("srv_agent_state")&configured != 0
 	s.floating = row["srvrecord"] != "-"
-	if name := row["srv_fqdn"]; name != "-" && drain.IsPlain(name) {
+	if name := row["srv_fqdn"]; name != "-" && drain.IsSafeName(name) {
 		s.fqdn = name
 	}
 	return s

@@ -34,8 +34,8 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	var address, backend string
 	faults := &options.Errors{Driver: recovery.DriverHAProxy}
 	faults.Read(settings, options.Fields{"address": &address, "backend": &backend, "drain_timeout": &d.wait})
-	d.addresses = drain.Addresses(faults, address)
-	d.backends = drain.Names(faults, "backend", backend)
+	d.addresses = drain.ParseAddresses(faults, address)
+	d.backends = drain.ParseNames(faults, "backend", backend)
 	return d, faults.Err()
 }
 
@@ -51,7 +51,7 @@ func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Out
 		run = (*job).begin
 	}
 	step := drain.NewStep(w)
-	return step.Each(ctx, "HAProxy", d.addresses, func(ctx context.Context, address string) (_ string, err error) {
+	return step.RunOnAll(ctx, "HAProxy", d.addresses, func(ctx context.Context, address string) (_ string, err error) {
 		j := &job{Driver: d, step: step}
 		if j.api, j.oldWorkers, err = (api{dial: d.dial, address: address}).workers(ctx); err != nil {
 			return "", err
@@ -115,7 +115,7 @@ func (j *job) check(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if level != "admin" {
-		return "", drain.Refusal(fmt.Sprintf("the stats socket has level %.20q and does not accept changes. Set `level admin` on the socket in haproxy.cfg", level))
+		return "", drain.PermanentError(fmt.Sprintf("the stats socket has level %.20q and does not accept changes. Set `level admin` on the socket in haproxy.cfg", level))
 	}
 	servers, err := j.servers(ctx, j.api)
 	if err != nil {
@@ -132,7 +132,7 @@ func (j *job) check(ctx context.Context) (string, error) {
 		}
 	}
 	if j.mayMissOldSessions(servers, j.step.Primary.Member) && !j.step.IsUnplanned() {
-		return "", drain.Refusal(oldSessionsWarning)
+		return "", drain.PermanentError(oldSessionsWarning)
 	}
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
@@ -183,13 +183,13 @@ func (j *job) checkServer(s server) error {
 	switch {
 	case member == "" || s.agent || s.floating:
 	case !s.checked && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
-		return drain.Refusal(fmt.Sprintf("server %s would keep pointing to %s, because HAProxy resolves %s only at startup. "+
+		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s, because HAProxy resolves %s only at startup. "+
 			"Add `resolvers` to that server line in haproxy.cfg. See docs/guides/client-routing.md", s, member, s.fqdn))
 	case !s.checked:
-		return drain.Refusal(fmt.Sprintf("HAProxy cannot tell whether server %s is the primary. "+
+		return drain.PermanentError(fmt.Sprintf("HAProxy cannot tell whether server %s is the primary. "+
 			"Add a health check that passes only on the primary. See docs/guides/client-routing.md", s))
 	case s.maintained && member == j.step.Target.Member:
-		return drain.Refusal(fmt.Sprintf("server %s is in maintenance mode and would receive no clients. Run `set server %[1]s state ready` on HAProxy's stats socket", s))
+		return drain.PermanentError(fmt.Sprintf("server %s is in maintenance mode and would receive no clients. Run `set server %[1]s state ready` on HAProxy's stats socket", s))
 	case s.usable && j.isOther(s) && !j.step.IsUnplanned():
 		// This is retried, because all servers count as up between a reload and their first check.
 		return fmt.Errorf("server %s is up although %s is not the primary. Its health check must pass only on the primary, "+
@@ -205,7 +205,7 @@ func (j *job) checkBackend(backend string, servers []server) error {
 	// Without a server for the primary, the driver could not end the sessions on it.
 	for _, m := range []recovery.MemberLocation{j.step.Target, j.step.Primary} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
-			return drain.Refusal(fmt.Sprintf("no server in backend %s has the address %s or the name %s. A drain requires one backend with a server for "+
+			return drain.PermanentError(fmt.Sprintf("no server in backend %s has the address %s or the name %s. A drain requires one backend with a server for "+
 				"each member (see docs/guides/connection-draining.md). "+
 				"If the server exists under another address, add that address to host %s in the Quorate configuration",
 				backend, m.Address, m.Member, m.Host))
@@ -242,7 +242,7 @@ func (j *job) begin(ctx context.Context) (string, error) {
 // so waiting for the idle sessions of a connection pool would prolong their outage for nothing.
 func (j *job) waitForSessions(ctx context.Context, servers []server) (string, error) {
 	const idle = 4 * drain.PollInterval
-	deadline := time.Now().Add(j.step.Patience(j.wait))
+	deadline := time.Now().Add(j.step.DrainTimeout(j.wait))
 	last, changed := -1, time.Now()
 	for {
 		open, err := j.api.countSessions(ctx, servers)

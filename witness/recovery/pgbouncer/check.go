@@ -66,7 +66,7 @@ func (j *job) checkProcess(ctx context.Context, p *process) ([]row, error) {
 		return nil, err
 	}
 	if !slices.Contains(strings.Fields(strings.ReplaceAll(admins, ",", " ")), j.config.User) {
-		return nil, drain.Refusal("user " + j.config.User + " is not allowed to pause PgBouncer. Add the user to admin_users in pgbouncer.ini")
+		return nil, drain.PermanentError("user " + j.config.User + " is not allowed to pause PgBouncer. Add the user to admin_users in pgbouncer.ini")
 	}
 	databases, err := j.requireDatabases(ctx, p)
 	if err != nil {
@@ -109,22 +109,22 @@ func (j *job) registerDatabase(ctx context.Context, p *process, name string) ([]
 			break
 		}
 	}
-	return nil, drain.Refusal("PgBouncer has no database " + name + ". Add it to [databases] in pgbouncer.ini, or correct the endpoint's `database` setting")
+	return nil, drain.PermanentError("PgBouncer has no database " + name + ". Add it to [databases] in pgbouncer.ini, or correct the endpoint's `database` setting")
 }
 
 func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	name := db["name"]
 	if db["disabled"] == "1" {
-		return drain.Refusal(fmt.Sprintf("database %s is disabled and accepts no new clients. Run `ENABLE %[1]s` in the PgBouncer console", name))
+		return drain.PermanentError(fmt.Sprintf("database %s is disabled and accepts no new clients. Run `ENABLE %[1]s` in the PgBouncer console", name))
 	}
 	if j.isLocal(p, db) {
 		if db["paused"] == "1" {
-			return drain.Refusal(fmt.Sprintf("database %s is paused. Run `RESUME %[1]s` in the PgBouncer console", name))
+			return drain.PermanentError(fmt.Sprintf("database %s is paused. Run `RESUME %[1]s` in the PgBouncer console", name))
 		}
 		return nil
 	}
 	if j.isBehindFloatingAddress(ctx, p, db) {
-		return drain.Refusal(fmt.Sprintf("database %s uses the pooler's local PostgreSQL, but %s is not the address of "+
+		return drain.PermanentError(fmt.Sprintf("database %s uses the pooler's local PostgreSQL, but %s is not the address of "+
 			"a member. If it is a virtual IP that moves, Quorate could pause one pooler and resume another. "+
 			"Set the endpoint's `address` to the members' own addresses", name, p.remoteHost))
 	}
@@ -133,10 +133,10 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 		member := j.serverAt(host, db["port"])
 		switch {
 		case member != "" && len(hosts) > 1:
-			return drain.Refusal(fmt.Sprintf("database %s lists several hosts, including %s, and would send writes to a replica. "+
+			return drain.PermanentError(fmt.Sprintf("database %s lists several hosts, including %s, and would send writes to a replica. "+
 				"In pgbouncer.ini, set the database's host to the primary's DNS name or to a load balancer", name, member))
 		case member != "" && !j.reload:
-			return drain.Refusal(fmt.Sprintf("database %s connects directly to %s, and would not follow a switchover. In pgbouncer.ini, set its host to the primary's "+
+			return drain.PermanentError(fmt.Sprintf("database %s connects directly to %s, and would not follow a switchover. In pgbouncer.ini, set its host to the primary's "+
 				"DNS name or to a load balancer. Alternatively, rewrite pgbouncer.ini in a hook step, "+
 				"and enable the endpoint's `reload` setting", name, member))
 		}

@@ -67,7 +67,7 @@ func (a *account) connect(ctx context.Context, address, database string) (*conso
 func (a *account) connectConsole(ctx context.Context, address string) (*console, error) {
 	c, err := a.connect(ctx, address, "pgbouncer")
 	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
-		return nil, drain.Refusal(fmt.Sprintf("user %s cannot log in to the PgBouncer console. Check admin_users and auth_file in pgbouncer.ini. Cause: %s",
+		return nil, drain.PermanentError(fmt.Sprintf("user %s cannot log in to the PgBouncer console. Check admin_users and auth_file in pgbouncer.ini. Cause: %s",
 			a.config.User, rejection.Message))
 	}
 	return c, err

@@ -111,7 +111,7 @@ func (in *instance) search(ctx context.Context, maxAge time.Duration, spares int
 			size = min(loginsToConfirm(known)-confirmations, maxBatch)
 		}
 		if logins += size; logins > maxLogins {
-			return drain.Refusal("cannot count the PgBouncer processes at this address. Quorate must find and pause every process. " +
+			return drain.PermanentError("cannot count the PgBouncer processes at this address. Quorate must find and pause every process. " +
 				"Set the endpoint's `address` to PgBouncer itself, not to a load balancer")
 		}
 		if err := in.addSessions(ctx, size, spares); err != nil {
@@ -174,6 +174,6 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 	return cmp.Or(errs...)
 }
 
-const errUnlisted = drain.Refusal("cannot tell the PgBouncer processes apart, so they cannot all be paused. " +
+const errUnlisted = drain.PermanentError("cannot tell the PgBouncer processes apart, so they cannot all be paused. " +
 	"Quorate identifies a process by finding its own connection in SHOW CLIENTS, which does not list it. " +
 	"Upgrade to PgBouncer 1.18 or later, or remove the NAT between the witnesses and the pooler")

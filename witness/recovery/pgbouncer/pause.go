@@ -88,7 +88,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 		})
 		j.step.RecordEffect()
 	}
-	patience := j.step.Patience(j.wait)
+	patience := j.step.DrainTimeout(j.wait)
 	for deadline := time.Now().Add(patience); retry.Sleep(ctx, drain.PollInterval/5); {
 		allPaused, transactions, sessions, err := j.pauseProgress(ctx, p)
 		isLate := time.Now().After(deadline)
@@ -101,7 +101,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 		case transactions == 0 || j.cut || patience == 0:
 			return transactions + sessions, nil
 		default:
-			return 0, drain.Refusal(fmt.Sprintf("the pause was canceled, because %s did not finish within %s. "+
+			return 0, drain.PermanentError(fmt.Sprintf("the pause was canceled, because %s did not finish within %s. "+
 				"Find the open transactions with SHOW SERVERS and try again. Alternatively, raise the endpoint's `drain_timeout`, "+
 				"or set `on_drain_timeout: terminate`",
 				textutil.Count(transactions, "transaction"), patience))

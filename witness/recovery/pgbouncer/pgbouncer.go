@@ -45,8 +45,8 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	}
 	faults := &options.Errors{Driver: recovery.DriverPgBouncer}
 	faults.Read(settings, fields)
-	d.addresses = drain.Addresses(faults, address)
-	d.databases = drain.Names(faults, "database", database)
+	d.addresses = drain.ParseAddresses(faults, address)
+	d.databases = drain.ParseNames(faults, "database", database)
 	if d.cut = busy == "terminate"; !d.cut && busy != "abort" {
 		faults.Add("on_drain_timeout: must be abort or terminate")
 	}
@@ -95,7 +95,7 @@ func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Out
 		run = (*job).begin
 	}
 	step := drain.NewStep(w)
-	return step.Each(ctx, "PgBouncer", d.addresses, func(ctx context.Context, address string) (text string, err error) {
+	return step.RunOnAll(ctx, "PgBouncer", d.addresses, func(ctx context.Context, address string) (text string, err error) {
 		j := &job{Driver: d, instance: d.instances[address], step: step}
 		err = j.with(ctx, func() error {
 			text, err = run(j, ctx)

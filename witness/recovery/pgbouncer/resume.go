@@ -176,7 +176,7 @@ func (j *job) cacheExpiry(ctx context.Context, p *process, db row) (wait time.Du
 	hosts := hostsOf(db)
 	for _, host := range hosts {
 		if member := j.otherServerAt(host, db["port"]); member != "" {
-			return 0, drain.Refusal(fmt.Sprintf("database %s connects to %s, but the primary is %s. Correct pgbouncer.ini and run RELOAD",
+			return 0, drain.PermanentError(fmt.Sprintf("database %s connects to %s, but the primary is %s. Correct pgbouncer.ini and run RELOAD",
 				db["name"], member, j.step.Primary.Member))
 		}
 	}
@@ -262,7 +262,7 @@ func (j *job) confirmDatabase(ctx context.Context, db row) error {
 		attempt, cancel := context.WithTimeout(ctx, interval)
 		err := j.waitForPrimary(attempt, name)
 		cancel()
-		if err == nil || errors.Is(err, errCannotProbe) || drain.HasEnded(ctx) {
+		if err == nil || errors.Is(err, errCannotProbe) || drain.IsContextDone(ctx) {
 			return err
 		}
 	}
@@ -288,7 +288,7 @@ func (j *job) waitForPrimary(ctx context.Context, name string) error {
 		if err == nil {
 			return cannotProbe
 		}
-		if problem == nil || !drain.HasEnded(ctx) {
+		if problem == nil || !drain.IsContextDone(ctx) {
 			problem = err
 		}
 		if errors.Is(err, errWrongServer) {

@@ -85,7 +85,7 @@ func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
 			return response, err
 		}
 		// The error before a timeout explains more than the timeout.
-		if isTimeout := f.Status == 0 && drain.HasEnded(ctx); cause == nil || !isTimeout {
+		if isTimeout := f.Status == 0 && drain.IsContextDone(ctx); cause == nil || !isTimeout {
 			cause = f
 		}
 		if !retry.Sleep(ctx, max(pause, f.Wait)) {
