@@ -105,7 +105,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 		if a := s.Alerts.Alert(c.Alert); a != nil && !a.IsAcknowledged() {
 			return "", false
 		}
-	case drill.Begin, drill.Skip, drill.AddNote:
+	case drill.Start, drill.Skip, drill.AddNote:
 	default: // The other commands need an admin.
 		return "", false
 	}

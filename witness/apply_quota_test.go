@@ -32,7 +32,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		recovery.Abort{},
 		pool.OverrideRequest{},
 		alert.Acknowledge{},
-		drill.Begin{},
+		drill.Start{},
 		drill.Skip{},
 		drill.AddNote{},
 	} {

@@ -27,7 +27,7 @@ func (v View) Clusters() cluster.View {
 
 // Drills returns the view of drills, on top of one that [View.Recovery] has made.
 func (v View) Drills(plans recovery.View) drill.View {
-	return drill.View{View: plans, Diary: &v.State.Drills, Drills: v.State.Config.Drills, Witnesses: v.WitnessHealth, Health: v.Health}
+	return drill.View{View: plans, DrillState: &v.State.Drills, Drills: v.State.Config.Drills, Witnesses: v.WitnessHealth, Health: v.Health}
 }
 
 func (v View) pools() pool.View { return pool.View{State: &v.State.Table, Presence: v.Presence} }

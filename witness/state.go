@@ -34,7 +34,7 @@ type State struct {
 	secret.Keyring
 	audit.Trail
 	recovery.State
-	Drills drill.Diary
+	Drills drill.State
 	Alerts alert.State
 
 	Config *Config
@@ -64,7 +64,7 @@ func (s *State) wire() {
 	s.Roster.Access = &s.Directory
 	s.Roster.Log, s.Trail.Log, s.KeyUsers = &s.Log, &s.Log, s
 	s.State.SetDependencies(&s.Registry, s.Config, &s.Directory)
-	s.Drills.StandOn(&s.State, &s.Registry, s.Config)
+	s.Drills.SetDependencies(&s.State, &s.Registry, s.Config)
 }
 
 // declare makes the look-up tables for a new configuration.

@@ -80,7 +80,7 @@ type snapshot struct {
 	configChanges
 	Executions []*recovery.Execution `json:"executions,omitempty"`
 	Followed   map[string]uint64     `json:"followed,omitempty"`
-	Drills     *drill.Stored         `json:"drills,omitempty"`
+	Drills     *drill.Snapshot       `json:"drills,omitempty"`
 	Alerts     []*alert.Alert        `json:"alerts,omitempty"`
 	SignedOut  []access.SignOut      `json:"signed_out,omitempty"`
 }

@@ -75,7 +75,7 @@ func config(hosts []*machine, nodes []WitnessConfig) witness.Config {
 	cfg := witness.Config{
 		Zones:  []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
 		Tiers:  []witness.Tier{{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: new(entry.Duration(time.Second))}},
-		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.Switchover, Cluster: "demo"}},
+		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.KindSwitchover, Cluster: "demo"}},
 	}
 	for i, n := range nodes {
 		ip, _, _ := net.SplitHostPort(n.DNSAddr)

@@ -139,7 +139,7 @@ type prose string
 func clusterDefaults(keys map[string]*key) map[string]any {
 	backup := &witness.BackupSpec{}
 	stepTimeout := func(kind string) time.Duration { return (&recovery.StepSpec{Kind: kind}).EffectiveTimeout() }
-	drillTimeout := func(kind string) time.Duration { return (&drill.Spec{Kind: kind}).Limit() }
+	drillTimeout := func(kind string) time.Duration { return (&drill.Spec{Kind: kind}).EffectiveTimeout() }
 	checkInterval := func(driver string) time.Duration { return (&alert.Check{Driver: driver}).EffectiveInterval() }
 	return map[string]any{
 		"backup.interval":              shortDuration(backup.EffectiveInterval()),

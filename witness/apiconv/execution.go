@@ -15,7 +15,7 @@ func Execution(in *recovery.Execution) *api.Execution {
 	clock := Clock{in.Wall, in.Started}
 	verdict, reason := "", message.None
 	if in.Drill != "" && !in.IsOpen() {
-		verdict, reason = drill.Judge(in)
+		verdict, reason = drill.Evaluate(in)
 	}
 	return &api.Execution{
 		ID:             in.ID,

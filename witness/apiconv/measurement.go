@@ -93,12 +93,12 @@ func DrillResult(in *drill.Result) *api.DrillResult {
 		Kind:             in.Kind,
 		Clusters:         in.Clusters,
 		Subject:          in.Subject,
-		Outcome:          in.Verdict,
-		Reason:           in.Why.String(),
-		Repeats:          in.Again,
-		Text:             in.Sentence().String(),
-		Ran:              in.Held(),
-		ScheduledAt:      Time(in.Planned),
+		Outcome:          in.Outcome,
+		Reason:           in.Reason.String(),
+		Repeats:          in.Repeats,
+		Text:             in.Describe().String(),
+		Ran:              in.HasRun(),
+		ScheduledAt:      Time(in.ScheduledAt),
 		Time:             Time(in.Wall),
 		AutomaticTime:    api.Duration(in.AutomaticTime),
 		ManualTime:       api.Duration(in.ManualTime),
@@ -113,11 +113,11 @@ func DrillResult(in *drill.Result) *api.DrillResult {
 // DrillTrend converts a stored value to [api.DrillTrend].
 func DrillTrend(in drill.Trend) api.DrillTrend {
 	return api.DrillTrend{
-		Outcomes:  in.Verdicts,
-		Metric:    in.Figure,
+		Outcomes:  in.Outcomes,
+		Metric:    in.Metric,
 		Count:     in.Count,
 		Median:    api.Duration(in.Median),
 		Worst:     api.Duration(in.Worst),
-		Sparkline: in.Line,
+		Sparkline: in.Sparkline,
 	}
 }

@@ -29,7 +29,7 @@ func (p *parts) leaderRows() []leader.Job {
 		{Name: "external records", Interval: time.Second, RunOnChange: true, Reconcile: updater.Look, Wait: updater.Wait},
 		{Name: "executions", Interval: runner.Every, RunOnChange: true, RunOnFollowers: true, Reconcile: p.plans.Look, Wait: p.plans.Wait},
 		{Name: "drills", Interval: runner.Every, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
-			for _, cmd := range v.Drills(p.plans.View(v)).Due() {
+			for _, cmd := range v.Drills(p.plans.View(v)).DueCommands() {
 				propose(cmd)
 			}
 		}},

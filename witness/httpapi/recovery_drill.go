@@ -30,7 +30,7 @@ type drillInput struct {
 }
 
 func (in *drillInput) needs(s *witness.State) access.Permission {
-	if spec := s.Config.Drill(in.Drill); spec != nil && spec.Kind == drill.WitnessLoss {
+	if spec := s.Config.Drill(in.Drill); spec != nil && spec.Kind == drill.KindWitnessLoss {
 		return access.PermissionWitnesses
 	}
 	return access.PermissionSwitchover
@@ -53,8 +53,8 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (a
 		last[r.Drill] = r
 	}
 	for _, spec := range s.Config.Drills {
-		t := cmp.Or(s.Drills.Date(spec.Name), &drill.Date{})
-		d := api.DrillView{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.RecoveryConfig())), Interval: spec.Every, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), BlockedReason: t.Held, LastResult: apiconv.DrillResult(last[spec.Name])}
+		t := cmp.Or(s.Drills.NextOccurrence(spec.Name), &drill.Occurrence{})
+		d := api.DrillView{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.RecoveryConfig())), Interval: spec.Interval, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), BlockedReason: t.BlockedReason, LastResult: apiconv.DrillResult(last[spec.Name])}
 		if run := s.Drills.Running; run != nil && run.Drill == spec.Name {
 			d.Running = run.Execution
 		}
@@ -95,7 +95,7 @@ func (a *API) runDrill(ctx context.Context, in *drillInput) (api.CommitResponse,
 		return api.CommitResponse{}, err
 	}
 	who, person := attribution(ctx, in.Body.By, in.Body.Reason)
-	begin, refused := a.view(s).Drills(a.plans(s)).Compose(in.Drill, who)
+	begin, refused := a.view(s).Drills(a.plans(s)).BuildStart(in.Drill, who)
 	if refused != nil {
 		return api.CommitResponse{}, refused
 	}
@@ -112,6 +112,6 @@ func (a *API) runDrill(ctx context.Context, in *drillInput) (api.CommitResponse,
 }
 
 func (a *API) skipDrill(ctx context.Context, in *skipInput) (api.CommitResponse, error) {
-	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, From: apiconv.UnixMilli(in.Body.ScheduledAt), By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, ScheduledAt: apiconv.UnixMilli(in.Body.ScheduledAt), By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 	return api.CommitResponse{ID: res.ID}, err
 }

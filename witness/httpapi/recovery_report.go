@@ -78,6 +78,6 @@ func (a *API) report(ctx context.Context, w report.Wish, format string) (*file, 
 func (a *API) addNote(ctx context.Context, in *noteInput) (api.CommitResponse, error) {
 	b := in.Body
 	who, _ := attribution(ctx, b.By, b.Reason)
-	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{Of: in.ID, Kind: b.Kind, Text: message.Text(b.Text), Owner: b.Owner, Due: b.Due, Who: who}})
+	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{ReportID: in.ID, Kind: b.Kind, Text: message.Text(b.Text), Owner: b.Owner, Due: b.Due, Who: who}})
 	return api.CommitResponse{ID: res.ID}, err
 }

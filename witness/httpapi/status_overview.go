@@ -90,7 +90,7 @@ func service(s *witness.State, h health.Health, last *drill.Result, sees func(cl
 	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
 		return out
 	}
-	out.LastDrill = &api.LastDrill{Name: last.Drill, Time: apiconv.Time(last.Wall), Result: last.Verdict}
+	out.LastDrill = &api.LastDrill{Name: last.Drill, Time: apiconv.Time(last.Wall), Result: last.Outcome}
 	if s.Execution(last.ID) != nil {
 		out.LastDrill.Execution = last.ID
 	}

@@ -69,7 +69,7 @@ func (a *API) newSurvey(ctx context.Context, v witness.View) *survey {
 	out.conditions = worstFirst(nil, conditions)
 	for _, r := range v.State.Drills.Results("") {
 		for _, name := range r.Clusters {
-			if r.Held() && (r.Measured || r.Verdict != drill.Passed || !cmp.Or(out.drills[name], r).Measured) {
+			if r.HasRun() && (r.Measured || r.Outcome != drill.Passed || !cmp.Or(out.drills[name], r).Measured) {
 				out.drills[name] = r
 			}
 		}

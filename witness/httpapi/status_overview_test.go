@@ -94,8 +94,8 @@ func TestOverviewHasTheDrillThatMeasured(t *testing.T) {
 	id := uint64(0)
 	after := func(who, name, verdict string, f recovery.Metrics, clusters ...string) string {
 		id++
-		results := []*drill.Result{{ID: id, Drill: name, Verdict: verdict, Clusters: append(clusters, "demo"), Metrics: f}}
-		must.NoError(t, d.mem.State().Drills.Load(&drill.Stored{Results: results}))
+		results := []*drill.Result{{ID: id, Drill: name, Outcome: verdict, Clusters: append(clusters, "demo"), Metrics: f}}
+		must.NoError(t, d.mem.State().Drills.Load(&drill.Snapshot{Results: results}))
 		_, last, _ := strings.Cut(d.expect(http.StatusOK, "GET", "/v1/overview?q=demo&consistent=1", "", "Who", who), `"drill":`)
 		return last
 	}

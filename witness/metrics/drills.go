@@ -8,17 +8,17 @@ import (
 func putDrills(put sink, s *witness.State) {
 	passed := map[string]int64{}
 	for _, r := range s.Drills.Results("") {
-		if r.Verdict == drill.Passed {
+		if r.Outcome == drill.Passed {
 			passed[r.Drill] = r.Wall / 1000
 		}
 	}
 	for _, spec := range s.Config.Drills {
 		put("drill_last_success_timestamp_seconds", float64(passed[spec.Name]), spec.Name, spec.Kind)
-		if t := s.Drills.Date(spec.Name); t != nil && t.From != 0 {
+		if t := s.Drills.NextOccurrence(spec.Name); t != nil && t.From != 0 {
 			put("drill_deadline_timestamp_seconds", float64(t.Until/1000), spec.Name)
 		}
 	}
-	for _, r := range s.Drills.Troubles() {
-		put("drill_failed", 1, r.Drill, r.Verdict)
+	for _, r := range s.Drills.UnacceptedFailures() {
+		put("drill_failed", 1, r.Drill, r.Outcome)
 	}
 }

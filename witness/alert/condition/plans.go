@@ -60,8 +60,8 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 
 // ofDrills names those whose last result is bad, and those whose date has passed with no leader to say so.
 func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
-	for _, r := range s.Drills.Troubles() {
-		c := with(alert.NewCondition(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Sentence()),
+	for _, r := range s.Drills.UnacceptedFailures() {
+		c := with(alert.NewCondition(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Describe()),
 			api.Remedy{Text: "fix the cause, and run the drill again:", Command: "witnessctl drill run " + r.Drill + " --reason 'cause fixed'"},
 			api.Remedy{Text: "or accept the drill's result, which clears this alert:", Command: fmt.Sprintf("witnessctl report accept %d --reason 'known issue'", r.ID)})
 		c.Causes = troubled(r.Clusters)
@@ -69,7 +69,7 @@ func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
 	}
 	for i := range s.Config.Drills {
 		spec := &s.Config.Drills[i]
-		if t := s.Drills.Date(spec.Name); t != nil && t.From != 0 && wall.Sub(time.UnixMilli(t.Until)) > time.Minute {
+		if t := s.Drills.NextOccurrence(spec.Name); t != nil && t.From != 0 && wall.Sub(time.UnixMilli(t.Until)) > time.Minute {
 			out = append(out, about(s, spec.Cluster, alert.NewCondition(alert.DrillOverdue, spec.Name, "drill %s is overdue according to this witness's clock, and no result has been recorded", spec.Name)))
 		}
 	}

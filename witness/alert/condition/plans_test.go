@@ -19,7 +19,7 @@ var anna = entry.Attribution{By: "anna", Reason: "practice"}
 func (w *world) drive() {
 	for range 20 {
 		plans := w.View().Recovery(time.Now())
-		for _, cmd := range append(plans.DueCommands(), w.View().Drills(plans).Due()...) {
+		for _, cmd := range append(plans.DueCommands(), w.View().Drills(plans).DueCommands()...) {
 			_, _ = w.Apply(cmd) // one of them may end the execution
 		}
 		if witness.Decide(w.View()) != nil {
@@ -33,7 +33,7 @@ func (w *world) practise(spec drill.Spec) {
 	cfg := *w.State().Config
 	cfg.Drills = []drill.Spec{spec}
 	w.Must(w.t, witness.Configure{Config: cfg})
-	begin, err := w.View().Drills(w.View().Recovery(time.Now())).Compose(spec.Name, anna)
+	begin, err := w.View().Drills(w.View().Recovery(time.Now())).BuildStart(spec.Name, anna)
 	must.Equal(w.t, err, nil)
 	w.Must(w.t, begin)
 	w.drive()
@@ -74,14 +74,14 @@ func TestAPlanHoldsBackOnlyWhatItCauses(t *testing.T) {
 
 func TestADrillIsNoAlert(t *testing.T) {
 	w := newWorld(t, 1)
-	w.practise(drill.Spec{Name: "away", Kind: drill.WitnessLoss, Witness: "w1"})
+	w.practise(drill.Spec{Name: "away", Kind: drill.KindWitnessLoss, Witness: "w1"})
 	w.SetAlive("w2", "w3")
 	must.Equal(t, w.pass(20*time.Second), "")
 	w.SetAlive("w3")
 	must.Equal(t, w.pass(10*time.Second), "raised witness-down")
 
 	w = newWorld(t, 1)
-	w.practise(drill.Spec{Name: "spare", Kind: drill.FenceTest, Cluster: "c0", Host: "c0-3", For: entry.Duration(2 * time.Minute)})
+	w.practise(drill.Spec{Name: "spare", Kind: drill.KindFenceTest, Cluster: "c0", Host: "c0-3", Duration: entry.Duration(2 * time.Minute)})
 	must.Equal(t, w.State().Host("c0-3").Fenced, true)
 	must.Equal(t, w.pass(time.Minute), "")
 	w.Advance(time.Hour)

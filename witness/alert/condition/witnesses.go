@@ -81,13 +81,13 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 // practised names the drill for which a witness is away, if no other is; else "".
 func practised(v witness.View) string {
 	run := v.State.Drills.Running
-	if run == nil || run.Kind != drill.WitnessLoss {
+	if run == nil || run.Kind != drill.KindWitnessLoss {
 		return ""
 	}
 	other := slices.ContainsFunc(v.Voters, func(w string) bool { able, _ := v.Availability(w); return !able && w != run.Subject })
 	if v.NoQuorumFor > 0 { // whoever stays away does not learn that the drill is over
 		spec := v.State.Config.Drill(run.Drill)
-		other = v.Self() != run.Subject || spec == nil || v.NoQuorumFor > spec.Limit()
+		other = v.Self() != run.Subject || spec == nil || v.NoQuorumFor > spec.EffectiveTimeout()
 	}
 	return textutil.Either(other, "", "drill "+run.Drill+" is running")
 }

@@ -116,7 +116,7 @@ func unknownZones(cfg *witness.Config) (out []host.ValidationError) {
 	}
 	for i, drill := range cfg.Drills {
 		check("drills[%d].windows", i, drill.Windows)
-		check("drills[%d].blackout_windows", i, drill.Blocked)
+		check("drills[%d].blackout_windows", i, drill.BlackoutWindows)
 	}
 	for i, freeze := range cfg.Freezes {
 		check("freezes[%d].during", i, freeze.During)

@@ -16,7 +16,7 @@ import (
 // Tx is one entry while it is applied to the diary.
 type Tx struct {
 	recovery.Tx
-	State *Diary
+	State *State
 }
 
 // Commands are those of this room.
@@ -33,21 +33,21 @@ var Commands = []entry.Handler[Tx]{
 const (
 	EventPlanned = "drill-planned"
 	EventWarning = "drill-warning"
-	EventHeld    = "drill-blocked"
+	EventBlocked = "drill-blocked"
 	EventClock   = "drill-clock"
 )
 
 // date returns a copy of the date that the leader has looked at, or refuses the entry.
-func (tx Tx) date(drill string, version uint64) (*Spec, *Date) {
-	spec, t := tx.State.config.Drill(drill), *cmp.Or(tx.State.Date(drill), &Date{Drill: drill})
-	if spec == nil || spec.Every == "" || t.Version != version {
+func (tx Tx) date(drill string, version uint64) (*Spec, *Occurrence) {
+	spec, t := tx.State.config.Drill(drill), *cmp.Or(tx.State.NextOccurrence(drill), &Occurrence{Drill: drill})
+	if spec == nil || spec.Interval == "" || t.Version != version {
 		tx.Err = entry.Errorf(entry.CodeConflict, "a scheduled action for drill %q was skipped, because the drill's schedule has changed", textutil.Short(drill))
 		return nil, nil
 	}
 	return spec, &t
 }
 
-func (tx Tx) put(t *Date) {
+func (tx Tx) put(t *Occurrence) {
 	t.Version = tx.Entry.Index
 	tx.State.dates = tx.State.dates.Set(t.Drill, t)
 }
@@ -64,30 +64,30 @@ func (tx Tx) say(drill, kind, level string, text message.Message) {
 }
 
 func (tx Tx) schedule(c Schedule) {
-	spec, old := tx.date(c.Date.Drill, c.Date.Version)
+	spec, old := tx.date(c.Occurrence.Drill, c.Occurrence.Version)
 	if spec == nil {
 		return
 	}
-	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Verdict) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s", textutil.Short(c.Verdict))
+	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Outcome) {
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s", textutil.Short(c.Outcome))
 		return
 	}
-	if c.Jump != 0 {
-		tx.say(spec.Name, EventClock, entry.SeverityAlert, message.New("drill.clock-jumped", "jump_seconds", c.Jump))
+	if c.ClockJump != 0 {
+		tx.say(spec.Name, EventClock, entry.SeverityAlert, message.New("drill.clock-jumped", "jump_seconds", c.ClockJump))
 	}
-	if c.Verdict != "" {
-		tx.record(tx.unheld(spec, old, c.Verdict, message.Text(c.Why)))
+	if c.Outcome != "" {
+		tx.record(tx.unheld(spec, old, c.Outcome, message.Text(c.Reason)))
 	}
-	t := c.Date
-	t.Warned, t.Held = 0, ""
+	t := c.Occurrence
+	t.AnnouncedAt, t.BlockedReason = 0, ""
 	switch late := time.Duration(t.From-t.Due) * time.Millisecond; {
-	case t.From == old.From && c.Jump == 0:
-		t.Warned, t.Held = old.Warned, old.Held
+	case t.From == old.From && c.ClockJump == 0:
+		t.AnnouncedAt, t.BlockedReason = old.AnnouncedAt, old.BlockedReason
 	case t.From == 0:
-	case late > max(spec.Period(), 7*day):
+	case late > max(spec.IntervalDuration(), 7*day):
 		tx.say(spec.Name, EventPlanned, entry.SeverityWarn, message.New("drill.no-window",
 			"due_at", time.UnixMilli(t.Due), "start_at", time.UnixMilli(t.From)))
-	case spec.Kind != DryRun:
+	case spec.Kind != KindDryRun:
 		tx.say(spec.Name, EventPlanned, entry.SeverityInfo, message.New("drill.scheduled", "start_at", time.UnixMilli(t.From)))
 	}
 	tx.put(&t)
@@ -98,21 +98,21 @@ func (tx Tx) announce(c Announce) {
 	switch {
 	case spec == nil:
 		return
-	case c.Held != "":
-		t.Held = clip(c.Held)
-		tx.say(spec.Name, EventHeld, entry.SeverityWarn, message.New("drill.waiting", "deadline_at", time.UnixMilli(t.Until), "reason", t.Held))
+	case c.BlockedReason != "":
+		t.BlockedReason = clip(c.BlockedReason)
+		tx.say(spec.Name, EventBlocked, entry.SeverityWarn, message.New("drill.waiting", "deadline_at", time.UnixMilli(t.Until), "reason", t.BlockedReason))
 	default:
-		t.Warned = max(tx.State.clusters.Elapsed(), 1)
+		t.AnnouncedAt = max(tx.State.clusters.Elapsed(), 1)
 		tx.say(spec.Name, EventWarning, entry.SeverityWarn, message.New("drill.announced",
-			"kind", spec.Kind, "notice_seconds", spec.Notice(), "deadline_at", time.UnixMilli(t.Until),
+			"kind", spec.Kind, "notice_seconds", spec.AnnounceLeadTime(), "deadline_at", time.UnixMilli(t.Until),
 			"drill", spec.Name))
 	}
 	tx.put(t)
 }
 
-func (tx Tx) begin(c Begin) {
+func (tx Tx) begin(c Start) {
 	d, e := tx.State, &c.Start.Execution
-	spec, t := d.config.Drill(e.Drill), &Date{}
+	spec, t := d.config.Drill(e.Drill), &Occurrence{}
 	if c.Version != 0 {
 		if spec, t = tx.date(e.Drill, c.Version); spec == nil {
 			return
@@ -127,31 +127,31 @@ func (tx Tx) begin(c Begin) {
 	if tx.Err != nil || tx.Start(c.Start) == 0 {
 		return
 	}
-	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: textutil.Short(c.Subject), For: spec.lasts(), Planned: t.From, Since: d.clusters.Now}
+	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: textutil.Short(c.Subject), Duration: spec.lasts(), ScheduledAt: t.From, Since: d.clusters.Now}
 	if c.Version != 0 {
 		tx.pass(spec, t, c.Wall)
 	}
 	fix := func(kind string, texts ...string) {
 		for _, text := range texts {
 			if text != "" {
-				d.notes = append(slices.Clip(d.notes), Note{Of: tx.ID, Kind: kind, Text: message.Text(text), Wall: d.clusters.Wall, Fixed: true})
+				d.notes = append(slices.Clip(d.notes), Note{ReportID: tx.ID, Kind: kind, Text: message.Text(text), Wall: d.clusters.Wall, Preconfigured: true})
 			}
 		}
 	}
 	fix(NoteScenario, spec.Scenario)
-	fix(NoteAim, spec.Aims...)
+	fix(NoteObjective, spec.Objectives...)
 	fix(NoteAssumption, spec.Assumptions...)
 	fix(NoteThirdParty, spec.ThirdParties...)
 }
 
 // pass leaves a date behind. The rhythm is kept, but a drill that was late is not followed at once by the next.
-func (tx Tx) pass(spec *Spec, t *Date, at int64) {
-	period := spec.Period().Milliseconds()
-	tx.put(&Date{Drill: t.Drill, Due: max(t.Due+period, at+period/2), Wall: t.Wall, Elapsed: t.Elapsed})
+func (tx Tx) pass(spec *Spec, t *Occurrence, at int64) {
+	period := spec.IntervalDuration().Milliseconds()
+	tx.put(&Occurrence{Drill: t.Drill, Due: max(t.Due+period, at+period/2), Wall: t.Wall, Elapsed: t.Elapsed})
 }
 
 // busy says what is under way, or "".
-func (d *Diary) busy() string {
+func (d *State) busy() string {
 	if r := d.Running; r != nil {
 		return fmt.Sprintf("drill %s is still running as execution %d", r.Drill, r.Execution)
 	}
@@ -169,7 +169,7 @@ func (d *Diary) busy() string {
 	return ""
 }
 
-func (tx Tx) close(c Close) {
+func (tx Tx) close(c Finish) {
 	run, e := tx.State.Running, tx.State.book.Execution(c.Execution)
 	if run == nil || run.Execution != c.Execution || e != nil && e.IsOpen() {
 		cause := textutil.Either(e != nil && e.IsOpen(), "is still running", "is not the current drill")
@@ -178,9 +178,9 @@ func (tx Tx) close(c Close) {
 		return
 	}
 	e = cmp.Or(e, &recovery.Execution{Reason: message.New("drill.execution-gone"), Wall: tx.State.clusters.Wall})
-	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, Planned: run.Planned, Wall: e.Wall}
-	r.Verdict, r.Why = Judge(e)
-	if r.Kind == Switchover && (r.Verdict == Passed || r.Verdict == NotMeasured) { // only those are tested
+	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, ScheduledAt: run.ScheduledAt, Wall: e.Wall}
+	r.Outcome, r.Reason = Evaluate(e)
+	if r.Kind == KindSwitchover && (r.Outcome == Passed || r.Outcome == NotMeasured) { // only those are tested
 		r.Clusters = moved(e)
 	}
 	r.Metrics, _ = e.Metrics()
@@ -193,8 +193,8 @@ func moved(e *recovery.Execution) []string {
 	return slices.DeleteFunc(e.Clusters(), func(name string) bool { return !e.HasChangedPrimary(name) })
 }
 
-// Judge returns the verdict on an execution that has ended, and why unless it has passed.
-func Judge(e *recovery.Execution) (verdict string, why message.Message) {
+// Evaluate returns the verdict on an execution that has ended, and why unless it has passed.
+func Evaluate(e *recovery.Execution) (verdict string, why message.Message) {
 	_, missed := e.Metrics()
 	failed := slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
 	if e.Drill != "" && slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.ChangesPrimary() }) && len(moved(e)) == 0 {
@@ -215,15 +215,15 @@ func Judge(e *recovery.Execution) (verdict string, why message.Message) {
 }
 
 func (tx Tx) skip(c Skip) {
-	spec, t := tx.State.config.Drill(c.Drill), tx.State.Date(c.Drill)
+	spec, t := tx.State.config.Drill(c.Drill), tx.State.NextOccurrence(c.Drill)
 	switch {
 	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "your name (--by) and a reason (--reason) are required to skip a drill")
 	case spec == nil || t == nil || t.From == 0:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "drill %q is not scheduled. Run `witnessctl drill list` to see the scheduled drills", textutil.Short(c.Drill))
-	case c.From != 0 && c.From != t.From:
+	case c.ScheduledAt != 0 && c.ScheduledAt != t.From:
 		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s was not skipped, because it has been rescheduled to %s. Check the new time and try again", c.Drill, stamp(t.From))
-	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Verdict == Skipped && r.Planned > tx.State.clusters.Wall }):
+	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Outcome == Skipped && r.ScheduledAt > tx.State.clusters.Wall }):
 		tx.Err = entry.Errorf(entry.CodeConflict, "an upcoming run of drill %s has already been skipped. To suspend the drill for longer, set its `blackout_windows`", c.Drill)
 	default:
 		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.Short(c.By), "reason", tx.ReasonSuffix(c.Reason))))
@@ -235,7 +235,7 @@ func (tx Tx) skip(c Skip) {
 // Configure forgets the dates of drills that have left the calendar. Their results stay.
 func (tx Tx) Configure() {
 	for name := range tx.State.dates.All() {
-		if spec := tx.State.config.Drill(name); spec == nil || spec.Every == "" {
+		if spec := tx.State.config.Drill(name); spec == nil || spec.Interval == "" {
 			tx.State.dates = tx.State.dates.Delete(name)
 		}
 	}

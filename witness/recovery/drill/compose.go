@@ -14,48 +14,48 @@ import (
 
 // The rules that refuse a drill. None can be overridden: a drill can wait.
 const (
-	RuleBusy    = "drill.busy"      // something else is under way
-	RuleWrong   = "drill.unhealthy" // a cluster, a host or a witness is not well
-	RuleBlocked = "drill.blocked"   // by its blocked dates or a freeze
-	RuleSubject = "drill.subject"   // there is no spare, or no witness that the others can do without, or nothing to move
-	rulePlan    = "drill.plan"      // a dry run has found that its plan would be refused
+	RuleBusy      = "drill.busy"      // something else is under way
+	RuleUnhealthy = "drill.unhealthy" // a cluster, a host or a witness is not well
+	RuleBlocked   = "drill.blocked"   // by its blocked dates or a freeze
+	RuleSubject   = "drill.subject"   // there is no spare, or no witness that the others can do without, or nothing to move
+	rulePlan      = "drill.plan"      // a dry run has found that its plan would be refused
 )
 
-// Compose returns the beginning of a declared drill, or why it cannot begin now. It does not look at its windows: those are for the calendar.
-func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) {
-	spec := v.Diary.config.Drill(name)
+// BuildStart returns the beginning of a declared drill, or why it cannot begin now. It does not look at its windows: those are for the calendar.
+func (v View) BuildStart(name string, who entry.Attribution) (Start, *entry.Error) {
+	spec := v.DrillState.config.Drill(name)
 	if spec == nil {
-		return Begin{}, entry.Errorf(entry.CodeNotFound, "drill %q is not configured. Run `witnessctl drill list` to see the configured drills", textutil.Short(name))
+		return Start{}, entry.Errorf(entry.CodeNotFound, "drill %q is not configured. Run `witnessctl drill list` to see the configured drills", textutil.Short(name))
 	}
 	if err := v.hindrance(spec); err != nil {
-		return Begin{}, err
+		return Start{}, err
 	}
 	subject, err := v.subject(spec)
 	if err != nil {
-		return Begin{}, err
+		return Start{}, err
 	}
-	cfg := v.Diary.config
-	if spec.Kind == DryRun {
+	cfg := v.DrillState.config
+	if spec.Kind == KindDryRun {
 		if _, err := v.View.BuildExecution(recovery.StartRequest{Plan: cmp.Or(spec.Plan, spec.Cluster), To: spec.To, Who: who}); err != nil {
-			return Begin{}, entry.Refusedf(rulePlan, "the dry run found that the plan would be refused: %s", err.Msg)
+			return Start{}, entry.Refusedf(rulePlan, "the dry run found that the plan would be refused: %s", err.Msg)
 		}
 	}
 	plan := &recovery.PlanSpec{Name: spec.Name, Clusters: spec.Clusters(cfg.RecoveryConfig()), Steps: spec.steps(cfg, subject)}
 	e, err := v.View.BuildExecution(recovery.StartRequest{Spec: plan, Mode: recovery.ModeDrill, To: spec.To, Drill: spec.Name, Who: who})
 	if err != nil {
-		return Begin{}, err
+		return Start{}, err
 	}
-	if i := slices.IndexFunc(e.Targets, func(a recovery.ClusterTarget) bool { return a.To != "" && a.To == a.From }); i >= 0 && spec.Kind == Switchover {
-		return Begin{}, entry.Refusedf(RuleSubject, "the drill would test nothing, because %s is already the primary of %s. Switch back first, or remove `to` from the drill", e.Targets[i].To, e.Targets[i].Cluster)
+	if i := slices.IndexFunc(e.Targets, func(a recovery.ClusterTarget) bool { return a.To != "" && a.To == a.From }); i >= 0 && spec.Kind == KindSwitchover {
+		return Start{}, entry.Refusedf(RuleSubject, "the drill would test nothing, because %s is already the primary of %s. Switch back first, or remove `to` from the drill", e.Targets[i].To, e.Targets[i].Cluster)
 	}
 	has := func(kind string) bool {
 		return slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Kind == kind })
 	}
-	if spec.Kind == Switchover && (has(recovery.StepFailover) || !has(recovery.StepSwitchover)) {
-		return Begin{}, entry.Refusedf(RuleSubject, "a switchover drill requires a plan with a switchover step. "+
+	if spec.Kind == KindSwitchover && (has(recovery.StepFailover) || !has(recovery.StepSwitchover)) {
+		return Start{}, entry.Refusedf(RuleSubject, "a switchover drill requires a plan with a switchover step. "+
 			"Any failover step must have `when: [failover]`, so that the drill skips it")
 	}
-	return Begin{Start: recovery.StartCommand{Execution: *e, Timeout: spec.Limit(), ComposedAt: v.Elapsed}, Subject: subject}, nil
+	return Start{Start: recovery.StartCommand{Execution: *e, Timeout: spec.EffectiveTimeout(), ComposedAt: v.Elapsed}, Subject: subject}, nil
 }
 
 func (v View) hindrance(spec *Spec) *entry.Error {
@@ -66,19 +66,19 @@ func (v View) hindrance(spec *Spec) *entry.Error {
 	if what := v.times(spec).blocks(v.Wall); what != "" {
 		return entry.Refusedf(RuleBlocked, "the drill cannot start now. It can take up to %s and would overlap %s", spec.reserved(), what)
 	}
-	if busy := v.Diary.busy(); busy != "" {
+	if busy := v.DrillState.busy(); busy != "" {
 		return entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busy)
 	}
 	if h := v.Witnesses(); !h.Status.OK() || len(v.Available()) < len(v.Voters) {
-		return entry.Refusedf(RuleWrong, "a drill requires all witnesses to be healthy. Current status: %s", h.Reason)
+		return entry.Refusedf(RuleUnhealthy, "a drill requires all witnesses to be healthy. Current status: %s", h.Reason)
 	}
-	for name, c := range v.Diary.clusters.Clusters() {
+	for name, c := range v.DrillState.clusters.Clusters() {
 		if h := v.Health(name); !h.Status.OK() {
-			return entry.Refusedf(RuleWrong, "a drill requires all clusters to be healthy, but %s is %s. Cause: %s", name, h.Status, h.Reason)
+			return entry.Refusedf(RuleUnhealthy, "a drill requires all clusters to be healthy, but %s is %s. Cause: %s", name, h.Status, h.Reason)
 		}
 		for _, m := range c.Spec.Members {
-			if v.Diary.clusters.Host(m.Host).Fenced {
-				return entry.Refusedf(RuleWrong, "a drill requires all hosts to be on, but %s of cluster %s is off. Run `witnessctl fence on %[1]s`", m.Host, name)
+			if v.DrillState.clusters.Host(m.Host).Fenced {
+				return entry.Refusedf(RuleUnhealthy, "a drill requires all hosts to be on, but %s of cluster %s is off. Run `witnessctl fence on %[1]s`", m.Host, name)
 			}
 		}
 	}
@@ -87,9 +87,9 @@ func (v View) hindrance(spec *Spec) *entry.Error {
 
 // subject returns the spare or the witness whose turn it is: the one that was tried longest ago.
 func (v View) subject(spec *Spec) (string, *entry.Error) {
-	s, fit, why := v.Diary.clusters, []string{}, ""
+	s, fit, why := v.DrillState.clusters, []string{}, ""
 	switch spec.Kind {
-	case FenceTest:
+	case KindFenceTest:
 		why = fmt.Sprintf("cannot test fencing on %s now. The drill requires a replica host that the cluster can spare "+
 			"and that can be powered off. The primary's host is never tested",
 			textutil.OrName(spec.Host, "any host of "+spec.Cluster))
@@ -98,7 +98,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 				fit = append(fit, m.Host)
 			}
 		}
-	case WitnessLoss:
+	case KindWitnessLoss:
 		why = fmt.Sprintf("%s is not a voting witness", spec.Witness)
 		for _, name := range slices.Sorted(slices.Values(v.Voters)) {
 			if spec.Witness != "" && spec.Witness != name {
@@ -117,7 +117,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 		return "", entry.Refusedf(RuleSubject, "%s", why)
 	}
 	tried := map[string]uint64{}
-	for _, r := range v.Diary.Results(spec.Name) {
+	for _, r := range v.DrillState.Results(spec.Name) {
 		tried[r.Subject] = r.ID
 	}
 	return slices.MinFunc(fit, func(a, b string) int { return cmp.Compare(tried[a], tried[b]) }), nil
@@ -125,8 +125,8 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 
 // onlyFencer returns a host that no other witness could power off, or "".
 func (v View) onlyFencer(witness string) string {
-	for name := range v.Diary.clusters.HostStates().All() {
-		if can := v.Diary.clusters.ReadyWitnesses(name); slices.Contains(can, witness) && !slices.ContainsFunc(can, func(w string) bool { return w != witness && slices.Contains(v.Voters, w) }) {
+	for name := range v.DrillState.clusters.HostStates().All() {
+		if can := v.DrillState.clusters.ReadyWitnesses(name); slices.Contains(can, witness) && !slices.ContainsFunc(can, func(w string) bool { return w != witness && slices.Contains(v.Voters, w) }) {
 			return name
 		}
 	}
@@ -141,10 +141,10 @@ const (
 )
 
 func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
-	limit, lasts := entry.Duration(s.Limit()), entry.Duration(s.lasts())
+	limit, lasts := entry.Duration(s.EffectiveTimeout()), entry.Duration(s.lasts())
 	long := 2 * limit // the dead-man timer ends such a step, and puts things back
 	switch s.Kind {
-	case DryRun:
+	case KindDryRun:
 		var checks []recovery.StepSpec
 		for _, step := range recovery.GenerateSteps(cfg, s.Clusters(cfg.RecoveryConfig())) {
 			if step.Needs, step.OnFailure = []string{recovery.NeedsStart}, recovery.OnFailureContinue; step.Kind == recovery.StepCheck {
@@ -152,9 +152,9 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 			}
 		}
 		return checks
-	case Switchover:
+	case KindSwitchover:
 		return s.thereAndBack(cfg)
-	case FenceTest:
+	case KindFenceTest:
 		steps := []recovery.StepSpec{{ID: "off", Kind: recovery.StepFence, Host: subject, Action: recovery.FenceOff}}
 		if lasts > 0 {
 			steps = append(steps, recovery.StepSpec{ID: "stay-off", Kind: recovery.StepWait, Duration: lasts})
@@ -163,13 +163,13 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 			recovery.StepSpec{ID: "on", Kind: recovery.StepFence, Host: subject, Action: recovery.FenceOn},
 			recovery.StepSpec{ID: stepReturn, Kind: recovery.StepDrill, Message: "wait until " + subject + " has rejoined as a replica", Timeout: long},
 			recovery.StepSpec{ID: "protected", Kind: recovery.StepWait, Cluster: s.Cluster, Until: recovery.UntilProtected, Timeout: long})
-	case WitnessLoss:
+	case KindWitnessLoss:
 		return []recovery.StepSpec{
 			{ID: StepLeave, Kind: recovery.StepDrill, Message: "witness " + subject + " goes offline", Timeout: entry.Duration(30 * time.Second)},
 			{ID: StepServe, Kind: recovery.StepDrill, Message: "the other witnesses keep working without " + subject, Timeout: long},
 			{ID: stepReturn, Kind: recovery.StepDrill, Message: "witness " + subject + " comes back online automatically", Timeout: long},
 		}
-	case Restore:
+	case KindRestore:
 		return []recovery.StepSpec{{ID: "restore", Kind: recovery.StepHook, Cluster: s.Cluster, Host: subject, Command: recovery.CommandRestore, Timeout: limit}}
 	}
 	// The gate closes before the dead-man timer does, since it says better why.
@@ -217,7 +217,7 @@ func (s *Spec) thereAndBack(cfg Config) []recovery.StepSpec {
 	}
 	before := all()
 	for _, name := range plan.Clusters {
-		steps = append(steps, recovery.StepSpec{ID: "protected:" + name, Kind: recovery.StepWait, Cluster: name, Until: recovery.UntilProtected, Needs: before, Timeout: entry.Duration(2 * s.Limit())})
+		steps = append(steps, recovery.StepSpec{ID: "protected:" + name, Kind: recovery.StepWait, Cluster: name, Until: recovery.UntilProtected, Needs: before, Timeout: entry.Duration(2 * s.EffectiveTimeout())})
 	}
 	return steps
 }

@@ -54,7 +54,7 @@ func TestEachKindPasses(t *testing.T) {
 	if stored := string(must.Get(json.Marshal(notes))(t)); strings.Contains(stored, "the test alert") {
 		t.Errorf("the state contains the wording of a note: %s", stored)
 	}
-	must.Equal(t, w.s.Drills.Results("check")[0].Again, 1)
+	must.Equal(t, w.s.Drills.Results("check")[0].Repeats, 1)
 }
 
 // However a fence test ends, the spare is on again.
@@ -68,9 +68,9 @@ func TestSpareComesBack(t *testing.T) {
 	w.play(w.at("stay-off"))
 	w.leaderless(time.Hour)
 	r := w.ends(drill.Failed, "execution timer")
-	must.Equal(t, w.s.Drills.Troubles()[0].ID, r.ID)
-	w.must(drill.AddNote{Note: drill.Note{Of: r.ID, Kind: drill.NoteAccepted, Text: message.Text("known"), Who: anna}})
-	must.Equal(t, len(w.s.Drills.Troubles()), 0)
+	must.Equal(t, w.s.Drills.UnacceptedFailures()[0].ID, r.ID)
+	w.must(drill.AddNote{Note: drill.Note{ReportID: r.ID, Kind: drill.NoteAccepted, Text: message.Text("known"), Who: anna}})
+	must.Equal(t, len(w.s.Drills.UnacceptedFailures()), 0)
 }
 
 // A pause leaves no spare off, no witness away, and no cluster at the other side.
@@ -142,7 +142,7 @@ func TestRefusals(t *testing.T) {
 		must.Contain(t, err.Msg, why)
 	}
 	w.down = "w3"
-	refused(drill.RuleWrong, "2 of 3 witnesses")
+	refused(drill.RuleUnhealthy, "2 of 3 witnesses")
 	w.down = ""
 	for _, name := range voters[1:] {
 		w.must(host.Observe{Witness: name, Items: []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc", Down: true}}})
@@ -160,17 +160,17 @@ func TestNoWindowIsAnAlert(t *testing.T) {
 		for range 10 {
 			w.turn(24 * time.Hour)
 		}
-		must.Equal(t, drill.TrendOf(w.s.Drills.Results("d")).Verdicts[drill.Missed], 2, times)
+		must.Equal(t, drill.TrendOf(w.s.Drills.Results("d")).Outcomes[drill.Missed], 2, times)
 	}
 }
 
 func TestTrend(t *testing.T) {
 	var all []*drill.Result
 	for i, verdict := range []string{drill.Passed, drill.Passed, drill.Missed, drill.Failed, drill.Passed} {
-		all = append(all, &drill.Result{Verdict: verdict, Metrics: recovery.Metrics{Measured: i != 2, RecoveryTime: time.Duration(i*i) * time.Second}})
+		all = append(all, &drill.Result{Outcome: verdict, Metrics: recovery.Metrics{Measured: i != 2, RecoveryTime: time.Duration(i*i) * time.Second}})
 	}
 	got := drill.TrendOf(all)
-	must.Equal(t, got.Line+" "+got.Median.String()+" "+got.Worst.String(), "▁▁.x█ 5s 16s")
+	must.Equal(t, got.Sparkline+" "+got.Median.String()+" "+got.Worst.String(), "▁▁.x█ 5s 16s")
 }
 
 func TestAllFaultsAtOnce(t *testing.T) {
@@ -183,7 +183,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
   - {name: e, kind: alert, cluster: db, host: scratch}`),
 		"drills[0].kind", "drills[0].interval", "drills[0].windows[0]", "drills[1].name", "drills[1].to", "drills[1].timeout", "is never scheduled", "host of one of these members",
 		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].announce_before", "a `duration` between 10s", "scratch directory", "drills[5].host")
-	must.Equal(t, newWorld(t, "").do(drill.AddNote{Note: drill.Note{Kind: drill.NoteAim}}).Code, entry.CodeInvalid)
+	must.Equal(t, newWorld(t, "").do(drill.AddNote{Note: drill.Note{Kind: drill.NoteObjective}}).Code, entry.CodeInvalid)
 }
 
 func TestAMoveHasToBeOne(t *testing.T) {
@@ -215,7 +215,7 @@ func TestPeopleCrowdNothingOut(t *testing.T) {
 	w.turn(time.Second)
 	skip := drill.Skip{Drill: "d", By: "anna", Reason: "busy"}
 	w.must(skip)
-	note := drill.AddNote{Note: drill.Note{Of: w.s.Index, Kind: drill.NoteObservation, Text: message.Text("so"), Who: anna}}
+	note := drill.AddNote{Note: drill.Note{ReportID: w.s.Index, Kind: drill.NoteObservation, Text: message.Text("so"), Who: anna}}
 	w.turn(time.Second)
 	must.Contain(t, w.do(skip).Msg, "already been skipped")
 	for range 100 {

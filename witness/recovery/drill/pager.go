@@ -21,10 +21,10 @@ func (tx Tx) RecordTestAlertDelivery(execution uint64, receiver, via string) {
 	}
 	elapsed := d.clusters.Elapsed().Sub(e.Started)
 	d.notes = append(slices.Clip(d.notes), Note{
-		Of:   execution,
-		Kind: NoteObservation,
-		Text: message.New("drill.test-alert", "receiver", receiver, "accepted", via != "", "elapsed_seconds", elapsed),
-		Who:  entry.Attribution{By: cmp.Or(via, authorQuorate)},
-		Wall: d.clusters.Wall,
+		ReportID: execution,
+		Kind:     NoteObservation,
+		Text:     message.New("drill.test-alert", "receiver", receiver, "accepted", via != "", "elapsed_seconds", elapsed),
+		Who:      entry.Attribution{By: cmp.Or(via, authorQuorate)},
+		Wall:     d.clusters.Wall,
 	})
 }

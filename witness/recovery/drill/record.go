@@ -23,22 +23,22 @@ const (
 func clip(text string) string { return textutil.Truncate(text, textutil.MaxNote) }
 
 // unheld returns the result of a date that was not kept.
-func (tx Tx) unheld(spec *Spec, t *Date, verdict string, why message.Message) *Result {
+func (tx Tx) unheld(spec *Spec, t *Occurrence, verdict string, why message.Message) *Result {
 	return &Result{
 		ID: tx.Entry.Index, Drill: spec.Name, Kind: spec.Kind, Clusters: spec.Clusters(tx.State.config.RecoveryConfig()),
-		Verdict: verdict, Why: why, Planned: cmp.Or(t.From, t.Due), Wall: tx.State.clusters.Wall,
+		Outcome: verdict, Reason: why, ScheduledAt: cmp.Or(t.From, t.Due), Wall: tx.State.clusters.Wall,
 	}
 }
 
 // record keeps a result and tells of it. When there are too many, the drill that has most loses its oldest.
 func (tx Tx) record(r *Result) {
 	d := tx.State
-	r.Why = r.Why.Truncate(textutil.MaxNote)
+	r.Reason = r.Reason.Truncate(textutil.MaxNote)
 	month := func(r *Result) string { return stamp(r.Wall)[:7] }
-	if own := d.Results(r.Drill); r.Kind == DryRun && len(own) > 0 {
-		if last := own[len(own)-1]; last.Kind == DryRun && last.Verdict == r.Verdict && r.Verdict != Skipped && month(last) == month(r) &&
-			slices.Equal(last.Clusters, r.Clusters) && !slices.ContainsFunc(d.Notes(last.ID), func(n Note) bool { return !n.Fixed }) {
-			d.results, r.Again = d.results.Delete(last.ID), last.Again+1
+	if own := d.Results(r.Drill); r.Kind == KindDryRun && len(own) > 0 {
+		if last := own[len(own)-1]; last.Kind == KindDryRun && last.Outcome == r.Outcome && r.Outcome != Skipped && month(last) == month(r) &&
+			slices.Equal(last.Clusters, r.Clusters) && !slices.ContainsFunc(d.Notes(last.ID), func(n Note) bool { return !n.Preconfigured }) {
+			d.results, r.Repeats = d.results.Delete(last.ID), last.Repeats+1
 		}
 	}
 	if d.results = d.results.Set(r.ID, r); d.results.Len() > keepResults {
@@ -46,24 +46,24 @@ func (tx Tx) record(r *Result) {
 		d.results = d.results.Delete(d.Results(most)[0].ID)
 	}
 	tx.forgetNotes()
-	level := cmp.Or(map[string]string{Passed: entry.SeverityInfo, NotMeasured: entry.SeverityWarn, Skipped: entry.SeverityWarn}[r.Verdict], entry.SeverityAlert)
-	tx.say(r.Drill, "drill-"+r.Verdict, level, r.Sentence())
+	level := cmp.Or(map[string]string{Passed: entry.SeverityInfo, NotMeasured: entry.SeverityWarn, Skipped: entry.SeverityWarn}[r.Outcome], entry.SeverityAlert)
+	tx.say(r.Drill, "drill-"+r.Outcome, level, r.Describe())
 }
 
-// Sentence says what came of the drill, after its name.
-func (r *Result) Sentence() message.Message {
-	switch r.Verdict {
+// Describe says what came of the drill, after its name.
+func (r *Result) Describe() message.Message {
+	switch r.Outcome {
 	case Passed:
 		return message.New("drill.passed", "took_seconds", r.AutomaticTime+r.ManualTime, "execution", r.ID)
 	case NotMeasured:
-		return message.New("drill.not-measured", "execution", r.ID, "cause", r.Why)
+		return message.New("drill.not-measured", "execution", r.ID, "cause", r.Reason)
 	case Failed:
-		return message.New("drill.failed", "started_at", time.UnixMilli(r.Wall), "cause", r.Why)
+		return message.New("drill.failed", "started_at", time.UnixMilli(r.Wall), "cause", r.Reason)
 	case Skipped:
-		return message.New("drill.skipped", "planned_at", time.UnixMilli(r.Planned), "by", r.Why)
+		return message.New("drill.skipped", "planned_at", time.UnixMilli(r.ScheduledAt), "by", r.Reason)
 	}
 	return message.New("drill.not-run",
-		"planned_at", time.UnixMilli(cmp.Or(r.Planned, r.Wall)), "verdict", r.Verdict, "cause", r.Why)
+		"planned_at", time.UnixMilli(cmp.Or(r.ScheduledAt, r.Wall)), "verdict", r.Outcome, "cause", r.Reason)
 }
 
 // forgetNotes keeps what was declared as long as its execution, and what people added as long as its result too.
@@ -71,14 +71,14 @@ func (tx Tx) forgetNotes() {
 	tx.State.notes = slices.DeleteFunc(slices.Clone(tx.State.notes), tx.State.stale)
 }
 
-func (d *Diary) stale(n Note) bool {
-	return d.book.Execution(n.Of) == nil && (n.Fixed || d.Result(n.Of) == nil)
+func (d *State) stale(n Note) bool {
+	return d.book.Execution(n.ReportID) == nil && (n.Preconfigured || d.Result(n.ReportID) == nil)
 }
 
 // notesBy counts the current notes that a principal has added.
-func (d *Diary) notesBy(principal string) (count int) {
+func (d *State) notesBy(principal string) (count int) {
 	for _, n := range d.notes {
-		if n.Who.Principal == principal && !n.Fixed && !d.stale(n) {
+		if n.Who.Principal == principal && !n.Preconfigured && !d.stale(n) {
 			count++
 		}
 	}
@@ -101,35 +101,35 @@ func (tx Tx) note(c AddNote) {
 	fault(strings.TrimSpace(text) == "" || len(text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("the text must have 1 to %d characters, and the owner at most %d characters", textutil.MaxNote, textutil.MaxNamed))
 	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action item requires an owner (--owner) and a due date (such as --due 2027-03-31)")
 	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action item can have an owner or a due date")
-	switch e, gone := d.book.Execution(n.Of), d.clusters.AccessChecker.CheckPrincipalExists(n.Who.Principal); {
+	switch e, gone := d.book.Execution(n.ReportID), d.clusters.AccessChecker.CheckPrincipalExists(n.Who.Principal); {
 	case len(faults) > 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	case gone != nil:
 		tx.Err = gone
-	case e == nil && d.Result(n.Of) == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "execution or drill result %d does not exist or is no longer stored", n.Of)
+	case e == nil && d.Result(n.ReportID) == nil:
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution or drill result %d does not exist or is no longer stored", n.ReportID)
 	case n.Kind == NoteAccepted && e != nil && e.IsOpen():
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot accept the result of execution %d, because it is still running", n.Of)
-	case n.Kind == NoteAccepted && !slices.ContainsFunc(d.Notes(n.Of), func(o Note) bool { return o.Kind == NoteAccepted }): // there is always room for the first
-	case len(slices.DeleteFunc(slices.Clone(d.notes), func(o Note) bool { return o.Fixed || d.stale(o) })) >= keepNotes:
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot accept the result of execution %d, because it is still running", n.ReportID)
+	case n.Kind == NoteAccepted && !slices.ContainsFunc(d.Notes(n.ReportID), func(o Note) bool { return o.Kind == NoteAccepted }): // there is always room for the first
+	case len(slices.DeleteFunc(slices.Clone(d.notes), func(o Note) bool { return o.Preconfigured || d.stale(o) })) >= keepNotes:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because the limit of %d notes for all reports has been reached. "+
 			"You can add notes again when older reports expire", keepNotes)
 	case n.Who.Principal != "" && d.notesBy(n.Who.Principal) >= maxNotesOfPrincipal:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because %s already has %d notes in reports. "+
 			"Notes no longer count toward the limit after their reports expire", n.Who.Principal, maxNotesOfPrincipal)
-	case len(d.Notes(n.Of)) >= maxNotes:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because report %d has reached the limit of %d notes", n.Of, maxNotes)
+	case len(d.Notes(n.ReportID)) >= maxNotes:
+		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because report %d has reached the limit of %d notes", n.ReportID, maxNotes)
 	}
 	if tx.Err != nil {
 		return
 	}
-	n.Who, n.Wall, n.Fixed = n.Who.Truncated(), d.clusters.Wall, false
+	n.Who, n.Wall, n.Preconfigured = n.Who.Truncated(), d.clusters.Wall, false
 	tx.forgetNotes()
 	d.notes, tx.ID = append(d.notes, n), tx.Entry.Index
 	tx.Emit(entry.Event{
 		Kind: "report-note",
 		Message: message.New("drill.report-note",
-			"by", n.Who.String(), "report", n.Of, "kind", n.Kind, "text", text, "owner", n.Owner,
+			"by", n.Who.String(), "report", n.ReportID, "kind", n.Kind, "text", text, "owner", n.Owner,
 			"due", n.Due),
 	})
 }

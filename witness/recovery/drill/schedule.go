@@ -15,24 +15,24 @@ import (
 // View is what the leader decides from.
 type View struct {
 	recovery.View
-	Diary     *Diary
-	Drills    []Spec
-	Witnesses func() health.Health
-	Health    func(cluster string) health.Health
+	DrillState *State
+	Drills     []Spec
+	Witnesses  func() health.Health
+	Health     func(cluster string) health.Health
 }
 
-// Calendar is in whose name drills begin that nobody has asked for.
-const Calendar = "the drill scheduler"
+// SchedulerActor is in whose name drills begin that nobody has asked for.
+const SchedulerActor = "the drill scheduler"
 
-// Due returns what the leader proposes next. A command that comes too late is refused by the log.
-func (v View) Due() (out []entry.Command) {
+// DueCommands returns what the leader proposes next. A command that comes too late is refused by the log.
+func (v View) DueCommands() (out []entry.Command) {
 	if cmd := v.watch(); cmd != nil {
 		out = append(out, cmd)
 	}
 	var ready []*Spec
 	for i := range v.Drills {
 		spec := &v.Drills[i]
-		if spec.Every == "" {
+		if spec.Interval == "" {
 			continue
 		}
 		if cmd, now := v.look(spec); cmd != nil {
@@ -42,18 +42,20 @@ func (v View) Due() (out []entry.Command) {
 		}
 	}
 	// Whose time ends first goes first; the others hear of it at the next look.
-	slices.SortStableFunc(ready, func(a, b *Spec) int { return cmp.Compare(v.Diary.Date(a.Name).Until, v.Diary.Date(b.Name).Until) })
+	slices.SortStableFunc(ready, func(a, b *Spec) int {
+		return cmp.Compare(v.DrillState.NextOccurrence(a.Name).Until, v.DrillState.NextOccurrence(b.Name).Until)
+	})
 	for _, spec := range ready {
-		t := v.Diary.Date(spec.Name)
-		begin, err := v.Compose(spec.Name, entry.Attribution{By: Calendar, Reason: fmt.Sprintf("drill %s is scheduled every %s", spec.Name, spec.Every)})
+		t := v.DrillState.NextOccurrence(spec.Name)
+		begin, err := v.BuildStart(spec.Name, entry.Attribution{By: SchedulerActor, Reason: fmt.Sprintf("drill %s is scheduled every %s", spec.Name, spec.Interval)})
 		switch {
 		case err == nil:
 			begin.Version, begin.Wall = t.Version, v.Wall.UnixMilli()
 			return append(out, begin)
 		case err.Rule == rulePlan:
-			out = append(out, v.plan(spec, t, v.Wall.Add(spec.Period()).UnixMilli(), Failed, err.Msg))
-		case t.Held == "":
-			out = append(out, Announce{Drill: spec.Name, Version: t.Version, Held: err.Msg})
+			out = append(out, v.plan(spec, t, v.Wall.Add(spec.IntervalDuration()).UnixMilli(), Failed, err.Msg))
+		case t.BlockedReason == "":
+			out = append(out, Announce{Drill: spec.Name, Version: t.Version, BlockedReason: err.Msg})
 		}
 	}
 	return out
@@ -61,38 +63,38 @@ func (v View) Due() (out []entry.Command) {
 
 // look returns what the date of a drill needs, or whether its time has come.
 func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
-	t, now, period := v.Diary.Date(spec.Name), v.Wall.UnixMilli(), spec.Period().Milliseconds()
+	t, now, period := v.DrillState.NextOccurrence(spec.Name), v.Wall.UnixMilli(), spec.IntervalDuration().Milliseconds()
 	if t == nil {
-		return v.plan(spec, &Date{}, now, "", ""), false
+		return v.plan(spec, &Occurrence{}, now, "", ""), false
 	}
 	// A clock that was set back would put the drill off in silence. Clocks drift, too: by 500 ppm at most.
 	passed := v.Elapsed.Sub(t.Elapsed)
 	if jump := v.Wall.Sub(time.UnixMilli(t.Wall).Add(passed)); jump.Abs() > 10*time.Minute+passed/2000 {
 		next := v.plan(spec, t, t.Due+jump.Milliseconds(), "", "")
-		if next.Jump = jump; t.From != 0 && now > t.Until {
-			next.Verdict, next.Why = Missed, "the Raft leader's clock jumped past the scheduled time"
+		if next.ClockJump = jump; t.From != 0 && now > t.Until {
+			next.Outcome, next.Reason = Missed, "the Raft leader's clock jumped past the scheduled time"
 		}
 		return next, false
 	}
-	changed := t.Config != v.Diary.clusters.ConfigVersion
-	switch notice := spec.Notice(); {
+	changed := t.ConfigVersion != v.DrillState.clusters.ConfigVersion
+	switch notice := spec.AnnounceLeadTime(); {
 	case t.From == 0 && (changed || now >= t.Due):
 		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
 	case t.From == 0:
-	case now > t.Until && t.Held != "":
-		return v.plan(spec, t, t.Due, Refused, t.Held), false
+	case now > t.Until && t.BlockedReason != "":
+		return v.plan(spec, t, t.Due, Refused, t.BlockedReason), false
 	case now > t.Until:
 		return v.plan(spec, t, t.Due, Missed, "the witnesses had no Raft leader, so the drill could not be announced or started before "+stamp(t.Until)), false
-	case changed && now < t.From && !(t.Warned != 0 && v.times(spec).fits(time.UnixMilli(t.From))):
+	case changed && now < t.From && !(t.AnnouncedAt != 0 && v.times(spec).fits(time.UnixMilli(t.From))):
 		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
-	case notice > 0 && t.Warned == 0 && now >= t.From-notice.Milliseconds():
+	case notice > 0 && t.AnnouncedAt == 0 && now >= t.From-notice.Milliseconds():
 		return Announce{Drill: spec.Name, Version: t.Version}, false
-	case now >= t.From && (notice == 0 || v.Elapsed.Sub(t.Warned) >= notice):
+	case now >= t.From && (notice == 0 || v.Elapsed.Sub(t.AnnouncedAt) >= notice):
 		if v.times(spec).fits(v.Wall) {
 			return nil, true
 		}
-		if t.Held == "" {
-			return Announce{Drill: spec.Name, Version: t.Version, Held: "a configuration change has put the scheduled time outside the drill's allowed windows. " +
+		if t.BlockedReason == "" {
+			return Announce{Drill: spec.Name, Version: t.Version, BlockedReason: "a configuration change has put the scheduled time outside the drill's allowed windows. " +
 				"Check the drill's `windows` and `blackout_windows`, and the change freezes"}, false
 		}
 	}
@@ -100,19 +102,19 @@ func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
 }
 
 // plan returns the first date from due on. A drill that was not held keeps its due, and so takes the next window.
-func (v View) plan(spec *Spec, old *Date, due int64, verdict, why string) Schedule {
+func (v View) plan(spec *Spec, old *Occurrence, due int64, verdict, why string) Schedule {
 	now := v.Wall.UnixMilli()
-	t := Date{Drill: spec.Name, Version: old.Version, Due: due, Config: v.Diary.clusters.ConfigVersion, Wall: now, Elapsed: v.Elapsed}
-	from, until := v.times(spec).first(time.UnixMilli(max(due, now+spec.Notice().Milliseconds())))
+	t := Occurrence{Drill: spec.Name, Version: old.Version, Due: due, ConfigVersion: v.DrillState.clusters.ConfigVersion, Wall: now, Elapsed: v.Elapsed}
+	from, until := v.times(spec).first(time.UnixMilli(max(due, now+spec.AnnounceLeadTime().Milliseconds())))
 	switch {
 	case !from.IsZero():
-		t.From, t.Until = from.UnixMilli(), min(until.UnixMilli(), from.Add(min(max(spec.Period(), time.Minute), day)).UnixMilli())
+		t.From, t.Until = from.UnixMilli(), min(until.UnixMilli(), from.Add(min(max(spec.IntervalDuration(), time.Minute), day)).UnixMilli())
 	case now >= due:
-		t.Due = now + max(spec.Period(), day).Milliseconds()
+		t.Due = now + max(spec.IntervalDuration(), day).Milliseconds()
 		verdict, why = cmp.Or(verdict, Missed), cmp.Or(why, fmt.Sprintf("no window in the next year has %s free for the drill. "+
 			"Change the drill's `windows` or `blackout_windows`, or shorten the change freezes", spec.reserved()))
 	}
-	return Schedule{Date: t, Verdict: verdict, Why: why}
+	return Schedule{Occurrence: t, Outcome: verdict, Reason: why}
 }
 
 // times are those of one drill.
@@ -124,7 +126,7 @@ type times struct {
 }
 
 func (v View) times(spec *Spec) times {
-	c, d := times{takes: spec.reserved()}, v.Diary.config.RecoveryConfig()
+	c, d := times{takes: spec.reserved()}, v.DrillState.config.RecoveryConfig()
 	for _, text := range spec.Windows {
 		w, _ := calendar.Parse(text) // the configuration is valid; else it is not Known
 		c.windows = append(c.windows, w)
@@ -135,12 +137,12 @@ func (v View) times(spec *Spec) times {
 			c.closed, c.names = append(c.closed, w), append(c.names, name+" ("+text+")")
 		}
 	}
-	block("a blackout window", spec.Blocked)
+	block("a blackout window", spec.BlackoutWindows)
 	own := spec.Clusters(d)
-	if cl := v.Diary.config.Cluster(spec.Cluster); cl != nil && spec.Kind == FenceTest { // any of its hosts may be the spare by then
+	if cl := v.DrillState.config.Cluster(spec.Cluster); cl != nil && spec.Kind == KindFenceTest { // any of its hosts may be the spare by then
 		for _, m := range cl.Members {
 			if spec.Host == "" || spec.Host == m.Host {
-				own = append(own, slices.Collect(v.Diary.clusters.AffectedClusterNames("", m.Host))...)
+				own = append(own, slices.Collect(v.DrillState.clusters.AffectedClusterNames("", m.Host))...)
 			}
 		}
 	}

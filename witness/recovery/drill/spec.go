@@ -21,54 +21,54 @@ type Spec struct {
 	Name string `json:"name" yaml:"name"`
 	Kind string `json:"kind" yaml:"kind"`
 
-	Cluster string         `json:"cluster,omitempty" yaml:"cluster,omitempty"`
-	Plan    string         `json:"plan,omitempty" yaml:"plan,omitempty"`         // instead of a cluster
-	To      string         `json:"to,omitempty" yaml:"to,omitempty"`             // a site or a member; default the best standby
-	Host    string         `json:"host,omitempty" yaml:"host,omitempty"`         // the spare (default: each in turn), or where a backup is restored
-	Witness string         `json:"witness,omitempty" yaml:"witness,omitempty"`   // that leaves; default each in turn
-	For     entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"` // how long the spare is off, or the witness away
+	Cluster  string         `json:"cluster,omitempty" yaml:"cluster,omitempty"`
+	Plan     string         `json:"plan,omitempty" yaml:"plan,omitempty"`         // instead of a cluster
+	To       string         `json:"to,omitempty" yaml:"to,omitempty"`             // a site or a member; default the best standby
+	Host     string         `json:"host,omitempty" yaml:"host,omitempty"`         // the spare (default: each in turn), or where a backup is restored
+	Witness  string         `json:"witness,omitempty" yaml:"witness,omitempty"`   // that leaves; default each in turn
+	Duration entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"` // how long the spare is off, or the witness away
 
-	Every   string         `json:"interval,omitempty" yaml:"interval,omitempty"`                 // 30d, 12h; none = only by hand
-	Windows []string       `json:"windows,omitempty" yaml:"windows,omitempty"`                   // in which the whole drill lies, see calendar.Parse; none = any time
-	Blocked []string       `json:"blackout_windows,omitempty" yaml:"blackout_windows,omitempty"` // which it never touches
-	Warn    entry.Duration `json:"announce_before,omitempty" yaml:"announce_before,omitempty"`   // so long before, an event announces it
-	Within  entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`                   // the dead-man timer
+	Interval        string         `json:"interval,omitempty" yaml:"interval,omitempty"`                 // 30d, 12h; none = only by hand
+	Windows         []string       `json:"windows,omitempty" yaml:"windows,omitempty"`                   // in which the whole drill lies, see calendar.Parse; none = any time
+	BlackoutWindows []string       `json:"blackout_windows,omitempty" yaml:"blackout_windows,omitempty"` // which it never touches
+	AnnounceBefore  entry.Duration `json:"announce_before,omitempty" yaml:"announce_before,omitempty"`   // so long before, an event announces it
+	Timeout         entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`                   // the dead-man timer
 
 	// What only people know, for the report. It is fixed when the drill begins.
 	Scenario     string   `json:"scenario,omitempty" yaml:"scenario,omitempty"`
-	Aims         []string `json:"objectives,omitempty" yaml:"objectives,omitempty"`
+	Objectives   []string `json:"objectives,omitempty" yaml:"objectives,omitempty"`
 	Assumptions  []string `json:"assumptions,omitempty" yaml:"assumptions,omitempty"`
 	ThirdParties []string `json:"third_parties,omitempty" yaml:"third_parties,omitempty"`
 }
 
 // The kinds of drill.
 const (
-	DryRun      = "dry-run"
-	Switchover  = "switchover"
-	FenceTest   = "fence-test"
-	WitnessLoss = "witness-loss"
-	Restore     = "restore"
-	Alert       = "alert"
+	KindDryRun      = "dry-run"
+	KindSwitchover  = "switchover"
+	KindFenceTest   = "fence-test"
+	KindWitnessLoss = "witness-loss"
+	KindRestore     = "restore"
+	KindAlert       = "alert"
 )
 
 // Kind is what all drills of one kind share.
 type Kind struct {
-	Name     string
-	Aim      string        // what it has to show
-	within   time.Duration // the default, on top of For
-	disrupts bool          // so it is announced by default
-	settings []string
+	Name      string
+	Objective string        // what it has to show
+	within    time.Duration // the default, on top of For
+	disrupts  bool          // so it is announced by default
+	settings  []string
 }
 
 // Kinds are all of them.
 var Kinds = []Kind{
-	{DryRun, "the plan's preconditions are met, and its clusters and endpoints pass their readiness checks (nothing is changed)", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
-	{Switchover, "at least one cluster switches over, each switchover meets the RTO and RPO, and all clusters end with the health status protected", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
-	{FenceTest, "a replica host is fenced and then rejoins, the primary does not change, and the cluster ends with the health status protected", 15 * time.Minute, true, []string{"cluster", "host", "duration"}},
-	{WitnessLoss, "the other witnesses keep their quorum while one witness is offline, no primary changes, " +
+	{KindDryRun, "the plan's preconditions are met, and its clusters and endpoints pass their readiness checks (nothing is changed)", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
+	{KindSwitchover, "at least one cluster switches over, each switchover meets the RTO and RPO, and all clusters end with the health status protected", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
+	{KindFenceTest, "a replica host is fenced and then rejoins, the primary does not change, and the cluster ends with the health status protected", 15 * time.Minute, true, []string{"cluster", "host", "duration"}},
+	{KindWitnessLoss, "the other witnesses keep their quorum while one witness is offline, no primary changes, " +
 		"and the witness rejoins automatically", 3 * time.Minute, true, []string{"witness", "duration"}},
-	{Restore, "the newest backup can be restored to a scratch directory and read", 2 * time.Hour, false, []string{"cluster", "host"}},
-	{Alert, "an operator acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
+	{KindRestore, "the newest backup can be restored to a scratch directory and read", 2 * time.Hour, false, []string{"cluster", "host"}},
+	{KindAlert, "an operator acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
 }
 
 // KindOf returns a kind; the zero Kind if there is none of that name.
@@ -84,42 +84,42 @@ const (
 	year = 366 * day
 )
 
-// Period returns Every; 0 if there is none, or it cannot be read.
-func (s *Spec) Period() time.Duration {
-	if days, err := strconv.ParseUint(strings.TrimSuffix(s.Every, "d"), 10, 12); err == nil && strings.HasSuffix(s.Every, "d") {
+// IntervalDuration returns Every; 0 if there is none, or it cannot be read.
+func (s *Spec) IntervalDuration() time.Duration {
+	if days, err := strconv.ParseUint(strings.TrimSuffix(s.Interval, "d"), 10, 12); err == nil && strings.HasSuffix(s.Interval, "d") {
 		return time.Duration(days) * day
 	}
-	d, _ := time.ParseDuration(s.Every)
+	d, _ := time.ParseDuration(s.Interval)
 	return d
 }
 
 // lasts returns For, or its default.
 func (s *Spec) lasts() time.Duration {
-	if s.Kind == WitnessLoss {
-		return cmp.Or(time.Duration(s.For), time.Minute)
+	if s.Kind == KindWitnessLoss {
+		return cmp.Or(time.Duration(s.Duration), time.Minute)
 	}
-	return time.Duration(s.For)
+	return time.Duration(s.Duration)
 }
 
-// Limit returns the dead-man timer.
-func (s *Spec) Limit() time.Duration {
-	return cmp.Or(time.Duration(s.Within), KindOf(s.Kind).within+s.lasts())
+// EffectiveTimeout returns the dead-man timer.
+func (s *Spec) EffectiveTimeout() time.Duration {
+	return cmp.Or(time.Duration(s.Timeout), KindOf(s.Kind).within+s.lasts())
 }
 
 // reserved returns the time that has to be free: what the dead-man timer puts back may take as long again.
 func (s *Spec) reserved() time.Duration {
-	if s.Kind == Switchover || s.Kind == FenceTest {
-		return 2 * s.Limit()
+	if s.Kind == KindSwitchover || s.Kind == KindFenceTest {
+		return 2 * s.EffectiveTimeout()
 	}
-	return s.Limit()
+	return s.EffectiveTimeout()
 }
 
-// Notice returns how long before its beginning the drill is announced; 0 = not at all.
-func (s *Spec) Notice() time.Duration {
-	if s.Warn == 0 && KindOf(s.Kind).disrupts {
-		return min(day, s.Period()/4)
+// AnnounceLeadTime returns how long before its beginning the drill is announced; 0 = not at all.
+func (s *Spec) AnnounceLeadTime() time.Duration {
+	if s.AnnounceBefore == 0 && KindOf(s.Kind).disrupts {
+		return min(day, s.IntervalDuration()/4)
 	}
-	return time.Duration(s.Warn)
+	return time.Duration(s.AnnounceBefore)
 }
 
 // Clusters returns those that the drill is about; none for the loss of a witness.

@@ -31,16 +31,16 @@ func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster str
 		v.CheckName(v.DefinedNames("drill"), at+".name", s.Name, "drill")
 		s.validateTimes(v, at)
 		if k := KindOf(s.Kind); k.Name == "" {
-			v.Add(at+".kind", "unknown drill kind %q. Use %s, %s, %s, %s, %s or %s", s.Kind, DryRun, Switchover, FenceTest, WitnessLoss, Restore, Alert)
+			v.Add(at+".kind", "unknown drill kind %q. Use %s, %s, %s, %s, %s or %s", s.Kind, KindDryRun, KindSwitchover, KindFenceTest, KindWitnessLoss, KindRestore, KindAlert)
 		} else {
 			s.validateSettings(v, at, k, cfg)
 		}
-		if s.Kind == FenceTest && cfg.Cluster(s.Cluster) != nil && !leased(s.Cluster) {
+		if s.Kind == KindFenceTest && cfg.Cluster(s.Cluster) != nil && !leased(s.Cluster) {
 			v.Add(at+".cluster", "cannot run a fence test on cluster %q. The witnesses do not know which node runs its resources, "+
 				"so the test might power off the active node", s.Cluster)
 		}
-		texts := slices.Concat([]string{s.Scenario}, s.Aims, s.Assumptions, s.ThirdParties)
-		if max(len(s.Aims), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > textutil.MaxNote }) {
+		texts := slices.Concat([]string{s.Scenario}, s.Objectives, s.Assumptions, s.ThirdParties)
+		if max(len(s.Objectives), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > textutil.MaxNote }) {
 			v.Add(at, "drill %q exceeds a limit. `objectives`, `assumptions` and `third_parties` can each have at most %d entries, "+
 				"and each text can have at most %d characters", s.Name, maxTexts, textutil.MaxNote)
 		}
@@ -48,20 +48,20 @@ func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster str
 }
 
 func (s *Spec) validateTimes(v *host.Validator, at string) {
-	switch p := s.Period(); {
-	case s.Every == "" && (len(s.Windows) > 0 || s.Warn != 0):
+	switch p := s.IntervalDuration(); {
+	case s.Interval == "" && (len(s.Windows) > 0 || s.AnnounceBefore != 0):
 		v.Add(at+".interval", "drill %q sets `windows` or `announce_before`, but is never scheduled. Set `interval`, for example to 30d", s.Name)
-	case s.Every != "" && (p < time.Second || p > year):
-		v.Add(at+".interval", "%q is not a valid interval. Use a duration from 1s to 366d, such as 30d or 12h", s.Every)
-	case s.Warn < 0:
+	case s.Interval != "" && (p < time.Second || p > year):
+		v.Add(at+".interval", "%q is not a valid interval. Use a duration from 1s to 366d, such as 30d or 12h", s.Interval)
+	case s.AnnounceBefore < 0:
 		v.Add(at+".announce_before", "`announce_before` must not be negative")
-	case p > 0 && time.Duration(s.Warn) >= p:
+	case p > 0 && time.Duration(s.AnnounceBefore) >= p:
 		v.Add(at+".announce_before", "`announce_before` must be shorter than `interval`")
 	}
-	if s.Within < 0 || s.For < 0 || s.Limit() > day || s.Limit() <= s.lasts() {
+	if s.Timeout < 0 || s.Duration < 0 || s.EffectiveTimeout() > day || s.EffectiveTimeout() <= s.lasts() {
 		v.Add(at+".timeout", "the drill's `timeout` must be longer than its `duration`, and at most 24h. Neither value can be negative")
 	}
-	if max(len(s.Windows), len(s.Blocked)) > maxWindows {
+	if max(len(s.Windows), len(s.BlackoutWindows)) > maxWindows {
 		v.Add(at, "drill %q has more than %d windows or blackout windows", s.Name, maxWindows)
 	}
 	s.eachWindow(at, func(at, text string) {
@@ -75,14 +75,14 @@ func (s *Spec) eachWindow(at string, f func(at, text string)) {
 	for i, text := range s.Windows {
 		f(fmt.Sprintf("%s.windows[%d]", at, i), text)
 	}
-	for i, text := range s.Blocked {
+	for i, text := range s.BlackoutWindows {
 		f(fmt.Sprintf("%s.blackout_windows[%d]", at, i), text)
 	}
 }
 
 func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config) {
 	set := map[string]bool{
-		"cluster": s.Cluster != "", "plan": s.Plan != "", "to": s.To != "", "host": s.Host != "", "witness": s.Witness != "", "duration": s.For != 0,
+		"cluster": s.Cluster != "", "plan": s.Plan != "", "to": s.To != "", "host": s.Host != "", "witness": s.Witness != "", "duration": s.Duration != 0,
 	}
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] && !slices.Contains(k.settings, key) {
@@ -103,27 +103,27 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	declared("cluster", s.Cluster, spec != nil)
 	declared("plan", s.Plan, d.Plan(s.Plan) != nil)
 	declared("host", s.Host, cfg.Host(s.Host) != nil)
-	lacks(s.Kind != WitnessLoss && s.Kind != Alert && set["cluster"] == set["plan"], textutil.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
+	lacks(s.Kind != KindWitnessLoss && s.Kind != KindAlert && set["cluster"] == set["plan"], textutil.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
 	for _, name := range s.Clusters(d) {
 		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
 			v.Add(at+".to", "target %q must be a member of cluster %q, or a site with such a member", s.To, name)
 		}
 	}
 	switch s.Kind {
-	case Switchover:
+	case KindSwitchover:
 		if p := d.Plan(s.Plan); p != nil {
 			lacks(slices.ContainsFunc(p.Steps, func(step recovery.StepSpec) bool {
 				return step.Kind == recovery.StepFailover && step.RunsInMode(recovery.ModeDrill)
 			}), "a plan that does not power off a primary. Add `when: [failover]` to the plan's failover steps")
 		}
-	case FenceTest:
+	case KindFenceTest:
 		lacks(spec != nil && (len(spec.Members) < 2 || s.Host != "" && spec.MemberOn(s.Host) == nil), "a cluster with at least two members. If `host` is set, it must be the host of one of these members")
-	case WitnessLoss:
+	case KindWitnessLoss:
 		lacks(s.lasts() < minAway || s.lasts() > time.Hour, fmt.Sprintf("a `duration` between %s and 1h", minAway))
 		lacks(s.Witness != "" && !textutil.GoodName(s.Witness), "a valid witness name")
-	case Restore:
+	case KindRestore:
 		lacks(s.Host == "", "a host whose agent restores the backup to its scratch directory")
-	case Alert:
+	case KindAlert:
 		lacks(!cfg.HasReceivers(), "at least one alert receiver. See docs/guides/alerts.md")
 	}
 }

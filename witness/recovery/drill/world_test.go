@@ -108,7 +108,7 @@ func (w *world) leaderless(d time.Duration) {
 func (w *world) turn(d time.Duration) {
 	w.now, w.led = w.now.Add(d), w.led.Add(d)
 	_, v := w.view()
-	for _, cmd := range append(v.Due(), v.View.DueCommands()...) {
+	for _, cmd := range append(v.DueCommands(), v.View.DueCommands()...) {
 		if _ = w.do(memlog.Decoded(w.t, cmd)); w.led.Sub(0)%7 == 0 {
 			_ = w.do(cmd) // as a leader does that has not heard of the first
 		}
@@ -141,7 +141,7 @@ func (w *world) work(e *recovery.Execution) {
 		switch end := (recovery.EndStep{Execution: e.ID, Step: s.ID, Agent: s.Agent, Outcome: recovery.Outcome{OK: true, Text: "so it is"}}); {
 		case s.State != recovery.Running:
 		case s.ID == drill.StepLeave:
-			w.away = w.now.Add(w.s.Drills.Running.For + 5*time.Second)
+			w.away = w.now.Add(w.s.Drills.Running.Duration + 5*time.Second)
 		case s.ID == recovery.AlertAckStepID && !w.deaf && w.led.Add(w.s.Leaderless).Sub(s.Started) >= 5*time.Minute:
 			c := alert.NewCondition(alert.AlertDrill, fmt.Sprint(e.ID), "test")
 			_ = w.do(alert.Revision{NotificationType: alert.NotificationRaised, Receivers: []string{"pager", "broken"}, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Critical, Conditions: []alert.Condition{c}}})
@@ -203,7 +203,7 @@ var anna = entry.Attribution{By: "anna", Reason: "practice"}
 // begin starts a drill by hand.
 func (w *world) begin(name string) *entry.Error {
 	_, v := w.view()
-	cmd, err := v.Compose(name, anna)
+	cmd, err := v.BuildStart(name, anna)
 	if err != nil {
 		return err
 	}
@@ -226,8 +226,8 @@ func (w *world) ends(verdict string, why ...string) *drill.Result {
 	id := cmp.Or(w.s.Drills.Running, &drill.Run{}).Execution
 	w.play(func() bool { return w.s.Drills.Running == nil })
 	r := w.s.Drills.Result(id)
-	must.Equal(w.t, r.Verdict, verdict, r.Why)
-	must.Contain(w.t, r.Why.String(), why...)
+	must.Equal(w.t, r.Outcome, verdict, r.Reason)
+	must.Contain(w.t, r.Reason.String(), why...)
 	must.Equal(w.t, w.s.Host("n").Fenced || w.s.Host("s").Fenced, false, "a host is off")
 	w.s = memlog.Reloaded(w.t, w.s)
 	return r

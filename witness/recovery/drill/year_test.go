@@ -50,9 +50,9 @@ func allowed(name string, at time.Time) bool {
 
 func fits(spec *drill.Spec, from time.Time, more time.Duration) bool {
 	if spec.Name == "move" || spec.Name == "spare" { // to put things back
-		more += spec.Limit()
+		more += spec.EffectiveTimeout()
 	}
-	for d := time.Duration(0); d < spec.Limit()+more; d += time.Minute {
+	for d := time.Duration(0); d < spec.EffectiveTimeout()+more; d += time.Minute {
 		if !allowed(spec.Name, from.Add(d)) {
 			return false
 		}
@@ -73,7 +73,7 @@ type judge struct {
 
 // expect wants the next word within a day of the first free time after the next is due.
 func (j *judge) expect(spec *drill.Spec, from time.Time) {
-	for from = from.Add(spec.Period() + spec.Notice()); !fits(spec, from, 2*time.Minute); {
+	for from = from.Add(spec.IntervalDuration() + spec.AnnounceLeadTime()); !fits(spec, from, 2*time.Minute); {
 		from = from.Add(10 * time.Minute)
 	}
 	j.word[spec.Name] = from.Add(26*time.Hour - j.skew)
@@ -83,17 +83,17 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 	if open := j.s.OpenExecutions(); len(open) > 1 {
 		j.t.Fatal(j.now, "two at once:", open[0].Drill, open[1].Drill)
 	}
-	if begin, ok := cmd.(drill.Begin); ok {
+	if begin, ok := cmd.(drill.Start); ok {
 		spec := j.s.Config.Drill(begin.Start.Execution.Drill)
 		warned := j.warned[spec.Name]
-		if delete(j.warned, spec.Name); !fits(spec, j.wall(), 0) || j.down != "" || spec.Notice() > 0 && (warned.IsZero() || j.now.Sub(warned) < spec.Notice()) {
+		if delete(j.warned, spec.Name); !fits(spec, j.wall(), 0) || j.down != "" || spec.AnnounceLeadTime() > 0 && (warned.IsZero() || j.now.Sub(warned) < spec.AnnounceLeadTime()) {
 			j.t.Fatalf("%s begins at %s, with %q down, announced at %s", spec.Name, j.wall().In(dublin), j.down, warned)
 		}
 	}
-	if _, ok := cmd.(drill.Begin); ok {
+	if _, ok := cmd.(drill.Start); ok {
 		j.failovers = j.count["failover"]
 	}
-	if _, ok := cmd.(drill.Close); ok && j.failovers == j.count["failover"] && (j.s.Host("n").Fenced || j.s.Host("s").Fenced) {
+	if _, ok := cmd.(drill.Finish); ok && j.failovers == j.count["failover"] && (j.s.Host("n").Fenced || j.s.Host("s").Fenced) {
 		j.t.Fatal(j.now, "a drill leaves a host off:", events)
 	}
 	for _, ev := range events {
@@ -111,7 +111,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 			j.warned[spec.Name] = j.now
 		case "planned", "blocked":
 		case drill.Skipped:
-			j.skipped[spec.Name] = time.UnixMilli(j.s.Drills.Result(ev.Index).Planned).Add(-j.skew)
+			j.skipped[spec.Name] = time.UnixMilli(j.s.Drills.Result(ev.Index).ScheduledAt).Add(-j.skew)
 			fallthrough
 		default:
 			must.Equal(j.t, ev.Severity == entry.SeverityAlert, what != drill.Passed && what != drill.Skipped, ev.Text())
@@ -153,7 +153,7 @@ func TestAYear(t *testing.T) {
 			for name, by := range j.word {
 				if w.now.After(by) && w.s.Drills.Running == nil {
 					if w.turn(time.Second); w.now.After(j.word[name]) && w.s.Drills.Running == nil {
-						t.Fatalf("%s: no word of %s, which was wanted by %s: %+v", w.now, name, by, w.s.Drills.Date(name))
+						t.Fatalf("%s: no word of %s, which was wanted by %s: %+v", w.now, name, by, w.s.Drills.NextOccurrence(name))
 					}
 				}
 			}

@@ -124,7 +124,7 @@ func (s *Signed) HTML() ([]byte, error) {
 }
 
 func (p *page) year(r *Report) {
-	verdicts := drill.TrendOf(r.Results).Verdicts
+	verdicts := drill.TrendOf(r.Results).Outcomes
 	good := len(r.NotTested) == 0 && verdicts[drill.NotMeasured]+verdicts[drill.Failed]+verdicts[drill.Missed]+verdicts[drill.Refused] == 0
 	detail := "Not fully tested this year: " + textutil.Count(len(r.NotTested), "component") + "."
 	p.add(block{Verdict: &verdict{Passed: good, Result: Counts(verdicts), Detail: detail}})
@@ -141,7 +141,7 @@ func (p *page) year(r *Report) {
 	rows = nil
 	for _, d := range r.Drills {
 		t := d.Trend
-		rows = append(rows, []string{d.Drill, d.Kind, Counts(t.Verdicts), t.Line, textutil.Either(t.Count == 0, "", figure(&t))})
+		rows = append(rows, []string{d.Drill, d.Kind, Counts(t.Outcomes), t.Sparkline, textutil.Either(t.Count == 0, "", figure(&t))})
 	}
 	p.table("Drill|Kind|Results|Last 24 runs|Timing", rows, "No drills are configured.")
 	p.note("Each symbol is one run. A bar means that the run passed, and a taller bar means a longer time. " +
@@ -164,7 +164,7 @@ func Counts(verdicts map[string]int) string {
 }
 
 func figure(t *drill.Trend) string {
-	return fmt.Sprintf("%s: median %s, worst %s (%s)", t.Figure, took(t.Median), took(t.Worst), textutil.Count(t.Count, "run"))
+	return fmt.Sprintf("%s: median %s, worst %s (%s)", t.Metric, took(t.Median), took(t.Worst), textutil.Count(t.Count, "run"))
 }
 
 func lost(r *drill.Result) string {
@@ -177,14 +177,14 @@ func (p *page) results(all []*drill.Result, none string) {
 		var said []string
 		for _, text := range []string{
 			textutil.Either(r.Measured, "recovery time "+took(r.RecoveryTime)+", "+lost(r), ""),
-			textutil.Either(r.Held() && r.AutomaticTime > 0, "automated time "+took(r.AutomaticTime), ""), textutil.Either(r.ManualTime > 0, "manual time "+took(r.ManualTime), ""),
-			r.Subject, textutil.Either(r.Again > 0, fmt.Sprintf("earlier runs in this month with the same result: %d", r.Again), ""), r.Why.String(),
+			textutil.Either(r.HasRun() && r.AutomaticTime > 0, "automated time "+took(r.AutomaticTime), ""), textutil.Either(r.ManualTime > 0, "manual time "+took(r.ManualTime), ""),
+			r.Subject, textutil.Either(r.Repeats > 0, fmt.Sprintf("earlier runs in this month with the same result: %d", r.Repeats), ""), r.Reason.String(),
 		} {
 			if text != "" {
 				said = append(said, text)
 			}
 		}
-		rows = append(rows, []string{fmt.Sprint(r.ID), when(r.Wall)[:16], textutil.OrName(r.Drill, r.Kind), r.Verdict, strings.Join(said, "; ")})
+		rows = append(rows, []string{fmt.Sprint(r.ID), when(r.Wall)[:16], textutil.OrName(r.Drill, r.Kind), r.Outcome, strings.Join(said, "; ")})
 	}
 	p.table("ID|Time|Name|Result|Details", rows, none)
 }
@@ -213,7 +213,7 @@ func (p *page) followUp(r *Report) {
 	var rows [][]string
 	for _, n := range r.Notes {
 		if slices.Contains([]string{drill.NoteObservation, drill.NoteAction, drill.NoteDone, drill.NoteAccepted}, n.Kind) {
-			rows = append(rows, []string{n.Kind + textutil.Either(r.Year == 0, "", fmt.Sprint(" for report ", n.Of)), n.Text.String(), n.Owner, n.Due, n.Who.String() + ", " + when(n.Wall)[:16]})
+			rows = append(rows, []string{n.Kind + textutil.Either(r.Year == 0, "", fmt.Sprint(" for report ", n.ReportID)), n.Text.String(), n.Owner, n.Due, n.Who.String() + ", " + when(n.Wall)[:16]})
 		}
 	}
 	p.table("Kind|Note|Owner|Due|Author", rows, "No follow-up notes have been recorded.")

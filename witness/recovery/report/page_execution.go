@@ -28,21 +28,21 @@ func (p *page) execution(r *Report) {
 	} else {
 		summary += " RTO and RPO were not measured."
 	}
-	if res.Why != message.None {
-		summary = res.Why.String() + ". " + summary
+	if res.Reason != message.None {
+		summary = res.Reason.String() + ". " + summary
 	}
-	result := strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " "))
-	p.add(block{Verdict: &verdict{Passed: res.Verdict == drill.Passed, Result: result, Detail: summary}})
+	result := strings.ToUpper(strings.ReplaceAll(res.Outcome, "-", " "))
+	p.add(block{Verdict: &verdict{Passed: res.Outcome == drill.Passed, Result: result, Detail: summary}})
 	nature := map[string]string{recovery.ModeDrill: "drill on the real systems", recovery.ModePlanned: "real, planned operation", recovery.ModeFailover: "real failover, requested by an operator"}[e.Mode]
 	gap := "no"
-	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Verdict != drill.Passed && o.Verdict != drill.Failed })
-	if n := len(judged); n > 0 && res.Verdict == drill.Failed && judged[n-1].Verdict == drill.Failed {
-		gap = fmt.Sprintf("yes, report %d also failed: %s", judged[n-1].ID, judged[n-1].Why)
+	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Outcome != drill.Passed && o.Outcome != drill.Failed })
+	if n := len(judged); n > 0 && res.Outcome == drill.Failed && judged[n-1].Outcome == drill.Failed {
+		gap = fmt.Sprintf("yes, report %d also failed: %s", judged[n-1].ID, judged[n-1].Reason)
 	}
 	p.facts(
 		"Kind", strings.TrimSpace(res.Kind+textutil.Either(res.Subject == "", "", " ("+res.Subject+")")),
-		"Real or simulated", textutil.Either(res.Kind == drill.DryRun, "simulated (nothing was changed)", cmp.Or(nature, "real, follow-up steps after a failover or switchover that no plan had started")),
-		"Scheduled", textutil.Either(res.Planned == 0, "not scheduled", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", with a timeout of "+took(e.Deadline.Sub(e.Started))),
+		"Real or simulated", textutil.Either(res.Kind == drill.KindDryRun, "simulated (nothing was changed)", cmp.Or(nature, "real, follow-up steps after a failover or switchover that no plan had started")),
+		"Scheduled", textutil.Either(res.ScheduledAt == 0, "not scheduled", when(res.ScheduledAt))+textutil.Either(e.Deadline == 0, "", ", with a timeout of "+took(e.Deadline.Sub(e.Started))),
 		"Ran from", when(e.Wall)+" to "+when(e.Wall+e.Ended.Sub(e.Started).Milliseconds()),
 		"Reason", e.Who.Reason+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"),
 		"Scenario", notes(r, drill.NoteScenario), "Assumptions", notes(r, drill.NoteAssumption), "Third parties", notes(r, drill.NoteThirdParty),
@@ -57,7 +57,7 @@ func (p *page) execution(r *Report) {
 	p.findings(e)
 	p.heading("Previous results")
 	if r.Trend != nil && r.Trend.Count > 0 {
-		p.paragraph("%s %s", r.Trend.Line, figure(r.Trend))
+		p.paragraph("%s %s", r.Trend.Sparkline, figure(r.Trend))
 	}
 	p.results(r.Earlier, "No previous results are stored.")
 	p.followUp(r)
@@ -67,7 +67,7 @@ func notes(r *Report, kind string) string {
 	var out []string
 	for _, n := range r.Notes {
 		if n.Kind == kind {
-			out = append(out, n.Text.String()+textutil.Either(n.Fixed, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
+			out = append(out, n.Text.String()+textutil.Either(n.Preconfigured, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
 		}
 	}
 	return textutil.OrName(strings.Join(out, "; "), "none recorded")
@@ -89,7 +89,7 @@ func rtoOf(aim *recovery.ClusterTarget) *time.Duration {
 
 func (p *page) aims(r *Report) {
 	p.heading("Objectives (set before the start)")
-	p.facts("Pass criteria", r.Aim, "Additional objectives (assessed manually)", notes(r, drill.NoteAim), "Policy", fmt.Sprint("configuration version ", r.Execution.ConfigVersion))
+	p.facts("Pass criteria", r.Aim, "Additional objectives (assessed manually)", notes(r, drill.NoteObjective), "Policy", fmt.Sprint("configuration version ", r.Execution.ConfigVersion))
 	var rows [][]string
 	for _, a := range r.Execution.Targets {
 		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + textutil.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})

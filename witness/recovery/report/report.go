@@ -119,7 +119,7 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		r.Results = InYear(s.Drills.Results(""), w.Year)
 		r.Drills, r.NotTested = Summaries(s, r.Results), NotTested(s, r.Results)
 		for _, result := range r.Results {
-			r.Notes = append(r.Notes, slices.DeleteFunc(s.Drills.Notes(result.ID), func(n drill.Note) bool { return n.Fixed })...)
+			r.Notes = append(r.Notes, slices.DeleteFunc(s.Drills.Notes(result.ID), func(n drill.Note) bool { return n.Preconfigured })...)
 		}
 		return r, nil
 	}
@@ -131,7 +131,7 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. Run `witnessctl execution show %[1]d` to see its progress", e.ID)
 	}
 	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Drills.Notes(e.ID), map[string][]string{}
-	r.Aim = textutil.OrName(drill.KindOf(r.Result.Kind).Aim, "every step succeeds, and every cluster meets its RTO and RPO")
+	r.Aim = textutil.OrName(drill.KindOf(r.Result.Kind).Objective, "every step succeeds, and every cluster meets its RTO and RPO")
 	for _, name := range e.Clusters() {
 		if spec := s.Config.Cluster(name); spec != nil {
 			for _, m := range spec.Members {
@@ -161,7 +161,7 @@ func resultOf(s *witness.State, e *recovery.Execution) *drill.Result {
 	if spec := s.Config.Drill(e.Drill); spec != nil { // a dry run that a later one stands for
 		r.Kind = spec.Kind
 	}
-	r.Verdict, r.Why = drill.Judge(e)
+	r.Outcome, r.Reason = drill.Evaluate(e)
 	r.Metrics, _ = e.Metrics()
 	return r
 }
@@ -192,7 +192,7 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 	for _, r := range results {
 		for _, cluster := range append([]string{""}, r.Clusters...) {
 			key := [2]string{cluster, r.Kind}
-			held[key], passed[key] = held[key] || r.Held(), passed[key] || r.Verdict == drill.Passed
+			held[key], passed[key] = held[key] || r.HasRun(), passed[key] || r.Outcome == drill.Passed
 		}
 	}
 	look := func(what, cluster string, kinds ...string) {
@@ -207,10 +207,10 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 		}
 	}
 	for name, c := range s.Clusters() {
-		look("cluster "+name, name, textutil.Either(c.Traits().SinglePrimary, []string{drill.Switchover, drill.FenceTest, drill.Restore}, []string{drill.Switchover, drill.Restore})...)
+		look("cluster "+name, name, textutil.Either(c.Traits().SinglePrimary, []string{drill.KindSwitchover, drill.KindFenceTest, drill.KindRestore}, []string{drill.KindSwitchover, drill.KindRestore})...)
 	}
-	look("witness cluster", "", drill.WitnessLoss)
-	look("on-call alerting", "", drill.Alert)
+	look("witness cluster", "", drill.KindWitnessLoss)
+	look("on-call alerting", "", drill.KindAlert)
 	return out
 }
 

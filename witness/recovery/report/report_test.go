@@ -72,7 +72,7 @@ func newRig(t *testing.T) *rig {
 	r.Must(t, recovery.EndStep{Execution: r.id, Step: hostile, Outcome: recovery.Outcome{
 		OK: true, Text: hostile, Findings: []health.Finding{{Rule: hostile, Text: hostile}}, Tables: []recovery.TableStats{{Name: hostile, Rows: 3}},
 		Measurement: &recovery.Measurement{Method: hostile, RecoveryTime: 1500 * time.Millisecond, Phases: []recovery.Phase{{Name: hostile}}, Loss: &recovery.Loss{Transactions: 2}},
-	}}, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAction, Text: message.Text(hostile), Owner: hostile, Due: "2027-04-01", Who: who}})
+	}}, drill.AddNote{Note: drill.Note{ReportID: r.id, Kind: drill.NoteAction, Text: message.Text(hostile), Owner: hostile, Due: "2027-04-01", Who: who}})
 	return r
 }
 
@@ -139,7 +139,7 @@ func TestWitnessesSignOnlyTheirOwn(t *testing.T) {
 	must.Equal(t, len(signed.Signatures), 2)
 
 	other := newRig(t)
-	other.Must(t, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAccepted, Text: message.Text("fine"), Who: entry.Attribution{By: "eve"}}})
+	other.Must(t, drill.AddNote{Note: drill.Note{ReportID: r.id, Kind: drill.NoteAccepted, Text: message.Text("fine"), Who: entry.Attribution{By: "eve"}}})
 	r.notaries[1].Node = other.Witness("w2")
 	_, err := r.notaries[0].Issue(t.Context(), report.Wish{Execution: r.id})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
@@ -149,11 +149,11 @@ func TestWitnessesSignOnlyTheirOwn(t *testing.T) {
 func TestNotTested(t *testing.T) {
 	demo := []string{"demo"}
 	must.Equal(t, strings.Join(report.NotTested(newRig(t).State(), []*drill.Result{
-		{Kind: drill.Switchover, Clusters: demo, Verdict: drill.Aborted},
-		{Kind: drill.FenceTest, Clusters: demo, Verdict: drill.Passed},
-		{Kind: drill.Restore, Clusters: []string{"other"}, Verdict: drill.Passed},
-		{Kind: drill.WitnessLoss, Verdict: drill.Missed},
-		{Kind: drill.Alert, Clusters: demo, Verdict: drill.Passed},
+		{Kind: drill.KindSwitchover, Clusters: demo, Outcome: drill.Aborted},
+		{Kind: drill.KindFenceTest, Clusters: demo, Outcome: drill.Passed},
+		{Kind: drill.KindRestore, Clusters: []string{"other"}, Outcome: drill.Passed},
+		{Kind: drill.KindWitnessLoss, Outcome: drill.Missed},
+		{Kind: drill.KindAlert, Clusters: demo, Outcome: drill.Passed},
 	}), "; "), "cluster demo: switchover (ran, but never passed), restore; witness cluster: witness-loss")
 }
 

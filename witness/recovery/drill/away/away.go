@@ -95,7 +95,7 @@ func (l *Leaver) Run(ctx context.Context) error {
 func (l *Leaver) turn() (*drill.Run, string) {
 	s := l.Node.State()
 	run := s.Drills.Running
-	if run == nil || run.Kind != drill.WitnessLoss || run.Subject != l.Node.Name() || s.Execution(run.Execution) == nil || l.Aborts.Aborted(run.Execution) {
+	if run == nil || run.Kind != drill.KindWitnessLoss || run.Subject != l.Node.Name() || s.Execution(run.Execution) == nil || l.Aborts.Aborted(run.Execution) {
 		return nil, ""
 	}
 	for _, step := range s.Execution(run.Execution).Steps {
@@ -122,9 +122,9 @@ func (l *Leaver) giveUp(run *drill.Run, why string) {
 func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
 	voters := l.Node.View().Voters
 	others := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return name == l.Node.Name() })
-	ctx, cancel := context.WithTimeout(ctx, run.For+grace)
+	ctx, cancel := context.WithTimeout(ctx, run.Duration+grace)
 	defer cancel()
-	l.Log.Warn("this witness is going offline for a drill", "drill", run.Drill, "for", run.For)
+	l.Log.Warn("this witness is going offline for a drill", "drill", run.Drill, "for", run.Duration)
 	defer l.Away(Method)()
 	why, led, few := "", time.Now(), 0
 	for why == "" {
