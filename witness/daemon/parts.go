@@ -60,7 +60,7 @@ type parts struct {
 	checker  *fence.Checker
 	zoneKeys *dnssec.Keys
 	zones    *view.Source
-	leaver   *away.Leaver
+	leaver   *away.OutageSimulator
 	notary   *report.Notary
 	plans    *runner.Runner
 	checks   *check.Checker
@@ -170,9 +170,9 @@ func (p *parts) openPlans() error {
 	for _, secondary := range p.cfg.DNS.Transfer.Notify {
 		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
 	}
-	p.leaver = &away.Leaver{Node: p.node, Away: p.node.SimulateOutage, Aborts: p.plans, Log: p.log}
+	p.leaver = &away.OutageSimulator{Node: p.node, Isolate: p.node.SimulateOutage, Aborts: p.plans, Log: p.log}
 	p.notary = &report.Notary{Node: p.node, Version: p.cfg.version, Sign: p.trail.Signer.Sign}
-	p.node.Handle(away.Method, p.leaver.Answer)
+	p.node.Handle(away.RPCMethod, p.leaver.HandleRPC)
 	p.node.Handle(report.Method, p.notary.Answer)
 	return nil
 }

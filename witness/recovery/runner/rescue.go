@@ -37,8 +37,8 @@ func (r *Runner) QueueAbort(cmd recovery.Abort, who entry.Attribution) {
 	}
 }
 
-// Aborted says whether an abort of an execution waits here for a leader.
-func (r *Runner) Aborted(execution uint64) bool {
+// HasQueuedAbort says whether an abort of an execution waits here for a leader.
+func (r *Runner) HasQueuedAbort(execution uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, has := r.aborts[execution]
@@ -80,7 +80,7 @@ func (r *Runner) rescue(ctx context.Context, v witness.View) {
 	for _, e := range v.State.OpenExecutions() {
 		for _, s := range e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin) {
 			at := step{e.ID, s.ID}
-			if r.rescued[at] || v.NoQuorumFor < leaderless && !r.Aborted(e.ID) {
+			if r.rescued[at] || v.NoQuorumFor < leaderless && !r.HasQueuedAbort(e.ID) {
 				continue
 			}
 			if r.rescued == nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-// Method is the one call that a witness makes while it is away: is that still wanted?
-const Method = "drill.wanted"
+// RPCMethod is the one call that a witness makes while it is away: is that still wanted?
+const RPCMethod = "drill.wanted"
 
 // The answers.
 const (
@@ -36,27 +36,27 @@ const (
 	patience, grace = 6 * time.Second, 5 * time.Second
 )
 
-// Leaver is that part of one witness.
-type Leaver struct {
+// OutageSimulator is that part of one witness.
+type OutageSimulator struct {
 	Node witness.Node
-	// Away cuts the witness off from its peers but for the calls of one method, until back is called.
-	Away   func(but string) (back func())
-	Aborts Aborts
-	Log    *slog.Logger
+	// Isolate cuts the witness off from its peers but for the calls of one method, until back is called.
+	Isolate func(but string) (back func())
+	Aborts  AbortQueue
+	Log     *slog.Logger
 }
 
-// Aborts are those that were given at this witness, and that the log does not have yet.
-type Aborts interface {
+// AbortQueue are those that were given at this witness, and that the log does not have yet.
+type AbortQueue interface {
 	QueueAbort(recovery.Abort, entry.Attribution)
-	Aborted(execution uint64) bool
+	HasQueuedAbort(execution uint64) bool
 }
 
-// Answer answers [Method].
-func (l *Leaver) Answer(_ context.Context, _ string, req []byte) ([]byte, error) {
+// HandleRPC answers [Method].
+func (l *OutageSimulator) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, error) {
 	id, _ := strconv.ParseUint(string(req), 10, 64) // 0 is no execution
 	v := l.Node.View()
 	switch e := v.State.State.Execution(id); {
-	case l.Aborts.Aborted(id), v.State.Index >= id && (e == nil || e.State != recovery.Running):
+	case l.Aborts.HasQueuedAbort(id), v.State.Index >= id && (e == nil || e.State != recovery.Running):
 		return []byte(unwanted), nil
 	case v.NoQuorumFor > 0:
 		return []byte(leaderless), nil
@@ -65,7 +65,7 @@ func (l *Leaver) Answer(_ context.Context, _ string, req []byte) ([]byte, error)
 }
 
 // Run leaves whenever a drill says so, until ctx ends.
-func (l *Leaver) Run(ctx context.Context) error {
+func (l *OutageSimulator) Run(ctx context.Context) error {
 	var done uint64
 	for ctx.Err() == nil {
 		changed := l.Node.Changed()
@@ -92,10 +92,10 @@ func (l *Leaver) Run(ctx context.Context) error {
 }
 
 // turn returns the drill that wants this witness away, and its step; or nil.
-func (l *Leaver) turn() (*drill.Run, string) {
+func (l *OutageSimulator) turn() (*drill.Run, string) {
 	s := l.Node.State()
 	run := s.Drills.Running
-	if run == nil || run.Kind != drill.KindWitnessLoss || run.Subject != l.Node.Name() || s.Execution(run.Execution) == nil || l.Aborts.Aborted(run.Execution) {
+	if run == nil || run.Kind != drill.KindWitnessLoss || run.Subject != l.Node.Name() || s.Execution(run.Execution) == nil || l.Aborts.HasQueuedAbort(run.Execution) {
 		return nil, ""
 	}
 	for _, step := range s.Execution(run.Execution).Steps {
@@ -107,25 +107,25 @@ func (l *Leaver) turn() (*drill.Run, string) {
 }
 
 // current says that the state is no old one that is being read from the log.
-func (l *Leaver) current(ctx context.Context) bool {
+func (l *OutageSimulator) current(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	return l.Node.Barrier(ctx) == nil
 }
 
 // giveUp ends the drill, as soon as there is a leader to hear of it.
-func (l *Leaver) giveUp(run *drill.Run, why string) {
+func (l *OutageSimulator) giveUp(run *drill.Run, why string) {
 	who := entry.Attribution{By: "witness " + l.Node.Name(), Reason: "the witness came back online early, because " + why}
 	l.Aborts.QueueAbort(recovery.Abort{Execution: run.Execution, By: who.By, Reason: who.Reason}, who)
 }
 
-func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
+func (l *OutageSimulator) leave(ctx context.Context, run *drill.Run) {
 	voters := l.Node.View().Voters
 	others := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return name == l.Node.Name() })
 	ctx, cancel := context.WithTimeout(ctx, run.Duration+grace)
 	defer cancel()
 	l.Log.Warn("this witness is going offline for a drill", "drill", run.Drill, "for", run.Duration)
-	defer l.Away(Method)()
+	defer l.Isolate(RPCMethod)()
 	why, led, few := "", time.Now(), 0
 	for why == "" {
 		retry.Sleep(ctx, every)
@@ -139,7 +139,7 @@ func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
 		switch {
 		case ctx.Err() != nil:
 			why = "the drill's duration has elapsed"
-		case l.Aborts.Aborted(run.Execution) || slices.Contains(answers, unwanted):
+		case l.Aborts.HasQueuedAbort(run.Execution) || slices.Contains(answers, unwanted):
 			why = "the drill ended early"
 		case few >= 2:
 			why = "too few other witnesses responded"
@@ -153,7 +153,7 @@ func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
 }
 
 // ask returns the answers of those that give one.
-func (l *Leaver) ask(ctx context.Context, others []string, execution uint64) (answers []string) {
+func (l *OutageSimulator) ask(ctx context.Context, others []string, execution uint64) (answers []string) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	all := make(chan []byte)
@@ -161,7 +161,7 @@ func (l *Leaver) ask(ctx context.Context, others []string, execution uint64) (an
 		panics.Go(func() {
 			var answer []byte
 			defer func() { all <- answer }()
-			answer, _ = l.Node.Call(ctx, name, Method, strconv.AppendUint(nil, execution, 10)) // none, if there is an error
+			answer, _ = l.Node.Call(ctx, name, RPCMethod, strconv.AppendUint(nil, execution, 10)) // none, if there is an error
 		})
 	}
 	for range others {
