@@ -121,7 +121,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 	g.driver = must.Get(g.driverWith(settings))(t)
 	must.Run(t, func(ctx context.Context) error { g.driver.Run(ctx); return nil })
 	lab.WaitFor(t, lab.Bound, "all standbys in step", func() bool {
-		all := g.driver.Standbys()
+		all := g.driver.StandbyLags()
 		for _, s := range all {
 			if !s.Measured || s.IneligibleReason != "" {
 				return false

@@ -210,9 +210,9 @@ func (d *Driver) IsReadOnly(member string) bool {
 	return s != nil && s.Member == member && s.ReadOnly
 }
 
-// Standbys returns the lag of each member other than the primary. It never blocks. It returns nil
+// StandbyLags returns the lag of each member other than the primary. It never blocks. It returns nil
 // unless the members were queried recently, in this epoch, and this witness has seen the primary.
-func (d *Driver) Standbys() (out []recovery.StandbyLag) {
+func (d *Driver) StandbyLags() (out []recovery.StandbyLag) {
 	v := d.recentSurvey()
 	if v == nil || v.primary == nil {
 		return nil

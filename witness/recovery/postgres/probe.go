@@ -39,8 +39,8 @@ func (d *Driver) WriteAndRead(ctx context.Context, row string) (through string, 
 	return through, err
 }
 
-// Unprepared says whether an error is the server's word that the role, its password, the database, the table or a right is wrong.
-func Unprepared(err error) bool {
+// IsSetupError says whether an error is the server's word that the role, its password, the database, the table or a right is wrong.
+func IsSetupError(err error) bool {
 	e, ok := errors.AsType[*pgclient.Error](err)
 	return missing(err) || ok && slices.Contains([]string{"28000", "28P01", "3D000"}, e.Code)
 }

@@ -127,7 +127,7 @@ func (r *Runner) database(cluster string) *postgres.Driver {
 // Standbys implements the field of [recovery.View].
 func (r *Runner) Standbys(cluster string) []recovery.StandbyLag {
 	if db := r.database(cluster); db != nil {
-		return db.Standbys()
+		return db.StandbyLags()
 	}
 	return nil
 }
