@@ -61,7 +61,7 @@ type parts struct {
 	zoneKeys *dnssec.Keys
 	zones    *view.Source
 	leaver   *away.OutageSimulator
-	notary   *report.Notary
+	notary   *report.ReportSigner
 	plans    *runner.Runner
 	checks   *check.Checker
 	learner  *learner.Learner
@@ -171,9 +171,9 @@ func (p *parts) openPlans() error {
 		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
 	}
 	p.leaver = &away.OutageSimulator{Node: p.node, Isolate: p.node.SimulateOutage, Aborts: p.plans, Log: p.log}
-	p.notary = &report.Notary{Node: p.node, Version: p.cfg.version, Sign: p.trail.Signer.Sign}
+	p.notary = &report.ReportSigner{Node: p.node, Version: p.cfg.version, Sign: p.trail.Signer.Sign}
 	p.node.Handle(away.RPCMethod, p.leaver.HandleRPC)
-	p.node.Handle(report.Method, p.notary.Answer)
+	p.node.Handle(report.RPCMethod, p.notary.HandleRPC)
 	return nil
 }
 

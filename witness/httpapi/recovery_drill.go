@@ -77,7 +77,7 @@ func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistory
 		return out, errorf(entry.CodeNotFound, "there is no drill %q. List the drills with `witnessctl drill list`", in.Drill)
 	}
 	if in.Year != 0 {
-		results = report.InYear(results, in.Year)
+		results = report.ResultsInYear(results, in.Year)
 	}
 	out.Results = apiconv.Slice(results, apiconv.DrillResult)
 	for _, d := range report.Summaries(s, results) {
@@ -85,7 +85,7 @@ func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistory
 			out.Drills = append(out.Drills, api.DrillSummary{Drill: d.Drill, Kind: d.Kind, Trend: apiconv.DrillTrend(d.Trend)})
 		}
 	}
-	out.NotTested = list(report.NotTested(s, report.InYear(s.Drills.Results(""), out.Year)))
+	out.NotTested = list(report.NotTested(s, report.ResultsInYear(s.Drills.Results(""), out.Year)))
 	return out, nil
 }
 

@@ -53,14 +53,14 @@ func (in *noteInput) needs(*witness.State) access.Permission {
 }
 
 func (a *API) getReport(ctx context.Context, in *reportInput) (*file, error) {
-	return a.report(ctx, report.Wish{Execution: in.ID}, in.Format)
+	return a.report(ctx, report.Options{Execution: in.ID}, in.Format)
 }
 
 func (a *API) getYearReport(ctx context.Context, in *yearReportInput) (*file, error) {
-	return a.report(ctx, report.Wish{Year: in.Year}, in.Format)
+	return a.report(ctx, report.Options{Year: in.Year}, in.Format)
 }
 
-func (a *API) report(ctx context.Context, w report.Wish, format string) (*file, error) {
+func (a *API) report(ctx context.Context, w report.Options, format string) (*file, error) {
 	if _, err := a.read(ctx, true); err != nil {
 		return nil, err
 	}

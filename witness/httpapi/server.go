@@ -106,7 +106,7 @@ type Options struct {
 	// returns the id of the key and the signature in base64. Nil: nothing is signed.
 	Sign func(text func(key string) []byte) (key, sig string)
 	// SignedReport returns a report with the signatures of the witnesses; nil makes none.
-	SignedReport func(context.Context, report.Wish) (*report.Signed, error)
+	SignedReport func(context.Context, report.Options) (*report.Signed, error)
 	// FenceWarnings returns what this witness found about the fence devices of a
 	// host when it last looked; nil knows of nothing.
 	FenceWarnings func(host string) []string

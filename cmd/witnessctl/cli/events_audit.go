@@ -206,7 +206,7 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 			in = f
 		}
 		file := bufio.NewReader(in)
-		if start, _ := file.Peek(report.Sniff); report.Is(start) { // of a short file, what there is
+		if start, _ := file.Peek(report.SniffLen); report.LooksLikeReport(start) { // of a short file, what there is
 			return a.verifyReport(file, keys)
 		}
 		r, err := archive.Verify(file, keys)

@@ -147,7 +147,7 @@ func (a *app) drillHistory(c *cobra.Command) action {
 			t = &table{head: []string{"Drill", "Results", "Trend", "Metric", "Median", "Worst", "Count"}}
 			for _, d := range body.Drills {
 				trend := d.Trend
-				t.add(d.Drill, report.Counts(trend.Outcomes), dash(trend.Sparkline), trend.Metric, span(trend.Count > 0, trend.Median), span(trend.Count > 0, trend.Worst), fmt.Sprint(trend.Count))
+				t.add(d.Drill, report.FormatOutcomeCounts(trend.Outcomes), dash(trend.Sparkline), trend.Metric, span(trend.Count > 0, trend.Median), span(trend.Count > 0, trend.Worst), fmt.Sprint(trend.Count))
 			}
 			t.write(w)
 			for _, text := range body.NotTested {

@@ -91,37 +91,37 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	if err != nil {
 		return err
 	}
-	trusted := map[string]report.Key{}
+	trusted := map[string]report.TrustedKey{}
 	for _, k := range keys {
-		trusted[k.PublicKey] = report.Key{Witness: k.Witness, Until: k.UntilIndex}
+		trusted[k.PublicKey] = report.TrustedKey{Witness: k.Witness, RetiredIndex: k.UntilIndex}
 	}
 	p, err := report.Verify(file, trusted)
 	if err == nil {
 		err = a.print(p, func(w io.Writer) {
-			if p.Bad == "" {
-				fmt.Fprintf(w, "%s (witness cluster %s, as of event %d at %s)\n", p.Title, p.Witnesses, p.Head.Seq, when(time.UnixMilli(p.Head.Wall)))
+			if p.Error == "" {
+				fmt.Fprintf(w, "%s (witness cluster %s, as of event %d at %s)\n", p.Title, p.WitnessCluster, p.Head.Seq, when(time.UnixMilli(p.Head.Wall)))
 			}
-			for _, id := range p.Unknown {
+			for _, id := range p.UnknownKeys {
 				fmt.Fprintf(w, "The report is signed with key %s, which is not trusted or was already retired.\n", id)
 			}
-			if p.Proven() {
-				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n", strings.Join(p.Signed, ", "))
+			if p.IsValid() {
+				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n", strings.Join(p.SignedBy, ", "))
 			}
 		})
 	}
 	switch {
-	case err != nil || p.Proven():
+	case err != nil || p.IsValid():
 		return err
-	case p.Bad != "":
-		return &exitError{ExitRefused, errors.New(p.Bad)}
+	case p.Error != "":
+		return &exitError{ExitRefused, errors.New(p.Error)}
 	case keys == nil:
 		return &exitError{ExitUnconfirmed, errors.New("the report is consistent, but its origin is not verified. " +
 			"A forged report could contain its own keys. Give the trusted keys with --keys")}
-	case len(p.Unknown) > 0:
+	case len(p.UnknownKeys) > 0:
 		return &exitError{ExitUnconfirmed, errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
 			"This can happen after a witness was replaced. " +
 			"In that case, save the keys again with `witnessctl audit keys -o json`, or download the report again")}
 	}
 	return &exitError{ExitUnconfirmed, fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, "+
-		"but the report has only %d. No modification was found", len(p.Signed))}
+		"but the report has only %d. No modification was found", len(p.SignedBy))}
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Method is the call by which one witness asks another for its signature.
-const Method = "report.sign"
+// RPCMethod is the call by which one witness asks another for its signature.
+const RPCMethod = "report.sign"
 
-// Notary has reports signed, and signs for one witness.
-type Notary struct {
+// ReportSigner has reports signed, and signs for one witness.
+type ReportSigner struct {
 	Node    witness.Node
 	Version string
 	Sign    func(text func(key string) []byte) (key, sig string) // with the audit key
@@ -26,20 +26,20 @@ type Notary struct {
 
 // ask has no text in it: a witness signs nothing that it is handed.
 type ask struct {
-	Wish   Wish   `json:"wish"`
-	SHA256 string `json:"sha256"` // of what the one that asks has made
+	Options Options `json:"wish"`
+	SHA256  string  `json:"sha256"` // of what the one that asks has made
 }
 
-func (n *Notary) make(s *witness.State, w Wish) (report []byte, digest string, err error) {
-	r, err := Make(s, w)
+func (n *ReportSigner) make(s *witness.State, w Options) (report []byte, digest string, err error) {
+	r, err := Build(s, w)
 	if err == nil {
 		report, err = json.Marshal(r)
 	}
 	return report, hexDigest(report), err
 }
 
-// Answer answers [Method].
-func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, error) {
+// HandleRPC answers [Method].
+func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]byte, error) {
 	var a ask
 	if json.Unmarshal(req, &a) != nil {
 		return nil, entry.Errorf(entry.CodeInvalid, "another witness sent a malformed request to sign a report")
@@ -48,7 +48,7 @@ func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, erro
 		return nil, err
 	}
 	s := n.Node.State()
-	report, digest, err := n.make(s, a.Wish)
+	report, digest, err := n.make(s, a.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -56,19 +56,19 @@ func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, erro
 		return nil, entry.Errorf(entry.CodeConflict, "this witness cannot sign the report, because its own version of the report differs. "+
 			"The witnesses may run different Quorate versions")
 	}
-	for _, ev := range s.Events(a.Wish.Head + 1) { // the state is today's, so the head has to be
+	for _, ev := range s.Events(a.Options.Head + 1) { // the state is today's, so the head has to be
 		if ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-") || s.Now.Sub(ev.At) > time.Minute {
-			return nil, entry.Errorf(entry.CodeConflict, "cannot sign the report, because it is out of date. The audit log has newer entries than event %d. Try again", a.Wish.Head)
+			return nil, entry.Errorf(entry.CodeConflict, "cannot sign the report, because it is out of date. The audit log has newer entries than event %d. Try again", a.Options.Head)
 		}
 	}
 	g := Signature{Version: plain(n.Version)}
-	g.Key, g.Sig = n.Sign(func(string) []byte { return Text(g.Version, report) })
+	g.KeyID, g.Sig = n.Sign(func(string) []byte { return SignedMessage(g.Version, report) })
 	return json.Marshal(g)
 }
 
 // Issue returns a report that every reachable witness has signed. It needs two signatures, unless there
 // is only one witness. During an upgrade, only witnesses that produce the same HTML sign together.
-func (n *Notary) Issue(ctx context.Context, w Wish) (out *Signed, err error) {
+func (n *ReportSigner) Issue(ctx context.Context, w Options) (out *Signed, err error) {
 	for range 3 { // The state can change between two witnesses' reads.
 		if err := n.Node.Barrier(ctx); err != nil {
 			return nil, err
@@ -88,7 +88,7 @@ func (n *Notary) Issue(ctx context.Context, w Wish) (out *Signed, err error) {
 	return nil, entry.Errorf(entry.CodeNoQuorum, "cannot issue the report, because fewer than two witnesses signed it. Check `witnessctl status` and try again. Cause: %v", err)
 }
 
-func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []byte) ([]Signature, error) {
+func (n *ReportSigner) collect(ctx context.Context, v witness.View, a ask, report []byte) ([]Signature, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	req, _ := json.Marshal(a) // texts and numbers
@@ -98,9 +98,9 @@ func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []by
 	for i, name := range names {
 		wg.Go(func() {
 			var g Signature
-			raw, err := n.Node.Call(ctx, name, Method, req)
+			raw, err := n.Node.Call(ctx, name, RPCMethod, req)
 			if used := v.State.Signer(name).ActiveKey(); err == nil && used != nil && json.Unmarshal(raw, &g) == nil {
-				g.Witness, g.Public = name, used.PublicKey
+				g.Witness, g.PublicKey = name, used.PublicKey
 			}
 			if err == nil && !g.covers(report) {
 				err = errors.New("its signature does not match its published audit key")

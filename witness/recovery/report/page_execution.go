@@ -89,7 +89,7 @@ func rtoOf(aim *recovery.ClusterTarget) *time.Duration {
 
 func (p *page) aims(r *Report) {
 	p.heading("Objectives (set before the start)")
-	p.facts("Pass criteria", r.Aim, "Additional objectives (assessed manually)", notes(r, drill.NoteObjective), "Policy", fmt.Sprint("configuration version ", r.Execution.ConfigVersion))
+	p.facts("Pass criteria", r.Objective, "Additional objectives (assessed manually)", notes(r, drill.NoteObjective), "Policy", fmt.Sprint("configuration version ", r.Execution.ConfigVersion))
 	var rows [][]string
 	for _, a := range r.Execution.Targets {
 		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + textutil.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})

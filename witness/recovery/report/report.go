@@ -21,22 +21,22 @@ import (
 	"github.com/quorate/quorate/witness/topology"
 )
 
-// Format is the version of the JSON and of the signature block. The rest of the HTML can change freely.
-const Format = 1
+// FormatVersion is the version of the JSON and of the signature block. The rest of the HTML can change freely.
+const FormatVersion = 1
 
 // Report is what is signed. It has one of Execution and Year.
 type Report struct {
-	Format    int    `json:"quorate_report"`
-	Witnesses string `json:"witness_cluster"`
-	Level     int    `json:"feature_level"`
-	Head      Head   `json:"head"`
+	Format         int       `json:"quorate_report"`
+	WitnessCluster string    `json:"witness_cluster"`
+	FeatureLevel   int       `json:"feature_level"`
+	Head           AuditHead `json:"head"`
 
 	// HTMLHash is the hexadecimal SHA-256 of the HTML file up to its signature block.
 	HTMLHash string `json:"html_sha256"`
 
 	Result    *drill.Result       `json:"result,omitempty"` // of an execution that is no drill too
 	Execution *recovery.Execution `json:"execution,omitempty"`
-	Aim       string              `json:"objective,omitempty"` // that of its kind
+	Objective string              `json:"objective,omitempty"` // that of its kind
 	Sites     map[string][]string `json:"sites,omitempty"`     // by cluster, as declared when the report was made
 	Earlier   []*drill.Result     `json:"earlier,omitempty"`   // the last of the same drill, or of the same plan and mode
 	Trend     *drill.Trend        `json:"trend,omitempty"`     // of those
@@ -48,12 +48,12 @@ type Report struct {
 
 	Notes []drill.Note `json:"notes,omitempty"`
 
-	// Map is of the moment at which the report is made.
-	Map *topology.Map `json:"topology,omitempty"`
+	// Topology is of the moment at which the report is made.
+	Topology *topology.Map `json:"topology,omitempty"`
 }
 
-// Head is the newest event when the report was asked for. Its hash covers all before it, so a report cannot be dated back.
-type Head struct {
+// AuditHead is the newest event when the report was asked for. Its hash covers all before it, so a report cannot be dated back.
+type AuditHead struct {
 	Seq   uint64 `json:"seq"`
 	Index uint64 `json:"index"` // of the log; a key that was retired before it does not count
 	Hash  string `json:"hash"`
@@ -67,8 +67,8 @@ type Summary struct {
 	Trend drill.Trend `json:"trend"`
 }
 
-// Wish names a report: that of an execution, or of a year (UTC).
-type Wish struct {
+// Options names a report: that of an execution, or of a year (UTC).
+type Options struct {
 	Execution uint64 `json:"execution,omitempty"`
 	Year      int    `json:"year,omitempty"`
 	Head      uint64 `json:"head"` // see Head
@@ -76,8 +76,8 @@ type Wish struct {
 
 const earlier = 10
 
-// Make returns a report. It follows from the state alone, so witnesses that agree make the same bytes.
-func Make(s *witness.State, w Wish) (*Report, error) {
+// Build returns a report. It follows from the state alone, so witnesses that agree make the same bytes.
+func Build(s *witness.State, w Options) (*Report, error) {
 	r, err := facts(s, w)
 	if err != nil {
 		return r, err
@@ -95,7 +95,7 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Map = &m
+	r.Topology = &m
 	encoded, err := json.Marshal(r)
 	if err != nil {
 		return nil, err
@@ -106,17 +106,17 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 }
 
 // facts returns a report without its map and its HTML hash.
-func facts(s *witness.State, w Wish) (*Report, error) {
-	r := &Report{Format: Format, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.FeatureLevel, Year: w.Year}
+func facts(s *witness.State, w Options) (*Report, error) {
+	r := &Report{Format: FormatVersion, WitnessCluster: fmt.Sprintf("%016x", s.ClusterID), FeatureLevel: s.FeatureLevel, Year: w.Year}
 	for _, ev := range s.Events(w.Head) {
-		r.Head = Head{ev.Seq, ev.Index, ev.Hash, ev.Wall}
+		r.Head = AuditHead{ev.Seq, ev.Index, ev.Hash, ev.Wall}
 		break
 	}
 	if r.Head.Seq != w.Head || r.Head.Hash == "" {
 		return nil, entry.Errorf(entry.CodeConflict, "cannot generate the report, because event %d is not in this witness's audit log. Try again", w.Head)
 	}
 	if w.Year != 0 {
-		r.Results = InYear(s.Drills.Results(""), w.Year)
+		r.Results = ResultsInYear(s.Drills.Results(""), w.Year)
 		r.Drills, r.NotTested = Summaries(s, r.Results), NotTested(s, r.Results)
 		for _, result := range r.Results {
 			r.Notes = append(r.Notes, slices.DeleteFunc(s.Drills.Notes(result.ID), func(n drill.Note) bool { return n.Preconfigured })...)
@@ -131,7 +131,7 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. Run `witnessctl execution show %[1]d` to see its progress", e.ID)
 	}
 	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Drills.Notes(e.ID), map[string][]string{}
-	r.Aim = textutil.OrName(drill.KindOf(r.Result.Kind).Objective, "every step succeeds, and every cluster meets its RTO and RPO")
+	r.Objective = textutil.OrName(drill.KindOf(r.Result.Kind).Objective, "every step succeeds, and every cluster meets its RTO and RPO")
 	for _, name := range e.Clusters() {
 		if spec := s.Config.Cluster(name); spec != nil {
 			for _, m := range spec.Members {
@@ -166,8 +166,8 @@ func resultOf(s *witness.State, e *recovery.Execution) *drill.Result {
 	return r
 }
 
-// InYear returns the results of a year, in UTC.
-func InYear(all []*drill.Result, year int) []*drill.Result {
+// ResultsInYear returns the results of a year, in UTC.
+func ResultsInYear(all []*drill.Result, year int) []*drill.Result {
 	return slices.DeleteFunc(slices.Clone(all), func(r *drill.Result) bool { return time.UnixMilli(r.Wall).UTC().Year() != year })
 }
 

@@ -22,15 +22,15 @@ type Signed struct {
 
 // Signature is the word of one witness that it has made the same report from its own state.
 type Signature struct {
-	Witness string `json:"witness"`
-	Version string `json:"version"` // of its program
-	Key     string `json:"key"`     // id of its audit key
-	Public  string `json:"public"`  // Ed25519, in base64
-	Sig     string `json:"sig"`     // of [Text], in base64
+	Witness   string `json:"witness"`
+	Version   string `json:"version"` // of its program
+	KeyID     string `json:"key"`     // id of its audit key
+	PublicKey string `json:"public"`  // Ed25519, in base64
+	Sig       string `json:"sig"`     // of [Text], in base64
 }
 
-// Text returns what a signature covers. Its first words are those of nothing else that an audit key signs.
-func Text(version string, report []byte) []byte {
+// SignedMessage returns what a signature covers. Its first words are those of nothing else that an audit key signs.
+func SignedMessage(version string, report []byte) []byte {
 	return fmt.Appendf(nil, "quorate report %s\n%s\n", version, report)
 }
 
@@ -45,20 +45,20 @@ func plain(version string) string {
 }
 
 func (g *Signature) covers(report []byte) bool {
-	public, err := audit.ParsePublicKey(g.Public)
-	if err != nil || g.Key != audit.KeyID(public) {
+	public, err := audit.ParsePublicKey(g.PublicKey)
+	if err != nil || g.KeyID != audit.KeyID(public) {
 		return false
 	}
-	// The decoder skips line breaks, which would split the OpenSSL command on the page.
+	// The decoder skips line breaks, which would split the OpenSSLCommand command on the page.
 	sig, err := base64.StdEncoding.DecodeString(g.Sig)
 	isCanonical := err == nil && base64.StdEncoding.EncodeToString(sig) == g.Sig && g.Version == plain(g.Version)
-	return isCanonical && ed25519.Verify(public, Text(g.Version, report), sig)
+	return isCanonical && ed25519.Verify(public, SignedMessage(g.Version, report), sig)
 }
 
-// OpenSSL returns the shell line that checks the signature with OpenSSL 3, for the file in $F. A fixed beginning makes DER of an Ed25519 key (RFC 8410).
-func (g *Signature) OpenSSL() string {
+// OpenSSLCommand returns the shell line that checks the signature with OpenSSLCommand 3, for the file in $F. A fixed beginning makes DER of an Ed25519 key (RFC 8410).
+func (g *Signature) OpenSSLCommand() string {
 	return fmt.Sprintf(`echo MCowBQYDK2VwAyEA%s | base64 -d > key.der; echo %s | base64 -d > sig; { echo quorate report %s; grep -a '^{"quorate_report"' "$F"; } > text; `+
-		`openssl pkeyutl -verify -pubin -keyform DER -inkey key.der -rawin -in text -sigfile sig`, g.Public, g.Sig, g.Version)
+		`openssl pkeyutl -verify -pubin -keyform DER -inkey key.der -rawin -in text -sigfile sig`, g.PublicKey, g.Sig, g.Version)
 }
 
 const (
@@ -77,45 +77,50 @@ func (s *Signed) JSON() []byte {
 func (s *Signed) trailer() []byte {
 	var out []byte
 	for _, g := range s.Signatures {
-		text := fmt.Sprintf("# %s %s %s %s\n%s", g.Witness, g.Version, g.Key, g.Public, g.OpenSSL())
+		text := fmt.Sprintf("# %s %s %s %s\n%s", g.Witness, g.Version, g.KeyID, g.PublicKey, g.OpenSSLCommand())
 		out = fmt.Appendf(out, "<pre>%s</pre>\n", escape.HTML(text))
 	}
 	return fmt.Appendf(out, "%s%s</script>\n</body></html>\n", dataBegin, s.JSON())
 }
 
-// Sniff is how many bytes [Is] needs.
-const Sniff = 64
+// SniffLen is how many bytes [Is] needs.
+const SniffLen = 64
 
-// Is says whether a file that begins so is meant as a report.
-func Is(start []byte) bool {
+// LooksLikeReport says whether a file that begins so is meant as a report.
+func LooksLikeReport(start []byte) bool {
 	start = bytes.TrimLeft(start, "{ \t\r\n")
 	return bytes.HasPrefix(start, []byte(`"report"`)) || bytes.HasPrefix(start, []byte("<"))
 }
 
-// Key is a key that the reader trusts.
-type Key struct {
-	Witness string
-	Until   uint64 // log index at which it was retired; 0 = in use
+// TrustedKey is a key that the reader trusts.
+type TrustedKey struct {
+	Witness      string
+	RetiredIndex uint64 // log index at which it was retired; 0 = in use
 }
 
-// Proof is what [Verify] finds.
-type Proof struct {
-	Title     string   `json:"title,omitempty"`
-	Witnesses string   `json:"witness_cluster,omitempty"`
-	Head      Head     `json:"head,omitzero"`
-	Bad       string   `json:"error,omitempty"` // what was changed
-	Signed    []string `json:"signed"`          // witnesses whose signature holds, by a trusted key
-	Unknown   []string `json:"unknown"`         // ids of other keys whose signature holds, retired ones too
+// Verification is what [Verify] finds.
+type Verification struct {
+	Title          string    `json:"title,omitempty"`
+	WitnessCluster string    `json:"witness_cluster,omitempty"`
+	Head           AuditHead `json:"head,omitzero"`
+	Error          string    `json:"error,omitempty"` // what was changed
+	SignedBy       []string  `json:"signed"`          // witnesses whose signature holds, by a trusted key
+	UnknownKeys    []string  `json:"unknown"`         // ids of other keys whose signature holds, retired ones too
 }
 
-// Proven says whether nothing was changed, two witnesses vouch for it, and no stranger: anybody can add his signature.
-func (p *Proof) Proven() bool { return p.Bad == "" && len(p.Signed) >= 2 && len(p.Unknown) == 0 }
+// IsValid says whether nothing was changed, two witnesses vouch for it, and no stranger: anybody can add his signature.
+func (p *Verification) IsValid() bool {
+	return p.Error == "" && len(p.SignedBy) >= 2 && len(p.UnknownKeys) == 0
+}
 
 // Verify checks a report, as HTML or as JSON. trusted has the keys of witnesses by their public part. The error is for a
 // format that this version does not know.
-func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
-	p, data, page := &Proof{Signed: []string{}, Unknown: []string{}}, file, bytes.HasPrefix(file, []byte("<"))
-	bad := func(format string, args ...any) (*Proof, error) { p.Bad = fmt.Sprintf(format, args...); return p, nil }
+func Verify(file []byte, trusted map[string]TrustedKey) (*Verification, error) {
+	p, data, page := &Verification{SignedBy: []string{}, UnknownKeys: []string{}}, file, bytes.HasPrefix(file, []byte("<"))
+	bad := func(format string, args ...any) (*Verification, error) {
+		p.Error = fmt.Sprintf(format, args...)
+		return p, nil
+	}
 	if page {
 		_, data, _ = bytes.Cut(file, []byte(dataBegin))
 		data, _, _ = bytes.Cut(data, []byte("</script>"))
@@ -128,22 +133,22 @@ func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 	if !bytes.Equal(data, s.JSON()) || bytes.ContainsAny(s.Report, "\n<") {
 		return bad("the report's JSON has been modified or reformatted. Use the original file")
 	}
-	if r.Format > Format {
-		return nil, fmt.Errorf("the report has format %d, but this version supports only format %d. Use the witnessctl version that matches the report", r.Format, Format)
+	if r.Format > FormatVersion {
+		return nil, fmt.Errorf("the report has format %d, but this version supports only format %d. Use the witnessctl version that matches the report", r.Format, FormatVersion)
 	}
 	for _, g := range s.Signatures {
-		key, known := trusted[g.Public]
+		key, known := trusted[g.PublicKey]
 		switch name := key.Witness; {
 		case !textutil.GoodName(g.Witness):
 			return bad("a signature in the report names %.64q, which is not a valid witness name", g.Witness)
 		case !g.covers(s.Report):
 			return bad("the signature of witness %.64q does not match the report", g.Witness)
-		case !known || key.Until != 0 && r.Head.Index > key.Until:
-			p.Unknown = append(p.Unknown, g.Key)
+		case !known || key.RetiredIndex != 0 && r.Head.Index > key.RetiredIndex:
+			p.UnknownKeys = append(p.UnknownKeys, g.KeyID)
 		case name != g.Witness:
-			return bad("key %s belongs to witness %s, not to %.64q", g.Key, name, g.Witness)
-		case !slices.Contains(p.Signed, name):
-			p.Signed = append(p.Signed, name)
+			return bad("key %s belongs to witness %s, not to %.64q", g.KeyID, name, g.Witness)
+		case !slices.Contains(p.SignedBy, name):
+			p.SignedBy = append(p.SignedBy, name)
 		}
 	}
 	if page {
@@ -152,6 +157,6 @@ func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 			return bad("the HTML page does not match the signed data, so the file was modified after it was signed")
 		}
 	}
-	p.Title, p.Witnesses, p.Head = r.Title(), r.Witnesses, r.Head
+	p.Title, p.WitnessCluster, p.Head = r.Title(), r.WitnessCluster, r.Head
 	return p, nil
 }
