@@ -166,7 +166,7 @@ func (p *parts) openPlans() error {
 	if p.cfg.DNS.Listen != "" {
 		env.Names = ownNames{p}
 	}
-	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.DecryptSettings}
+	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, DecryptSettings: p.secrets.DecryptSettings}
 	for _, secondary := range p.cfg.DNS.Transfer.Notify {
 		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
 	}

@@ -27,8 +27,8 @@ func (p *parts) leaderRows() []leader.Job {
 		{Name: "parent zones", Interval: dnssec.ParentEvery, Reconcile: p.zoneKeys.AskParents},
 		{Name: "signatures", Interval: time.Minute, Reconcile: p.zoneKeys.Resign},
 		{Name: "external records", Interval: time.Second, RunOnChange: true, Reconcile: updater.Look, Wait: updater.Wait},
-		{Name: "executions", Interval: runner.Every, RunOnChange: true, RunOnFollowers: true, Reconcile: p.plans.Look, Wait: p.plans.Wait},
-		{Name: "drills", Interval: runner.Every, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+		{Name: "executions", Interval: runner.ReconcileInterval, RunOnChange: true, RunOnFollowers: true, Reconcile: p.plans.Reconcile, Wait: p.plans.Wait},
+		{Name: "drills", Interval: runner.ReconcileInterval, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 			for _, cmd := range v.Drills(p.plans.View(v)).DueCommands() {
 				propose(cmd)
 			}

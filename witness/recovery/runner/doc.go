@@ -2,5 +2,5 @@
 // It keeps nothing that a new leader would need. On every witness it keeps the synthetic clients running, and lets clients
 // through again when a drain has outlived its leader.
 //
-// Start at [Runner.Look].
+// Start at [Runner.Reconcile].
 package runner

@@ -76,7 +76,7 @@ func (r *Runner) open(ctx context.Context, s *witness.State) {
 	r.config = s.Config
 	next := map[string]*endpoint{}
 	for _, spec := range s.Config.Endpoints {
-		settings, err := r.Reveal(spec.SecretScope(), spec.Settings)
+		settings, err := r.DecryptSettings(spec.SecretScope(), spec.Settings)
 		if err != nil { // the data key of a new witness may be on its way
 			r.config = nil
 		}
@@ -124,8 +124,8 @@ func (r *Runner) database(cluster string) *postgres.Driver {
 	return nil
 }
 
-// Standbys implements the field of [recovery.View].
-func (r *Runner) Standbys(cluster string) []recovery.StandbyLag {
+// StandbyLags implements the field of [recovery.View].
+func (r *Runner) StandbyLags(cluster string) []recovery.StandbyLag {
 	if db := r.database(cluster); db != nil {
 		return db.StandbyLags()
 	}

@@ -16,8 +16,8 @@ import (
 type Runner struct {
 	Env
 	Drivers map[string]Opener
-	// Reveal returns settings with their secrets in clear.
-	Reveal func(place string, settings map[string]string) (map[string]string, error)
+	// DecryptSettings returns settings with their secrets in clear.
+	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
 	// Secondaries are the DNS servers that this witness notifies of changes, as IP:PORT.
 	Secondaries []string
 
@@ -38,8 +38,8 @@ type step struct {
 	id        string
 }
 
-// Every is the time between two looks when nothing changes.
-const Every = 250 * time.Millisecond
+// ReconcileInterval is the time between two looks when nothing changes.
+const ReconcileInterval = 250 * time.Millisecond
 
 const (
 	margin     = 500 * time.Millisecond // by which a driver ends before its step, so that its own words are the outcome
@@ -49,14 +49,14 @@ const (
 // View returns what executions are composed from, now.
 func (r *Runner) View(v witness.View) recovery.View {
 	view := v.Recovery(time.Now())
-	view.StandbyLags = r.Standbys
+	view.StandbyLags = r.StandbyLags
 	view.IsReadOnly = r.isReadOnly
 	view.HasSecondaries = len(r.Secondaries) > 0
 	return view
 }
 
-// Look is a row of the leader's loop, for followers too.
-func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Command)) {
+// Reconcile is a row of the leader's loop, for followers too.
+func (r *Runner) Reconcile(ctx context.Context, v witness.View, propose func(entry.Command)) {
 	r.open(ctx, v.State)
 	leads, view := r.Node.IsLeader(), r.View(v)
 	aborting := r.carryAborts(ctx, v.State)
@@ -188,7 +188,7 @@ func retry(ctx context.Context, f func(context.Context) error) bool {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(Every):
+		case <-time.After(ReconcileInterval):
 		}
 	}
 	return false

@@ -42,16 +42,16 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 		}
 		r := &Runner{
 			Env: Env{Node: node, Log: slog.New(slog.DiscardHandler)}, Drivers: map[string]Opener{recovery.DriverPgBouncer: open, recovery.DriverWebhook: open},
-			Reveal: func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil },
+			DecryptSettings: func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil },
 		}
 		runners[name] = r
 		memlog.Go(t, func(ctx context.Context) error {
-			for ; ctx.Err() == nil; time.Sleep(Every) {
+			for ; ctx.Err() == nil; time.Sleep(ReconcileInterval) {
 				v := node.View()
 				if leader, _ := node.Leader(); leader == "" {
 					v.NoQuorumFor = 1
 				}
-				r.Look(ctx, v, func(cmd entry.Command) { _, _ = node.ProposeLocal(ctx, cmd) })
+				r.Reconcile(ctx, v, func(cmd entry.Command) { _, _ = node.ProposeLocal(ctx, cmd) })
 			}
 			r.Wait()
 			return nil
