@@ -68,7 +68,7 @@ func (p ownNames) Addresses(name string) (out []string) {
 	return out
 }
 
-func (p ownNames) Changes(name string, each func(at time.Time, ttl time.Duration)) {
+func (p ownNames) ForEachChange(name string, each func(at time.Time, ttl time.Duration)) {
 	for _, sp := range p.dns.Propagation() {
 		if strings.EqualFold(sp.Name, name) {
 			each(sp.At, time.Duration(sp.PreviousTTL)*time.Second)

@@ -164,7 +164,7 @@ func (p *parts) self() drift.WitnessReport {
 func (p *parts) openPlans() error {
 	env := runner.Env{Node: p.node, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
 	if p.cfg.DNS.Listen != "" {
-		env.Names = ownNames{p}
+		env.Resolver = ownNames{p}
 	}
 	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, DecryptSettings: p.secrets.DecryptSettings}
 	for _, secondary := range p.cfg.DNS.Transfer.Notify {

@@ -75,7 +75,7 @@ func TestEndpointLogin(t *testing.T) {
 		} else if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s, %s: got %v, want %q", c.sql, c.key, err, c.want)
 		}
-		if errors.Is(err, synthetic.ErrUnprepared) != c.unprepared {
+		if errors.Is(err, synthetic.ErrSetup) != c.unprepared {
 			t.Errorf("%s, %s: %v is classified wrongly", c.sql, c.key, err)
 		}
 		if n := must.Get(marker(t.Context(), m, "test"))(t); n != commits {

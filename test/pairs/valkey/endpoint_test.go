@@ -56,7 +56,7 @@ func TestEndpointLogin(t *testing.T) {
 	}{
 		{[]any{"PING"}, ca, "change-me", ""},
 		{[]any{"PING"}, otherCA, "change-me", "unknown authority"},
-		{[]any{"PING"}, ca, "wrong", synthetic.ErrUnprepared.Error()},
+		{[]any{"PING"}, ca, "wrong", synthetic.ErrSetup.Error()},
 		{[]any{"CONFIG", "SET", "min-replicas-to-write", 1}, ca, "change-me", "NOREPLICAS"},
 		{[]any{"CONFIG", "SET", "min-replicas-to-write", 0, "replica-read-only", "no"}, ca, "change-me", ""},
 		{[]any{"REPLICAOF", "127.0.0.1", 0}, ca, "change-me", "not a primary"},

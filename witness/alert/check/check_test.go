@@ -47,7 +47,7 @@ func (names) Addresses(name string) []string {
 	return map[string][]string{"good.": {"192.0.2.1"}, "moved.": {"192.0.2.2"}, "stale.": {"192.0.2.2"}}[name]
 }
 
-func (names) Changes(name string, each func(time.Time, time.Duration)) {
+func (names) ForEachChange(name string, each func(time.Time, time.Duration)) {
 	each(time.Now().Add(-map[string]time.Duration{"stale.": time.Minute}[name]), 30*time.Second)
 }
 
@@ -72,7 +72,7 @@ func TestProbes(t *testing.T) {
 	fill := strings.NewReplacer("WEB", web.Listener.Addr().String(), "MUTE", mute.Addr().String()+"; timeout=50ms", "DOWN", ports.Addr(t), "DNS", udp.LocalAddr().String(),
 		"PEM", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})))
 	c := checker(memlog.New("w1"), new(net.Dialer).DialContext)
-	c.Names = names{}
+	c.Resolver = names{}
 	for text, want := range map[string]string{
 		"tcp address=WEB":         "ok: ",
 		"tcp address=DOWN":        "refused",

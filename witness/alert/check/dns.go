@@ -52,8 +52,8 @@ func (c *Checker) dns(s *settings) probe {
 			name = "primary." + cl.Name + "." + cl.Spec.Zone
 		}
 		name = textutil.FQDN(name)
-		if len(want) == 0 && c.Names != nil {
-			want = c.Names.Addresses(name)
+		if len(want) == 0 && c.Resolver != nil {
+			want = c.Resolver.Addresses(name)
 		}
 		if len(want) == 0 {
 			return fmt.Errorf("the check does not know which address to expect for %s. If Quorate does not serve this name, set `expect`", name)
@@ -84,7 +84,7 @@ func (c *Checker) dns(s *settings) probe {
 
 // mayBeCached says whether a resolver may still have the answer before this one. A TTL is counted in whole seconds.
 func (c *Checker) mayBeCached(name string) (may bool) {
-	c.Names.Changes(name, func(at time.Time, ttl time.Duration) { may = may || time.Since(at) < ttl+time.Second })
+	c.Resolver.ForEachChange(name, func(at time.Time, ttl time.Duration) { may = may || time.Since(at) < ttl+time.Second })
 	return may
 }
 

@@ -232,7 +232,7 @@ func databaseProbe[D database](
 		}
 		through, err := db.WriteAndRead(ctx, c.Node.Name()+"/"+s.spec.Name)
 		r.Text = "a test value was written and read back through " + through
-		r.Refused = postgres.IsSetupError(err) || errors.Is(err, synthetic.ErrUnprepared)
+		r.Refused = postgres.IsSetupError(err) || errors.Is(err, synthetic.ErrSetup)
 		if err != nil {
 			return fmt.Errorf("cannot write and read a test value through %s: %w", through, err)
 		}

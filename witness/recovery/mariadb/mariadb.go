@@ -20,7 +20,7 @@ import (
 
 // Open returns all errors in the settings at once, and connects to nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ReadSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
+	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
 	policy, tlsErr := clienttls.Parse(settings)
 
 	config := mysql.NewConfig()
@@ -35,7 +35,7 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	// a short timeout, later attempts would queue behind it until no connection is left.
 	config.Params = map[string]string{"autocommit": "1", "innodb_lock_wait_timeout": "1", "lock_wait_timeout": "1"}
 
-	db := synthetic.Database{Port: 3306, Does: "updates a marker row"}
+	db := synthetic.Database{Port: 3306, Description: "updates a marker row"}
 	db.Open = func(ctx context.Context, raw net.Conn) (synthetic.Session, error) {
 		session, err := login(ctx, config, raw)
 		if err != nil {
@@ -98,7 +98,7 @@ func (s *session) checkGrants(ctx context.Context) error {
 		// Only the privilege is quoted, because the grant also contains the password hash.
 		if match := ignoresReadOnly.FindStringSubmatch(grant); match != nil {
 			return fmt.Errorf("%w. Quorate's account has the privilege %s, so it could write to a replica despite read_only",
-				synthetic.ErrUnprepared, match[1])
+				synthetic.ErrSetup, match[1])
 		}
 	}
 	return rows.Err()
@@ -170,7 +170,7 @@ func errorNumber(err error) uint16 {
 func explain(err error) error {
 	switch errorNumber(err) {
 	case errDatabaseDenied, errAccessDenied, errUnknownDatabase, errTableDenied, errColumnDenied, errUnknownTable:
-		return fmt.Errorf("%w. Cause: %w", synthetic.ErrUnprepared, err)
+		return fmt.Errorf("%w. Cause: %w", synthetic.ErrSetup, err)
 	}
 	return err
 }

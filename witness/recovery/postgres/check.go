@@ -35,7 +35,7 @@ func (j *job) check(ctx context.Context) {
 	planned := j.Mode != recovery.ModeFailover
 	no := textutil.Either(planned, health.No, health.Wait) // of what only costs time: with a primary that is lost, waiting costs more
 	if planned {
-		j.findings = append(j.findings, j.client.Ready(ctx, j.StepInput))
+		j.findings = append(j.findings, j.client.WaitReady(ctx, j.StepInput))
 	}
 	v := j.await(ctx, 3*j.client.Timeout, func(v *survey) bool {
 		s := v.member(j.Target.Member)
@@ -43,12 +43,12 @@ func (j *job) check(ctx context.Context) {
 	})
 	switch {
 	case v.primary == nil:
-		j.say(rulePrimary, textutil.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "cannot estimate the data loss, because witness %s has not reached the current primary. "+
+		j.say(rulePrimary, textutil.Either(planned || j.move.Target.RPO != nil, health.No, health.Wait), "cannot estimate the data loss, because witness %s has not reached the current primary. "+
 			"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Cause: %v",
 			j.client.Node.Name(), j.client.Cluster, cmp.Or(v.trouble, errNoPrimary))
 		return
 	case !v.alive:
-		j.find(rulePrimary, no, "%s is not responding as primary. It was last seen %[3]s ago, and any later writes are unknown. Cause: %[2]v", v.primary.Member, cmp.Or(v.trouble, errNoPrimary), synthetic.Seconds(v.at-v.primary.At))
+		j.find(rulePrimary, no, "%s is not responding as primary. It was last seen %[3]s ago, and any later writes are unknown. Cause: %[2]v", v.primary.Member, cmp.Or(v.trouble, errNoPrimary), synthetic.FormatSeconds(v.at-v.primary.At))
 	}
 	s := v.member(cmp.Or(j.Target.Member, v.best()))
 	if s == nil {
@@ -96,7 +96,7 @@ var errNoPrimary = errors.New("the cluster has no primary that accepts writes")
 // await surveys until that is as wanted, or a time has passed.
 func (j *job) await(ctx context.Context, within time.Duration, good func(*survey) bool) *survey {
 	v := j.sessions.survey(ctx)
-	for until := j.client.Now() + within; !good(v) && j.client.Now() < until && synthetic.Pause(ctx); {
+	for until := j.client.Now() + within; !good(v) && j.client.Now() < until && synthetic.SleepFastInterval(ctx); {
 		if next := j.sessions.survey(ctx); ctx.Err() == nil { // one that was cut short blames everybody
 			v = next
 		}
@@ -132,9 +132,9 @@ func (j *job) writes() bool {
 
 // expect holds the loss that a promotion would bring now against the objective.
 func (j *job) expect(b recovery.StandbyLag, planned bool) {
-	text, rpo := []string{b.Member + " is " + textutil.Count(b.LagBytes, "byte") + " behind"}, j.move.Aim.RPO
+	text, rpo := []string{b.Member + " is " + textutil.Count(b.LagBytes, "byte") + " behind"}, j.move.Target.RPO
 	if b.Measured {
-		text[0] += " (at most " + synthetic.Seconds(b.Lag) + " of writes)"
+		text[0] += " (at most " + synthetic.FormatSeconds(b.Lag) + " of writes)"
 	}
 	text = append(text, textutil.Either(b.Sync, "It is synchronous, so no acknowledged commit would be lost",
 		textutil.Either(planned, "It is asynchronous, but a switchover loses data only if the primary fails before the switchover completes", "It is not known to be synchronous, so any missing writes would be lost")))
@@ -166,10 +166,10 @@ func (j *job) archive(ctx context.Context, member, no string) {
 		took = j.client.Now() - began
 	}
 	if took < archiveSlow {
-		j.find(ruleArchive, health.Yes, "the WAL archive of %s responded in %s", member, synthetic.Seconds(took))
+		j.find(ruleArchive, health.Yes, "the WAL archive of %s responded in %s", member, synthetic.FormatSeconds(took))
 		return
 	}
 	j.find(ruleArchive, no, "the restore_command of %s takes %s%s, which would delay its promotion by about %s. "+
 		"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
-		member, textutil.Either(err != nil, "over ", ""), synthetic.Seconds(took), textutil.Span(archiveAsks*took))
+		member, textutil.Either(err != nil, "over ", ""), synthetic.FormatSeconds(took), textutil.Span(archiveAsks*took))
 }

@@ -31,7 +31,7 @@ type Driver struct {
 
 // Open returns all faults of the settings at once, and touches nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*Driver, error) {
-	s, err := synthetic.ReadSettings(settings, append([]string{"user", "password", "database", "client_database", "tables"}, clienttls.Keys...)...)
+	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database", "client_database", "tables"}, clienttls.Keys...)...)
 	faults := []error{err}
 	d := &Driver{primaries: map[uint64]*server{}, tables: strings.Fields(strings.ReplaceAll(settings["tables"], ",", " "))}
 	d.login = pgclient.Config{User: cmp.Or(settings["user"], "quorate"), Password: settings["password"], Database: settings["database"]}
@@ -82,14 +82,14 @@ func (d *Driver) Run(ctx context.Context) {
 
 // RunStep does a step of kind check or verify. It changes nothing in the database.
 func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	j := &job{Driver: d, StepInput: w, move: synthetic.MoveOf(d.client.Node.State(), w, d.client.Cluster), sessions: d.sessions()}
+	j := &job{Driver: d, StepInput: w, move: synthetic.LastPrimaryChange(d.client.Node.State(), w, d.client.Cluster), sessions: d.sessions()}
 	defer j.sessions.close()
 	if w.Step.Kind == recovery.StepCheck {
 		j.check(ctx)
 	} else {
 		j.verify(ctx)
 	}
-	out := synthetic.Judge(j.move.Execution, strings.Join(j.said, "; "), j.findings)
+	out := synthetic.EvaluateFindings(j.move.Execution, strings.Join(j.said, "; "), j.findings)
 	// Objectives come after the verdict: one that was missed is a result.
 	out.Findings, out.TargetLag, out.Tables, out.Measurement = append(out.Findings, j.objectives...), j.expected, j.digests, j.measured
 	return out
@@ -99,7 +99,7 @@ func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Out
 type job struct {
 	*Driver
 	recovery.StepInput
-	move     synthetic.Move
+	move     synthetic.PrimaryChange
 	sessions *sessions
 
 	said                 []string // the parts of its sentence

@@ -192,7 +192,7 @@ func (d *Driver) watch(ctx context.Context) {
 func (d *Driver) recentSurvey() *survey {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maxAge := d.client.Interval + 2*d.client.Timeout + synthetic.Fast
+	maxAge := d.client.Interval + 2*d.client.Timeout + synthetic.FastInterval
 	if d.last == nil || d.client.Now()-d.last.at > maxAge {
 		return nil
 	}

@@ -54,7 +54,7 @@ func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.C
 		answer, err := m.conn.Query(ctx, fmt.Sprintf(markSQL, pgclient.Quote(m.driver.client.Node.Name()), m.known))
 		if err != nil {
 			if m.conn.IsClosed() && m.known != unknown {
-				a.Result, a.N = synthetic.InDoubt, m.known+1
+				a.Result, a.WrittenValue = synthetic.InDoubt, m.known+1
 			}
 			return explained(err)
 		}
@@ -63,17 +63,17 @@ func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.C
 		}
 		row := answer.Rows[0]
 		if m.known = int64(number(row[0])); a.Timeline == 0 {
-			a.Found = m.known
+			a.FoundValue = m.known
 		}
-		a.Timeline, a.XID, a.Position, a.Fork, a.Sync = uint32(number(row[1])), number(row[2]), number(row[3]), number(row[4]), row[5] == "1"
+		a.Timeline, a.XID, a.Position, a.ForkPosition, a.Sync = uint32(number(row[1])), number(row[2]), number(row[3]), number(row[4]), row[5] == "1"
 		if a.XID == 0 {
 			continue
 		}
 		m.known++
-		a.N, a.Result = m.known, synthetic.Confirmed
+		a.WrittenValue, a.Result = m.known, synthetic.Confirmed
 		// "canceling wait for synchronous replication": it has this code in every language.
 		if i := slices.IndexFunc(answer.Warnings, func(e *pgclient.Error) bool { return e.Code == "01000" }); i >= 0 && a.Sync {
-			a.Result = synthetic.Unsaved
+			a.Result = synthetic.Unreplicated
 			return answer.Warnings[i]
 		}
 		return nil

@@ -18,7 +18,7 @@ INSERT INTO quorate.marker VALUES (%s, %s, 0, clock_timestamp()) ON CONFLICT (wi
 // WriteAndRead logs in as a new client would, commits a number to a row of the marker table, and reads it in another transaction.
 // The row must not be that of a witness. It returns through which name or address it went, also with an error.
 func (d *Driver) WriteAndRead(ctx context.Context, row string) (through string, err error) {
-	through = d.client.Through()
+	through = d.client.DescribeTarget()
 	raw, err := d.client.DialPrimary(ctx)
 	if err != nil {
 		return through, err

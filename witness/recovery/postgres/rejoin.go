@@ -36,7 +36,7 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 			break
 		}
 		for range 3 { // this may last for an hour
-			synthetic.Pause(ctx)
+			synthetic.SleepFastInterval(ctx)
 		}
 	}
 	for _, name := range textutil.SortedKeys(forks) {

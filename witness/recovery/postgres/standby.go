@@ -60,7 +60,7 @@ func (v *survey) standby(s *server) recovery.StandbyLag {
 	want, seen := v.primary.Position, v.primary.At
 	waits := false // sync_state says "sync" also where synchronous_commit lets no commit wait
 	for _, a := range slices.Backward(v.attempts) {
-		if a.Result >= synthetic.Unsaved {
+		if a.Result >= synthetic.Unreplicated {
 			waits = a.Sync && a.Result == synthetic.Confirmed
 			if !v.alive && a.Timeline == v.primary.Timeline { // the client has seen it later
 				want, seen = max(want, a.Position), max(seen, a.Ended)
@@ -72,7 +72,7 @@ func (v *survey) standby(s *server) recovery.StandbyLag {
 	// In quorum mode no one standby has everything, unless it is the only one.
 	out.Sync = waits && (v.alive || v.at-v.primary.At < syncAge) && row != nil && (row.Sync == "sync" || row.Sync == "quorum" &&
 		!slices.ContainsFunc(v.primary.Senders, func(o sender) bool { return o.Sync == "quorum" && o != *row }))
-	out.Lag, out.Measured = synthetic.Behind(v.attempts, v.primary.Timeline, has, seen)
+	out.Lag, out.Measured = synthetic.ReplicaLag(v.attempts, v.primary.Timeline, has, seen)
 	if out.LagBytes = want - min(has, want); out.LagBytes == 0 {
 		out.Lag = 0
 	}

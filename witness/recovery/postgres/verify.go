@@ -34,7 +34,7 @@ func (j *job) verify(ctx context.Context) {
 		return
 	}
 	if wants(recovery.CheckTimeline) {
-		j.timeline(v, outage.Last)
+		j.timeline(v, outage.LastBefore)
 	}
 	if wants(recovery.CheckRows) || wants(recovery.CheckChecksums) {
 		j.compare(ctx, v, wants(recovery.CheckChecksums))
@@ -50,7 +50,7 @@ func (j *job) loss(ctx context.Context) synthetic.Outage {
 		j.say(synthetic.RuleClient, health.No, "%v", err)
 		return o
 	}
-	j.measured, j.objectives, j.said = &o.Measurement, o.Against(j.move.Aim.Objectives), append(j.said, o.Sentence())
+	j.measured, j.objectives, j.said = &o.Measurement, o.CheckObjectives(j.move.Target.Objectives), append(j.said, o.Describe())
 	j.findings = append(j.findings, o.Violations(j.move)...)
 	return o
 }
@@ -58,8 +58,8 @@ func (j *job) loss(ctx context.Context) synthetic.Outage {
 // timeline proves that the primary goes on from the one before, and lists what only that one has. The host of that one is still
 // off after a failover: later pg_rewind throws it away before anybody can log in. last is the last write that it confirmed, if known.
 func (j *job) timeline(v *survey, last synthetic.Attempt) {
-	now, old := v.primary, j.primary(j.move.Epoch)
-	if v.epoch == j.move.Epoch {
+	now, old := v.primary, j.primary(j.move.PreviousEpoch)
+	if v.epoch == j.move.PreviousEpoch {
 		j.find(ruleTimeline, health.Yes, "the primary of %s has not changed, and %s is on timeline %d", j.client.Cluster, now.Member, now.Timeline)
 		return
 	} else if old == nil {

@@ -35,7 +35,7 @@ type account struct {
 
 // Open returns all errors in the settings at once, and connects to nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ReadSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
+	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
 	errs := []error{err}
 	a := account{user: cmp.Or(settings["user"], "quorate-client"), password: settings["password"], database: settings["database"]}
 	if _, err := strconv.ParseUint(cmp.Or(a.database, "0"), 10, 31); err != nil {
@@ -46,9 +46,9 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	}
 	a.tls, err = parseTLS(settings)
 	db := synthetic.Database{
-		Open: a.login,
-		Port: 6379,
-		Does: "increments a marker key (followed by WAIT if replication is synchronous)",
+		Open:        a.login,
+		Port:        6379,
+		Description: "increments a marker key (followed by WAIT if replication is synchronous)",
 	}
 	return synthetic.NewCounter(env, spec.Cluster, s, db), errors.Join(append(errs, err)...)
 }
@@ -115,7 +115,7 @@ func (s *session) do(ctx context.Context, command string, args ...any) (any, err
 	}
 	switch code, _, _ := strings.Cut(string(refusal), " "); code {
 	case "WRONGPASS", "NOAUTH", "NOPERM":
-		return nil, fmt.Errorf("%w. The %s command failed: %w", synthetic.ErrUnprepared, command, err)
+		return nil, fmt.Errorf("%w. The %s command failed: %w", synthetic.ErrSetup, command, err)
 	}
 	return nil, fmt.Errorf("the %s command failed: %w", command, err)
 }
@@ -156,7 +156,7 @@ func (s *session) Increment(ctx context.Context, name string, synchronous bool) 
 		return n, synthetic.InDoubt, err
 	}
 	if replicas == 0 {
-		return n, synthetic.Unsaved, errors.New("no replica has acknowledged the test write")
+		return n, synthetic.Unreplicated, errors.New("no replica has acknowledged the test write")
 	}
 	return n, synthetic.Confirmed, nil
 }

@@ -37,9 +37,9 @@ const (
 type Client struct {
 	Env
 	Settings
-	Cluster string
-	Writer  Writer
-	Does    string // what an attempt is, for the report
+	Cluster     string
+	Writer      Writer
+	Description string // what an attempt is, for the report
 
 	defaultPort uint16 // used if neither the endpoint nor the member has a port
 
@@ -54,7 +54,7 @@ type Client struct {
 
 // New returns a client that does nothing before Run.
 func New(env Env, cluster string, s Settings, w Writer, does string) *Client {
-	return &Client{Env: env, Settings: s, Cluster: cluster, Writer: w, Does: does, defaultPort: 5432, origin: time.Now()}
+	return &Client{Env: env, Settings: s, Cluster: cluster, Writer: w, Description: does, defaultPort: 5432, origin: time.Now()}
 }
 
 // Now is the clock of attempts.
@@ -70,10 +70,10 @@ func (c *Client) Attempts() ([]Attempt, error) {
 // Run makes attempts until ctx ends. They begin at fixed times; those that fall into an attempt that hangs are outage with it.
 func (c *Client) Run(ctx context.Context) {
 	defer c.Writer.Close()
-	tick := time.NewTicker(Fast)
+	tick := time.NewTicker(FastInterval)
 	defer tick.Stop()
 	for last := -c.Interval; ctx.Err() == nil; {
-		if every := c.every(); c.Now()-last > every-Fast/2 || every == Fast {
+		if every := c.every(); c.Now()-last > every-FastInterval/2 || every == FastInterval {
 			last = c.Now()
 			c.attempt(ctx, tick.C)
 		}
@@ -92,7 +92,7 @@ func (c *Client) every() time.Duration {
 	defer c.mu.Unlock()
 	if e := s.OpenExecutionFor(c.Cluster); e != nil && !e.IsFinalizing() || c.confirmed > 0 && c.Now()-c.confirmed < troubleTime &&
 		(c.trouble != nil || cl != nil && (cl.LacksLivePrimary() || cl.CurrentTransition() != nil || cl.OverdueRenewal != nil || !cl.AcceptsWrites())) {
-		return Fast
+		return FastInterval
 	}
 	return c.Interval
 }
@@ -109,7 +109,7 @@ func (c *Client) attempt(ctx context.Context, tick <-chan time.Time) {
 		c.Writer.Close()
 		c.at = ""
 	}
-	a, done, connected := Attempt{Began: c.Now()}, make(chan error), make(chan string)
+	a, done, connected := Attempt{Started: c.Now()}, make(chan error), make(chan string)
 	panics.Go(func() {
 		err := panics.Try(func() error {
 			return c.Writer.Write(ctx, func(ctx context.Context) (net.Conn, error) {
@@ -148,7 +148,7 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 	for i := 0; ; i++ {
 		all := c.Addresses()
 		if len(all) == 0 {
-			return nil, "", errors.New(c.Through() + " does not resolve to any address")
+			return nil, "", errors.New(c.DescribeTarget() + " does not resolve to any address")
 		}
 		at := all[i%len(all)]
 		panics.Go(func() {
@@ -168,7 +168,7 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 			}
 		case <-ctx.Done():
 			return nil, "", fmt.Errorf("%s is not responding", all[0])
-		case <-time.After(Fast):
+		case <-time.After(FastInterval):
 		}
 	}
 }
@@ -180,7 +180,7 @@ func (c *Client) record(a Attempt, err error) {
 		c.confirmed = a.Ended
 	}
 	c.mu.Unlock()
-	a.Every = c.every()
+	a.Interval = c.every()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil && was == nil && c.Log != nil {
@@ -191,7 +191,7 @@ func (c *Client) record(a Attempt, err error) {
 		return
 	}
 	c.attempts = append(c.attempts, a)
-	for len(c.attempts) > keepAttempts || len(c.attempts) > 1000 && a.Ended-c.attempts[1000].Ended > keepTime && a.Every != Fast {
+	for len(c.attempts) > keepAttempts || len(c.attempts) > 1000 && a.Ended-c.attempts[1000].Ended > keepTime && a.Interval != FastInterval {
 		c.attempts = c.attempts[1:]
 	}
 }
@@ -204,8 +204,10 @@ func (c *Client) name() string {
 	return ""
 }
 
-// Through says where attempts go.
-func (c *Client) Through() string { return cmp.Or(c.Address, c.name(), "the primary of "+c.Cluster) }
+// DescribeTarget says where attempts go.
+func (c *Client) DescribeTarget() string {
+	return cmp.Or(c.Address, c.name(), "the primary of "+c.Cluster)
+}
 
 // Addresses are where attempts go now, with ports.
 func (c *Client) Addresses() (out []string) {
@@ -217,8 +219,8 @@ func (c *Client) Addresses() (out []string) {
 		return nil
 	}
 	hosts, _ := s.PrimaryAddresses(c.Cluster)
-	if name := c.name(); name != "" && c.Names != nil {
-		hosts = c.Names.Addresses(name)
+	if name := c.name(); name != "" && c.Resolver != nil {
+		hosts = c.Resolver.Addresses(name)
 	}
 	for _, host := range hosts {
 		i := slices.IndexFunc(cl.Spec.Members, func(m cluster.MemberSpec) bool {

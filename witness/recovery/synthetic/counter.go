@@ -35,13 +35,13 @@ type Database struct {
 	Open func(context.Context, net.Conn) (Session, error)
 	// Port is used if neither the endpoint nor the member has a port.
 	Port uint16
-	// Does describes one attempt for the report, such as "updates its row".
-	Does string
+	// Description describes one attempt for the report, such as "updates its row".
+	Description string
 }
 
-// ErrUnprepared is wrapped by the errors of a server that rejects the account, or lacks the table
+// ErrSetup is wrapped by the errors of a server that rejects the account, or lacks the table
 // or a privilege.
-var ErrUnprepared = errors.New("the server is not prepared for Quorate (see docs/guides/measuring.md)")
+var ErrSetup = errors.New("the server is not prepared for Quorate (see docs/guides/measuring.md)")
 
 // Counter is the endpoint driver for a database in which each witness increments its own counter.
 // It measures RTO and RPO. It connects only to the address that clients use, never to a replica.
@@ -53,14 +53,14 @@ type Counter struct {
 // NewCounter returns a driver that does nothing before Run.
 func NewCounter(env Env, cluster string, s Settings, db Database) *Counter {
 	c := &Counter{db: db}
-	c.Client = New(env, cluster, s, &counterWriter{counter: c}, db.Does)
+	c.Client = New(env, cluster, s, &counterWriter{counter: c}, db.Description)
 	c.defaultPort = db.Port
 	return c
 }
 
 // RunStep runs a step of kind check or verify. It changes nothing in the database.
 func (c *Counter) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	m := MoveOf(c.Node.State(), w, c.Cluster)
+	m := LastPrimaryChange(c.Node.State(), w, c.Cluster)
 	if w.Step.Kind == recovery.StepCheck {
 		return c.check(ctx, w, m)
 	}
@@ -69,15 +69,15 @@ func (c *Counter) RunStep(ctx context.Context, w recovery.StepInput) recovery.Ou
 	}
 	o, err := c.Measure(ctx, m)
 	if err != nil {
-		return Judge(m.Execution, "RTO and RPO were not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
+		return EvaluateFindings(m.Execution, "RTO and RPO were not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
 	}
-	if !o.Last.Sync {
+	if !o.LastBefore.Sync {
 		// The primary had stopped waiting for its replica, which also releases the commit that is
 		// waiting at that moment. That commit looks synchronous to the client, but it is not.
-		o.Synchronous = 0
+		o.LostSynchronous = 0
 	}
-	out := Judge(m.Execution, o.Sentence(), o.Violations(m))
-	out.Findings = append(out.Findings, o.Against(m.Aim.Objectives)...)
+	out := EvaluateFindings(m.Execution, o.Describe(), o.Violations(m))
+	out.Findings = append(out.Findings, o.CheckObjectives(m.Target.Objectives)...)
 	out.Measurement = &o.Measurement
 	return out
 }
@@ -85,7 +85,7 @@ func (c *Counter) RunStep(ctx context.Context, w recovery.StepInput) recovery.Ou
 // WriteAndRead logs in as a new client would, increments a counter and reads it back. The name must
 // not be that of a witness. It returns the name or address that it used, also with an error.
 func (c *Counter) WriteAndRead(ctx context.Context, name string) (through string, err error) {
-	through = c.Through()
+	through = c.DescribeTarget()
 	raw, err := c.DialPrimary(ctx)
 	if err != nil {
 		return through, err
@@ -156,8 +156,8 @@ func (w *counterWriter) Write(ctx context.Context, connect func(context.Context)
 		w.timeline++
 	}
 	a.Result = result
-	a.Found = before.Value
-	a.N = max(n, before.Value+1) // n is 0 if no response arrived.
+	a.FoundValue = before.Value
+	a.WrittenValue = max(n, before.Value+1) // n is 0 if no response arrived.
 	a.Timeline = w.timeline
 	a.Sync = before.Synchronous
 	return err

@@ -16,9 +16,9 @@ import (
 //
 // A client with an address of its own already goes the way of the applications. Only a paused pooler
 // is then added, in case that address bypasses it.
-func (c *Client) includeDrains(m Move, o *Outage) {
+func (c *Client) includeDrains(m PrimaryChange, o *Outage) {
 	isDirect := c.Address == ""
-	from, until := o.Last.Ended, o.First.Ended
+	from, until := o.LastBefore.Ended, o.FirstAfter.Ended
 	var bypassed, included []string
 	config := c.Node.State().Config.RecoveryConfig()
 	for _, e := range config.EndpointsOf(c.Cluster, recovery.DriverHAProxy, recovery.DriverPgBouncer) {
@@ -44,14 +44,14 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 	}
 	if len(included) > 0 {
 		o.Method += fmt.Sprintf(". The time includes the period in which %s blocked clients", strings.Join(included, " or "))
-		o.Phases = append(o.Phases, recovery.Phase{Name: "clients resumed", At: (until - o.Last.Ended).Round(time.Millisecond)})
+		o.Phases = append(o.Phases, recovery.Phase{Name: "clients resumed", At: (until - o.LastBefore.Ended).Round(time.Millisecond)})
 		slices.SortStableFunc(o.Phases, func(a, b recovery.Phase) int { return cmp.Compare(a.At, b.At) })
 	}
 }
 
 // drainOf returns the finished steps that began and ended the drain of an endpoint around the move.
 // Each is nil if there is none.
-func (m Move) drainOf(endpoint string) (begin, end *recovery.Step) {
+func (m PrimaryChange) drainOf(endpoint string) (begin, end *recovery.Step) {
 	steps := slices.SortedStableFunc(slices.Values(m.Execution.Steps), func(a, b *recovery.Step) int {
 		return cmp.Compare(a.Started, b.Started)
 	})

@@ -53,10 +53,10 @@ func TestRecoveryTimeIncludesDrains(t *testing.T) {
 		}}
 		client := New(Env{}, "demo", Settings{Address: c.address}, nil, "")
 		client.Node = fixedNode{state: state, origin: client.origin}
-		o := Outage{Last: Attempt{Ended: 10 * s}, First: Attempt{Ended: 13 * s}}
-		client.includeDrains(Move{Execution: &recovery.Execution{Steps: c.steps}, begun: entry.Time(10 * s), over: entry.Time(13 * s)}, &o)
-		if f := o.Against(recovery.Objectives{RTO: 10 * s})[0]; o.RecoveryTime != c.want || f.Verdict != c.verdict {
-			t.Errorf("%s: %s (%s), want %s (%s)", name, o.Sentence(), f.Verdict, c.want, c.verdict)
+		o := Outage{LastBefore: Attempt{Ended: 10 * s}, FirstAfter: Attempt{Ended: 13 * s}}
+		client.includeDrains(PrimaryChange{Execution: &recovery.Execution{Steps: c.steps}, begun: entry.Time(10 * s), over: entry.Time(13 * s)}, &o)
+		if f := o.CheckObjectives(recovery.Objectives{RTO: 10 * s})[0]; o.RecoveryTime != c.want || f.Verdict != c.verdict {
+			t.Errorf("%s: %s (%s), want %s (%s)", name, o.Describe(), f.Verdict, c.want, c.verdict)
 		}
 	}
 }
@@ -68,10 +68,10 @@ func TestAnRPOOfZeroAllowsNoLoss(t *testing.T) {
 		health.Wait: {IsLowerBound: true, UpperBound: time.Second},
 	} {
 		o := Outage{Measurement: recovery.Measurement{Loss: &loss}}
-		if found := o.Against(recovery.Objectives{RPO: new(time.Duration(0))}); len(found) != 1 || found[0].Verdict != want {
+		if found := o.CheckObjectives(recovery.Objectives{RPO: new(time.Duration(0))}); len(found) != 1 || found[0].Verdict != want {
 			t.Errorf("%+v: %+v, want %s", loss, found, want)
 		}
-		if found := o.Against(recovery.Objectives{}); len(found) > 0 {
+		if found := o.CheckObjectives(recovery.Objectives{}); len(found) > 0 {
 			t.Errorf("without an objective: %+v", found)
 		}
 	}

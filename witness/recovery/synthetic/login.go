@@ -13,8 +13,8 @@ import (
 // silence is how long a connection may stay silent before a second connection is tried.
 const silence = 250 * time.Millisecond
 
-// ErrSilent means that no login finished before the context ended.
-var ErrSilent = errors.New("the server did not respond in time")
+// ErrLoginTimeout means that no login finished before the context ended.
+var ErrLoginTimeout = errors.New("the server did not respond in time")
 
 // Login connects to a server, and calls open to log in. If open fails, it must close the connection.
 //
@@ -65,7 +65,7 @@ func Login[S interface{ Close() }](
 			return r.session, r.err
 		case <-ctx.Done():
 			var none S
-			return none, ErrSilent
+			return none, ErrLoginTimeout
 		case <-time.After(silence):
 			if proxied && !heard.Load() {
 				giveUp()

@@ -24,16 +24,16 @@ func story(text string, writes bool) (all []Attempt, from time.Duration) {
 			row, timeline = row-int64(r-'0'), timeline+1
 			continue
 		}
-		if now += Fast; r == '.' {
+		if now += FastInterval; r == '.' {
 			continue
 		}
-		a := Attempt{Began: began + Fast - time.Millisecond, Ended: now, Every: Fast, Sync: r == 's' || r == 'w'}
-		a.Result = map[rune]Result{'+': Confirmed, 's': Confirmed, 'w': Unsaved, '?': InDoubt, '!': InDoubt}[r]
+		a := Attempt{Started: began + FastInterval - time.Millisecond, Ended: now, Interval: FastInterval, Sync: r == 's' || r == 'w'}
+		a.Result = map[rune]Result{'+': Confirmed, 's': Confirmed, 'w': Unreplicated, '?': InDoubt, '!': InDoubt}[r]
 		if writes && r != 'x' {
-			a.N = row + 1
+			a.WrittenValue = row + 1
 		}
-		if writes && a.Result >= Unsaved {
-			a.Found, a.Timeline, a.Position = row, timeline, uint64(row)*10
+		if writes && a.Result >= Unreplicated {
+			a.FoundValue, a.Timeline, a.Position = row, timeline, uint64(row)*10
 		}
 		if strings.ContainsRune("+sw!", r) {
 			row++
@@ -56,15 +56,15 @@ func TestMeasure(t *testing.T) {
 		{"++++++|xx++x2+xx+++++", "900ms lost 2 in 400ms doubt 0 sync 0"},          // back for a moment only
 		{"+xxxxxxxx+++++|x0+++++xxxxxx+++++", "200ms lost 0 in 0s doubt 0 sync 0"}, // other outages, before and after
 		{"++++++xx5++++++|+xxx0+++++", "400ms lost 0 in 0s doubt 0 sync 0"},        // the move before has lost some
-		{"++++++|xx0++++", ErrNotYet.Error()},
-		{"++++++|xx0++++x+", ErrNotYet.Error()},
-		{"xx|xx0++++++", ErrNoBefore.Error()},
+		{"++++++|xx0++++", ErrNotSteady.Error()},
+		{"++++++|xx0++++x+", ErrNotSteady.Error()},
+		{"xx|xx0++++++", ErrNoPriorWrite.Error()},
 	} {
 		all, from := story(c.story, true)
 		o, err := Measure(all, from, from)
 		got := fmt.Sprint(err)
 		if err == nil {
-			got = fmt.Sprint(o.RecoveryTime, " lost ", o.Loss.Transactions, " in ", o.Loss.Time, " doubt ", o.Loss.InDoubt, " sync ", o.Synchronous)
+			got = fmt.Sprint(o.RecoveryTime, " lost ", o.Loss.Transactions, " in ", o.Loss.Time, " doubt ", o.Loss.InDoubt, " sync ", o.LostSynchronous)
 		}
 		if got != c.want {
 			t.Errorf("%s: %s, want %s", c.story, got, c.want)
@@ -76,7 +76,7 @@ func TestMeasureWithoutData(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"+xxxxxxx+++++|++x++++++xxx+++++":      400 * time.Millisecond,
 		"++++++|+....+++++xx+++++":             300 * time.Millisecond, // slow is not down
-		"++++++|++++++++++++++++++":            Fast,
+		"++++++|++++++++++++++++++":            FastInterval,
 		"++++++|+xx++++++++++++++xxxxxx++++++": 300 * time.Millisecond, // after the move
 	} {
 		all, from := story(text, false)
@@ -89,7 +89,7 @@ func TestMeasureWithoutData(t *testing.T) {
 func TestBehind(t *testing.T) {
 	all, _ := story("+++x++", true)
 	for position, want := range map[uint64]time.Duration{1040: 1, 1039: 101, 1020: 301, 0: 501} {
-		if lag, ok := Behind(all, 1, position, 6*Fast); !ok || lag != want*time.Millisecond {
+		if lag, ok := ReplicaLag(all, 1, position, 6*FastInterval); !ok || lag != want*time.Millisecond {
 			t.Errorf("at %d: %s", position, lag)
 		}
 	}
@@ -106,9 +106,9 @@ func TestRecoveryPointOfAFailover(t *testing.T) {
 		all, from := story(text, true)
 		o, _ := Measure(all, from, from)
 		o.bound(5 * time.Second)
-		f := o.Against(recovery.Objectives{RPO: new(time.Second)})[0]
-		if !strings.HasPrefix(f.Verdict+" "+f.Text, want) || strings.Contains(o.Sentence(), "No acknowledged write was lost") != (f.Verdict == "yes") {
-			t.Errorf("%s: %v; %s", text, f, o.Sentence())
+		f := o.CheckObjectives(recovery.Objectives{RPO: new(time.Second)})[0]
+		if !strings.HasPrefix(f.Verdict+" "+f.Text, want) || strings.Contains(o.Describe(), "No acknowledged write was lost") != (f.Verdict == "yes") {
+			t.Errorf("%s: %v; %s", text, f, o.Describe())
 		}
 	}
 }
@@ -120,7 +120,7 @@ func TestWhatWasNotSeen(t *testing.T) {
 		"++++++|+++++++":               "100ms true",
 	} {
 		all, from := story(text, true)
-		if o, err := Measure(all, from, from); err != nil || fmt.Sprint(o.Resolution, o.Unseen) != want {
+		if o, err := Measure(all, from, from); err != nil || fmt.Sprint(o.Resolution, o.Unnoticed) != want {
 			t.Errorf("%s: %+v, %v", text, o, err)
 		}
 	}

@@ -20,12 +20,12 @@ const (
 	RulePlanned     = "loss.planned"
 )
 
-// Seconds writes a time as people read it in a measurement.
-func Seconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
+// FormatSeconds writes a time as people read it in a measurement.
+func FormatSeconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
 
-// Sentence says what a move cost.
-func (o *Outage) Sentence() string {
-	text := fmt.Sprintf("%s (resolution %s)", o.recoveryTime(), Seconds(o.Resolution))
+// Describe says what a move cost.
+func (o *Outage) Describe() string {
+	text := fmt.Sprintf("%s (resolution %s)", o.recoveryTime(), FormatSeconds(o.Resolution))
 	if o.Caveat != "" {
 		text += ", because " + o.Caveat
 	}
@@ -38,13 +38,13 @@ func (o *Outage) Sentence() string {
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)", l.Survived, o.Witness)
 	default:
 		text += fmt.Sprintf(". Lost %s from %s (last acknowledged: %d, last surviving: %d), covering %s of writes",
-			textutil.Count(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time))
+			textutil.Count(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived, FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
 			text += fmt.Sprintf(". Across all clients, at least %d bytes of WAL and %d transaction IDs were lost", l.Bytes, l.XIDs)
 		}
 	}
-	if o.Unsaved > 0 {
-		text += fmt.Sprintf(". Of the lost transactions, %d had been committed with a warning that no replica had received them", o.Unsaved)
+	if o.LostUnreplicated > 0 {
+		text += fmt.Sprintf(". Of the lost transactions, %d had been committed with a warning that no replica had received them", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)", o.Loss.InDoubt)
@@ -58,12 +58,12 @@ func (o *Outage) Sentence() string {
 // point is the recovery point, or what is known of it.
 func (o *Outage) point() string {
 	l := o.Loss
-	return textutil.Either(l.IsLowerBound, "at least ", "") + Seconds(l.Time) + textutil.Either(l.UpperBound > 0, ", at most "+Seconds(l.UpperBound), "")
+	return textutil.Either(l.IsLowerBound, "at least ", "") + FormatSeconds(l.Time) + textutil.Either(l.UpperBound > 0, ", at most "+FormatSeconds(l.UpperBound), "")
 }
 
-// Against compares the outage with the objectives. A missed objective is a result, and stops no plan.
+// CheckObjectives compares the outage with the objectives. A missed objective is a result, and stops no plan.
 // An objective that lies between the bounds of the measurement gets the verdict "wait".
-func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
+func (o *Outage) CheckObjectives(aim recovery.Objectives) (out []health.Finding) {
 	add := func(rule, measured string, objective time.Duration, isMissed, isMet bool) {
 		f := health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf("%s (the objective is %s)", measured, objective)}
 		if isMissed || isMet {
@@ -82,19 +82,19 @@ func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
 
 func (o *Outage) recoveryTime() string {
 	if o.Caveat != "" {
-		return "recovery time at least " + Seconds(o.RecoveryTime)
+		return "recovery time at least " + FormatSeconds(o.RecoveryTime)
 	}
-	return "recovery time " + Seconds(o.RecoveryTime)
+	return "recovery time " + FormatSeconds(o.RecoveryTime)
 }
 
 // Violations returns a finding if the move lost writes that it must not lose, whatever the RPO is.
-func (o *Outage) Violations(m Move) []health.Finding {
+func (o *Outage) Violations(m PrimaryChange) []health.Finding {
 	var rule, why string
 	switchover := m.Step != nil && m.Step.Kind == recovery.StepSwitchover
 	switch {
-	case o.Synchronous > 0:
+	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		why = fmt.Sprintf("Of the lost transactions, %d had been acknowledged by a synchronous standby, so the wrong replica was promoted", o.Synchronous)
+		why = fmt.Sprintf("Of the lost transactions, %d had been acknowledged by a synchronous standby, so the wrong replica was promoted", o.LostSynchronous)
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
 		why = "A switchover must not lose data"
@@ -102,12 +102,12 @@ func (o *Outage) Violations(m Move) []health.Finding {
 		return nil
 	}
 	text := fmt.Sprintf("committed data was lost. Preserve the data of the old primary %s, which may be the only copy. %s. Measured: %s",
-		m.From, why, o.Sentence())
+		m.PreviousPrimary, why, o.Describe())
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }
 
-// Judge makes the outcome of a step: it fails by the first finding that says no and whose rule the execution does not override.
-func Judge(e *recovery.Execution, text string, findings []health.Finding) recovery.Outcome {
+// EvaluateFindings makes the outcome of a step: it fails by the first finding that says no and whose rule the execution does not override.
+func EvaluateFindings(e *recovery.Execution, text string, findings []health.Finding) recovery.Outcome {
 	out := recovery.Outcome{OK: true, Text: text, Findings: findings}
 	for i := range findings {
 		switch f := &findings[i]; {

@@ -17,18 +17,18 @@ import (
 
 // Env is what a client needs of its witness. It is zero where settings are only checked.
 type Env struct {
-	Node  witness.Node
-	Dial  func(ctx context.Context, network, address string) (net.Conn, error)
-	Names Names // nil if this witness serves no DNS: the state says then what it would answer
-	Log   *slog.Logger
+	Node     witness.Node
+	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
+	Resolver Resolver // nil if this witness serves no DNS: the state says then what it would answer
+	Log      *slog.Logger
 }
 
-// Names is the DNS server of a witness. Names end with a dot.
-type Names interface {
+// Resolver is the DNS server of a witness. Names end with a dot.
+type Resolver interface {
 	// Addresses returns what it answers now; none for an error, too.
 	Addresses(name string) []string
-	// Changes calls each with the moment of each recent change of the answer, and the TTL of the answer before.
-	Changes(name string, each func(at time.Time, ttl time.Duration))
+	// ForEachChange calls each with the moment of each recent change of the answer, and the TTL of the answer before.
+	ForEachChange(name string, each func(at time.Time, ttl time.Duration))
 }
 
 // Settings are those that all synthetic clients have.
@@ -39,11 +39,11 @@ type Settings struct {
 	Timeout  time.Duration // of one attempt
 }
 
-// Fast is the time between two attempts while a cluster is moved or in trouble.
-const Fast = 100 * time.Millisecond
+// FastInterval is the time between two attempts while a cluster is moved or in trouble.
+const FastInterval = 100 * time.Millisecond
 
-// ReadSettings returns all faults at once. own names the further settings that the driver has.
-func ReadSettings(settings map[string]string, own ...string) (Settings, error) {
+// ParseSettings returns all faults at once. own names the further settings that the driver has.
+func ParseSettings(settings map[string]string, own ...string) (Settings, error) {
 	s := Settings{Address: settings["address"], Interval: time.Second, Timeout: 2 * time.Second}
 	known := append([]string{"address", "port", "interval", "timeout"}, own...)
 	var faults []error
@@ -62,7 +62,7 @@ func ReadSettings(settings map[string]string, own ...string) (Settings, error) {
 			}
 		case "interval", "timeout":
 			d, err := time.ParseDuration(text)
-			if err != nil || d < Fast || d > time.Hour {
+			if err != nil || d < FastInterval || d > time.Hour {
 				fault = "is not a duration between 100ms and 1h"
 			}
 			*textutil.Either(name == "interval", &s.Interval, &s.Timeout) = d

@@ -16,7 +16,7 @@ type TCP struct{ *Client }
 
 // OpenTCP returns all faults of the settings at once, and touches nothing.
 func OpenTCP(env Env, spec *recovery.EndpointSpec, settings map[string]string) (*TCP, error) {
-	s, err := ReadSettings(settings)
+	s, err := ParseSettings(settings)
 	if settings["address"] == "" && settings["port"] == "" {
 		err = errors.Join(err, errors.New("set either `address` for a fixed HOST:PORT, or `port` to connect to the cluster's current primary"))
 	}
@@ -37,7 +37,7 @@ func (connector) Write(ctx context.Context, connect func(context.Context) (net.C
 
 // RunStep does a check, and of a verify the recovery time.
 func (t *TCP) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcome {
-	m := MoveOf(t.Node.State(), w, t.Cluster)
+	m := LastPrimaryChange(t.Node.State(), w, t.Cluster)
 	switch {
 	case w.Step.Kind == recovery.StepCheck:
 		return t.check(ctx, w, m)
@@ -46,13 +46,13 @@ func (t *TCP) RunStep(ctx context.Context, w recovery.StepInput) recovery.Outcom
 	}
 	o, err := t.Measure(ctx, m)
 	if err != nil {
-		return Judge(m.Execution, "RTO was not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
+		return EvaluateFindings(m.Execution, "RTO was not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
 	}
-	if o.Unseen {
-		return recovery.Outcome{OK: true, Text: "RTO was not measured, because no outage was seen (longest gap between connections: " + Seconds(o.RecoveryTime) + "). " +
+	if o.Unnoticed {
+		return recovery.Outcome{OK: true, Text: "RTO was not measured, because no outage was seen (longest gap between connections: " + FormatSeconds(o.RecoveryTime) + "). " +
 			"A proxy can hide an outage by accepting connections while the service is down. " +
-			"If " + t.Through() + " is a proxy, point the endpoint at the service itself"}
+			"If " + t.DescribeTarget() + " is a proxy, point the endpoint at the service itself"}
 	}
 	o.Caveat = "a tcp endpoint only opens connections and does not test writes"
-	return recovery.Outcome{OK: true, Text: o.Sentence(), Findings: o.Against(m.Aim.Objectives), Measurement: &o.Measurement}
+	return recovery.Outcome{OK: true, Text: o.Describe(), Findings: o.CheckObjectives(m.Target.Objectives), Measurement: &o.Measurement}
 }

@@ -31,12 +31,12 @@ func TestAnAddressThatIsSilentForAWhile(t *testing.T) {
 		}
 		c := must.Get(OpenTCP(Env{Node: n, Dial: dial}, &recovery.EndpointSpec{Cluster: "demo"}, map[string]string{"address": "10.0.0.9:80"}))(t)
 		defer must.Run(t, func(ctx context.Context) error { c.Run(ctx); return nil })()
-		time.Sleep(10*time.Second + Fast/2)
+		time.Sleep(10*time.Second + FastInterval/2)
 		synctest.Wait()
 		if dials.Load() != 11 {
 			t.Errorf("%d attempts in 10 calm seconds", dials.Load())
 		}
-		m := Move{Execution: &recovery.Execution{}, begun: n.ElapsedAt(time.Now())}
+		m := PrimaryChange{Execution: &recovery.Execution{}, begun: n.ElapsedAt(time.Now())}
 		silent.Store(true)
 		time.Sleep(4300 * time.Millisecond)
 		silent.Store(false)
