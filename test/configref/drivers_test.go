@@ -63,7 +63,7 @@ func openReceiver(driver string, settings map[string]string) (any, error) {
 		delete(files, name)
 	}
 	errs := options.Errors{Driver: driver}
-	new(webhook.Client).Read(&errs, nil, files, options.Fields{})
+	new(webhook.Client).Configure(&errs, nil, files, options.Fields{})
 	return nil, errors.Join(errs.Err(), send.ValidateReceiver(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
 }
 

@@ -186,7 +186,7 @@ func (am *alertmanager) post(ctx context.Context, all []posted) error {
 func get[T any](ctx context.Context, am *alertmanager, what string) (out []T) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTime/5)
 	defer cancel()
-	_, _ = am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2", what), Answer: &out})
+	_, _ = am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2", what), Response: &out})
 	return out
 }
 
@@ -195,7 +195,7 @@ func (am *alertmanager) probe(ctx context.Context) error {
 		VersionInfo struct{ Version string }
 		Cluster     struct{ Peers []struct{} }
 	}
-	if _, err := am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2/status"), Answer: &status}); err != nil {
+	if _, err := am.client.Do(ctx, webhook.Request{Method: http.MethodGet, URL: am.url.JoinPath("api/v2/status"), Response: &status}); err != nil {
 		return err
 	}
 	if status.VersionInfo.Version == "" {

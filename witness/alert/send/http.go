@@ -59,7 +59,7 @@ func postJSON(to *url.URL, body any) webhook.Request {
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false) // limits count bytes
 	_ = encoder.Encode(body)     // of texts and numbers
-	return webhook.Request{Method: http.MethodPost, URL: to, Type: "application/json", Body: out.Bytes()}
+	return webhook.Request{Method: http.MethodPost, URL: to, ContentType: "application/json", Body: out.Bytes()}
 }
 
 func openWebhook(o *opening) []target {
@@ -74,7 +74,7 @@ func openWebhook(o *opening) []target {
 			data["runbook"], data["alert"] = m.runbook, m.alert
 			kind = textutil.Either(m.brief, "missed", kind)
 		}
-		return []webhook.Request{webhook.Event(u, m.id, "/quorate/"+url.PathEscape(m.trio), "quorate.alert."+kind, m.key, data)}
+		return []webhook.Request{webhook.NewEventRequest(u, m.id, "/quorate/"+url.PathEscape(m.trio), "quorate.alert."+kind, m.key, data)}
 	})}
 }
 

@@ -53,7 +53,7 @@ func (s *mailer) transact(
 	}
 	conn, err := s.dial(ctx, "tcp", net.JoinHostPort(s.server.Hostname(), cmp.Or(s.server.Port(), port)))
 	if err != nil {
-		return nil, webhook.Unreached(s.server.Host, err)
+		return nil, webhook.ConnectionFailure(s.server.Host, err)
 	}
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -182,7 +182,7 @@ func (s *smtpSession) step(what string, exchange func() error) *webhook.Failure 
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return &webhook.Failure{Text: fmt.Sprintf("%s did not reply to %s in time", s.server.Host, what)}
 	}
-	return webhook.Unreached(s.server.Host, err)
+	return webhook.ConnectionFailure(s.server.Host, err)
 }
 
 // quote returns text from the server as one short line. It masks the password in each form in which

@@ -65,7 +65,9 @@ func ValidateReceiver(r *alert.Receiver, mask string) error {
 	return err
 }
 
-func (o *opening) read(fields options.Fields) { o.client.Read(&o.Errors, o.dial, o.settings, fields) }
+func (o *opening) read(fields options.Fields) {
+	o.client.Configure(&o.Errors, o.dial, o.settings, fields)
+}
 
 // readLogin is read for a receiver that takes a token, or a user with a password.
 func (o *opening) readLogin(fields options.Fields) {
@@ -81,7 +83,7 @@ func (o *opening) address(setting, text string) *url.URL {
 	if entry.IsSealed(text) && entry.IsSecretSetting(setting) {
 		return &url.URL{}
 	}
-	return webhook.Address(&o.Errors, setting, text)
+	return webhook.ParseURL(&o.Errors, setting, text)
 }
 
 // list returns what is separated by commas or spaces.

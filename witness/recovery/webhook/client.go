@@ -37,8 +37,8 @@ type Client struct {
 
 var errPin = errors.New("the server's certificate does not match the pinned fingerprint in `cert_sha256` or `spki_sha256`")
 
-// Read reads the settings ca_file, cert_sha256 and spki_sha256, and the fields, which may point into c. It connects to nothing.
-func (c *Client) Read(faults *options.Errors, dial drain.Dial, settings map[string]string, fields options.Fields) {
+// Configure reads the settings ca_file, cert_sha256 and spki_sha256, and the fields, which may point into c. It connects to nothing.
+func (c *Client) Configure(faults *options.Errors, dial drain.Dial, settings map[string]string, fields options.Fields) {
 	var trust options.Trust
 	fields["ca_file"], fields["cert_sha256"], fields["spki_sha256"] = &trust.CAFile, &trust.CertSHA256, &trust.SPKISHA256
 	faults.Read(settings, fields)
@@ -58,13 +58,13 @@ func (c *Client) Read(faults *options.Errors, dial drain.Dial, settings map[stri
 // Probe connects to a URL and verifies its certificate, but sends no request.
 func (c *Client) Probe(ctx context.Context, target *url.URL) error {
 	if err := c.http.Transport.(*httpclient.Transport).Probe(ctx, target); err != nil {
-		return Unreached(target.Host, err)
+		return ConnectionFailure(target.Host, err)
 	}
 	return nil
 }
 
-// Address reads the value of a setting as a URL, which is empty if it cannot be read.
-func Address(faults *options.Errors, setting, text string) *url.URL {
+// ParseURL reads the value of a setting as a URL, which is empty if it cannot be read.
+func ParseURL(faults *options.Errors, setting, text string) *url.URL {
 	switch u, err := url.Parse(text); {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
 		faults.Add("%s: is required, in the form https://HOST/PATH or http://HOST/PATH", setting)
@@ -86,8 +86,8 @@ type Failure struct {
 
 func (f *Failure) Error() string { return f.Text }
 
-// Unreached is the failure of a connection to a host.
-func Unreached(host string, err error) *Failure {
+// ConnectionFailure is the failure of a connection to a host.
+func ConnectionFailure(host string, err error) *Failure {
 	if errors.Is(err, errPin) || errors.As(err, new(*tls.CertificateVerificationError)) {
 		return &Failure{Text: fmt.Sprintf("the certificate of %s is not trusted. Correct the setting `ca_file`, `cert_sha256` or `spki_sha256`. Cause: %v", host, err), Final: true}
 	}
@@ -97,24 +97,24 @@ func Unreached(host string, err error) *Failure {
 
 // Request is one call.
 type Request struct {
-	Method string
-	URL    *url.URL
-	Type   string // of the body
-	Body   []byte
-	Key    string // the same whenever it is repeated; may be ""
-	Answer any    // takes the JSON of the answer; may be nil
+	Method         string
+	URL            *url.URL
+	ContentType    string // of the body
+	Body           []byte
+	IdempotencyKey string // the same whenever it is repeated; may be ""
+	Response       any    // takes the JSON of the answer; may be nil
 
-	// Pending lists the statuses that mean "not finished yet". They are failures that are not final.
-	Pending []int
+	// PendingStatuses lists the statuses that mean "not finished yet". They are failures that are not final.
+	PendingStatuses []int
 }
 
-// Event returns the request for an event in the structured mode of CloudEvents 1.0. data is of texts and numbers.
-func Event(to *url.URL, id, source, kind, subject string, data any) Request {
+// NewEventRequest returns the request for an event in the structured mode of CloudEvents 1.0. data is of texts and numbers.
+func NewEventRequest(to *url.URL, id, source, kind, subject string, data any) Request {
 	body, _ := json.Marshal(map[string]any{
 		"specversion": "1.0", "id": id, "source": source, "type": kind,
 		"subject": subject, "time": time.Now().UTC().Format(time.RFC3339), "datacontenttype": "application/json", "data": data,
 	})
-	return Request{Method: http.MethodPost, URL: to, Type: "application/cloudevents+json", Body: body, Key: id}
+	return Request{Method: http.MethodPost, URL: to, ContentType: "application/cloudevents+json", Body: body, IdempotencyKey: id}
 }
 
 const maxAnswer = 16 << 20
@@ -128,14 +128,14 @@ func (c *Client) Do(ctx context.Context, r Request) (string, error) {
 	c.label(request, r)
 	answer, err := c.http.Do(request)
 	if err != nil {
-		return "", Unreached(r.URL.Host, errors.Unwrap(err))
+		return "", ConnectionFailure(r.URL.Host, errors.Unwrap(err))
 	}
 	defer func() { _ = answer.Body.Close() }()
 	status := answer.StatusCode
 	f := &Failure{Text: fmt.Sprintf("%s returned %d %s", r.URL.Host, status, http.StatusText(status)), Status: status}
 	switch {
-	case slices.Contains(r.Pending, status):
-	case status/100 == 2 && r.Answer != nil && json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(r.Answer) != nil:
+	case slices.Contains(r.PendingStatuses, status):
+	case status/100 == 2 && r.Response != nil && json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(r.Response) != nil:
 		f.Text, f.Final = f.Text+", but the response is not the expected JSON. Check the configured URL", true
 	case status/100 == 2:
 		return f.Text, nil
@@ -153,11 +153,11 @@ func (c *Client) Do(ctx context.Context, r Request) (string, error) {
 }
 
 func (c *Client) label(request *http.Request, r Request) {
-	if r.Type != "" {
-		request.Header.Set("Content-Type", r.Type)
+	if r.ContentType != "" {
+		request.Header.Set("Content-Type", r.ContentType)
 	}
-	if r.Key != "" {
-		request.Header.Set("Idempotency-Key", r.Key)
+	if r.IdempotencyKey != "" {
+		request.Header.Set("Idempotency-Key", r.IdempotencyKey)
 	}
 	if c.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.Token)
@@ -166,8 +166,8 @@ func (c *Client) label(request *http.Request, r Request) {
 	}
 	if c.signer != nil {
 		now := time.Now()
-		signature, _ := c.signer.Sign(r.Key, now, r.Body) // Computing an HMAC cannot fail.
-		request.Header.Set(standardwebhooks.HeaderWebhookID, r.Key)
+		signature, _ := c.signer.Sign(r.IdempotencyKey, now, r.Body) // Computing an HMAC cannot fail.
+		request.Header.Set(standardwebhooks.HeaderWebhookID, r.IdempotencyKey)
 		request.Header.Set(standardwebhooks.HeaderWebhookTimestamp, strconv.FormatInt(now.Unix(), 10))
 		request.Header.Set(standardwebhooks.HeaderWebhookSignature, signature)
 	}

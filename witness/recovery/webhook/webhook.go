@@ -31,12 +31,12 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	d := &Driver{}
 	var address, confirmAddress string
 	faults := &options.Errors{Driver: recovery.DriverWebhook}
-	d.client.Read(faults, dial, settings, options.Fields{
+	d.client.Configure(faults, dial, settings, options.Fields{
 		"url": &address, "confirm_url": &confirmAddress, "token": &d.client.Token, "secret": &d.client.Secret,
 	})
-	d.url = Address(faults, "url", address)
+	d.url = ParseURL(faults, "url", address)
 	if confirmAddress != "" {
-		d.confirmURL = Address(faults, "confirm_url", confirmAddress)
+		d.confirmURL = ParseURL(faults, "confirm_url", confirmAddress)
 		if d.confirmURL.Scheme != d.url.Scheme || d.confirmURL.Host != d.url.Host {
 			faults.Add("confirm_url: must have the scheme, host and port of url, because the same token is sent to both URLs")
 		}
@@ -47,7 +47,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 // stepData is the data of the event that a webhook receives.
 type stepData struct {
 	recovery.StepInput
-	Left api.Duration `json:"seconds_left"` // The remaining time of the step, in seconds.
+	Remaining api.Duration `json:"seconds_left"` // The remaining time of the step, in seconds.
 }
 
 // RunStep implements [recovery.Driver].
@@ -55,8 +55,8 @@ func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Out
 	if w.Step.Kind != recovery.StepHook && w.Step.Kind != recovery.StepNotify {
 		return recovery.Outcome{Text: "a webhook endpoint does not support steps of kind " + w.Step.Kind}
 	}
-	data := stepData{StepInput: w, Left: api.Duration(w.Remaining)}
-	event := Event(d.url, w.IdempotencyKey, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, data)
+	data := stepData{StepInput: w, Remaining: api.Duration(w.Remaining)}
+	event := NewEventRequest(d.url, w.IdempotencyKey, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, data)
 	response, err := d.retry(ctx, event)
 	if err != nil {
 		return recovery.Outcome{Text: err.Error()}
@@ -69,7 +69,7 @@ func (d *Driver) RunStep(ctx context.Context, w recovery.StepInput) recovery.Out
 	query.Set("id", w.IdempotencyKey)
 	status.RawQuery = query.Encode()
 	pending := []int{http.StatusAccepted, http.StatusNotFound}
-	if _, err := d.retry(ctx, Request{Method: http.MethodGet, URL: &status, Key: w.IdempotencyKey, Pending: pending}); err != nil {
+	if _, err := d.retry(ctx, Request{Method: http.MethodGet, URL: &status, IdempotencyKey: w.IdempotencyKey, PendingStatuses: pending}); err != nil {
 		return recovery.Outcome{Text: "the webhook accepted the request, but confirm_url has not confirmed its effect: " + err.Error()}
 	}
 	return recovery.Outcome{OK: true, Text: response + ", and confirm_url has confirmed the effect"}
@@ -89,7 +89,7 @@ func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
 			cause = f
 		}
 		if !retry.Sleep(ctx, max(pause, f.Wait)) {
-			return "", fmt.Errorf("%w. The step timed out. Check whether the webhook's server has processed the request with the ID %s", cause, request.Key)
+			return "", fmt.Errorf("%w. The step timed out. Check whether the webhook's server has processed the request with the ID %s", cause, request.IdempotencyKey)
 		}
 	}
 }
