@@ -51,7 +51,7 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	if next.DNSIndex != s.DNSIndex {
 		next.DNSWall = next.Wall
 		if next.Incarnation == s.Incarnation {
-			next.Serials.Next(next.ConfigVersion != s.ConfigVersion)
+			next.Serials.Increment(next.ConfigVersion != s.ConfigVersion)
 		}
 	}
 	res := Result{Index: e.Index, Revision: next.KV.Revision(), ID: a.ID, Err: a.Err}
@@ -186,7 +186,7 @@ func (tx *applier) EventOwner(ev entry.Event) string {
 		if ev.Kind != "signal" {
 			return ""
 		}
-	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WriteObservation, zone.ExternalPlan, zone.ExternalDone,
+	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WriteObservation, zone.ExternalUpdate, zone.ExternalUpdateResult,
 		lease.MemberUpdate, lease.PositionBatch, cluster.MemberProbe, corosync.SBDReport:
 	default:
 		return ""

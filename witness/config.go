@@ -175,7 +175,7 @@ func (c *Config) Settings() iter.Seq2[string, map[string]string] {
 			}
 		}
 		for i := range c.Providers {
-			if !yield(c.Providers[i].Place(), c.Providers[i].Settings) {
+			if !yield(c.Providers[i].SecretScope(), c.Providers[i].Settings) {
 				return
 			}
 		}
@@ -204,7 +204,7 @@ func (c Config) WithSettings(change func(place string, settings map[string]strin
 		c.Devices[i].Settings = change(c.Devices[i].Name, c.Devices[i].Settings)
 	}
 	for i := range c.Providers {
-		c.Providers[i].Settings = change(c.Providers[i].Place(), c.Providers[i].Settings)
+		c.Providers[i].Settings = change(c.Providers[i].SecretScope(), c.Providers[i].Settings)
 	}
 	for i := range c.Endpoints {
 		c.Endpoints[i].Settings = change(c.Endpoints[i].SecretScope(), c.Endpoints[i].Settings)

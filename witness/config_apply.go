@@ -99,9 +99,9 @@ func (s *State) ConfigLosses(next *Config) []host.Loss {
 	var l host.LossCollector
 	next = next.Indexed()
 	s.Registry.Losses(&l, next, next.Clusters)
-	s.ZoneLosses(&l, s.Config.Zones, next.Zones)
+	s.AddZoneRemovals(&l, s.Config.Zones, next.Zones)
 	s.Table.AddPoolRemovals(&l, next.Pools)
-	s.ExternalLosses(&l, next.ExternalRecords)
+	s.AddExternalRemovals(&l, next.ExternalRecords)
 	return l.Losses
 }
 

@@ -79,8 +79,8 @@ var subjects = []subject{
 		configure: func(a *applier, before *Config) { a.zones().Configure(before, a.State.Config.ExternalRecords) },
 		restore:   func(a *applier, _ *Restore) { a.zones().Restore() },
 		duties: []Job{
-			{"external records", time.Second, true, func(v View) []entry.Command { return asCommands(v.State.DueExternal()) }},
-			{"zone keys", time.Minute, false, func(v View) []entry.Command { return asCommands(v.State.DueZoneKeys(v.Now)) }},
+			{"external records", time.Second, true, func(v View) []entry.Command { return asCommands(v.State.DueExternalUpdates()) }},
+			{"zone keys", time.Minute, false, func(v View) []entry.Command { return asCommands(v.State.DueZoneKeySteps(v.Now)) }},
 		},
 	},
 	{ // what is due needs a wall clock and the databases' own word: see recovery/runner

@@ -176,7 +176,7 @@ func orders() []entry.Entry {
 		host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalCheck, Pool: "web", Target: "b", Down: true}}},
 		pool.Decision{Pool: "web", BaseVersion: 21, Up: []string{"b"}, Chosen: []string{"b"}},
 		zone.AddZoneKey{Key: zone.ZoneKey{Zone: "example.org.", ID: "1", Private: entry.SealedPrefix + "1:a", DS: "x"}},
-		zone.WriteRecords{Written: zone.Written{Zone: "example.org.", Key: "k", Records: "x A 10.0.0.1"}, Others: []zone.Written{{Key: "l", Records: "y A 10.0.0.2"}}, Base: 23, By: "key"},
+		zone.WriteRecords{DynamicRecords: zone.DynamicRecords{Zone: "example.org.", Key: "k", Records: "x A 10.0.0.1"}, Others: []zone.DynamicRecords{{Key: "l", Records: "y A 10.0.0.2"}}, BaseIndex: 23, By: "key"},
 		cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, Duration: time.Second, By: "anna", Reason: "x"},
 		audit.RecordForwardProgress{Collector: "siem", Seq: 9, Stage: audit.ForwardStalled, Reason: "x"},
 		access.CloseClusterAccess{Cluster: "pg", By: "anna"},

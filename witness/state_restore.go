@@ -74,12 +74,12 @@ func (s *State) RestoreIndex(now time.Time, made int64) (uint64, error) {
 			"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, and they must not go backward. "+
 			"Set the clock, or pass the time with --clock", show(now), show(last))
 	}
-	index := uint64(max(0, now.Sub(firstDay)/(time.Second/zone.PerSecond)))
+	index := uint64(max(0, now.Sub(firstDay)/(time.Second/zone.SerialsPerSecond)))
 	top := max(s.Index, s.HighestRevisionOrEpoch())
 	if index > top {
 		return index, nil
 	}
-	reached := firstDay.Add(time.Duration(top) * (time.Second / zone.PerSecond))
+	reached := firstDay.Add(time.Duration(top) * (time.Second / zone.SerialsPerSecond))
 	return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
 		"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, and they must not go backward. "+
 		"The backup has higher values, because an earlier restore ran with a clock that was ahead. "+

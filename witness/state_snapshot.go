@@ -56,7 +56,7 @@ type snapshot struct {
 	Signers         []*audit.Signer           `json:"signers,omitempty"`
 	Pools           []*pool.Pool              `json:"pools,omitempty"`
 	ZoneKeys        []zone.ZoneKey            `json:"zone_keys,omitempty"`
-	Written         []zone.Written            `json:"written,omitempty"`
+	Written         []zone.DynamicRecords     `json:"written,omitempty"`
 	ExternalRecords []*zone.ExternalRecord    `json:"external_records,omitempty"`
 	Head            string                    `json:"head,omitempty"`
 	Base            string                    `json:"base,omitempty"`

@@ -75,7 +75,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 			return memlog.Write("/service/x/leader", fmt.Sprint(i), 2)
 		},
 		"a DNS key": func(s *witness.State, _ int) entry.Command {
-			return zone.WriteRecords{Written: zone.Written{Zone: "db.test.", Key: "k"}, Base: s.DNSIndex}
+			return zone.WriteRecords{DynamicRecords: zone.DynamicRecords{Zone: "db.test.", Key: "k"}, BaseIndex: s.DNSIndex}
 		},
 		"orders": func(s *witness.State, i int) entry.Command {
 			if i%2 == 1 {

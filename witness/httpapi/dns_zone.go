@@ -51,7 +51,7 @@ func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) 
 			out.Records = append(out.Records, adminapi.ExternalRecord{
 				ExternalSpec: *f.Spec,
 				Values:       list(f.Values),
-				Done:         f.Done,
+				Done:         f.Written,
 				Index:        f.Index,
 				Reason:       f.Reason,
 			})

@@ -48,12 +48,12 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command
 	keys := a.b.State().ZoneKeys()
 	at := slices.IndexFunc(keys, func(k zone.ZoneKey) bool {
 		waits := k.Stage == zone.KeyReady || k.Stage == zone.KeyIncoming
-		return !k.ZSK && k.Zone == zone.ZoneName(in.Zone) && (waits || in.Body.Disable != "")
+		return !k.ZSK && k.Zone == zone.CanonicalName(in.Zone) && (waits || in.Body.Disable != "")
 	})
 	switch {
 	case at < 0 && in.Body.Disable != "":
 		return nil, errorf(entry.CodeNotFound, "the witnesses manage no DNSSEC key for zone %s", in.Zone)
-	case in.Body.Disable == "start" && keys[at].Idle == 0 && a.b.State().LeavesDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
+	case in.Body.Disable == "start" && keys[at].OrphanedAt == 0 && a.b.State().IsDisablingDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
 		return nil, errorf(entry.CodeConflict, "DNSSEC is already being disabled for zone %s. See `witnessctl dns key list`",
 			strings.TrimSuffix(keys[at].Zone, "."))
 	case at < 0:
@@ -61,7 +61,7 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command
 			"Check `witnessctl dns key list`", in.Zone)
 	}
 	stage := map[string]string{"": zone.KeyActive, "start": zone.KeyEnding, "ds-withdrawn": zone.KeyLeaving, "cancel": zone.KeyIncoming}[in.Body.Disable]
-	return zone.MoveZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTime: wait, By: by}, nil
+	return zone.AdvanceZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTTL: wait, By: by}, nil
 }
 
 func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.ZoneKeysBody, error) {
@@ -73,8 +73,8 @@ func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.Z
 	}
 	for _, k := range s.ZoneKeys() {
 		key := api.ZoneKey{Zone: k.Zone, ID: k.ID, Signs: "everything", DS: k.DS, Stage: k.Stage, SecondsLeft: max(0, k.Until.Sub(now)).Seconds()}
-		if k.Idle != 0 {
-			key.Stage, key.SecondsLeft = "idle", max(0, k.Idle.Add(zone.IdleKeyTime).Sub(now)).Seconds()
+		if k.OrphanedAt != 0 {
+			key.Stage, key.SecondsLeft = "idle", max(0, k.OrphanedAt.Add(zone.OrphanedKeyRetention).Sub(now)).Seconds()
 		}
 		switch {
 		case k.ZSK:

@@ -159,7 +159,7 @@ func byName(list reflect.Value) map[string]int {
 func nameOf(v reflect.Value) string {
 	name := v.FieldByName("Name").String()
 	if v.Type() == reflect.TypeFor[zone.ZoneSpec]() && name != "" {
-		return zone.ZoneName(name)
+		return zone.CanonicalName(name)
 	}
 	return name
 }

@@ -50,7 +50,7 @@ func secretives(cfg *witness.Config) (out []secretive) {
 		out = append(out, secretive{d.Name, fmt.Sprintf("devices[%d]", i), fmt.Sprintf("device %q", d.Name), d.Driver, d.Settings})
 	}
 	for i, p := range cfg.Providers {
-		out = append(out, secretive{p.Place(), fmt.Sprintf("providers[%d]", i), fmt.Sprintf("provider %q", p.Name), p.Driver, p.Settings})
+		out = append(out, secretive{p.SecretScope(), fmt.Sprintf("providers[%d]", i), fmt.Sprintf("provider %q", p.Name), p.Driver, p.Settings})
 	}
 	for i, e := range cfg.Endpoints { // its password goes to the members of its cluster
 		out = append(out, secretive{e.SecretScope(), fmt.Sprintf("endpoints[%d]", i), fmt.Sprintf("endpoint %q", e.Name), e.Driver + " " + e.Cluster, e.Settings})

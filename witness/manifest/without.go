@@ -62,7 +62,7 @@ func drop(cfg reflect.Value, kind, name string) bool {
 		}
 		left, found := reflect.Zero(f.Type()), false
 		for j := range f.Len() {
-			if item := f.Index(j); item.FieldByName("Name").String() == name || kind == "zone" && nameOf(item) == zone.ZoneName(name) {
+			if item := f.Index(j); item.FieldByName("Name").String() == name || kind == "zone" && nameOf(item) == zone.CanonicalName(name) {
 				found = true
 			} else {
 				left = reflect.Append(left, item)

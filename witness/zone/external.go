@@ -28,24 +28,24 @@ type ExternalSpec struct {
 
 // ExternalRecord is what shall stand at an external record, and whether it does.
 type ExternalRecord struct {
-	Name   string        `json:"name"`
-	Spec   *ExternalSpec `json:"-"`
-	Ours   bool          `json:"ours,omitempty"`   // it was planned once, perhaps by witnesses that are lost
-	Index  uint64        `json:"index,omitempty"`  // of the entry that planned it; 0 = it has to be written anew
-	Values []string      `json:"values,omitempty"` // addresses
-	Done   bool          `json:"done,omitempty"`
-	Reason string        `json:"reason,omitempty"` // why not, as last reported
+	Name    string        `json:"name"`
+	Spec    *ExternalSpec `json:"-"`
+	Managed bool          `json:"ours,omitempty"`   // it was planned once, perhaps by witnesses that are lost
+	Index   uint64        `json:"index,omitempty"`  // of the entry that planned it; 0 = it has to be written anew
+	Values  []string      `json:"values,omitempty"` // addresses
+	Written bool          `json:"done,omitempty"`
+	Reason  string        `json:"reason,omitempty"` // why not, as last reported
 }
 
 type (
-	// ExternalPlan is the intent to write an external record.
-	ExternalPlan struct {
-		Name   string   `json:"name"`
-		Parent uint64   `json:"parent"` // ExternalRecord.Index that it was made for
-		Values []string `json:"values,omitempty"`
+	// ExternalUpdate is the intent to write an external record.
+	ExternalUpdate struct {
+		Name      string   `json:"name"`
+		BaseIndex uint64   `json:"parent"` // ExternalRecord.Index that it was made for
+		Values    []string `json:"values,omitempty"`
 	}
-	// ExternalDone says how that went.
-	ExternalDone struct {
+	// ExternalUpdateResult says how that went.
+	ExternalUpdateResult struct {
 		Name   string `json:"name"`
 		Index  uint64 `json:"index"` // of the plan
 		OK     bool   `json:"ok"`
@@ -54,8 +54,8 @@ type (
 	}
 )
 
-func (ExternalPlan) CommandName() string { return "external-record-planned" }
-func (ExternalDone) CommandName() string { return "external-record-written" }
+func (ExternalUpdate) CommandName() string       { return "external-record-planned" }
+func (ExternalUpdateResult) CommandName() string { return "external-record-written" }
 
 // maxExternal bounds the external records.
 const maxExternal = 1000
@@ -124,8 +124,8 @@ func (tx Tx) rebindExternal(before Config, specs []ExternalSpec) {
 			f = *known
 			same := sameServer(before.Provider(spec.Provider), tx.State.Config.Provider(spec.Provider))
 			if *known.Spec != *spec || !same {
-				f.Index, f.Done = 0, false
-				f.Ours = f.Ours && same && known.Spec.Provider == spec.Provider && known.Spec.Zone == spec.Zone && known.Spec.Record == spec.Record
+				f.Index, f.Written = 0, false
+				f.Managed = f.Managed && same && known.Spec.Provider == spec.Provider && known.Spec.Zone == spec.Zone && known.Spec.Record == spec.Record
 			}
 		}
 		f.Spec = spec
@@ -133,26 +133,26 @@ func (tx Tx) rebindExternal(before Config, specs []ExternalSpec) {
 	}
 }
 
-// DueExternal returns what has to be written because the state has moved on. A name that was never
+// DueExternalUpdates returns what has to be written because the state has moved on. A name that was never
 // written stays as it is until there is an address for it.
-func (s *Zones) DueExternal() []ExternalPlan {
+func (s *Zones) DueExternalUpdates() []ExternalUpdate {
 	if s.external.Len() == 0 {
 		return nil
 	}
-	var out []ExternalPlan
+	var out []ExternalUpdate
 	off := s.FencedAddresses()
 	for _, f := range s.ExternalRecords() {
 		want := s.addressesFor(f.Spec, off)
-		if f.Index == 0 && (f.Ours || len(want) > 0) || f.Index != 0 && !slices.Equal(want, f.Values) {
-			out = append(out, ExternalPlan{Name: f.Name, Parent: f.Index, Values: want})
+		if f.Index == 0 && (f.Managed || len(want) > 0) || f.Index != 0 && !slices.Equal(want, f.Values) {
+			out = append(out, ExternalUpdate{Name: f.Name, BaseIndex: f.Index, Values: want})
 		}
 	}
 	return out
 }
 
-func (tx Tx) planExternal(c ExternalPlan) {
+func (tx Tx) planExternal(c ExternalUpdate) {
 	old, ok := tx.State.external.Get(c.Name)
-	if !ok || old.Index != c.Parent {
+	if !ok || old.Index != c.BaseIndex {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the planned update of external record %s was discarded. The record has changed in the meantime", c.Name)
 		return
 	}
@@ -161,7 +161,7 @@ func (tx Tx) planExternal(c ExternalPlan) {
 		return
 	}
 	f := *old
-	f.Ours, f.Index, f.Values, f.Done, f.Reason = true, tx.Entry.Index, c.Values, false, ""
+	f.Managed, f.Index, f.Values, f.Written, f.Reason = true, tx.Entry.Index, c.Values, false, ""
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	tx.ID = tx.Entry.Index
 	tx.Emit(entry.Event{
@@ -170,18 +170,18 @@ func (tx Tx) planExternal(c ExternalPlan) {
 	})
 }
 
-func (tx Tx) externalDone(c ExternalDone) {
+func (tx Tx) externalDone(c ExternalUpdateResult) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Index {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s was superseded by a newer change", c.Name)
 		return
 	}
-	if old.Done {
+	if old.Written {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s is already complete", c.Name)
 		return
 	}
 	f := *old
-	f.Done, f.Reason = c.OK, textutil.Short(c.Reason)
+	f.Written, f.Reason = c.OK, textutil.Short(c.Reason)
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	switch {
 	case c.OK:
@@ -231,8 +231,8 @@ type Provider struct {
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
-// Place is what the secrets of a provider are sealed for. No device has a name with a space.
-func (p *Provider) Place() string { return "provider " + p.Name }
+// SecretScope is what the secrets of a provider are sealed for. No device has a name with a space.
+func (p *Provider) SecretScope() string { return "provider " + p.Name }
 
 // ValidateProviders checks the providers, but not their settings: those are for their drivers.
 func ValidateProviders(v *host.Validator, list []Provider) {

@@ -27,7 +27,7 @@ func external(t *testing.T, edit func(*pool.PoolSpec)) (*scenario.Pool, witness.
 // planned applies the plan for that name that is due, and returns its addresses; nil = none is due.
 func planned(p *scenario.Pool) []string {
 	p.T.Helper()
-	plans := p.State().DueExternal()
+	plans := p.State().DueExternalUpdates()
 	if len(plans) == 0 {
 		return nil
 	}
@@ -40,11 +40,11 @@ func planned(p *scenario.Pool) []string {
 func TestExternalRecordFollows(t *testing.T) {
 	p, cfg := external(t, nil)
 	p.Settle()
-	plan := func(want string) zone.ExternalPlan {
+	plan := func(want string) zone.ExternalUpdate {
 		t.Helper()
-		due := p.State().DueExternal()
+		due := p.State().DueExternalUpdates()
 		if want == "" && len(due) == 0 {
-			return zone.ExternalPlan{}
+			return zone.ExternalUpdate{}
 		}
 		if len(due) != 1 || strings.Join(due[0].Values, " ") != want {
 			t.Fatalf("due: %+v, want %q", due, want)
@@ -55,15 +55,15 @@ func TestExternalRecordFollows(t *testing.T) {
 	p.Must(first)
 	index := p.State().Index
 	p.RefusedAs(entry.CodeConflict, "", first)
-	p.Must(zone.ExternalDone{Name: "corp", Index: index, Reason: "refused", By: "w1"})
-	done := zone.ExternalDone{Name: "corp", Index: index, OK: true, By: "w1"}
+	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: index, Reason: "refused", By: "w1"})
+	done := zone.ExternalUpdateResult{Name: "corp", Index: index, OK: true, By: "w1"}
 	p.Must(done)
 	p.RefusedAs(entry.CodeConflict, "", done)
 	plan("")
 	p.Step("h1 off")
-	p.RefusedAs(entry.CodeRefused, "plan.unsafe", zone.ExternalPlan{Name: "corp", Parent: index, Values: []string{"192.0.2.1"}})
+	p.RefusedAs(entry.CodeRefused, "plan.unsafe", zone.ExternalUpdate{Name: "corp", BaseIndex: index, Values: []string{"192.0.2.1"}})
 	p.Must(plan("192.0.2.2"))
-	p.Must(zone.ExternalDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
 	for _, c := range []struct{ key, value, due string }{{"token", "2", ""}, {"url", "b", "192.0.2.2"}} { // another secret, another server
 		cfg.Providers = []zone.Provider{{Name: "other", Driver: "x", Settings: maps.Clone(cfg.Providers[0].Settings)}}
 		cfg.Providers[0].Settings[c.key] = c.value
@@ -81,22 +81,22 @@ func TestExternalRecordFollows(t *testing.T) {
 func TestExternalRecordAfterRestore(t *testing.T) {
 	p, cfg := external(t, nil)
 	p.Settle()
-	p.Must(p.State().DueExternal()[0])
-	p.Must(zone.ExternalDone{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
-	if due := p.State().DueExternal(); len(due) != 0 {
+	p.Must(p.State().DueExternalUpdates()[0])
+	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
+	if due := p.State().DueExternalUpdates(); len(due) != 0 {
 		t.Fatalf("due: %+v", due)
 	}
 	p.Must(p.Restore("w9"))
-	if due := p.State().DueExternal(); len(due) != 1 {
+	if due := p.State().DueExternalUpdates(); len(due) != 1 {
 		t.Errorf("after the restore nothing is due: %+v", due)
 	}
-	p.Must(p.State().DueExternal()[0])
+	p.Must(p.State().DueExternalUpdates()[0])
 	p.Step("force a down")
 	p.Step("force b down")
 	p.Step("force c down")
-	p.Must(p.State().DueExternal()[0]) // without an address
+	p.Must(p.State().DueExternalUpdates()[0]) // without an address
 	p.Must(p.Restore("w8"))
-	if due := p.State().DueExternal(); len(due) != 1 || len(due[0].Values) != 0 {
+	if due := p.State().DueExternalUpdates(); len(due) != 1 || len(due[0].Values) != 0 {
 		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
 	}
 	cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})

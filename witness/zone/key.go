@@ -23,19 +23,19 @@ import (
 // is replaced without anybody, by pre-publication (RFC 7583 section 3.2.1): the new one is
 // shown, then it signs, then the old one goes when nothing that it has signed is left.
 type ZoneKey struct {
-	Zone    string     `json:"zone"` // lower case, with a final dot
-	ID      string     `json:"id"`   // key tag
-	ZSK     bool       `json:"zsk,omitempty"`
-	Private string     `json:"private"`
-	DS      string     `json:"ds"` // the record for the parent zone; of a zone signing key only what tells it from others
-	Stage   string     `json:"stage"`
-	Since   entry.Time `json:"since,omitempty"` // cluster time of the stage
-	Until   entry.Time `json:"until,omitempty"` // before which it cannot go on
-	Idle    entry.Time `json:"idle,omitempty"`  // cluster time at which its zone was declared no more; 0 = it is declared
+	Zone       string     `json:"zone"` // lower case, with a final dot
+	ID         string     `json:"id"`   // key tag
+	ZSK        bool       `json:"zsk,omitempty"`
+	Private    string     `json:"private"`
+	DS         string     `json:"ds"` // the record for the parent zone; of a zone signing key only what tells it from others
+	Stage      string     `json:"stage"`
+	Since      entry.Time `json:"since,omitempty"` // cluster time of the stage
+	Until      entry.Time `json:"until,omitempty"` // before which it cannot go on
+	OrphanedAt entry.Time `json:"idle,omitempty"`  // cluster time at which its zone was declared no more; 0 = it is declared
 
-	// Unsigned is until when caches may have answers from before the first key of the zone. Whoever validates
+	// UnsignedCachedUntil is until when caches may have answers from before the first key of the zone. Whoever validates
 	// and is given one would take it for forged, so the parent zone can name no key sooner.
-	Unsigned entry.Time `json:"unsigned,omitempty"`
+	UnsignedCachedUntil entry.Time `json:"unsigned,omitempty"`
 }
 
 // The stages of a key.
@@ -47,9 +47,9 @@ const (
 	KeyEnding   = "ending"   // the zone leaves DNSSEC: the parent zone has to delete its DS records
 )
 
-// KeySettle is how long a new key signs before the parent zone may name it: the TTL of the
+// KeyPropagationDelay is how long a new key signs before the parent zone may name it: the TTL of the
 // DNSKEY set is an hour, and secondaries need their time.
-const KeySettle = 2 * time.Hour
+const KeyPropagationDelay = 2 * time.Hour
 
 // zoneKeep is how long resolvers may have records that a key has signed: common ones keep
 // nothing longer, whatever its TTL.
@@ -62,38 +62,38 @@ type (
 	// AddZoneKey begins to sign a zone, or to replace its key. With the id of a key that
 	// is there it only seals that key anew.
 	AddZoneKey struct {
-		Key  ZoneKey       `json:"key"`
-		By   string        `json:"by,omitempty"`
-		Keep time.Duration `json:"keep,omitempty"` // how long caches keep an answer of the zone: see ZoneKey.Unsigned
+		Key         ZoneKey       `json:"key"`
+		By          string        `json:"by,omitempty"`
+		MaxCacheTTL time.Duration `json:"keep,omitempty"` // how long caches keep an answer of the zone: see ZoneKey.UnsignedCachedUntil
 	}
-	// MoveZoneKey takes a key to its next stage. DSTime is how long resolvers may keep the
+	// AdvanceZoneKey takes a key to its next stage. DSTime is how long resolvers may keep the
 	// old DS record.
-	MoveZoneKey struct {
-		Zone   string        `json:"zone"`
-		ID     string        `json:"id"`
-		Stage  string        `json:"stage"` // "" = it goes
-		DSTime time.Duration `json:"ds_time,omitempty"`
-		By     string        `json:"by,omitempty"`
+	AdvanceZoneKey struct {
+		Zone  string        `json:"zone"`
+		ID    string        `json:"id"`
+		Stage string        `json:"stage"` // "" = it goes
+		DSTTL time.Duration `json:"ds_time,omitempty"`
+		By    string        `json:"by,omitempty"`
 	}
 )
 
-func (AddZoneKey) CommandName() string  { return "add-zone-key" }
-func (MoveZoneKey) CommandName() string { return "move-zone-key" }
+func (AddZoneKey) CommandName() string     { return "add-zone-key" }
+func (AdvanceZoneKey) CommandName() string { return "move-zone-key" }
 func (c AddZoneKey) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.add-zone-key", "zone", c.Key.Zone)
 }
 
-func (c MoveZoneKey) Requester() (by string, what message.Message) {
+func (c AdvanceZoneKey) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.advance-zone-key", "zone", c.Zone)
 }
 
 var (
 	_ entry.Attributable = AddZoneKey{}
-	_ entry.Attributable = MoveZoneKey{}
+	_ entry.Attributable = AdvanceZoneKey{}
 )
 
-// ZoneName returns the name of a zone as keys have it.
-func ZoneName(zone string) string { return textutil.FQDN(zone) }
+// CanonicalName returns the name of a zone as keys have it.
+func CanonicalName(zone string) string { return textutil.FQDN(zone) }
 
 // ZoneKeys returns the keys of all zones, in the order in which they came. The slice must not
 // be changed.
@@ -112,11 +112,11 @@ func (s *Zones) keysOf(zone string, zsk bool) (n int) {
 	return n
 }
 
-// unsigned returns ZoneKey.Unsigned of a zone.
+// unsigned returns ZoneKey.UnsignedCachedUntil of a zone.
 func (s *Zones) unsigned(zone string) (until entry.Time) {
 	for _, k := range s.zoneKeys {
 		if k.Zone == zone {
-			until = max(until, k.Unsigned)
+			until = max(until, k.UnsignedCachedUntil)
 		}
 	}
 	return until
@@ -132,7 +132,7 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot add the DNSSEC key. It requires an ID, a DS record and an encrypted private key")
 	case at >= 0 && tx.State.zoneKeys[at].DS != k.DS:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s already has a different DNSSEC key with the ID %s. Run the command again to generate a key with another ID", k.Zone, k.ID)
-	case at < 0 && tx.State.LeavesDNSSEC(k.Zone):
+	case at < 0 && tx.State.IsDisablingDNSSEC(k.Zone):
 		tx.Err = entry.Errorf(entry.CodeConflict, "cannot add a key to zone %s while DNSSEC is being disabled. "+
 			"To keep DNSSEC, run `witnessctl dns key cancel-removal %s`", k.Zone, k.Zone)
 	case at < 0 && tx.State.keysOf(k.Zone, k.ZSK) > 1:
@@ -145,11 +145,11 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		tx.Hooks.SecretsResealed()
 		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
 	default:
-		if k.Unsigned = tx.State.unsigned(k.Zone); tx.State.keysOf(k.Zone, false) == 0 {
-			k.Unsigned = tx.State.Now.Add(min(c.Keep, zoneKeep))
+		if k.UnsignedCachedUntil = tx.State.unsigned(k.Zone); tx.State.keysOf(k.Zone, false) == 0 {
+			k.UnsignedCachedUntil = tx.State.Now.Add(min(c.MaxCacheTTL, zoneKeep))
 		}
-		settle := max(KeySettle, k.Unsigned.Sub(tx.State.Now))
-		k.Stage, k.Since, k.Until, k.Idle = KeyIncoming, tx.State.Now, tx.State.Now.Add(settle), 0
+		settle := max(KeyPropagationDelay, k.UnsignedCachedUntil.Sub(tx.State.Now))
+		k.Stage, k.Since, k.Until, k.OrphanedAt = KeyIncoming, tx.State.Now, tx.State.Now.Add(settle), 0
 		tx.State.zoneKeys, tx.State.DNSIndex = append(slices.Clone(tx.State.zoneKeys), k), tx.Entry.Index
 		tx.ID = tx.Entry.Index
 		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
@@ -163,17 +163,17 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	}
 }
 
-func (tx Tx) moveZoneKey(c MoveZoneKey) {
+func (tx Tx) moveZoneKey(c AdvanceZoneKey) {
 	at := tx.State.zoneKey(c.Zone, c.ID)
 	if at < 0 {
 		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no key %s. `witnessctl dns key list` shows its DNSSEC keys", c.Zone, c.ID)
 		return
 	}
-	if tx.State.zoneKeys[at].Idle != 0 {
+	if tx.State.zoneKeys[at].OrphanedAt != 0 {
 		tx.forgetZoneKeys(c)
 		return
 	}
-	if c.Stage == KeyEnding || c.Stage == KeyLeaving || c.Stage == KeyIncoming || tx.State.LeavesDNSSEC(c.Zone) {
+	if c.Stage == KeyEnding || c.Stage == KeyLeaving || c.Stage == KeyIncoming || tx.State.IsDisablingDNSSEC(c.Zone) {
 		tx.endZoneKeys(c)
 		return
 	}
@@ -227,25 +227,25 @@ func retire(keys []ZoneKey, next *ZoneKey, now entry.Time, after time.Duration) 
 	}
 }
 
-// DueZoneKeys returns the steps that only time was missing for.
-func (s *Zones) DueZoneKeys(now entry.Time) []MoveZoneKey {
-	var out []MoveZoneKey
+// DueZoneKeySteps returns the steps that only time was missing for.
+func (s *Zones) DueZoneKeySteps(now entry.Time) []AdvanceZoneKey {
+	var out []AdvanceZoneKey
 	for _, k := range s.zoneKeys {
-		leaves := s.LeavesDNSSEC(k.Zone)
+		leaves := s.IsDisablingDNSSEC(k.Zone)
 		switch {
-		case k.Idle != 0:
-			if now.Sub(k.Idle) >= IdleKeyTime && !slices.ContainsFunc(out, func(m MoveZoneKey) bool { return m.Zone == k.Zone }) {
-				out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID})
+		case k.OrphanedAt != 0:
+			if now.Sub(k.OrphanedAt) >= OrphanedKeyRetention && !slices.ContainsFunc(out, func(m AdvanceZoneKey) bool { return m.Zone == k.Zone }) {
+				out = append(out, AdvanceZoneKey{Zone: k.Zone, ID: k.ID})
 			}
 		case now < k.Until:
-		case leaves && (k.ZSK || k.Stage != KeyLeaving || slices.ContainsFunc(out, func(m MoveZoneKey) bool { return m.Zone == k.Zone })):
+		case leaves && (k.ZSK || k.Stage != KeyLeaving || slices.ContainsFunc(out, func(m AdvanceZoneKey) bool { return m.Zone == k.Zone })):
 		// all keys of the zone go with the first one
 		case k.Stage == KeyIncoming && k.ZSK:
-			out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID, Stage: KeyActive})
+			out = append(out, AdvanceZoneKey{Zone: k.Zone, ID: k.ID, Stage: KeyActive})
 		case k.Stage == KeyIncoming:
-			out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID, Stage: KeyReady})
+			out = append(out, AdvanceZoneKey{Zone: k.Zone, ID: k.ID, Stage: KeyReady})
 		case k.Stage == KeyLeaving:
-			out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID})
+			out = append(out, AdvanceZoneKey{Zone: k.Zone, ID: k.ID})
 		}
 	}
 	return out

@@ -11,9 +11,9 @@ import (
 // What has to be known again of the keys of a zone: the zone is back after it was declared no more, or the
 // whole state is, from a backup.
 
-// IdleKeyTime is how long the keys of a zone are kept that is declared no more. If it comes back without
+// OrphanedKeyRetention is how long the keys of a zone are kept that is declared no more. If it comes back without
 // them, by the next configuration, it is taken for forged for as long as its DS record is remembered.
-const IdleKeyTime = 30 * 24 * time.Hour
+const OrphanedKeyRetention = 30 * 24 * time.Hour
 
 // restZoneKeys lays the keys of zones aside that are declared no more, and takes up those of zones that are
 // back. What was incoming then has to be shown anew.
@@ -22,17 +22,17 @@ func (tx Tx) restZoneKeys() {
 	for i := range tx.State.zoneKeys {
 		k := &tx.State.zoneKeys[i]
 		switch declared := tx.State.Config.HasZone(k.Zone); {
-		case declared && k.Idle != 0:
-			k.Idle = 0
+		case declared && k.OrphanedAt != 0:
+			k.OrphanedAt = 0
 			if k.Stage == KeyIncoming {
-				k.Since, k.Until = tx.State.Now, max(tx.State.Now.Add(KeySettle), k.Unsigned)
+				k.Since, k.Until = tx.State.Now, max(tx.State.Now.Add(KeyPropagationDelay), k.UnsignedCachedUntil)
 			}
-		case !declared && k.Idle == 0:
-			k.Idle = max(tx.State.Now, 1)
+		case !declared && k.OrphanedAt == 0:
+			k.OrphanedAt = max(tx.State.Now, 1)
 			if i == slices.IndexFunc(tx.State.zoneKeys, func(o ZoneKey) bool { return o.Zone == k.Zone }) {
 				tx.Emit(entry.Event{
 					Kind: "zone-key", Severity: entry.SeverityWarn,
-					Message: message.New("dnssec.keys-idle", "zone", k.Zone, "kept_seconds", IdleKeyTime),
+					Message: message.New("dnssec.keys-idle", "zone", k.Zone, "kept_seconds", OrphanedKeyRetention),
 				})
 			}
 		}
@@ -40,9 +40,9 @@ func (tx Tx) restZoneKeys() {
 }
 
 // forgetZoneKeys takes the keys of a zone away that is declared no more: in time, or because somebody says so.
-func (tx Tx) forgetZoneKeys(c MoveZoneKey) {
+func (tx Tx) forgetZoneKeys(c AdvanceZoneKey) {
 	k := tx.State.zoneKeys[tx.State.zoneKey(c.Zone, c.ID)]
-	if c.Stage != KeyEnding && (c.Stage != "" || tx.State.Now.Sub(k.Idle) < IdleKeyTime) {
+	if c.Stage != KeyEnding && (c.Stage != "" || tx.State.Now.Sub(k.OrphanedAt) < OrphanedKeyRetention) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is no longer configured. Configure the zone again, or delete its DNSSEC keys with `witnessctl dns key remove %s`", c.Zone, c.Zone)
 		return
 	}
@@ -73,11 +73,11 @@ func (tx Tx) doubtZoneKeys() {
 		case k.ZSK && k.Stage == KeyActive && next(k.Zone, true):
 			k.Stage, k.Since, k.Until = KeyLeaving, tx.State.Now, tx.State.Now.Add(zoneKeep)
 		case k.ZSK && k.Stage != KeyLeaving:
-			k.Stage, k.Since, k.Until = KeyIncoming, tx.State.Now, tx.State.Now.Add(KeySettle)
+			k.Stage, k.Since, k.Until = KeyIncoming, tx.State.Now, tx.State.Now.Add(KeyPropagationDelay)
 		case k.ZSK:
 		case k.Stage == KeyActive && !next(k.Zone, false):
 			k.Stage, k.Since, k.Until = KeyReady, tx.State.Now, 0
-		case k.Stage == KeyLeaving && tx.State.LeavesDNSSEC(k.Zone):
+		case k.Stage == KeyLeaving && tx.State.IsDisablingDNSSEC(k.Zone):
 			k.Stage, k.Since, k.Until = KeyEnding, tx.State.Now, 0
 		}
 	}

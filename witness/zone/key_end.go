@@ -14,8 +14,8 @@ import (
 // 4). When none is left there, they are leaving for as long as one may be remembered; if one comes back, they are
 // ending again. Then all keys of the zone go at once. It is signed until then, so that the way back is open.
 
-// LeavesDNSSEC says whether a zone is about to be signed no more.
-func (s *Zones) LeavesDNSSEC(zone string) bool {
+// IsDisablingDNSSEC says whether a zone is about to be signed no more.
+func (s *Zones) IsDisablingDNSSEC(zone string) bool {
 	some := false
 	for _, k := range s.zoneKeys {
 		if k.Zone == zone && !k.ZSK {
@@ -29,8 +29,8 @@ func (s *Zones) LeavesDNSSEC(zone string) bool {
 }
 
 // endZoneKeys takes all key signing keys of a zone to the next stage of leaving DNSSEC, or back.
-func (tx Tx) endZoneKeys(c MoveZoneKey) {
-	leaves := tx.State.LeavesDNSSEC(c.Zone)
+func (tx Tx) endZoneKeys(c AdvanceZoneKey) {
+	leaves := tx.State.IsDisablingDNSSEC(c.Zone)
 	keys := slices.Clone(tx.State.zoneKeys)
 	last := -1
 	for i, k := range keys {
@@ -43,7 +43,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 		return
 	}
 	from, until := keys[last].Stage, keys[last].Until
-	by, text, settle := textutil.Short(c.By), message.None, max(KeySettle, tx.State.unsigned(c.Zone).Sub(tx.State.Now))
+	by, text, settle := textutil.Short(c.By), message.None, max(KeyPropagationDelay, tx.State.unsigned(c.Zone).Sub(tx.State.Now))
 	switch {
 	case c.Stage == KeyEnding && leaves && from == KeyLeaving:
 		text = message.New("dnssec.ds-returned", "zone", c.Zone, "by", by)
@@ -79,7 +79,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 		switch {
 		case c.Stage == KeyLeaving:
 			k.Until = tx.State.Now.Add(dsTime(c))
-		case c.Stage == KeyIncoming && (i == last || k.Unsigned > tx.State.Now):
+		case c.Stage == KeyIncoming && (i == last || k.UnsignedCachedUntil > tx.State.Now):
 			k.Until = tx.State.Now.Add(settle)
 		case c.Stage == KeyIncoming: // it signs until the other one has taken over
 			k.Stage = KeyActive
@@ -94,4 +94,4 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 }
 
 // dsTime is how long a DS record may be remembered, as somebody says.
-func dsTime(c MoveZoneKey) time.Duration { return max(0, min(c.DSTime, maxDSTime)) }
+func dsTime(c AdvanceZoneKey) time.Duration { return max(0, min(c.DSTTL, maxDSTime)) }

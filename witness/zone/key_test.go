@@ -19,8 +19,8 @@ func newKey(id string) zone.AddZoneKey {
 }
 
 // move takes a key to a stage; the parent zone's records are remembered for ds.
-func move(id, stage string, ds time.Duration) zone.MoveZoneKey {
-	return zone.MoveZoneKey{Zone: "a.test.", ID: id, Stage: stage, DSTime: ds, By: "anna"}
+func move(id, stage string, ds time.Duration) zone.AdvanceZoneKey {
+	return zone.AdvanceZoneKey{Zone: "a.test.", ID: id, Stage: stage, DSTTL: ds, By: "anna"}
 }
 
 // signed has the keys of a zone at these stages: "1 active, 2 incoming, 3z active", where z marks a zone signing key.
@@ -33,7 +33,7 @@ func signed(t *testing.T, keys string) keyed {
 		add := newKey(id)
 		add.Key.ZSK = zsk
 		if p.Must(add); stage != zone.KeyIncoming {
-			p.wait(zone.KeySettle)
+			p.wait(zone.KeyPropagationDelay)
 		}
 		if stage == zone.KeyActive && !zsk {
 			p.Must(move(id, zone.KeyActive, 0))
@@ -43,10 +43,10 @@ func signed(t *testing.T, keys string) keyed {
 }
 
 // wait lets time pass and the leader take the steps that are due then, which it returns.
-func (p keyed) wait(d time.Duration) []zone.MoveZoneKey {
+func (p keyed) wait(d time.Duration) []zone.AdvanceZoneKey {
 	p.T.Helper()
 	p.Advance(d)
-	due := p.State().DueZoneKeys(p.Now())
+	due := p.State().DueZoneKeySteps(p.Now())
 	for _, step := range due {
 		p.Must(step)
 	}
@@ -85,8 +85,8 @@ func TestZoneKeyRollOver(t *testing.T) {
 	p.Must(move("2", zone.KeyActive, 24*time.Hour))
 	p.Restart()
 	p.has("1 leaving, 2 active")
-	p.Refused(zone.MoveZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
-	p.Refused(zone.MoveZoneKey{Zone: "a.test.", ID: "2"}, "cannot move from stage")
+	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
+	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2"}, "cannot move from stage")
 	p.wait(24 * time.Hour)
 	p.has("2 active")
 }
@@ -98,7 +98,7 @@ func TestFirstKeyWaitsForOldAnswers(t *testing.T) {
 	add := func(id string, want time.Duration) {
 		t.Helper()
 		key := newKey(id)
-		key.Keep = 24 * time.Hour
+		key.MaxCacheTTL = 24 * time.Hour
 		p.Must(key)
 		if k := p.State().ZoneKeys(); k[len(k)-1].Until.Sub(p.Now()) != want {
 			t.Errorf("key %s is ready after %s, want %s", id, k[len(k)-1].Until.Sub(p.Now()), want)
@@ -132,7 +132,7 @@ func TestZoneKeyAfterARestore(t *testing.T) {
 		p.Must(p.Restore("w9"))
 		p.has(want)
 		for _, k := range p.State().ZoneKeys() {
-			if k.ZSK && k.Stage == zone.KeyIncoming && k.Until != p.Now().Add(zone.KeySettle) {
+			if k.ZSK && k.Stage == zone.KeyIncoming && k.Until != p.Now().Add(zone.KeyPropagationDelay) {
 				t.Errorf("%s: zone signing key %s signs in %s", before, k.ID, k.Until.Sub(p.Now()))
 			}
 		}
@@ -145,24 +145,24 @@ func TestZoneIsDeclaredAgain(t *testing.T) {
 	const before = "1 active, 3 active, 2 incoming"
 	p, drop := signed(t, "1 active, 3z active, 2 incoming"), witness.Configure{ConfirmedLosses: []string{"web", "a.test"}}
 	p.Must(drop)
-	if due := p.wait(zone.IdleKeyTime - time.Hour); len(due) > 0 {
+	if due := p.wait(zone.OrphanedKeyRetention - time.Hour); len(due) > 0 {
 		t.Fatalf("due: %+v", due)
 	}
 	p.has(before)
 	key := p.State().ZoneKeys()[0]
 	key.Private = entry.SealedPrefix + "2:x"
 	p.Must(zone.AddZoneKey{Key: key}) // the data key is another one
-	p.Refused(zone.MoveZoneKey{Zone: "a.test.", ID: "1"})
-	p.Refused(zone.MoveZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyActive})
+	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"})
+	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyActive})
 	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: key.Private}})
 	p.Must(witness.Configure{Config: scenario.PoolConfig(nil)})
 	p.has(before)
-	if k := p.State().ZoneKeys(); k[0].Idle != 0 || k[2].Until != p.Now().Add(zone.KeySettle) {
+	if k := p.State().ZoneKeys(); k[0].OrphanedAt != 0 || k[2].Until != p.Now().Add(zone.KeyPropagationDelay) {
 		t.Errorf("it is back, with %+v", k)
 	}
 
 	p.Must(drop)
-	if due := p.wait(zone.IdleKeyTime); len(due) != 1 {
+	if due := p.wait(zone.OrphanedKeyRetention); len(due) != 1 {
 		t.Fatalf("it did not come back: %+v", due)
 	}
 	p.has("")
@@ -180,7 +180,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 		ending, leaving, gone := move("1", zone.KeyEnding, day), move("1", zone.KeyLeaving, day), move("1", "", day)
 		p.Refused(leaving, "`witnessctl dns key remove")
 		p.Must(ending)
-		if s := p.State(); !s.LeavesDNSSEC("a.test.") || s.DNSIndex != s.Index {
+		if s := p.State(); !s.IsDisablingDNSSEC("a.test.") || s.DNSIndex != s.Index {
 			t.Errorf("%s: the parent zone is not told: %+v", keys, s.ZoneKeys())
 		}
 		p.Refused(ending, "already")
@@ -215,7 +215,7 @@ func TestZoneStaysInDNSSEC(t *testing.T) {
 		}
 		p.Must(back)
 		p.has("1 active, 2 incoming, 3 active")
-		if due := p.wait(zone.KeySettle); len(due) != 1 || due[0].ID != "2" || due[0].Stage != zone.KeyReady {
+		if due := p.wait(zone.KeyPropagationDelay); len(due) != 1 || due[0].ID != "2" || due[0].Stage != zone.KeyReady {
 			t.Errorf("%+v", due)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// ZoneLosses adds the zones and records that would end with the next configuration.
-func (s *Zones) ZoneLosses(l *host.LossCollector, now, next []ZoneSpec) {
+// AddZoneRemovals adds the zones and records that would end with the next configuration.
+func (s *Zones) AddZoneRemovals(l *host.LossCollector, now, next []ZoneSpec) {
 	for i := range now {
 		z := &now[i]
 		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return textutil.FQDN(n.Name) == textutil.FQDN(z.Name) })
 		n := recordLines(z.Records)
 		l.Kind, l.Name, l.CurrentState = "zone", strings.TrimSuffix(z.Name, "."), "the zone has "+textutil.Count(n, "line")+" of static records"
-		written := s.Written(z.Name) != ""
+		written := s.DynamicRecordsText(z.Name) != ""
 		if written {
 			l.CurrentState += ", has records from dynamic updates"
 		}
@@ -84,8 +84,8 @@ func recordLines(records string) int {
 	return n
 }
 
-// ExternalLosses adds the external records that nobody would look after any more.
-func (s *Zones) ExternalLosses(l *host.LossCollector, next []ExternalSpec) {
+// AddExternalRemovals adds the external records that nobody would look after any more.
+func (s *Zones) AddExternalRemovals(l *host.LossCollector, next []ExternalSpec) {
 	for name, f := range s.external.All() {
 		if len(f.Values) == 0 || slices.ContainsFunc(next, func(n ExternalSpec) bool { return n.Name == name }) {
 			continue

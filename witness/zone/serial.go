@@ -1,8 +1,8 @@
 package zone
 
-// PerSecond is how much a beginning rises in each second. No life writes as many
+// SerialsPerSecond is how much a beginning rises in each second. No life writes as many
 // entries for long, so each begins above all that the one before has reached.
-const PerSecond = 10_000
+const SerialsPerSecond = 10_000
 
 // Serials are those of the zones once a state has begun a new life. Before, they are
 // the low 32 bits of an index, which cannot go on: RFC 1982 takes a step for a rise
@@ -39,14 +39,14 @@ func (n *Serials) begin(before uint32, index uint64) {
 	if n.Zones == 0 {
 		base += quarter
 	}
-	if n.Zones = base&^(quarter-1) | uint32(index/PerSecond)%quarter; int32(n.Zones-before) <= 0 {
+	if n.Zones = base&^(quarter-1) | uint32(index/SerialsPerSecond)%quarter; int32(n.Zones-before) <= 0 {
 		n.Zones = max(before+1, 1) // they did change more often
 	}
 	n.Catalog = n.Zones
 }
 
-// Next counts a change of an answer, and of the configuration.
-func (n *Serials) Next(configured bool) {
+// Increment counts a change of an answer, and of the configuration.
+func (n *Serials) Increment(configured bool) {
 	if n.Zones == 0 {
 		return
 	}

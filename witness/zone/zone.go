@@ -20,9 +20,9 @@ type ZoneSpec struct {
 	NegativeTTL uint32       `json:"negative_ttl,omitempty" yaml:"negative_ttl,omitempty"`
 	NS          []NameServer `json:"ns" yaml:"ns"`
 
-	// Parent are the addresses, ip or ip:port, of all name servers of the parent zone, which are
+	// ParentServers are the addresses, ip or ip:port, of all name servers of the parent zone, which are
 	// asked whether they name a new key. Without any they are looked up.
-	Parent []string `json:"parent_servers,omitempty" yaml:"parent_servers,omitempty"`
+	ParentServers []string `json:"parent_servers,omitempty" yaml:"parent_servers,omitempty"`
 
 	// Records are static records as RFC 1035 text. The DNS server reads and checks
 	// them; see dnsfailover.ParseRecords.
@@ -39,11 +39,11 @@ type NameServer struct {
 type Zones struct {
 	*host.Inventory
 	Config  Config
-	Sources Sources
+	Sources AddressSources
 	Serials Serials
 
-	zoneKeys []ZoneKey                 // in the order in which they came; replaced, never changed
-	written  kv.Map[string, []Written] // by zone
+	zoneKeys []ZoneKey                        // in the order in which they came; replaced, never changed
+	written  kv.Map[string, []DynamicRecords] // by zone
 	external kv.Map[string, *ExternalRecord]
 }
 
@@ -53,8 +53,8 @@ type Config interface {
 	Provider(name string) *Provider
 }
 
-// Sources are what an external record can follow. Their rooms answer.
-type Sources interface {
+// AddressSources are what an external record can follow. Their rooms answer.
+type AddressSources interface {
 	PoolAddresses(name string) (now, otherwise []string)
 	PrimaryAddresses(name string) (now, otherwise []string)
 }
@@ -86,7 +86,7 @@ func (tx Tx) Configure(before Config, specs []ExternalSpec) {
 func (tx Tx) Restore() {
 	for name, f := range tx.State.external.All() {
 		next := *f
-		next.Index, next.Done = 0, false
+		next.Index, next.Written = 0, false
 		tx.State.external = tx.State.external.Set(name, &next)
 	}
 	tx.doubtZoneKeys()
@@ -95,12 +95,12 @@ func (tx Tx) Restore() {
 }
 
 // Save returns what a snapshot keeps beside the serials.
-func (s *Zones) Save() ([]ZoneKey, []Written, []*ExternalRecord) {
+func (s *Zones) Save() ([]ZoneKey, []DynamicRecords, []*ExternalRecord) {
 	return s.zoneKeys, slices.Concat(textutil.Values(s.written.All())...), textutil.Values(s.external.All())
 }
 
 // Load takes back what Save returned, for the external records that are declared.
-func (s *Zones) Load(keys []ZoneKey, written []Written, external []*ExternalRecord, specs []ExternalSpec) error {
+func (s *Zones) Load(keys []ZoneKey, written []DynamicRecords, external []*ExternalRecord, specs []ExternalSpec) error {
 	s.zoneKeys = keys
 	for _, w := range written {
 		s.setWritten(w)
@@ -153,7 +153,7 @@ func Validate(v *host.Validator, list []ZoneSpec) {
 				v.Add(fmt.Sprintf("%s.ns[%d].address", p, j), "%q is not an IP address", ns.Address)
 			}
 		}
-		for j, address := range z.Parent {
+		for j, address := range z.ParentServers {
 			_, plain := netip.ParseAddr(address)
 			if _, err := netip.ParseAddrPort(address); err != nil && plain != nil {
 				v.Add(fmt.Sprintf("%s.parent_servers[%d]", p, j), "%q is neither an IP address nor ip:port", address)

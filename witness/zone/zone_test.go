@@ -40,7 +40,7 @@ func TestRecordsThatEnd(t *testing.T) {
 // TestAnswersAndParents: what cannot be answered, or asked, is a fault that says why.
 func TestAnswersAndParents(t *testing.T) {
 	cfg := witness.Config{
-		Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.1"}}, Parent: []string{"10.0.0.2", "[2001:db8::1]:53", "ns.test"}}},
+		Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.1"}}, ParentServers: []string{"10.0.0.2", "[2001:db8::1]:53", "ns.test"}}},
 		Clusters: []cluster.ClusterSpec{{Name: "a", Kind: patroni.Name, ReplicaDNSPolicy: host.DNSPolicy{WhenEmpty: "last-good", WhenStale: "never"}}},
 	}
 	got := map[string]string{}

@@ -94,7 +94,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 		NewZoneKey: func(zoneName string, zsk bool) (zone.AddZoneKey, error) {
 			tr.keys++
 			id := fmt.Sprint(tr.keys)
-			key := zone.ZoneKey{Zone: zone.ZoneName(zoneName), ID: id, ZSK: zsk, Private: entry.SealedPrefix + "1:x", DS: zoneName + ". 3600 IN DS " + id + " 13 2 AB"}
+			key := zone.ZoneKey{Zone: zone.CanonicalName(zoneName), ID: id, ZSK: zsk, Private: entry.SealedPrefix + "1:x", DS: zoneName + ". 3600 IN DS " + id + " 13 2 AB"}
 			return zone.AddZoneKey{Key: key}, nil
 		},
 		TraceDNS: tr.trace,

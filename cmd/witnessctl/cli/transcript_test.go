@@ -188,7 +188,7 @@ func (tr *trio) event(what string) {
 		tr.apply(host.Observe{Witness: "w2", Items: []host.Observation{{Host: "db1", Kind: host.SignalFence, Device: "bmc1", Down: true, Detail: "no route"}}})
 	case "two hours pass":
 		tr.mem.Advance(2 * time.Hour)
-		for _, step := range tr.mem.State().DueZoneKeys(tr.mem.View().Now) {
+		for _, step := range tr.mem.State().DueZoneKeySteps(tr.mem.View().Now) {
 			tr.apply(step)
 		}
 	case "north falls", "north rises", "both fall":

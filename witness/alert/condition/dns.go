@@ -32,15 +32,15 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		}
 	}
 	for _, f := range s.ExternalRecords() {
-		if !f.Done && f.Reason != "" {
+		if !f.Written && f.Reason != "" {
 			c := alert.NewCondition(alert.ExternalRecordFailing, f.Spec.Provider, "this DNS record has not been updated to %s at DNS provider %s. Cause: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
 			add(c, f.Spec.Record, f.Spec.Zone)
 		}
 	}
 	for i := range s.Config.Zones {
 		name := s.Config.Zones[i].Name
-		for _, w := range s.WrittenByKey(name) {
-			if text := w.Warning().String(); text != "" {
+		for _, w := range s.DynamicRecordsByKey(name) {
+			if text := w.QuotaWarning().String(); text != "" {
 				do := api.Remedy{Text: "make the client that uses this DNS update key delete its obsolete records, " +
 					"or move permanent records into the Quorate configuration. To see the records, run:", Command: "witnessctl dns show " + name}
 				add(with(alert.NewCondition(alert.ZoneQuotaHigh, name, "%s", text), do), "@", name)

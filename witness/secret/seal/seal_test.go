@@ -63,7 +63,7 @@ func config() *witness.Config {
 func reads(k *KeyManager, device, setting, want string) bool {
 	cfg := k.node.State().Config
 	got, err := k.DecryptSettings(device, cfg.Device(device).Settings)
-	dns, derr := k.DecryptSettings(cfg.Providers[0].Place(), cfg.Providers[0].Settings)
+	dns, derr := k.DecryptSettings(cfg.Providers[0].SecretScope(), cfg.Providers[0].Settings)
 	return err == nil && got[setting] == want && derr == nil && dns["token"] == plainText+"-dns"
 }
 

@@ -67,13 +67,13 @@ func (z *Keys) Order(name string, zsk bool) (zone.AddZoneKey, error) {
 		return zone.AddZoneKey{}, err
 	}
 	keep, _ := longestTTL(z.Node.State(), key.Zone) // nobody has answers of a zone that is not served
-	return zone.AddZoneKey{Key: key, Keep: keep}, nil
+	return zone.AddZoneKey{Key: key, MaxCacheTTL: keep}, nil
 }
 
 // Open returns the keys of a zone as they sign now. One that cannot be opened keeps the zone
 // from being served by this witness: unsigned answers would be taken for forged.
 func (z *Keys) Open(s *witness.State, name string) (keys []dnsfailover.SigningKey, err error) {
-	leaves := s.LeavesDNSSEC(name)
+	leaves := s.IsDisablingDNSSEC(name)
 	next := slices.ContainsFunc(s.ZoneKeys(), func(k zone.ZoneKey) bool { return k.Zone == name && k.Stage == zone.KeyReady })
 	for _, k := range s.ZoneKeys() {
 		if k.Zone != name {

@@ -50,7 +50,7 @@ func newZone(t *testing.T) *signedZone {
 }
 
 func declare(name, records string, parents ...string) entry.Command {
-	return witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: name, Records: records, Parent: parents, NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}}
+	return witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: name, Records: records, ParentServers: parents, NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}}
 }
 
 func (z *signedZone) propose(c entry.Command) { z.Must(z.t, c) }
@@ -143,7 +143,7 @@ func TestTwoKeysRollOver(t *testing.T) {
 	var ksk, parent uint16
 	seen := func() {
 		t.Helper()
-		z.propose(zone.MoveZoneKey{Zone: "a.test.", ID: strconv.Itoa(int(ksk)), Stage: zone.KeyActive, DSTime: 24 * time.Hour, By: "anna"})
+		z.propose(zone.AdvanceZoneKey{Zone: "a.test.", ID: strconv.Itoa(int(ksk)), Stage: zone.KeyActive, DSTTL: 24 * time.Hour, By: "anna"})
 		parent = ksk
 	}
 	orders := map[int]func(){
@@ -201,8 +201,8 @@ func TestKeyOfAZoneWithLongTTLs(t *testing.T) {
 	z := newZone(t)
 	z.propose(declare("a.test", "www 86400 A 192.0.2.1\n"))
 	for name, want := range map[string]time.Duration{"A.test": 24 * time.Hour, "b.test": 0} {
-		if order, err := z.keys.Order(name, false); err != nil || order.Keep != want {
-			t.Errorf("%s: kept for %s, %v", name, order.Keep, err)
+		if order, err := z.keys.Order(name, false); err != nil || order.MaxCacheTTL != want {
+			t.Errorf("%s: kept for %s, %v", name, order.MaxCacheTTL, err)
 		}
 	}
 	if _, err := z.keys.Order(strings.Repeat("a", 64), false); entry.ErrorCode(err) != entry.CodeInvalid {

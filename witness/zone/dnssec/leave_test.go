@@ -39,7 +39,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 	second := z.ready()
 	shows("a roll-over", second.ID)
 
-	z.propose(zone.MoveZoneKey{Zone: "a.test.", ID: first.ID, Stage: zone.KeyEnding, By: "anna"})
+	z.propose(zone.AdvanceZoneKey{Zone: "a.test.", ID: first.ID, Stage: zone.KeyEnding, By: "anna"})
 	shows("ordered", "0")
 	z.ask(none, one)
 	z.Advance(100 * time.Hour)

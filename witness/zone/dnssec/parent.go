@@ -36,8 +36,8 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entr
 	ended := map[string]bool{}
 	for _, k := range v.State.ZoneKeys() {
 		pause := min(v.Now.Sub(k.Since)/12, parentSeldom)
-		ends := v.State.LeavesDNSSEC(k.Zone) && !k.ZSK
-		if k.Idle != 0 || k.Stage != zone.KeyReady && !ends || ended[k.Zone] || time.Since(z.asked[k.Zone]) < pause {
+		ends := v.State.IsDisablingDNSSEC(k.Zone) && !k.ZSK
+		if k.OrphanedAt != 0 || k.Stage != zone.KeyReady && !ends || ended[k.Zone] || time.Since(z.asked[k.Zone]) < pause {
 			continue
 		}
 		z.asked[k.Zone] = time.Now()
@@ -52,7 +52,7 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entr
 // say so; and that it names one again, if any of them does.
 func (z *Keys) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, propose func(entry.Command)) error {
 	var answer parent.Response
-	servers, next := view.Declared(s.Config, k.Zone).Parent, zone.KeyActive
+	servers, next := view.Declared(s.Config, k.Zone).ParentServers, zone.KeyActive
 	private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
 	switch {
 	case k.Stage == zone.KeyEnding:
@@ -75,8 +75,8 @@ func (z *Keys) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, 
 	if err != nil {
 		return err
 	}
-	propose(zone.MoveZoneKey{
-		Zone: k.Zone, ID: k.ID, Stage: next, DSTime: max(leastDSTime, z.ttl[k.Zone], longest),
+	propose(zone.AdvanceZoneKey{
+		Zone: k.Zone, ID: k.ID, Stage: next, DSTTL: max(leastDSTime, z.ttl[k.Zone], longest),
 		By: fmt.Sprintf("%s (queried %s)", z.Node.Name(), strings.Join(answer.Servers, ", ")),
 	})
 	return nil

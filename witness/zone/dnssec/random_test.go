@@ -62,7 +62,7 @@ func (k *keyModel) order() {
 	keys := k.s.ZoneKeys()
 	move := func(stage string) {
 		if len(keys) > 0 {
-			k.apply(zone.MoveZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTime: modelTTL, By: "anna"})
+			k.apply(zone.AdvanceZoneKey{Zone: "a.test.", ID: keys[k.IntN(len(keys))].ID, Stage: stage, DSTTL: modelTTL, By: "anna"})
 		}
 	}
 	what := []string{"key", "zsk", "remove", "keep", "undeclare", "wait"}[k.IntN(6)]
@@ -70,7 +70,7 @@ func (k *keyModel) order() {
 	case "key", "zsk":
 		k.made++
 		id := fmt.Sprint(k.made)
-		k.apply(zone.AddZoneKey{Keep: modelTTL, By: "anna", Key: zone.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: entry.SealedPrefix + "0:" + id}})
+		k.apply(zone.AddZoneKey{MaxCacheTTL: modelTTL, By: "anna", Key: zone.ZoneKey{Zone: "a.test.", ID: id, ZSK: what == "zsk", DS: id, Private: entry.SealedPrefix + "0:" + id}})
 	case "remove":
 		if k.declared { // or it says that nobody needs the keys
 			move(zone.KeyEnding)
@@ -108,20 +108,20 @@ func (k *keyModel) restore() {
 
 // lead does what the leader does.
 func (k *keyModel) lead() {
-	for _, step := range k.s.DueZoneKeys(k.now) {
+	for _, step := range k.s.DueZoneKeySteps(k.now) {
 		k.apply(step)
 	}
 	for _, key := range k.s.ZoneKeys() {
 		next := ""
 		switch names := func(ds []string) bool { return slices.Contains(ds, key.ID) }; {
-		case key.Idle != 0:
+		case key.OrphanedAt != 0:
 		case key.Stage == zone.KeyReady && names(k.parents[0]) && names(k.parents[1]):
 			next = zone.KeyActive
 		case key.Stage == zone.KeyEnding && len(k.parents[0])+len(k.parents[1]) == 0:
 			next = zone.KeyLeaving
 		}
 		if next != "" {
-			k.apply(zone.MoveZoneKey{Zone: key.Zone, ID: key.ID, Stage: next, DSTime: modelTTL, By: "w1"})
+			k.apply(zone.AdvanceZoneKey{Zone: key.Zone, ID: key.ID, Stage: next, DSTTL: modelTTL, By: "w1"})
 		}
 	}
 }

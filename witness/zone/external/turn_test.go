@@ -29,7 +29,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 	cfg.ExternalRecords[4].Provider = "q"
 	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	l.Must(t, witness.Configure{Config: cfg})
-	for _, plan := range l.State().DueExternal() {
+	for _, plan := range l.State().DueExternalUpdates() {
 		l.Must(t, plan)
 	}
 	now := time.Now()
@@ -46,7 +46,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 	turn("c")
 	for name, item := range l.State().ExternalRecords() {
 		if name == "c" {
-			l.Must(t, zone.ExternalDone{Name: "c", Index: item.Index, OK: true, By: "w1"})
+			l.Must(t, zone.ExternalUpdateResult{Name: "c", Index: item.Index, OK: true, By: "w1"})
 		}
 	}
 	turn("b") // c is written, and only looked at again when there is nothing else
@@ -77,7 +77,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 	if err := f.mayWrite(t.Context(), item); err != nil {
 		t.Error(err)
 	}
-	l.Must(t, zone.ExternalPlan{Name: item.Name, Parent: item.Index, Values: []string{"192.0.2.9"}})
+	l.Must(t, zone.ExternalUpdate{Name: item.Name, BaseIndex: item.Index, Values: []string{"192.0.2.9"}})
 	if err := f.mayWrite(t.Context(), item); !errors.Is(err, errReplaced) {
 		t.Errorf("a plan that was replaced while it was under way: %v", err)
 	}

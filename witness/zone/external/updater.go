@@ -97,14 +97,14 @@ func (u *Updater) next(s *witness.State, now time.Time) map[string]*zone.Externa
 	out, old := map[string]*zone.ExternalRecord{}, outdated(s)
 	for name, item := range s.ExternalRecords() {
 		at := s.Config.Provider(item.Spec.Provider)
-		place := at.Place()
+		place := at.SecretScope()
 		if item.Index == 0 || old[name] || u.busy[place] || now.Before(u.again[name]) || now.Before(u.again[place]) {
 			continue
 		}
-		if item.Done && (provider.RecheckDelay(at.Driver) == 0 || now.Before(u.look[name])) {
+		if item.Written && (provider.RecheckDelay(at.Driver) == 0 || now.Before(u.look[name])) {
 			continue
 		}
-		if best := out[place]; best == nil || best.Done && !item.Done || best.Done == item.Done && u.again[name].Before(u.again[best.Name]) {
+		if best := out[place]; best == nil || best.Written && !item.Written || best.Written == item.Written && u.again[name].Before(u.again[best.Name]) {
 			out[place] = item
 		}
 	}
@@ -114,7 +114,7 @@ func (u *Updater) next(s *witness.State, now time.Time) map[string]*zone.Externa
 // outdated returns the names whose plan the state has left behind. The next one is on its way into the log.
 func outdated(s *witness.State) map[string]bool {
 	names := map[string]bool{}
-	for _, plan := range s.DueExternal() {
+	for _, plan := range s.DueExternalUpdates() {
 		names[plan.Name] = true
 	}
 	return names
@@ -124,25 +124,25 @@ func outdated(s *witness.State) map[string]bool {
 func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider, tell bool) attempt {
 	ctx, cancel := context.WithTimeout(ctx, writeTime)
 	defer cancel()
-	out := attempt{name: item.Name, provider: at.Place(), look: provider.RecheckDelay(at.Driver)}
+	out := attempt{name: item.Name, provider: at.SecretScope(), look: provider.RecheckDelay(at.Driver)}
 	err := u.Node.VerifyLeader(ctx)
 	if err == nil {
 		var changed bool
 		changed, err = u.write(ctx, item, at)
-		if item.Done && changed {
+		if item.Written && changed {
 			u.Log.Warn("an external DNS record had unexpected values at the provider and was written again", "name", item.Name, "provider", at.Name)
 		}
 		if errors.Is(err, errReplaced) {
 			return out
 		}
-		done := zone.ExternalDone{Name: item.Name, Index: item.Index, OK: err == nil, By: u.Node.Name()}
+		done := zone.ExternalUpdateResult{Name: item.Name, Index: item.Index, OK: err == nil, By: u.Node.Name()}
 		if err != nil {
 			done.Reason, out.pause = err.Error(), failurePause
 		}
 		if busy, ok := errors.AsType[*provider.BusyError](err); ok {
 			out.rest = busy.RetryAfter
 		}
-		if !item.Done && (err == nil || tell && done.Reason != item.Reason) {
+		if !item.Written && (err == nil || tell && done.Reason != item.Reason) {
 			out.told = err != nil
 			_, err = u.Node.ProposeLocal(ctx, done)
 		}
@@ -156,7 +156,7 @@ func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.P
 
 // write replaces the addresses of a name and reads them back.
 func (u *Updater) write(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider) (changed bool, err error) {
-	settings, err := u.Reveal(at.Place(), at.Settings)
+	settings, err := u.Reveal(at.SecretScope(), at.Settings)
 	if err != nil {
 		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", at.Name, err)
 	}

@@ -67,7 +67,7 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(20 * time.Millisecond) {
 			got, err = answers()
 			for _, item := range l.State().ExternalRecords() {
-				if err == nil && slices.Equal(got, want) && item.Done {
+				if err == nil && slices.Equal(got, want) && item.Written {
 					return item
 				}
 			}

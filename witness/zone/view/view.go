@@ -71,7 +71,7 @@ type text struct {
 
 // read returns the static records of a zone. It reads them when they have changed.
 func (b *Builder) read(s *witness.State, z *zone.ZoneSpec) []dnsfailover.RRset {
-	name, written := absolute(z.Name), s.Written(z.Name)
+	name, written := absolute(z.Name), s.DynamicRecordsText(z.Name)
 	if t, ok := b.texts[name]; ok && t.declared == z.Records && t.written == written {
 		return t.records
 	}

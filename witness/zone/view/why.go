@@ -29,10 +29,10 @@ func Why(s *witness.State, name, role string) (why string, entry uint64) {
 // How says where the records of a step come from: static ones may be declared, or written by
 // programs, which nobody would find in the configuration.
 func How(s *witness.State, st *dnsfailover.TraceStep) string {
-	if st.Static == nil || s.Written(st.Zone) == "" {
+	if st.Static == nil || s.DynamicRecordsText(st.Zone) == "" {
 		return st.Source
 	}
-	written, _ := dnsfailover.ParseRecords(dnsfailover.ZoneSpec{Name: st.Zone}, s.Written(st.Zone))
+	written, _ := dnsfailover.ParseRecords(dnsfailover.ZoneSpec{Name: st.Zone}, s.DynamicRecordsText(st.Zone))
 	i := slices.IndexFunc(written, func(rs dnsfailover.RRset) bool {
 		return rs.Type == st.Static.Type && absolute(rs.Name) == absolute(st.Static.Name)
 	})

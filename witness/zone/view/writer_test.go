@@ -112,7 +112,7 @@ func TestEachKeyHasItsOwnRoom(t *testing.T) {
 	if err := errors.Join(write("acme", "h0", dns.ClassANY), write("dhcp", "new", dns.ClassINET)); err != nil {
 		t.Errorf("what another key takes away makes room: %v", err)
 	}
-	if text := l.State().Written("db.test"); strings.Contains(text, "h0 ") || !strings.Contains(text, "h1 ") || !strings.Contains(text, "_acme-challenge ") {
+	if text := l.State().DynamicRecordsText("db.test"); strings.Contains(text, "h0 ") || !strings.Contains(text, "h1 ") || !strings.Contains(text, "_acme-challenge ") {
 		t.Error("the zone is not what both have written")
 	}
 }
@@ -120,8 +120,8 @@ func TestEachKeyHasItsOwnRoom(t *testing.T) {
 func TestEachKeyHasItsOwnShareOfTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &Writer{}
-		full := &zone.WriteRecords{Written: zone.Written{Records: strings.Repeat("x", zone.MaxWritten)}}
-		for range logBurstBytes / zone.MaxWritten {
+		full := &zone.WriteRecords{DynamicRecords: zone.DynamicRecords{Records: strings.Repeat("x", zone.MaxDynamicRecordBytes)}}
+		for range logBurstBytes / zone.MaxDynamicRecordBytes {
 			must.NoError(t, w.admit("dhcp", full))
 		}
 		must.Equal(t, w.admit("dhcp", full) != nil, true)
