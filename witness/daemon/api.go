@@ -39,7 +39,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		TestHostFencing: fenceTest(p.node, p.fencer, p.checker), TestFenceDevices: declaredDevices(p.cfg.Name, p.fencer),
 
 		ZoneFile: p.zones.ZoneText, ZoneWarnings: view.Warnings, TraceDNS: p.trace,
-		NewZoneKey: p.zoneKeys.Order, DNSPropagation: p.propagation(),
+		NewZoneKey: p.zoneKeys.NewKeyCommand, DNSPropagation: p.propagation(),
 
 		SignedReport: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
 	}

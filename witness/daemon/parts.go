@@ -58,7 +58,7 @@ type parts struct {
 	life     *probe.LivenessProber
 	fencer   *fence.Fencer
 	checker  *fence.Checker
-	zoneKeys *dnssec.Keys
+	zoneKeys *dnssec.KeyManager
 	zones    *view.Source
 	leaver   *away.OutageSimulator
 	notary   *report.ReportSigner
@@ -190,7 +190,7 @@ func (p *parts) openFencing() error {
 
 func (p *parts) openZones() error {
 	keys, err := p.cfg.DNS.signingKeys()
-	p.zoneKeys = &dnssec.Keys{Node: p.node, Sealer: p.secrets, Log: p.log, InFiles: len(p.cfg.DNS.Keys) > 0, Parent: parent.Client{Resolvers: parent.SystemResolvers, Dial: new(net.Dialer).DialContext}}
-	p.zones = &view.Source{Node: p.node, Silence: p.node.ContactAge, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.Open, Catalog: p.cfg.DNS.Transfer.Catalog}}
+	p.zoneKeys = &dnssec.KeyManager{Node: p.node, Sealer: p.secrets, Log: p.log, HasFileKeys: len(p.cfg.DNS.Keys) > 0, Parent: parent.Client{Resolvers: parent.SystemResolvers, Dial: new(net.Dialer).DialContext}}
+	p.zones = &view.Source{Node: p.node, Silence: p.node.ContactAge, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.SigningKeys, Catalog: p.cfg.DNS.Transfer.Catalog}}
 	return err
 }

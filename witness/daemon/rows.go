@@ -24,8 +24,8 @@ func (p *parts) leaderRows() []leader.Job {
 	return []leader.Job{
 		leader.CompactionJob(p.node, etcdapi.DefaultQuota),
 		{Name: "zone keys", Interval: time.Minute, Reconcile: p.zoneKeys.Reseal},
-		{Name: "parent zones", Interval: dnssec.ParentEvery, Reconcile: p.zoneKeys.AskParents},
-		{Name: "signatures", Interval: time.Minute, Reconcile: p.zoneKeys.Resign},
+		{Name: "parent zones", Interval: dnssec.ParentPollInterval, Reconcile: p.zoneKeys.PollParents},
+		{Name: "signatures", Interval: time.Minute, Reconcile: p.zoneKeys.RefreshSignatures},
 		{Name: "external records", Interval: time.Second, RunOnChange: true, Reconcile: updater.Look, Wait: updater.Wait},
 		{Name: "executions", Interval: runner.ReconcileInterval, RunOnChange: true, RunOnFollowers: true, Reconcile: p.plans.Reconcile, Wait: p.plans.Wait},
 		{Name: "drills", Interval: runner.ReconcileInterval, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {

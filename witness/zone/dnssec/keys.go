@@ -2,7 +2,7 @@
 // the parent zones whether they name them, and has signatures renewed in time.
 //
 // It signs nothing (package dnsfailover does), and the stages of a key are rules of the state machine.
-// Start at [Keys]; its methods Reseal, AskParents and Resign are rows of the leader's loop.
+// Start at [Keys]; its methods Reseal, PollParents and Resign are rows of the leader's loop.
 package dnssec
 
 import (
@@ -27,22 +27,22 @@ type Sealer interface {
 	OpenText(place, text string) (string, error)
 }
 
-// Keys has the private keys of zones in hand, which the log has only sealed.
-type Keys struct {
-	Node    witness.Node
-	Sealer  Sealer
-	Parent  parent.Client
-	InFiles bool // there are keys in files too, whose signatures age as well
-	Log     *slog.Logger
+// KeyManager has the private keys of zones in hand, which the log has only sealed.
+type KeyManager struct {
+	Node        witness.Node
+	Sealer      Sealer
+	Parent      parent.Client
+	HasFileKeys bool // there are keys in files too, whose signatures age as well
+	Log         *slog.Logger
 
-	asked map[string]time.Time     // of AskParents, by zone: when its parent was asked,
+	asked map[string]time.Time     // of PollParents, by zone: when its parent was asked,
 	ttl   map[string]time.Duration // and the longest TTL that its DS records had
 }
 
 func keyPlace(zone string) string { return "dns key of " + zone }
 
 // create makes a sealed key; the private half is nowhere else.
-func (z *Keys) create(name string, zsk bool) (zone.ZoneKey, error) {
+func (z *KeyManager) create(name string, zsk bool) (zone.ZoneKey, error) {
 	name = strings.ToLower(strings.TrimSuffix(name, ".")) + "."
 	key, err := dnsfailover.NewSigningKey(name, !zsk)
 	if err != nil {
@@ -60,8 +60,8 @@ func (z *Keys) create(name string, zsk bool) (zone.ZoneKey, error) {
 	return zone.ZoneKey{Zone: name, ID: fields[4], ZSK: zsk, Private: sealed, DS: strings.Join(fields, " ")}, nil
 }
 
-// Order makes the entry that gives a zone a new key.
-func (z *Keys) Order(name string, zsk bool) (zone.AddZoneKey, error) {
+// NewKeyCommand makes the entry that gives a zone a new key.
+func (z *KeyManager) NewKeyCommand(name string, zsk bool) (zone.AddZoneKey, error) {
 	key, err := z.create(name, zsk)
 	if err != nil {
 		return zone.AddZoneKey{}, err
@@ -70,9 +70,9 @@ func (z *Keys) Order(name string, zsk bool) (zone.AddZoneKey, error) {
 	return zone.AddZoneKey{Key: key, MaxCacheTTL: keep}, nil
 }
 
-// Open returns the keys of a zone as they sign now. One that cannot be opened keeps the zone
+// SigningKeys returns the keys of a zone as they sign now. One that cannot be opened keeps the zone
 // from being served by this witness: unsigned answers would be taken for forged.
-func (z *Keys) Open(s *witness.State, name string) (keys []dnsfailover.SigningKey, err error) {
+func (z *KeyManager) SigningKeys(s *witness.State, name string) (keys []dnsfailover.SigningKey, err error) {
 	leaves := s.IsDisablingDNSSEC(name)
 	next := slices.ContainsFunc(s.ZoneKeys(), func(k zone.ZoneKey) bool { return k.Zone == name && k.Stage == zone.KeyReady })
 	for _, k := range s.ZoneKeys() {
@@ -95,7 +95,7 @@ func (z *Keys) Open(s *witness.State, name string) (keys []dnsfailover.SigningKe
 }
 
 // Reseal seals those keys anew that are not sealed with the present data key.
-func (z *Keys) Reseal(_ context.Context, v witness.View, propose func(entry.Command)) {
+func (z *KeyManager) Reseal(_ context.Context, v witness.View, propose func(entry.Command)) {
 	for _, k := range v.State.ZoneKeys() {
 		if entry.SealedVersion(k.Private) == v.State.DataKeyVersion() {
 			continue

@@ -37,14 +37,14 @@ func (clearSeal) OpenText(_, text string) (string, error) {
 type signedZone struct {
 	*memlog.Node
 	t    *testing.T
-	keys *Keys
+	keys *KeyManager
 	told bytes.Buffer // the journal
 }
 
 func newZone(t *testing.T) *signedZone {
 	z := &signedZone{Node: memlog.New(), t: t}
 	z.Freeze(time.Now())
-	z.keys = &Keys{Node: z, Sealer: clearSeal{}, Log: slog.New(slog.NewTextHandler(&z.told, nil)), Parent: parent.Client{Dial: new(net.Dialer).DialContext}}
+	z.keys = &KeyManager{Node: z, Sealer: clearSeal{}, Log: slog.New(slog.NewTextHandler(&z.told, nil)), Parent: parent.Client{Dial: new(net.Dialer).DialContext}}
 	z.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, declare("a.test", ""))
 	return z
 }
@@ -67,7 +67,7 @@ func (z *signedZone) look() {
 func (z *signedZone) ask(parents ...string) {
 	z.propose(declare("a.test", "", parents...))
 	clear(z.keys.asked)
-	z.keys.AskParents(z.t.Context(), z.View(), z.propose)
+	z.keys.PollParents(z.t.Context(), z.View(), z.propose)
 }
 
 // add gives the zone a new key.
@@ -187,7 +187,7 @@ func TestTwoKeysRollOver(t *testing.T) {
 // serve returns the address of a server that answers from one state until the test ends.
 func serve(t *testing.T, s *witness.State) string {
 	t.Helper()
-	view := must.Get((&view.Builder{Open: (&Keys{Sealer: clearSeal{}}).Open}).View(s))(t)
+	view := must.Get((&view.Builder{Open: (&KeyManager{Sealer: clearSeal{}}).SigningKeys}).View(s))(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
 	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)
@@ -201,11 +201,11 @@ func TestKeyOfAZoneWithLongTTLs(t *testing.T) {
 	z := newZone(t)
 	z.propose(declare("a.test", "www 86400 A 192.0.2.1\n"))
 	for name, want := range map[string]time.Duration{"A.test": 24 * time.Hour, "b.test": 0} {
-		if order, err := z.keys.Order(name, false); err != nil || order.MaxCacheTTL != want {
+		if order, err := z.keys.NewKeyCommand(name, false); err != nil || order.MaxCacheTTL != want {
 			t.Errorf("%s: kept for %s, %v", name, order.MaxCacheTTL, err)
 		}
 	}
-	if _, err := z.keys.Order(strings.Repeat("a", 64), false); entry.ErrorCode(err) != entry.CodeInvalid {
+	if _, err := z.keys.NewKeyCommand(strings.Repeat("a", 64), false); entry.ErrorCode(err) != entry.CodeInvalid {
 		t.Errorf("a label that is too long: %v", err)
 	}
 }

@@ -19,17 +19,17 @@ import (
 )
 
 const (
-	// ParentEvery is how often the parent zone of a new key is asked at first; later it is once in
+	// ParentPollInterval is how often the parent zone of a new key is asked at first; later it is once in
 	// parentSeldom: there are zones whose parent never will have a DS record.
-	ParentEvery  = 5 * time.Minute
-	parentSeldom = time.Hour
+	ParentPollInterval = 5 * time.Minute
+	parentSeldom       = time.Hour
 	// leastDSTime is how long a DS record is taken to live at least. A new leader has not seen the
 	// old one, and no registry has a longer TTL.
 	leastDSTime = 24 * time.Hour
 )
 
-// AskParents asks the parent zones whether they name the keys that wait for it, or none any more.
-func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entry.Command)) {
+// PollParents asks the parent zones whether they name the keys that wait for it, or none any more.
+func (z *KeyManager) PollParents(ctx context.Context, v witness.View, propose func(entry.Command)) {
 	if z.asked == nil {
 		z.asked, z.ttl = map[string]time.Time{}, map[string]time.Duration{}
 	}
@@ -50,7 +50,7 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entr
 
 // askParent records that the parent zone names a key, or no key of an ending zone, if all its name servers
 // say so; and that it names one again, if any of them does.
-func (z *Keys) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, propose func(entry.Command)) error {
+func (z *KeyManager) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, propose func(entry.Command)) error {
 	var answer parent.Response
 	servers, next := view.Declared(s.Config, k.Zone).ParentServers, zone.KeyActive
 	private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)

@@ -49,7 +49,7 @@ func TestParentIsAsked(t *testing.T) {
 	z.Advance(24 * time.Hour) // it is asked less often by now
 	z.ask(one, "127.0.0.1:1")
 	before := z.told.Len()
-	z.keys.AskParents(t.Context(), z.View(), z.propose)
+	z.keys.PollParents(t.Context(), z.View(), z.propose)
 	if z.told.Len() != before {
 		t.Error("a parent zone that has no DS record for a day is asked again at once")
 	}

@@ -128,7 +128,7 @@ func (k *keyModel) lead() {
 
 // look writes down what is served in this hour, and lets the parent zone follow.
 func (k *keyModel) look() {
-	signing := must.Get((&Keys{Sealer: clearSeal{}}).Open(k.s, "a.test."))(k.t)
+	signing := must.Get((&KeyManager{Sealer: clearSeal{}}).SigningKeys(k.s, "a.test."))(k.t)
 	h := hourOfKeys{served: k.declared, parents: k.parents}
 	var cds []string
 	ending := false

@@ -15,11 +15,11 @@ import (
 // a while, so long before the signatures end.
 const resignAfter = dnsfailover.SignatureValidity / 4
 
-// Resign keeps the signatures of zones fresh when nothing else changes them. The
+// RefreshSignatures keeps the signatures of zones fresh when nothing else changes them. The
 // wall clock decides about nothing but that.
-func (z *Keys) Resign(_ context.Context, v witness.View, propose func(entry.Command)) {
+func (z *KeyManager) RefreshSignatures(_ context.Context, v witness.View, propose func(entry.Command)) {
 	s := v.State
-	if len(s.Config.Zones) == 0 || !z.InFiles && len(s.ZoneKeys()) == 0 {
+	if len(s.Config.Zones) == 0 || !z.HasFileKeys && len(s.ZoneKeys()) == 0 {
 		return
 	}
 	// Signatures of the future, which a wrong clock has made, are not valid yet.

@@ -15,7 +15,9 @@ func TestZonesAreSignedAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memlog.New()
 		n.Must(t, declare("db.test.", ""))
-		look := func() { (&Keys{InFiles: true}).Resign(t.Context(), n.View(), func(c entry.Command) { n.Must(t, c) }) }
+		look := func() {
+			(&KeyManager{HasFileKeys: true}).RefreshSignatures(t.Context(), n.View(), func(c entry.Command) { n.Must(t, c) })
+		}
 		serials := map[uint64]bool{}
 		for range 60 * 24 { // sixty days, an hour each
 			time.Sleep(time.Hour)
