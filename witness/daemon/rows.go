@@ -20,13 +20,13 @@ import (
 
 // leaderRows is what a leader sees to that needs memory or the network. What follows from the state alone is in witness.Jobs.
 func (p *parts) leaderRows() []leader.Job {
-	updater := &external.Updater{Node: p.node, Reveal: p.secrets.DecryptSettings, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
+	updater := &external.Updater{Node: p.node, DecryptSettings: p.secrets.DecryptSettings, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
 	return []leader.Job{
 		leader.CompactionJob(p.node, etcdapi.DefaultQuota),
 		{Name: "zone keys", Interval: time.Minute, Reconcile: p.zoneKeys.Reseal},
 		{Name: "parent zones", Interval: dnssec.ParentPollInterval, Reconcile: p.zoneKeys.PollParents},
 		{Name: "signatures", Interval: time.Minute, Reconcile: p.zoneKeys.RefreshSignatures},
-		{Name: "external records", Interval: time.Second, RunOnChange: true, Reconcile: updater.Look, Wait: updater.Wait},
+		{Name: "external records", Interval: time.Second, RunOnChange: true, Reconcile: updater.Reconcile, Wait: updater.Wait},
 		{Name: "executions", Interval: runner.ReconcileInterval, RunOnChange: true, RunOnFollowers: true, Reconcile: p.plans.Reconcile, Wait: p.plans.Wait},
 		{Name: "drills", Interval: runner.ReconcileInterval, Reconcile: func(_ context.Context, v witness.View, propose func(entry.Command)) {
 			for _, cmd := range v.Drills(p.plans.View(v)).DueCommands() {

@@ -53,7 +53,7 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 
 	attempts := 0
 	f.Log = slog.New(slog.DiscardHandler)
-	f.Reveal = func(string, map[string]string) (map[string]string, error) {
+	f.DecryptSettings = func(string, map[string]string) (map[string]string, error) {
 		attempts++
 		return nil, fmt.Errorf("from port %d", attempts)
 	}

@@ -1,7 +1,7 @@
 // Package external writes records into zones that others serve, such as a DNS provider.
 //
 // What a record shall be is decided elsewhere and stands in the log as a plan; how a provider is spoken
-// to is in dnsfailover/provider. Start at [Updater.Look], a row of the leader's loop.
+// to is in dnsfailover/provider. Start at [Updater.Reconcile], a row of the leader's loop.
 package external
 
 import (
@@ -24,10 +24,10 @@ import (
 // writes the log index of the plan, and each change is bound to the index that it found: a
 // leader that was paused cannot overwrite what a newer one has written.
 type Updater struct {
-	Node   witness.Node
-	Reveal func(place string, settings map[string]string) (map[string]string, error)
-	Dial   provider.Dial
-	Log    *slog.Logger
+	Node            witness.Node
+	DecryptSettings func(place string, settings map[string]string) (map[string]string, error)
+	Dial            provider.Dial
+	Log             *slog.Logger
 
 	work  panics.Jobs
 	mu    sync.Mutex
@@ -53,8 +53,8 @@ const (
 	tellEvery = 5 * time.Minute
 )
 
-// Look begins to write at each provider that is idle and has a name to be told of. It does not wait for them.
-func (u *Updater) Look(ctx context.Context, _ witness.View, _ func(entry.Command)) {
+// Reconcile begins to write at each provider that is idle and has a name to be told of. It does not wait for them.
+func (u *Updater) Reconcile(ctx context.Context, _ witness.View, _ func(entry.Command)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.busy == nil {
@@ -156,7 +156,7 @@ func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.P
 
 // write replaces the addresses of a name and reads them back.
 func (u *Updater) write(ctx context.Context, item *zone.ExternalRecord, at *zone.Provider) (changed bool, err error) {
-	settings, err := u.Reveal(at.SecretScope(), at.Settings)
+	settings, err := u.DecryptSettings(at.SecretScope(), at.Settings)
 	if err != nil {
 		return false, fmt.Errorf("cannot use the settings of DNS provider %s: %w", at.Name, err)
 	}

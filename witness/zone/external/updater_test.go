@@ -46,9 +46,9 @@ func followPool(t *testing.T, driver string, settings map[string]string) {
 		ExternalRecords: []zone.ExternalSpec{{Name: "corp", Zone: "corp.test", Record: "www", Provider: "other", Pool: "web"}},
 	}})
 	inClear := func(_ string, settings map[string]string) (map[string]string, error) { return settings, nil }
-	f := &Updater{Node: l, Log: slog.New(slog.DiscardHandler), Reveal: inClear, Dial: new(net.Dialer).DialContext}
+	f := &Updater{Node: l, Log: slog.New(slog.DiscardHandler), DecryptSettings: inClear, Dial: new(net.Dialer).DialContext}
 	run := func() (stop func()) {
-		return memlog.Go(t, (&leader.Loop{Node: l, Log: f.Log, Jobs: []leader.Job{{Interval: time.Second, RunOnChange: true, Reconcile: f.Look, Wait: f.Wait}}}).Run)
+		return memlog.Go(t, (&leader.Loop{Node: l, Log: f.Log, Jobs: []leader.Job{{Interval: time.Second, RunOnChange: true, Reconcile: f.Reconcile, Wait: f.Wait}}}).Run)
 	}
 	stop := run()
 	at := l.State().Config.Provider("other")
