@@ -25,9 +25,9 @@ func (p *parts) trace(name, typ string, client netip.Addr) (*api.DNSTrace, error
 	}
 	out := &api.DNSTrace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, ExtendedError: t.ExtendedError, DNSIndex: t.Index}
 	for _, st := range t.Steps {
-		step := api.DNSTraceStep{Name: st.Name, Zone: st.Zone, Source: view.How(s, &st)}
+		step := api.DNSTraceStep{Name: st.Name, Zone: st.Zone, Source: view.RecordSource(s, &st)}
 		if st.Cluster != "" {
-			step.Reason, step.Index = view.Why(s, st.Cluster, st.Role)
+			step.Reason, step.Index = view.RecordReason(s, st.Cluster, st.Role)
 		}
 		out.Steps = append(out.Steps, step)
 	}

@@ -238,7 +238,7 @@ func (c *Config) Validate() error {
 	if err := new(c.DNS.Transfer.transfer()).Validate(); err != nil {
 		add("dns.transfer: %w", err)
 	}
-	if err := new(c.DNS.Update.Transfer()).Validate(); err != nil {
+	if err := new(c.DNS.Update.TransferConfig()).Validate(); err != nil {
 		add("dns.update: %w", err)
 	}
 	return errors.Join(faults...)

@@ -108,7 +108,7 @@ func (p *parts) openDNS() error {
 		TLSAddrs: tlsAddrs, TLS: secure, OnDenied: p.gate.DenialRecorder(drift.PortDNS),
 		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Name, Version: p.cfg.version,
 		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
-		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {
+		Updates: cfg.Update.ServerConfig(p.node, func(key, zone, client, why string) {
 			p.rejected.Remember(drift.PortDNS, key, client, "DNS update of zone "+zone+": "+why)
 		}),
 	})

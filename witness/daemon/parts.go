@@ -191,6 +191,6 @@ func (p *parts) openFencing() error {
 func (p *parts) openZones() error {
 	keys, err := p.cfg.DNS.signingKeys()
 	p.zoneKeys = &dnssec.KeyManager{Node: p.node, Sealer: p.secrets, Log: p.log, HasFileKeys: len(p.cfg.DNS.Keys) > 0, Parent: parent.Client{Resolvers: parent.SystemResolvers, Dial: new(net.Dialer).DialContext}}
-	p.zones = &view.Source{Node: p.node, Silence: p.node.ContactAge, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.SigningKeys, Catalog: p.cfg.DNS.Transfer.Catalog}}
+	p.zones = &view.Source{Node: p.node, ContactAge: p.node.ContactAge, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, SigningKeys: p.zoneKeys.SigningKeys, Catalog: p.cfg.DNS.Transfer.Catalog}}
 	return err
 }

@@ -179,7 +179,7 @@ func BenchmarkTenThousand(b *testing.B) {
 // Faults in records are told together with all others, and a record that leads nowhere is a warning.
 func TestRecordsAreChecked(t *testing.T) {
 	d := newDemo(t)
-	d.serve(httpapi.Options{ConfigChecks: manifest.Checks{Zones: view.Check, Records: view.CheckRecords}, ZoneWarnings: view.Warnings})
+	d.serve(httpapi.Options{ConfigChecks: manifest.Checks{Zones: view.Validate, Records: view.ValidateRecords}, ZoneWarnings: view.Warnings})
 	const zone = "zones:\n- name: db.test\n  ns: [{name: ns, address: 10.0.0.1}]\n  records: |\n    www A 192.0.2.1\n"
 	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", "sites: [{nom: a}]\n"+zone+"    mail MX here\n").Errors.Error()
 	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: "here" is not valid for the field Pref of this MX record`)

@@ -24,7 +24,7 @@ func (a *app) declared(ctx context.Context, zone string) (*witness.Config, *zone
 	if err != nil {
 		return nil, nil, 0, err
 	}
-	z := view.Declared(&body.Config, zone)
+	z := view.FindZone(&body.Config, zone)
 	if z == nil {
 		return nil, nil, 0, fmt.Errorf("zone %s is not configured. Add it to the configuration, with the witnesses as its name servers, and try again", zone)
 	}
@@ -88,7 +88,7 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	old := *cfg
 	old.Zones = append([]zone.ZoneSpec(nil), cfg.Zones...)
 	z.Records = records
-	if clashes := view.Check(cfg); len(clashes) > 0 { // known before anybody is asked
+	if clashes := view.Validate(cfg); len(clashes) > 0 { // known before anybody is asked
 		text := []string{"nothing was imported, because these records conflict with the configuration:"}
 		for _, f := range clashes {
 			text = append(text, "  "+f.Msg)

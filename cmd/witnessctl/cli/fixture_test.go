@@ -276,8 +276,8 @@ func (tr *trio) trace(name, typ string, client netip.Addr) (*api.DNSTrace, error
 	}
 	out := &api.DNSTrace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, DNSIndex: t.Index}
 	for _, st := range t.Steps {
-		step := api.DNSTraceStep{Name: st.Name, Source: view.How(s, &st)}
-		step.Reason, step.Index = view.Why(s, st.Cluster, st.Role)
+		step := api.DNSTraceStep{Name: st.Name, Source: view.RecordSource(s, &st)}
+		step.Reason, step.Index = view.RecordReason(s, st.Cluster, st.Role)
 		out.Steps = append(out.Steps, step)
 	}
 	return out, nil

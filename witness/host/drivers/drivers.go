@@ -57,7 +57,7 @@ func ManifestChecks(device func(host.Device) error) manifest.Checks {
 		known[name] = true
 	}
 	return manifest.Checks{
-		Drivers: known, Records: view.CheckRecords, Zones: view.Check,
+		Drivers: known, Records: view.ValidateRecords, Zones: view.Validate,
 		Settings: func(cfg *witness.Config) (out []host.ValidationError) {
 			for i, d := range cfg.Devices {
 				out = append(out, faults("devices", "device", i, d.Name, device(d))...)

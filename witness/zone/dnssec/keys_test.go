@@ -187,7 +187,7 @@ func TestTwoKeysRollOver(t *testing.T) {
 // serve returns the address of a server that answers from one state until the test ends.
 func serve(t *testing.T, s *witness.State) string {
 	t.Helper()
-	view := must.Get((&view.Builder{Open: (&KeyManager{Sealer: clearSeal{}}).SigningKeys}).View(s))(t)
+	view := must.Get((&view.Builder{SigningKeys: (&KeyManager{Sealer: clearSeal{}}).SigningKeys}).View(s))(t)
 	source := new(dnsfailover.StaticSource)
 	source.Set(view)
 	server := must.Get(dnsfailover.NewServer(dnsfailover.Config{Addrs: []string{"127.0.0.1:0"}, Source: source}))(t)

@@ -52,7 +52,7 @@ func (z *KeyManager) PollParents(ctx context.Context, v witness.View, propose fu
 // say so; and that it names one again, if any of them does.
 func (z *KeyManager) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, propose func(entry.Command)) error {
 	var answer parent.Response
-	servers, next := view.Declared(s.Config, k.Zone).ParentServers, zone.KeyActive
+	servers, next := view.FindZone(s.Config, k.Zone).ParentServers, zone.KeyActive
 	private, err := z.Sealer.OpenText(keyPlace(k.Zone), k.Private)
 	switch {
 	case k.Stage == zone.KeyEnding:

@@ -145,7 +145,7 @@ func TestExternalRecord(t *testing.T) {
 	other := memlog.New("x")
 	other.Must(t, entry.Bootstrap{ClusterID: 2, Level: entry.MaxFeatureLevel},
 		witness.Configure{Config: witness.Config{Zones: []zone.ZoneSpec{{Name: "corp.test", NS: []zone.NameServer{{Name: "ns", Address: "127.0.0.1"}}}}}})
-	source := &view.Source{Node: other, Silence: func() time.Duration { return 0 }, Builder: new(view.Builder), Log: slog.New(slog.DiscardHandler)}
+	source := &view.Source{Node: other, ContactAge: func() time.Duration { return 0 }, Builder: new(view.Builder), Log: slog.New(slog.DiscardHandler)}
 	writer := &view.Writer{Node: other}
 	server, err := dnsfailover.NewServer(dnsfailover.Config{
 		Addrs: []string{"127.0.0.1:0"}, Source: source,

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// Check returns every fault of all zones, and in the records of zones and pools. The
+// Validate returns every fault of all zones, and in the records of zones and pools. The
 // configuration must be valid in itself.
-func Check(cfg *witness.Config) []host.ValidationError {
+func Validate(cfg *witness.Config) []host.ValidationError {
 	var faults []host.ValidationError
 	for i := range cfg.Zones {
 		z := &cfg.Zones[i]
@@ -34,9 +34,9 @@ func Check(cfg *witness.Config) []host.ValidationError {
 	return append(append(faults, checkMembers(cfg)...), checkPools(cfg)...)
 }
 
-// CheckRecords returns the faults in the static records alone, of a configuration that may have
+// ValidateRecords returns the faults in the static records alone, of a configuration that may have
 // others.
-func CheckRecords(cfg *witness.Config) []host.ValidationError {
+func ValidateRecords(cfg *witness.Config) []host.ValidationError {
 	var faults []host.ValidationError
 	for i := range cfg.Zones {
 		if z := &cfg.Zones[i]; z.Name != "" && z.Records != "" {
@@ -120,8 +120,8 @@ func byLabel(z *zone.ZoneSpec, records []dnsfailover.RRset) func(*cluster.Cluste
 	}
 }
 
-// Declared returns the declared zone called name, or nil.
-func Declared(cfg *witness.Config, name string) *zone.ZoneSpec {
+// FindZone returns the declared zone called name, or nil.
+func FindZone(cfg *witness.Config, name string) *zone.ZoneSpec {
 	for i := range cfg.Zones {
 		if absolute(cfg.Zones[i].Name) == absolute(name) {
 			return &cfg.Zones[i]

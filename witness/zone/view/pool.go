@@ -82,7 +82,7 @@ func policy(p *host.DNSPolicy) dnsfailover.RolePolicy {
 // lowTTL is the TTL for bad days: short, unless the policy says something else.
 func lowTTL(p *host.DNSPolicy, cfg *witness.Config, zone string) uint32 {
 	var ofZone uint32
-	if z := Declared(cfg, zone); z != nil {
+	if z := FindZone(cfg, zone); z != nil {
 		ofZone = z.TTL
 	}
 	_, low := p.TTLs(ofZone)

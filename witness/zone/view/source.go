@@ -15,8 +15,8 @@ import (
 // Source shows the DNS server the answers that follow from the state.
 type Source struct {
 	Node witness.Node
-	// Silence says for how long this witness has had no contact with a quorum.
-	Silence func() time.Duration
+	// ContactAge says for how long this witness has had no contact with a quorum.
+	ContactAge func() time.Duration
 	// InService reports whether the state may be served. While it may not, there are no zones, and
 	// resolvers query another witness. Nil means always.
 	InService func() bool
@@ -54,12 +54,12 @@ func (d *Source) View() *dnsfailover.View {
 	if err != nil {
 		d.Log.Warn("some DNS names are not served because of errors in their configuration or DNSSEC keys", "index", s.DNSIndex, "err", err)
 	}
-	d.latest.Store(&builtView{v, keys, !errors.Is(err, ErrKey)})
+	d.latest.Store(&builtView{v, keys, !errors.Is(err, ErrKeyUnavailable)})
 	return v
 }
 
 func (d *Source) Changed() <-chan struct{}        { return d.Node.Changed() }
-func (d *Source) QuorumContactAge() time.Duration { return d.Silence() }
+func (d *Source) QuorumContactAge() time.Duration { return d.ContactAge() }
 
 // ZoneText returns a zone as RFC 1035 text, as this witness serves it.
 func (d *Source) ZoneText(zone string) (string, error) {

@@ -24,7 +24,7 @@ func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	)
 	tries := 0
 	d := &Source{Node: st, Log: slog.New(slog.DiscardHandler), Builder: &Builder{
-		Open: func(s *witness.State, _ string) ([]dnsfailover.SigningKey, error) {
+		SigningKeys: func(s *witness.State, _ string) ([]dnsfailover.SigningKey, error) {
 			if tries++; s.WrappedKey(1, "w2") == "" {
 				return nil, errors.New("not sealed to w2")
 			}

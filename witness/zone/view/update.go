@@ -23,21 +23,21 @@ type UpdateKey struct {
 	Zones     []string `yaml:"zones"` // empty = all
 }
 
-// Transfer has the keys as dnsfailover checks them.
-func (c *UpdateConfig) Transfer() (t dnsfailover.TransferConfig) {
+// TransferConfig has the keys as dnsfailover checks them.
+func (c *UpdateConfig) TransferConfig() (t dnsfailover.TransferConfig) {
 	for _, k := range c.Keys {
 		t.Keys = append(t.Keys, dnsfailover.TSIGKey{Name: k.Name, Algorithm: k.Algorithm, Secret: k.Secret})
 	}
 	return t
 }
 
-// Updates returns what the DNS server needs; nothing without keys. refused is told of each update that is turned away.
-func (c *UpdateConfig) Updates(node witness.Node, refused func(key, zone, client, why string)) dnsfailover.UpdateConfig {
+// ServerConfig returns what the DNS server needs; nothing without keys. refused is told of each update that is turned away.
+func (c *UpdateConfig) ServerConfig(node witness.Node, refused func(key, zone, client, why string)) dnsfailover.UpdateConfig {
 	if len(c.Keys) == 0 {
 		return dnsfailover.UpdateConfig{}
 	}
 	may := map[string][]string{}
-	out := dnsfailover.UpdateConfig{Keys: c.Transfer().Keys, OnRefused: refused}
+	out := dnsfailover.UpdateConfig{Keys: c.TransferConfig().Keys, OnRefused: refused}
 	for _, k := range c.Keys {
 		for _, zone := range k.Zones {
 			may[absolute(k.Name)] = append(may[absolute(k.Name)], absolute(zone))

@@ -22,16 +22,16 @@ type Builder struct {
 	Keys map[string][]dnsfailover.SigningKey // by zone; the same on all witnesses
 	// Catalog is the name of a zone that lists all others for secondaries; "" = none.
 	Catalog string
-	// Open returns the keys that the state has for a zone; nil knows of none.
-	Open func(s *witness.State, zone string) ([]dnsfailover.SigningKey, error)
+	// SigningKeys returns the keys that the state has for a zone; nil knows of none.
+	SigningKeys func(s *witness.State, zone string) ([]dnsfailover.SigningKey, error)
 
 	mu    sync.Mutex
 	texts map[string]text // by zone
 	last  *follower
 }
 
-// ErrKey says that a key cannot be opened: the view is worth another try with other data keys.
-var ErrKey = errors.New("its DNSSEC keys cannot be decrypted yet")
+// ErrKeyUnavailable says that a key cannot be opened: the view is worth another try with other data keys.
+var ErrKeyUnavailable = errors.New("its DNSSEC keys cannot be decrypted yet")
 
 // View translates a state into what is answered for it. The error joins what is not
 // served as declared; the view is never nil.
@@ -44,10 +44,10 @@ func (b *Builder) View(s *witness.State) (*dnsfailover.View, error) {
 		z := spec(&s.Config.Zones[i])
 		z.Serial, z.SignedAt = s.Serial(), time.UnixMilli(s.DNSWall)
 		z.Keys, z.Records = b.Keys[absolute(z.Name)], b.read(s, &s.Config.Zones[i])
-		if b.Open != nil {
-			keys, err := b.Open(s, absolute(z.Name))
+		if b.SigningKeys != nil {
+			keys, err := b.SigningKeys(s, absolute(z.Name))
 			if err != nil {
-				fault = errors.Join(fault, fmt.Errorf("zone %s is not served because %w. Cause: %w", z.Name, ErrKey, err))
+				fault = errors.Join(fault, fmt.Errorf("zone %s is not served because %w. Cause: %w", z.Name, ErrKeyUnavailable, err))
 			}
 			z.Keys = append(slices.Clip(z.Keys), keys...)
 		}

@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/witness"
 )
 
-// Why returns the decision behind the records that follow a cluster or a pool, and the log
+// RecordReason returns the decision behind the records that follow a cluster or a pool, and the log
 // index of its entry; 0 if that is no longer kept.
-func Why(s *witness.State, name, role string) (why string, entry uint64) {
+func RecordReason(s *witness.State, name, role string) (why string, entry uint64) {
 	if role == "pool" {
 		if p := s.Pool(name); p != nil {
 			return p.Reason, p.Index
@@ -26,9 +26,9 @@ func Why(s *witness.State, name, role string) (why string, entry uint64) {
 	return why, entry
 }
 
-// How says where the records of a step come from: static ones may be declared, or written by
+// RecordSource says where the records of a step come from: static ones may be declared, or written by
 // programs, which nobody would find in the configuration.
-func How(s *witness.State, st *dnsfailover.TraceStep) string {
+func RecordSource(s *witness.State, st *dnsfailover.TraceStep) string {
 	if st.Static == nil || s.DynamicRecordsText(st.Zone) == "" {
 		return st.Source
 	}

@@ -49,7 +49,7 @@ func (w *Writer) admit(key string, cmd *zone.WriteRecords) error {
 // written to, and a declared record cannot be taken away.
 func (w *Writer) Write(ctx context.Context, c dnsfailover.Update) (index uint64, err error) {
 	s := w.Node.State()
-	z := Declared(s.Config, c.Zone)
+	z := FindZone(s.Config, c.Zone)
 	switch {
 	case s.DNSIndex != c.BaseIndex:
 		return 0, dnsfailover.ErrZoneChanged

@@ -78,7 +78,7 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 		"_acme-challenge.db.test": "added by a dynamic update",
 	} {
 		tr := must.Get(v.Trace(name, "A", 0, netip.Addr{}))(t)
-		if got := How(l.State(), &tr.Steps[0]); !strings.HasPrefix(got, want) || name == "ftp.db.test" && got != want {
+		if got := RecordSource(l.State(), &tr.Steps[0]); !strings.HasPrefix(got, want) || name == "ftp.db.test" && got != want {
 			t.Errorf("%s: %q, not %q", name, got, want)
 		}
 	}

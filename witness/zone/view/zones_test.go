@@ -28,7 +28,7 @@ func TestCheck(t *testing.T) {
 		{"@ DNAME x.test.", []host.ValidationError{{Msg: "would hide the DNS names of cluster"}}},
 	} {
 		cfg := config(tt.records)
-		got := Check(&cfg)
+		got := Validate(&cfg)
 		if len(got) != len(tt.want) {
 			t.Errorf("%q: %v", tt.records, got)
 			continue
@@ -48,7 +48,7 @@ func TestCheckOfTheZoneItself(t *testing.T) {
 		Name: "a.test", Admin: "no body", NS: []zone.NameServer{{Name: "n s", Address: "10.0.0.1"}, {Name: "ns", Address: "0.0.0.0"}},
 	})
 	var all strings.Builder
-	for _, f := range Check(&cfg) {
+	for _, f := range Validate(&cfg) {
 		fmt.Fprintln(&all, f.Path, f.Msg)
 	}
 	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" is not served", "zones[2] zone a.test.: admin", "zones[2] zone a.test.: a name server in `ns` is ignored", "has the wildcard address 0.0.0.0")
@@ -85,7 +85,7 @@ func TestCatalogFollowsTheConfiguration(t *testing.T) {
 func TestDataOfMembers(t *testing.T) {
 	cfg := config("")
 	cfg.Clusters[0].Members[0].DNSRecords = map[string]string{"MX": "10 mail", "_http._tcp SRV": "0 0 8008 pg1.demo"}
-	if faults := Check(&cfg); len(faults) > 0 {
+	if faults := Validate(&cfg); len(faults) > 0 {
 		t.Error(faults)
 	}
 	trace, err := newFixture(t, cfg).view().Trace("_http._tcp.primary.demo.db.test", "SRV", 0, netip.Addr{})
@@ -94,7 +94,7 @@ func TestDataOfMembers(t *testing.T) {
 	}
 	cfg.Clusters[0].Members[0].DNSRecords = map[string]string{"MX": "mail", "A": "192.0.2.1"}
 	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "inner", Members: []cluster.MemberSpec{{Name: "x", DNSRecords: map[string]string{"MX": "10 mail"}}}})
-	if faults := Check(&cfg); len(faults) != 3 || faults[0].Path != "clusters[0]" || faults[2].Path != "clusters[1]" {
+	if faults := Validate(&cfg); len(faults) != 3 || faults[0].Path != "clusters[0]" || faults[2].Path != "clusters[1]" {
 		t.Errorf("%v", faults)
 	}
 }
@@ -125,7 +125,7 @@ func TestCheckOfManyPools(t *testing.T) {
 	}
 	cfg.Pools[7].Record, cfg.Pools[8].Record, cfg.Pools[9].Record = "r7", "p6.db.test.", "x.demo"
 	var faults []host.ValidationError
-	if per := testing.AllocsPerRun(1, func() { faults = Check(&cfg) }) / n; per > 500 {
+	if per := testing.AllocsPerRun(1, func() { faults = Validate(&cfg) }) / n; per > 500 {
 		t.Errorf("%.0f allocations for each pool", per)
 	}
 	if len(faults) != 3 || faults[0].Path != "pools[7]" || faults[1].Path != "pools[8].record" || !strings.Contains(faults[2].Msg, "belong to cluster demo") {
@@ -155,7 +155,7 @@ func TestNamesOfPoolsApart(t *testing.T) {
 		cfg := config("")
 		cfg.Pools = tt.pools
 		var got []string
-		for _, f := range Check(&cfg) {
+		for _, f := range Validate(&cfg) {
 			got = append(got, f.Path+" "+f.Msg)
 		}
 		if strings.Join(got, "\n") != tt.want {
@@ -201,7 +201,7 @@ func TestWarnings(t *testing.T) {
 	} {
 		cfg := config(records)
 		cfg.Pools = []pool.PoolSpec{{Name: "www", Zone: "db.test", Check: pool.CheckSpec{Port: 80}, Targets: []pool.TargetSpec{{Name: "a", Addresses: []string{"192.0.2.7"}}}}}
-		if faults := Check(&cfg); len(faults) > 0 || len(cfg.Validate(nil)) > 0 {
+		if faults := Validate(&cfg); len(faults) > 0 || len(cfg.Validate(nil)) > 0 {
 			t.Fatalf("%q: %v %v", records, faults, cfg.Validate(nil))
 		}
 		var got []string
