@@ -24,30 +24,30 @@ type attempt struct {
 	want  PowerState
 	limit time.Duration // for the whole attempt, without Linger
 	log   *DeviceEvidence
-	begin func() error // Host.Begin; nil once it has agreed
+	begin func() error // Host.BeforeCommand; nil once it has agreed
 
 	history History // valid as long as every reading is Off
 
-	proves   Grade     // of the reading that completed the proof
-	last     Reading   // the latest one
-	wasOn    bool      // one of them said On: what is off now has gone off since
-	silent   bool      // the latest reading was not answered
-	sent     bool      // a command went out that may have been carried out
-	commands int       // commands given
-	unsent   int       // commands that could not be given
-	hushed   int       // commands after which the device did not answer a reading
-	hush     int       // the latest of them
-	answered time.Time // when the first command was answered, however it was
-	next     time.Time // not before this is the command repeated
-	ordered  time.Time // when the latest command was answered, however it was
-	taken    bool      // the device took one of them, or was so already, and has not forgotten it since
-	effect   effect    // of the commands so far
-	counts   time.Time // when the command was answered after which the state has to last
-	contact  time.Time // the latest answer of any kind
-	asked    time.Time // when the latest reading was asked for
-	row      int       // consecutive readings of want, the latest one included
-	first    time.Time // when the first of them was asked for
-	since    time.Time // when the first of them was answered: it was so from here until asked
+	proves   EvidenceKind // of the reading that completed the proof
+	last     Reading      // the latest one
+	wasOn    bool         // one of them said On: what is off now has gone off since
+	silent   bool         // the latest reading was not answered
+	sent     bool         // a command went out that may have been carried out
+	commands int          // commands given
+	unsent   int          // commands that could not be given
+	hushed   int          // commands after which the device did not answer a reading
+	hush     int          // the latest of them
+	answered time.Time    // when the first command was answered, however it was
+	next     time.Time    // not before this is the command repeated
+	ordered  time.Time    // when the latest command was answered, however it was
+	taken    bool         // the device took one of them, or was so already, and has not forgotten it since
+	effect   effect       // of the commands so far
+	counts   time.Time    // when the command was answered after which the state has to last
+	contact  time.Time    // the latest answer of any kind
+	asked    time.Time    // when the latest reading was asked for
+	row      int          // consecutive readings of want, the latest one included
+	first    time.Time    // when the first of them was asked for
+	since    time.Time    // when the first of them was answered: it was so from here until asked
 }
 
 // run returns nil once the state is proven. Its error says why it is not.
@@ -61,8 +61,8 @@ func (a *attempt) run(ctx context.Context) error {
 		return err
 	}
 	a.adoptHistory(r)
-	if p, ok := a.dev.(Patient); ok { // it may have shown that it needs less
-		a.t.Linger = min(a.t.Linger, cmp.Or(p.Patience().Linger, a.t.Linger))
+	if p, ok := a.dev.(TimingOverrider); ok { // it may have shown that it needs less
+		a.t.Linger = min(a.t.Linger, cmp.Or(p.TimingOverrides().Linger, a.t.Linger))
 	}
 	return a.prove(ctx, long, r)
 }
@@ -90,10 +90,10 @@ func (a *attempt) prove(ctx, long context.Context, r Reading) error {
 	for {
 		a.count(r)
 		if a.proven() {
-			a.proves = r.Proves
+			a.proves = r.OffEvidence
 			return nil
 		}
-		wait := a.t.Confirm
+		wait := a.t.ConfirmDelay
 		var err error
 		if r.State != a.want || !a.taken && !a.unheard() {
 			if wait, err = a.command(ctx); err != nil {
@@ -104,7 +104,7 @@ func (a *attempt) prove(ctx, long context.Context, r Reading) error {
 			ctx = long
 		}
 		if a.effect != none && a.row > 0 { // in between it is only seen whether the device answers
-			wait = min(a.t.PollSlow, a.remains(time.Now()))
+			wait = min(a.t.SlowPollInterval, a.remains(time.Now()))
 		}
 		if !retry.Sleep(ctx, a.pause(wait)) {
 			return a.gaveUp(context.Cause(ctx))
@@ -117,12 +117,12 @@ func (a *attempt) prove(ctx, long context.Context, r Reading) error {
 
 // noContact is why a device that says nothing is given up.
 func noContact(t Timing) error {
-	return fmt.Errorf("the device did not respond within %v of the first contact attempt", t.Contact)
+	return fmt.Errorf("the device did not respond within %v of the first contact attempt", t.ContactTimeout)
 }
 
 // firstContact has one budget for connecting, logging in and the first reading together.
 func (a *attempt) firstContact(ctx context.Context) (Reading, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, a.t.Contact, noContact(a.t))
+	ctx, cancel := context.WithTimeoutCause(ctx, a.t.ContactTimeout, noContact(a.t))
 	defer cancel()
 	for try := 1; ; try++ {
 		a.asked = time.Now()
@@ -141,7 +141,7 @@ func (a *attempt) firstContact(ctx context.Context) (Reading, error) {
 		if errors.Is(err, ErrPermanent) || try == contactTries || ctx.Err() != nil {
 			return r, withCause(ctx, err)
 		}
-		if !retry.Sleep(ctx, a.t.Retry) {
+		if !retry.Sleep(ctx, a.t.RetryInterval) {
 			return r, context.Cause(ctx)
 		}
 	}
@@ -149,8 +149,8 @@ func (a *attempt) firstContact(ctx context.Context) (Reading, error) {
 
 // read takes one reading. No answer is an unknown reading, until the device has been silent for too long.
 func (a *attempt) read(ctx context.Context) (Reading, error) {
-	budget := min(a.t.Call, a.t.Contact-time.Since(a.contact))
-	call, cancel := context.WithTimeout(ctx, max(budget, a.t.Poll))
+	budget := min(a.t.CallTimeout, a.t.ContactTimeout-time.Since(a.contact))
+	call, cancel := context.WithTimeout(ctx, max(budget, a.t.FastPollInterval))
 	defer cancel()
 	a.asked = time.Now()
 	r, err := a.dev.Read(call)
@@ -168,8 +168,8 @@ func (a *attempt) read(ctx context.Context) (Reading, error) {
 	if ctx.Err() != nil {
 		return r, a.gaveUp(context.Cause(ctx))
 	}
-	if silence := time.Since(a.contact); silence >= a.t.Contact {
-		return r, fmt.Errorf("the device stopped responding for at least %v: %w", a.t.Contact, err)
+	if silence := time.Since(a.contact); silence >= a.t.ContactTimeout {
+		return r, fmt.Errorf("the device stopped responding for at least %v: %w", a.t.ContactTimeout, err)
 	}
 	return Reading{State: PowerUnknown}, nil
 }
@@ -192,17 +192,17 @@ func (a *attempt) command(ctx context.Context) (time.Duration, error) {
 			return 0, err
 		}
 		a.begin, a.contact = nil, time.Now()
-		if time.Since(asked) > a.t.Poll { // a proof rests on the reading just before the command
+		if time.Since(asked) > a.t.FastPollInterval { // a proof rests on the reading just before the command
 			return 0, nil
 		}
 	}
 	if a.commands < maxCommands && !a.silent && !time.Now().Before(a.next) {
 		return 0, a.send(ctx)
 	}
-	if !a.answered.IsZero() && time.Since(a.answered) > a.t.PollFast {
-		return a.t.PollSlow, nil
+	if !a.answered.IsZero() && time.Since(a.answered) > a.t.FastPollDuration {
+		return a.t.SlowPollInterval, nil
 	}
-	return a.t.Poll, nil
+	return a.t.FastPollInterval, nil
 }
 
 // send gives the command. Whatever the answer is, the state that is read afterwards decides: BMCs answer with an error
@@ -211,7 +211,7 @@ func (a *attempt) send(ctx context.Context) error {
 	if overdue(ctx) {
 		return a.gaveUp(errPaused)
 	}
-	call, cancel := context.WithTimeout(ctx, a.t.Call)
+	call, cancel := context.WithTimeout(ctx, a.t.CallTimeout)
 	defer cancel()
 	order := a.dev.Off
 	if a.want == PowerOn {
@@ -221,7 +221,7 @@ func (a *attempt) send(ctx context.Context) error {
 	if errors.Is(err, ErrNotSent) {
 		a.unsent++
 		a.log.step("prepare the command", err)
-		a.next = time.Now().Add(a.t.Retry * time.Duration(a.unsent))
+		a.next = time.Now().Add(a.t.RetryInterval * time.Duration(a.unsent))
 		return nil
 	}
 	a.commands++
@@ -235,13 +235,13 @@ func (a *attempt) send(ctx context.Context) error {
 	}
 	now := a.ordered
 	a.contact = now
-	a.sent = a.sent || !errors.Is(err, ErrAlready) // it may have gone through: allow a full silence from here
+	a.sent = a.sent || !errors.Is(err, ErrAlreadyInState) // it may have gone through: allow a full silence from here
 	if a.answered.IsZero() {
 		a.answered = now
 	}
-	a.next = now.Add(a.t.Resend)
+	a.next = now.Add(a.t.ResendInterval)
 	if err != nil {
-		a.next = now.Add(a.t.Retry * time.Duration(a.commands))
+		a.next = now.Add(a.t.RetryInterval * time.Duration(a.commands))
 	}
 	return nil
 }

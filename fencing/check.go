@@ -43,7 +43,7 @@ func Check(ctx context.Context, host Host, t Timing) HostState {
 			n++
 			wg.Go(func() {
 				own := timingFor(dev, t)
-				call, cancel := context.WithTimeoutCause(ctx, own.Contact, noContact(own))
+				call, cancel := context.WithTimeoutCause(ctx, own.ContactTimeout, noContact(own))
 				defer cancel()
 				var ready Readiness
 				err := panics.Try(func() (err error) {
@@ -55,7 +55,7 @@ func Check(ctx context.Context, host Host, t Timing) HostState {
 					s.Reading.State = PowerUnknown
 					s.Error, s.Permanent = clip(errorText(withCause(call, err)), maxText), errors.Is(err, ErrPermanent)
 				}
-				closing, stop := context.WithTimeout(context.WithoutCancel(ctx), t.Close)
+				closing, stop := context.WithTimeout(context.WithoutCancel(ctx), t.CloseTimeout)
 				defer stop()
 				_ = dev.Close(closing) // as in operation.close
 			})
@@ -75,7 +75,7 @@ func combine(devices []DeviceState) PowerState {
 			isOff = isOff && seen
 		}
 		levelOff[d.Level] = isOff
-		if d.Reading.State == PowerOn && d.Reading.Proves == GradeObservedOff {
+		if d.Reading.State == PowerOn && d.Reading.OffEvidence == EvidenceObservedOff {
 			on = true
 		}
 	}
@@ -103,7 +103,7 @@ func feeds(devices []DeviceState) PowerState {
 		}
 	}
 	for _, d := range devices {
-		if d.Reading.State == PowerOn || slices.ContainsFunc(d.Reading.Parts, func(p Part) bool { return p.State == PowerOn }) {
+		if d.Reading.State == PowerOn || slices.ContainsFunc(d.Reading.Parts, func(p PartReading) bool { return p.State == PowerOn }) {
 			return PowerOn
 		}
 	}

@@ -22,17 +22,17 @@ const (
 	PowerUnknown    PowerState = "unknown"
 )
 
-// Grade says what kind of proof stands behind "off", strongest first.
-type Grade string
+// EvidenceKind says what kind of proof stands behind "off", strongest first.
+type EvidenceKind string
 
-// The grades. This package gives GradeObservedOff, GradeFeedsOff and GradeUnknown; the other two come from a watchdog's
+// The grades. This package gives EvidenceObservedOff, EvidenceFeedsOff and EvidenceUnknown; the other two come from a watchdog's
 // time and from a named operator, and exist here so that every proof is recorded in one shape.
 const (
-	GradeObservedOff Grade = "observed-off"          // the machine's own power state was read Off
-	GradeFeedsOff    Grade = "feeds-off"             // every feed of the machine was read Off
-	GradeSelfFenced  Grade = "self-fenced"           // assumed by time: the machine's watchdog must have fired
-	GradeByPerson    Grade = "confirmed-by-operator" // a named person says so
-	GradeUnknown     Grade = "unknown"               // nothing is proven
+	EvidenceObservedOff         EvidenceKind = "observed-off"          // the machine's own power state was read Off
+	EvidenceFeedsOff            EvidenceKind = "feeds-off"             // every feed of the machine was read Off
+	EvidenceSelfFenced          EvidenceKind = "self-fenced"           // assumed by time: the machine's watchdog must have fired
+	EvidenceConfirmedByOperator EvidenceKind = "confirmed-by-operator" // a named person says so
+	EvidenceUnknown             EvidenceKind = "unknown"               // nothing is proven
 )
 
 // Reading is one answer of a device.
@@ -41,19 +41,19 @@ type Reading struct {
 	Raw   string     `json:"raw,omitempty"` // the device's own word, for the evidence
 	At    time.Time  `json:"at"`            // wall clock of the reader; for people, never compared
 	// Device, Identity and Proves are the same for every reading of a device: evidence keeps them once.
-	Device   string `json:"device,omitempty"`
-	Identity string `json:"identity,omitempty"` // what the device answered for: system, UUID, serial number
-	Proves   Grade  `json:"proves,omitempty"`   // what an Off reading of this device proves
+	Device      string       `json:"device,omitempty"`
+	Identity    string       `json:"identity,omitempty"` // what the device answered for: system, UUID, serial number
+	OffEvidence EvidenceKind `json:"proves,omitempty"`   // what an Off reading of this device proves
 	// Parts are what was read of each outlet, for a device that switches several at once; empty for one that is a whole.
 	// The device is off only if every part is: a State that says more than its parts is not believed.
-	Parts []Part `json:"parts,omitempty"`
+	Parts []PartReading `json:"parts,omitempty"`
 	// BootTime is when the device itself last started, by its own clock. It is zero if unknown.
 	// A driver that knows it sets it in Check, and in an Off reading that follows no On reading.
 	BootTime time.Time `json:"boot_time,omitzero"`
 }
 
-// Part is one outlet among those of a device.
-type Part struct {
+// PartReading is one outlet among those of a device.
+type PartReading struct {
 	Name  string     `json:"name"` // such as "outlet 3"
 	State PowerState `json:"state"`
 	Raw   string     `json:"raw,omitempty"`
@@ -61,25 +61,25 @@ type Part struct {
 
 // What a machine takes at least is more than what an open contact lets through, and than the noise of a meter.
 const (
-	NoiseWatts   = 5
-	NoiseAmperes = 0.05
+	MeterNoiseWatts   = 5
+	MeterNoiseAmperes = 0.05
 )
 
-// Metered takes back an off that the outlet's own meter speaks against, as its contacts may be stuck. A meter that is built in the
+// CheckAgainstMeter takes back an off that the outlet's own meter speaks against, as its contacts may be stuck. A meter that is built in the
 // wrong way round counts backwards. Zero proves nothing: one was seen to stay there for 45 s while the load ran.
-func (p Part) Metered(watts, amperes float64) Part {
+func (p PartReading) CheckAgainstMeter(watts, amperes float64) PartReading {
 	switch {
 	case p.State != PowerOff:
-	case math.Abs(watts) > NoiseWatts:
+	case math.Abs(watts) > MeterNoiseWatts:
 		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but drawing %g W", p.Raw, watts)
-	case math.Abs(amperes) > NoiseAmperes:
+	case math.Abs(amperes) > MeterNoiseAmperes:
 		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but drawing %g A", p.Raw, amperes)
 	}
 	return p
 }
 
-// Together is the state of a device of which every part was read: on or off only if all of them are.
-func Together(parts []Part) PowerState {
+// CombinedState is the state of a device of which every part was read: on or off only if all of them are.
+func CombinedState(parts []PartReading) PowerState {
 	if len(parts) == 0 {
 		return PowerUnknown
 	}
@@ -98,7 +98,7 @@ func Together(parts []Part) PowerState {
 
 // sober takes back a state that the reading's own parts do not bear out.
 func (r Reading) sober() Reading {
-	if together := Together(r.Parts); len(r.Parts) > 0 && r.State != together {
+	if together := CombinedState(r.Parts); len(r.Parts) > 0 && r.State != together {
 		r.State = together
 	}
 	return r
@@ -114,22 +114,22 @@ func errorText(err error) string {
 	return strings.ReplaceAll(err.Error(), ErrPermanent.Error()+": ", "")
 }
 
-// ErrAlready marks the answer of a device that did not take a command because it believes to be in that state already: a BMC
+// ErrAlreadyInState marks the answer of a device that did not take a command because it believes to be in that state already: a BMC
 // does so after a power-off, and while it is still starting and knows nothing of the machine that runs. So "off" proves
 // something only when it lasts (Timing.Linger). A device of several outlets returns it only if no outlet has another error.
-var ErrAlready = errors.New("the device reports that it is already in the requested state")
+var ErrAlreadyInState = errors.New("the device reports that it is already in the requested state")
 
-// ErrUnanswered marks a command that went out and met silence, not a refusal: some PDUs carry it out and answer later than
+// ErrNoResponse marks a command that went out and met silence, not a refusal: some PDUs carry it out and answer later than
 // anybody waits. If the device read "on" before, an "off" proves something when it lasts (Timing.Linger).
-var ErrUnanswered = errors.New("the device did not respond")
+var ErrNoResponse = errors.New("the device did not respond")
 
 // ErrNotSent marks a command that a driver could not give yet, because the device did not say what it takes to: it has
 // certainly not been carried out, and is tried again.
 var ErrNotSent = errors.New("no command was sent")
 
-// NotSent marks an error that came before the command. One that is final, or says that the device is so already, stays as it is.
-func NotSent(err error) error {
-	if err == nil || errors.Is(err, ErrPermanent) || errors.Is(err, ErrAlready) || errors.Is(err, ErrNotSent) {
+// WrapNotSent marks an error that came before the command. One that is final, or says that the device is so already, stays as it is.
+func WrapNotSent(err error) error {
+	if err == nil || errors.Is(err, ErrPermanent) || errors.Is(err, ErrAlreadyInState) || errors.Is(err, ErrNotSent) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrNotSent, err)
@@ -144,9 +144,9 @@ type Device interface {
 	// reading with PowerUnknown and no error. An error means no answer; ErrPermanent as above.
 	Read(ctx context.Context) (Reading, error)
 	// Off commands an immediate, forced power-off, and returns once the command was answered. It must be idempotent, as it
-	// is sent to a device that reads Off as well. Nil: the device took the command. ErrAlready: it refused, as it believes
+	// is sent to a device that reads Off as well. Nil: the device took the command. ErrAlreadyInState: it refused, as it believes
 	// to be off. ErrPermanent and ErrNotSent as above. Any other error: nobody knows, and it is sent again.
-	// No answer proves off, only Read does; but what is read proves nothing before a command was taken or answered by ErrAlready.
+	// No answer proves off, only Read does; but what is read proves nothing before a command was taken or answered by ErrAlreadyInState.
 	Off(ctx context.Context) error
 	// On commands power-on. Same rules as Off.
 	On(ctx context.Context) error
@@ -159,32 +159,32 @@ type Device interface {
 // Readiness tells whether a device could fence now, found out before it is needed.
 type Readiness struct {
 	Reading  Reading  `json:"reading"`
-	Faults   []string `json:"errors,omitempty"`   // each makes Off impossible; says what to do
+	Errors   []string `json:"errors,omitempty"`   // each makes Off impossible; says what to do
 	Warnings []string `json:"warnings,omitempty"` // each deserves attention; Off would still be tried
 	HostName string   `json:"hostname,omitempty"` // as the machine has told its BMC, if the settings do not name it
 }
 
-// ReadinessOf begins with what Read has returned: no answer is a fault.
-func ReadinessOf(reading Reading, err error) (Readiness, error) {
+// NewReadiness begins with what Read has returned: no answer is a fault.
+func NewReadiness(reading Reading, err error) (Readiness, error) {
 	r := Readiness{Reading: reading}
-	r.Fault(err)
+	r.AddError(err)
 	return r, err
 }
 
-// Fault notes err, unless it is nil.
-func (r *Readiness) Fault(err error) {
+// AddError notes err, unless it is nil.
+func (r *Readiness) AddError(err error) {
 	if err != nil {
-		r.Faults = append(r.Faults, errorText(err))
+		r.Errors = append(r.Errors, errorText(err))
 	}
 }
 
-// Warn notes a warning.
-func (r *Readiness) Warn(format string, args ...any) {
+// AddWarning notes a warning.
+func (r *Readiness) AddWarning(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
 // Ready reports whether Off would be expected to work.
-func (r Readiness) Ready() bool { return len(r.Faults) == 0 }
+func (r Readiness) Ready() bool { return len(r.Errors) == 0 }
 
 // Level is the set of devices that must all be off for the host to be off: one BMC, or every outlet that feeds it.
 type Level []Device
@@ -193,9 +193,9 @@ type Level []Device
 type Host struct {
 	Name   string
 	Levels []Level
-	// Begin is called by each device after its first answer and before its first command, which is not given if it
+	// BeforeCommand is called by each device after its first answer and before its first command, which is not given if it
 	// returns an error. Nil agrees.
-	Begin func() error
+	BeforeCommand func() error
 	// Histories has one entry for each device, in the order of Levels. It may be nil.
 	Histories []History
 }
@@ -207,9 +207,9 @@ const (
 	MaxParts   = 8  // of one device
 )
 
-// Passive is a Device that switches nothing and proves nothing by itself: a person, or a watchdog in the machine. It says in
+// PassiveDevice is a Device that switches nothing and proves nothing by itself: a person, or a watchdog in the machine. It says in
 // an operation's reason what has to happen instead, and stands in the last level. On leaves it out.
-type Passive interface {
+type PassiveDevice interface {
 	Device
 	Passive()
 }
@@ -217,7 +217,7 @@ type Passive interface {
 // active is the level without its passive devices.
 func (l Level) active() Level {
 	return slices.DeleteFunc(slices.Clone(l), func(d Device) bool {
-		_, passive := d.(Passive)
+		_, passive := d.(PassiveDevice)
 		return passive
 	})
 }

@@ -41,15 +41,15 @@ const (
 // Evidence is all that was seen and done, device by device.
 type Evidence struct {
 	Host     string           `json:"host"`
-	Grade    Grade            `json:"grade"`           // the weakest of the devices that prove the outcome
+	Kind     EvidenceKind     `json:"grade"`           // the weakest of the devices that prove the outcome
 	Level    int              `json:"level,omitempty"` // the level that proved it, from 1; 0: none did
 	Devices  []DeviceEvidence `json:"devices"`         // in the order tried; levels that were not needed are absent
 	Started  time.Time        `json:"started"`
 	Finished time.Time        `json:"finished"`
-	// Since is when the first of the readings that prove the outcome was asked for, of the device that was last: the host is
+	// ConfirmedSince is when the first of the readings that prove the outcome was asked for, of the device that was last: the host is
 	// said to be off from here on, so that any sign of life after it voids the proof. Zero: nothing is proven. In the process
 	// that made it, it has a monotonic clock.
-	Since time.Time `json:"since,omitzero"`
+	ConfirmedSince time.Time `json:"since,omitzero"`
 	// DeviceTimeSeconds is the device time of the slowest device in the level that confirmed the outcome.
 	DeviceTimeSeconds float64 `json:"device_time_seconds"`
 	// OverheadSeconds is the rest of the operation: failed levels, connecting and confirming.
@@ -61,7 +61,7 @@ type DeviceEvidence struct {
 	Device          string         `json:"device"`
 	Level           int            `json:"level"`
 	Identity        string         `json:"identity,omitempty"`
-	Grade           Grade          `json:"grade"`
+	Kind            EvidenceKind   `json:"grade"`
 	Steps           []Step         `json:"steps"`
 	Readings        []Reading      `json:"readings"`                   // the first and the latest ones
 	Parts           []PartEvidence `json:"parts,omitempty"`            // outlet by outlet, if the device switches several at once
@@ -70,7 +70,7 @@ type DeviceEvidence struct {
 	Started         time.Time      `json:"started"`
 	Finished        time.Time      `json:"finished"`
 	Error           string         `json:"error,omitempty"`   // why this device proved nothing
-	Stopped         bool           `json:"stopped,omitempty"` // because another device of its level had failed
+	Canceled        bool           `json:"stopped,omitempty"` // because another device of its level had failed
 
 	// DeviceTimeSeconds is the time from the response to the command until the first Off reading.
 	DeviceTimeSeconds float64 `json:"device_time_seconds"`
@@ -78,7 +78,7 @@ type DeviceEvidence struct {
 	// SkippedLinger is set if the host was already off and Timing.Linger was not needed. See History.
 	SkippedLinger bool `json:"skipped_linger,omitempty"`
 
-	since time.Time // as Evidence.Since
+	since time.Time // as Evidence.ConfirmedSince
 
 	deviceTime time.Duration // The exact value of DeviceTimeSeconds, for calculations.
 }
@@ -98,13 +98,13 @@ const StepOff = "command " + string(PowerOff)
 
 // Step is something done to a device.
 type Step struct {
-	What  string    `json:"what"`
-	At    time.Time `json:"at"`
-	Error string    `json:"error,omitempty"`
+	Action string    `json:"what"`
+	At     time.Time `json:"at"`
+	Error  string    `json:"error,omitempty"`
 }
 
 func (e *DeviceEvidence) step(what string, err error) {
-	s := Step{What: what, At: time.Now()}
+	s := Step{Action: what, At: time.Now()}
 	if err != nil {
 		s.Error = clip(err.Error(), maxText)
 	}
@@ -116,7 +116,7 @@ func (e *DeviceEvidence) reading(r Reading) {
 		e.Identity = clip(r.Identity, maxText)
 	}
 	e.parts(r)
-	r.Device, r.Identity, r.Proves, r.Parts = "", "", "", nil
+	r.Device, r.Identity, r.OffEvidence, r.Parts = "", "", "", nil
 	r.Raw = clip(r.Raw, maxRaw)
 	if len(e.Readings) > 0 {
 		r.BootTime = time.Time{} // The evidence keeps it once.

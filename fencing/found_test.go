@@ -41,7 +41,7 @@ func TestBMCThatJustRestarted(t *testing.T) {
 	}{
 		"carries it out":                    {obeys: true, orders: 1},
 		"takes it and forgets it":           {orders: 2},
-		"refuses it, as the machine is off": {says: fencing.ErrAlready, orders: 2},
+		"refuses it, as the machine is off": {says: fencing.ErrAlreadyInState, orders: 2},
 		"answers with an error":             {says: errors.New("503"), orders: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -57,15 +57,15 @@ func TestBMCThatJustRestarted(t *testing.T) {
 
 // TestFoundOff: a machine that is off already gets the order all the same, and its state has to last.
 func TestFoundOff(t *testing.T) {
-	for name, answer := range map[string]error{"takes the order": nil, "is off already": fencing.ErrAlready} {
+	for name, answer := range map[string]error{"takes the order": nil, "is off already": fencing.ErrAlreadyInState} {
 		t.Run(name, func(t *testing.T) {
 			m := &machine{state: always(fencing.PowerOff), offErr: func(int) error { return answer }}
 			r := fence(t, fencing.Level{m})
 			if r.Outcome != fencing.Confirmed || len(m.commands) != 1 || took(r) != 20*time.Second {
 				t.Errorf("%s after %v, orders at %v: %s", r.Outcome, took(r), m.commands, r.Reason)
 			}
-			if !r.Evidence.Since.Equal(r.Evidence.Started) || !strings.Contains(r.Reason, "for 20s after the command") {
-				t.Errorf("off since %v: %s", r.Evidence.Since, r.Reason)
+			if !r.Evidence.ConfirmedSince.Equal(r.Evidence.Started) || !strings.Contains(r.Reason, "for 20s after the command") {
+				t.Errorf("off since %v: %s", r.Evidence.ConfirmedSince, r.Reason)
 			}
 		})
 	}

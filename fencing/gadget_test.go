@@ -199,14 +199,14 @@ type gadget struct {
 // telling is a reading, and the moment of which it tells the state.
 type telling struct{ at, of time.Time }
 
-var _ fencing.Patient = (*gadget)(nil)
+var _ fencing.TimingOverrider = (*gadget)(nil)
 
-// Patience is what its driver would know of a device that refreshes its states now and then.
-func (g *gadget) Patience() fencing.Timing {
+// TimingOverrides is what its driver would know of a device that refreshes its states now and then.
+func (g *gadget) TimingOverrides() fencing.Timing {
 	if g.refresh == 0 {
 		return fencing.Timing{}
 	}
-	return fencing.Timing{Confirm: g.refresh + 100*time.Millisecond, Linger: 20*time.Second + g.refresh}
+	return fencing.Timing{ConfirmDelay: g.refresh + 100*time.Millisecond, Linger: 20*time.Second + g.refresh}
 }
 
 // hidden says whether no reader could have seen an incident: a reboot that began after our order, or after all that was
@@ -267,11 +267,11 @@ func (g *gadget) reach(ctx context.Context) error {
 
 func (g *gadget) Name() string { return g.name }
 
-func (g *gadget) proves() fencing.Grade {
+func (g *gadget) proves() fencing.EvidenceKind {
 	if g.bmc {
-		return fencing.GradeObservedOff
+		return fencing.EvidenceObservedOff
 	}
-	return fencing.GradeFeedsOff
+	return fencing.EvidenceFeedsOff
 }
 
 func state(on bool) fencing.PowerState {
@@ -291,12 +291,12 @@ func (g *gadget) Read(ctx context.Context) (fencing.Reading, error) {
 	if g.refresh > 0 {
 		at = g.m.began.Add(at.Sub(g.m.began).Truncate(g.refresh))
 	}
-	r := fencing.Reading{At: time.Now(), Proves: g.proves()}
+	r := fencing.Reading{At: time.Now(), OffEvidence: g.proves()}
 	if g.bmc {
 		r.State = state(g.supplies[0].was(at) && !g.blind(time.Now()))
 	} else {
 		for i, o := range g.supplies {
-			r.Parts = append(r.Parts, fencing.Part{Name: fmt.Sprint("outlet ", i+1), State: state(o.was(at))})
+			r.Parts = append(r.Parts, fencing.PartReading{Name: fmt.Sprint("outlet ", i+1), State: state(o.was(at))})
 		}
 		r.State = r.Parts[0].State // as agents do that look at the first one: it is not to be believed
 		if len(r.Parts) == 1 {
@@ -305,14 +305,14 @@ func (g *gadget) Read(ctx context.Context) (fencing.Reading, error) {
 	}
 	switch mood := g.mood(); {
 	case mood == busy:
-		return fencing.Reading{State: fencing.PowerUnknown, Raw: "503", At: r.At, Proves: g.proves()}, nil
+		return fencing.Reading{State: fencing.PowerUnknown, Raw: "503", At: r.At, OffEvidence: g.proves()}, nil
 	case mood == between && *g.taken > 0:
-		return fencing.Reading{State: fencing.PowerTransition, Raw: "PoweringOff", At: r.At, Proves: g.proves()}, nil
+		return fencing.Reading{State: fencing.PowerTransition, Raw: "PoweringOff", At: r.At, OffEvidence: g.proves()}, nil
 	case mood == babbles:
-		return fencing.Reading{State: fencing.PowerUnknown, Raw: "Quiescent", At: r.At, Proves: g.proves()}, nil
+		return fencing.Reading{State: fencing.PowerUnknown, Raw: "Quiescent", At: r.At, OffEvidence: g.proves()}, nil
 	case mood == flickers:
 		if g.flick = !g.flick && g.rng.IntN(3) == 0; g.flick {
-			return fencing.Reading{State: fencing.PowerOff, Raw: "Off", At: r.At, Proves: g.proves()}, nil
+			return fencing.Reading{State: fencing.PowerOff, Raw: "Off", At: r.At, OffEvidence: g.proves()}, nil
 		}
 	}
 	g.told = append(g.told, telling{time.Now(), at})
@@ -335,7 +335,7 @@ func (g *gadget) switchTo(ctx context.Context, on bool) error {
 	if !on && (blind || !slices.ContainsFunc(g.supplies, (*supply).isOn)) {
 		switch g.whenOff {
 		case saysAlready:
-			return fmt.Errorf("409: %w", fencing.ErrAlready)
+			return fmt.Errorf("409: %w", fencing.ErrAlreadyInState)
 		case saysError:
 			return errors.New("500: cannot be done now")
 		}
@@ -380,5 +380,5 @@ func (g *gadget) On(ctx context.Context) error    { return g.switchTo(ctx, true)
 func (g *gadget) Close(ctx context.Context) error { return g.reach(ctx) }
 
 func (g *gadget) Check(ctx context.Context) (fencing.Readiness, error) {
-	return fencing.ReadinessOf(g.Read(ctx))
+	return fencing.NewReadiness(g.Read(ctx))
 }

@@ -30,13 +30,13 @@ type History struct {
 
 	// BootTime is the Reading.BootTime of a recent On reading. Linger is skipped if the device
 	// reports the same boot time now, reports Off before and after a command that it accepts, and
-	// HostSilent returns true. Set BootTime only if the device is known to control this host, and
+	// HostUnreachable returns true. Set BootTime only if the device is known to control this host, and
 	// if it is harmless when the host boots again.
 	BootTime time.Time
 
-	// HostSilent reports whether the host has shown no sign of life since the operation started.
+	// HostUnreachable reports whether the host has shown no sign of life since the operation started.
 	// It may block briefly.
-	HostSilent func(context.Context) bool
+	HostUnreachable func(context.Context) bool
 }
 
 // adoptHistory keeps the parts of the history that the first reading supports.
@@ -52,21 +52,21 @@ func (a *attempt) discardHistory() {
 	a.log.SkippedLinger = false
 }
 
-// trySkipLinger follows a command that the device accepted. A refusal (ErrAlready) is not enough:
+// trySkipLinger follows a command that the device accepted. A refusal (ErrAlreadyInState) is not enough:
 // only an accepted command cuts the power of a host about which the BMC is wrong.
 func (a *attempt) trySkipLinger(ctx context.Context) {
 	h := a.history
-	if a.effect != lasting || h.BootTime.IsZero() || h.HostSilent == nil {
+	if a.effect != lasting || h.BootTime.IsZero() || h.HostUnreachable == nil {
 		return
 	}
 	sameBoot := a.last.BootTime.Sub(h.BootTime).Abs() <= bootTimeTolerance
-	if a.last.State == PowerOff && sameBoot && h.HostSilent(ctx) {
+	if a.last.State == PowerOff && sameBoot && h.HostUnreachable(ctx) {
 		a.log.SkippedLinger = true
 		a.log.step("trusting the off state without waiting, because the host is unreachable too. The device passed a power-off test and has not restarted since", nil)
 	}
 }
 
-// Watch reads a device once every Timing.PollSlow and sends no command. After each reading it
+// Watch reads a device once every Timing.SlowPollInterval and sends no command. After each reading it
 // reports the current series of consecutive Off readings, or zero times if there is none. Watch
 // closes the device and returns when ctx ends or the device fails with ErrPermanent.
 func Watch(ctx context.Context, dev Device, t Timing, report func(offSince, offUntil time.Time)) {
@@ -77,7 +77,7 @@ func Watch(ctx context.Context, dev Device, t Timing, report func(offSince, offU
 	var since, until time.Time
 	for {
 		asked := time.Now()
-		call, cancel := context.WithTimeout(ctx, t.Call)
+		call, cancel := context.WithTimeout(ctx, t.CallTimeout)
 		r, err := dev.Read(call)
 		cancel()
 		if ctx.Err() != nil {
@@ -92,7 +92,7 @@ func Watch(ctx context.Context, dev Device, t Timing, report func(offSince, offU
 			until = asked
 		}
 		report(since, until)
-		if errors.Is(err, ErrPermanent) || !retry.Sleep(ctx, t.PollSlow) {
+		if errors.Is(err, ErrPermanent) || !retry.Sleep(ctx, t.SlowPollInterval) {
 			return
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Transport carries the requests to one device, by [Dialer]; call is the limit for one of them.
-func Transport(config *tls.Config, dial, call time.Duration) *http.Transport {
+// NewTransport carries the requests to one device, by [Dialer]; call is the limit for one of them.
+func NewTransport(config *tls.Config, dial, call time.Duration) *http.Transport {
 	return &http.Transport{
 		Proxy:                 nil, // never: a device is reached directly, or not at all
-		DialContext:           Dialer(dial).DialContext,
+		DialContext:           NewDialer(dial).DialContext,
 		TLSClientConfig:       config,
 		TLSHandshakeTimeout:   call,
 		ResponseHeaderTimeout: call,

@@ -39,13 +39,13 @@ func (op *operation) level(ctx context.Context, n int, devices Level, want Power
 	var until time.Time // the end of the last attempt
 	for i, dev := range devices {
 		log := &DeviceEvidence{
-			Device: clip(dev.Name(), maxText), Level: n, Grade: GradeUnknown,
+			Device: clip(dev.Name(), maxText), Level: n, Kind: EvidenceUnknown,
 			Steps: []Step{}, Readings: []Reading{}, Started: time.Now(),
 		}
 		t := timingFor(dev, op.t)
-		limit := t.Attempt
+		limit := t.OffAttemptTimeout
 		if want == PowerOn {
-			limit = t.AttemptOn
+			limit = t.OnAttemptTimeout
 		}
 		runs[i] = &run{attempt: attempt{dev: dev, t: t, want: want, limit: limit, log: log, begin: op.begin}}
 		if want == PowerOff && len(op.histories) > 0 {
@@ -110,7 +110,7 @@ func (a *attempt) watch(ctx context.Context, others *together, until time.Time) 
 // changed looks until the others are off as well, or one of them has failed, and returns the first reading that does not say off.
 func (a *attempt) changed(ctx context.Context, all <-chan struct{}) (r Reading, changed bool, err error) {
 	for {
-		timer := time.NewTimer(a.t.PollSlow)
+		timer := time.NewTimer(a.t.SlowPollInterval)
 		select {
 		case <-all:
 			timer.Stop()

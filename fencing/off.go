@@ -23,7 +23,7 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 	ctx, cancel := op.deadline(ctx)
 	defer cancel()
 	if err := host.validate(); err != nil {
-		return op.finish(Refused, GradeUnknown, 0, err.Error())
+		return op.finish(Refused, EvidenceUnknown, 0, err.Error())
 	}
 	for i, level := range host.Levels {
 		if ctx.Err() != nil {
@@ -36,11 +36,11 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 		}
 	}
 	if !op.sent {
-		return op.finish(Refused, GradeUnknown, 0, fmt.Sprintf(
+		return op.finish(Refused, EvidenceUnknown, 0, fmt.Sprintf(
 			"%s was not powered off and may still be running, because no device accepted the command. %s.%s",
 			host.Name, op.failures(), op.advice()))
 	}
-	return op.finish(Unknown, GradeUnknown, 0, fmt.Sprintf(
+	return op.finish(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
 		"%s may still be running. %s.%s", host.Name, op.failures(), op.advice()))
 }
 
@@ -62,15 +62,15 @@ type operation struct {
 func newOperation(host Host, t Timing) *operation {
 	return &operation{
 		t:         t.withDefaults(),
-		begin:     host.Begin,
+		begin:     host.BeforeCommand,
 		histories: host.Histories,
 		evidence:  Evidence{Host: clip(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},
 	}
 }
 
 func (op *operation) deadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, op.t.Operation,
-		fmt.Errorf("the power operation timed out after %v", op.t.Operation))
+	return context.WithTimeoutCause(ctx, op.t.OperationTimeout,
+		fmt.Errorf("the power operation timed out after %v", op.t.OperationTimeout))
 }
 
 func (op *operation) record(r *run) {
@@ -78,19 +78,19 @@ func (op *operation) record(r *run) {
 	r.log.since = r.first
 	if r.err != nil {
 		r.log.Error = clip(errorText(r.err), maxText)
-		if r.log.Stopped = errors.Is(r.err, errLevelFailed); !r.log.Stopped { // the device that failed first is the one to name
+		if r.log.Canceled = errors.Is(r.err, errLevelFailed); !r.log.Canceled { // the device that failed first is the one to name
 			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) failed: %s", r.log.Device, r.log.Level, r.log.Error))
 			op.classifyFailure(r)
 		}
 	} else {
-		r.log.Grade = r.proves
+		r.log.Kind = r.proves
 	}
 	op.evidence.Devices = append(op.evidence.Devices, *r.log)
 }
 
 // classifyFailure records the kind of failure, which decides the advice to the operator.
 func (op *operation) classifyFailure(r *run) {
-	_, passive := r.dev.(Passive)
+	_, passive := r.dev.(PassiveDevice)
 	switch {
 	case passive: // Its error already says what to do.
 	case errors.Is(r.err, ErrPermanent):
@@ -119,26 +119,26 @@ func (op *operation) advice() string {
 // close logs out on every way out, also when the operation was cancelled, and without holding up the next level.
 func (op *operation) close(ctx context.Context, dev Device) {
 	op.closing.Go(func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), op.t.Close)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), op.t.CloseTimeout)
 		defer cancel()
 		_ = dev.Close(ctx) // a session that stays behind times out on the BMC; it changes nothing about the proof
 	})
 }
 
 // proven gives the weakest grade of a level in which every device proved its state.
-func (op *operation) proven(runs []*run) (Grade, bool) {
-	grade := GradeObservedOff
+func (op *operation) proven(runs []*run) (EvidenceKind, bool) {
+	grade := EvidenceObservedOff
 	for _, r := range runs {
 		switch {
 		case r.err != nil:
-			return GradeUnknown, false
-		case r.proves == GradeObservedOff:
-		case r.proves == GradeFeedsOff:
-			grade = GradeFeedsOff
+			return EvidenceUnknown, false
+		case r.proves == EvidenceObservedOff:
+		case r.proves == EvidenceFeedsOff:
+			grade = EvidenceFeedsOff
 		default:
 			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) reports off, which does not count as fencing. "+
 				"Its driver did not say whether the host or an outlet is off", r.log.Device, r.log.Level))
-			return GradeUnknown, false
+			return EvidenceUnknown, false
 		}
 	}
 	return grade, len(runs) > 0
@@ -163,16 +163,16 @@ func howOften(runs []*run) string {
 	return fmt.Sprintf("for %v after the command", linger)
 }
 
-func (op *operation) finish(outcome Outcome, grade Grade, level int, reason string) Result {
+func (op *operation) finish(outcome Outcome, grade EvidenceKind, level int, reason string) Result {
 	op.closing.Wait()
 	e := &op.evidence
-	e.Grade, e.Level = grade, level
+	e.Kind, e.Level = grade, level
 	var deviceTime time.Duration
 	for _, d := range e.Devices {
 		if d.Level == level {
 			deviceTime = max(deviceTime, d.deviceTime)
-			if d.since.After(e.Since) {
-				e.Since = d.since
+			if d.since.After(e.ConfirmedSince) {
+				e.ConfirmedSince = d.since
 			}
 		}
 		if d.Finished.After(e.Finished) {

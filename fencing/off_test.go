@@ -25,7 +25,7 @@ func offAfter(d time.Duration) func(time.Duration) fencing.PowerState {
 func TestPollingSchedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{state: offAfter(7500 * ms)}
-		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{Resend: time.Hour})
+		r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{ResendInterval: time.Hour})
 		if r.Outcome != fencing.Confirmed {
 			t.Fatal(r.Reason)
 		}
@@ -79,7 +79,7 @@ func TestOutcomes(t *testing.T) {
 		reason   string
 	}{
 		"off at once":         {&machine{}, fencing.Confirmed, 50 * ms, 1, "db1 is confirmed off"},
-		"off meanwhile":       {&machine{offErr: func(int) error { return fencing.ErrAlready }}, fencing.Confirmed, 20 * time.Second, 1, "for 20s after the command"},
+		"off meanwhile":       {&machine{offErr: func(int) error { return fencing.ErrAlreadyInState }}, fencing.Confirmed, 20 * time.Second, 1, "for 20s after the command"},
 		"off, with errors":    {&machine{offErr: func(int) error { return errors.New("500") }}, fencing.Confirmed, 20 * time.Second, 8, "for 20s after the command"},
 		"no effect":           {&machine{state: never}, fencing.Unknown, 20 * time.Second, 4, "did not confirm power-off within 20s"},
 		"not ready for it":    {&machine{state: never, offErr: func(int) error { return fencing.ErrNotSent }}, fencing.Refused, 20 * time.Second, 9, "after 0 command(s)"},
@@ -89,7 +89,7 @@ func TestOutcomes(t *testing.T) {
 		"403 to the command":  {&machine{offErr: func(int) error { return permanent("403") }}, fencing.Refused, 0, 1, "403"},
 		"401 after it":        {&machine{readErr: failAfterCommand(permanent("401"))}, fencing.Unknown, 0, 1, "401"},
 		"vanishes":            {&machine{readErr: failAfterCommand(errors.New("connection refused"))}, fencing.Unknown, 4900 * ms, 1, "stopped responding"},
-		"proves nothing":      {&machine{proves: fencing.GradeUnknown}, fencing.Unknown, 50 * ms, 1, "did not say whether the host or an outlet is off"},
+		"proves nothing":      {&machine{proves: fencing.EvidenceUnknown}, fencing.Unknown, 50 * ms, 1, "did not say whether the host or an outlet is off"},
 		"transition for ever": {&machine{state: always(fencing.PowerTransition)}, fencing.Unknown, 20 * time.Second, 4, "transition"},
 	}
 	for name, c := range cases {
@@ -109,8 +109,8 @@ func TestOutcomes(t *testing.T) {
 				if c.m.closed != 1 || c.m.closeErr != nil {
 					t.Errorf("closed %d times, context %v", c.m.closed, c.m.closeErr)
 				}
-				if (r.Outcome == fencing.Confirmed) != (r.Evidence.Grade != fencing.GradeUnknown) {
-					t.Errorf("outcome %s with grade %s", r.Outcome, r.Evidence.Grade)
+				if (r.Outcome == fencing.Confirmed) != (r.Evidence.Kind != fencing.EvidenceUnknown) {
+					t.Errorf("outcome %s with grade %s", r.Outcome, r.Evidence.Kind)
 				}
 			})
 		})
@@ -124,11 +124,11 @@ func failAfterCommand(err error) func(time.Duration) error {
 // TestLevels: AND inside a level, the next level at once after a failure, and no level after a proof.
 func TestLevels(t *testing.T) {
 	stalled := &machine{name: "bmc", stall: true}
-	a := &machine{name: "outlet-a", proves: fencing.GradeFeedsOff, state: offAfter(3 * time.Second)}
-	b := &machine{name: "outlet-b", proves: fencing.GradeFeedsOff, state: offAfter(2 * time.Second)}
+	a := &machine{name: "outlet-a", proves: fencing.EvidenceFeedsOff, state: offAfter(3 * time.Second)}
+	b := &machine{name: "outlet-b", proves: fencing.EvidenceFeedsOff, state: offAfter(2 * time.Second)}
 	unused := &machine{name: "unused"}
 	r := fence(t, fencing.Level{stalled}, fencing.Level{a, b}, fencing.Level{unused})
-	if r.Outcome != fencing.Confirmed || r.Evidence.Grade != fencing.GradeFeedsOff || r.Evidence.Level != 2 {
+	if r.Outcome != fencing.Confirmed || r.Evidence.Kind != fencing.EvidenceFeedsOff || r.Evidence.Level != 2 {
 		t.Fatalf("%+v", r)
 	}
 	// 4.9 s for the stalled one, then the maximum of the outlets and not their sum.
@@ -145,8 +145,8 @@ func TestLevels(t *testing.T) {
 
 // TestOneFeedStaysOn is the dual-fed host whose second outlet never switches: never a success.
 func TestOneFeedStaysOn(t *testing.T) {
-	a := &machine{name: "a", proves: fencing.GradeFeedsOff}
-	b := &machine{name: "b", proves: fencing.GradeFeedsOff, state: always(fencing.PowerOn)}
+	a := &machine{name: "a", proves: fencing.EvidenceFeedsOff}
+	b := &machine{name: "b", proves: fencing.EvidenceFeedsOff, state: always(fencing.PowerOn)}
 	r := fence(t, fencing.Level{a, b})
 	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "Device b (fencing level 1) failed") || strings.Contains(r.Reason, "Device a (fencing level 1) failed") {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
@@ -168,9 +168,9 @@ func TestFailureStopsTheLevel(t *testing.T) {
 }
 
 func TestWeakestGrade(t *testing.T) {
-	r := fence(t, fencing.Level{&machine{}, &machine{proves: fencing.GradeFeedsOff}})
-	if r.Evidence.Grade != fencing.GradeFeedsOff {
-		t.Errorf("%s", r.Evidence.Grade)
+	r := fence(t, fencing.Level{&machine{}, &machine{proves: fencing.EvidenceFeedsOff}})
+	if r.Evidence.Kind != fencing.EvidenceFeedsOff {
+		t.Errorf("%s", r.Evidence.Kind)
 	}
 }
 
@@ -178,7 +178,7 @@ func TestOperationDeadlineAndCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		on := always(fencing.PowerOn)
 		a, b := &machine{name: "a", state: on}, &machine{name: "b", state: on}
-		r := fencing.Off(t.Context(), host(fencing.Level{a}, fencing.Level{b}), fencing.Timing{Attempt: 8 * time.Second, Operation: 10 * time.Second})
+		r := fencing.Off(t.Context(), host(fencing.Level{a}, fencing.Level{b}), fencing.Timing{OffAttemptTimeout: 8 * time.Second, OperationTimeout: 10 * time.Second})
 		if r.Outcome != fencing.Unknown || took(r) != 10*time.Second {
 			t.Errorf("%s after %v: %s", r.Outcome, took(r), r.Reason)
 		}
@@ -196,7 +196,7 @@ func TestOperationDeadlineAndCancel(t *testing.T) {
 
 func TestUnusableAndInvalid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		bad := fencing.Unusable("bmc", errors.New("url is missing"))
+		bad := fencing.NewUnusableDevice("bmc", errors.New("url is missing"))
 		r := fencing.Off(t.Context(), host(fencing.Level{bad}, fencing.Level{&machine{}}), fencing.Timing{})
 		if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 			t.Errorf("%+v", r)
@@ -221,8 +221,8 @@ func TestEvidenceIsBounded(t *testing.T) {
 		n := 0
 		m := &machine{name: noise, offErr: func(int) error { return errors.New(noise) }}
 		m.state = func(time.Duration) fencing.PowerState { return fencing.PowerState(strings.Repeat("x", 3)) }
-		m.parts = func(time.Duration) []fencing.Part {
-			return slices.Repeat([]fencing.Part{{Name: noise, State: fencing.PowerState(noise), Raw: noise}}, fencing.MaxParts+1)
+		m.parts = func(time.Duration) []fencing.PartReading {
+			return slices.Repeat([]fencing.PartReading{{Name: noise, State: fencing.PowerState(noise), Raw: noise}}, fencing.MaxParts+1)
 		}
 		m.readErr = func(time.Duration) error {
 			n++
@@ -236,8 +236,8 @@ func TestEvidenceIsBounded(t *testing.T) {
 		t.Fatalf("%d bytes, %v", len(data), err)
 	}
 	d := r.Evidence.Devices[0]
-	if d.DroppedReadings == 0 || d.DroppedSteps == 0 || d.Steps[0].What != "first contact" {
-		t.Errorf("dropped %d readings, %d steps; first step %q", d.DroppedReadings, d.DroppedSteps, d.Steps[0].What)
+	if d.DroppedReadings == 0 || d.DroppedSteps == 0 || d.Steps[0].Action != "first contact" {
+		t.Errorf("dropped %d readings, %d steps; first step %q", d.DroppedReadings, d.DroppedSteps, d.Steps[0].Action)
 	}
 	t.Logf("%d bytes for %d devices", len(data), fencing.MaxDevices)
 }
@@ -252,7 +252,7 @@ func TestMeterThatLags(t *testing.T) {
 		{lag: 45 * time.Second, attempts: 3, longer: 21 * time.Second}, // it was not seen on by the attempt that proves it, so that off has to last
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			m := &machine{proves: fencing.GradeFeedsOff, state: func(since time.Duration) fencing.PowerState {
+			m := &machine{proves: fencing.EvidenceFeedsOff, state: func(since time.Duration) fencing.PowerState {
 				switch {
 				case since < 0:
 					return fencing.PowerOn
@@ -328,14 +328,14 @@ func TestBeginComesBeforeEveryCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second := &machine{}, &machine{}
 		h := host(fencing.Level{first}, fencing.Level{second})
-		h.Begin = func() error { return errors.New("taken back") }
+		h.BeforeCommand = func() error { return errors.New("taken back") }
 		if r := fencing.Off(t.Context(), h, fencing.Timing{}); r.Outcome != fencing.Refused || len(first.commands)+len(second.commands) > 0 {
 			t.Errorf("%s after %v and %v", r.Outcome, first.commands, second.commands)
 		}
 
 		slow := &machine{}
 		h = host(fencing.Level{slow})
-		h.Begin = func() error { time.Sleep(6 * time.Second); return nil }
+		h.BeforeCommand = func() error { time.Sleep(6 * time.Second); return nil }
 		if r := fencing.Off(t.Context(), h, fencing.Timing{}); r.Outcome != fencing.Confirmed || slow.reads[1] != slow.commands[0] || slow.commands[0] < 6*time.Second || slow.reads[2] != slow.commands[0] {
 			t.Errorf("%s; the command at %v needs a fresh reading before it: %v", r.Outcome, slow.commands, slow.reads)
 		}

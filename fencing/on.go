@@ -13,7 +13,7 @@ func On(ctx context.Context, host Host, t Timing) Result {
 	ctx, cancel := op.deadline(ctx)
 	defer cancel()
 	if err := host.validate(); err != nil {
-		return op.finish(Refused, GradeUnknown, 0, err.Error())
+		return op.finish(Refused, EvidenceUnknown, 0, err.Error())
 	}
 	failed := 0
 	for i := len(host.Levels) - 1; i >= 0; i-- {
@@ -25,16 +25,16 @@ func On(ctx context.Context, host Host, t Timing) Result {
 	}
 	switch {
 	case len(op.evidence.Devices) == 0:
-		return op.finish(Refused, GradeUnknown, 0, fmt.Sprintf("%s has no fence device that can power it on. Power the host on manually.", host.Name))
+		return op.finish(Refused, EvidenceUnknown, 0, fmt.Sprintf("%s has no fence device that can power it on. Power the host on manually.", host.Name))
 	case failed == 0 && !op.sent:
-		return op.finish(Confirmed, GradeUnknown, 0, fmt.Sprintf("%s was already on, so no power state was changed. If the host is hung, reboot it.", host.Name))
+		return op.finish(Confirmed, EvidenceUnknown, 0, fmt.Sprintf("%s was already on, so no power state was changed. If the host is hung, reboot it.", host.Name))
 	case failed == 0:
-		return op.finish(Confirmed, GradeUnknown, 0, fmt.Sprintf("%s is powered on. All of its fence devices report on.", host.Name))
+		return op.finish(Confirmed, EvidenceUnknown, 0, fmt.Sprintf("%s is powered on. All of its fence devices report on.", host.Name))
 	case !op.sent && failed == len(op.evidence.Devices):
-		return op.finish(Refused, GradeUnknown, 0, fmt.Sprintf(
+		return op.finish(Refused, EvidenceUnknown, 0, fmt.Sprintf(
 			"%s was not powered on because no device accepted the command. %s.", host.Name, op.failures()))
 	default:
-		return op.finish(Unknown, GradeUnknown, 0, fmt.Sprintf(
+		return op.finish(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
 			"%s may still be off. %s. Check these devices, then power the host on again.", host.Name, op.failures()))
 	}
 }

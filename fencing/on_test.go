@@ -58,7 +58,7 @@ func TestState(t *testing.T) {
 	}
 	outlet := func(s fencing.PowerState) *machine {
 		m := bmc(s)
-		m.proves = fencing.GradeFeedsOff
+		m.proves = fencing.EvidenceFeedsOff
 		return m
 	}
 	const on, off, between, unknown = fencing.PowerOn, fencing.PowerOff, fencing.PowerTransition, fencing.PowerUnknown
@@ -102,15 +102,15 @@ func (bystander) Passive() {}
 type running struct{ fencing.Device }
 
 func (running) Read(context.Context) (fencing.Reading, error) {
-	return fencing.Reading{State: fencing.PowerOn, Proves: fencing.GradeObservedOff}, nil
+	return fencing.Reading{State: fencing.PowerOn, OffEvidence: fencing.EvidenceObservedOff}, nil
 }
 
 // TestOnLeavesPassiveDevicesOut: a person in the last level does not keep a host from being on; a host with nobody else
 // cannot be switched on.
 func TestOnLeavesPassiveDevicesOut(t *testing.T) {
 	t.Parallel()
-	person := bystander{fencing.Unusable("person", errors.New("by hand only"))}
-	bmc := running{fencing.Unusable("bmc", errors.New("not asked"))}
+	person := bystander{fencing.NewUnusableDevice("person", errors.New("by hand only"))}
+	bmc := running{fencing.NewUnusableDevice("bmc", errors.New("not asked"))}
 	r := fencing.On(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{bmc, person}, {person}}}, fencing.Timing{})
 	if r.Outcome != fencing.Confirmed || len(r.Evidence.Devices) != 1 {
 		t.Errorf("%s, %d devices: %s", r.Outcome, len(r.Evidence.Devices), r.Reason)

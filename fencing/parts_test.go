@@ -8,11 +8,11 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-func outlets(states ...fencing.PowerState) []fencing.Part {
+func outlets(states ...fencing.PowerState) []fencing.PartReading {
 	names := []string{"outlet 3", "outlet 5", "outlet 7"}
-	parts := make([]fencing.Part, len(states))
+	parts := make([]fencing.PartReading, len(states))
 	for i, s := range states {
-		parts[i] = fencing.Part{Name: names[i], State: s, Raw: string(s)}
+		parts[i] = fencing.PartReading{Name: names[i], State: s, Raw: string(s)}
 	}
 	return parts
 }
@@ -20,7 +20,7 @@ func outlets(states ...fencing.PowerState) []fencing.Part {
 func TestTogether(t *testing.T) {
 	const on, off, between, unknown = fencing.PowerOn, fencing.PowerOff, fencing.PowerTransition, fencing.PowerUnknown
 	for _, c := range []struct {
-		parts []fencing.Part
+		parts []fencing.PartReading
 		want  fencing.PowerState
 	}{
 		{nil, unknown},
@@ -34,7 +34,7 @@ func TestTogether(t *testing.T) {
 		{outlets(off, on, unknown), unknown},
 		{outlets(on, on, off), between},
 	} {
-		if got := fencing.Together(c.parts); got != c.want {
+		if got := fencing.CombinedState(c.parts); got != c.want {
 			t.Errorf("%v together are %s, want %s", c.parts, got, c.want)
 		}
 	}
@@ -45,7 +45,7 @@ func TestDriverThatOverstates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{
 			state: always(fencing.PowerOff),
-			parts: func(time.Duration) []fencing.Part { return outlets(fencing.PowerOff, fencing.PowerOn) },
+			parts: func(time.Duration) []fencing.PartReading { return outlets(fencing.PowerOff, fencing.PowerOn) },
 		}
 		if r := fencing.Off(t.Context(), host(fencing.Level{m}), fencing.Timing{}); r.Outcome != fencing.Unknown {
 			t.Errorf("%s: %s", r.Outcome, r.Reason)
@@ -58,8 +58,8 @@ func TestDriverThatOverstates(t *testing.T) {
 
 // TestPartsCostTheSlowest: two outlets of one device take as long as the slower one, and each has evidence of its own.
 func TestPartsCostTheSlowest(t *testing.T) {
-	m := &machine{proves: fencing.GradeFeedsOff}
-	m.parts = func(since time.Duration) []fencing.Part {
+	m := &machine{proves: fencing.EvidenceFeedsOff}
+	m.parts = func(since time.Duration) []fencing.PartReading {
 		return outlets(offAfter(2*time.Second)(since), offAfter(3*time.Second)(since))
 	}
 	r := fence(t, fencing.Level{m})

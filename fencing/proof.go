@@ -50,7 +50,7 @@ func (a *attempt) forget() {
 	a.taken = false
 	if a.effect != none {
 		a.effect = none
-		if due := a.ordered.Add(a.t.Retry * time.Duration(a.commands)); due.Before(a.next) {
+		if due := a.ordered.Add(a.t.RetryInterval * time.Duration(a.commands)); due.Before(a.next) {
 			a.next = due
 		}
 	}
@@ -59,18 +59,18 @@ func (a *attempt) forget() {
 // took notes what the device said to a command.
 func (a *attempt) took(err error) {
 	a.ordered = time.Now()
-	taken := err == nil || errors.Is(err, ErrAlready)
+	taken := err == nil || errors.Is(err, ErrAlreadyInState)
 	if !taken && a.effect == switched && a.last.State != PowerTransition { // it may be restarting, and forget the one before
 		a.effect, a.taken = none, false
 	}
-	if !errors.Is(err, ErrUnanswered) { // a silence that follows is a restart, and not the work on this command
+	if !errors.Is(err, ErrNoResponse) { // a silence that follows is a restart, and not the work on this command
 		a.hush = a.commands
 	}
 	a.taken = a.taken || taken
 	switch {
 	case err == nil && a.last.State == PowerOn:
 		a.effect = switched
-	case a.effect == none && (taken || a.last.State == PowerOn || a.wasOn && errors.Is(err, ErrUnanswered)):
+	case a.effect == none && (taken || a.last.State == PowerOn || a.wasOn && errors.Is(err, ErrNoResponse)):
 		a.effect = lasting
 		a.counts = a.ordered
 		if a.want == PowerOff && a.row > 0 {
@@ -81,11 +81,11 @@ func (a *attempt) took(err error) {
 
 // remains is how much longer, from a moment on, the state has to be read before it is proven.
 func (a *attempt) remains(at time.Time) time.Duration {
-	d := a.t.Confirm - at.Sub(a.since)
+	d := a.t.ConfirmDelay - at.Sub(a.since)
 	if a.effect != lasting {
 		return d
 	}
-	d = max(d, a.t.Confirm-at.Sub(a.counts)) // At least one reading follows the command.
+	d = max(d, a.t.ConfirmDelay-at.Sub(a.counts)) // At least one reading follows the command.
 	if a.log.SkippedLinger {
 		return d
 	}

@@ -26,13 +26,15 @@ var services = []netip.Addr{
 
 type localKey struct{}
 
-// OnlyRemote returns a context in which devices are not reached at addresses of
+// WithRemoteOnly returns a context in which devices are not reached at addresses of
 // this machine, nor at loopback, link-local and metadata addresses.
-func OnlyRemote(ctx context.Context) context.Context { return context.WithValue(ctx, localKey{}, true) }
+func WithRemoteOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, localKey{}, true)
+}
 
-// CheckRemote returns why no device can be at an address, or nil. It looks at the
+// CheckRemoteIP returns why no device can be at an address, or nil. It looks at the
 // addresses of this machine as they are now.
-func CheckRemote(ip netip.Addr) error {
+func CheckRemoteIP(ip netip.Addr) error {
 	ip = ip.Unmap().WithZone("")
 	what := ""
 	switch {
@@ -55,10 +57,10 @@ func givesSecrets(ip netip.Addr) bool {
 	return ip.IsLinkLocalUnicast() || ip.IsLinkLocalMulticast() || ip.IsInterfaceLocalMulticast() || slices.Contains(services, ip)
 }
 
-// NoSecrets is for what only looks whether a service is there, which may be on this
+// DenyMetadataAddresses is for what only looks whether a service is there, which may be on this
 // machine (net.Dialer.ControlContext): by what is found in an answer, and what is
 // not, the secrets of a cloud could be read as well.
-func NoSecrets(_ context.Context, _, address string, _ syscall.RawConn) error {
+func DenyMetadataAddresses(_ context.Context, _, address string, _ syscall.RawConn) error {
 	if ap, err := netip.ParseAddrPort(address); err == nil && givesSecrets(ap.Addr().Unmap().WithZone("")) {
 		return fmt.Errorf("connections to %s are not allowed because it is a link-local or cloud metadata address", ap.Addr())
 	}
@@ -73,7 +75,7 @@ func ownAddress(ip netip.Addr) bool {
 	})
 }
 
-// CheckAddress is CheckRemote for what a configuration says: a URL, an address or
+// CheckAddress is CheckRemoteIP for what a configuration says: a URL, an address or
 // a name, with or without a port. Names are not looked up: what they mean is
 // judged whenever a device is reached.
 func CheckAddress(text string) error {
@@ -86,17 +88,17 @@ func CheckAddress(text string) error {
 	}
 	text = strings.ToLower(strings.Trim(text, "[]."))
 	if text == "localhost" || strings.HasSuffix(text, ".localhost") {
-		return CheckRemote(netip.IPv6Loopback())
+		return CheckRemoteIP(netip.IPv6Loopback())
 	}
 	if ip, err := netip.ParseAddr(text); err == nil {
-		return CheckRemote(ip)
+		return CheckRemoteIP(ip)
 	}
 	return nil
 }
 
-// CheckContact looks an address up and judges all that it means, for devices that
+// ResolveAndCheckAddress looks an address up and judges all that it means, for devices that
 // another program reaches.
-func CheckContact(ctx context.Context, address string) error {
+func ResolveAndCheckAddress(ctx context.Context, address string) error {
 	if ctx.Value(localKey{}) == nil {
 		return nil
 	}
@@ -108,21 +110,21 @@ func CheckContact(ctx context.Context, address string) error {
 		return nil // the program will say so
 	}
 	for _, ip := range found {
-		if err := CheckRemote(ip); err != nil {
+		if err := CheckRemoteIP(ip); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Dialer returns what drivers reach their devices with. It judges the address that
+// NewDialer returns what drivers reach their devices with. It judges the address that
 // a name means at the moment of the connection, whatever it meant before.
-func Dialer(timeout time.Duration) *net.Dialer {
-	return &net.Dialer{Timeout: timeout, ControlContext: Control}
+func NewDialer(timeout time.Duration) *net.Dialer {
+	return &net.Dialer{Timeout: timeout, ControlContext: DialControl}
 }
 
-// Control is for libraries that connect by themselves (net.Dialer.ControlContext).
-func Control(ctx context.Context, _, address string, _ syscall.RawConn) error {
+// DialControl is for libraries that connect by themselves (net.Dialer.ControlContext).
+func DialControl(ctx context.Context, _, address string, _ syscall.RawConn) error {
 	if ctx.Value(localKey{}) == nil {
 		return nil
 	}
@@ -130,5 +132,5 @@ func Control(ctx context.Context, _, address string, _ syscall.RawConn) error {
 	if err != nil {
 		return fmt.Errorf("%w: %q is not a valid address", ErrPermanent, address)
 	}
-	return CheckRemote(ap.Addr())
+	return CheckRemoteIP(ap.Addr())
 }

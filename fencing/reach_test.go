@@ -45,7 +45,7 @@ func TestCheckAddress(t *testing.T) {
 	}
 	addrs := must.Get(net.InterfaceAddrs())(t)
 	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && fencing.CheckRemote(p.Addr()) == nil {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && fencing.CheckRemoteIP(p.Addr()) == nil {
 			t.Errorf("a device may be at %s, which is this machine", a)
 		}
 	}
@@ -105,7 +105,7 @@ func TestNoDriverIsLedAstray(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		ctx, cancel := context.WithTimeout(fencing.OnlyRemote(t.Context()), 10*time.Second)
+		ctx, cancel := context.WithTimeout(fencing.WithRemoteOnly(t.Context()), 10*time.Second)
 		_, readErr := dev.Read(ctx)
 		offErr := dev.Off(ctx)
 		_ = dev.Close(ctx)
@@ -132,7 +132,7 @@ func TestChecksReadNoSecrets(t *testing.T) {
 		"127.0.0.1:80": true, "10.0.0.1:80": true, "169.254.169.254:80": false, "[::ffff:169.254.169.254]:80": false,
 		"[fd00:ec2::254]:80": false, "[fe80::1%eth0]:80": false, "100.100.100.200:80": false,
 	} {
-		if err := fencing.NoSecrets(t.Context(), "tcp", address, nil); (err == nil) != ok {
+		if err := fencing.DenyMetadataAddresses(t.Context(), "tcp", address, nil); (err == nil) != ok {
 			t.Errorf("%s: %v", address, err)
 		}
 	}

@@ -67,7 +67,7 @@ func (f *feed) Close(context.Context) error { return nil }
 
 func (f *feed) Read(context.Context) (fencing.Reading, error) {
 	f.settle()
-	return fencing.Reading{State: state(f.on), At: time.Now(), Proves: fencing.GradeFeedsOff}, nil
+	return fencing.Reading{State: state(f.on), At: time.Now(), OffEvidence: fencing.EvidenceFeedsOff}, nil
 }
 
 func (f *feed) Check(context.Context) (fencing.Readiness, error) { return fencing.Readiness{}, nil }
@@ -151,7 +151,7 @@ func TestRebootThatStaysOff(t *testing.T) {
 		a := newFeed("a", time.Second)
 		a.stuck = true
 		fencetest.Off(t, fencing.Timing{}, fencing.Confirmed, "", a)
-		if r := fencing.On(t.Context(), host(fencing.Level{a}), fencing.Timing{AttemptOn: 5 * time.Second}); r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "db1 may still be off") {
+		if r := fencing.On(t.Context(), host(fencing.Level{a}), fencing.Timing{OnAttemptTimeout: 5 * time.Second}); r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "db1 may still be off") {
 			t.Errorf("%+v", r)
 		}
 	})

@@ -221,7 +221,7 @@ func play(t *testing.T, n uint64, sum *outcomes) {
 
 // isOn says whether what is called off is on.
 func (s *schedule) isOn(res fencing.Result) bool {
-	if res.Evidence.Grade == fencing.GradeFeedsOff {
+	if res.Evidence.Kind == fencing.EvidenceFeedsOff {
 		return s.m.powered()
 	}
 	return s.m.running()
@@ -234,7 +234,7 @@ func (s *schedule) story(res fencing.Result) string {
 	for _, d := range res.Evidence.Devices {
 		fmt.Fprintf(&b, "\n%s:", d.Device)
 		for _, step := range d.Steps {
-			fmt.Fprintf(&b, " %.3f %s (%s);", since(step.At), step.What, step.Error)
+			fmt.Fprintf(&b, " %.3f %s (%s);", since(step.At), step.Action, step.Error)
 		}
 		for _, r := range d.Readings {
 			fmt.Fprintf(&b, " %.3f %s;", since(r.At), r.State)
@@ -257,13 +257,13 @@ func judge(fail func(string, ...any), s *schedule, host fencing.Host, res fencin
 	case fencing.Confirmed:
 		sum.Confirmed++
 		if s.isOn(res) && !s.hidden(host.Levels[res.Evidence.Level-1]) {
-			fail("false success: off is confirmed as %s, and it is on: %s%s", res.Evidence.Grade, res.Reason, s.story(res))
+			fail("false success: off is confirmed as %s, and it is on: %s%s", res.Evidence.Kind, res.Reason, s.story(res))
 		}
 		if strings.Contains(res.Reason, "after the command") && !strings.Contains(res.Reason, "before and after") {
 			sum.Lasting++
 		}
-		if res.Evidence.Grade != fencing.GradeObservedOff && res.Evidence.Grade != fencing.GradeFeedsOff {
-			fail("confirmed with grade %q", res.Evidence.Grade)
+		if res.Evidence.Kind != fencing.EvidenceObservedOff && res.Evidence.Kind != fencing.EvidenceFeedsOff {
+			fail("confirmed with grade %q", res.Evidence.Kind)
 		}
 		if res.Evidence.Level == 2 {
 			sum.Level2++
@@ -280,7 +280,7 @@ func judge(fail func(string, ...any), s *schedule, host fencing.Host, res fencin
 	}
 	for _, d := range res.Evidence.Devices {
 		for _, step := range d.Steps {
-			if strings.HasPrefix(step.What, "command on") {
+			if strings.HasPrefix(step.Action, "command on") {
 				fail("a power-off switched something on")
 			}
 		}

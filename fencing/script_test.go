@@ -16,13 +16,13 @@ import (
 // command. It is used in synctest bubbles, where real sockets cannot be; the real wire is tested in fencing/redfish.
 type machine struct {
 	name   string
-	proves fencing.Grade
+	proves fencing.EvidenceKind
 	// state is asked with -1 before the first command. Nil: off from the command on.
 	state   func(sinceCommand time.Duration) fencing.PowerState
 	readErr func(sinceCommand time.Duration) error // nil: none
 	offErr  func(n int) error                      // for the n-th command, from 1
 	stall   bool                                   // every call waits for its context
-	parts   func(sinceCommand time.Duration) []fencing.Part
+	parts   func(sinceCommand time.Duration) []fencing.PartReading
 	started time.Time
 
 	mu       sync.Mutex
@@ -66,8 +66,8 @@ func (m *machine) Read(ctx context.Context) (fencing.Reading, error) {
 	if m.state != nil {
 		state = m.state(since)
 	}
-	proves := cmp.Or(m.proves, fencing.GradeObservedOff)
-	r := fencing.Reading{State: state, Raw: string(state), At: time.Now(), Proves: proves, Identity: "serial " + m.name}
+	proves := cmp.Or(m.proves, fencing.EvidenceObservedOff)
+	r := fencing.Reading{State: state, Raw: string(state), At: time.Now(), OffEvidence: proves, Identity: "serial " + m.name}
 	if m.parts != nil {
 		r.Parts = m.parts(since)
 	}
@@ -89,7 +89,7 @@ func (m *machine) command() error {
 }
 
 func (m *machine) Check(ctx context.Context) (fencing.Readiness, error) {
-	return fencing.ReadinessOf(m.Read(ctx))
+	return fencing.NewReadiness(m.Read(ctx))
 }
 
 func (m *machine) Close(ctx context.Context) error {

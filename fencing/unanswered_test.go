@@ -29,7 +29,7 @@ func (p *slowPDU) answered(ctx context.Context, limit time.Duration) error {
 	case <-time.After(time.Until(p.until)):
 		return nil
 	case <-ctx.Done():
-		return fencing.ErrUnanswered
+		return fencing.ErrNoResponse
 	}
 }
 
@@ -51,7 +51,7 @@ func (p *slowPDU) Read(ctx context.Context) (fencing.Reading, error) {
 	for len(p.comes) > 0 && !time.Now().Before(p.comes[0].at) {
 		p.on, p.comes = p.comes[0].on, p.comes[1:]
 	}
-	return fencing.Reading{State: state(p.on), At: time.Now(), Proves: fencing.GradeFeedsOff}, nil
+	return fencing.Reading{State: state(p.on), At: time.Now(), OffEvidence: fencing.EvidenceFeedsOff}, nil
 }
 
 func (p *slowPDU) Name() string                                     { return "slow" }
@@ -100,7 +100,7 @@ func (b *restartingBMC) Read(context.Context) (fencing.Reading, error) {
 	if age > 50*time.Millisecond && age < 2*time.Second {
 		return fencing.Reading{}, errors.New("connection refused")
 	}
-	return fencing.Reading{State: state(age < time.Second || age > 32*time.Second), At: time.Now(), Proves: fencing.GradeFeedsOff}, nil
+	return fencing.Reading{State: state(age < time.Second || age > 32*time.Second), At: time.Now(), OffEvidence: fencing.EvidenceFeedsOff}, nil
 }
 
 func TestRefusedIsNotUnanswered(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// Unusable stands in for a device that could not be opened, so that a fault in one device's settings fails its own
+// NewUnusableDevice stands in for a device that could not be opened, so that a fault in one device's settings fails its own
 // level and not the whole host: other levels are still tried. Every call returns err with ErrPermanent.
-func Unusable(name string, err error) Device {
+func NewUnusableDevice(name string, err error) Device {
 	return unusable{name: name, err: fmt.Errorf("%w: %w", ErrPermanent, err)}
 }
 
@@ -25,5 +25,5 @@ func (u unusable) On(context.Context) error              { return u.err }
 func (u unusable) Close(context.Context) error           { return nil }
 
 func (u unusable) Check(context.Context) (Readiness, error) {
-	return Readiness{Faults: []string{errorText(u.err)}}, u.err
+	return Readiness{Errors: []string{errorText(u.err)}}, u.err
 }

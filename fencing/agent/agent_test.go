@@ -124,7 +124,7 @@ on)`, 1), "|| echo on", "|| echo off", 1),
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := script(t, c.script)
-			fencetest.Off(t, fencing.Timing{Operation: 2 * time.Minute, Linger: time.Second}, c.outcome, c.reason, open(t, c.config(dir)))
+			fencetest.Off(t, fencing.Timing{OperationTimeout: 2 * time.Minute, Linger: time.Second}, c.outcome, c.reason, open(t, c.config(dir)))
 			if got := read(t, dir, "state"); c.state != "" && got != c.state {
 				t.Errorf("the machine is %q, want %q", got, c.state)
 			}

@@ -27,7 +27,7 @@ type Config struct {
 	Options map[string]string // the agent's own, such as ip and password
 
 	// Proves is what "off" means: GradeObservedOff for the machine, GradeFeedsOff for outlets. Default: what is known of the agent.
-	Proves   fencing.Grade
+	Proves   fencing.EvidenceKind
 	Parallel *bool // several plugs at the same time; default: only for agents over SNMP, since many devices take one login
 
 	StatusTimeout  time.Duration // one run that asks for the state; default 10 s
@@ -89,8 +89,8 @@ func New(c Config) (*Device, error) {
 		}
 	}
 	c.Proves = cmp.Or(c.Proves, t.proves)
-	if t.useless == "" && c.Proves != fencing.GradeObservedOff && c.Proves != fencing.GradeFeedsOff {
-		faults.Add("evidence: %q is invalid. Use %s if the agent reads the power state of the host, or %s if it reads outlets", c.Proves, fencing.GradeObservedOff, fencing.GradeFeedsOff)
+	if t.useless == "" && c.Proves != fencing.EvidenceObservedOff && c.Proves != fencing.EvidenceFeedsOff {
+		faults.Add("evidence: %q is invalid. Use %s if the agent reads the power state of the host, or %s if it reads outlets", c.Proves, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
 	}
 	if err := faults.Err(); err != nil {
 		return nil, err

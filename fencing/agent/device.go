@@ -26,19 +26,19 @@ type Device struct {
 	mask   mask
 }
 
-var _ fencing.Patient = (*Device)(nil)
+var _ fencing.TimingOverrider = (*Device)(nil)
 
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }
 
 // Patience: an agent needs a second to start, and one that switches waits for the device itself.
-func (d *Device) Patience() fencing.Timing {
+func (d *Device) TimingOverrides() fencing.Timing {
 	status := d.config.StatusTimeout
 	if !*d.config.Parallel {
 		status *= time.Duration(max(1, len(d.config.Plugs)))
 	}
 	return fencing.Timing{
-		Attempt: d.config.AttemptTimeout, Contact: status, Call: max(d.config.CallTimeout, status), Poll: 500 * time.Millisecond,
+		OffAttemptTimeout: d.config.AttemptTimeout, ContactTimeout: status, CallTimeout: max(d.config.CallTimeout, status), FastPollInterval: 500 * time.Millisecond,
 	}
 }
 
@@ -69,7 +69,7 @@ func (d *Device) call(ctx context.Context, action, plug string, limit time.Durat
 func (d *Device) run(ctx context.Context, action, plug string, limit time.Duration) (int, string, error) {
 	for _, name := range []string{"ip", "ipaddr"} { // the older name is not known everywhere
 		if address := d.config.Options[name]; address != "" {
-			if err := fencing.CheckContact(ctx, address); err != nil {
+			if err := fencing.ResolveAndCheckAddress(ctx, address); err != nil {
 				return 0, "", err
 			}
 		}
@@ -120,12 +120,12 @@ func (d *Device) each(f func(i int, plug string)) {
 // Read asks for the state of every plug, each by a run of its own: agents that are asked about several answer for one.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	n := max(1, len(d.config.Plugs))
-	parts, errs := make([]fencing.Part, n), make([]error, n)
+	parts, errs := make([]fencing.PartReading, n), make([]error, n)
 	d.each(func(i int, plug string) {
 		parts[i], errs[i] = d.status(ctx, plug)
 	})
 	reading := fencing.Reading{
-		State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, Proves: d.config.Proves,
+		State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: d.config.Proves,
 		Identity: fmt.Sprintf("%s risk=%s", d.path, d.trait.risk),
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -138,14 +138,14 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 		reading.State, reading.Raw = parts[0].State, parts[0].Raw
 		return reading, nil
 	}
-	reading.State, reading.Parts, reading.Raw = fencing.Together(parts), parts, string(fencing.Together(parts))
+	reading.State, reading.Parts, reading.Raw = fencing.CombinedState(parts), parts, string(fencing.CombinedState(parts))
 	return reading, nil
 }
 
 // status is the state of one plug. The codes are those of FenceAgentAPI.md: 0 on, 2 off, 1 not reached.
-func (d *Device) status(ctx context.Context, plug string) (fencing.Part, error) {
+func (d *Device) status(ctx context.Context, plug string) (fencing.PartReading, error) {
 	code, says, err := d.call(ctx, "status", plug, d.config.StatusTimeout)
-	part := fencing.Part{Name: plug, State: fencing.PowerUnknown, Raw: fmt.Sprintf("exit %d: %s", code, says)}
+	part := fencing.PartReading{Name: plug, State: fencing.PowerUnknown, Raw: fmt.Sprintf("exit %d: %s", code, says)}
 	switch {
 	case err != nil:
 		return part, fmt.Errorf("%s failed: %w (output: %q)", d.what("status", plug), err, says)
@@ -165,8 +165,8 @@ func (d *Device) status(ctx context.Context, plug string) (fencing.Part, error) 
 
 // doubtAbsent takes back "off" for plugs that the device does not list. From SNMP version 2c on a missing value is an answer, and
 // some agents take every answer but "on" for off: an outlet that does not exist, and any outlet of a device of another kind.
-func (d *Device) doubtAbsent(ctx context.Context, parts []fencing.Part) error {
-	isOff := func(p fencing.Part) bool { return p.State == fencing.PowerOff }
+func (d *Device) doubtAbsent(ctx context.Context, parts []fencing.PartReading) error {
+	isOff := func(p fencing.PartReading) bool { return p.State == fencing.PowerOff }
 	if !d.trait.lists || !slices.ContainsFunc(parts, isOff) {
 		return nil
 	}
@@ -230,7 +230,7 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 		case code != 0:
 			errs[i] = fmt.Errorf("%s failed with exit code %d: %s", d.what(action, plug), code, says)
 		case alreadyWord.MatchString(says):
-			already[i] = fmt.Errorf("%w (%s printed %q)", fencing.ErrAlready, d.what(action, plug), says)
+			already[i] = fmt.Errorf("%w (%s printed %q)", fencing.ErrAlreadyInState, d.what(action, plug), says)
 		}
 	})
 	if err := errors.Join(errs...); err != nil {
@@ -242,27 +242,27 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 // Check reads the state, and compares the options with those that the agent lists.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
-	ready, err := fencing.ReadinessOf(reading, err)
+	ready, err := fencing.NewReadiness(reading, err)
 	if err != nil {
 		return ready, err
 	}
 	if reading.State == fencing.PowerUnknown {
-		ready.Faults = append(ready.Faults, fmt.Sprintf("the fence agent did not report a valid power state: %s", reading.Raw))
+		ready.Errors = append(ready.Errors, fmt.Sprintf("the fence agent did not report a valid power state: %s", reading.Raw))
 	}
 	if d.trait.risk != low {
-		ready.Warn("%s may report a power-off that did not happen (risk: %s). %s", d.config.Agent, d.trait.risk, d.trait.why)
+		ready.AddWarning("%s may report a power-off that did not happen (risk: %s). %s", d.config.Agent, d.trait.risk, d.trait.why)
 	}
 	if demand := d.trait.demand; demand != "" && d.config.Options[demand] == "" {
-		ready.Warn("%s%s is not set, so the fence agent may power off the wrong machine. Set this option in the device settings", optionPrefix, demand)
+		ready.AddWarning("%s%s is not set, so the fence agent may power off the wrong machine. Set this option in the device settings", optionPrefix, demand)
 	}
 	names, err := d.options(ctx)
 	if err != nil {
-		ready.Warn("cannot check the options of the fence agent for spelling errors: %v", err)
+		ready.AddWarning("cannot check the options of the fence agent for spelling errors: %v", err)
 		return ready, nil
 	}
 	for _, option := range slices.Sorted(maps.Keys(d.config.Options)) {
 		if !slices.Contains(names, option) {
-			ready.Warn("%s does not have the option %s and ignores it. Check the spelling in the device settings", d.config.Agent, option)
+			ready.AddWarning("%s does not have the option %s and ignores it. Check the spelling in the device settings", d.config.Agent, option)
 		}
 	}
 	return ready, nil

@@ -22,7 +22,7 @@ const (
 // trait is what is known about an agent. Sources: fence-agents 4.12.1 as Debian ships it, and its HEAD 0804740; "ran" where
 // it was seen in a run.
 type trait struct {
-	proves   fencing.Grade
+	proves   fencing.EvidenceKind
 	risk     risk
 	why      string   // for the operator, where risk is not low
 	demand   string   // an option without which it may switch another machine
@@ -33,24 +33,24 @@ type trait struct {
 }
 
 var (
-	outlet = trait{proves: fencing.GradeFeedsOff, risk: low}
+	outlet = trait{proves: fencing.EvidenceFeedsOff, risk: low}
 	snmp   = trait{
-		proves: fencing.GradeFeedsOff, risk: medium, parallel: true, lists: true,
+		proves: fencing.EvidenceFeedsOff, risk: medium, parallel: true, lists: true,
 		why: "When it is given several plugs, this agent switches only the first but reports success for all. " +
 			"Quorate therefore runs the agent once per plug",
 	}
 	blades = trait{
-		proves: fencing.GradeObservedOff, risk: medium, parallel: true, lists: true,
+		proves: fencing.EvidenceObservedOff, risk: medium, parallel: true, lists: true,
 		why: "This agent reports \"off\" for every response except \"on\", even if the blade does not exist. " +
 			"Quorate therefore also checks that the enclosure lists the blade",
 	}
-	machine = trait{proves: fencing.GradeObservedOff, risk: low}
+	machine = trait{proves: fencing.EvidenceObservedOff, risk: low}
 	ipmi    = trait{
-		proves: fencing.GradeObservedOff, risk: medium, forbid: []string{"method"},
+		proves: fencing.EvidenceObservedOff, risk: medium, forbid: []string{"method"},
 		why: "This agent cannot verify a power cycle, so Quorate does not allow its option method=cycle",
 	}
 	cloud = trait{
-		proves: fencing.GradeObservedOff, risk: medium,
+		proves: fencing.EvidenceObservedOff, risk: medium,
 		why: "This agent relies on the cloud API, and stopping an instance can take minutes. Increase `attempt_timeout` to allow for that",
 	}
 	fabric = trait{useless: "it only cuts off access to storage and leaves the host running"}
@@ -59,7 +59,7 @@ var (
 // known names the agents that were assessed. Others can be used, with a warning.
 var known = map[string]trait{
 	"fence_redfish": {
-		proves: fencing.GradeObservedOff, risk: medium, demand: "systems_uri",
+		proves: fencing.EvidenceObservedOff, risk: medium, demand: "systems_uri",
 		why: "If the BMC manages several systems, this agent picks the last one in the list. If the BMC does not respond, " +
 			"the agent hangs until Quorate kills it. Use the redfish driver instead",
 	},
@@ -74,7 +74,7 @@ var known = map[string]trait{
 	"fence_rhevm": machine, "fence_lpar": machine, "fence_zvmip": machine, "fence_bladecenter": machine,
 	"fence_aws": cloud, "fence_azure_arm": cloud, "fence_gce": cloud, "fence_openstack": cloud, "fence_ibm_vpc": cloud, "fence_aliyun": cloud,
 	"fence_dummy": {
-		proves: fencing.GradeObservedOff, risk: high,
+		proves: fencing.EvidenceObservedOff, risk: high,
 		why: "This agent only writes \"off\" to a file and reads it back. Use it only for testing",
 	},
 	"fence_scsi": fabric, "fence_mpath": fabric, "fence_brocade": fabric, "fence_ifmib": fabric, "fence_cisco_mds": fabric, "fence_sanbox2": fabric,
@@ -92,7 +92,7 @@ func traitOf(name string) trait {
 	if t, ok := known[name]; ok {
 		return t
 	}
-	return trait{proves: fencing.GradeObservedOff, risk: unassessed, why: "This agent has not been assessed for Quorate. " +
+	return trait{proves: fencing.EvidenceObservedOff, risk: unassessed, why: "This agent has not been assessed for Quorate. " +
 		"Power the host off and on manually, and check that the agent reports each state correctly"}
 }
 

@@ -18,11 +18,11 @@ const Secret = "s3cret"
 
 var (
 	// Patient is for cases that must come to the device's own answer, also on a loaded machine.
-	Patient = fencing.Timing{Operation: 2 * time.Minute, Attempt: time.Minute, AttemptOn: time.Minute, Contact: 30 * time.Second, Call: 30 * time.Second, Linger: 500 * time.Millisecond}
+	Patient = fencing.Timing{OperationTimeout: 2 * time.Minute, OffAttemptTimeout: time.Minute, OnAttemptTimeout: time.Minute, ContactTimeout: 30 * time.Second, CallTimeout: 30 * time.Second, Linger: 500 * time.Millisecond}
 	// Impatient gives up on a device that answers and is never off; its silence it bears for long, since machines have loads.
-	Impatient = fencing.Timing{Attempt: 10 * time.Second, Contact: 30 * time.Second, Call: 30 * time.Second, PollFast: time.Second}
+	Impatient = fencing.Timing{OffAttemptTimeout: 10 * time.Second, ContactTimeout: 30 * time.Second, CallTimeout: 30 * time.Second, FastPollDuration: time.Second}
 	// Brief gives up on a device that has fallen silent.
-	Brief = fencing.Timing{Attempt: 20 * time.Second, Contact: 4 * time.Second, Call: 4 * time.Second}
+	Brief = fencing.Timing{OffAttemptTimeout: 20 * time.Second, ContactTimeout: 4 * time.Second, CallTimeout: 4 * time.Second}
 )
 
 // Main lets so many tests wait at the same time: they wait for devices that never come round, and hardly compute.
@@ -63,8 +63,8 @@ func Try(t testing.TB, timing fencing.Timing, devices ...fencing.Device) fencing
 	if err != nil || len(data) > fencing.MaxEvidenceBytes || strings.Contains(string(data), Secret) {
 		t.Errorf("the evidence is too long (%d bytes) or holds the password: %v %.2000s", len(data), err, data)
 	}
-	if (r.Outcome == fencing.Confirmed) == (r.Evidence.Grade == fencing.GradeUnknown) {
-		t.Errorf("outcome %s has grade %s", r.Outcome, r.Evidence.Grade)
+	if (r.Outcome == fencing.Confirmed) == (r.Evidence.Kind == fencing.EvidenceUnknown) {
+		t.Errorf("outcome %s has grade %s", r.Outcome, r.Evidence.Kind)
 	}
 	if r.Outcome == fencing.Confirmed {
 		read := r.Evidence.Devices[len(r.Evidence.Devices)-1].Readings

@@ -107,7 +107,7 @@ func (d *Device) elsewhere() error {
 // Read tells what the relay was told, and whether there is power behind it. Both must say off.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	reading := fencing.Reading{
-		State: fencing.PowerUnknown, Device: d.config.Name, Proves: fencing.GradeFeedsOff,
+		State: fencing.PowerUnknown, Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff,
 		Identity: fmt.Sprintf("witness %s %s line %d", d.config.Witness, d.config.Chip, d.config.Line),
 	}
 	if err := errors.Join(ctx.Err(), d.elsewhere()); err != nil {
@@ -117,7 +117,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	if err != nil {
 		return reading, err
 	}
-	relay := fencing.Part{Name: "relay", State: fencing.PowerOn, Raw: word(high)}
+	relay := fencing.PartReading{Name: "relay", State: fencing.PowerOn, Raw: word(high)}
 	switch {
 	case !driven: // an input may float to any level, and moves no relay
 		relay.Raw = "not driven"
@@ -128,15 +128,15 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	if err != nil {
 		return reading, err
 	}
-	sense := fencing.Part{Name: "sense", State: fencing.PowerOn, Raw: word(high)}
+	sense := fencing.PartReading{Name: "sense", State: fencing.PowerOn, Raw: word(high)}
 	switch {
 	case driven:
 		sense.State, sense.Raw = fencing.PowerUnknown, "configured as an output"
 	case high == d.config.SenseOff:
 		sense.State = fencing.PowerOff
 	}
-	reading.Parts = []fencing.Part{relay, sense}
-	reading.At, reading.State = time.Now(), fencing.Together(reading.Parts)
+	reading.Parts = []fencing.PartReading{relay, sense}
+	reading.At, reading.State = time.Now(), fencing.CombinedState(reading.Parts)
 	reading.Raw = string(reading.State)
 	return reading, nil
 }
@@ -167,7 +167,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready := fencing.Readiness{Reading: reading}
 	for _, p := range reading.Parts {
 		if p.Name == "sense" && p.State == fencing.PowerUnknown {
-			ready.Faults = append(ready.Faults, "the sense line cannot detect power because it is configured as an output. Set `sense_line` to a GPIO input")
+			ready.Errors = append(ready.Errors, "the sense line cannot detect power because it is configured as an output. Set `sense_line` to a GPIO input")
 		}
 	}
 	return ready, err

@@ -90,7 +90,7 @@ func TestCheck(t *testing.T) {
 		board := newWired()
 		board.driven[27] = driven
 		dev := must.Get(Open(settings(), "w3", board))(t)
-		if r, err := dev.Check(t.Context()); err != nil || len(r.Faults) != faults {
+		if r, err := dev.Check(t.Context()); err != nil || len(r.Errors) != faults {
 			t.Errorf("sense line driven: %t: %+v, %v", driven, r, err)
 		}
 	}

@@ -41,7 +41,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 }
 
 func (d *Device) read(ctx context.Context) (fencing.Reading, *chassis.GetChassisStatusResponse, error) {
-	reading := fencing.Reading{State: fencing.PowerUnknown, Device: d.config.Name, Proves: fencing.GradeObservedOff}
+	reading := fencing.Reading{State: fencing.PowerUnknown, Device: d.config.Name, OffEvidence: fencing.EvidenceObservedOff}
 	if err := d.open(ctx); err != nil {
 		return reading, nil, err
 	}
@@ -132,7 +132,7 @@ func (d *Device) On(ctx context.Context) error {
 
 func (d *Device) control(ctx context.Context, what chassis.ChassisControl, name string) error {
 	if err := d.open(ctx); err != nil {
-		return fencing.NotSent(err)
+		return fencing.WrapNotSent(err)
 	}
 	sent := 0
 	_, err := answer(ctx, d, func(ctx context.Context) (*chassis.ChassisControlResponse, error) {
@@ -143,7 +143,7 @@ func (d *Device) control(ctx context.Context, what chassis.ChassisControl, name 
 	if refused && sent > 1 {
 		return fmt.Errorf("the BMC may have executed the %s command, although it rejected a repeated attempt: %w", name, err)
 	} else if code == types.CodeNotSupported { // "in present state" (IPMI 2.0, table 5-2): BMCs say so of a machine that is off
-		return fmt.Errorf("%w. It rejected the %s command: %w", fencing.ErrAlready, name, err)
+		return fmt.Errorf("%w. It rejected the %s command: %w", fencing.ErrAlreadyInState, name, err)
 	} else if refused {
 		if forgotten := d.refused(ctx, err); forgotten != nil {
 			err = forgotten
@@ -183,30 +183,30 @@ func (d *Device) lost(ctx context.Context) {
 // Check logs in with the privilege that switching off needs, and reads the state.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, status, err := d.read(ctx)
-	ready, err := fencing.ReadinessOf(reading, err)
+	ready, err := fencing.NewReadiness(reading, err)
 	if err != nil {
 		return ready, err
 	}
 	if reading.State == fencing.PowerUnknown {
-		ready.Warn("the BMC responds but does not report a power state (%s)", reading.Raw)
+		ready.AddWarning("the BMC responds but does not report a power state (%s)", reading.Raw)
 	}
 	if d.guid == nil {
-		ready.Warn("the identity of the machine is not pinned in the device settings. "+
+		ready.AddWarning("the identity of the machine is not pinned in the device settings. "+
 			"Set `guid` to %q so that a swapped board or cable cannot cause the wrong machine to be fenced", format(d.session.guid[:]))
 	}
 	if d.session.suite == 3 {
-		ready.Warn("the session uses cipher suite 3, which relies on SHA-1. Enable cipher suite 17 on the BMC")
+		ready.AddWarning("the session uses cipher suite 3, which relies on SHA-1. Enable cipher suite 17 on the BMC")
 	}
 	if d.privilege == types.PrivilegeLevelAdministrator {
-		ready.Warn("the IPMI login requests the administrator privilege. The operator privilege is normally enough for fencing, " +
+		ready.AddWarning("the IPMI login requests the administrator privilege. The operator privilege is normally enough for fencing, " +
 			"so consider setting `privilege` to operator")
 	}
 	if status != nil && status.PowerRestorePolicy == chassis.PowerRestorePolicyAlwaysOn {
-		ready.Warn("a fenced host boots automatically as soon as its outlets are powered on again. " +
+		ready.AddWarning("a fenced host boots automatically as soon as its outlets are powered on again. " +
 			"The cause is the BMC's power restore policy, which is always-on")
 	}
 	if n := d.session.guard.droppedSoFar(); n > 0 {
-		ready.Warn("%d IPMI responses from %s were ignored. They failed authentication or matched no request, "+
+		ready.AddWarning("%d IPMI responses from %s were ignored. They failed authentication or matched no request, "+
 			"so they may have been delayed or forged", n, d.address)
 	}
 	return ready, nil

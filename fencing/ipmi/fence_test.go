@@ -127,7 +127,7 @@ func TestFaults(t *testing.T) {
 					t.Errorf("chassis control %d was sent; only power down may be", control)
 				}
 			}
-			if c.outcome == fencing.Confirmed && (r.Evidence.Grade != fencing.GradeObservedOff || !strings.Contains(r.Evidence.Devices[0].Identity, "guid=33221100")) {
+			if c.outcome == fencing.Confirmed && (r.Evidence.Kind != fencing.EvidenceObservedOff || !strings.Contains(r.Evidence.Devices[0].Identity, "guid=33221100")) {
 				t.Errorf("evidence %+v", r.Evidence)
 			}
 		})
@@ -327,7 +327,7 @@ func TestNextLevel(t *testing.T) {
 	bad, good := startBMC(t, options{}), startBMC(t, options{})
 	bad.set(func() { bad.wire = silent(func(bool, []byte) bool { return true }) })
 	tm := fencetest.Patient
-	tm.Contact = 2 * time.Second
+	tm.ContactTimeout = 2 * time.Second
 	r := fencetest.Try(t, tm, open(t, config(bad)), open(t, config(good)))
 	if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 || good.running() || !bad.running() {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)

@@ -69,7 +69,7 @@ type guard struct {
 
 // dial makes a connected socket: datagrams from other addresses do not arrive.
 func dial(ctx context.Context, address string) (net.Conn, error) {
-	return fencing.Dialer(0).DialContext(ctx, "udp", address)
+	return fencing.NewDialer(0).DialContext(ctx, "udp", address)
 }
 
 // Write notes which answer is due, and the console's random number, from which the keys derive. It gives each request of

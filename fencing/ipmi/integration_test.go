@@ -128,7 +128,7 @@ func (s *simulator) config() ipmi.Config {
 }
 
 // taken is an order to switch off that the BMC took.
-func taken(s fencing.Step) bool { return s.What == fencing.StepOff && s.Error == "" }
+func taken(s fencing.Step) bool { return s.Action == fencing.StepOff && s.Error == "" }
 
 // TestSimulator: off, already off, on, as ipmitool and the machine see it.
 func TestSimulator(t *testing.T) {

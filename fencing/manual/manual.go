@@ -58,7 +58,7 @@ func New(c Config) (*Device, error) {
 // Device is a person.
 type Device struct{ config Config }
 
-var _ fencing.Passive = (*Device)(nil)
+var _ fencing.PassiveDevice = (*Device)(nil)
 
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }
@@ -69,7 +69,7 @@ func (d *Device) Passive() {}
 // Read never proves anything: what a person has seen is recorded under that person's name, in the log, and not read back.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return fencing.Reading{
-		State: fencing.PowerUnknown, Raw: "waiting for an operator", At: time.Now(), Device: d.config.Name, Identity: d.config.Instructions, Proves: fencing.GradeUnknown,
+		State: fencing.PowerUnknown, Raw: "waiting for an operator", At: time.Now(), Device: d.config.Name, Identity: d.config.Instructions, OffEvidence: fencing.EvidenceUnknown,
 	}, ctx.Err()
 }
 

@@ -14,32 +14,32 @@ import (
 // shows only when it does.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	r, err := d.Read(ctx)
-	ready, err := fencing.ReadinessOf(r, err)
+	ready, err := fencing.NewReadiness(r, err)
 	if err != nil {
 		return ready, err
 	}
 	ctx, cancel := d.limit(ctx)
 	defer cancel()
 	if err := d.mayWrite(ctx); err != nil {
-		ready.Fault(err)
+		ready.AddError(err)
 	}
 	for _, p := range r.Parts {
 		if p.State != fencing.PowerOn && p.State != fencing.PowerOff {
-			ready.Warn("%s reports the state %s. The outlet may be locked, faulty, or waiting for a delayed command", p.Name, p.Raw)
+			ready.AddWarning("%s reports the state %s. The outlet may be locked, faulty, or waiting for a delayed command", p.Name, p.Raw)
 		}
 	}
 	ready.Reading.Identity += d.labels(ctx)
 	if d.countsFromZero(ctx) {
-		ready.Warn("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0. "+
+		ready.AddWarning("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0. "+
 			"If the printed labels start at 1, configure the printed number minus 1", d.outlets[0].name)
 	}
 	if d.config.Version != "3" {
-		ready.Warn("SNMP version %s sends the write community unencrypted. "+
+		ready.AddWarning("SNMP version %s sends the write community unencrypted. "+
 			"An attacker on the network can switch every outlet of %s and forge its responses. Use version 3",
 			d.config.Version, d.config.Address)
 	}
 	if d.config.SysName == "" {
-		ready.Warn("the identity of the PDU is not pinned. Set `sysname` so that an address mix-up cannot switch the wrong PDU")
+		ready.AddWarning("the identity of the PDU is not pinned. Set `sysname` so that an address mix-up cannot switch the wrong PDU")
 	}
 	return ready, nil
 }

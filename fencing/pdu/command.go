@@ -22,7 +22,7 @@ func (d *Device) command(ctx context.Context, want fencing.PowerState) error {
 	ctx, cancel := d.limit(ctx)
 	defer cancel()
 	if err := d.prepare(ctx); err != nil {
-		return fencing.NotSent(err)
+		return fencing.WrapNotSent(err)
 	}
 	c := d.model.off
 	if want == fencing.PowerOn {
@@ -126,7 +126,7 @@ func (d *Device) set(ctx context.Context, want fencing.PowerState, c command, ou
 		return withoutMark(d.refused)
 	case err != nil:
 		return d.named(fmt.Errorf("%w to the %s command for outlet %s, but may have executed it: %w",
-			fencing.ErrUnanswered, want, join(outlets), err))
+			fencing.ErrNoResponse, want, join(outlets), err))
 	}
 	if a.status == gosnmp.NoError {
 		return nil

@@ -130,7 +130,7 @@ func TestSilentPDU(t *testing.T) {
 	settings := minimal(nil)
 	settings["address"], settings["timeout"] = silent(t).LocalAddr().String(), "20ms"
 	d := fencetest.Open(t, Open, settings)
-	fencetest.Off(t, fencing.Timing{Contact: 200 * time.Millisecond}, fencing.Refused, "did not respond", d)
+	fencetest.Off(t, fencing.Timing{ContactTimeout: 200 * time.Millisecond}, fencing.Refused, "did not respond", d)
 }
 
 func TestNothingSpeaksSNMPThere(t *testing.T) {

@@ -49,14 +49,14 @@ type found struct {
 	uptime   uptime
 }
 
-var _ fencing.Patient = (*Device)(nil)
+var _ fencing.TimingOverrider = (*Device)(nil)
 
 // briefly is how long off has to last where the PDU tells that a command waits, and that it has restarted: for as long as its
 // columns may differ in age.
 const briefly = 5 * time.Second
 
-// Patience is longer than an outlet of this PDU stays off when somebody reboots it, where the settings say so.
-func (d *Device) Patience() fencing.Timing {
+// TimingOverrides is longer than an outlet of this PDU stays off when somebody reboots it, where the settings say so.
+func (d *Device) TimingOverrides() fencing.Timing {
 	linger := d.config.Linger
 	if linger == 0 && d.tells() {
 		linger = briefly
@@ -119,7 +119,7 @@ func text(v gosnmp.SnmpPDU) string {
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	ctx, cancel := d.limit(ctx)
 	defer cancel()
-	unknown := fencing.Reading{State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, Proves: fencing.GradeFeedsOff, Identity: d.identity}
+	unknown := fencing.Reading{State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff, Identity: d.identity}
 	if err := d.open(ctx); err != nil {
 		return unknown, err
 	}
@@ -129,7 +129,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 		return unknown, err
 	}
 	r := unknown
-	r.At, r.Parts, r.State = time.Now(), parts, fencing.Together(parts)
+	r.At, r.Parts, r.State = time.Now(), parts, fencing.CombinedState(parts)
 	r.Raw = raw(parts)
 	if d.refused != nil && r.State != d.wanted {
 		return r, d.refused
@@ -137,7 +137,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-func raw(parts []fencing.Part) string {
+func raw(parts []fencing.PartReading) string {
 	if len(parts) == 1 {
 		return parts[0].Raw
 	}

@@ -111,7 +111,7 @@ func relay(oid string, fine int64) beside {
 // power is the column of an outlet's own meter, in watts; negative where it has none. A meter that lags makes off wait for it,
 // even while it shows just what it did before the order: so does one behind contacts that are stuck, and nothing tells them apart sooner.
 func power(oid string) beside {
-	return beside{oid: oid, most: fencing.NoiseWatts, says: "but drawing %d W", state: fencing.PowerUnknown}
+	return beside{oid: oid, most: fencing.MeterNoiseWatts, says: "but drawing %d W", state: fencing.PowerUnknown}
 }
 
 // sign tells the forms of a product line apart.

@@ -51,10 +51,10 @@ func openDevice(t *testing.T, address, model, outlets string, more ...string) *D
 }
 
 // roomy has time for a busy machine. Off has to last longer than the reboots of these tests.
-var roomy = fencing.Timing{Operation: 5 * time.Minute, Attempt: time.Minute, Contact: time.Minute, Call: time.Minute, Linger: time.Second}
+var roomy = fencing.Timing{OperationTimeout: 5 * time.Minute, OffAttemptTimeout: time.Minute, ContactTimeout: time.Minute, CallTimeout: time.Minute, Linger: time.Second}
 
 // brief is for what cannot succeed.
-var brief = fencing.Timing{Attempt: time.Second, Contact: time.Minute, Call: time.Minute, Linger: 100 * time.Millisecond, Retry: 50 * time.Millisecond}
+var brief = fencing.Timing{OffAttemptTimeout: time.Second, ContactTimeout: time.Minute, CallTimeout: time.Minute, Linger: 100 * time.Millisecond, RetryInterval: 50 * time.Millisecond}
 
 // lawful fails if anything was written that no driver may ever write.
 func lawful(t *testing.T, p *snmppdu.PDU) {

@@ -40,7 +40,7 @@ type absentError struct{ at int }
 func (absentError) Error() string { return "the outlet does not exist" }
 
 // readAll asks for everything about every outlet in one request. Before the first answer it finds out what the PDU has.
-func (d *Device) readAll(ctx context.Context) ([]fencing.Part, error) {
+func (d *Device) readAll(ctx context.Context) ([]fencing.PartReading, error) {
 	for looked := false; ; looked = true {
 		parts, err := d.readOnce(ctx)
 		var absent absentError
@@ -73,7 +73,7 @@ func (d *Device) locate(ctx context.Context) error {
 	return nil
 }
 
-func (d *Device) readOnce(ctx context.Context) ([]fencing.Part, error) {
+func (d *Device) readOnce(ctx context.Context) ([]fencing.PartReading, error) {
 	var oids []string
 	for _, c := range d.columns {
 		for _, o := range d.outlets {
@@ -111,16 +111,16 @@ func (d *Device) readOnce(ctx context.Context) ([]fencing.Part, error) {
 	}
 }
 
-func (d *Device) unread(why string) []fencing.Part {
-	parts := make([]fencing.Part, len(d.outlets))
+func (d *Device) unread(why string) []fencing.PartReading {
+	parts := make([]fencing.PartReading, len(d.outlets))
 	for i, o := range d.outlets {
-		parts[i] = fencing.Part{Name: "outlet " + o.name, State: fencing.PowerUnknown, Raw: why}
+		parts[i] = fencing.PartReading{Name: "outlet " + o.name, State: fencing.PowerUnknown, Raw: why}
 	}
 	return parts
 }
 
 // judge makes parts of the values of all columns, of which each has one for every outlet.
-func (d *Device) judge(values []gosnmp.SnmpPDU) ([]fencing.Part, error) {
+func (d *Device) judge(values []gosnmp.SnmpPDU) ([]fencing.PartReading, error) {
 	n := len(d.outlets)
 	if !d.seen {
 		d.columns, values = present(d.columns, values, n)
@@ -236,11 +236,11 @@ func (u *uptime) look(v gosnmp.SnmpPDU) {
 }
 
 // doubt takes "off" back that is said soon after a restart. An outlet that is on again shows that the PDU has asked.
-func (u *uptime) doubt(parts []fencing.Part) {
+func (u *uptime) doubt(parts []fencing.PartReading) {
 	if !u.restarted {
 		return
 	}
-	if fencing.Together(parts) == fencing.PowerOn {
+	if fencing.CombinedState(parts) == fencing.PowerOn {
 		u.restarted = false
 		return
 	}

@@ -181,7 +181,7 @@ func play(t *testing.T, n uint64, name string, profile snmppdu.Profile) fencing.
 		t.Errorf("schedule %d: %s, on are %v: %s\n%s", n, r.Outcome, on, r.Reason, strings.Join(story, "\n"))
 		for _, d := range r.Evidence.Devices {
 			for _, s := range d.Steps {
-				t.Logf("%.3f %s %s", s.At.Sub(began).Seconds(), s.What, s.Error)
+				t.Logf("%.3f %s %s", s.At.Sub(began).Seconds(), s.Action, s.Error)
 			}
 			for _, s := range d.Readings {
 				t.Logf("%.3f %s %s", s.At.Sub(began).Seconds(), s.State, s.Raw)

@@ -78,7 +78,7 @@ func singly(status gosnmp.SNMPError, index uint8) setter {
 
 func TestScriptedAgents(t *testing.T) {
 	t.Parallel()
-	limit := fencing.Timing{Attempt: 6 * time.Second, Contact: time.Minute, Call: time.Minute}
+	limit := fencing.Timing{OffAttemptTimeout: 6 * time.Second, ContactTimeout: time.Minute, CallTimeout: time.Minute}
 	for name, c := range map[string]struct {
 		set  setter
 		get  func(*gosnmp.SnmpPacket)
@@ -115,7 +115,7 @@ func TestScriptedAgents(t *testing.T) {
 			d := openDevice(t, serve(t, a.agent), "apc-rpdu", "3,5", "timeout", "100ms")
 			timing := limit
 			if c.want == fencing.Confirmed {
-				timing.Attempt, timing.Operation = time.Minute, time.Minute
+				timing.OffAttemptTimeout, timing.OperationTimeout = time.Minute, time.Minute
 			}
 			r := fencetest.Off(t, timing, c.want, c.says, d)
 			a.mu.Lock()

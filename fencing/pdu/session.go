@@ -35,7 +35,7 @@ func (d *Device) dial(ctx context.Context) (*session, error) {
 		Target: d.host, Port: d.port, Transport: "udp", Version: versions[c.Version], Community: c.Community,
 		Timeout: c.Timeout, Retries: retries, MaxOids: gosnmp.MaxOids, Context: ctx,
 		Control: func(network, address string, raw syscall.RawConn) error {
-			return fencing.Control(ctx, network, address, raw)
+			return fencing.DialControl(ctx, network, address, raw)
 		},
 	}
 	if snmp.Version == gosnmp.Version3 {

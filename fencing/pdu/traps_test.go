@@ -48,7 +48,7 @@ func TestMarkedPlugs(t *testing.T) {
 		t.Errorf("%s, on are %v: %s", r.Outcome, p.On(), r.Reason)
 	}
 	ready, err := d.Check(t.Context())
-	if err != nil || !strings.Contains(strings.Join(ready.Faults, " "), "outlet 5 has a pending action") {
+	if err != nil || !strings.Contains(strings.Join(ready.Errors, " "), "outlet 5 has a pending action") {
 		t.Errorf("%+v, %v", ready, err)
 	}
 	p.Mark("5", 0)

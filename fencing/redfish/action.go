@@ -45,7 +45,7 @@ func (d *Device) usable(resource, name string, action resetAction, kind gofishsy
 	case kind == gofishsystem.OnResetType:
 		return "", fmt.Errorf("%w: the BMC does not support the reset type On (supported: %s). Power this host on manually", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.last.power == "Off" && onlyOn(allowed):
-		return "", fmt.Errorf("%w (the BMC currently allows only %s)", fencing.ErrAlready, strings.Join(allowed, ", "))
+		return "", fmt.Errorf("%w (the BMC currently allows only %s)", fencing.ErrAlreadyInState, strings.Join(allowed, ", "))
 	default:
 		return "", fmt.Errorf("%w: the BMC does not support %s, the immediate power-off that fencing needs (supported: %s). Use another fence device for this host",
 			fencing.ErrPermanent, kind, strings.Join(allowed, ", "))

@@ -16,12 +16,12 @@ import (
 // Check logs in, reads the state, compares the identity, looks for ForceOff and for the privilege to send it.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
-	ready, err := fencing.ReadinessOf(reading, err)
+	ready, err := fencing.NewReadiness(reading, err)
 	if err != nil {
 		return ready, err
 	}
 	if !d.answered {
-		ready.Fault(fmt.Errorf("the power state of the host is unknown. The BMC responds, but its system resource cannot be read (%s)", reading.Raw))
+		ready.AddError(fmt.Errorf("the power state of the host is unknown. The BMC responds, but its system resource cannot be read (%s)", reading.Raw))
 		return ready, nil
 	}
 	if reading.State == fencing.PowerOn {
@@ -30,47 +30,47 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	if d.config.HostName == "" {
 		ready.HostName = d.last.hostName
 	}
-	ready.Fault(d.verify(d.last))
-	ready.Fault(d.guest())
+	ready.AddError(d.verify(d.last))
+	ready.AddError(d.guest())
 	if d.pinned() && !d.known && reading.State != fencing.PowerOn {
-		ready.Warn("cannot verify the identity of the machine because it does not report its %s while it is off. "+
+		ready.AddWarning("cannot verify the identity of the machine because it does not report its %s while it is off. "+
 			"Run `witnessctl fence test` again when the machine is on", strings.Join(d.pins(), " and "))
 	}
 	_, _, err = d.action(gofishsystem.ForceOffResetType)
 	switch {
-	case errors.Is(err, fencing.ErrAlready):
+	case errors.Is(err, fencing.ErrAlreadyInState):
 	case err != nil:
-		ready.Fault(err)
+		ready.AddError(err)
 	default:
 		if len(d.last.allowed) == 0 && d.last.actionInfo == "" {
-			ready.Warn("the BMC lists no reset types, so it may not support a forced power-off (ForceOff). Fencing will try ForceOff anyway")
+			ready.AddWarning("the BMC lists no reset types, so it may not support a forced power-off (ForceOff). Fencing will try ForceOff anyway")
 		}
 		if _, _, err := d.action(gofishsystem.OnResetType); err != nil {
-			ready.Warn("this BMC can power the machine off, but cannot power it on again: %v", err)
+			ready.AddWarning("this BMC can power the machine off, but cannot power it on again: %v", err)
 		}
 	}
 	switch {
 	case reading.State != fencing.PowerUnknown:
 	case reading.Raw == "":
-		ready.Fault(errors.New("a power-off cannot be confirmed because the BMC's system resource has no PowerState. Use a PDU to fence this host"))
+		ready.AddError(errors.New("a power-off cannot be confirmed because the BMC's system resource has no PowerState. Use a PDU to fence this host"))
 	default:
-		ready.Fault(fmt.Errorf("a power-off cannot be confirmed through this BMC. It reports %q, which is not a valid Redfish power state", reading.Raw))
+		ready.AddError(fmt.Errorf("a power-off cannot be confirmed through this BMC. It reports %q, which is not a valid Redfish power state", reading.Raw))
 	}
 	if d.last.virtual() {
-		ready.Warn("%s is a virtual machine. Fencing it does not power off the physical host", describe(d.uri, d.last))
+		ready.AddWarning("%s is a virtual machine. Fencing it does not power off the physical host", describe(d.uri, d.last))
 	}
 	if d.config.Insecure {
-		ready.Warn("the BMC's certificate is not verified. An attacker on the network can read the password and forge the power state. "+
+		ready.AddWarning("the BMC's certificate is not verified. An attacker on the network can read the password and forge the power state. "+
 			"To pin the certificate, set `cert_sha256` to %s", d.wire.fingerprint())
 	}
 	for _, why := range d.wire.aging(time.Now()) {
-		ready.Warn("%s", why)
+		ready.AddWarning("%s", why)
 	}
 	if why := d.privilege(); why != "" {
-		ready.Warn("%s", why)
+		ready.AddWarning("%s", why)
 	}
 	for _, why := range d.unpinned(d.others()) { // the last, since every system of an enclosure is read
-		ready.Warn("%s", why)
+		ready.AddWarning("%s", why)
 	}
 	return ready, nil
 }

@@ -79,7 +79,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 
 func (d *Device) unknown(raw string) fencing.Reading {
 	return fencing.Reading{
-		State: fencing.PowerUnknown, Raw: raw, At: time.Now(), Device: d.config.Name, Proves: fencing.GradeObservedOff,
+		State: fencing.PowerUnknown, Raw: raw, At: time.Now(), Device: d.config.Name, OffEvidence: fencing.EvidenceObservedOff,
 	}
 }
 
@@ -149,7 +149,7 @@ func (d *Device) On(ctx context.Context) error {
 func (d *Device) reset(ctx context.Context, kind gofishsystem.ResetType) error {
 	resource, target, err := d.prepare(ctx, kind)
 	if err != nil {
-		return fencing.NotSent(err)
+		return fencing.WrapNotSent(err)
 	}
 	r, err := d.act(string(kind), resource, target, map[string]string{"ResetType": string(kind)})
 	if err != nil {

@@ -25,7 +25,7 @@ func (d *Device) offed(what string, r reply, wasOff bool) error {
 		return err
 	}
 	if saysOff.MatchString(r.words) || wasOff && !saysOther.MatchString(r.words) {
-		return fmt.Errorf("%w: %w", fencing.ErrAlready, err)
+		return fmt.Errorf("%w: %w", fencing.ErrAlreadyInState, err)
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func TestOffWhenOff(t *testing.T) {
 			defer bmc.Close()
 			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: options.Trust{Insecure: true}, System: "/redfish/v1/Systems/1"})
 			err := d.Off(t.Context())
-			if errors.Is(err, fencing.ErrAlready) != c.already || (err == nil) != (c.status == 204) {
+			if errors.Is(err, fencing.ErrAlreadyInState) != c.already || (err == nil) != (c.status == 204) {
 				t.Errorf("%v", err)
 			}
 			_ = d.Close(t.Context())

@@ -22,7 +22,7 @@ const confirmed, refused, unknown = fencing.Confirmed, fencing.Refused, fencing.
 
 // timing is for tests in virtual time. Each reading costs the processor, so they give up early.
 func timing() fencing.Timing {
-	return fencing.Timing{Attempt: 6 * time.Second, Contact: 4 * time.Second, Call: 3 * time.Second, PollFast: time.Second, Linger: 2 * time.Second}
+	return fencing.Timing{OffAttemptTimeout: 6 * time.Second, ContactTimeout: 4 * time.Second, CallTimeout: 3 * time.Second, FastPollDuration: time.Second, Linger: 2 * time.Second}
 }
 
 // virtual runs a case with a BMC in virtual time, where waiting is free and no load makes it late.
@@ -165,7 +165,7 @@ func checkProof(t *testing.T, e fencing.Evidence) {
 	t.Helper()
 	d := e.Devices[len(e.Devices)-1]
 	n := len(d.Readings)
-	if e.Grade != fencing.GradeObservedOff || d.Readings[n-1].Raw != "Off" || d.Readings[n-2].Raw != "Off" || !strings.Contains(d.Identity, "/redfish/v1/Systems/1 uuid=") {
+	if e.Kind != fencing.EvidenceObservedOff || d.Readings[n-1].Raw != "Off" || d.Readings[n-2].Raw != "Off" || !strings.Contains(d.Identity, "/redfish/v1/Systems/1 uuid=") {
 		t.Errorf("%+v", e)
 	}
 }

@@ -36,7 +36,7 @@ func TestWaitIsSkippedOnlyWithTheSameBootTime(t *testing.T) {
 				must.NoError(t, bmc.SetPower("1", simulated.Off))
 				must.NoError(t, bmc.SetFault(c.after...))
 				silent := func(context.Context) bool { return true }
-				h.Histories = []fencing.History{{BootTime: on.BootTime, HostSilent: silent}}
+				h.Histories = []fencing.History{{BootTime: on.BootTime, HostUnreachable: silent}}
 				began := time.Now()
 				r := fencing.Off(t.Context(), h, fencing.Timing{})
 				skipped := r.Outcome == fencing.Confirmed && time.Since(began) < 20*time.Second

@@ -108,7 +108,7 @@ func TestCheck(t *testing.T) {
 			}
 			state := fencing.Check(t.Context(), fencetest.Host(open(t, cfg)), fencetest.Patient)
 			r := state.Devices[0].Readiness
-			text := strings.Join(append(r.Faults, r.Warnings...), "; ")
+			text := strings.Join(append(r.Errors, r.Warnings...), "; ")
 			if r.Ready() != c.ready || !strings.Contains(text, c.mention) || (c.mention == "" && text != "") {
 				t.Errorf("ready %v: %s", r.Ready(), text)
 			}

@@ -75,7 +75,7 @@ func (d *Outlets) all() []*socket {
 
 // Read asks for the PowerState of every outlet, and of the group.
 func (d *Outlets) Read(ctx context.Context) (fencing.Reading, error) {
-	r := fencing.Reading{State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, Proves: fencing.GradeFeedsOff}
+	r := fencing.Reading{State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff}
 	if err := d.open(ctx); errors.Is(err, errOdd) {
 		r.Raw = err.Error()
 		return r, nil
@@ -94,7 +94,7 @@ func (d *Outlets) Read(ctx context.Context) (fencing.Reading, error) {
 		r.Parts = append(r.Parts, part)
 		words = append(words, s.name+"="+part.Raw)
 	}
-	r.At, r.State, r.Raw = time.Now(), fencing.Together(r.Parts), strings.Join(words, " ")
+	r.At, r.State, r.Raw = time.Now(), fencing.CombinedState(r.Parts), strings.Join(words, " ")
 	r.Identity = d.identity()
 	if d.refused != nil && r.State != d.wanted {
 		return r, d.refused
@@ -114,8 +114,8 @@ func (d *Outlets) identity() string {
 	return text
 }
 
-func (d *Outlets) readSocket(s *socket) (fencing.Part, error) {
-	part := fencing.Part{Name: s.name, State: fencing.PowerUnknown}
+func (d *Outlets) readSocket(s *socket) (fencing.PartReading, error) {
+	part := fencing.PartReading{Name: s.name, State: fencing.PowerUnknown}
 	r, err := d.link.get(s.uri)
 	if err != nil {
 		return part, err
@@ -142,7 +142,7 @@ func (d *Outlets) readSocket(s *socket) (fencing.Part, error) {
 	if res.locked {
 		part.Raw += " locked"
 	}
-	return part.Metered(res.watts, res.amperes), nil
+	return part.CheckAgainstMeter(res.watts, res.amperes), nil
 }
 
 func parseOutlet(data []byte, kind string) (outletResource, error) {
@@ -174,7 +174,7 @@ func (d *Outlets) On(ctx context.Context) error { return d.control(ctx, "On", fe
 
 func (d *Outlets) control(ctx context.Context, state string, want fencing.PowerState) error {
 	if err := d.open(ctx); err != nil {
-		return fencing.NotSent(err)
+		return fencing.WrapNotSent(err)
 	}
 	to := d.outlets
 	if d.group != nil {
@@ -184,7 +184,7 @@ func (d *Outlets) control(ctx context.Context, state string, want fencing.PowerS
 	for i, s := range to { // all of them can be switched, or nothing is sent
 		var err error
 		if targets[i], err = d.target(s, state); err != nil {
-			return fencing.NotSent(err)
+			return fencing.WrapNotSent(err)
 		}
 	}
 	d.refused, d.wanted = nil, want
@@ -202,7 +202,7 @@ func (d *Outlets) control(ctx context.Context, state string, want fencing.PowerS
 		}
 		switch {
 		case err == nil:
-		case errors.Is(err, fencing.ErrAlready):
+		case errors.Is(err, fencing.ErrAlreadyInState):
 			already = append(already, err)
 		default:
 			faults = append(faults, err)

@@ -78,7 +78,7 @@ const longestCycle = 15
 
 // Check reads every outlet and makes sure that each can be switched. It changes nothing.
 func (d *Outlets) Check(ctx context.Context) (fencing.Readiness, error) {
-	ready, err := fencing.ReadinessOf(d.Read(ctx))
+	ready, err := fencing.NewReadiness(d.Read(ctx))
 	if err != nil {
 		return ready, err
 	}
@@ -88,30 +88,30 @@ func (d *Outlets) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, s := range to {
 		if _, err := d.target(s, "Off"); err != nil {
-			ready.Fault(err)
+			ready.AddError(err)
 		}
 	}
 	for _, s := range d.all() {
 		if s.last.locked {
-			ready.Warn("%s is locked on the PDU, so the PDU may reject a power-off", s.name)
+			ready.AddWarning("%s is locked on the PDU, so the PDU may reject a power-off", s.name)
 		}
 		if s.last.delay > 0 {
-			ready.Warn("%s waits %g s before it powers off, which delays fencing. Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.delay)
+			ready.AddWarning("%s waits %g s before it powers off, which delays fencing. Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.delay)
 		}
 		if s.last.cycle > longestCycle {
-			ready.Warn("%s stays off for %g s during a power cycle. Quorate could mistake that for a lasting power-off. "+
+			ready.AddWarning("%s stays off for %g s during a power cycle. Quorate could mistake that for a lasting power-off. "+
 				"Set PowerCycleDelaySeconds to at most %d on the PDU", s.name, s.last.cycle, longestCycle)
 		}
 	}
 	if d.group != nil && len(d.outlets) == 0 {
-		ready.Warn("%s does not list its outlets, so they cannot be checked individually. Use the setting `outlets` instead of `group`", d.group.name)
+		ready.AddWarning("%s does not list its outlets, so they cannot be checked individually. Use the setting `outlets` instead of `group`", d.group.name)
 	}
 	if d.config.Insecure {
-		ready.Warn("the PDU's certificate is not verified. An attacker on the network can read the password and forge the power state. "+
+		ready.AddWarning("the PDU's certificate is not verified. An attacker on the network can read the password and forge the power state. "+
 			"To pin the certificate, set `cert_sha256` to %s", d.link.wire.fingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.Warn("the identity of the PDU is not pinned. Set `serial` to %q so that an address mix-up cannot switch the wrong PDU", d.serial)
+		ready.AddWarning("the identity of the PDU is not pinned. Set `serial` to %q so that an address mix-up cannot switch the wrong PDU", d.serial)
 	}
 	return ready, nil
 }

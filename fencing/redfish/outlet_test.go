@@ -78,7 +78,7 @@ func TestOutlets(t *testing.T) {
 		virtual(t, name, cfg, c.faults, func(t *testing.T, bmc *simulated.BMC) {
 			r := fencetest.Off(t, timing(), c.want, c.says, outletsOf(t, bmc, c.change).Via(bmc))
 			if r.Outcome == confirmed {
-				if bmc.Power("1/A1") != "Off" || bmc.Power("1/A3") != "Off" || r.Evidence.Grade != fencing.GradeFeedsOff || len(r.Evidence.Devices[0].Parts) < 2 {
+				if bmc.Power("1/A1") != "Off" || bmc.Power("1/A3") != "Off" || r.Evidence.Kind != fencing.EvidenceFeedsOff || len(r.Evidence.Devices[0].Parts) < 2 {
 					t.Errorf("a false success, or no evidence: A1 %s, A3 %s, %+v", bmc.Power("1/A1"), bmc.Power("1/A3"), r.Evidence)
 				}
 			}

@@ -77,7 +77,7 @@ func TestTrees(t *testing.T) {
 			cfg.System, cfg.UUID, cfg.Serial = c.pin.System, c.pin.UUID, c.pin.Serial
 
 			ready := fencing.Check(t.Context(), fencetest.Host(open(t, cfg).Via(bmc)), fencetest.Patient).Devices[0].Readiness
-			text := strings.Join(append(ready.Faults, ready.Warnings...), "; ")
+			text := strings.Join(append(ready.Errors, ready.Warnings...), "; ")
 			if ready.Ready() == c.unready || !strings.Contains(text, c.checked) || c.checked == "" && text != "" {
 				t.Errorf("check: ready %v: %s", ready.Ready(), text)
 			}

@@ -40,7 +40,7 @@ type wire struct {
 }
 
 func newWire(c Config, origin *url.URL, config *tls.Config) *wire {
-	w := &wire{base: fencing.Transport(config, c.DialTimeout, c.CallTimeout), origin: origin, limit: c.CallTimeout, call: context.Background()}
+	w := &wire{base: fencing.NewTransport(config, c.DialTimeout, c.CallTimeout), origin: origin, limit: c.CallTimeout, call: context.Background()}
 	w.base.IdleConnTimeout = 30 * time.Second
 	verify := config.VerifyConnection
 	config.VerifyConnection = func(state tls.ConnectionState) error {

@@ -61,8 +61,8 @@ func member(data json.RawMessage, key string, number int) json.RawMessage {
 }
 
 // judge makes the state of one output of an answer. Exactly the value for off is off.
-func (p protocol) judge(data []byte, output int) fencing.Part {
-	part := fencing.Part{Name: fmt.Sprintf("output %d", output), State: fencing.PowerUnknown}
+func (p protocol) judge(data []byte, output int) fencing.PartReading {
+	part := fencing.PartReading{Name: fmt.Sprintf("output %d", output), State: fencing.PowerUnknown}
 	state := p.lookup(data, p.state, output)
 	if state == nil {
 		part.Raw = "no state in the response"

@@ -69,7 +69,7 @@ func (d *Device) refused(status int, body []byte) error {
 
 // Read asks for the state of every output.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
-	reading := fencing.Reading{State: fencing.PowerUnknown, Device: d.config.Name, Proves: fencing.GradeFeedsOff}
+	reading := fencing.Reading{State: fencing.PowerUnknown, Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff}
 	if err := d.recognise(ctx); err != nil {
 		return reading, err
 	}
@@ -81,7 +81,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 		if err := d.refused(status, body); err != nil {
 			return reading, err
 		}
-		part := fencing.Part{Name: fmt.Sprintf("output %d", output), State: fencing.PowerUnknown, Raw: fmt.Sprintf("HTTP %d", status)}
+		part := fencing.PartReading{Name: fmt.Sprintf("output %d", output), State: fencing.PowerUnknown, Raw: fmt.Sprintf("HTTP %d", status)}
 		if status == http.StatusOK {
 			part = d.protocol.judge(body, output)
 			var more []byte
@@ -94,7 +94,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 		}
 		reading.Parts = append(reading.Parts, part)
 	}
-	reading.At, reading.State = time.Now(), fencing.Together(reading.Parts)
+	reading.At, reading.State = time.Now(), fencing.CombinedState(reading.Parts)
 	reading.Raw = raw(reading.Parts)
 	reading.Identity = fmt.Sprintf("%s %s://%s", d.config.Model, d.origin.Scheme, d.origin.Host)
 	if d.identity != "" {
@@ -104,7 +104,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 }
 
 // raw is what the device said, of each output if there are several.
-func raw(parts []fencing.Part) string {
+func raw(parts []fencing.PartReading) string {
 	if len(parts) == 1 {
 		return parts[0].Raw
 	}
@@ -139,7 +139,7 @@ func (d *Device) On(ctx context.Context) error { return d.switchAll(ctx, d.proto
 
 func (d *Device) switchAll(ctx context.Context, value string) error {
 	if err := d.recognise(ctx); err != nil {
-		return fencing.NotSent(err)
+		return fencing.WrapNotSent(err)
 	}
 	var failed error
 	for i, output := range d.config.Outputs {
@@ -163,13 +163,13 @@ func (d *Device) switchAll(ctx context.Context, value string) error {
 // Check does all but switching.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
-	ready, err := fencing.ReadinessOf(reading, err)
+	ready, err := fencing.NewReadiness(reading, err)
 	if err != nil {
 		return ready, err
 	}
 	for _, part := range reading.Parts {
 		if part.State == fencing.PowerUnknown {
-			ready.Faults = append(ready.Faults, fmt.Sprintf("cannot read the state of relay %s (%s). %s", part.Name, part.Raw, d.present(ctx)))
+			ready.Errors = append(ready.Errors, fmt.Sprintf("cannot read the state of relay %s (%s). %s", part.Name, part.Raw, d.present(ctx)))
 		}
 	}
 	for _, output := range d.config.Outputs {
@@ -178,25 +178,25 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		}
 		answers, err := d.ask(ctx, d.protocol.settings, output)
 		if err != nil {
-			ready.Warn("cannot read the settings of the relay: %v", err)
+			ready.AddWarning("cannot read the settings of the relay: %v", err)
 		} else if advice := d.protocol.advise(answers, output); advice != "" {
-			ready.Warn("%s", advice)
+			ready.AddWarning("%s", advice)
 		}
 	}
 	if d.config.Insecure {
-		ready.Warn("the connection to the relay is not protected because `insecure` is set. " +
+		ready.AddWarning("the connection to the relay is not protected because `insecure` is set. " +
 			"An attacker on the network can switch the outlets and forge their state. " +
 			"Keep the relay on an isolated network")
 	}
 	if d.config.Password == "" {
-		ready.Warn("the relay accepts commands without a login. Set a password on the relay and in the device settings")
+		ready.AddWarning("the relay accepts commands without a login. Set a password on the relay and in the device settings")
 	}
 	if d.config.Identity == "" && d.protocol.identity != nil {
-		ready.Warn("the identity of the relay is not pinned. Set `identity` to its MAC address or serial number " +
+		ready.AddWarning("the identity of the relay is not pinned. Set `identity` to its MAC address or serial number " +
 			"so that an address mix-up cannot cause the wrong machine to be fenced")
 	}
 	if d.protocol.lacking != "" {
-		ready.Warn("support for model %s is experimental. %s", d.config.Model, d.protocol.lacking)
+		ready.AddWarning("support for model %s is experimental. %s", d.config.Model, d.protocol.lacking)
 	}
 	return ready, nil
 }

@@ -18,9 +18,9 @@ type evidence struct {
 }
 
 // weigh takes back a state that the evidence speaks against. It never makes an output off.
-func (e evidence) weigh(part fencing.Part) fencing.Part {
+func (e evidence) weigh(part fencing.PartReading) fencing.PartReading {
 	off := part.State == fencing.PowerOff
-	metered := part.Metered(e.watts, e.amperes)
+	metered := part.CheckAgainstMeter(e.watts, e.amperes)
 	switch {
 	case e.timer != "" && (off || part.State == fencing.PowerOn):
 		part.State, part.Raw = fencing.PowerTransition, part.Raw+", but "+e.timer

@@ -35,7 +35,7 @@ func TestModels(t *testing.T) {
 		t.Run(model, func(t *testing.T) {
 			t.Parallel()
 			s := start(t, model, outputs[0], outputs[1], 7)
-			if r := fencetest.Reboot(t, fencetest.Host(open(t, config(s, outputs[:]...))), fencetest.Patient); r.Evidence.Grade != fencing.GradeFeedsOff {
+			if r := fencetest.Reboot(t, fencetest.Host(open(t, config(s, outputs[:]...))), fencetest.Patient); r.Evidence.Kind != fencing.EvidenceFeedsOff {
 				t.Fatalf("%+v", r)
 			}
 			if !s.running(outputs[0]) || !s.running(outputs[1]) || !s.running(7) {
@@ -188,8 +188,8 @@ func TestMissingOutput(t *testing.T) {
 		}
 		s := start(t, model, first, first+1)
 		ready, err := open(t, config(s, 5)).Check(t.Context())
-		if err != nil || ready.Ready() || !strings.Contains(ready.Faults[0], want) {
-			t.Errorf("%s: %q, %v", model, ready.Faults, err)
+		if err != nil || ready.Ready() || !strings.Contains(ready.Errors[0], want) {
+			t.Errorf("%s: %q, %v", model, ready.Errors, err)
 		}
 		if !s.running(first) || !s.running(first+1) {
 			t.Errorf("%s: something was switched", model)

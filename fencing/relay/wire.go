@@ -33,7 +33,7 @@ type wire struct {
 func (w *wire) forget() { w.client.Transport = w.login() }
 
 func newWire(c Config, p protocol, config *tls.Config) *wire {
-	base := fencing.Transport(config, c.DialTimeout, c.CallTimeout)
+	base := fencing.NewTransport(config, c.DialTimeout, c.CallTimeout)
 	w := &wire{base: base, login: func() http.RoundTripper { return base }}
 	if p.auth == "digest" && c.Password != "" {
 		w.login = func() http.RoundTripper {

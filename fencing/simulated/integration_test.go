@@ -94,7 +94,7 @@ func TestAgentAndDriverAgree(t *testing.T) {
 			device := must.Get(redfish.New(redfish.Config{
 				URL: ours.URL(), Username: "admin", Password: "password", Trust: options.Trust{CertSHA256: ours.Fingerprint()}, System: "/redfish/v1/Systems/1",
 			}))(t)
-			r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{Attempt: 5 * time.Second})
+			r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{OffAttemptTimeout: 5 * time.Second})
 			if (code == 0) != (r.Outcome == fencing.Confirmed) {
 				t.Errorf("the agent: exit %d, %s\nours: %s, %s", code, out, r.Outcome, r.Reason)
 			}

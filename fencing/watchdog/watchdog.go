@@ -38,7 +38,7 @@ func New(c Config) (*Device, error) {
 // Device is the watchdog in a machine, as seen from outside: it cannot be asked, and cannot be told.
 type Device struct{ config Config }
 
-var _ fencing.Passive = (*Device)(nil)
+var _ fencing.PassiveDevice = (*Device)(nil)
 
 // Name identifies the device in evidence.
 func (d *Device) Name() string { return d.config.Name }
@@ -50,7 +50,7 @@ func (d *Device) Passive() {}
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return fencing.Reading{
 		State: fencing.PowerUnknown, Raw: "cannot be queried", At: time.Now(), Device: d.config.Name,
-		Identity: fmt.Sprintf("%s watchdog timeout=%v silence=%v", d.config.Kind, d.config.Timeout, d.config.Silence()), Proves: fencing.GradeUnknown,
+		Identity: fmt.Sprintf("%s watchdog timeout=%v silence=%v", d.config.Kind, d.config.Timeout, d.config.Silence()), OffEvidence: fencing.EvidenceUnknown,
 	}, ctx.Err()
 }
 
@@ -76,7 +76,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.Warnings = append(ready.Warnings, "a software watchdog does not reset the host if the kernel hangs or the VM is paused. Use a hardware watchdog")
 	}
 	if d.config.Kind == Software && !d.config.Nowayout {
-		ready.Faults = append(ready.Faults, "this software watchdog is unsafe for fencing because it can be disarmed. "+
+		ready.Errors = append(ready.Errors, "this software watchdog is unsafe for fencing because it can be disarmed. "+
 			"Load softdog with nowayout=1, and set `nowayout` in the device settings")
 	}
 	return ready, err

@@ -89,7 +89,7 @@ func TestFaults(t *testing.T) {
 					limit = bound
 				}
 				timing := patient(limit)
-				timing.Resend = time.Hour // what the first command brings about is what is looked at
+				timing.ResendInterval = time.Hour // what the first command brings about is what is looked at
 				r := fencing.Off(t.Context(), host(device(t, p, c.profile, c.outlets, more)), timing)
 				if r.Outcome != c.want || !strings.Contains(r.Reason, c.says) {
 					t.Errorf("%s: %s", r.Outcome, r.Reason)
@@ -131,7 +131,7 @@ func TestFrozenPDU(t *testing.T) {
 	frozen, next := startPDU(t, "apc-rpdu", 0), startPDU(t, "eaton-epdu", 0)
 	frozen.Signal(syscall.SIGSTOP)
 	timing := patient(bound)
-	timing.Contact = 2 * time.Second
+	timing.ContactTimeout = 2 * time.Second
 	h := fencing.Host{Name: "db1", Levels: []fencing.Level{
 		{device(t, frozen, "apc-rpdu", "3", nil)}, {device(t, next, "eaton-epdu", "3,5", nil)},
 	}}

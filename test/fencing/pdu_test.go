@@ -41,7 +41,7 @@ func host(devices ...fencing.Device) fencing.Host {
 
 // patient has room for a busy machine; a device that does nothing is given up after limit.
 func patient(limit time.Duration) fencing.Timing {
-	return fencing.Timing{Contact: bound, Call: bound, Attempt: limit, AttemptOn: bound, Operation: 5 * bound, Linger: time.Second}
+	return fencing.Timing{ContactTimeout: bound, CallTimeout: bound, OffAttemptTimeout: limit, OnAttemptTimeout: bound, OperationTimeout: 5 * bound, Linger: time.Second}
 }
 
 // others are all outlets of a table but those named.
@@ -88,7 +88,7 @@ func TestEveryTable(t *testing.T) {
 				}
 			}
 			off := fencing.Off(t.Context(), host(d), patient(bound))
-			if off.Outcome != fencing.Confirmed || off.Evidence.Grade != fencing.GradeFeedsOff || len(off.Evidence.Devices[0].Parts) != 2 {
+			if off.Outcome != fencing.Confirmed || off.Evidence.Kind != fencing.EvidenceFeedsOff || len(off.Evidence.Devices[0].Parts) != 2 {
 				t.Fatalf("%s: %s", off.Outcome, off.Reason)
 			}
 			expect(false, first, second)
@@ -177,7 +177,7 @@ func TestRefusals(t *testing.T) {
 		t.Run(name, func(t *testing.T) { // net-snmp keeps silent about these
 			more["timeout"] = "200ms"
 			timing := patient(bound)
-			timing.Contact = 2 * time.Second
+			timing.ContactTimeout = 2 * time.Second
 			r := fencing.Off(t.Context(), host(device(t, p, "apc-rpdu", "3", more)), timing)
 			if r.Outcome != fencing.Refused || len(p.state().Sets) > 0 {
 				t.Errorf("%s: %s; written: %+v", r.Outcome, r.Reason, p.state().Sets)

@@ -24,8 +24,8 @@ func TestAgentDriverAndTheLie(t *testing.T) {
 		Options: map[string]string{"ip": "127.0.0.1", "ipport": fmt.Sprint(p.port), "community": writeCommunity, "snmp_version": "2c"},
 	})
 	must.NoError(t, err)
-	r := fencing.Off(t.Context(), host(d), fencing.Timing{Operation: 5 * time.Minute})
-	if r.Outcome != fencing.Confirmed || r.Evidence.Grade != fencing.GradeFeedsOff || p.on("3") || p.on("5") {
+	r := fencing.Off(t.Context(), host(d), fencing.Timing{OperationTimeout: 5 * time.Minute})
+	if r.Outcome != fencing.Confirmed || r.Evidence.Kind != fencing.EvidenceFeedsOff || p.on("3") || p.on("5") {
 		t.Fatalf("%s, outlets 3 and 5 on: %t %t: %s", r.Outcome, p.on("3"), p.on("5"), r.Reason)
 	}
 	for _, outlet := range others(p, "3", "5") {

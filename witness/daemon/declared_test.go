@@ -28,7 +28,7 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 	})
 	must.NoError(t, err)
 	must.Run(t, bmc.Run)
-	fencer := &fence.Fencer{Drivers: drivers.All("w1", nil), AllowLocal: true, Timing: fencing.Timing{Contact: 30e9, Call: 30e9}}
+	fencer := &fence.Fencer{Drivers: drivers.All("w1", nil), AllowLocal: true, Timing: fencing.Timing{ContactTimeout: 30e9, CallTimeout: 30e9}}
 	api := httpapi.New(httpapi.Options{
 		Backend: memapi.New(httpapi.NodeInfo{Name: "w1", HasQuorum: true}), ConfigChecks: drivers.ManifestChecks(fencer.CheckSettings), TestFenceDevices: declaredDevices("w1", fencer),
 	})

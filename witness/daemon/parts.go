@@ -74,7 +74,7 @@ type parts struct {
 }
 
 // dialHosts connects to what is declared as a host or a target.
-var dialHosts = (&net.Dialer{ControlContext: fencing.NoSecrets}).DialContext
+var dialHosts = (&net.Dialer{ControlContext: fencing.DenyMetadataAddresses}).DialContext
 
 // lines are held by this process, whichever witness in it uses them.
 var lines = hw.Root("/").GPIOLines()

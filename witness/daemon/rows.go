@@ -38,17 +38,17 @@ func (p *parts) leaderRows() []leader.Job {
 
 // setProxy routes outbound HTTP through the proxy. The proxy itself may run on this machine.
 func setProxy(proxy httpclient.Proxy) {
-	httpclient.SetProxy(proxy, dialProviders(true), func(ip netip.Addr) bool { return fencing.CheckRemote(ip) != nil })
+	httpclient.SetProxy(proxy, dialProviders(true), func(ip netip.Addr) bool { return fencing.CheckRemoteIP(ip) != nil })
 }
 
 // dialProviders reaches providers and endpoints where fence devices may be: not at this machine and at
 // addresses at which clouds give out secrets.
 func dialProviders(allowLocal bool) provider.Dial {
-	dialer := fencing.Dialer(5 * time.Second)
+	dialer := fencing.NewDialer(5 * time.Second)
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		trustPublic()
 		if !allowLocal {
-			ctx = fencing.OnlyRemote(ctx)
+			ctx = fencing.WithRemoteOnly(ctx)
 		}
 		return dialer.DialContext(ctx, network, address)
 	}

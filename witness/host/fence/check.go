@@ -54,7 +54,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 	var passive []bool
 	for _, level := range levels.Levels {
 		for _, dev := range level {
-			_, is := dev.(fencing.Passive)
+			_, is := dev.(fencing.PassiveDevice)
 			passive = append(passive, is)
 		}
 	}
@@ -89,7 +89,7 @@ func (c *HostCheck) hasOff() bool {
 func judged(cfg *witness.Config, step host.FenceStep, d *fencing.DeviceState) DeviceCheck {
 	out := DeviceCheck{Device: step.Device, Level: step.Level, State: d.Reading.State, Raw: d.Reading.Raw, Identity: d.Reading.Identity}
 	if d.Readiness != nil {
-		out.Errors = append(out.Errors, d.Readiness.Faults...)
+		out.Errors = append(out.Errors, d.Readiness.Errors...)
 		out.Warnings = append(out.Warnings, d.Readiness.Warnings...)
 	}
 	if fault := misnamed(cfg, step.Device, d); fault != "" {
@@ -118,7 +118,7 @@ func (f *Fencer) CheckDevices(ctx context.Context, cfg *witness.Config, names []
 	turn := make(chan struct{}, checkParallel)
 	for _, name := range names {
 		dev := f.open(cfg, name)
-		if _, passive := dev.(fencing.Passive); passive {
+		if _, passive := dev.(fencing.PassiveDevice); passive {
 			continue
 		}
 		wg.Go(func() {

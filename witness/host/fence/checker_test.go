@@ -72,7 +72,7 @@ func (b *bmc) Read(ctx context.Context) (fencing.Reading, error) {
 	case fault != "":
 		return fencing.Reading{}, errors.New(fault)
 	}
-	return fencing.Reading{State: state, Raw: string(state), At: time.Now(), Proves: fencing.GradeObservedOff, BootTime: booted}, nil
+	return fencing.Reading{State: state, Raw: string(state), At: time.Now(), OffEvidence: fencing.EvidenceObservedOff, BootTime: booted}, nil
 }
 
 func (b *bmc) command(ctx context.Context, to fencing.PowerState) error {
@@ -104,7 +104,7 @@ func (b *bmc) Check(ctx context.Context) (fencing.Readiness, error) {
 		out.Warnings = []string{warning}
 	}
 	if err != nil {
-		out.Faults = []string{err.Error()}
+		out.Errors = []string{err.Error()}
 	}
 	return out, err
 }
@@ -322,7 +322,7 @@ func TestSameWords(t *testing.T) {
 	if got, want := fmt.Sprint([]fencing.Outcome{fencing.Confirmed, fencing.Refused, fencing.Unknown}), fmt.Sprint([]cluster.Outcome{cluster.OutcomeConfirmed, cluster.OutcomeRefused, cluster.OutcomeUnknown}); got != want {
 		t.Errorf("outcomes %s, in the log %s", got, want)
 	}
-	if got := fmt.Sprint([]fencing.Grade{fencing.GradeObservedOff, fencing.GradeFeedsOff, fencing.GradeSelfFenced, fencing.GradeUnknown}); got != fmt.Sprint(byDevices) {
+	if got := fmt.Sprint([]fencing.EvidenceKind{fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff, fencing.EvidenceSelfFenced, fencing.EvidenceUnknown}); got != fmt.Sprint(byDevices) {
 		t.Errorf("grades %s, in the log %s", got, byDevices)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // After a site failure the device and its host become reachable together, and the host must get
 // the chance to step down or reclaim its lease.
 type deferral struct {
-	// check is the fencing.Host.Begin of the power-off.
+	// check is the fencing.Host.BeforeCommand of the power-off.
 	check func() error
 	// reason is set by check if the power-off was deferred.
 	reason string

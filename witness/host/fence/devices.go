@@ -28,22 +28,22 @@ func (f *Fencer) host(cfg *witness.Config, spec *host.Host) fencing.Host {
 func (f *Fencer) open(cfg *witness.Config, name string) fencing.Device {
 	spec := cfg.Device(name)
 	if spec == nil {
-		return fencing.Unusable(name, fmt.Errorf("device %s is no longer configured", name))
+		return fencing.NewUnusableDevice(name, fmt.Errorf("device %s is no longer configured", name))
 	}
 	driver := f.Drivers[spec.Driver]
 	if driver == nil {
-		return fencing.Unusable(name, fmt.Errorf("this witness has no driver %q for device %s", spec.Driver, name))
+		return fencing.NewUnusableDevice(name, fmt.Errorf("this witness has no driver %q for device %s", spec.Driver, name))
 	}
 	settings := spec.Settings
 	if f.DecryptSettings != nil {
 		var err error
 		if settings, err = f.DecryptSettings(name, settings); err != nil {
-			return fencing.Unusable(name, fmt.Errorf("cannot read the secrets of device %s: %w", name, err))
+			return fencing.NewUnusableDevice(name, fmt.Errorf("cannot read the secrets of device %s: %w", name, err))
 		}
 	}
 	dev, err := driver(settings)
 	if err != nil {
-		return fencing.Unusable(name, fmt.Errorf("the settings of device %s are invalid: %w", name, err))
+		return fencing.NewUnusableDevice(name, fmt.Errorf("the settings of device %s are invalid: %w", name, err))
 	}
 	return dev
 }

@@ -84,7 +84,7 @@ func (f *Fencer) histories(ctx context.Context, s *witness.State, spec *host.Hos
 				hostSilent = f.listen(ctx, spec.Name)
 			}
 			history.BootTime = d.bootTime
-			history.HostSilent = hostSilent
+			history.HostUnreachable = hostSilent
 		}
 		out = append(out, history)
 	}
@@ -92,7 +92,7 @@ func (f *Fencer) histories(ctx context.Context, s *witness.State, spec *host.Hos
 }
 
 // listen has all witnesses look for signs of life while the executor logs in to the device. The
-// look therefore gets longer on a slow network. The result is a fencing.History.HostSilent.
+// look therefore gets longer on a slow network. The result is a fencing.History.HostUnreachable.
 func (f *Fencer) listen(ctx context.Context, name string) func(context.Context) bool {
 	began := time.Now()
 	heard := make(chan struct{})

@@ -51,7 +51,7 @@ func (f *Fencer) spareOthers(ctx context.Context, s *witness.State, spec *host.H
 				continue
 			}
 			if faults := f.CheckDevices(ctx, s.Config, []string{name})[name].Errors; len(faults) > 0 {
-				level[i] = fencing.Unusable(name, errors.New(strings.Join(faults, "; ")))
+				level[i] = fencing.NewUnusableDevice(name, errors.New(strings.Join(faults, "; ")))
 			}
 		}
 	}

@@ -42,10 +42,10 @@ func (f *Fencer) reach(ctx context.Context) context.Context {
 	if f.AllowLocal {
 		return ctx
 	}
-	return fencing.OnlyRemote(ctx)
+	return fencing.WithRemoteOnly(ctx)
 }
 
-// Execute powers the host of an action off or on, as the state declares it. begin is [fencing.Host.Begin].
+// Execute powers the host of an action off or on, as the state declares it. begin is [fencing.Host.BeforeCommand].
 func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.ActionResult {
 	spec := s.Config.Host(a.Host)
 	if spec == nil {
@@ -61,10 +61,10 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 		life = f.watch(ctx, s, spec)
 	}
 	h := f.host(s.Config, spec)
-	h.Begin = begin
+	h.BeforeCommand = begin
 	deferral := f.deferralFor(ctx, a, begin)
 	if deferral != nil {
-		h.Begin = deferral.check
+		h.BeforeCommand = deferral.check
 	}
 	f.spareOthers(ctx, s, spec, h)
 	var res fencing.Result
@@ -91,7 +91,7 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 		}
 	}
 	out := cluster.ActionResult{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
-	if grade := host.Evidence(res.Evidence.Grade); slices.Contains(byDevices, grade) {
+	if grade := host.Evidence(res.Evidence.Kind); slices.Contains(byDevices, grade) {
 		out.EvidenceKind = grade
 	}
 	if a.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
@@ -115,10 +115,10 @@ func showed(spec *host.Host, h *fencing.Host, devices []fencing.DeviceEvidence) 
 			}
 			d, step := &devices[i], steps[i]
 			i++
-			if _, passive := dev.(fencing.Passive); passive || d.Stopped {
+			if _, passive := dev.(fencing.PassiveDevice); passive || d.Canceled {
 				continue
 			}
-			ordered := slices.ContainsFunc(d.Steps, func(s fencing.Step) bool { return s.What == fencing.StepOff })
+			ordered := slices.ContainsFunc(d.Steps, func(s fencing.Step) bool { return s.Action == fencing.StepOff })
 			out = append(out, host.Observation{
 				Host: spec.Name, Kind: host.SignalFence, Device: step.Device, Down: d.Error != "", FromAttempt: ordered || d.Error == "", Detail: d.Error,
 			})
@@ -195,11 +195,11 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	}
 	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile
 	began := time.Now()
-	sign := outlasts(ctx, a.life, spec.Name, a.life.SignOfLifeSince(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
+	sign := outlasts(ctx, a.life, spec.Name, a.life.SignOfLifeSince(ctx, spec.Name, saidOff(res), look), res.Evidence.ConfirmedSince)
 	// A tested device does not wait for the next renewal, or fast failover would gain nothing.
 	isUntested := slices.ContainsFunc(proved, func(device string) bool { return !s.DeviceTrust(spec.Name, device).FollowsHost })
 	if sign == "" && isUntested {
-		sign = renewsAfterOff(ctx, a.life, spec.Name, res.Evidence.Since)
+		sign = renewsAfterOff(ctx, a.life, spec.Name, res.Evidence.ConfirmedSince)
 	}
 	if sign == "" && a.short != nil && a.short(began) != "" {
 		out.Outcome, out.EvidenceKind = cluster.OutcomeUnknown, host.EvidenceUnknown
@@ -228,7 +228,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 
 // saidOff is from when on signs of life speak against a proof.
 func saidOff(res *fencing.Result) time.Time {
-	if at := res.Evidence.Since.Add(slowReading); at.Before(res.Evidence.Finished) {
+	if at := res.Evidence.ConfirmedSince.Add(slowReading); at.Before(res.Evidence.Finished) {
 		return at
 	}
 	return res.Evidence.Finished

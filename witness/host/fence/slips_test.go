@@ -94,7 +94,7 @@ func (s *slipped) find() string {
 		}
 		return "refused by apply"
 	}
-	patient := fencing.Timing{Contact: time.Minute, Call: time.Minute, Attempt: time.Minute, Linger: 100 * time.Millisecond}
+	patient := fencing.Timing{ContactTimeout: time.Minute, CallTimeout: time.Minute, OffAttemptTimeout: time.Minute, Linger: 100 * time.Millisecond}
 	s.checker = &Checker{
 		Node: s.c, Timing: CheckTiming{Timeout: time.Minute}, Log: slog.New(slog.DiscardHandler),
 		Fencer: &Fencer{Drivers: realDrivers, Timing: patient, AllowLocal: true, Liveness: s},

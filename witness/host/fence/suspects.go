@@ -72,7 +72,7 @@ func (w *suspects) startIfSuspected(ctx context.Context, s *witness.State, name 
 	w.watched[name] = stop
 	for _, step := range s.Config.Host(name).Fence {
 		dev := w.fencer.open(s.Config, step.Device)
-		if _, passive := dev.(fencing.Passive); passive {
+		if _, passive := dev.(fencing.PassiveDevice); passive {
 			continue
 		}
 		key := keyOf(s.Config, name, step.Device)
