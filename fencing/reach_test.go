@@ -97,7 +97,7 @@ func TestNoDriverIsLedAstray(t *testing.T) {
 			return pdu.Open(map[string]string{"address": "localhost:" + udp, "model": "apc-rpdu2", "outlets": "1", "version": "2c", "community": "x"})
 		},
 		"agent": func() (fencing.Device, error) {
-			return agent.New(agent.Config{Agent: "fence_ipmilan", Options: map[string]string{"ip": "localhost"}, Directory: agents})
+			return agent.New(agent.Config{Agent: "fence_ipmilan", Options: map[string]string{"ip": "localhost"}, Dir: agents})
 		},
 	} {
 		dev, err := open()

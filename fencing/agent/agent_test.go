@@ -65,14 +65,14 @@ func open(t *testing.T, c agent.Config) *agent.Device {
 
 // config is patient: these agents are shells, which take their time on a loaded machine.
 func config(dir string, plugs ...string) agent.Config {
-	return agent.Config{Directory: dir, Plugs: plugs, StatusTimeout: 30 * time.Second, AttemptTimeout: time.Minute}
+	return agent.Config{Dir: dir, Plugs: plugs, StatusTimeout: 30 * time.Second, AttemptTimeout: time.Minute}
 }
 
 func patient(dir string) agent.Config { return config(dir) }
 
 // impatient is for agents that never come round.
 func impatient(dir string) agent.Config {
-	return agent.Config{Directory: dir, StatusTimeout: 10 * time.Second, CallTimeout: time.Second, AttemptTimeout: 8 * time.Second}
+	return agent.Config{Dir: dir, StatusTimeout: 10 * time.Second, CallTimeout: time.Second, AttemptTimeout: 8 * time.Second}
 }
 
 func TestOff(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/internal/options"
 )
 
-// Directory is where Debian and Pacemaker keep fence agents. Nothing else is run.
-const Directory = "/usr/sbin"
+// DefaultDir is where Debian and Pacemaker keep fence agents. Nothing else is run.
+const DefaultDir = "/usr/sbin"
 
 // optionPrefix marks settings that go to the agent.
 const optionPrefix = "option."
@@ -26,15 +26,15 @@ type Config struct {
 	Plugs   []string          // outlets or machines at the device; several: all must be off. None for a device that is the machine
 	Options map[string]string // the agent's own, such as ip and password
 
-	// Proves is what "off" means: GradeObservedOff for the machine, GradeFeedsOff for outlets. Default: what is known of the agent.
-	Proves   fencing.EvidenceKind
-	Parallel *bool // several plugs at the same time; default: only for agents over SNMP, since many devices take one login
+	// OffEvidence is what "off" means: GradeObservedOff for the machine, GradeFeedsOff for outlets. Default: what is known of the agent.
+	OffEvidence fencing.EvidenceKind
+	Parallel    *bool // several plugs at the same time; default: only for agents over SNMP, since many devices take one login
 
 	StatusTimeout  time.Duration // one run that asks for the state; default 10 s
 	CallTimeout    time.Duration // one run that switches; default 30 s
 	AttemptTimeout time.Duration // from the first run to the proof; default 45 s
 
-	Directory string // of the agents; default Directory. It cannot be set in configuration
+	Dir string // of the agents; default Directory. It cannot be set in configuration
 }
 
 // Open makes a device from textual settings. It does no I/O. Its error reports every fault at once; README.md lists the
@@ -42,7 +42,7 @@ type Config struct {
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Options: map[string]string{}}
 	fields := options.Fields{
-		"name": &c.Name, "agent": &c.Agent, "evidence": (*string)(&c.Proves), "parallel": options.Parsed(&c.Parallel, parseBool),
+		"name": &c.Name, "agent": &c.Agent, "evidence": (*string)(&c.OffEvidence), "parallel": options.Parsed(&c.Parallel, parseBool),
 		"plug":           func(value string) error { c.Plugs = options.List(value); return nil },
 		"status_timeout": &c.StatusTimeout, "call_timeout": &c.CallTimeout, "attempt_timeout": &c.AttemptTimeout,
 	}
@@ -88,9 +88,9 @@ func New(c Config) (*Device, error) {
 			faults.Add("plug: %q is invalid. A plug must be one non-empty line without '=' or ','", plug)
 		}
 	}
-	c.Proves = cmp.Or(c.Proves, t.proves)
-	if t.useless == "" && c.Proves != fencing.EvidenceObservedOff && c.Proves != fencing.EvidenceFeedsOff {
-		faults.Add("evidence: %q is invalid. Use %s if the agent reads the power state of the host, or %s if it reads outlets", c.Proves, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
+	c.OffEvidence = cmp.Or(c.OffEvidence, t.proves)
+	if t.useless == "" && c.OffEvidence != fencing.EvidenceObservedOff && c.OffEvidence != fencing.EvidenceFeedsOff {
+		faults.Add("evidence: %q is invalid. Use %s if the agent reads the power state of the host, or %s if it reads outlets", c.OffEvidence, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
 	}
 	if err := faults.Err(); err != nil {
 		return nil, err
@@ -100,5 +100,5 @@ func New(c Config) (*Device, error) {
 	c.StatusTimeout = cmp.Or(c.StatusTimeout, 10*time.Second)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 30*time.Second)
 	c.AttemptTimeout = cmp.Or(c.AttemptTimeout, 45*time.Second)
-	return &Device{config: c, trait: t, path: filepath.Join(cmp.Or(c.Directory, Directory), c.Agent), mask: newMask(c.Options)}, nil
+	return &Device{config: c, trait: t, path: filepath.Join(cmp.Or(c.Dir, DefaultDir), c.Agent), mask: newMask(c.Options)}, nil
 }

@@ -125,7 +125,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 		parts[i], errs[i] = d.status(ctx, plug)
 	})
 	reading := fencing.Reading{
-		State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: d.config.Proves,
+		State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: d.config.OffEvidence,
 		Identity: fmt.Sprintf("%s risk=%s", d.path, d.trait.risk),
 	}
 	if err := errors.Join(errs...); err != nil {
