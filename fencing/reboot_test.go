@@ -89,7 +89,7 @@ func (f *feed) times() (off, on time.Time) {
 func TestRebootTakesBothFeedsTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newFeed("a", time.Second), newFeed("b", 4*time.Second)
-		r := fencetest.Reboot(t, host(fencing.Level{a, b}), fencing.Timing{})
+		r := fencetest.PowerCycle(t, host(fencing.Level{a, b}), fencing.Timing{})
 		aOff, aOn := a.times()
 		bOff, bOn := b.times()
 		if !aOn.After(bOff) || !bOn.After(aOff) {
@@ -150,7 +150,7 @@ func TestRebootThatStaysOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newFeed("a", time.Second)
 		a.stuck = true
-		fencetest.Off(t, fencing.Timing{}, fencing.Confirmed, "", a)
+		fencetest.ExpectOutcome(t, fencing.Timing{}, fencing.Confirmed, "", a)
 		if r := fencing.On(t.Context(), host(fencing.Level{a}), fencing.Timing{OnAttemptTimeout: 5 * time.Second}); r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "db1 may still be off") {
 			t.Errorf("%+v", r)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-const password = fencetest.Secret + "/of the=agent"
+const password = fencetest.PasswordPrefix + "/of the=agent"
 
 func TestMain(m *testing.M) { fencetest.Main(m, 16) }
 
@@ -124,7 +124,7 @@ on)`, 1), "|| echo on", "|| echo off", 1),
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := script(t, c.script)
-			fencetest.Off(t, fencing.Timing{OperationTimeout: 2 * time.Minute, Linger: time.Second}, c.outcome, c.reason, open(t, c.config(dir)))
+			fencetest.ExpectOutcome(t, fencing.Timing{OperationTimeout: 2 * time.Minute, Linger: time.Second}, c.outcome, c.reason, open(t, c.config(dir)))
 			if got := read(t, dir, "state"); c.state != "" && got != c.state {
 				t.Errorf("the machine is %q, want %q", got, c.state)
 			}
@@ -152,7 +152,7 @@ func TestPlugs(t *testing.T) {
 on)`, 1))
 			c := config(dir, "3", "5")
 			c.Parallel, c.AttemptTimeout = &parallel, 8*time.Second
-			r := fencetest.Try(t, fencing.Timing{}, open(t, c))
+			r := fencetest.Fence(t, fencing.Timing{}, open(t, c))
 			if r.Outcome != fencing.Unknown || read(t, dir, "state3") != "off" {
 				t.Fatalf("%s: %s", r.Outcome, r.Reason)
 			}
@@ -223,10 +223,10 @@ func TestCheck(t *testing.T) {
 func TestNotRun(t *testing.T) {
 	t.Parallel()
 	missing := open(t, config(t.TempDir()))
-	fencetest.Off(t, fencing.Timing{}, fencing.Refused, "not installed", missing)
+	fencetest.ExpectOutcome(t, fencing.Timing{}, fencing.Refused, "not installed", missing)
 	dir := script(t, honest)
 	must.NoError(t, os.Chmod(filepath.Join(dir, "fence_test"), 0o777))
-	r := fencetest.Try(t, fencing.Timing{}, open(t, config(dir)))
+	r := fencetest.Fence(t, fencing.Timing{}, open(t, config(dir)))
 	if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "chmod o-w") || read(t, dir, "calls") != "" {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}
@@ -234,7 +234,7 @@ func TestNotRun(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	fencetest.Refuses(t, agent.Open, map[string]string{
+	fencetest.ExpectInvalidSettings(t, agent.Open, map[string]string{
 		"agent": "fence_ipmilan", "plug": "1,1", "evidence": "hope", "parallel": "maybe", "status_timeout": "0s", "ip": "10.0.0.1",
 		"option.action": "reboot", "option.method": "cycle", "option.delay": "5", "option.debug_file": "/tmp/x",
 		"option.password": "a\naction=on", "option.password_script": "/tmp/evil",
@@ -243,7 +243,7 @@ func TestSettings(t *testing.T) {
 		"option.delay ", "option.debug_file ", "option.password must be a single line", "option.password_script ",
 	)
 	for _, name := range []string{"../../bin/sh", "fence_scsi", "fence_ack_manual", "sh", ""} {
-		fencetest.Refuses(t, agent.Open, map[string]string{"agent": name}, "")
+		fencetest.ExpectInvalidSettings(t, agent.Open, map[string]string{"agent": name}, "")
 	}
 	fencetest.Open(t, agent.Open, map[string]string{"agent": "fence_ipmilan", "option.ip": "10.0.0.1", "option.method": "onoff"})
 }
@@ -265,7 +265,7 @@ func TestBrokenAgentIsNotOff(t *testing.T) {
 			}
 		})
 	}
-	fencetest.Reads(t, open(t, config(script(t, "exit 2"))), fencing.PowerOff) // an agent that says nothing but its code
+	fencetest.ExpectPowerState(t, open(t, config(script(t, "exit 2"))), fencing.PowerOff) // an agent that says nothing but its code
 }
 
 // TestAbsentOutletIsNotOff: over SNMP some agents call an outlet off that the device does not have.
@@ -279,6 +279,6 @@ func TestAbsentOutletIsNotOff(t *testing.T) {
 		c.Agent = "fence_apc_snmp"
 		d := open(t, c)
 		must.NoError(t, d.Off(t.Context()))
-		fencetest.Reads(t, d, want)
+		fencetest.ExpectPowerState(t, d, want)
 	}
 }

@@ -36,7 +36,7 @@ func TestFenceRedfish(t *testing.T) {
 	t.Parallel()
 	bmc, c := startBMC(t)
 	tm := fencing.Timing{OperationTimeout: 5 * time.Minute, OnAttemptTimeout: 2 * time.Minute}
-	if r := fencetest.Reboot(t, fencetest.Host(open(t, c)), tm); bmc.Power("1") != simulated.On {
+	if r := fencetest.PowerCycle(t, fencetest.NewHost(open(t, c)), tm); bmc.Power("1") != simulated.On {
 		t.Fatalf("%+v", r)
 	}
 	var order []string
@@ -64,7 +64,7 @@ func TestFenceRedfishFaults(t *testing.T) {
 			bmc, c := startBMC(t, fault)
 			c.StatusTimeout, c.AttemptTimeout = 12*time.Second, 20*time.Second
 			started := time.Now()
-			r := fencetest.Try(t, fencing.Timing{OperationTimeout: time.Minute}, open(t, c))
+			r := fencetest.Fence(t, fencing.Timing{OperationTimeout: time.Minute}, open(t, c))
 			if r.Outcome != outcome || bmc.Power("1") != simulated.On {
 				t.Errorf("%s, the machine is %s: %s", r.Outcome, bmc.Power("1"), r.Reason)
 			}
@@ -81,7 +81,7 @@ func TestFenceDummy(t *testing.T) {
 	c := agent.Config{
 		Agent: "fence_dummy", Options: map[string]string{"status_file": file}, StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute,
 	}
-	r := fencetest.Try(t, fencing.Timing{OperationTimeout: 5 * time.Minute}, open(t, c))
+	r := fencetest.Fence(t, fencing.Timing{OperationTimeout: 5 * time.Minute}, open(t, c))
 	if data, err := os.ReadFile(file); r.Outcome != fencing.Confirmed || string(data) != "off" {
 		t.Fatalf("%s, the file says %q (%v): %s", r.Outcome, data, err, r.Reason)
 	}

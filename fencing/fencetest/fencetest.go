@@ -13,16 +13,16 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Secret begins every password in these tests, so that one search finds it however the rest was escaped.
-const Secret = "s3cret"
+// PasswordPrefix begins every password in these tests, so that one search finds it however the rest was escaped.
+const PasswordPrefix = "s3cret"
 
 var (
-	// Patient is for cases that must come to the device's own answer, also on a loaded machine.
-	Patient = fencing.Timing{OperationTimeout: 2 * time.Minute, OffAttemptTimeout: time.Minute, OnAttemptTimeout: time.Minute, ContactTimeout: 30 * time.Second, CallTimeout: 30 * time.Second, Linger: 500 * time.Millisecond}
-	// Impatient gives up on a device that answers and is never off; its silence it bears for long, since machines have loads.
-	Impatient = fencing.Timing{OffAttemptTimeout: 10 * time.Second, ContactTimeout: 30 * time.Second, CallTimeout: 30 * time.Second, FastPollDuration: time.Second}
-	// Brief gives up on a device that has fallen silent.
-	Brief = fencing.Timing{OffAttemptTimeout: 20 * time.Second, ContactTimeout: 4 * time.Second, CallTimeout: 4 * time.Second}
+	// LongTiming is for cases that must come to the device's own answer, also on a loaded machine.
+	LongTiming = fencing.Timing{OperationTimeout: 2 * time.Minute, OffAttemptTimeout: time.Minute, OnAttemptTimeout: time.Minute, ContactTimeout: 30 * time.Second, CallTimeout: 30 * time.Second, Linger: 500 * time.Millisecond}
+	// ShortAttemptTiming gives up on a device that answers and is never off; its silence it bears for long, since machines have loads.
+	ShortAttemptTiming = fencing.Timing{OffAttemptTimeout: 10 * time.Second, ContactTimeout: 30 * time.Second, CallTimeout: 30 * time.Second, FastPollDuration: time.Second}
+	// ShortContactTiming gives up on a device that has fallen silent.
+	ShortContactTiming = fencing.Timing{OffAttemptTimeout: 20 * time.Second, ContactTimeout: 4 * time.Second, CallTimeout: 4 * time.Second}
 )
 
 // Main lets so many tests wait at the same time: they wait for devices that never come round, and hardly compute.
@@ -46,8 +46,8 @@ func Open[C any, D fencing.Device](t testing.TB, open func(C) (D, error), config
 	return d
 }
 
-// Host has a level for each device.
-func Host(devices ...fencing.Device) fencing.Host {
+// NewHost has a level for each device.
+func NewHost(devices ...fencing.Device) fencing.Host {
 	h := fencing.Host{Name: "db1"}
 	for _, d := range devices {
 		h.Levels = append(h.Levels, fencing.Level{d})
@@ -55,12 +55,12 @@ func Host(devices ...fencing.Device) fencing.Host {
 	return h
 }
 
-// Try fences the [Host] of the devices, and checks what holds for every outcome.
-func Try(t testing.TB, timing fencing.Timing, devices ...fencing.Device) fencing.Result {
+// Fence fences the [Host] of the devices, and checks what holds for every outcome.
+func Fence(t testing.TB, timing fencing.Timing, devices ...fencing.Device) fencing.Result {
 	t.Helper()
-	r := fencing.Off(t.Context(), Host(devices...), timing)
+	r := fencing.Off(t.Context(), NewHost(devices...), timing)
 	data, err := json.Marshal(r)
-	if err != nil || len(data) > fencing.MaxEvidenceBytes || strings.Contains(string(data), Secret) {
+	if err != nil || len(data) > fencing.MaxEvidenceBytes || strings.Contains(string(data), PasswordPrefix) {
 		t.Errorf("the evidence is too long (%d bytes) or holds the password: %v %.2000s", len(data), err, data)
 	}
 	if (r.Outcome == fencing.Confirmed) == (r.Evidence.Kind == fencing.EvidenceUnknown) {
@@ -75,26 +75,26 @@ func Try(t testing.TB, timing fencing.Timing, devices ...fencing.Device) fencing
 	return r
 }
 
-// Off is [Try] for an outcome that is known, with a reason that says so.
-func Off(t testing.TB, timing fencing.Timing, want fencing.Outcome, says string, devices ...fencing.Device) fencing.Result {
+// ExpectOutcome is [Try] for an outcome that is known, with a reason that says so.
+func ExpectOutcome(t testing.TB, timing fencing.Timing, want fencing.Outcome, says string, devices ...fencing.Device) fencing.Result {
 	t.Helper()
-	r := Try(t, timing, devices...)
+	r := Fence(t, timing, devices...)
 	if r.Outcome != want || !strings.Contains(r.Reason, says) {
 		t.Fatalf("%s, want %s with %q: %s", r.Outcome, want, says, r.Reason)
 	}
 	return r
 }
 
-// Reads wants a device to tell a state.
-func Reads(t testing.TB, d fencing.Device, want fencing.PowerState) {
+// ExpectPowerState wants a device to tell a state.
+func ExpectPowerState(t testing.TB, d fencing.Device, want fencing.PowerState) {
 	t.Helper()
 	if r, err := d.Read(t.Context()); err != nil || r.State != want {
 		t.Fatalf("it reads %+v, %v; want %s", r, err, want)
 	}
 }
 
-// Reboot proves a host off, and then on again. It returns the proof of off.
-func Reboot(t testing.TB, host fencing.Host, timing fencing.Timing) fencing.Result {
+// PowerCycle proves a host off, and then on again. It returns the proof of off.
+func PowerCycle(t testing.TB, host fencing.Host, timing fencing.Timing) fencing.Result {
 	t.Helper()
 	off := fencing.Off(t.Context(), host, timing)
 	if off.Outcome != fencing.Confirmed {
@@ -106,8 +106,8 @@ func Reboot(t testing.TB, host fencing.Host, timing fencing.Timing) fencing.Resu
 	return off
 }
 
-// Refuses wants every one of the faults named at once, each after the prefix, and no [Secret] repeated.
-func Refuses(t testing.TB, open func(map[string]string) (fencing.Device, error), settings map[string]string, prefix string, faults ...string) {
+// ExpectInvalidSettings wants every one of the faults named at once, each after the prefix, and no [Secret] repeated.
+func ExpectInvalidSettings(t testing.TB, open func(map[string]string) (fencing.Device, error), settings map[string]string, prefix string, faults ...string) {
 	t.Helper()
 	_, err := open(settings)
 	if err == nil {
@@ -118,7 +118,7 @@ func Refuses(t testing.TB, open func(map[string]string) (fencing.Device, error),
 			t.Errorf("%q is not reported:\n%v", prefix+want, err)
 		}
 	}
-	if strings.Contains(err.Error(), Secret) {
+	if strings.Contains(err.Error(), PasswordPrefix) {
 		t.Errorf("the error shows a secret:\n%v", err)
 	}
 }

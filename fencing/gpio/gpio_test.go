@@ -68,7 +68,7 @@ func TestOff(t *testing.T) {
 				board := newWired()
 				c.board(board)
 				dev := must.Get(Open(settings(c.change...), c.here, board))(t)
-				res := fencetest.Try(t, fencing.Timing{}, dev)
+				res := fencetest.Fence(t, fencing.Timing{}, dev)
 				if got := res.Outcome == fencing.Confirmed; got != c.proven {
 					t.Errorf("proven: %t: %+v", got, res)
 				}
@@ -79,7 +79,7 @@ func TestOff(t *testing.T) {
 					return
 				}
 				must.NoError(t, dev.On(t.Context()))
-				fencetest.Reads(t, dev, fencing.PowerOn)
+				fencetest.ExpectPowerState(t, dev, fencing.PowerOn)
 			})
 		})
 	}
@@ -98,9 +98,9 @@ func TestCheck(t *testing.T) {
 
 func TestEveryFaultAtOnce(t *testing.T) {
 	open := func(s map[string]string) (fencing.Device, error) { return Open(s, "w3", newWired()) }
-	fencetest.Refuses(t, open, map[string]string{"off_level": "up", "sense_line": "-3", "relay": "1"}, "",
+	fencetest.ExpectInvalidSettings(t, open, map[string]string{"off_level": "up", "sense_line": "-3", "relay": "1"}, "",
 		"off_level: must be high or low, not \"up\"", "sense_line: -3", "relay: no such setting", "gpio: witness:", "gpio: chip:", "gpio: line:")
 	for _, sense := range []string{"17", ""} {
-		fencetest.Refuses(t, open, settings("sense_line", sense), "") // the relay would sense itself
+		fencetest.ExpectInvalidSettings(t, open, settings("sense_line", sense), "") // the relay would sense itself
 	}
 }

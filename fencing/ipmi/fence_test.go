@@ -105,17 +105,17 @@ func TestFaults(t *testing.T) {
 			if c.config != nil {
 				c.config(&cfg)
 			}
-			tm := fencetest.Patient
+			tm := fencetest.LongTiming
 			switch {
 			case c.reason == "first contact" || c.reason == "stopped responding":
-				tm = fencetest.Brief
+				tm = fencetest.ShortContactTiming
 			case c.outcome == fencing.Unknown || name == "not now":
-				tm = fencetest.Impatient
+				tm = fencetest.ShortAttemptTiming
 			case c.outcome == fencing.Confirmed:
 				cfg.CallTimeout, cfg.Resend = 30*time.Second, 300*time.Millisecond
 			}
 			started := time.Now()
-			r := fencetest.Off(t, tm, c.outcome, c.reason, open(t, cfg))
+			r := fencetest.ExpectOutcome(t, tm, c.outcome, c.reason, open(t, cfg))
 			if took := time.Since(started); took > time.Minute {
 				t.Errorf("it took %v", took)
 			}
@@ -160,9 +160,9 @@ func TestBMCThatJustRestarted(t *testing.T) {
 			return []byte{0, 0, 0}, types.CodeOK
 		}
 	})
-	tm := fencetest.Patient
+	tm := fencetest.LongTiming
 	tm.Linger = 20 * time.Second
-	r := fencetest.Try(t, tm, open(t, config(m)))
+	r := fencetest.Fence(t, tm, open(t, config(m)))
 	if r.Outcome != fencing.Confirmed || m.running() || len(m.controls) < 2 {
 		t.Errorf("%s, the machine is on: %t, %d orders: %s", r.Outcome, m.running(), len(m.controls), r.Reason)
 	}
@@ -239,7 +239,7 @@ func TestForgedOff(t *testing.T) {
 			t.Parallel()
 			m := startBMC(t, options{})
 			m.set(func() { m.deaf, m.wire = true, answers(encrypted, tamper) })
-			fencetest.Off(t, fencetest.Impatient, fencing.Unknown, "last state on", open(t, config(m)))
+			fencetest.ExpectOutcome(t, fencetest.ShortAttemptTiming, fencing.Unknown, "last state on", open(t, config(m)))
 		})
 	}
 }
@@ -257,13 +257,13 @@ func TestReplayedOff(t *testing.T) {
 			return [][]byte{p}
 		})
 	})
-	fencetest.Reads(t, d, fencing.PowerOff)
+	fencetest.ExpectPowerState(t, d, fencing.PowerOff)
 	m.set(func() {
 		old := slices.Clip(recorded)
 		m.on, m.wire = true, answers(anyKind, func(p []byte) [][]byte { return append(old, p) })
 	})
 	for range 70 { // the sequence number of a request has six bits: it comes round
-		fencetest.Reads(t, d, fencing.PowerOn)
+		fencetest.ExpectPowerState(t, d, fencing.PowerOn)
 	}
 	must.NoError(t, d.Close(t.Context()))
 }
@@ -275,12 +275,12 @@ func TestSessions(t *testing.T) {
 	m := startBMC(t, options{sessions: 1})
 	for range 3 {
 		m.set(func() { m.on = true })
-		fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", open(t, config(m)))
+		fencetest.ExpectOutcome(t, fencetest.LongTiming, fencing.Confirmed, "", open(t, config(m)))
 	}
 	m.set(func() { m.on = true })
 	other := open(t, config(m))
 	must.Get(other.Read(t.Context()))(t)
-	fencetest.Off(t, fencetest.Patient, fencing.Refused, "no free session", open(t, config(m)))
+	fencetest.ExpectOutcome(t, fencetest.LongTiming, fencing.Refused, "no free session", open(t, config(m)))
 	must.NoError(t, other.Close(t.Context()))
 }
 
@@ -303,7 +303,7 @@ func TestSessionThatLostItsPrivilege(t *testing.T) {
 			return m.truth()
 		}
 	})
-	r := fencetest.Try(t, fencetest.Patient, open(t, config(m)))
+	r := fencetest.Fence(t, fencetest.LongTiming, open(t, config(m)))
 	if r.Outcome != fencing.Confirmed || m.running() || opened != 2 {
 		t.Errorf("%s after %d sessions: %s", r.Outcome, opened, r.Reason)
 	}
@@ -313,7 +313,7 @@ func TestSessionThatLostItsPrivilege(t *testing.T) {
 func TestReboot(t *testing.T) {
 	t.Parallel()
 	m := startBMC(t, options{})
-	if r := fencetest.Reboot(t, fencetest.Host(open(t, config(m))), fencetest.Patient); !m.running() {
+	if r := fencetest.PowerCycle(t, fencetest.NewHost(open(t, config(m))), fencetest.LongTiming); !m.running() {
 		t.Fatalf("%+v", r)
 	}
 	if string(m.controls) != "\x00\x01" {
@@ -326,9 +326,9 @@ func TestNextLevel(t *testing.T) {
 	t.Parallel()
 	bad, good := startBMC(t, options{}), startBMC(t, options{})
 	bad.set(func() { bad.wire = silent(func(bool, []byte) bool { return true }) })
-	tm := fencetest.Patient
+	tm := fencetest.LongTiming
 	tm.ContactTimeout = 2 * time.Second
-	r := fencetest.Try(t, tm, open(t, config(bad)), open(t, config(good)))
+	r := fencetest.Fence(t, tm, open(t, config(bad)), open(t, config(good)))
 	if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 || good.running() || !bad.running() {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
@@ -355,8 +355,8 @@ func TestCheck(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	fencetest.Refuses(t, ipmi.Open, map[string]string{
-		"address": "http://bmc/", "user": strings.Repeat("u", 17), "password": fencetest.Secret + strings.Repeat("p", 15), "guid": "12",
+	fencetest.ExpectInvalidSettings(t, ipmi.Open, map[string]string{
+		"address": "http://bmc/", "user": strings.Repeat("u", 17), "password": fencetest.PasswordPrefix + strings.Repeat("p", 15), "guid": "12",
 		"cipher_suites": "0,x", "privilege": "god", "call_timeout": "-1s", "colour": "red",
 	}, "ipmi: ", "address", "user", "password", "guid", "cipher_suites", "privilege", "call_timeout", "colour")
 	d, err := ipmi.Open(map[string]string{"address": "bmc.example", "user": "fence", "password": "p", "cipher_suites": "17"})

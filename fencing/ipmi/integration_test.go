@@ -134,16 +134,16 @@ func taken(s fencing.Step) bool { return s.Action == fencing.StepOff && s.Error 
 func TestSimulator(t *testing.T) {
 	t.Parallel()
 	s := startSimulator(t)
-	r := fencetest.Try(t, fencetest.Patient, open(t, s.config()))
+	r := fencetest.Fence(t, fencetest.LongTiming, open(t, s.config()))
 	if r.Outcome != fencing.Confirmed || s.really(t) != "off" {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
 	t.Logf("off: device %v s, overhead %v s, %s", r.Evidence.DeviceTimeSeconds, r.Evidence.OverheadSeconds, r.Evidence.Devices[0].Identity)
-	again := fencetest.Try(t, fencetest.Patient, open(t, s.config()))
+	again := fencetest.Fence(t, fencetest.LongTiming, open(t, s.config()))
 	if again.Outcome != fencing.Confirmed || !slices.ContainsFunc(again.Evidence.Devices[0].Steps, taken) {
 		t.Errorf("already off: %s, %+v", again.Outcome, again.Evidence.Devices[0].Steps)
 	}
-	on := fencing.On(t.Context(), fencetest.Host(open(t, s.config())), fencetest.Patient)
+	on := fencing.On(t.Context(), fencetest.NewHost(open(t, s.config())), fencetest.LongTiming)
 	if on.Outcome != fencing.Confirmed || s.really(t) != "on" {
 		t.Errorf("%s: %s", on.Outcome, on.Reason)
 	}
@@ -156,7 +156,7 @@ func TestSimulatorRefuses(t *testing.T) {
 	wrong, gone := s.config(), s.config()
 	wrong.Password, gone.Address = "wrong", "127.0.0.1:1"
 	for name, c := range map[string]ipmi.Config{"wrong password": wrong, "no BMC": gone} {
-		r := fencetest.Try(t, fencetest.Patient, open(t, c))
+		r := fencetest.Fence(t, fencetest.LongTiming, open(t, c))
 		if r.Outcome != fencing.Refused || s.really(t) != "on" {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
@@ -171,10 +171,10 @@ func TestSimulatorGUID(t *testing.T) {
 	_, guid, _ := strings.Cut(strings.SplitN(out, "\n", 2)[0], ":")
 	right, wrong := s.config(), s.config()
 	right.GUID, wrong.GUID = strings.TrimSpace(guid), strings.Repeat("ab", 16)
-	if r := fencetest.Try(t, fencetest.Patient, open(t, wrong)); r.Outcome != fencing.Refused || s.really(t) != "on" {
+	if r := fencetest.Fence(t, fencetest.LongTiming, open(t, wrong)); r.Outcome != fencing.Refused || s.really(t) != "on" {
 		t.Errorf("wrong GUID: %s: %s", r.Outcome, r.Reason)
 	}
-	if r := fencetest.Try(t, fencetest.Patient, open(t, right)); r.Outcome != fencing.Confirmed || s.really(t) != "off" {
+	if r := fencetest.Fence(t, fencetest.LongTiming, open(t, right)); r.Outcome != fencing.Confirmed || s.really(t) != "off" {
 		t.Errorf("GUID %q: %s: %s", right.GUID, r.Outcome, r.Reason)
 	}
 }
@@ -200,7 +200,7 @@ func TestSimulatorAndAgent(t *testing.T) {
 	c := s.config()
 	c.CipherSuites = []int{3}
 	started := time.Now()
-	r := fencetest.Try(t, fencetest.Patient, open(t, c))
+	r := fencetest.Fence(t, fencetest.LongTiming, open(t, c))
 	ours := time.Since(started)
 	if out, code := agent("status"); r.Outcome != fencing.Confirmed || code != 2 || s.really(t) != "off" {
 		t.Errorf("ours %s, fence_ipmilan status: exit %d %s", r.Outcome, code, out)
@@ -209,7 +209,7 @@ func TestSimulatorAndAgent(t *testing.T) {
 		t.Errorf("on: exit %d %s", code, out)
 	}
 	d := open(t, c)
-	fencetest.Reads(t, d, fencing.PowerOn)
+	fencetest.ExpectPowerState(t, d, fencing.PowerOn)
 	_ = d.Close(t.Context())
 	started = time.Now()
 	if out, code := agent("off"); code != 0 || s.really(t) != "off" {

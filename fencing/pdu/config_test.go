@@ -16,9 +16,9 @@ import (
 )
 
 func TestOpenReportsEveryFault(t *testing.T) {
-	fencetest.Refuses(t, Open, map[string]string{
-		"address": "https://pdu/", "model": "apc-rpdu3", "outlets": "", "version": "3", "community": fencetest.Secret,
-		"auth_protocol": "MD5", "auth_password": fencetest.Secret, "priv_protocol": "DES", "timeout": "soon", "call_timeout": "-1s",
+	fencetest.ExpectInvalidSettings(t, Open, map[string]string{
+		"address": "https://pdu/", "model": "apc-rpdu3", "outlets": "", "version": "3", "community": fencetest.PasswordPrefix,
+		"auth_protocol": "MD5", "auth_password": fencetest.PasswordPrefix, "priv_protocol": "DES", "timeout": "soon", "call_timeout": "-1s",
 		"off_value": "many", "colour": "blue",
 	}, "",
 		"address:", "model:", "outlets:", "`community` applies only", "user:", "auth_protocol:", "auth_password:", "priv_protocol:",
@@ -70,7 +70,7 @@ func TestOpenRefuses(t *testing.T) {
 		"must differ, but both are":           {"model": "custom", "status_off": "1", "status_on": "1"},
 		"is not an OID":                       {"model": "custom", "off_oid": "sysName.0"},
 	} {
-		fencetest.Refuses(t, Open, minimal(more), "", want)
+		fencetest.ExpectInvalidSettings(t, Open, minimal(more), "", want)
 	}
 }
 
@@ -130,7 +130,7 @@ func TestSilentPDU(t *testing.T) {
 	settings := minimal(nil)
 	settings["address"], settings["timeout"] = silent(t).LocalAddr().String(), "20ms"
 	d := fencetest.Open(t, Open, settings)
-	fencetest.Off(t, fencing.Timing{ContactTimeout: 200 * time.Millisecond}, fencing.Refused, "did not respond", d)
+	fencetest.ExpectOutcome(t, fencing.Timing{ContactTimeout: 200 * time.Millisecond}, fencing.Refused, "did not respond", d)
 }
 
 func TestNothingSpeaksSNMPThere(t *testing.T) {

@@ -84,11 +84,11 @@ func TestEveryProduct(t *testing.T) {
 					continue
 				}
 				d := openDevice(t, address, p.Profile.Model, outlet, "version", version)
-				fencetest.Off(t, roomy, fencing.Confirmed, "", d)
+				fencetest.ExpectOutcome(t, roomy, fencing.Confirmed, "", d)
 				if got := slices.DeleteFunc(slices.Clone(all), func(o string) bool { return o == outlet }); !slices.Equal(p.On(), got) {
 					t.Fatalf("outlet %s was to be off alone; on are %v", outlet, p.On())
 				}
-				if on := fencing.On(t.Context(), fencetest.Host(d), roomy); on.Outcome != fencing.Confirmed || !slices.Equal(p.On(), all) {
+				if on := fencing.On(t.Context(), fencetest.NewHost(d), roomy); on.Outcome != fencing.Confirmed || !slices.Equal(p.On(), all) {
 					t.Fatalf("outlet %s: %s: %s; on are %v", outlet, on.Outcome, on.Reason, p.On())
 				}
 			}
@@ -114,7 +114,7 @@ func TestMissingOutlet(t *testing.T) {
 			outlet := last[:at] + strconv.Itoa(number+1)
 			address := serve(t, &snmppdu.Agent{PDU: p})
 			for _, version := range []string{"1", "2c"} {
-				r := fencetest.Try(t, roomy, openDevice(t, address, p.Profile.Model, outlet, "version", version))
+				r := fencetest.Fence(t, roomy, openDevice(t, address, p.Profile.Model, outlet, "version", version))
 				_, has, found := strings.Cut(r.Reason, "no outlet "+outlet+". Its outlets are ")
 				has = strings.Split(has, ". ")[0]
 				to := has[strings.LastIndex(has, " ")+1:] // a unit that has a default is left out
@@ -146,7 +146,7 @@ func TestSomebodysReboot(t *testing.T) {
 				t.Errorf("in the off phase it is %s %q, %v", r.State, r.Raw, err)
 			}
 			p.Reboot(outlet, 200*time.Millisecond)
-			res := fencetest.Try(t, roomy, d)
+			res := fencetest.Fence(t, roomy, d)
 			if res.Outcome != fencing.Confirmed || slices.Contains(p.On(), outlet) {
 				t.Errorf("%s, on are %v: %s", res.Outcome, p.On(), res.Reason)
 			}
@@ -172,7 +172,7 @@ func TestFailedRelay(t *testing.T) {
 			t.Parallel()
 			p.Configure(snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Welded}})
 			outlet := p.Profile.Outlets[0].Name
-			fencetest.Off(t, brief, fencing.Unknown, says, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, outlet))
+			fencetest.ExpectOutcome(t, brief, fencing.Unknown, says, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, outlet))
 		})
 	}
 	if told < 18 {

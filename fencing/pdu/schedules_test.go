@@ -163,7 +163,7 @@ func play(t *testing.T, n uint64, name string, profile snmppdu.Profile) fencing.
 		lose := func() bool { return lossy && losses>>(turn.Add(1)%64)&1 == 1 }
 		d := fencetest.Open(t, New, Config{Address: "127.0.0.1", Model: profile.Model, Outlets: strings.Join(outlets, ","), Version: []string{"1", "2c"}[rng.IntN(2)], Community: "private"})
 		d.wire = func() net.Conn { return connect(&snmppdu.Agent{PDU: p}, lose) }
-		return fencetest.Host(d)
+		return fencetest.NewHost(d)
 	}
 	time.Sleep(10 * time.Second) // something may have happened before
 	if one(4) {

@@ -117,7 +117,7 @@ func TestScriptedAgents(t *testing.T) {
 			if c.want == fencing.Confirmed {
 				timing.OffAttemptTimeout, timing.OperationTimeout = time.Minute, time.Minute
 			}
-			r := fencetest.Off(t, timing, c.want, c.says, d)
+			r := fencetest.ExpectOutcome(t, timing, c.want, c.says, d)
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			if r.Outcome == fencing.Confirmed && (slices.Contains(a.agent.PDU.On(), "3") || slices.Contains(a.agent.PDU.On(), "5")) {

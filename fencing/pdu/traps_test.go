@@ -23,15 +23,15 @@ func TestUnitLeavesTheChain(t *testing.T) {
 		p := product(t, name)
 		address := serve(t, &snmppdu.Agent{PDU: p})
 		second, first := openDevice(t, address, p.Profile.Model, "2.3"), openDevice(t, address, p.Profile.Model, "3")
-		fencetest.Reads(t, first, fencing.PowerOn)
-		fencetest.Reads(t, second, fencing.PowerOn)
+		fencetest.ExpectPowerState(t, first, fencing.PowerOn)
+		fencetest.ExpectPowerState(t, second, fencing.PowerOn)
 		p.Leave(1)
-		fencetest.Reads(t, second, fencing.PowerOn) // in its new row
-		if r := fencetest.Try(t, roomy, second); r.Outcome != fencing.Confirmed || slices.Contains(p.On(), "2.3") {
+		fencetest.ExpectPowerState(t, second, fencing.PowerOn) // in its new row
+		if r := fencetest.Fence(t, roomy, second); r.Outcome != fencing.Confirmed || slices.Contains(p.On(), "2.3") {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
 		written := len(p.Sets())
-		r := fencetest.Try(t, brief, first)
+		r := fencetest.Fence(t, brief, first)
 		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no outlet 3. Its outlets are 2.1 to 2.") || len(p.Sets()) != written {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
@@ -44,7 +44,7 @@ func TestMarkedPlugs(t *testing.T) {
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, "3")
 	p.Mark("5", 2)
 	time.AfterFunc(200*time.Millisecond, func() { p.Reboot("3", time.Hour) }) // by somebody else: no effect of an order that was not given
-	if r := fencetest.Try(t, brief, d); r.Outcome != fencing.Refused || !slices.Contains(p.On(), "5") || len(p.Sets()) > 0 {
+	if r := fencetest.Fence(t, brief, d); r.Outcome != fencing.Refused || !slices.Contains(p.On(), "5") || len(p.Sets()) > 0 {
 		t.Errorf("%s, on are %v: %s", r.Outcome, p.On(), r.Reason)
 	}
 	ready, err := d.Check(t.Context())
@@ -52,7 +52,7 @@ func TestMarkedPlugs(t *testing.T) {
 		t.Errorf("%+v, %v", ready, err)
 	}
 	p.Mark("5", 0)
-	fencetest.Off(t, roomy, fencing.Confirmed, "", d)
+	fencetest.ExpectOutcome(t, roomy, fencing.Confirmed, "", d)
 	lawful(t, p)
 }
 
@@ -70,7 +70,7 @@ func TestSignsContradict(t *testing.T) {
 			}
 		}
 		p := snmppdu.Make(profile)
-		r := fencetest.Try(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), profile.Model, "3"))
+		r := fencetest.Fence(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), profile.Model, "3"))
 		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, firmware) || len(p.Sets()) > 0 {
 			t.Errorf("%s, %s: %s: %s", firmware, column, r.Outcome, r.Reason)
 		}
@@ -86,7 +86,7 @@ func TestWrittenAndReadBack(t *testing.T) {
 	p := snmppdu.Make(profile)
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), customModel, "3", "object_id", ".1.3.6.1.4.1.47952.1",
 		"off_oid", ".1.3.6.1.4.1."+column, "status_oid", ".1.3.6.1.4.1."+column, "off_value", "0", "on_value", "1", "status_off", "0", "status_on", "1")
-	r := fencetest.Try(t, brief, d)
+	r := fencetest.Fence(t, brief, d)
 	if r.Outcome == fencing.Confirmed || len(p.Sets()) > 0 || !strings.Contains(r.Evidence.Devices[0].Steps[1].Error, "Check the setting `model`") {
 		t.Errorf("%s: %s; written: %+v; %+v", r.Outcome, r.Reason, p.Sets(), r.Evidence.Devices[0].Steps)
 	}
@@ -115,7 +115,7 @@ func TestRestartInTheMiddle(t *testing.T) {
 		}
 		return out
 	}
-	fencetest.Off(t, brief, fencing.Unknown, "restarted", openDevice(t, serve(t, a), "apc-rpdu", "3"))
+	fencetest.ExpectOutcome(t, brief, fencing.Unknown, "restarted", openDevice(t, serve(t, a), "apc-rpdu", "3"))
 	<-restarted
 }
 
@@ -123,7 +123,7 @@ func TestRestartInTheMiddle(t *testing.T) {
 func TestNotAPDU(t *testing.T) {
 	p := snmppdu.Make(snmppdu.Profile{ObjectID: "21317"})
 	for _, model := range []string{"aten-pe", "apc-rpdu"} {
-		r := fencetest.Try(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), model, "3"))
+		r := fencetest.Fence(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), model, "3"))
 		if r.Outcome != fencing.Refused || len(p.Sets()) > 0 {
 			t.Errorf("%s: %s", r.Outcome, r.Reason)
 		}
@@ -140,7 +140,7 @@ func TestCustomOnlyIf(t *testing.T) {
 	column := ".1.3.6.1.4.1.21239.5.2.3.5.1."
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), customModel, "3", "object_id", ".1.3.6.1.4.1.99999.1", "off_oid", column+"6", "off_value", "4",
 		"on_value", "2", "status_oid", column+"4", "status_off", "2", "status_on", "1", "only_if_oid", column+"5", "only_if_value", "2")
-	fencetest.Off(t, brief, fencing.Unknown, "only_if_oid", d)
+	fencetest.ExpectOutcome(t, brief, fencing.Unknown, "only_if_oid", d)
 }
 
 // TestCheckNamesOutlets: a person knows a wrong outlet by the name that its owner has given it.
@@ -163,9 +163,9 @@ func TestCheckNamesOutlets(t *testing.T) {
 func TestNewSession(t *testing.T) {
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: product(t, "apc-rpdu/old-firmware")}), "apc-rpdu", "3")
 	for range 2 {
-		fencetest.Reads(t, d, fencing.PowerOn)
+		fencetest.ExpectPowerState(t, d, fencing.PowerOn)
 		must.NoError(t, d.Off(t.Context()))
-		fencetest.Reads(t, d, fencing.PowerOff)
+		fencetest.ExpectPowerState(t, d, fencing.PowerOff)
 		must.NoError(t, d.On(t.Context()))
 		_ = d.failed(errStale)
 	}

@@ -42,7 +42,7 @@ func TestBenchNextLevel(t *testing.T) {
 	var ours []time.Duration
 	for range lab.Runs(t) {
 		bad, good := startBMC(t, simulated.Config{}, simulated.StallTLS), startBMC(t, simulated.Config{})
-		r := fencing.Off(t.Context(), fencetest.Host(open(t, config(bad)), open(t, config(good))), fencing.Timing{})
+		r := fencing.Off(t.Context(), fencetest.NewHost(open(t, config(bad)), open(t, config(good))), fencing.Timing{})
 		if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 			t.Fatalf("%s: %s", r.Outcome, r.Reason)
 		}
@@ -73,7 +73,7 @@ func fenceMany(t *testing.T, n int, device time.Duration) time.Duration {
 	started := time.Now()
 	for _, d := range devices {
 		wg.Go(func() {
-			if r := fencing.Off(t.Context(), fencetest.Host(d), fencing.Timing{}); r.Outcome != fencing.Confirmed {
+			if r := fencing.Off(t.Context(), fencetest.NewHost(d), fencing.Timing{}); r.Outcome != fencing.Confirmed {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}
 		})

@@ -10,8 +10,8 @@ import (
 )
 
 func TestOpenReportsEveryFault(t *testing.T) {
-	fencetest.Refuses(t, redfish.Open, map[string]string{
-		"url": "ftp://user:" + fencetest.Secret + "@bmc/path", "user": "admin", "auth": "kerberos", "cert_sha256": "abc", "insecure": "true",
+	fencetest.ExpectInvalidSettings(t, redfish.Open, map[string]string{
+		"url": "ftp://user:" + fencetest.PasswordPrefix + "@bmc/path", "user": "admin", "auth": "kerberos", "cert_sha256": "abc", "insecure": "true",
 		"ca_file": "/does/not/exist", "dial_timeout": "soon", "call_timeout": "-1s", "system": "https://elsewhere/redfish/v1/Systems/1",
 		"colour": "blue",
 	}, "",
@@ -36,5 +36,5 @@ func TestOpenAccepts(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	fencetest.Refuses(t, redfish.Open, map[string]string{"url": "http://bmc", "user": "admin", "password": "p"}, "")
+	fencetest.ExpectInvalidSettings(t, redfish.Open, map[string]string{"url": "http://bmc", "user": "admin", "password": "p"}, "")
 }

@@ -72,7 +72,7 @@ func TestRedirects(t *testing.T) {
 			bmc := startBMC(t, simulated.Config{}, c.fault)
 			cfg := config(bmc)
 			cfg.URL, cfg.System, cfg.Auth = strings.Replace(bmc.URL(), "127.0.0.1", "localhost", 1), "/redfish/v1/Systems/1", c.auth
-			r := fencetest.Try(t, fencetest.Patient, open(t, cfg))
+			r := fencetest.Fence(t, fencetest.LongTiming, open(t, cfg))
 			if off := bmc.Power("1") == simulated.Off; off != (c.says == "") || (r.Outcome == fencing.Confirmed) != off || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}

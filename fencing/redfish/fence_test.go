@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-const password = fencetest.Secret + "-of-the-BMC"
+const password = fencetest.PasswordPrefix + "-of-the-BMC"
 
 const confirmed, refused, unknown = fencing.Confirmed, fencing.Refused, fencing.Unknown
 
@@ -131,7 +131,7 @@ func TestFaults(t *testing.T) {
 				cfg.Serial = "SN1"
 				reset(t, bmc)
 			}
-			r := fencetest.Off(t, timing(), c.want.outcome, c.want.reason, open(t, cfg).Via(bmc))
+			r := fencetest.ExpectOutcome(t, timing(), c.want.outcome, c.want.reason, open(t, cfg).Via(bmc))
 			if got := bmc.Power("1"); got != c.want.power {
 				t.Errorf("the machine is %s, want %s", got, c.want.power)
 			}
@@ -179,7 +179,7 @@ func TestNothingConfirmsARunningMachine(t *testing.T) {
 		}
 		// On top of the fault, no command ever has an effect.
 		virtual(t, string(fault), simulated.Config{}, faults(fault, simulated.Lie), func(t *testing.T, bmc *simulated.BMC) {
-			r := fencetest.Try(t, timing(), open(t, config(bmc)).Via(bmc))
+			r := fencetest.Fence(t, timing(), open(t, config(bmc)).Via(bmc))
 			if r.Outcome == fencing.Confirmed {
 				t.Fatalf("a running machine was confirmed off: %+v", r)
 			}
@@ -195,7 +195,7 @@ func TestNextLevel(t *testing.T) {
 	} {
 		virtual(t, string(fault), simulated.Config{}, faults(fault), func(t *testing.T, bad *simulated.BMC) {
 			good := startBMC(t, simulated.Config{InMemory: true})
-			r := fencetest.Try(t, timing(), open(t, config(bad)).Via(bad), open(t, config(good)).Via(good))
+			r := fencetest.Fence(t, timing(), open(t, config(bad)).Via(bad), open(t, config(good)).Via(good))
 			if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
 				t.Fatalf("%s by level %d: %s", r.Outcome, r.Evidence.Level, r.Reason)
 			}
@@ -227,7 +227,7 @@ func TestLevelInParallel(t *testing.T) {
 	}
 	first, second := startBMC(t, simulated.Config{OnOff: meet(a, b)}), startBMC(t, simulated.Config{OnOff: meet(b, a)})
 	h := fencing.Host{Name: "db1", Levels: []fencing.Level{{open(t, config(first)), open(t, config(second))}}}
-	if r := fencing.Off(t.Context(), h, fencetest.Patient); r.Outcome != fencing.Confirmed {
+	if r := fencing.Off(t.Context(), h, fencetest.LongTiming); r.Outcome != fencing.Confirmed {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
 }
@@ -236,8 +236,8 @@ func TestLevelInParallel(t *testing.T) {
 func TestReboot(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, simulated.Config{}, simulated.ConflictOnOn)
-	h := fencetest.Host(open(t, config(bmc)))
-	fencetest.Reboot(t, h, fencetest.Patient)
+	h := fencetest.NewHost(open(t, config(bmc)))
+	fencetest.PowerCycle(t, h, fencetest.LongTiming)
 	var order []string
 	for _, c := range bmc.Commands() {
 		order = append(order, c.ResetType)
@@ -245,7 +245,7 @@ func TestReboot(t *testing.T) {
 	if got := strings.Join(order, " "); got != "ForceOff On On On" || bmc.Power("1") != simulated.On {
 		t.Errorf("commands %q, the machine is %s", got, bmc.Power("1"))
 	}
-	if s := fencing.Check(t.Context(), h, fencetest.Patient); s.State != fencing.PowerOn {
+	if s := fencing.Check(t.Context(), h, fencetest.LongTiming); s.State != fencing.PowerOn {
 		t.Errorf("state %+v", s)
 	}
 }
@@ -254,11 +254,11 @@ func TestReboot(t *testing.T) {
 func TestSomebodyReboots(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, rack(simulated.PDU{Outlets: []string{"A1", "A3"}}))
-	tm := fencetest.Patient
+	tm := fencetest.LongTiming
 	tm.Linger = 3 * time.Second
 	for name, dev := range map[string]fencing.Device{"1": open(t, config(bmc)), "1/A1": outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets = "A1" })} {
 		must.NoError(t, bmc.Cycle(name, time.Second))
-		if r := fencetest.Try(t, tm, dev); r.Outcome != fencing.Confirmed || bmc.Power(name) != simulated.Off {
+		if r := fencetest.Fence(t, tm, dev); r.Outcome != fencing.Confirmed || bmc.Power(name) != simulated.Off {
 			t.Errorf("%s is %s: %s: %s", name, bmc.Power(name), r.Outcome, r.Reason)
 		}
 	}

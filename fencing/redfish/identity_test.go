@@ -47,7 +47,7 @@ func TestIdentity(t *testing.T) {
 			if c.want == "" {
 				want = fencing.Refused
 			}
-			fencetest.Off(t, fencetest.Patient, want, "", open(t, cfg))
+			fencetest.ExpectOutcome(t, fencetest.LongTiming, want, "", open(t, cfg))
 			for _, id := range []string{"A", "B", "C"} {
 				if off := bmc.Power(id) == simulated.Off; off != (id == c.want) {
 					t.Errorf("blade %s off: %v", id, off)
@@ -64,7 +64,7 @@ func TestIdentityBlankedWhenOff(t *testing.T) {
 	cfg := config(bmc)
 	cfg.System, cfg.Serial = "/redfish/v1/Systems/1", "SN1"
 	d := open(t, cfg)
-	fencetest.Reads(t, d, fencing.PowerOff)
+	fencetest.ExpectPowerState(t, d, fencing.PowerOff)
 	if err := errors.Join(d.Off(t.Context()), d.Close(t.Context())); err != nil || len(bmc.Commands()) != 1 {
 		t.Errorf("%v, commands %v", err, bmc.Commands())
 	}
@@ -106,7 +106,7 @@ func TestCheck(t *testing.T) {
 			if c.change != nil {
 				c.change(&cfg)
 			}
-			state := fencing.Check(t.Context(), fencetest.Host(open(t, cfg)), fencetest.Patient)
+			state := fencing.Check(t.Context(), fencetest.NewHost(open(t, cfg)), fencetest.LongTiming)
 			r := state.Devices[0].Readiness
 			text := strings.Join(append(r.Errors, r.Warnings...), "; ")
 			if r.Ready() != c.ready || !strings.Contains(text, c.mention) || (c.mention == "" && text != "") {

@@ -161,7 +161,7 @@ func fenceByUs(t *testing.T, a adversary, bmc *simulated.BMC) said {
 		return said{}
 	}
 	started := time.Now()
-	r := fencing.Off(t.Context(), fencetest.Host(d), fencing.Timing{OffAttemptTimeout: 6 * time.Second})
+	r := fencing.Off(t.Context(), fencetest.NewHost(d), fencing.Timing{OffAttemptTimeout: 6 * time.Second})
 	return said{says: string(r.Outcome), off: r.Outcome == fencing.Confirmed, is: bmc.Power("1"), took: time.Since(started)}
 }
 

@@ -76,7 +76,7 @@ func TestOutlets(t *testing.T) {
 		cfg := rack(c.pdu)
 		cfg.Delay = c.delay
 		virtual(t, name, cfg, c.faults, func(t *testing.T, bmc *simulated.BMC) {
-			r := fencetest.Off(t, timing(), c.want, c.says, outletsOf(t, bmc, c.change).Via(bmc))
+			r := fencetest.ExpectOutcome(t, timing(), c.want, c.says, outletsOf(t, bmc, c.change).Via(bmc))
 			if r.Outcome == confirmed {
 				if bmc.Power("1/A1") != "Off" || bmc.Power("1/A3") != "Off" || r.Evidence.Kind != fencing.EvidenceFeedsOff || len(r.Evidence.Devices[0].Parts) < 2 {
 					t.Errorf("a false success, or no evidence: A1 %s, A3 %s, %+v", bmc.Power("1/A1"), bmc.Power("1/A3"), r.Evidence)
@@ -98,12 +98,12 @@ const base = "/redfish/v1/PowerEquipment/RackPDUs/1"
 func TestTwoRacks(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, simulated.Config{PDUs: []simulated.PDU{{ID: "left"}, {ID: "right"}}})
-	fencetest.Off(t, fencetest.Patient, fencing.Refused, "2 PDUs", outletsOf(t, bmc, nil))
-	r := fencetest.Try(t, fencetest.Patient, outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" }))
+	fencetest.ExpectOutcome(t, fencetest.LongTiming, fencing.Refused, "2 PDUs", outletsOf(t, bmc, nil))
+	r := fencetest.Fence(t, fencetest.LongTiming, outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" }))
 	if r.Outcome != fencing.Confirmed || bmc.Power("right/A1") != "Off" || bmc.Power("left/A1") != "On" {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}
-	on := fencing.On(t.Context(), fencetest.Host(outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" })), fencetest.Patient)
+	on := fencing.On(t.Context(), fencetest.NewHost(outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" })), fencetest.LongTiming)
 	if on.Outcome != fencing.Confirmed || bmc.Power("right/A3") != "On" {
 		t.Errorf("%s: %s", on.Outcome, on.Reason)
 	}
@@ -114,7 +114,7 @@ func TestGroupIsOneCommand(t *testing.T) {
 	bmc := startBMC(t, rack(simulated.PDU{Groups: map[string][]string{"db1": {"A1", "A3"}}}))
 	d := outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets, c.Group = "", "db1" })
 	connections := bmc.Connections()
-	fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", d)
+	fencetest.ExpectOutcome(t, fencetest.LongTiming, fencing.Confirmed, "", d)
 	for _, c := range bmc.Commands() {
 		if c.ResetType != "Off" || c.Status != 204 {
 			t.Errorf("%+v", c)
@@ -153,10 +153,10 @@ func TestOutletCheck(t *testing.T) {
 }
 
 func TestOpenOutletsReportsEveryFault(t *testing.T) {
-	fencetest.Refuses(t, redfish.OpenOutlets, map[string]string{
+	fencetest.ExpectInvalidSettings(t, redfish.OpenOutlets, map[string]string{
 		"url": "ftp://pdu", "user": "admin", "outlets": "A1,A1,Outlets/B", "group": "db1", "system": "/redfish/v1/Systems/1", "colour": "blue",
 	}, "", "url", "password", "A1 is listed twice", "cannot both be set", "neither an ID", "system: no such setting", "colour: no such setting")
-	fencetest.Refuses(t, redfish.OpenOutlets, map[string]string{"url": "https://pdu", "user": "u", "password": "p"}, "", "`outlets` or `group`")
+	fencetest.ExpectInvalidSettings(t, redfish.OpenOutlets, map[string]string{"url": "https://pdu", "user": "u", "password": "p"}, "", "`outlets` or `group`")
 	d, err := redfish.OpenOutlets(map[string]string{"url": "https://pdu", "user": "u", "password": "p", "outlets": "A1, A3"})
 	if err != nil || d.Name() != "pdu outlet A1, A3" {
 		t.Errorf("%v, %v", d, err)

@@ -76,7 +76,7 @@ func TestTrees(t *testing.T) {
 			cfg := config(bmc)
 			cfg.System, cfg.UUID, cfg.Serial = c.pin.System, c.pin.UUID, c.pin.Serial
 
-			ready := fencing.Check(t.Context(), fencetest.Host(open(t, cfg).Via(bmc)), fencetest.Patient).Devices[0].Readiness
+			ready := fencing.Check(t.Context(), fencetest.NewHost(open(t, cfg).Via(bmc)), fencetest.LongTiming).Devices[0].Readiness
 			text := strings.Join(append(ready.Errors, ready.Warnings...), "; ")
 			if ready.Ready() == c.unready || !strings.Contains(text, c.checked) || c.checked == "" && text != "" {
 				t.Errorf("check: ready %v: %s", ready.Ready(), text)
@@ -88,7 +88,7 @@ func TestTrees(t *testing.T) {
 				t.Errorf("the check sent %v", bmc.Commands())
 			}
 
-			r := fencetest.Try(t, timing(), open(t, cfg).Via(bmc))
+			r := fencetest.Fence(t, timing(), open(t, cfg).Via(bmc))
 			if (r.Outcome == fencing.Confirmed) != (c.goes != "" && c.says == "") || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}

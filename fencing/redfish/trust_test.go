@@ -44,7 +44,7 @@ func TestTrust(t *testing.T) {
 			c.trust(&cfg)
 			d := open(t, cfg)
 			if c.ok {
-				fencetest.Reads(t, d, fencing.PowerOn)
+				fencetest.ExpectPowerState(t, d, fencing.PowerOn)
 			} else if r, err := d.Read(t.Context()); !errors.Is(err, fencing.ErrPermanent) {
 				t.Fatalf("%+v, %v; want a permanent error", r, err)
 			}

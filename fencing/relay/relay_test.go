@@ -35,13 +35,13 @@ func TestModels(t *testing.T) {
 		t.Run(model, func(t *testing.T) {
 			t.Parallel()
 			s := start(t, model, outputs[0], outputs[1], 7)
-			if r := fencetest.Reboot(t, fencetest.Host(open(t, config(s, outputs[:]...))), fencetest.Patient); r.Evidence.Kind != fencing.EvidenceFeedsOff {
+			if r := fencetest.PowerCycle(t, fencetest.NewHost(open(t, config(s, outputs[:]...))), fencetest.LongTiming); r.Evidence.Kind != fencing.EvidenceFeedsOff {
 				t.Fatalf("%+v", r)
 			}
 			if !s.running(outputs[0]) || !s.running(outputs[1]) || !s.running(7) {
 				t.Error("an output is off")
 			}
-			fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", open(t, config(s, outputs[1])))
+			fencetest.ExpectOutcome(t, fencetest.LongTiming, fencing.Confirmed, "", open(t, config(s, outputs[1])))
 			if !s.running(outputs[0]) || s.running(outputs[1]) || !s.running(7) {
 				t.Error("the wrong output was switched")
 			}
@@ -83,14 +83,14 @@ func TestFaults(t *testing.T) {
 				if c.config != nil {
 					c.config(&cfg)
 				}
-				tm := fencetest.Patient
+				tm := fencetest.LongTiming
 				switch {
 				case name == "silent" || name == "vanishes":
-					tm = fencetest.Brief
+					tm = fencetest.ShortContactTiming
 				case c.outcome == fencing.Unknown:
-					tm = fencetest.Impatient
+					tm = fencetest.ShortAttemptTiming
 				}
-				r := fencetest.Try(t, tm, open(t, cfg))
+				r := fencetest.Fence(t, tm, open(t, cfg))
 				// A device that answers everything with the same nonsense is not recognised, or reads as unknown.
 				if r.Outcome == fencing.Confirmed || c.outcome == fencing.Refused && r.Outcome != fencing.Refused {
 					t.Fatalf("%s, want %s: %s", r.Outcome, c.outcome, r.Reason)
@@ -129,7 +129,7 @@ func TestOffThatIsNone(t *testing.T) {
 					t.Parallel()
 					s := start(t, model, append(others, outputs[0])...)
 					s.fault = fault
-					fencetest.Off(t, fencetest.Impatient, fencing.Unknown, c.reason, open(t, config(s, outputs[0])))
+					fencetest.ExpectOutcome(t, fencetest.ShortAttemptTiming, fencing.Unknown, c.reason, open(t, config(s, outputs[0])))
 				})
 			}
 		}
@@ -142,8 +142,8 @@ func TestDigest(t *testing.T) {
 	for _, algorithm := range []string{"SHA-256", "MD5"} {
 		s := start(t, "shelly-gen2", 0)
 		s.algo = algorithm
-		fencetest.Off(t, fencetest.Patient, fencing.Confirmed, "", open(t, config(s, 0)))
-		if all := strings.Join(s.seen(), "\n"); strings.Contains(all, fencetest.Secret) {
+		fencetest.ExpectOutcome(t, fencetest.LongTiming, fencing.Confirmed, "", open(t, config(s, 0)))
+		if all := strings.Join(s.seen(), "\n"); strings.Contains(all, fencetest.PasswordPrefix) {
 			t.Error(all)
 		}
 	}
@@ -157,7 +157,7 @@ func TestTasmotaAddress(t *testing.T) {
 	c.Identity = ""
 	c.URL = "http://127.0.0.1:1"
 	_, err := open(t, c).Read(t.Context())
-	if err == nil || strings.Contains(err.Error(), fencetest.Secret) || strings.Contains(err.Error(), "cmnd") {
+	if err == nil || strings.Contains(err.Error(), fencetest.PasswordPrefix) || strings.Contains(err.Error(), "cmnd") {
 		t.Errorf("%v", err)
 	}
 }
@@ -199,8 +199,8 @@ func TestMissingOutput(t *testing.T) {
 
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	fencetest.Refuses(t, relay.Open, map[string]string{
-		"model": "toaster", "url": "http://u:" + fencetest.Secret + "@x/y", "output": "x", "cert_sha256": "12", "insecure": "perhaps", "call_timeout": "0s", "colour": "red",
+	fencetest.ExpectInvalidSettings(t, relay.Open, map[string]string{
+		"model": "toaster", "url": "http://u:" + fencetest.PasswordPrefix + "@x/y", "output": "x", "cert_sha256": "12", "insecure": "perhaps", "call_timeout": "0s", "colour": "red",
 	}, "relay: ", "model", "url", "output", "cert_sha256", "insecure", "call_timeout", "colour")
 	for _, bad := range []relay.Config{
 		{Model: "netio", URL: "https://x", Outputs: []int{0}},
@@ -228,7 +228,7 @@ func TestLoginIsNotHammered(t *testing.T) {
 	if n := len(s.seen()); n != 1 {
 		t.Errorf("%d requests: %q", n, s.seen())
 	}
-	r := fencetest.Try(t, fencetest.Patient, open(t, c))
+	r := fencetest.Fence(t, fencetest.LongTiming, open(t, c))
 	if r.Outcome != fencing.Refused || len(s.seen()) != 2 {
 		t.Errorf("%s after %d requests", r.Outcome, len(s.seen()))
 	}
@@ -243,9 +243,9 @@ func TestRestartBySomebody(t *testing.T) {
 			t.Parallel()
 			s := start(t, model, outputs[0])
 			s.restart(outputs[0], time.Second)
-			tm := fencetest.Patient
+			tm := fencetest.LongTiming
 			tm.Linger = 3 * time.Second
-			r := fencetest.Try(t, tm, open(t, config(s, outputs[0])))
+			r := fencetest.Fence(t, tm, open(t, config(s, outputs[0])))
 			if r.Outcome != fencing.Confirmed || s.running(outputs[0]) || r.Evidence.Finished.Before(s.back()) {
 				t.Errorf("%s, running %t: %s", r.Outcome, s.running(outputs[0]), r.Reason)
 			}
@@ -261,7 +261,7 @@ func TestRefusedLoginIsForgotten(t *testing.T) {
 	d := open(t, config(s, 0))
 	must.Get(d.Read(t.Context()))(t)
 	refused := s.crowd()
-	r := fencetest.Try(t, fencetest.Patient, d)
+	r := fencetest.Fence(t, fencetest.LongTiming, d)
 	if r.Outcome != fencing.Confirmed || s.running(0) {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}

@@ -22,7 +22,7 @@ import (
 
 const (
 	user     = "admin"
-	password = fencetest.Secret + "&of=the relay"
+	password = fencetest.PasswordPrefix + "&of=the relay"
 	mac      = "24:A4:2C:39:11:5A"
 )
 

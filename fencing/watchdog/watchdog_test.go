@@ -86,12 +86,12 @@ func TestProven(t *testing.T) {
 // TestNeverProves: the driver itself proves nothing, whatever time has passed.
 func TestNeverProves(t *testing.T) {
 	d := fencetest.Open(t, watchdog.New, watchdog.Config{Contract: contract()})
-	fencetest.Off(t, fencing.Timing{}, fencing.Refused, "32.5s", d)
+	fencetest.ExpectOutcome(t, fencing.Timing{}, fencing.Refused, "32.5s", d)
 }
 
 func TestSettings(t *testing.T) {
-	fencetest.Refuses(t, watchdog.Open, map[string]string{"timeout": "1h", "feed_interval": "-1s", "margin": "x", "kind": "cat", "nowayout": "perhaps", "colour": "red"}, "watchdog: ", "timeout", "feed_interval", "margin", "kind", "nowayout", "colour")
-	fencetest.Refuses(t, watchdog.Open, map[string]string{"timeout": "10s", "margin": "1s"}, "")
+	fencetest.ExpectInvalidSettings(t, watchdog.Open, map[string]string{"timeout": "1h", "feed_interval": "-1s", "margin": "x", "kind": "cat", "nowayout": "perhaps", "colour": "red"}, "watchdog: ", "timeout", "feed_interval", "margin", "kind", "nowayout", "colour")
+	fencetest.ExpectInvalidSettings(t, watchdog.Open, map[string]string{"timeout": "10s", "margin": "1s"}, "")
 	soft := fencetest.Open(t, watchdog.Open, map[string]string{"timeout": "10s", "kind": "software"})
 	if ready, err := soft.Check(t.Context()); err != nil || ready.Ready() {
 		t.Errorf("%+v, %v", ready, err)

@@ -161,7 +161,7 @@ func TestRestartedPDU(t *testing.T) {
 func TestTwoPDUs(t *testing.T) {
 	a, b := startPDU(t, "raritan-px2", 0), startPDU(t, "apc-rpdu2", 2*time.Second)
 	h := host(device(t, a, "raritan-px2", "4", nil), device(t, b, "apc-rpdu2", "4", nil))
-	if r := fencetest.Reboot(t, h, patient(bound)); !a.on("1.4") || !b.on("4") {
+	if r := fencetest.PowerCycle(t, h, patient(bound)); !a.on("1.4") || !b.on("4") {
 		t.Fatalf("%+v", r)
 	}
 	bOff := b.state().Sets[0].At.Add(2 * time.Second) // when the slow one went off
