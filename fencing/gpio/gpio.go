@@ -22,28 +22,28 @@ type Lines interface {
 
 // Config is one relay, and what tells that it has switched.
 type Config struct {
-	Name    string // in evidence; default: witness, chip and line
-	Witness string // on whose board the relay is
-	Chip    string // label or name of the GPIO chip
-	Line    int    // that drives the relay
-	Off     bool   // level of the line that takes the power away; default high
+	Name     string // in evidence; default: witness, chip and line
+	Witness  string // on whose board the relay is
+	Chip     string // label or name of the GPIO chip
+	Line     int    // that drives the relay
+	OffLevel bool   // level of the line that takes the power away; default high
 
-	Sense    int  // line that tells whether there is power behind the relay: what we wrote to the other one proves nothing
-	SenseOff bool // its level without power; default low
+	SenseLine     int  // line that tells whether there is power behind the relay: what we wrote to the other one proves nothing
+	SenseOffLevel bool // its level without power; default low
 }
 
 // Open makes a device from textual settings, on the witness that is named here. It does no I/O. Its error reports every
 // fault at once; README.md lists the settings.
 func Open(settings map[string]string, here string, lines Lines) (fencing.Device, error) {
-	c := Config{Line: -1, Off: true, Sense: -1}
+	c := Config{Line: -1, OffLevel: true, SenseLine: -1}
 	build := func(c Config) (*Device, error) {
 		c.Name = cmp.Or(c.Name, fmt.Sprintf("%s %s:%d", c.Witness, c.Chip, c.Line))
 		return &Device{config: c, here: here, lines: lines}, c.validate(settings)
 	}
 	return fencing.Open("gpio", settings, &c, build, options.Fields{
 		"name": &c.Name, "witness": &c.Witness, "chip": &c.Chip,
-		"line": options.Parsed(&c.Line, parseLine), "off_level": options.Parsed(&c.Off, parseLevel),
-		"sense_line": options.Parsed(&c.Sense, parseLine), "sense_off_level": options.Parsed(&c.SenseOff, parseLevel),
+		"line": options.Parsed(&c.Line, parseLine), "off_level": options.Parsed(&c.OffLevel, parseLevel),
+		"sense_line": options.Parsed(&c.SenseLine, parseLine), "sense_off_level": options.Parsed(&c.SenseOffLevel, parseLevel),
 	})
 }
 
@@ -78,7 +78,7 @@ func (c Config) validate(settings map[string]string) error {
 	if settings["sense_line"] == "" {
 		faults.Add("sense_line: this setting is required to confirm a power-off. " +
 			"Set it to the GPIO line that detects power on the load side of the relay")
-	} else if c.Line == c.Sense {
+	} else if c.Line == c.SenseLine {
 		faults.Add("sense_line: must differ from `line`. One GPIO line drives the relay, and another must detect whether power is present")
 	}
 	return faults.Err()
@@ -121,10 +121,10 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	switch {
 	case !driven: // an input may float to any level, and moves no relay
 		relay.Raw = "not driven"
-	case high == d.config.Off:
+	case high == d.config.OffLevel:
 		relay.State = fencing.PowerOff
 	}
-	high, driven, err = d.lines.Read(d.config.Chip, d.config.Sense)
+	high, driven, err = d.lines.Read(d.config.Chip, d.config.SenseLine)
 	if err != nil {
 		return reading, err
 	}
@@ -132,7 +132,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	switch {
 	case driven:
 		sense.State, sense.Raw = fencing.PowerUnknown, "configured as an output"
-	case high == d.config.SenseOff:
+	case high == d.config.SenseOffLevel:
 		sense.State = fencing.PowerOff
 	}
 	reading.Parts = []fencing.PartReading{relay, sense}
@@ -149,10 +149,10 @@ func word(high bool) string {
 }
 
 // Off takes the power away.
-func (d *Device) Off(ctx context.Context) error { return d.drive(ctx, d.config.Off) }
+func (d *Device) Off(ctx context.Context) error { return d.drive(ctx, d.config.OffLevel) }
 
 // On gives it back.
-func (d *Device) On(ctx context.Context) error { return d.drive(ctx, !d.config.Off) }
+func (d *Device) On(ctx context.Context) error { return d.drive(ctx, !d.config.OffLevel) }
 
 func (d *Device) drive(ctx context.Context, high bool) error {
 	if err := errors.Join(ctx.Err(), d.elsewhere()); err != nil {
