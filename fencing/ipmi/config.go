@@ -35,8 +35,8 @@ type Config struct {
 	// Privilege to ask for: operator (default) is what Chassis Control needs; administrator for BMCs that want more.
 	Privilege string
 
-	CallTimeout time.Duration // one request with its repetition; default 5 s
-	Resend      time.Duration // a request without an answer is repeated once after this; default 1.5 s
+	CallTimeout    time.Duration // one request with its repetition; default 5 s
+	ResendInterval time.Duration // a request without an answer is repeated once after this; default 1.5 s
 }
 
 // Open makes a device from textual settings. It does no I/O. Its error reports every fault at once; README.md lists the
@@ -46,7 +46,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 	return fencing.Open("ipmi", settings, &c, New, options.Fields{
 		"name": &c.Name, "address": &c.Address, "user": &c.Username, "password": &c.Password, "guid": &c.GUID,
 		"privilege": &c.Privilege, "cipher_suites": options.Parsed(&c.CipherSuites, parseSuites),
-		"call_timeout": &c.CallTimeout, "resend_interval": &c.Resend,
+		"call_timeout": &c.CallTimeout, "resend_interval": &c.ResendInterval,
 	})
 }
 
@@ -98,7 +98,7 @@ func New(c Config) (*Device, error) {
 	}
 	c.Name = cmp.Or(c.Name, c.Address)
 	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
-	c.Resend = cmp.Or(c.Resend, 1500*time.Millisecond)
+	c.ResendInterval = cmp.Or(c.ResendInterval, 1500*time.Millisecond)
 	return &Device{config: c, address: address, guid: guid, privilege: privilege}, nil
 }
 

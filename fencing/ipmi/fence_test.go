@@ -112,7 +112,7 @@ func TestFaults(t *testing.T) {
 			case c.outcome == fencing.Unknown || name == "not now":
 				tm = fencetest.ShortAttemptTiming
 			case c.outcome == fencing.Confirmed:
-				cfg.CallTimeout, cfg.Resend = 30*time.Second, 300*time.Millisecond
+				cfg.CallTimeout, cfg.ResendInterval = 30*time.Second, 300*time.Millisecond
 			}
 			started := time.Now()
 			r := fencetest.ExpectOutcome(t, tm, c.outcome, c.reason, open(t, cfg))

@@ -95,7 +95,7 @@ func (d *Device) login(ctx context.Context, number int, patient bool) (s *sessio
 	if patient {
 		opened, err = answer(ctx, d, open)
 	} else {
-		call, cancel := context.WithTimeout(ctx, d.config.Resend)
+		call, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
 		defer cancel()
 		if opened, err = open(call); err != nil && !judged(err) {
 			err = fmt.Errorf("%w (%w)", errIgnored, err)
@@ -117,7 +117,7 @@ func (d *Device) login(ctx context.Context, number int, patient bool) (s *sessio
 		return nil, err
 	}
 	// Sent once: a BMC that got it twice would answer the second one with an error. Without an answer the login starts anew.
-	call, cancel := context.WithTimeout(ctx, d.config.Resend)
+	call, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
 	defer cancel()
 	if _, err = s.client.RAKPMessage3(call); err != nil {
 		return nil, fmt.Errorf("authentication did not complete: %w", err)
@@ -135,7 +135,7 @@ func (d *Device) login(ctx context.Context, number int, patient bool) (s *sessio
 func answer[T any](ctx context.Context, d *Device, ask func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.config.CallTimeout)
 	defer cancel()
-	first, stop := context.WithTimeout(ctx, d.config.Resend)
+	first, stop := context.WithTimeout(ctx, d.config.ResendInterval)
 	defer stop()
 	result, err := ask(first)
 	if err == nil || judged(err) || ctx.Err() != nil {
