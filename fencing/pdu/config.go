@@ -34,16 +34,16 @@ type Config struct {
 	Context      string
 
 	// Custom describes a PDU that is not in the table; only with Model custom.
-	Custom Custom
+	Custom CustomModel
 
 	Timeout     time.Duration // until a request is sent again, and until a Set counts as unanswered; default 1 s
 	CallTimeout time.Duration // one reading or one command with all of its requests; default 5 s
 	Linger      time.Duration // fencing.Timing.Linger: longer than an outlet is off in a reboot by this PDU; default 20 s
 }
 
-// Custom is the operator's own row. OIDs are columns: the outlet's index is appended. Values are what is written and what
+// CustomModel is the operator's own row. OIDs are columns: the outlet's index is appended. Values are what is written and what
 // is read as off and on; every other value read is unknown.
-type Custom struct {
+type CustomModel struct {
 	ObjectID                               string // sysObjectID
 	OffOID, OnOID, StatusOID               string // OnOID: default OffOID
 	OffValue, OnValue, StatusOff, StatusOn *int
@@ -137,7 +137,7 @@ func (f *faultList) rows(c *Config) []*model {
 	if c.Model == customModel {
 		return []*model{f.custom(&c.Custom)}
 	}
-	if c.Custom != (Custom{}) {
+	if c.Custom != (CustomModel{}) {
 		f.Add("`object_id`, `off_oid`, `on_oid`, `status_oid` and the related value settings are allowed only with `model: custom`")
 	}
 	if list := forms(c.Model); list != nil {

@@ -7,7 +7,7 @@ import (
 
 // custom makes a row of the operator's own. Where the table knows a column it also knows which values are delayed, or switch
 // the wrong way: a description that says something else is refused.
-func (f *faultList) custom(c *Custom) *model {
+func (f *faultList) custom(c *CustomModel) *model {
 	if c.OnOID == "" {
 		c.OnOID = c.OffOID
 	}
