@@ -8,7 +8,7 @@ func (d *Device) Via(bmc *simulated.BMC) *Device {
 	return d
 }
 
-func (d *Outlets) Via(bmc *simulated.BMC) *Outlets {
+func (d *OutletDevice) Via(bmc *simulated.BMC) *OutletDevice {
 	d.link.Via(bmc)
 	return d
 }

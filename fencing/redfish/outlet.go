@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/fencing"
 )
 
-// Outlets are the outlets of one host on one PDU that speaks Redfish (DSP8010 PowerDistribution, Outlet, OutletGroup): listed
+// OutletDevice are the outlets of one host on one PDU that speaks Redfish (DSP8010 PowerDistribution, Outlet, OutletGroup): listed
 // one by one, or a group. It connects at its first call. It is not safe for concurrent use.
-type Outlets struct {
+type OutletDevice struct {
 	config OutletConfig
 	link   *Device // the connection, the login and the requests; it knows of no system
 
@@ -26,7 +26,7 @@ type Outlets struct {
 	wanted  fencing.PowerState // by that command
 }
 
-var _ fencing.Device = (*Outlets)(nil)
+var _ fencing.Device = (*OutletDevice)(nil)
 
 // socket is an outlet, or a group of them.
 type socket struct {
@@ -51,10 +51,10 @@ type outletResource struct {
 }
 
 // Name identifies the device in evidence.
-func (d *Outlets) Name() string { return d.config.Name }
+func (d *OutletDevice) Name() string { return d.config.Name }
 
 // open logs in and finds the outlets. Every call starts here.
-func (d *Outlets) open(ctx context.Context) error {
+func (d *OutletDevice) open(ctx context.Context) error {
 	d.link.wire.call = ctx
 	if err := d.link.connect(); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (d *Outlets) open(ctx context.Context) error {
 }
 
 // all are the sockets that are read: every outlet, and the group.
-func (d *Outlets) all() []*socket {
+func (d *OutletDevice) all() []*socket {
 	if d.group == nil {
 		return d.outlets
 	}
@@ -74,7 +74,7 @@ func (d *Outlets) all() []*socket {
 }
 
 // Read asks for the PowerState of every outlet, and of the group.
-func (d *Outlets) Read(ctx context.Context) (fencing.Reading, error) {
+func (d *OutletDevice) Read(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: fencing.PowerUnknown, At: time.Now(), Device: d.config.Name, OffEvidence: fencing.EvidenceFeedsOff}
 	if err := d.open(ctx); errors.Is(err, errOdd) {
 		r.Raw = err.Error()
@@ -102,7 +102,7 @@ func (d *Outlets) Read(ctx context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-func (d *Outlets) identity() string {
+func (d *OutletDevice) identity() string {
 	var paths []string
 	for _, s := range d.all() {
 		paths = append(paths, s.uri)
@@ -114,7 +114,7 @@ func (d *Outlets) identity() string {
 	return text
 }
 
-func (d *Outlets) readSocket(s *socket) (fencing.PartReading, error) {
+func (d *OutletDevice) readSocket(s *socket) (fencing.PartReading, error) {
 	part := fencing.PartReading{Name: s.name, State: fencing.PowerUnknown}
 	r, err := d.link.get(s.uri)
 	if err != nil {
@@ -167,12 +167,12 @@ func parseOutlet(data []byte, kind string) (outletResource, error) {
 }
 
 // Off sends PowerControl with PowerState Off: to the group, or to each outlet.
-func (d *Outlets) Off(ctx context.Context) error { return d.control(ctx, "Off", fencing.PowerOff) }
+func (d *OutletDevice) Off(ctx context.Context) error { return d.control(ctx, "Off", fencing.PowerOff) }
 
 // On sends PowerControl with PowerState On.
-func (d *Outlets) On(ctx context.Context) error { return d.control(ctx, "On", fencing.PowerOn) }
+func (d *OutletDevice) On(ctx context.Context) error { return d.control(ctx, "On", fencing.PowerOn) }
 
-func (d *Outlets) control(ctx context.Context, state string, want fencing.PowerState) error {
+func (d *OutletDevice) control(ctx context.Context, state string, want fencing.PowerState) error {
 	if err := d.open(ctx); err != nil {
 		return fencing.WrapNotSent(err)
 	}
@@ -224,7 +224,7 @@ func (d *Outlets) control(ctx context.Context, state string, want fencing.PowerS
 }
 
 // target is where PowerControl is sent to: always what the PDU publishes, and never to another server.
-func (d *Outlets) target(s *socket, state string) (string, error) {
+func (d *OutletDevice) target(s *socket, state string) (string, error) {
 	if !s.seen {
 		part, err := d.readSocket(s)
 		if err != nil {
@@ -253,7 +253,7 @@ func (d *Outlets) target(s *socket, state string) (string, error) {
 }
 
 // Close logs out and drops the connection.
-func (d *Outlets) Close(ctx context.Context) error {
+func (d *OutletDevice) Close(ctx context.Context) error {
 	d.pdu, d.serial, d.outlets, d.group, d.refused, d.wanted = "", "", nil, nil, nil, ""
 	return d.link.Close(ctx)
 }

@@ -36,7 +36,7 @@ func OpenOutlets(settings map[string]string) (fencing.Device, error) {
 }
 
 // NewOutlets makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
-func NewOutlets(c OutletConfig) (*Outlets, error) {
+func NewOutlets(c OutletConfig) (*OutletDevice, error) {
 	faults := options.Errors{Driver: "redfish"}
 	for part := range strings.SplitSeq(c.Outlets, ",") {
 		switch part = strings.TrimSpace(part); {
@@ -70,14 +70,14 @@ func NewOutlets(c OutletConfig) (*Outlets, error) {
 		c.Name = link.origin.Host + " outlet " + strings.Join(append(slices.Clone(c.outlets), c.Group), ", ")
 		c.Name = strings.TrimSuffix(c.Name, ", ")
 	}
-	return &Outlets{config: c, link: link}, nil
+	return &OutletDevice{config: c, link: link}, nil
 }
 
 // longestCycle leaves a margin to [fencing.Timing.Linger], in seconds.
 const longestCycle = 15
 
 // Check reads every outlet and makes sure that each can be switched. It changes nothing.
-func (d *Outlets) Check(ctx context.Context) (fencing.Readiness, error) {
+func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready, err := fencing.NewReadiness(d.Read(ctx))
 	if err != nil {
 		return ready, err

@@ -9,7 +9,7 @@ import (
 )
 
 // find looks the outlets up, following the links from the service root, and makes sure that the PDU is the right one.
-func (d *Outlets) find() error {
+func (d *OutletDevice) find() error {
 	if d.pdu == "" {
 		if err := d.findPDU(); err != nil {
 			return err
@@ -40,7 +40,7 @@ func (d *Outlets) find() error {
 	return nil
 }
 
-func (d *Outlets) findGroup() error {
+func (d *OutletDevice) findGroup() error {
 	uri := d.config.Group
 	if !strings.HasPrefix(uri, "/") {
 		groups, err := d.collection(d.pdu, "OutletGroups")
@@ -77,7 +77,7 @@ func (d *Outlets) findGroup() error {
 }
 
 // findPDU finds the PDU if the settings name it, or if outlets have to be looked up in it.
-func (d *Outlets) findPDU() error {
+func (d *OutletDevice) findPDU() error {
 	if d.config.PDU == "" && d.config.Serial == "" && d.config.paths() {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (d *Outlets) findPDU() error {
 	return nil
 }
 
-func (d *Outlets) pdus() ([]string, error) {
+func (d *OutletDevice) pdus() ([]string, error) {
 	root, err := d.link.fetch("/redfish/v1/")
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (d *Outlets) pdus() ([]string, error) {
 }
 
 // collection lists what the resource at uri links to by a name.
-func (d *Outlets) collection(uri, name string) ([]string, error) {
+func (d *OutletDevice) collection(uri, name string) ([]string, error) {
 	o, err := d.link.fetch(uri)
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func (d *Outlets) collection(uri, name string) ([]string, error) {
 }
 
 // absent is the error for an outlet or a group that the PDU does not have, with those that stand where it was looked for.
-func (d *Outlets) absent(s *socket) error {
+func (d *OutletDevice) absent(s *socket) error {
 	err := fmt.Errorf("%w: the PDU has no resource %s. Check the settings `pdu`, `outlets` and `group`", fencing.ErrPermanent, s.uri)
 	if members, listErr := d.link.collection(path.Dir(s.uri), "outlets", ""); listErr == nil && len(members) > 0 {
 		err = fmt.Errorf("%w. Available IDs: %s", err, ids(members))

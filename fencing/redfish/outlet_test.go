@@ -14,7 +14,7 @@ import (
 
 func rack(p simulated.PDU) simulated.Config { return simulated.Config{PDUs: []simulated.PDU{p}} }
 
-func outletsOf(t *testing.T, bmc *simulated.BMC, change func(*redfish.OutletConfig)) *redfish.Outlets {
+func outletsOf(t *testing.T, bmc *simulated.BMC, change func(*redfish.OutletConfig)) *redfish.OutletDevice {
 	t.Helper()
 	c := redfish.OutletConfig{Config: config(bmc), Outlets: "A1, A3"}
 	if change != nil {
