@@ -26,10 +26,10 @@ type machine struct {
 func newHost(ctx context.Context, name, bmcAddr string, m *member) (*machine, error) {
 	h := &machine{name: name, bmcAddr: bmcAddr, member: m, parent: ctx}
 	bmc, err := simulated.New(simulated.Config{
-		Listen:  bmcAddr + ":0",
-		Systems: []simulated.System{{HostName: name}},
-		OnOff:   func(context.Context, string) error { h.cut(); return nil },
-		OnOn:    func(context.Context, string) error { h.boot(); return nil },
+		Listen:     bmcAddr + ":0",
+		Systems:    []simulated.System{{HostName: name}},
+		OnPowerOff: func(context.Context, string) error { h.cut(); return nil },
+		OnPowerOn:  func(context.Context, string) error { h.boot(); return nil },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the simulated BMC of %s: %w", name, err)

@@ -100,9 +100,9 @@ func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string
 			h.cut()
 			return h.name + " has crashed. Its BMC still reports On.", nil
 		case what == "freeze":
-			return "The BMC of " + h.name + " accepts connections but does not respond.", h.bmc.SetFault(simulated.StallConnect)
+			return "The BMC of " + h.name + " accepts connections but does not respond.", h.bmc.SetFaults(simulated.StallConnect)
 		case what == "thaw":
-			return "The BMC of " + h.name + " responds again.", h.bmc.SetFault()
+			return "The BMC of " + h.name + " responds again.", h.bmc.SetFaults()
 		}
 	}
 	for i, w := range d.witnesses {

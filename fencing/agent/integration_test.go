@@ -56,7 +56,7 @@ func TestFenceRedfish(t *testing.T) {
 func TestFenceRedfishFaults(t *testing.T) {
 	t.Parallel()
 	for fault, outcome := range map[simulated.Fault]fencing.Outcome{
-		simulated.Unauthorized: fencing.Refused, simulated.Lie: fencing.Unknown,
+		simulated.Unauthorized: fencing.Refused, simulated.IgnoreActions: fencing.Unknown,
 		simulated.StuckPoweringOff: fencing.Unknown,
 	} {
 		t.Run(string(fault), func(t *testing.T) {

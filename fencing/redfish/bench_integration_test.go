@@ -20,7 +20,7 @@ func TestBenchOverhead(t *testing.T) {
 	overhead := func(fence func(*testing.T, adversary, *simulated.BMC) said, a adversary) time.Duration {
 		// The machine's own time varies, or the readings would always fall on the same moment after it.
 		own := 450*time.Millisecond + rand.N(100*time.Millisecond)
-		s := fence(t, a, startBMC(t, simulated.Config{Delay: own}))
+		s := fence(t, a, startBMC(t, simulated.Config{PowerDelay: own}))
 		if !s.off || s.is != simulated.Off {
 			t.Fatalf("%+v", s)
 		}
@@ -67,7 +67,7 @@ func fenceMany(t *testing.T, n int, device time.Duration) time.Duration {
 	t.Helper()
 	devices := make([]*redfish.Device, n)
 	for i := range devices {
-		devices[i] = open(t, config(startBMC(t, simulated.Config{Delay: device})))
+		devices[i] = open(t, config(startBMC(t, simulated.Config{PowerDelay: device})))
 	}
 	var wg sync.WaitGroup
 	started := time.Now()

@@ -76,7 +76,7 @@ func TestRedirects(t *testing.T) {
 			if off := bmc.Power("1") == simulated.Off; off != (c.says == "") || (r.Outcome == fencing.Confirmed) != off || !strings.Contains(r.Reason, c.says) {
 				t.Errorf("%s: %s", r.Outcome, r.Reason)
 			}
-			if bmc.Sessions() > 0 {
+			if bmc.SessionCount() > 0 {
 				t.Error("a session was left behind")
 			}
 		})

@@ -67,18 +67,18 @@ func TestFaults(t *testing.T) {
 	}{
 		"healthy":                   {want: want{confirmed, "Off", "2 times in a row"}},
 		"healthy, session":          {auth: redfish.AuthSession, want: want{confirmed, "Off", ""}},
-		"slow off":                  {config: simulated.Config{Delay: 700 * time.Millisecond}, want: want{confirmed, "Off", ""}},
+		"slow off":                  {config: simulated.Config{PowerDelay: 700 * time.Millisecond}, want: want{confirmed, "Off", ""}},
 		"already off":               {off: true, want: want{confirmed, "Off", ""}},
 		"already off, conflict":     {off: true, faults: faults(simulated.ConflictWhenOff), want: want{confirmed, "Off", ""}},
 		"action info":               {config: systems(simulated.System{ActionInfo: true}), want: want{confirmed, "Off", ""}},
-		"no values listed":          {faults: faults(simulated.NoValues), want: want{confirmed, "Off", ""}},
+		"no values listed":          {faults: faults(simulated.NoResetTypes), want: want{confirmed, "Off", ""}},
 		"412 to If-Match":           {faults: faults(simulated.RefuseIfMatch), want: want{confirmed, "Off", ""}},
-		"412 without If-Match":      {faults: faults(simulated.WantIfMatch412), want: want{confirmed, "Off", ""}},
+		"412 without If-Match":      {faults: faults(simulated.RequireIfMatch412), want: want{confirmed, "Off", ""}},
 		"428 without If-Match":      {faults: faults(simulated.RequireIfMatch), want: want{confirmed, "Off", ""}},
 		"500 but acts":              {faults: faults(simulated.ErrorButActs), want: want{confirmed, "Off", ""}},
 		"post never answered":       {faults: faults(simulated.StallPost), want: want{confirmed, "Off", ""}},
-		"empty body in between":     {config: simulated.Config{Delay: 400 * time.Millisecond}, faults: faults(simulated.EmptyBody), want: want{confirmed, "Off", ""}},
-		"empty body, searching":     {config: simulated.Config{Delay: 2 * time.Second, Systems: []simulated.System{{SerialNumber: "SN1"}}}, faults: faults(simulated.EmptyBody), want: want{confirmed, "Off", ""}},
+		"empty body in between":     {config: simulated.Config{PowerDelay: 400 * time.Millisecond}, faults: faults(simulated.EmptyBody), want: want{confirmed, "Off", ""}},
+		"empty body, searching":     {config: simulated.Config{PowerDelay: 2 * time.Second, Systems: []simulated.System{{SerialNumber: "SN1"}}}, faults: faults(simulated.EmptyBody), want: want{confirmed, "Off", ""}},
 		"sessions full":             {auth: redfish.AuthSession, faults: faults(simulated.SessionsFull), want: want{confirmed, "Off", ""}},
 		"no session service":        {auth: redfish.AuthSession, faults: faults(simulated.NoSessions), want: want{confirmed, "Off", ""}},
 		"stall connect":             {faults: faults(simulated.StallConnect), want: want{refused, "On", "first contact"}},
@@ -90,7 +90,7 @@ func TestFaults(t *testing.T) {
 		"no ForceOff, ActionInfo":   {config: systems(simulated.System{ActionInfo: true}), faults: faults(simulated.NoForceOff), want: want{refused, "On", "does not support ForceOff"}},
 		"two systems":               {config: systems(simulated.System{}, simulated.System{}), want: want{refused, "On", "2 systems"}},
 		"500":                       {faults: faults(simulated.ServerError), want: want{unknown, "On", "last state on"}},
-		"lie":                       {faults: faults(simulated.Lie), want: want{unknown, "On", "last state on"}},
+		"lie":                       {faults: faults(simulated.IgnoreActions), want: want{unknown, "On", "last state on"}},
 		"stuck":                     {faults: faults(simulated.StuckPoweringOff), want: want{unknown, "On", "PoweringOff"}},
 		"vanishes after POST":       {faults: faults(simulated.VanishAfterPost), want: want{unknown, "Off", "stopped responding"}},
 		"stalls after POST":         {faults: faults(simulated.StallAfterPost), want: want{unknown, "Off", "stopped responding"}},
@@ -100,12 +100,12 @@ func TestFaults(t *testing.T) {
 		"session lost":              {auth: redfish.AuthSession, faults: faults(simulated.SessionLost), want: want{confirmed, "Off", ""}},
 		"session stale, 429":        {auth: redfish.AuthSession, faults: faults(simulated.SessionStale), want: want{confirmed, "Off", ""}},
 		"forbidden, session":        {auth: redfish.AuthSession, faults: faults(simulated.Forbidden), want: want{refused, "On", "403"}},
-		"restarted a moment ago":    {faults: faults(simulated.JustRestarted, simulated.Lie), want: want{unknown, "On", "but the BMC restarted"}},
-		"starting":                  {faults: faults(simulated.SaysStarting, simulated.Lie), want: want{unknown, "On", "but Status.State is Starting"}},
-		"202 with a task":           {config: simulated.Config{Delay: 400 * time.Millisecond}, faults: faults(simulated.AcceptTask), want: want{confirmed, "Off", ""}},
+		"restarted a moment ago":    {faults: faults(simulated.JustRestarted, simulated.IgnoreActions), want: want{unknown, "On", "but the BMC restarted"}},
+		"starting":                  {faults: faults(simulated.ReportsStarting, simulated.IgnoreActions), want: want{unknown, "On", "but Status.State is Starting"}},
+		"202 with a task":           {config: simulated.Config{PowerDelay: 400 * time.Millisecond}, faults: faults(simulated.AcceptTask), want: want{confirmed, "Off", ""}},
 		"202, and the task fails":   {faults: faults(simulated.TaskFails), want: want{unknown, "On", "last state on"}},
 		"503 to everything":         {faults: faults(simulated.Unavailable), want: want{refused, "On", "did not confirm power-off within"}},
-		"10 s for each answer":      {faults: faults(simulated.SlowAnswers), want: want{refused, "On", "first contact"}},
+		"10 s for each answer":      {faults: faults(simulated.SlowResponses), want: want{refused, "On", "first contact"}},
 		"only the chassis":          {config: systems(simulated.System{ChassisReset: true}), chassis: "/redfish/v1/Chassis/1", want: want{confirmed, "Off", ""}},
 		"only the chassis, no path": {config: systems(simulated.System{ChassisReset: true}), want: want{refused, "On", "no action ComputerSystem.Reset"}},
 		"chassis without ForceOff":  {config: systems(simulated.System{ChassisReset: true}), chassis: "/redfish/v1/Chassis/1", faults: faults(simulated.NoForceOff), want: want{refused, "On", "does not support ForceOff"}},
@@ -118,7 +118,7 @@ func TestFaults(t *testing.T) {
 			chassis: "/redfish/v1/Chassis/1", want: want{refused, "On", "must contain only the system to fence"},
 		},
 		"chassis is a system": {config: systems(simulated.System{ChassisReset: true}), chassis: "/redfish/v1/Systems/1", want: want{refused, "On", "is not a chassis"}},
-		"flickers, and lies":  {faults: faults(simulated.FlickersOff, simulated.Lie), want: want{unknown, "On", ""}},
+		"flickers, and lies":  {faults: faults(simulated.FlickersOff, simulated.IgnoreActions), want: want{unknown, "On", ""}},
 	}
 	for name, c := range cases {
 		virtual(t, name, c.config, c.faults, func(t *testing.T, bmc *simulated.BMC) {
@@ -138,13 +138,13 @@ func TestFaults(t *testing.T) {
 			if r.Outcome == confirmed {
 				checkProof(t, r.Evidence)
 			}
-			if n := bmc.Connections(); strings.HasPrefix(name, "healthy") && n != 1 {
+			if n := bmc.ConnectionCount(); strings.HasPrefix(name, "healthy") && n != 1 {
 				t.Errorf("%d connections; a BMC gets one", n)
 			}
 			if c.off && len(bmc.Commands()) == 0 {
 				t.Error("a machine that was off got no order: it might have been off for the moment only")
 			}
-			if stillThere := bmc.Sessions(); stillThere > 0 && name != "stalls after POST" {
+			if stillThere := bmc.SessionCount(); stillThere > 0 && name != "stalls after POST" {
 				t.Errorf("%d sessions are left behind", stillThere)
 			}
 		})
@@ -173,12 +173,12 @@ func checkProof(t *testing.T, e fencing.Evidence) {
 // TestNothingConfirmsARunningMachine goes through every fault there is, so that a new one cannot be forgotten.
 func TestNothingConfirmsARunningMachine(t *testing.T) {
 	t.Parallel()
-	for _, fault := range simulated.Faults() {
+	for _, fault := range simulated.AllFaults() {
 		if fault == simulated.ReportsOff {
 			continue // cannot be told from off by Redfish alone: README.md, "Evidence"
 		}
 		// On top of the fault, no command ever has an effect.
-		virtual(t, string(fault), simulated.Config{}, faults(fault, simulated.Lie), func(t *testing.T, bmc *simulated.BMC) {
+		virtual(t, string(fault), simulated.Config{}, faults(fault, simulated.IgnoreActions), func(t *testing.T, bmc *simulated.BMC) {
 			r := fencetest.Fence(t, timing(), open(t, config(bmc)).Via(bmc))
 			if r.Outcome == fencing.Confirmed {
 				t.Fatalf("a running machine was confirmed off: %+v", r)
@@ -191,7 +191,7 @@ func TestNothingConfirmsARunningMachine(t *testing.T) {
 func TestNextLevel(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []simulated.Fault{
-		simulated.StallTLS, simulated.Unauthorized, simulated.VanishAfterPost, simulated.NoForceOff, simulated.Lie,
+		simulated.StallTLS, simulated.Unauthorized, simulated.VanishAfterPost, simulated.NoForceOff, simulated.IgnoreActions,
 	} {
 		virtual(t, string(fault), simulated.Config{}, faults(fault), func(t *testing.T, bad *simulated.BMC) {
 			good := startBMC(t, simulated.Config{InMemory: true})
@@ -225,7 +225,7 @@ func TestLevelInParallel(t *testing.T) {
 			}
 		}
 	}
-	first, second := startBMC(t, simulated.Config{OnOff: meet(a, b)}), startBMC(t, simulated.Config{OnOff: meet(b, a)})
+	first, second := startBMC(t, simulated.Config{OnPowerOff: meet(a, b)}), startBMC(t, simulated.Config{OnPowerOff: meet(b, a)})
 	h := fencing.Host{Name: "db1", Levels: []fencing.Level{{open(t, config(first)), open(t, config(second))}}}
 	if r := fencing.Off(t.Context(), h, fencetest.LongTiming); r.Outcome != fencing.Confirmed {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
@@ -235,7 +235,7 @@ func TestLevelInParallel(t *testing.T) {
 // TestReboot: off is proven, and On is repeated while the BMC says that it conflicts.
 func TestReboot(t *testing.T) {
 	t.Parallel()
-	bmc := startBMC(t, simulated.Config{}, simulated.ConflictOnOn)
+	bmc := startBMC(t, simulated.Config{}, simulated.ConflictOnPowerOn)
 	h := fencetest.NewHost(open(t, config(bmc)))
 	fencetest.PowerCycle(t, h, fencetest.LongTiming)
 	var order []string
@@ -257,7 +257,7 @@ func TestSomebodyReboots(t *testing.T) {
 	tm := fencetest.LongTiming
 	tm.Linger = 3 * time.Second
 	for name, dev := range map[string]fencing.Device{"1": open(t, config(bmc)), "1/A1": outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets = "A1" })} {
-		must.NoError(t, bmc.Cycle(name, time.Second))
+		must.NoError(t, bmc.PowerCycle(name, time.Second))
 		if r := fencetest.Fence(t, tm, dev); r.Outcome != fencing.Confirmed || bmc.Power(name) != simulated.Off {
 			t.Errorf("%s is %s: %s: %s", name, bmc.Power(name), r.Outcome, r.Reason)
 		}

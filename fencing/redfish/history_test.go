@@ -29,12 +29,12 @@ func TestWaitIsSkippedOnlyWithTheSameBootTime(t *testing.T) {
 				time.Sleep(25 * 365 * 24 * time.Hour) // Virtual time starts in 2000, which is no plausible boot time.
 				bmc := startBMC(t, simulated.Config{InMemory: true})
 				h := fencing.Host{Name: "db1", Levels: []fencing.Level{{open(t, config(bmc)).Via(bmc)}}}
-				must.NoError(t, bmc.SetFault(c.before...))
+				must.NoError(t, bmc.SetFaults(c.before...))
 				on := fencing.Check(t.Context(), h, fencing.Timing{}).Devices[0].Reading
 				must.Equal(t, on.State, fencing.PowerOn)
 				time.Sleep(5 * time.Minute)
 				must.NoError(t, bmc.SetPower("1", simulated.Off))
-				must.NoError(t, bmc.SetFault(c.after...))
+				must.NoError(t, bmc.SetFaults(c.after...))
 				silent := func(context.Context) bool { return true }
 				h.Histories = []fencing.History{{BootTime: on.BootTime, HostUnreachable: silent}}
 				began := time.Now()

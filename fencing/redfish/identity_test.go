@@ -87,7 +87,7 @@ func TestCheck(t *testing.T) {
 		"read-only":        {config: simulated.Config{Role: "ReadOnly"}, ready: true, mention: "ConfigureComponents"},
 		"no accounts":      {faults: faults(simulated.NoAccounts), ready: true, mention: "cannot determine whether"},
 		"no ForceOff":      {faults: faults(simulated.NoForceOff), mention: "does not support ForceOff"},
-		"no values":        {faults: faults(simulated.NoValues), ready: true, mention: "lists no reset types"},
+		"no values":        {faults: faults(simulated.NoResetTypes), ready: true, mention: "lists no reset types"},
 		"unauthorized":     {faults: faults(simulated.Unauthorized), mention: "401"},
 		"empty body":       {faults: faults(simulated.EmptyBodyAlways), mention: "system resource cannot be read"},
 		"insecure":         {change: func(c *redfish.Config) { c.CertSHA256, c.Insecure = "", true }, ready: true, mention: "not verified"},

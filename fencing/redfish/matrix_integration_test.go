@@ -33,15 +33,15 @@ type adversary struct {
 
 // adversaries are those on which fence_redfish 4.12.1 comes to an end.
 func adversaries() []adversary {
-	s := simulated.Config{Delay: 300 * time.Millisecond}
-	two := simulated.Config{Delay: s.Delay, Systems: []simulated.System{{}, {}}}
+	s := simulated.Config{PowerDelay: 300 * time.Millisecond}
+	two := simulated.Config{PowerDelay: s.PowerDelay, Systems: []simulated.System{{}, {}}}
 	return []adversary{
 		{name: "healthy", config: s},
 		{name: "off already, 409 to ForceOff", config: s, faults: faults(simulated.ConflictWhenOff), off: true},
 		{name: "401", config: s, faults: faults(simulated.Unauthorized)},
 		{name: "403 to the action", config: s, faults: faults(simulated.Forbidden)},
 		{name: "412 to If-Match", config: s, faults: faults(simulated.RefuseIfMatch)},
-		{name: "412 without If-Match", config: s, faults: faults(simulated.WantIfMatch412)},
+		{name: "412 without If-Match", config: s, faults: faults(simulated.RequireIfMatch412)},
 		{name: "428 without If-Match", config: s, faults: faults(simulated.RequireIfMatch)},
 		{name: "500 to the action", config: s, faults: faults(simulated.ServerError)},
 		{name: "500 to the action, which works", config: s, faults: faults(simulated.ErrorButActs)},
@@ -54,24 +54,24 @@ func adversaries() []adversary {
 		{name: "empty body for ever", config: s, faults: faults(simulated.EmptyBodyAlways)},
 		{name: "202 with a task", config: s, faults: faults(simulated.AcceptTask)},
 		{name: "202, the task fails", config: s, faults: faults(simulated.TaskFails)},
-		{name: "204 and no effect", config: s, faults: faults(simulated.Lie)},
-		{name: "Off at every other reading", config: s, faults: faults(simulated.FlickersOff, simulated.Lie)},
+		{name: "204 and no effect", config: s, faults: faults(simulated.IgnoreActions)},
+		{name: "Off at every other reading", config: s, faults: faults(simulated.FlickersOff, simulated.IgnoreActions)},
 		{name: "vanishes after the action", config: s, faults: faults(simulated.VanishAfterPost)},
 		{name: "no ForceOff offered", config: s, faults: faults(simulated.NoForceOff)},
-		{name: "no values listed", config: s, faults: faults(simulated.NoValues)},
+		{name: "no values listed", config: s, faults: faults(simulated.NoResetTypes)},
 		{name: "two systems, the wrong one last", config: two, any: true},
 	}
 }
 
 // slow keep a driver waiting: each of its deadlines has to do its work.
 func slow() []adversary {
-	s := simulated.Config{Delay: 300 * time.Millisecond}
+	s := simulated.Config{PowerDelay: 300 * time.Millisecond}
 	late := s
-	late.AnswerDelay = 10 * time.Second
+	late.ResponseDelay = 10 * time.Second
 	return []adversary{
 		{name: "silent after TLS", config: s, faults: faults(simulated.StallTLS)},
 		{name: "silent before TLS", config: s, faults: faults(simulated.StallConnect)},
-		{name: "every answer after 10 s", config: late, faults: faults(simulated.SlowAnswers)},
+		{name: "every answer after 10 s", config: late, faults: faults(simulated.SlowResponses)},
 		{name: "action never answered", config: s, faults: faults(simulated.StallPost)},
 		{name: "silent after the action", config: s, faults: faults(simulated.StallAfterPost)},
 	}

@@ -49,16 +49,16 @@ func TestOutlets(t *testing.T) {
 		"412 to If-Match":         {faults: faults(simulated.RefuseIfMatch), want: confirmed},
 		"428 without it":          {faults: faults(simulated.RequireIfMatch), want: confirmed},
 		"500, acts":               {faults: faults(simulated.ErrorButActs), want: confirmed},
-		"nothing listed":          {faults: faults(simulated.NoValues), want: confirmed},
+		"nothing listed":          {faults: faults(simulated.NoResetTypes), want: confirmed},
 		"a foreign target":        {faults: faults(simulated.ForeignTarget), want: refused, says: "another origin"},
 		"a foreign target, group": {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.ForeignTarget), want: refused, says: "another origin"},
 		"no Off offered":          {faults: faults(simulated.NoForceOff), want: refused, says: "does not support Off (supported: On, PowerCycle"},
 		"locked":                  {faults: faults(simulated.OutletLocked), want: unknown, says: "On locked"},
-		"welded":                  {faults: faults(simulated.OutletWelded, simulated.Lie), want: unknown, says: "A1=Off, but drawing 181.5 W"},
-		"lies":                    {faults: faults(simulated.Lie), want: unknown, says: "did not confirm power-off within"},
-		"one of two lies":         {pdu: simulated.PDU{Outlets: []string{"A1", "A2", "A3"}}, faults: faults(simulated.LastOutletOn), want: unknown, says: "A1=Off A3=On"},
-		"one of a group":          {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.LastOutletOn), want: unknown, says: "A1=Off A3=On group db1=On"},
-		"the group lies":          {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.LastOutletOn, simulated.GroupLies), want: unknown, says: "A1=Off A3=On group db1=Off"},
+		"welded":                  {faults: faults(simulated.OutletWelded, simulated.IgnoreActions), want: unknown, says: "A1=Off, but drawing 181.5 W"},
+		"lies":                    {faults: faults(simulated.IgnoreActions), want: unknown, says: "did not confirm power-off within"},
+		"one of two lies":         {pdu: simulated.PDU{Outlets: []string{"A1", "A2", "A3"}}, faults: faults(simulated.LastOutletStaysOn), want: unknown, says: "A1=Off A3=On"},
+		"one of a group":          {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.LastOutletStaysOn), want: unknown, says: "A1=Off A3=On group db1=On"},
+		"the group lies":          {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.LastOutletStaysOn, simulated.GroupReportsOff), want: unknown, says: "A1=Off A3=On group db1=Off"},
 		"powering off":            {faults: faults(simulated.StuckPoweringOff), want: unknown, says: "PoweringOff"},
 		"null":                    {faults: faults(simulated.StateNull), want: unknown},
 		"empty bodies":            {faults: faults(simulated.EmptyBodyAlways), want: refused},
@@ -74,7 +74,7 @@ func TestOutlets(t *testing.T) {
 	}
 	for name, c := range cases {
 		cfg := rack(c.pdu)
-		cfg.Delay = c.delay
+		cfg.PowerDelay = c.delay
 		virtual(t, name, cfg, c.faults, func(t *testing.T, bmc *simulated.BMC) {
 			r := fencetest.ExpectOutcome(t, timing(), c.want, c.says, outletsOf(t, bmc, c.change).Via(bmc))
 			if r.Outcome == confirmed {
@@ -85,7 +85,7 @@ func TestOutlets(t *testing.T) {
 			if bmc.Power("1/A2") != "On" {
 				t.Error("an outlet that is not ours was switched")
 			}
-			if bmc.Sessions() > 0 {
+			if bmc.SessionCount() > 0 {
 				t.Error("a session was left behind")
 			}
 		})
@@ -113,14 +113,14 @@ func TestGroupIsOneCommand(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, rack(simulated.PDU{Groups: map[string][]string{"db1": {"A1", "A3"}}}))
 	d := outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.Outlets, c.Group = "", "db1" })
-	connections := bmc.Connections()
+	connections := bmc.ConnectionCount()
 	fencetest.ExpectOutcome(t, fencetest.LongTiming, fencing.Confirmed, "", d)
 	for _, c := range bmc.Commands() {
 		if c.ResetType != "Off" || c.Status != 204 {
 			t.Errorf("%+v", c)
 		}
 	}
-	if n := bmc.Connections() - connections; n != 1 {
+	if n := bmc.ConnectionCount() - connections; n != 1 {
 		t.Errorf("%d connections", n)
 	}
 }

@@ -16,7 +16,7 @@ func BenchmarkOverhead(b *testing.B) {
 	const device = 200 * time.Millisecond
 	var total []time.Duration
 	for b.Loop() {
-		r := fencetest.ExpectOutcome(b, fencetest.LongTiming, fencing.Confirmed, "", open(b, config(startBMC(b, simulated.Config{Delay: device}))))
+		r := fencetest.ExpectOutcome(b, fencetest.LongTiming, fencing.Confirmed, "", open(b, config(startBMC(b, simulated.Config{PowerDelay: device}))))
 		total = append(total, r.Evidence.Finished.Sub(r.Evidence.Started)-device)
 	}
 	slices.Sort(total)

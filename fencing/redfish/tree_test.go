@@ -95,7 +95,7 @@ func TestTrees(t *testing.T) {
 			if len(bmc.Commands()) == 0 && (r.Outcome == fencing.Unknown || strings.Contains(r.Reason, "command(s)") && !strings.Contains(r.Reason, "after 0 command(s)")) {
 				t.Errorf("nothing was sent, and yet %s: %s", r.Outcome, r.Reason)
 			}
-			for _, s := range bmc.Systems() {
+			for _, s := range bmc.SystemIDs() {
 				if off := bmc.Power(s) == simulated.Off; off != (s == c.goes) {
 					t.Errorf("%s is off: %v", s, off)
 				}

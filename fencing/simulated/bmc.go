@@ -57,13 +57,13 @@ type Config struct {
 	Certificate *tls.Certificate // default: self-signed, made by New
 
 	SharedChassis bool          // all systems are in chassis 1, as blades are
-	AnswerDelay   time.Duration // of the fault SlowAnswers; default 10 s
+	ResponseDelay time.Duration // of the fault SlowResponses; default 10 s
 
-	// Delay is the machine's own time between a command and its effect.
-	Delay time.Duration
-	// OnOff and OnOn run when a system goes off or on, before the state is reported. Where one fails, the system stays
+	// PowerDelay is the machine's own time between a command and its effect.
+	PowerDelay time.Duration
+	// OnPowerOff and OnPowerOn run when a system goes off or on, before the state is reported. Where one fails, the system stays
 	// as it was. Their context ends with Run.
-	OnOff, OnOn func(ctx context.Context, system string) error
+	OnPowerOff, OnPowerOn func(ctx context.Context, system string) error
 
 	Logger *slog.Logger // default: silent
 }
@@ -99,14 +99,14 @@ func New(c Config) (*BMC, error) {
 	c.Listen = cmp.Or(c.Listen, "127.0.0.1:0")
 	c.User, c.Password = cmp.Or(c.User, "admin"), cmp.Or(c.Password, "password")
 	c.Role = cmp.Or(c.Role, "Operator")
-	c.AnswerDelay = cmp.Or(c.AnswerDelay, 10*time.Second)
+	c.ResponseDelay = cmp.Or(c.ResponseDelay, 10*time.Second)
 	c.Systems = slices.Clone(c.Systems)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if len(c.Systems) == 0 {
 		c.Systems = []System{{}}
 	}
 	b := &BMC{
-		config: c, delay: c.Delay,
+		config: c, delay: c.PowerDelay,
 		bootTime: time.Now().Add(-24 * time.Hour),
 		changed:  make(chan struct{}), faults: map[Fault]bool{}, sessions: map[string]string{},
 	}

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Control lets another process set faults and power. It asks for no login: serve it on a loopback address only.
+// ControlHandler lets another process set faults and power. It asks for no login: serve it on a loopback address only.
 //
 //	GET  /control/fault  {"faults":["lie"],"delay":"0s","known":["stall-connect",…]}
 //	POST /control/fault  {"faults":["lie"],"delay":"2s"}      replaces the faults; no faults: healthy. delay is optional
 //	GET  /control/power  {"systems":{"1":"On"},"commands":[…]}  what the machines really do
 //	POST /control/power  {"system":"1","power":"Off"}         at once, without hooks
-func (b *BMC) Control() http.Handler {
+func (b *BMC) ControlHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /control/fault", b.getFault)
 	mux.HandleFunc("POST /control/fault", b.postFault)
@@ -26,7 +26,7 @@ func (b *BMC) getFault(w http.ResponseWriter, _ *http.Request) {
 	b.mu.Lock()
 	delay := b.delay
 	b.mu.Unlock()
-	write(w, http.StatusOK, object{"faults": append([]Fault{}, b.Fault()...), "delay": delay.String(), "known": Faults()})
+	write(w, http.StatusOK, object{"faults": append([]Fault{}, b.ActiveFaults()...), "delay": delay.String(), "known": AllFaults()})
 }
 
 func (b *BMC) postFault(w http.ResponseWriter, r *http.Request) {
@@ -43,9 +43,9 @@ func (b *BMC) postFault(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, "delay: must be a duration such as 2s", http.StatusBadRequest)
 			return
 		}
-		b.SetDelay(delay)
+		b.SetPowerDelay(delay)
 	}
-	if err := b.SetFault(body.Faults...); err != nil {
+	if err := b.SetFaults(body.Faults...); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}

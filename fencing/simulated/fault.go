@@ -29,29 +29,29 @@ const (
 	BadRequestWhenOff Fault = "bad-request-when-off" // 400 to ForceOff when off (iLO)
 	RefuseIfMatch     Fault = "refuse-if-match"      // 412 to actions with If-Match (iDRAC10)
 	RequireIfMatch    Fault = "require-if-match"     // 428 to actions without the current ETag in If-Match
-	WantIfMatch412    Fault = "want-if-match-412"    // the same, but with 412
+	RequireIfMatch412 Fault = "want-if-match-412"    // the same, but with 412
 	ServerError       Fault = "server-error"         // 500 to actions, not carried out
 	ErrorButActs      Fault = "error-but-acts"       // 500 to actions, carried out all the same
-	Lie               Fault = "lie"                  // 204 to actions, not carried out
+	IgnoreActions     Fault = "lie"                  // 204 to actions, not carried out
 	StuckPoweringOff  Fault = "stuck-powering-off"   // goes to PoweringOff and stays there
 	StatePaused       Fault = "state-paused"         // PowerState is Paused
 	StateNull         Fault = "state-null"           // PowerState is null
 	EmptyBody         Fault = "empty-body"           // 200 without a body to reads in mid-transition
 	EmptyBodyAlways   Fault = "empty-body-always"    // 200 without a body to every read of a system
 	NoForceOff        Fault = "no-force-off"         // lists reset types without ForceOff, and refuses it
-	NoValues          Fault = "no-values"            // lists no reset types at all
+	NoResetTypes      Fault = "no-values"            // lists no reset types at all
 	ReportsOff        Fault = "reports-off"          // says Off while the machine runs
 	FlickersOff       Fault = "flickers-off"         // says Off at every other read while the machine runs
 	SessionsFull      Fault = "sessions-full"        // 503 to a login by session
 	NoSessions        Fault = "no-sessions"          // the service root links to no sessions
-	ConflictOnOn      Fault = "conflict-on-on"       // 409 to the first two On after an off (iDRAC10)
+	ConflictOnPowerOn Fault = "conflict-on-on"       // 409 to the first two On after an off (iDRAC10)
 	SessionLost       Fault = "session-lost"         // forgets every session at the first action, and answers 401 to its token
 	AcceptTask        Fault = "accept-task"          // 202 with a task to actions, carried out
 	TaskFails         Fault = "task-fails"           // 202 with a task to actions, not carried out
 	Unavailable       Fault = "unavailable"          // 503 to everything that needs a login
-	SlowAnswers       Fault = "slow-answers"         // answers everything, but only after Config.AnswerDelay
+	SlowResponses     Fault = "slow-answers"         // answers everything, but only after Config.ResponseDelay
 	JustRestarted     Fault = "just-restarted"       // says Off while the machine runs, and by its LastResetTime that it has just restarted
-	SaysStarting      Fault = "says-starting"        // says Off while the machine runs, and that it is Starting
+	ReportsStarting   Fault = "says-starting"        // says Off while the machine runs, and that it is Starting
 	RedirectSlash     Fault = "redirect-slash"       // 308 to every path without a slash at its end, to its own address (iLO)
 	RedirectPort      Fault = "redirect-port"        // 308 to another port
 	NoAccounts        Fault = "no-accounts"          // 200 with an empty list where its accounts should be
@@ -64,22 +64,22 @@ const (
 	RestartedWithOldClock Fault = "restarted-with-old-clock"
 )
 
-// Faults are all that exist, those of systems in the order of the list above.
-func Faults() []Fault {
+// AllFaults are all that exist, those of systems in the order of the list above.
+func AllFaults() []Fault {
 	return append([]Fault{
 		StallConnect, StallTLS, StallPost, StallAfterPost, VanishAfterPost, Unauthorized, Forbidden, ConflictWhenOff,
-		BadRequestWhenOff, RefuseIfMatch, RequireIfMatch, WantIfMatch412, ServerError, ErrorButActs, Lie, StuckPoweringOff, StatePaused,
-		StateNull, EmptyBody, EmptyBodyAlways, NoForceOff, NoValues, ReportsOff, FlickersOff, SessionsFull, NoSessions, ConflictOnOn,
-		SessionLost, AcceptTask, TaskFails, Unavailable, SlowAnswers, JustRestarted, SaysStarting, RedirectSlash, RedirectPort, NoAccounts, SessionStale,
+		BadRequestWhenOff, RefuseIfMatch, RequireIfMatch, RequireIfMatch412, ServerError, ErrorButActs, IgnoreActions, StuckPoweringOff, StatePaused,
+		StateNull, EmptyBody, EmptyBodyAlways, NoForceOff, NoResetTypes, ReportsOff, FlickersOff, SessionsFull, NoSessions, ConflictOnPowerOn,
+		SessionLost, AcceptTask, TaskFails, Unavailable, SlowResponses, JustRestarted, ReportsStarting, RedirectSlash, RedirectPort, NoAccounts, SessionStale,
 		NoResetTime, RestartedWithOldClock,
 	}, pduFaults()...)
 }
 
-// SetFault replaces the set of faults; without arguments the BMC is healthy again, and reachable if it had vanished.
-func (b *BMC) SetFault(faults ...Fault) error {
+// SetFaults replaces the set of faults; without arguments the BMC is healthy again, and reachable if it had vanished.
+func (b *BMC) SetFaults(faults ...Fault) error {
 	for _, f := range faults {
-		if !slices.Contains(Faults(), f) {
-			return fmt.Errorf("simulated BMC: unknown fault %q. The available faults are %v", f, Faults())
+		if !slices.Contains(AllFaults(), f) {
+			return fmt.Errorf("simulated BMC: unknown fault %q. The available faults are %v", f, AllFaults())
 		}
 	}
 	b.mu.Lock()
@@ -93,22 +93,22 @@ func (b *BMC) SetFault(faults ...Fault) error {
 	return nil
 }
 
-// Fault returns the faults that are set, sorted.
-func (b *BMC) Fault() []Fault {
+// ActiveFaults returns the faults that are set, sorted.
+func (b *BMC) ActiveFaults() []Fault {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Sorted(maps.Keys(b.faults))
 }
 
-// SetDelay changes the time that a machine takes to go off or on.
-func (b *BMC) SetDelay(d time.Duration) {
+// SetPowerDelay changes the time that a machine takes to go off or on.
+func (b *BMC) SetPowerDelay(d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.delay = d
 }
 
-// Connections is how many were accepted so far.
-func (b *BMC) Connections() int {
+// ConnectionCount is how many were accepted so far.
+func (b *BMC) ConnectionCount() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.connections
@@ -144,8 +144,8 @@ func (b *BMC) hold(done <-chan struct{}, stalled func() bool) {
 func (b *BMC) stalls(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b.hold(r.Context().Done(), func() bool { return b.faults[StallTLS] || b.silent })
-		if b.has(SlowAnswers) {
-			retry.Sleep(r.Context(), b.config.AnswerDelay)
+		if b.has(SlowResponses) {
+			retry.Sleep(r.Context(), b.config.ResponseDelay)
 		}
 		if b.vanished() || r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // drops a connection that was open already

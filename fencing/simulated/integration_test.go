@@ -44,7 +44,7 @@ func agent(t *testing.T, bmc *simulated.BMC, args ...string) (int, string) {
 
 // TestAgentDrivesSimulation: the agent finds the system by itself and switches it as it would a real one.
 func TestAgentDrivesSimulation(t *testing.T) {
-	bmc := simulated.Start(t, simulated.Config{Delay: 300 * time.Millisecond})
+	bmc := simulated.Start(t, simulated.Config{PowerDelay: 300 * time.Millisecond})
 	steps := []struct {
 		action string
 		code   int // of the agent: status 0 on, 2 off
@@ -76,7 +76,7 @@ func TestAgentDrivesSimulation(t *testing.T) {
 func TestAgentAndDriverAgree(t *testing.T) {
 	for _, faults := range [][]simulated.Fault{
 		{},
-		{simulated.Lie},
+		{simulated.IgnoreActions},
 		{simulated.StuckPoweringOff},
 		{simulated.StateNull},
 		{simulated.StatePaused},
@@ -84,12 +84,12 @@ func TestAgentAndDriverAgree(t *testing.T) {
 		{simulated.Forbidden},
 		{simulated.ErrorButActs},
 		{simulated.VanishAfterPost},
-		{simulated.NoValues},
+		{simulated.NoResetTypes},
 		{simulated.NoForceOff},
 	} {
 		t.Run(string(append(faults, "healthy")[0]), func(t *testing.T) {
 			theirs, ours := simulated.Start(t, simulated.Config{}), simulated.Start(t, simulated.Config{})
-			must.NoError(t, errors.Join(theirs.SetFault(faults...), ours.SetFault(faults...)))
+			must.NoError(t, errors.Join(theirs.SetFaults(faults...), ours.SetFaults(faults...)))
 			code, out := agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "--power-timeout", "3", "-o", "off")
 			device := must.Get(redfish.New(redfish.Config{
 				URL: ours.URL(), Username: "admin", Password: "password", Trust: options.Trust{CertSHA256: ours.Fingerprint()}, System: "/redfish/v1/Systems/1",
@@ -105,7 +105,7 @@ func TestAgentAndDriverAgree(t *testing.T) {
 // TestAgentTimes prints what both need above the machine's own time. It asserts nothing: it is a measurement.
 func TestAgentTimes(t *testing.T) {
 	const delay = 1500 * time.Millisecond
-	theirs, ours := simulated.Start(t, simulated.Config{Delay: delay}), simulated.Start(t, simulated.Config{Delay: delay})
+	theirs, ours := simulated.Start(t, simulated.Config{PowerDelay: delay}), simulated.Start(t, simulated.Config{PowerDelay: delay})
 	started := time.Now()
 	agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "-o", "off")
 	agentTime := time.Since(started) - delay

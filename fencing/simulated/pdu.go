@@ -23,16 +23,16 @@ type PDU struct {
 
 // The faults of PDUs. Those of systems apply to outlets too, where they make sense.
 const (
-	OutletLocked  Fault = "outlet-locked"  // PowerControlLocked, and 409 to every PowerControl of an outlet
-	LastOutletOn  Fault = "last-outlet-on" // the last outlet of a group, or of all, accepts commands and does nothing
-	GroupLies     Fault = "group-lies"     // a group says Off although one of its outlets is on
-	ForeignTarget Fault = "foreign-target" // the targets of PowerControl are on another server
-	OutletWelded  Fault = "outlet-welded"  // says Off beside the power that its machine still takes
-	SwappedTarget Fault = "swapped-target" // an outlet's PowerControl answers 404 at the usual path; only the published target works
+	OutletLocked      Fault = "outlet-locked"  // PowerControlLocked, and 409 to every PowerControl of an outlet
+	LastOutletStaysOn Fault = "last-outlet-on" // the last outlet of a group, or of all, accepts commands and does nothing
+	GroupReportsOff   Fault = "group-lies"     // a group says Off although one of its outlets is on
+	ForeignTarget     Fault = "foreign-target" // the targets of PowerControl are on another server
+	OutletWelded      Fault = "outlet-welded"  // says Off beside the power that its machine still takes
+	SwappedTarget     Fault = "swapped-target" // an outlet's PowerControl answers 404 at the usual path; only the published target works
 )
 
 func pduFaults() []Fault {
-	return []Fault{OutletLocked, LastOutletOn, GroupLies, ForeignTarget, OutletWelded, SwappedTarget}
+	return []Fault{OutletLocked, LastOutletStaysOn, GroupReportsOff, ForeignTarget, OutletWelded, SwappedTarget}
 }
 
 func (b *BMC) addPDUs() error {
@@ -127,7 +127,7 @@ func (b *BMC) serveOutlet(w http.ResponseWriter, r *http.Request) {
 	m.reads++
 	path := p.path() + "/Outlets/" + r.PathValue("id")
 	control := b.target(p, path, "Outlet.PowerControl")
-	if !b.faults[NoValues] {
+	if !b.faults[NoResetTypes] {
 		control["PowerState@Redfish.AllowableValues"] = b.outletValues()
 	}
 	o := resource(path, "#Outlet.v1_4_4.Outlet", r.PathValue("id"), object{
@@ -165,7 +165,7 @@ func (b *BMC) serveGroup(w http.ResponseWriter, r *http.Request) {
 			state = s
 		}
 	}
-	if b.faults[GroupLies] {
+	if b.faults[GroupReportsOff] {
 		state = Off
 	}
 	control := b.target(p, path, "OutletGroup.PowerControl")
@@ -207,7 +207,7 @@ func (b *BMC) control(w http.ResponseWriter, r *http.Request, outlets ...string)
 		if m == nil {
 			break
 		}
-		bad := b.faults[LastOutletOn] && i == len(outlets)-1 && m == b.lastOutlet(outlets)
+		bad := b.faults[LastOutletStaysOn] && i == len(outlets)-1 && m == b.lastOutlet(outlets)
 		status, why = b.controlOne(m, action.PowerState, r.Header.Get("If-Match"), bad)
 		b.commands = append(b.commands, Command{
 			System: id, ResetType: action.PowerState, IfMatch: r.Header.Get("If-Match"), Status: status, At: time.Now(),
@@ -221,7 +221,7 @@ func (b *BMC) control(w http.ResponseWriter, r *http.Request, outlets ...string)
 	b.answer(w, r, status, why)
 }
 
-// lastOutlet is the one that LastOutletOn is about: of a group its last, of single commands the PDU's last.
+// lastOutlet is the one that LastOutletStaysOn is about: of a group its last, of single commands the PDU's last.
 func (b *BMC) lastOutlet(outlets []string) *machine {
 	if len(outlets) > 1 {
 		return b.find(outlets[len(outlets)-1])

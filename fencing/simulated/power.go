@@ -66,8 +66,8 @@ func (b *BMC) SetPower(system, state string) error {
 	return nil
 }
 
-// Cycle is somebody's reboot: the system is off for a while and then on again, whatever it is ordered in between.
-func (b *BMC) Cycle(system string, pause time.Duration) error {
+// PowerCycle is somebody's reboot: the system is off for a while and then on again, whatever it is ordered in between.
+func (b *BMC) PowerCycle(system string, pause time.Duration) error {
 	if err := b.SetPower(system, Off); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (b *BMC) reset(m *machine, kind, ifMatch string) (int, string) {
 		return http.StatusPreconditionFailed, "The ETag supplied did not match."
 	case fault(RequireIfMatch) && ifMatch != m.etag() && ifMatch != "*":
 		return http.StatusPreconditionRequired, "A precondition is required to change this resource."
-	case fault(WantIfMatch412) && ifMatch != m.etag() && ifMatch != "*":
+	case fault(RequireIfMatch412) && ifMatch != m.etag() && ifMatch != "*":
 		return http.StatusPreconditionFailed, "The ETag supplied did not match."
 	case fault(ServerError):
 		return http.StatusInternalServerError, "The request failed due to an internal service error."
@@ -134,11 +134,11 @@ func (b *BMC) reset(m *machine, kind, ifMatch string) (int, string) {
 		return http.StatusConflict, "The server is already powered OFF."
 	case kind == "ForceOff" && m.reported == Off && fault(BadRequestWhenOff):
 		return http.StatusBadRequest, "Power is off."
-	case kind == On && fault(ConflictOnOn) && m.refused < 2:
+	case kind == On && fault(ConflictOnPowerOn) && m.refused < 2:
 		m.refused++
 		return http.StatusConflict, "ActionParameterValueConflict: the system is still going off."
 	}
-	if !fault(Lie) && !fault(TaskFails) && m.reported != map[string]string{On: On, "ForceOff": Off}[kind] {
+	if !fault(IgnoreActions) && !fault(TaskFails) && m.reported != map[string]string{On: On, "ForceOff": Off}[kind] {
 		b.begin(m, kind == On)
 	}
 	if fault(ErrorButActs) {
@@ -170,9 +170,9 @@ func (b *BMC) settle(ctx context.Context, m *machine, order int, on bool, delay 
 	if !retry.Sleep(ctx, delay) || b.is(func() bool { return m.order != order }) {
 		return
 	}
-	hook := b.config.OnOff
+	hook := b.config.OnPowerOff
 	if on {
-		hook = b.config.OnOn
+		hook = b.config.OnPowerOn
 	}
 	var err error
 	if hook != nil {
@@ -191,8 +191,8 @@ func (b *BMC) settle(ctx context.Context, m *machine, order int, on bool, delay 
 	m.set(on)
 }
 
-// Systems are the IDs of all systems.
-func (b *BMC) Systems() []string {
+// SystemIDs are the IDs of all systems.
+func (b *BMC) SystemIDs() []string {
 	var ids []string
 	for _, m := range b.systems { // the set of systems never changes
 		ids = append(ids, m.ID)

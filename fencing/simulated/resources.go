@@ -150,7 +150,7 @@ func (b *BMC) listSessions(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (b *BMC) listSystems(w http.ResponseWriter, _ *http.Request) {
-	write(w, http.StatusOK, collection("/Systems", "ComputerSystemCollection", b.Systems()...))
+	write(w, http.StatusOK, collection("/Systems", "ComputerSystemCollection", b.SystemIDs()...))
 }
 
 func (m *machine) etag() string { return fmt.Sprintf(`W/"%s-%d"`, m.ID, m.version) }
@@ -186,7 +186,7 @@ func (b *BMC) system(m *machine) object {
 	path := "/Systems/" + m.ID
 	reset := object{"target": root + path + "/Actions/ComputerSystem.Reset"}
 	switch {
-	case b.faults[NoValues]:
+	case b.faults[NoResetTypes]:
 	case m.ActionInfo:
 		reset["@Redfish.ActionInfo"] = root + path + "/ResetActionInfo"
 	default:
@@ -197,7 +197,7 @@ func (b *BMC) system(m *machine) object {
 		actions = object{}
 	}
 	state := "Enabled"
-	if b.faults[SaysStarting] {
+	if b.faults[ReportsStarting] {
 		state = "Starting"
 	}
 	o := resource(path, "#ComputerSystem.v1_22_0.ComputerSystem", m.ID, object{
@@ -227,7 +227,7 @@ func (b *BMC) powerState(m *machine) any {
 		return "Paused"
 	case b.faults[StateNull]:
 		return nil
-	case b.faults[ReportsOff], b.faults[JustRestarted], b.faults[SaysStarting], b.faults[FlickersOff] && m.reads%2 == 0:
+	case b.faults[ReportsOff], b.faults[JustRestarted], b.faults[ReportsStarting], b.faults[FlickersOff] && m.reads%2 == 0:
 		return Off
 	default:
 		return m.reported

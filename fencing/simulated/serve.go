@@ -120,8 +120,8 @@ func (b *BMC) isUser(user, password string) bool {
 	return subtle.ConstantTimeCompare([]byte(user+"\x00"+password), []byte(b.config.User+"\x00"+b.config.Password)) == 1
 }
 
-// Sessions is how many sessions are open.
-func (b *BMC) Sessions() int {
+// SessionCount is how many sessions are open.
+func (b *BMC) SessionCount() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return len(b.sessions)

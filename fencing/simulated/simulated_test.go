@@ -116,7 +116,7 @@ func TestHooks(t *testing.T) {
 			return nil
 		}
 	}
-	bmc := Start(t, Config{OnOff: hook("off"), OnOn: hook("on")})
+	bmc := Start(t, Config{OnPowerOff: hook("off"), OnPowerOn: hook("on")})
 	if status := reset(t, bmc, forceOff); status != http.StatusNoContent {
 		t.Fatal(status)
 	}
@@ -139,9 +139,9 @@ func TestHooks(t *testing.T) {
 
 // TestLaterCommandWins: an On during a slow off is what remains.
 func TestLaterCommandWins(t *testing.T) {
-	bmc := Start(t, Config{Delay: time.Hour})
+	bmc := Start(t, Config{PowerDelay: time.Hour})
 	reset(t, bmc, forceOff)
-	bmc.SetDelay(0)
+	bmc.SetPowerDelay(0)
 	reset(t, bmc, `{"ResetType":"On"}`)
 	await(t, On, reported(t, bmc))
 	if bmc.Power("1") != On {
@@ -169,7 +169,7 @@ func TestVanishAndComeBack(t *testing.T) {
 	if status, _, _ := ask(t, bmc, http.MethodGet, root, ""); status != 0 {
 		t.Errorf("a vanished BMC answers %d", status)
 	}
-	must.NoError(t, bmc.SetFault())
+	must.NoError(t, bmc.SetFaults())
 	if status, _, _ := ask(t, bmc, http.MethodGet, root, ""); status != 200 {
 		t.Errorf("it does not come back: %d", status)
 	}
@@ -177,7 +177,7 @@ func TestVanishAndComeBack(t *testing.T) {
 
 func TestControl(t *testing.T) {
 	bmc := Start(t, Config{})
-	control := bmc.Control()
+	control := bmc.ControlHandler()
 	do := func(method, path, body string) (int, string) {
 		w := httptest.NewRecorder()
 		control.ServeHTTP(w, httptest.NewRequest(method, path, bytes.NewBufferString(body)))
@@ -200,7 +200,7 @@ func TestControl(t *testing.T) {
 			t.Errorf("%s %s: %d %s", path, body, code, text)
 		}
 	}
-	if got := bmc.Fault(); len(got) != 2 {
+	if got := bmc.ActiveFaults(); len(got) != 2 {
 		t.Errorf("a refused request changed the faults to %v", got)
 	}
 }
@@ -220,7 +220,7 @@ func TestConfigIsChecked(t *testing.T) {
 // TestRunWaitsForHooks: nothing runs on after Run has returned.
 func TestRunWaitsForHooks(t *testing.T) {
 	begun, ended := make(chan struct{}), false
-	bmc := must.Get(New(Config{OnOff: func(ctx context.Context, _ string) error {
+	bmc := must.Get(New(Config{OnPowerOff: func(ctx context.Context, _ string) error {
 		close(begun)
 		<-ctx.Done()
 		ended = true

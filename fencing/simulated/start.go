@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Test is what Start needs of testing.TB, which the demo is not to be linked with.
-type Test interface {
+// TB is what Start needs of testing.TB, which the demo is not to be linked with.
+type TB interface {
 	Helper()
 	Fatal(...any)
 	Error(...any)
@@ -16,11 +16,11 @@ type Test interface {
 }
 
 // Start runs a BMC with some faults until a test ends.
-func Start(t Test, c Config, faults ...Fault) *BMC {
+func Start(t TB, c Config, faults ...Fault) *BMC {
 	t.Helper()
 	bmc, err := New(c)
 	if err == nil {
-		err = bmc.SetFault(faults...)
+		err = bmc.SetFaults(faults...)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -126,7 +126,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 			}
 			p.members[j] = m
 			lives[m], p.kill[j] = context.WithCancel(ctx)
-			bmc, err := simulated.New(simulated.Config{Systems: []simulated.System{{HostName: m.Name}}, OnOff: func(context.Context, string) error {
+			bmc, err := simulated.New(simulated.Config{Systems: []simulated.System{{HostName: m.Name}}, OnPowerOff: func(context.Context, string) error {
 				p.off[j].Store(true)
 				p.kill[j]()
 				return nil

@@ -79,7 +79,7 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 			t.Errorf("%s: %+v", what, got)
 		}
 	}
-	if got := bmc.Commands(); len(got) > 0 || slices.ContainsFunc(bmc.Systems(), func(s string) bool { return bmc.Power(s) != simulated.On }) {
+	if got := bmc.Commands(); len(got) > 0 || slices.ContainsFunc(bmc.SystemIDs(), func(s string) bool { return bmc.Power(s) != simulated.On }) {
 		t.Errorf("something was sent: %v", got)
 	}
 }

@@ -106,7 +106,7 @@ func filesWith(t *testing.T, dir, text string) []string {
 func TestRebootGoesOnElsewhere(t *testing.T) {
 	t.Parallel() // it waits
 	c := startTrio(t)
-	bmc, config := withBMC(t, simulated.Config{User: "admin", Password: "secret-of-bmc", Systems: []simulated.System{{HostName: "db1"}}, Delay: 3 * time.Second})
+	bmc, config := withBMC(t, simulated.Config{User: "admin", Password: "secret-of-bmc", Systems: []simulated.System{{HostName: "db1"}}, PowerDelay: 3 * time.Second})
 	c.apply(0, config)
 	leader := c.leader()
 	other := (leader + 1) % 3

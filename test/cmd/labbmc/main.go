@@ -44,9 +44,9 @@ func main() {
 func run(ctx context.Context, namespace, listen, control, user, password string, delay time.Duration) error {
 	out := json.NewEncoder(os.Stdout)
 	bmc, err := simulated.New(simulated.Config{
-		Listen: listen, User: user, Password: password, Delay: delay,
+		Listen: listen, User: user, Password: password, PowerDelay: delay,
 		Systems: []simulated.System{{ID: "1", HostName: namespace}},
-		OnOff: func(ctx context.Context, _ string) error {
+		OnPowerOff: func(ctx context.Context, _ string) error {
 			ctx, cancel := context.WithTimeout(ctx, killBound)
 			defer cancel()
 			began := time.Now()
@@ -58,7 +58,7 @@ func run(ctx context.Context, namespace, listen, control, user, password string,
 			_ = out.Encode(line) // nobody reads it any more
 			return err
 		},
-		OnOn: func(context.Context, string) error {
+		OnPowerOn: func(context.Context, string) error {
 			_ = out.Encode(map[string]any{"event": "on", "at": time.Now()}) // as above
 			return nil
 		},
@@ -71,7 +71,7 @@ func run(ctx context.Context, namespace, listen, control, user, password string,
 	if err != nil {
 		return err
 	}
-	server := &http.Server{Addr: control, Handler: bmc.Control(), ReadHeaderTimeout: time.Minute}
+	server := &http.Server{Addr: control, Handler: bmc.ControlHandler(), ReadHeaderTimeout: time.Minute}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return bmc.Run(ctx) })
 	group.Go(server.ListenAndServe)
