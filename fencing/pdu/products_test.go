@@ -59,9 +59,9 @@ var brief = fencing.Timing{OffAttemptTimeout: time.Second, ContactTimeout: time.
 // lawful fails if anything was written that no driver may ever write.
 func lawful(t *testing.T, p *snmppdu.PDU) {
 	t.Helper()
-	for _, s := range p.Sets() {
-		if s.Wrong != "" {
-			t.Errorf("%s = %s was written (outlet %q): %s", s.OID, s.Value, s.Outlet, s.Wrong)
+	for _, s := range p.SetRequests() {
+		if s.ForbiddenReason != "" {
+			t.Errorf("%s = %s was written (outlet %q): %s", s.OID, s.Value, s.Outlet, s.ForbiddenReason)
 		}
 	}
 }
@@ -77,19 +77,19 @@ func TestEveryProduct(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := product(t, name)
-			address, all := serve(t, &snmppdu.Agent{PDU: p}), p.On()
-			names := p.Profile.Names()
+			address, all := serve(t, &snmppdu.Agent{PDU: p}), p.PoweredOutlets()
+			names := p.Profile.OutletNames()
 			for i, outlet := range names {
 				if i > 0 && (i < 7 || i > 10) && i < len(names)-1 { // the first, the last, and those where a number gets a digit more
 					continue
 				}
 				d := openDevice(t, address, p.Profile.Model, outlet, "version", version)
 				fencetest.ExpectOutcome(t, roomy, fencing.Confirmed, "", d)
-				if got := slices.DeleteFunc(slices.Clone(all), func(o string) bool { return o == outlet }); !slices.Equal(p.On(), got) {
-					t.Fatalf("outlet %s was to be off alone; on are %v", outlet, p.On())
+				if got := slices.DeleteFunc(slices.Clone(all), func(o string) bool { return o == outlet }); !slices.Equal(p.PoweredOutlets(), got) {
+					t.Fatalf("outlet %s was to be off alone; on are %v", outlet, p.PoweredOutlets())
 				}
-				if on := fencing.On(t.Context(), fencetest.NewHost(d), roomy); on.Outcome != fencing.Confirmed || !slices.Equal(p.On(), all) {
-					t.Fatalf("outlet %s: %s: %s; on are %v", outlet, on.Outcome, on.Reason, p.On())
+				if on := fencing.On(t.Context(), fencetest.NewHost(d), roomy); on.Outcome != fencing.Confirmed || !slices.Equal(p.PoweredOutlets(), all) {
+					t.Fatalf("outlet %s: %s: %s; on are %v", outlet, on.Outcome, on.Reason, p.PoweredOutlets())
 				}
 			}
 			lawful(t, p)
@@ -122,8 +122,8 @@ func TestMissingOutlet(t *testing.T) {
 					t.Errorf("version %s: %s: %s", version, r.Outcome, r.Reason)
 				}
 			}
-			if len(p.Sets()) > 0 {
-				t.Errorf("written: %+v", p.Sets())
+			if len(p.SetRequests()) > 0 {
+				t.Errorf("written: %+v", p.SetRequests())
 			}
 		})
 	}
@@ -138,17 +138,17 @@ func TestSomebodysReboot(t *testing.T) {
 			p := product(t, name)
 			outlet := p.Profile.Outlets[2].Name
 			address := serve(t, &snmppdu.Agent{PDU: p})
-			tells := p.Profile.Status.Rebooting != 0 || slices.ContainsFunc(p.Profile.Beside, func(b snmppdu.Beside) bool { return b.Waits != 0 })
-			p.Reboot(outlet, time.Hour)
+			tells := p.Profile.Status.Rebooting != 0 || slices.ContainsFunc(p.Profile.ExtraColumns, func(b snmppdu.ExtraColumn) bool { return b.Pending != 0 })
+			p.RebootOutlet(outlet, time.Hour)
 			d := openDevice(t, address, p.Profile.Model, outlet)
 			r, err := d.Read(t.Context())
 			if err != nil || (r.State == fencing.PowerOff) == tells {
 				t.Errorf("in the off phase it is %s %q, %v", r.State, r.Raw, err)
 			}
-			p.Reboot(outlet, 200*time.Millisecond)
+			p.RebootOutlet(outlet, 200*time.Millisecond)
 			res := fencetest.Fence(t, roomy, d)
-			if res.Outcome != fencing.Confirmed || slices.Contains(p.On(), outlet) {
-				t.Errorf("%s, on are %v: %s", res.Outcome, p.On(), res.Reason)
+			if res.Outcome != fencing.Confirmed || slices.Contains(p.PoweredOutlets(), outlet) {
+				t.Errorf("%s, on are %v: %s", res.Outcome, p.PoweredOutlets(), res.Reason)
 			}
 			lawful(t, p)
 		})
@@ -162,15 +162,15 @@ func TestFailedRelay(t *testing.T) {
 	for _, name := range products() {
 		p := product(t, name)
 		says := " 181 W"
-		if slices.ContainsFunc(p.Profile.Beside, func(b snmppdu.Beside) bool { return b.Failed != 0 }) {
+		if slices.ContainsFunc(p.Profile.ExtraColumns, func(b snmppdu.ExtraColumn) bool { return b.Failed != 0 }) {
 			says = "relay failed"
-		} else if p.Profile.Watts == "" {
+		} else if p.Profile.WattsColumn == "" {
 			continue
 		}
 		told++
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p.Configure(snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Welded}})
+			p.Configure(snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.RelaysWelded}})
 			outlet := p.Profile.Outlets[0].Name
 			fencetest.ExpectOutcome(t, brief, fencing.Unknown, says, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, outlet))
 		})
@@ -204,8 +204,8 @@ func TestWrongModel(t *testing.T) {
 				}
 				_ = d.Close(t.Context())
 			}
-			if len(p.Sets()) > 0 || len(p.On()) != len(p.Profile.Outlets) {
-				t.Errorf("written: %+v", p.Sets())
+			if len(p.SetRequests()) > 0 || len(p.PoweredOutlets()) != len(p.Profile.Outlets) {
+				t.Errorf("written: %+v", p.SetRequests())
 			}
 		})
 	}

@@ -110,22 +110,22 @@ func play(t *testing.T, n uint64, name string, profile snmppdu.Profile) fencing.
 	some := func(limit time.Duration) time.Duration { return time.Duration(rng.Int64N(int64(limit))) }
 	one := func(in int) bool { return rng.IntN(in) == 0 }
 	profile.Outlets = profile.Outlets[:min(6, len(profile.Outlets))]
-	p, began := snmppdu.Make(profile), time.Now()
-	all := p.On()
+	p, began := snmppdu.NewFromProfile(profile), time.Now()
+	all := p.PoweredOutlets()
 	outlets := []string{all[rng.IntN(len(all))]}
 	if other := all[rng.IntN(len(all))]; other != outlets[0] && one(3) {
 		outlets = append(outlets, other)
 	}
 	story := []string{fmt.Sprintf("%s, outlets %v", name, outlets)}
-	tells := profile.Status.Rebooting != 0 || slices.ContainsFunc(profile.Beside, func(b snmppdu.Beside) bool { return b.Waits != 0 })
-	measures := profile.Watts != "" || slices.ContainsFunc(profile.Beside, func(b snmppdu.Beside) bool { return b.Failed != 0 })
+	tells := profile.Status.Rebooting != 0 || slices.ContainsFunc(profile.ExtraColumns, func(b snmppdu.ExtraColumn) bool { return b.Pending != 0 })
+	measures := profile.WattsColumn != "" || slices.ContainsFunc(profile.ExtraColumns, func(b snmppdu.ExtraColumn) bool { return b.Failed != 0 })
 
-	settings := snmppdu.Settings{Delay: some(4 * time.Second), Slow: some(6 * time.Second), Bad: outlets[0]}
+	settings := snmppdu.Settings{SwitchDelay: some(4 * time.Second), SlowSetDelay: some(6 * time.Second), FaultyOutlet: outlets[0]}
 	faults := []snmppdu.Fault{
-		snmppdu.SlowSet, snmppdu.Lie, snmppdu.LieBad, snmppdu.Pending, snmppdu.LockedBad, snmppdu.LockedWord, snmppdu.Busy, snmppdu.Waiting,
-		snmppdu.OddWord, snmppdu.Vanish, snmppdu.Welded,
+		snmppdu.SlowSet, snmppdu.IgnoreSet, snmppdu.IgnoreSetOnFaultyOutlet, snmppdu.StuckPending, snmppdu.OutletNotWritable, snmppdu.OutletReportsLocked, snmppdu.Busy, snmppdu.ReportsPending,
+		snmppdu.UnknownStatus, snmppdu.OutletDisappears, snmppdu.RelaysWelded,
 	}
-	if f := faults[rng.IntN(len(faults))]; one(2) && (f != snmppdu.Welded || measures) { // nobody can see stuck contacts that are not measured
+	if f := faults[rng.IntN(len(faults))]; one(2) && (f != snmppdu.RelaysWelded || measures) { // nobody can see stuck contacts that are not measured
 		settings.Faults = append(settings.Faults, f)
 	}
 	p.Configure(settings)
@@ -145,7 +145,7 @@ func play(t *testing.T, n uint64, name string, profile snmppdu.Profile) fencing.
 		if !tells { // one that begins between a reading and the order, and goes on in spite of it, shows nowhere
 			at = some(10 * time.Second)
 		}
-		comes(at, fmt.Sprintf("somebody's reboot, back after %v", back), func() { p.Reboot(outlets[0], back) })
+		comes(at, fmt.Sprintf("somebody's reboot, back after %v", back), func() { p.RebootOutlet(outlets[0], back) })
 	}
 	if one(3) {
 		silent, blind, back := some(8*time.Second), some(15*time.Second), some(12*time.Second)
@@ -174,7 +174,7 @@ func play(t *testing.T, n uint64, name string, profile snmppdu.Profile) fencing.
 	r := fencing.Off(t.Context(), open(), fencing.Timing{})
 	over.Store(true)
 	time.Sleep(10 * time.Minute) // the PDU may still have orders to carry out
-	on := p.On()                 // once all that is under way has happened
+	on := p.PoweredOutlets()     // once all that is under way has happened
 	again := slices.ContainsFunc(outlets, func(o string) bool { return slices.Contains(on, o) })
 	others := slices.DeleteFunc(slices.Clone(all), func(o string) bool { return slices.Contains(outlets, o) })
 	if r.Outcome == fencing.Confirmed && again || slices.ContainsFunc(others, func(o string) bool { return !slices.Contains(on, o) }) {

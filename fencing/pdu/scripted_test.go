@@ -32,7 +32,7 @@ type setter func(a *scripted, req, answer *gosnmp.SnmpPacket)
 
 func script(t *testing.T) *scripted {
 	s := &scripted{agent: &snmppdu.Agent{PDU: product(t, "apc-rpdu")}}
-	s.agent.Instead = func(req, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
+	s.agent.SetHandler = func(req, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		var outlets []string
@@ -43,11 +43,11 @@ func script(t *testing.T) *scripted {
 		if s.set != nil {
 			s.set(s, req, out)
 		} else {
-			s.agent.Set(req, out)
+			s.agent.ApplySet(req, out)
 		}
 		return out
 	}
-	s.agent.Change = func(req, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
+	s.agent.ModifyResponse = func(req, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.get != nil && req.PDUType == gosnmp.GetRequest && req.Variables[0].Name != sysObjectID && len(s.sets) > 0 {
@@ -62,7 +62,7 @@ func script(t *testing.T) *scripted {
 func (s *scripted) half(req *gosnmp.SnmpPacket) {
 	one := *req
 	one.Variables = req.Variables[:1]
-	s.agent.Set(&one, &gosnmp.SnmpPacket{})
+	s.agent.ApplySet(&one, &gosnmp.SnmpPacket{})
 }
 
 // singly refuses a Set of several outlets.
@@ -72,7 +72,7 @@ func singly(status gosnmp.SNMPError, index uint8) setter {
 			out.Error, out.ErrorIndex = status, index
 			return
 		}
-		a.agent.Set(req, out)
+		a.agent.ApplySet(req, out)
 	}
 }
 
@@ -120,8 +120,8 @@ func TestScriptedAgents(t *testing.T) {
 			r := fencetest.ExpectOutcome(t, timing, c.want, c.says, d)
 			a.mu.Lock()
 			defer a.mu.Unlock()
-			if r.Outcome == fencing.Confirmed && (slices.Contains(a.agent.PDU.On(), "3") || slices.Contains(a.agent.PDU.On(), "5")) {
-				t.Errorf("a false success: on are %v", a.agent.PDU.On())
+			if r.Outcome == fencing.Confirmed && (slices.Contains(a.agent.PDU.PoweredOutlets(), "3") || slices.Contains(a.agent.PDU.PoweredOutlets(), "5")) {
+				t.Errorf("a false success: on are %v", a.agent.PDU.PoweredOutlets())
 			}
 			if len(a.sets) == 0 || len(a.sets[0]) != 2 {
 				t.Errorf("the first Set should have both outlets: %v", a.sets)

@@ -25,14 +25,14 @@ func TestUnitLeavesTheChain(t *testing.T) {
 		second, first := openDevice(t, address, p.Profile.Model, "2.3"), openDevice(t, address, p.Profile.Model, "3")
 		fencetest.ExpectPowerState(t, first, fencing.PowerOn)
 		fencetest.ExpectPowerState(t, second, fencing.PowerOn)
-		p.Leave(1)
+		p.RemoveUnit(1)
 		fencetest.ExpectPowerState(t, second, fencing.PowerOn) // in its new row
-		if r := fencetest.Fence(t, roomy, second); r.Outcome != fencing.Confirmed || slices.Contains(p.On(), "2.3") {
+		if r := fencetest.Fence(t, roomy, second); r.Outcome != fencing.Confirmed || slices.Contains(p.PoweredOutlets(), "2.3") {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
-		written := len(p.Sets())
+		written := len(p.SetRequests())
 		r := fencetest.Fence(t, brief, first)
-		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no outlet 3. Its outlets are 2.1 to 2.") || len(p.Sets()) != written {
+		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no outlet 3. Its outlets are 2.1 to 2.") || len(p.SetRequests()) != written {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
 	}
@@ -42,16 +42,16 @@ func TestUnitLeavesTheChain(t *testing.T) {
 func TestMarkedPlugs(t *testing.T) {
 	p := product(t, "wti-power")
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), p.Profile.Model, "3")
-	p.Mark("5", 2)
-	time.AfterFunc(200*time.Millisecond, func() { p.Reboot("3", time.Hour) }) // by somebody else: no effect of an order that was not given
-	if r := fencetest.Fence(t, brief, d); r.Outcome != fencing.Refused || !slices.Contains(p.On(), "5") || len(p.Sets()) > 0 {
-		t.Errorf("%s, on are %v: %s", r.Outcome, p.On(), r.Reason)
+	p.MarkOutlet("5", 2)
+	time.AfterFunc(200*time.Millisecond, func() { p.RebootOutlet("3", time.Hour) }) // by somebody else: no effect of an order that was not given
+	if r := fencetest.Fence(t, brief, d); r.Outcome != fencing.Refused || !slices.Contains(p.PoweredOutlets(), "5") || len(p.SetRequests()) > 0 {
+		t.Errorf("%s, on are %v: %s", r.Outcome, p.PoweredOutlets(), r.Reason)
 	}
 	ready, err := d.Check(t.Context())
 	if err != nil || !strings.Contains(strings.Join(ready.Errors, " "), "outlet 5 has a pending action") {
 		t.Errorf("%+v, %v", ready, err)
 	}
-	p.Mark("5", 0)
+	p.MarkOutlet("5", 0)
 	fencetest.ExpectOutcome(t, roomy, fencing.Confirmed, "", d)
 	lawful(t, p)
 }
@@ -60,18 +60,18 @@ func TestMarkedPlugs(t *testing.T) {
 func TestSignsContradict(t *testing.T) {
 	for firmware, column := range map[string]string{"OPDP_sLEN_v01.3_4": "INTEGER", "OPDP_sIBM_v01.3_3": "INTEGER", "OPDP_sIBM_v01.2_1": "GAUGE", "other": "GAUGE"} {
 		profile := snmppdu.Profiles()["ibm-ipdu"]
-		profile.More = slices.Clone(profile.More)
-		for i := range profile.More {
-			switch o := &profile.More[i]; o.Type {
+		profile.ExtraObjects = slices.Clone(profile.ExtraObjects)
+		for i := range profile.ExtraObjects {
+			switch o := &profile.ExtraObjects[i]; o.Type {
 			case "STRING":
 				o.Value = firmware
 			case "GAUGE":
 				o.Type = column
 			}
 		}
-		p := snmppdu.Make(profile)
+		p := snmppdu.NewFromProfile(profile)
 		r := fencetest.Fence(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), profile.Model, "3"))
-		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, firmware) || len(p.Sets()) > 0 {
+		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, firmware) || len(p.SetRequests()) > 0 {
 			t.Errorf("%s, %s: %s: %s", firmware, column, r.Outcome, r.Reason)
 		}
 	}
@@ -82,13 +82,13 @@ func TestSignsContradict(t *testing.T) {
 func TestWrittenAndReadBack(t *testing.T) {
 	profile := snmppdu.Profiles()["netio-snmp"]
 	column := "47952.1.1.2.1"
-	profile.More = []snmppdu.Object{{OID: column + ".3", Type: "INTEGER", Value: "6000", Writable: true}}
-	p := snmppdu.Make(profile)
+	profile.ExtraObjects = []snmppdu.Object{{OID: column + ".3", Type: "INTEGER", Value: "6000", Writable: true}}
+	p := snmppdu.NewFromProfile(profile)
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), customModel, "3", "object_id", ".1.3.6.1.4.1.47952.1",
 		"off_oid", ".1.3.6.1.4.1."+column, "status_oid", ".1.3.6.1.4.1."+column, "off_value", "0", "on_value", "1", "status_off", "0", "status_on", "1")
 	r := fencetest.Fence(t, brief, d)
-	if r.Outcome == fencing.Confirmed || len(p.Sets()) > 0 || !strings.Contains(r.Evidence.Devices[0].Steps[1].Error, "Check the setting `model`") {
-		t.Errorf("%s: %s; written: %+v; %+v", r.Outcome, r.Reason, p.Sets(), r.Evidence.Devices[0].Steps)
+	if r.Outcome == fencing.Confirmed || len(p.SetRequests()) > 0 || !strings.Contains(r.Evidence.Devices[0].Steps[1].Error, "Check the setting `model`") {
+		t.Errorf("%s: %s; written: %+v; %+v", r.Outcome, r.Reason, p.SetRequests(), r.Evidence.Devices[0].Steps)
 	}
 }
 
@@ -98,14 +98,14 @@ func TestRestartInTheMiddle(t *testing.T) {
 	p := product(t, "apc-rpdu")
 	a := &snmppdu.Agent{PDU: p}
 	restarted := make(chan struct{})
-	a.Instead = func(_, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket { // the only goroutine that uses a
+	a.SetHandler = func(_, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket { // the only goroutine that uses a
 		if a.Started.IsZero() {
 			a.Started = time.Now()
 			close(restarted)
 		}
 		return out
 	}
-	a.Change = func(req, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
+	a.ModifyResponse = func(req, out *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
 		if !a.Started.IsZero() && req.PDUType == gosnmp.GetRequest {
 			for i := range out.Variables {
 				if strings.HasPrefix(out.Variables[i].Name, ".1.3.6.1.4.1.318.1.1.12.3.5.1.1.4.") {
@@ -121,10 +121,10 @@ func TestRestartInTheMiddle(t *testing.T) {
 
 // TestNotAPDU: a BMC that tells the sysObjectID of ATEN, and has none of its objects.
 func TestNotAPDU(t *testing.T) {
-	p := snmppdu.Make(snmppdu.Profile{ObjectID: "21317"})
+	p := snmppdu.NewFromProfile(snmppdu.Profile{ObjectID: "21317"})
 	for _, model := range []string{"aten-pe", "apc-rpdu"} {
 		r := fencetest.Fence(t, brief, openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), model, "3"))
-		if r.Outcome != fencing.Refused || len(p.Sets()) > 0 {
+		if r.Outcome != fencing.Refused || len(p.SetRequests()) > 0 {
 			t.Errorf("%s: %s", r.Outcome, r.Reason)
 		}
 		t.Log(r.Reason)
@@ -135,8 +135,8 @@ func TestNotAPDU(t *testing.T) {
 func TestCustomOnlyIf(t *testing.T) {
 	profile := snmppdu.Profiles()["vertiv-geist"]
 	profile.ObjectID = "99999.1"
-	p := snmppdu.Make(profile)
-	p.Configure(snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Welded}})
+	p := snmppdu.NewFromProfile(profile)
+	p.Configure(snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.RelaysWelded}})
 	column := ".1.3.6.1.4.1.21239.5.2.3.5.1."
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), customModel, "3", "object_id", ".1.3.6.1.4.1.99999.1", "off_oid", column+"6", "off_value", "4",
 		"on_value", "2", "status_oid", column+"4", "status_off", "2", "status_on", "1", "only_if_oid", column+"5", "only_if_value", "2")
@@ -175,7 +175,7 @@ func TestNewSession(t *testing.T) {
 func TestBrokenWalkIsNoMissingOutlet(t *testing.T) {
 	t.Parallel()
 	p := product(t, "cyberpower-epdu2/four-on-a-port")
-	address := serve(t, &snmppdu.Agent{PDU: p, Change: func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
+	address := serve(t, &snmppdu.Agent{PDU: p, ModifyResponse: func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
 		if request.PDUType == gosnmp.GetBulkRequest {
 			return nil
 		}

@@ -54,7 +54,7 @@ func startPDU(t testing.TB, profile string, delay time.Duration) *pdu {
 	must.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
 	p := &pdu{t: t, folder: folder, profile: snmppdu.Profiles()[profile]}
-	p.configure(snmppdu.Settings{Delay: delay})
+	p.configure(snmppdu.Settings{SwitchDelay: delay})
 	p.port = ports.Port(t)
 	p.writeConfig(lab.Build(t, "test/cmd/labpdu"), profile)
 	p.start()
@@ -70,7 +70,7 @@ func (p *pdu) writeConfig(handler, profile string) {
 		"sysDescr APC Web/SNMP Management Card (MB:v3.9.2 PF:v3.7.3 PN:apc_hw02_aos_373.bin)",
 		"sysName pdu-a",
 		"sysObjectID " + p.objectID(),
-		fmt.Sprintf("pass_persist %s %s -profile %s -folder %s", p.profile.Root(), handler, profile, p.folder),
+		fmt.Sprintf("pass_persist %s %s -profile %s -folder %s", p.profile.RootOID(), handler, profile, p.folder),
 	}
 	for _, u := range users {
 		lines = append(lines,
@@ -83,7 +83,7 @@ func (p *pdu) writeConfig(handler, profile string) {
 // objectID is what it says it is. One that is garbled on the real device is the maker's number here: snmpd tells no other.
 func (p *pdu) objectID() string {
 	if strings.HasPrefix(p.profile.ObjectID, ".") {
-		return strings.Join(strings.Split(p.profile.Root(), ".")[:8], ".")
+		return strings.Join(strings.Split(p.profile.RootOID(), ".")[:8], ".")
 	}
 	return ".1.3.6.1.4.1." + p.profile.ObjectID
 }
@@ -115,8 +115,8 @@ func (p *pdu) start() {
 		g := &gosnmp.GoSNMP{Target: "127.0.0.1", Port: uint16(p.port), Community: readCommunity, Version: gosnmp.Version2c, Timeout: time.Second}
 		must.NoError(p.t, g.Connect())
 		defer g.Close()
-		r, err := g.GetNext([]string{p.profile.Root()})
-		return err == nil && len(r.Variables) == 1 && strings.HasPrefix(r.Variables[0].Name, p.profile.Root())
+		r, err := g.GetNext([]string{p.profile.RootOID()})
+		return err == nil && len(r.Variables) == 1 && strings.HasPrefix(r.Variables[0].Name, p.profile.RootOID())
 	})
 }
 
@@ -148,8 +148,8 @@ func (p *pdu) on(outlet string) bool {
 	if o == nil {
 		p.t.Fatalf("the PDU has no outlet %s", outlet)
 	}
-	if !o.Due.IsZero() && !time.Now().Before(o.Due) {
-		return o.Want
+	if !o.SwitchAt.IsZero() && !time.Now().Before(o.SwitchAt) {
+		return o.WantOn
 	}
 	return o.On
 }

@@ -84,5 +84,5 @@ func prepare(t *testing.T, p *pdu, delay time.Duration) {
 	if r := fencing.On(t.Context(), host(device(t, p, "apc-rpdu", "3,5", nil)), patient(bound)); r.Outcome != fencing.Confirmed {
 		t.Fatal(r.Reason)
 	}
-	p.configure(snmppdu.Settings{Delay: delay})
+	p.configure(snmppdu.Settings{SwitchDelay: delay})
 }

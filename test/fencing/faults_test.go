@@ -28,41 +28,41 @@ func TestFaults(t *testing.T) {
 		// Carried out, and answered after the driver has given up waiting: the state decides.
 		"slow answer to the Set": {
 			profile: "apc-rpdu", outlets: "3,5", first: "3", second: "5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.SlowSet}, Slow: time.Second},
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.SlowSet}, SlowSetDelay: time.Second},
 			more:     map[string]string{"timeout": "200ms"}, want: fencing.Confirmed,
 		},
 		"lies": {
 			profile: "apc-rpdu", outlets: "3,5", first: "3", second: "5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Lie}}, want: fencing.Unknown, says: "did not confirm power-off within",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.IgnoreSet}}, want: fencing.Unknown, says: "did not confirm power-off within",
 		},
 		"lies about one outlet": {
 			profile: "apc-rpdu2", outlets: "3,5", first: "3", second: "5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.LieBad}, Bad: "1.5"}, want: fencing.Unknown, says: "3=off(1) 5=on(2)",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.IgnoreSetOnFaultyOutlet}, FaultyOutlet: "1.5"}, want: fencing.Unknown, says: "3=off(1) 5=on(2)",
 		},
 		"pending for ever, by its state": {
 			profile: "eaton-epdu", outlets: "3,5", first: "0.3", second: "0.5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Pending}}, want: fencing.Unknown, says: "pendingOff(2)",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.StuckPending}}, want: fencing.Unknown, says: "pendingOff(2)",
 		},
 		"pending for ever, by its column": {
 			profile: "apc-rpdu", outlets: "3,5", first: "3", second: "5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Pending}}, want: fencing.Unknown, says: "on(1)",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.StuckPending}}, want: fencing.Unknown, says: "on(1)",
 		},
 		// Off, with a command that may switch it on again.
 		"off with a command that waits": {
 			profile: "cyberpower-epdu", outlets: "3,5", first: "3", second: "5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Waiting}}, want: fencing.Unknown, says: "off(2) pending",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.ReportsPending}}, want: fencing.Unknown, says: "off(2) pending",
 		},
 		"one outlet is locked and refuses": {
 			profile: "raritan-px2", outlets: "3,5", first: "1.3", second: "1.5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.LockedBad}, Bad: "1.5"}, want: fencing.Unknown, says: "outlet 5 (NotWritable)",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.OutletNotWritable}, FaultyOutlet: "1.5"}, want: fencing.Unknown, says: "outlet 5 (NotWritable)",
 		},
 		"the only outlet is locked and refuses": {
 			profile: "servertech-sentry4", outlets: "1.1.5", first: "1.1.5", second: "1.1.5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.LockedBad}, Bad: "1.1.5"}, want: fencing.Refused, says: "NotWritable",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.OutletNotWritable}, FaultyOutlet: "1.1.5"}, want: fencing.Refused, says: "NotWritable",
 		},
 		"one outlet is locked and says so": {
 			profile: "avocent-pm", outlets: "1.3,1.5", first: "1.1.3", second: "1.1.5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.LockedWord}, Bad: "1.1.5"}, want: fencing.Unknown, says: "onLocked(4)",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.OutletReportsLocked}, FaultyOutlet: "1.1.5"}, want: fencing.Unknown, says: "onLocked(4)",
 		},
 		"refuses for now": {
 			profile: "servertech-sentry3", outlets: "1.1.3,1.1.5", first: "1.1.3", second: "1.1.5",
@@ -70,7 +70,7 @@ func TestFaults(t *testing.T) {
 		},
 		"an outlet disappears": {
 			profile: "apc-rpdu", outlets: "3,5", first: "3", second: "5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Vanish}, Bad: "5"}, want: fencing.Unknown, says: "NoSuchInstance",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.OutletDisappears}, FaultyOutlet: "5"}, want: fencing.Unknown, says: "NoSuchInstance",
 		},
 	}
 	for name, c := range cases {

@@ -46,7 +46,7 @@ func patient(limit time.Duration) fencing.Timing {
 
 // others are all outlets of a table but those named.
 func others(p *pdu, but ...string) []string {
-	return slices.DeleteFunc(p.profile.Names(), func(o string) bool {
+	return slices.DeleteFunc(p.profile.OutletNames(), func(o string) bool {
 		return slices.Contains(but, o) || slices.Contains(but, strings.TrimPrefix(o, "1."))
 	})
 }
@@ -54,7 +54,7 @@ func others(p *pdu, but ...string) []string {
 // snmpget is an independent reader: Debian's, of the status column alone.
 func snmpget(t *testing.T, p *pdu, outlet string) string {
 	t.Helper()
-	at := slices.Index(p.profile.Names(), outlet)
+	at := slices.Index(p.profile.OutletNames(), outlet)
 	oid := ".1.3.6.1.4.1." + p.profile.Status.Column + "." + p.profile.Outlets[at].Row
 	cmd := exec.CommandContext(t.Context(), "snmpget", "-m", "", "-v2c", "-c", readCommunity, "-t", "10", "-Oqv", p.address(), oid)
 	cmd.Env = append(os.Environ(), "SNMP_PERSISTENT_DIR="+filepath.Join(p.folder, "snmpget"))
@@ -72,7 +72,7 @@ func TestEveryTable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := startPDU(t, name, 50*time.Millisecond)
-			names := p.profile.Names()
+			names := p.profile.OutletNames()
 			first, second := names[1], names[len(names)-1]
 			d := device(t, p, p.profile.Model, first+","+second, versions[i%len(versions)])
 			expect := func(on bool, list ...string) {
@@ -102,8 +102,8 @@ func TestEveryTable(t *testing.T) {
 			}
 			expect(true, names...)
 			for _, set := range p.state().Sets {
-				if set.Wrong != "" {
-					t.Errorf("%s = %s was written: %s", set.OID, set.Value, set.Wrong)
+				if set.ForbiddenReason != "" {
+					t.Errorf("%s = %s was written: %s", set.OID, set.Value, set.ForbiddenReason)
 				}
 			}
 		})

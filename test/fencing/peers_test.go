@@ -103,11 +103,11 @@ func TestWhatEachSays(t *testing.T) {
 		{"one outlet", "apc-rpdu", "5", "", nil, fencing.Confirmed},
 		{"two outlets", "apc-rpdu", "3,5", "", nil, fencing.Confirmed},
 		{"two other outlets", "apc-rpdu", "1,2", "", nil, fencing.Confirmed},
-		{"accepted without effect", "apc-rpdu", "5", "", faults(snmppdu.Lie), fencing.Unknown},
-		{"refused", "apc-rpdu", "5", "5", faults(snmppdu.LockedBad), fencing.Refused},
-		{"no effect, and the outlet leaves the table", "apc-rpdu", "5", "5", faults(snmppdu.Lie, snmppdu.Vanish), fencing.Unknown},
-		{"no effect, and a number that the MIB does not have", "apc-rpdu", "5", "", faults(snmppdu.Lie, snmppdu.OddWord), fencing.Unknown},
-		{"off, and a command waits to switch it on", "apc-rpdu", "5", "", faults(snmppdu.Waiting), fencing.Unknown},
+		{"accepted without effect", "apc-rpdu", "5", "", faults(snmppdu.IgnoreSet), fencing.Unknown},
+		{"refused", "apc-rpdu", "5", "5", faults(snmppdu.OutletNotWritable), fencing.Refused},
+		{"no effect, and the outlet leaves the table", "apc-rpdu", "5", "5", faults(snmppdu.IgnoreSet, snmppdu.OutletDisappears), fencing.Unknown},
+		{"no effect, and a number that the MIB does not have", "apc-rpdu", "5", "", faults(snmppdu.IgnoreSet, snmppdu.UnknownStatus), fencing.Unknown},
+		{"off, and a command waits to switch it on", "apc-rpdu", "5", "", faults(snmppdu.ReportsPending), fencing.Unknown},
 		{"the PDU is of another vendor", "cyberpower-epdu", "5", "", nil, fencing.Refused},
 	} {
 		for login, args := range map[string][]string{"v2c": byCommunity, "v3": byUser} {
@@ -119,7 +119,7 @@ func TestWhatEachSays(t *testing.T) {
 				t.Parallel()
 				theirs, ours := startPDU(t, c.profile, 0), startPDU(t, c.profile, 0)
 				for _, p := range []*pdu{theirs, ours} {
-					p.configure(snmppdu.Settings{Delay: 200 * time.Millisecond, Faults: c.faults, Bad: c.bad})
+					p.configure(snmppdu.Settings{SwitchDelay: 200 * time.Millisecond, Faults: c.faults, FaultyOutlet: c.bad})
 				}
 				code, says := agent(t, theirs, "fence_apc_snmp", append([]string{"-n", c.outlets, "-o", "off", "--power-timeout=3"}, args...)...)
 				limit := bound

@@ -17,7 +17,7 @@ type PDU struct {
 	Profile Profile
 
 	mu       sync.Mutex
-	sockets  []Socket
+	sockets  []OutletSpec
 	objects  []object
 	state    State
 	settings Settings
@@ -31,11 +31,11 @@ func New(profile string) (*PDU, error) {
 	if !ok {
 		return nil, fmt.Errorf("unknown PDU profile %q", profile)
 	}
-	return Make(p), nil
+	return NewFromProfile(p), nil
 }
 
-// Make makes a PDU of which every outlet is on.
-func Make(p Profile) *PDU {
+// NewFromProfile makes a PDU of which every outlet is on.
+func NewFromProfile(p Profile) *PDU {
 	pdu := &PDU{Profile: p, sockets: p.Outlets, objects: p.objects(p.Outlets), state: State{Outlets: map[string]*Outlet{}}}
 	for _, s := range p.Outlets {
 		pdu.state.Outlets[s.Name] = &Outlet{On: true}
@@ -57,12 +57,12 @@ func (p *PDU) SwitchOff(outlet string) {
 	p.state.Outlets[outlet].On = false
 }
 
-// Reboot is somebody else's: the outlet is off now, and goes on after a while, whatever is ordered meanwhile.
-func (p *PDU) Reboot(outlet string, after time.Duration) {
+// RebootOutlet is somebody else's: the outlet is off now, and goes on after a while, whatever is ordered meanwhile.
+func (p *PDU) RebootOutlet(outlet string, after time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	o := p.state.Outlets[outlet]
-	o.On, o.Back = false, time.Now().Add(after)
+	o.On, o.RebootEndsAt = false, time.Now().Add(after)
 }
 
 // Restart makes the PDU forget what is under way. It answers nothing for a while, and then says off of every outlet until it has
@@ -70,13 +70,13 @@ func (p *PDU) Reboot(outlet string, after time.Duration) {
 func (p *PDU) Restart(silent, blind, back time.Duration, switches ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now(), p.has(Welded))
+	p.state.settle(time.Now(), p.has(RelaysWelded))
 	p.started = time.Now().Add(silent)
 	p.blind = p.started.Add(blind)
 	for name, o := range p.state.Outlets {
-		o.Due, o.Back = time.Time{}, time.Time{}
+		o.SwitchAt, o.RebootEndsAt = time.Time{}, time.Time{}
 		if o.On && slices.Contains(switches, name) {
-			o.On, o.Back = false, time.Now().Add(back)
+			o.On, o.RebootEndsAt = false, time.Now().Add(back)
 		}
 	}
 }
@@ -91,29 +91,29 @@ func (p *PDU) uptime() (time.Duration, bool) {
 	return time.Since(p.started), !time.Now().Before(p.started)
 }
 
-// Mark prepares an outlet to be switched by the next command (Profile.Marks); 0 takes it back.
-func (p *PDU) Mark(outlet string, value int) {
+// MarkOutlet prepares an outlet to be switched by the next command (Profile.TwoPhaseCommands); 0 takes it back.
+func (p *PDU) MarkOutlet(outlet string, value int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.state.Outlets[outlet].Mark = value
 }
 
-// Leave takes a unit out of the chain. The rows of those behind it move up.
-func (p *PDU) Leave(unit int) {
+// RemoveUnit takes a unit out of the chain. The rows of those behind it move up.
+func (p *PDU) RemoveUnit(unit int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sockets = slices.DeleteFunc(slices.Clone(p.sockets), func(s Socket) bool { return s.Unit == unit })
+	p.sockets = slices.DeleteFunc(slices.Clone(p.sockets), func(s OutletSpec) bool { return s.Unit == unit })
 	for i := range p.sockets {
 		p.sockets[i].Row = strconv.Itoa(i + 1)
 	}
 	p.objects = p.Profile.objects(p.sockets)
 }
 
-// On says which outlets are on once all that is under way has happened.
-func (p *PDU) On() []string {
+// PoweredOutlets says which outlets are on once all that is under way has happened.
+func (p *PDU) PoweredOutlets() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now().Add(24*time.Hour), p.has(Welded))
+	p.state.settle(time.Now().Add(24*time.Hour), p.has(RelaysWelded))
 	var list []string
 	for _, name := range slices.Sorted(maps.Keys(p.state.Outlets)) {
 		if p.state.Outlets[name].On {
@@ -123,8 +123,8 @@ func (p *PDU) On() []string {
 	return list
 }
 
-// Sets are all writes that arrived.
-func (p *PDU) Sets() []Set {
+// SetRequests are all writes that arrived.
+func (p *PDU) SetRequests() []SetRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.state.Sets)
@@ -150,10 +150,10 @@ func (p *PDU) find(oid []int, after bool) *object {
 func (p *PDU) get(oid []int, after bool) (at []int, kind, value string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now(), p.has(Welded))
+	p.state.settle(time.Now(), p.has(RelaysWelded))
 	o := p.find(oid, after)
 	switch {
-	case o == nil || p.has(Vanish) && o.outlet == p.settings.Bad && len(p.state.Sets) > 0:
+	case o == nil || p.has(OutletDisappears) && o.outlet == p.settings.FaultyOutlet && len(p.state.Sets) > 0:
 		return nil, "", ""
 	case o.more != nil:
 		return o.oid, o.more.Type, o.more.Value
@@ -174,7 +174,7 @@ func pick(yes bool, a, b int) int {
 // value is what a number reads as now.
 func (p *PDU) value(o *object) int {
 	outlet, s := p.state.Outlets[o.outlet], p.Profile.Status
-	on, moving, back := outlet.On && !outlet.Off, !outlet.Due.IsZero(), !outlet.Back.IsZero()
+	on, moving, back := outlet.On && !outlet.ReportsOff, !outlet.SwitchAt.IsZero(), !outlet.RebootEndsAt.IsZero()
 	blind := time.Now().Before(p.blind)
 	if blind {
 		on, moving, back = false, false, false
@@ -183,31 +183,31 @@ func (p *PDU) value(o *object) int {
 	case o.kind == "watts":
 		return pick(outlet.On && !blind, 181, 0)
 	case o.kind == "number" || o.kind == "unit":
-		socket := p.sockets[slices.IndexFunc(p.sockets, func(s Socket) bool { return s.Name == o.outlet })]
+		socket := p.sockets[slices.IndexFunc(p.sockets, func(s OutletSpec) bool { return s.Name == o.outlet })]
 		return pick(o.kind == "unit", socket.Unit, socket.Number)
 	case o.beside != nil:
 		switch b := o.beside; {
-		case outlet.Off && b.Failed != 0:
+		case outlet.ReportsOff && b.Failed != 0:
 			return b.Failed
-		case b.Waits != 0 && (back || p.has(Waiting) || moving && p.has(Pending)):
-			return b.Waits
+		case b.Pending != 0 && (back || p.has(ReportsPending) || moving && p.has(StuckPending)):
+			return b.Pending
 		default:
 			return pick(on, b.On, b.Off)
 		}
 	case o.kind == "off" || o.kind == "on": // what remains of the delay; -1: nothing waits
 		return -1
-	case o.kind == "command" && p.Profile.Marks:
+	case o.kind == "command" && p.Profile.TwoPhaseCommands:
 		return outlet.Mark
 	case o.kind == "command":
 		return pick(on, p.Profile.On.Value, p.Profile.Off.Value)
-	case p.has(LockedWord) && o.outlet == p.settings.Bad && s.Locked != 0 && len(p.state.Sets) > 0:
+	case p.has(OutletReportsLocked) && o.outlet == p.settings.FaultyOutlet && s.Locked != 0 && len(p.state.Sets) > 0:
 		return s.Locked
-	case p.has(OddWord) && len(p.state.Sets) > 0:
+	case p.has(UnknownStatus) && len(p.state.Sets) > 0:
 		return oddNumber
 	case back && s.Rebooting != 0:
 		return s.Rebooting
-	case moving && s.Moving != 0:
-		return s.Moving
+	case moving && s.Transitioning != 0:
+		return s.Transitioning
 	default:
 		return pick(on, s.On, s.Off)
 	}
@@ -226,44 +226,44 @@ const (
 func (p *PDU) set(oid []int, kind string, n int) (answer string, slow time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.state.settle(time.Now(), p.has(Welded))
-	write := Set{OID: format(oid), Value: strconv.Itoa(n), At: time.Now()}
+	p.state.settle(time.Now(), p.has(RelaysWelded))
+	write := SetRequest{OID: format(oid), Value: strconv.Itoa(n), At: time.Now()}
 	o := p.find(oid, false)
 	switch {
 	case o == nil:
-		answer, write.Wrong = notWritable, "there is no such object"
+		answer, write.ForbiddenReason = notWritable, "there is no such object"
 	case !strings.EqualFold(kind, "integer"):
-		answer, write.Wrong = wrongType, "it is of type "+kind
+		answer, write.ForbiddenReason = wrongType, "it is of type "+kind
 	case o.more != nil:
-		answer, write.Wrong = notWritable, "it is not an outlet's command"
+		answer, write.ForbiddenReason = notWritable, "it is not an outlet's command"
 		if o.more.Writable {
 			o.more.Value, answer = strconv.Itoa(n), done
 		}
 	default:
 		write.Outlet = o.outlet
-		answer, write.Wrong = p.carryOut(o, n)
+		answer, write.ForbiddenReason = p.carryOut(o, n)
 	}
 	write.Refused = answer != done
 	p.state.Sets = append(p.state.Sets, write)
 	if p.has(SlowSet) {
-		slow = p.settings.Slow
+		slow = p.settings.SlowSetDelay
 	}
 	return answer, slow
 }
 
 func (p *PDU) carryOut(o *object, n int) (answer, wrong string) {
-	outlet, bad := p.state.Outlets[o.outlet], o.outlet == p.settings.Bad
+	outlet, bad := p.state.Outlets[o.outlet], o.outlet == p.settings.FaultyOutlet
 	on, ok := p.meaning(o, n)
 	switch {
 	case !slices.Contains([]string{"off", "on", "command", "both"}, o.kind):
 		return notWritable, "it is read-only"
-	case p.has(LockedBad) && bad:
+	case p.has(OutletNotWritable) && bad:
 		return notWritable, ""
 	case !ok:
 		return wrongValue, "it is no immediate command"
 	case p.has(Busy):
 		return inconsistent, ""
-	case p.has(Lie), p.has(LieBad) && bad, p.has(LockedWord) && bad:
+	case p.has(IgnoreSet), p.has(IgnoreSetOnFaultyOutlet) && bad, p.has(OutletReportsLocked) && bad:
 		return done, ""
 	}
 	outlet.Mark = 0
@@ -278,14 +278,14 @@ func (p *PDU) carryOut(o *object, n int) (answer, wrong string) {
 }
 
 func (p *PDU) order(outlet *Outlet, on bool) {
-	if (outlet.On && !outlet.Off) == on && outlet.Due.IsZero() {
+	if (outlet.On && !outlet.ReportsOff) == on && outlet.SwitchAt.IsZero() {
 		return
 	}
-	outlet.Want, outlet.Due = on, time.Now().Add(p.settings.Delay)
-	if p.has(Pending) {
-		outlet.Due = time.Now().Add(time.Hour)
+	outlet.WantOn, outlet.SwitchAt = on, time.Now().Add(p.settings.SwitchDelay)
+	if p.has(StuckPending) {
+		outlet.SwitchAt = time.Now().Add(time.Hour)
 	}
-	p.state.settle(time.Now(), p.has(Welded))
+	p.state.settle(time.Now(), p.has(RelaysWelded))
 }
 
 // meaning of a value that was written: on or off; false if it is none of the immediate commands.

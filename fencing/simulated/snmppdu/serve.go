@@ -16,10 +16,10 @@ type Agent struct {
 	PDU       *PDU
 	Community string // default private
 	SysName   string // default pdu-a
-	// Change may change an answer before it is sent; nil: there is none. The PDU has carried the request out, unless Instead did.
-	Change func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
-	// Instead answers a Set in place of the PDU.
-	Instead func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
+	// ModifyResponse may change an answer before it is sent; nil: there is none. The PDU has carried the request out, unless Instead did.
+	ModifyResponse func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
+	// SetHandler answers a Set in place of the PDU.
+	SetHandler func(request, answer *gosnmp.SnmpPacket) *gosnmp.SnmpPacket
 	// Started is when it was switched on, for its sysUpTime; default: long ago.
 	Started time.Time
 }
@@ -63,10 +63,10 @@ func (a *Agent) answer(request *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
 		Variables: slices.Clone(request.Variables),
 	}
 	switch {
-	case request.PDUType == gosnmp.SetRequest && a.Instead != nil:
-		return a.Instead(request, out)
+	case request.PDUType == gosnmp.SetRequest && a.SetHandler != nil:
+		return a.SetHandler(request, out)
 	case request.PDUType == gosnmp.SetRequest:
-		a.Set(request, out)
+		a.ApplySet(request, out)
 	case request.PDUType == gosnmp.GetBulkRequest:
 		out.Variables = nil
 		for at := request.Variables[0].Name; len(out.Variables) < int(request.MaxRepetitions); {
@@ -86,8 +86,8 @@ func (a *Agent) answer(request *gosnmp.SnmpPacket) *gosnmp.SnmpPacket {
 			}
 		}
 	}
-	if a.Change != nil {
-		return a.Change(request, out)
+	if a.ModifyResponse != nil {
+		return a.ModifyResponse(request, out)
 	}
 	return out
 }
@@ -96,8 +96,8 @@ var refusals = map[string]gosnmp.SNMPError{
 	notWritable: gosnmp.NotWritable, wrongType: gosnmp.WrongType, wrongValue: gosnmp.WrongValue, inconsistent: gosnmp.InconsistentValue,
 }
 
-// Set carries a Set out, variable by variable until one is refused.
-func (a *Agent) Set(request, answer *gosnmp.SnmpPacket) {
+// ApplySet carries a Set out, variable by variable until one is refused.
+func (a *Agent) ApplySet(request, answer *gosnmp.SnmpPacket) {
 	for i, v := range request.Variables {
 		kind := "INTEGER"
 		if v.Type != gosnmp.Integer {

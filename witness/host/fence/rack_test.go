@@ -73,18 +73,18 @@ func rackOfOutlets(t *testing.T, rng *rand.Rand, slip string) (r rack) {
 	name := func(unit, outlet int) string { return fmt.Sprintf("%d.%d", unit+1, outlet+1) }
 	profile.Outlets = nil
 	for i := range 16 {
-		s := snmppdu.Socket{Name: name(i/8, i%8), Row: name(i/8, i%8), Unit: i/8 + 1, Number: i%8 + 1}
-		if profile.Unit != "" { // one table for all units
+		s := snmppdu.OutletSpec{Name: name(i/8, i%8), Row: name(i/8, i%8), Unit: i/8 + 1, Number: i%8 + 1}
+		if profile.UnitColumn != "" { // one table for all units
 			s.Row = fmt.Sprint(i + 1)
 		}
 		profile.Outlets = append(profile.Outlets, s)
 	}
-	p := snmppdu.Make(profile)
+	p := snmppdu.NewFromProfile(profile)
 	l := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	t.Cleanup(func() { _ = l.Close() })
 	go func() { _ = (&snmppdu.Agent{PDU: p}).Serve(l) }()
 
-	order, names := rng.Perm(16), profile.Names()
+	order, names := rng.Perm(16), profile.OutletNames()
 	feeds := []string{names[order[0]], names[order[1]], names[order[2]]}
 	for _, unused := range order[10:] {
 		p.SwitchOff(names[unused])
@@ -104,8 +104,8 @@ func rackOfOutlets(t *testing.T, rng *rand.Rand, slip string) (r rack) {
 			"timeout": "10s", "call_timeout": "30s", "confirm_off_time": "1s",
 		}}
 	}
-	r.on = func(host int) bool { return slices.Contains(p.On(), feeds[host]) }
-	r.dark = !slices.Contains(p.On(), at[0])
+	r.on = func(host int) bool { return slices.Contains(p.PoweredOutlets(), feeds[host]) }
+	r.dark = !slices.Contains(p.PoweredOutlets(), at[0])
 	return r
 }
 
