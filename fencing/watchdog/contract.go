@@ -29,11 +29,11 @@ const (
 //
 // So at the latest Feed + Timeout after it has sent its last acknowledged renewal, it has been reset.
 type Contract struct {
-	Kind     Kind
-	Timeout  time.Duration // of the watchdog, as read back from the driver: hardware rounds
-	Feed     time.Duration // after a renewal's sending, for which the watchdog may still be fed
-	Margin   time.Duration // for clocks that run at different rates, and for the reset itself; default: half of Timeout
-	Nowayout bool          // the kernel cannot disarm the watchdog any more, even if the daemon crashes and its file is closed
+	Kind         Kind
+	Timeout      time.Duration // of the watchdog, as read back from the driver: hardware rounds
+	FeedInterval time.Duration // after a renewal's sending, for which the watchdog may still be fed
+	Margin       time.Duration // for clocks that run at different rates, and for the reset itself; default: half of Timeout
+	Nowayout     bool          // the kernel cannot disarm the watchdog any more, even if the daemon crashes and its file is closed
 }
 
 // Limits. A watchdog below a second resets healthy machines; beyond ten minutes nobody waits.
@@ -53,8 +53,8 @@ func (c Contract) Validate() error {
 	if c.Timeout < minTimeout || c.Timeout > maxTimeout {
 		faults.Add("timeout: %v is not between %v and %v", c.Timeout, minTimeout, maxTimeout)
 	}
-	if c.Feed < 0 || c.Feed > maxTimeout {
-		faults.Add("feed_interval: %v is not between 0 and %v", c.Feed, maxTimeout)
+	if c.FeedInterval < 0 || c.FeedInterval > maxTimeout {
+		faults.Add("feed_interval: %v is not between 0 and %v", c.FeedInterval, maxTimeout)
 	}
 	if least := c.leastMargin(); c.Margin != 0 && c.Margin < least {
 		faults.Add("margin: %v is too short. At least %v is required to allow for clock drift and for the watchdog to reset the host", c.Margin, least)
@@ -64,31 +64,31 @@ func (c Contract) Validate() error {
 
 // leastMargin: what clocks can run apart over the whole time, and a second for the reset.
 func (c Contract) leastMargin() time.Duration {
-	return minMargin + (c.Feed+c.Timeout)*maxDrift/1e6
+	return minMargin + (c.FeedInterval+c.Timeout)*maxDrift/1e6
 }
 
-// Silence is how long a machine must have been unheard of, counted from its last acknowledged renewal, before it must have
+// ResetDelay is how long a machine must have been unheard of, counted from its last acknowledged renewal, before it must have
 // been reset. With the default margin it is never less than twice the watchdog's time, as SBD's msgwait (sbd(8)).
-func (c Contract) Silence() time.Duration {
+func (c Contract) ResetDelay() time.Duration {
 	margin := c.Margin
 	if margin == 0 {
 		margin = max(c.Timeout/2, c.leastMargin())
 	}
-	return max(c.Feed+c.Timeout+margin, 2*c.Timeout)
+	return max(c.FeedInterval+c.Timeout+margin, 2*c.Timeout)
 }
 
-// Silent is what is known of a machine that is said to have fenced itself. Its times are of one clock, the log's.
-type Silent struct {
-	Now          time.Duration
-	Acknowledged time.Duration // the last renewal that any witness may have acknowledged
-	Refusing     bool          // from Acknowledged on renewals are refused, by the log: no later one can be acknowledged
-	Armed        bool          // the machine said at its last renewal that its watchdog is armed, with this contract
-	Maintenance  bool          // a mode in which the machine does not arm the watchdog, or feeds it without witnesses
-	Tried        bool          // every way to switch it off from outside was tried, and none has proven anything
+// HostStatus is what is known of a machine that is said to have fenced itself. Its times are of one clock, the log's.
+type HostStatus struct {
+	Now              time.Duration
+	LastRenewal      time.Duration // the last renewal that any witness may have acknowledged
+	RenewalsRejected bool          // from Acknowledged on renewals are refused, by the log: no later one can be acknowledged
+	Armed            bool          // the machine said at its last renewal that its watchdog is armed, with this contract
+	Maintenance      bool          // a mode in which the machine does not arm the watchdog, or feeds it without witnesses
+	OtherLevelsTried bool          // every way to switch it off from outside was tried, and none has proven anything
 }
 
-// Proven reports whether the machine must have fenced itself; else why not, and how long is left where only time is lacking.
-func (c Contract) Proven(s Silent) (bool, time.Duration, error) {
+// IsSelfFenced reports whether the machine must have fenced itself; else why not, and how long is left where only time is lacking.
+func (c Contract) IsSelfFenced(s HostStatus) (bool, time.Duration, error) {
 	if err := c.Validate(); err != nil {
 		return false, 0, err
 	}
@@ -97,16 +97,16 @@ func (c Contract) Proven(s Silent) (bool, time.Duration, error) {
 		return false, 0, errors.New("cannot assume self-fencing because the host never reported an armed watchdog")
 	case s.Maintenance:
 		return false, 0, errors.New("cannot assume self-fencing in maintenance mode. In this mode, the watchdog may not reset a host that has lost its lease")
-	case !s.Refusing:
+	case !s.RenewalsRejected:
 		return false, 0, errors.New("cannot assume self-fencing because the witnesses still accept lease renewals from the host")
-	case !s.Tried:
+	case !s.OtherLevelsTried:
 		return false, 0, errors.New("cannot assume self-fencing until the other fencing levels have been tried")
 	case c.Kind == Software && !c.Nowayout:
 		return false, 0, errors.New("cannot assume self-fencing because the software watchdog can be disarmed. Load softdog with nowayout=1")
-	case s.Now < s.Acknowledged:
+	case s.Now < s.LastRenewal:
 		return false, 0, errors.New("cannot assume self-fencing because the clock is inconsistent. The last lease renewal appears to be in the future")
 	}
-	left := c.Silence() - (s.Now - s.Acknowledged)
+	left := c.ResetDelay() - (s.Now - s.LastRenewal)
 	if left > 0 {
 		return false, left, fmt.Errorf("cannot assume self-fencing yet. The watchdog may need another %v to reset the host", left)
 	}

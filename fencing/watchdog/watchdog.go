@@ -22,7 +22,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 	duration := func(to *time.Duration) any { return options.Parsed(to, time.ParseDuration) } // zero is allowed
 	return fencing.Open("watchdog", settings, &c, New, options.Fields{
 		"name": &c.Name, "kind": (*string)(&c.Kind), "nowayout": &c.Nowayout,
-		"timeout": duration(&c.Timeout), "feed_interval": duration(&c.Feed), "margin": duration(&c.Margin),
+		"timeout": duration(&c.Timeout), "feed_interval": duration(&c.FeedInterval), "margin": duration(&c.Margin),
 	})
 }
 
@@ -50,7 +50,7 @@ func (d *Device) Passive() {}
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return fencing.Reading{
 		State: fencing.PowerUnknown, Raw: "cannot be queried", At: time.Now(), Device: d.config.Name,
-		Identity: fmt.Sprintf("%s watchdog timeout=%v silence=%v", d.config.Kind, d.config.Timeout, d.config.Silence()), OffEvidence: fencing.EvidenceUnknown,
+		Identity: fmt.Sprintf("%s watchdog timeout=%v silence=%v", d.config.Kind, d.config.Timeout, d.config.ResetDelay()), OffEvidence: fencing.EvidenceUnknown,
 	}, ctx.Err()
 }
 
@@ -58,7 +58,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 func (d *Device) Off(context.Context) error {
 	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. "+
 		"With `on_unconfirmed_fencing: lease-expiry`, a cluster can still fail over once the host has not renewed its lease for %v",
-		fencing.ErrPermanent, d.config.Silence())
+		fencing.ErrPermanent, d.config.ResetDelay())
 }
 
 // On: a machine that was reset starts by itself.
@@ -71,7 +71,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready := fencing.Readiness{Reading: reading, Warnings: []string{fmt.Sprintf(
 		"the witnesses cannot check whether this watchdog has reset the host. They can only wait until the "+
-			"reset is due. To wait long enough, set the cluster's `self_fencing_margin` to at least %v", d.config.Silence())}}
+			"reset is due. To wait long enough, set the cluster's `self_fencing_margin` to at least %v", d.config.ResetDelay())}}
 	if d.config.Kind == Software && d.config.Nowayout {
 		ready.Warnings = append(ready.Warnings, "a software watchdog does not reset the host if the kernel hangs or the VM is paused. Use a hardware watchdog")
 	}

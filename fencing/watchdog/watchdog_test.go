@@ -13,7 +13,7 @@ import (
 const s = time.Second
 
 func contract() watchdog.Contract {
-	return watchdog.Contract{Kind: watchdog.Hardware, Timeout: 15 * s, Feed: 10 * s}
+	return watchdog.Contract{Kind: watchdog.Hardware, Timeout: 15 * s, FeedInterval: 10 * s}
 }
 
 func TestSilence(t *testing.T) {
@@ -23,10 +23,10 @@ func TestSilence(t *testing.T) {
 	}{
 		{watchdog.Contract{Kind: watchdog.Hardware, Timeout: 15 * s}, 30 * s}, // SBD: msgwait = 2 x watchdog
 		{contract(), 32500 * time.Millisecond},
-		{watchdog.Contract{Kind: watchdog.Hardware, Timeout: 10 * s, Feed: 10 * s, Margin: 2 * s}, 22 * s},
+		{watchdog.Contract{Kind: watchdog.Hardware, Timeout: 10 * s, FeedInterval: 10 * s, Margin: 2 * s}, 22 * s},
 		{watchdog.Contract{Kind: watchdog.Hardware, Timeout: s}, 2000200 * time.Microsecond}, // a second for the reset, and drift
 	} {
-		if got := c.contract.Silence(); got != max(c.want, 2*c.contract.Timeout) {
+		if got := c.contract.ResetDelay(); got != max(c.want, 2*c.contract.Timeout) {
 			t.Errorf("%+v: %v, want %v", c.contract, got, c.want)
 		}
 	}
@@ -40,16 +40,16 @@ func TestSilenceOutlastsTheMachine(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 100_000 {
 		c := watchdog.Contract{
-			Kind: watchdog.Hardware, Timeout: s + time.Duration(r.Int64N(int64(600*s-s))), Feed: time.Duration(r.Int64N(int64(600 * s))),
+			Kind: watchdog.Hardware, Timeout: s + time.Duration(r.Int64N(int64(600*s-s))), FeedInterval: time.Duration(r.Int64N(int64(600 * s))),
 		}
 		drift := 1 + (2*r.Float64()-1)*100e-6 // of the machine's clock against true time
 		logDrift := 1 + (2*r.Float64()-1)*100e-6
 		sent := time.Duration(r.Int64N(int64(100 * s)))
 		acknowledged := sent + time.Duration(r.Int64N(int64(5*s))) // by the witness, on the way or late
 		// The machine feeds last at Feed after sending, and is reset Timeout after that, by its own clock; the reset takes up to a second.
-		reset := sent + time.Duration(float64(c.Feed+c.Timeout)/drift) + time.Duration(r.Int64N(int64(s)))
+		reset := sent + time.Duration(float64(c.FeedInterval+c.Timeout)/drift) + time.Duration(r.Int64N(int64(s)))
 		// The log's clock shows the silence when this much true time has passed.
-		proven := acknowledged + time.Duration(float64(c.Silence())/logDrift)
+		proven := acknowledged + time.Duration(float64(c.ResetDelay())/logDrift)
 		if proven < reset {
 			t.Fatalf("%+v: proven at %v, but it runs until %v", c, proven, reset)
 		}
@@ -57,23 +57,23 @@ func TestSilenceOutlastsTheMachine(t *testing.T) {
 }
 
 func TestProven(t *testing.T) {
-	good := watchdog.Silent{Now: 132500 * time.Millisecond, Acknowledged: 100 * s, Refusing: true, Armed: true, Tried: true}
-	if ok, left, err := contract().Proven(good); !ok || left != 0 || err != nil {
+	good := watchdog.HostStatus{Now: 132500 * time.Millisecond, LastRenewal: 100 * s, RenewalsRejected: true, Armed: true, OtherLevelsTried: true}
+	if ok, left, err := contract().IsSelfFenced(good); !ok || left != 0 || err != nil {
 		t.Fatal(ok, left, err)
 	}
-	for name, change := range map[string]func(*watchdog.Contract, *watchdog.Silent){
-		"a moment before":    func(_ *watchdog.Contract, k *watchdog.Silent) { k.Now-- },
-		"never armed":        func(_ *watchdog.Contract, k *watchdog.Silent) { k.Armed = false },
-		"maintenance":        func(_ *watchdog.Contract, k *watchdog.Silent) { k.Maintenance = true },
-		"still accepted":     func(_ *watchdog.Contract, k *watchdog.Silent) { k.Refusing = false },
-		"nothing else tried": func(_ *watchdog.Contract, k *watchdog.Silent) { k.Tried = false },
-		"clock behind":       func(_ *watchdog.Contract, k *watchdog.Silent) { k.Now = 99 * s },
-		"can be disarmed":    func(c *watchdog.Contract, _ *watchdog.Silent) { c.Kind = watchdog.Software },
-		"no contract":        func(c *watchdog.Contract, _ *watchdog.Silent) { c.Timeout = 0 },
+	for name, change := range map[string]func(*watchdog.Contract, *watchdog.HostStatus){
+		"a moment before":    func(_ *watchdog.Contract, k *watchdog.HostStatus) { k.Now-- },
+		"never armed":        func(_ *watchdog.Contract, k *watchdog.HostStatus) { k.Armed = false },
+		"maintenance":        func(_ *watchdog.Contract, k *watchdog.HostStatus) { k.Maintenance = true },
+		"still accepted":     func(_ *watchdog.Contract, k *watchdog.HostStatus) { k.RenewalsRejected = false },
+		"nothing else tried": func(_ *watchdog.Contract, k *watchdog.HostStatus) { k.OtherLevelsTried = false },
+		"clock behind":       func(_ *watchdog.Contract, k *watchdog.HostStatus) { k.Now = 99 * s },
+		"can be disarmed":    func(c *watchdog.Contract, _ *watchdog.HostStatus) { c.Kind = watchdog.Software },
+		"no contract":        func(c *watchdog.Contract, _ *watchdog.HostStatus) { c.Timeout = 0 },
 	} {
 		c, k := contract(), good
 		change(&c, &k)
-		ok, left, err := c.Proven(k)
+		ok, left, err := c.IsSelfFenced(k)
 		if ok || err == nil {
 			t.Errorf("%s: proven", name)
 		}
