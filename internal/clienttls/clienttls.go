@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Keys are the names of the settings that [Parse] reads.
-var Keys = []string{"tls", "ca", "server_name", "client_cert", "client_key"}
+// SettingKeys are the names of the settings that [Parse] reads.
+var SettingKeys = []string{"tls", "ca", "server_name", "client_cert", "client_key"}
 
 // Policy describes how a client secures its connection to a database.
 type Policy struct {
@@ -88,8 +88,8 @@ func isValidFor(c *x509.Certificate, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return c.VerifyHostname(name) == nil })
 }
 
-// Identifies reports whether a handshake under this policy has proved which server answered, so that
+// VerifiesServer reports whether a handshake under this policy has proved which server answered, so that
 // the server may be sent a password. dialed lists the address and the names of the intended server.
-func (p Policy) Identifies(s tls.ConnectionState, dialed ...string) bool {
+func (p Policy) VerifiesServer(s tls.ConnectionState, dialed ...string) bool {
 	return p.hasCA && s.HandshakeComplete && isValidFor(s.PeerCertificates[0], slices.Concat(p.names, dialed))
 }

@@ -20,7 +20,7 @@ import (
 
 // Open returns all errors in the settings at once, and connects to nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
+	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.SettingKeys...)...)
 	policy, tlsErr := clienttls.Parse(settings)
 
 	config := mysql.NewConfig()

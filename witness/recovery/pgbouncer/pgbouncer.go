@@ -40,7 +40,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 		"address": &address, "database": &database, "user": &a.config.User, "password": &a.config.Password,
 		"drain_timeout": &d.wait, "dns_wait": &d.dnsWait, "on_drain_timeout": &busy, "reload": &d.reload,
 	}
-	for _, key := range clienttls.Keys {
+	for _, key := range clienttls.SettingKeys {
 		fields[key] = new(string)
 	}
 	faults := &options.Errors{Driver: recovery.DriverPgBouncer}

@@ -135,5 +135,5 @@ func startTLS(ctx context.Context, raw net.Conn, config Config) (stream net.Conn
 	if config.HostNames != nil {
 		dialed = append(dialed, config.HostNames(address)...)
 	}
-	return secure, config.TLS.Identifies(secure.ConnectionState(), dialed...), nil
+	return secure, config.TLS.VerifiesServer(secure.ConnectionState(), dialed...), nil
 }

@@ -31,7 +31,7 @@ type Driver struct {
 
 // Open returns all faults of the settings at once, and touches nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*Driver, error) {
-	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database", "client_database", "tables"}, clienttls.Keys...)...)
+	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database", "client_database", "tables"}, clienttls.SettingKeys...)...)
 	faults := []error{err}
 	d := &Driver{primaries: map[uint64]*server{}, tables: strings.Fields(strings.ReplaceAll(settings["tables"], ",", " "))}
 	d.login = pgclient.Config{User: cmp.Or(settings["user"], "quorate"), Password: settings["password"], Database: settings["database"]}

@@ -35,7 +35,7 @@ type account struct {
 
 // Open returns all errors in the settings at once, and connects to nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
+	s, err := synthetic.ParseSettings(settings, append([]string{"user", "password", "database"}, clienttls.SettingKeys...)...)
 	errs := []error{err}
 	a := account{user: cmp.Or(settings["user"], "quorate-client"), password: settings["password"], database: settings["database"]}
 	if _, err := strconv.ParseUint(cmp.Or(a.database, "0"), 10, 31); err != nil {
