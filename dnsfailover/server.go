@@ -72,10 +72,10 @@ type Server struct {
 	running   atomic.Bool
 	addrs     []netip.AddrPort // written before ready is closed
 	tlsAddrs  []netip.AddrPort // likewise
-	lobby     connlimit.Lobby
-	pace      connlimit.Pace // of updates and transfers
-	watching  connlimit.Pace // of changed clusters: of a storm only maxSpreads would be kept
-	warnings  connlimit.Pace // lines in the log about updates
+	lobby     connlimit.Limiter
+	pace      connlimit.RateLimiter // of updates and transfers
+	watching  connlimit.RateLimiter // of changed clusters: of a storm only maxSpreads would be kept
+	warnings  connlimit.RateLimiter // lines in the log about updates
 }
 
 // published is an index and when it was put in place.
@@ -125,8 +125,8 @@ func NewServer(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, responder: responder{id: cfg.ID, version: cfg.Version, cookies: cookies},
 		cookies: cookies, keys: keys, writers: writers, updates: make(chan struct{}, maxUpdates), limiter: newLimiter(cfg.RateLimit), began: time.Now(),
-		watching: connlimit.Pace{Rate: 2, Burst: maxSpreads}, pace: connlimit.Pace{Rate: updateRate}, warnings: connlimit.Pace{Rate: 0.1, Burst: 10},
-		ready: make(chan struct{}), lobby: connlimit.Lobby{Strangers: cfg.MaxTCPConns, Known: cfg.MaxTCPConns},
+		watching: connlimit.RateLimiter{Rate: 2, Burst: maxSpreads}, pace: connlimit.RateLimiter{Rate: updateRate}, warnings: connlimit.RateLimiter{Rate: 0.1, Burst: 10},
+		ready: make(chan struct{}), lobby: connlimit.Limiter{MaxUnauthenticated: cfg.MaxTCPConns, MaxAuthenticated: cfg.MaxTCPConns},
 	}
 	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.QuorumContactAge)
 	if err != nil {

@@ -33,12 +33,12 @@ func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) er
 				}
 				continue
 			}
-			guest := s.lobby.Enter(conn.RemoteAddr(), func() {
+			guest := s.lobby.Admit(conn.RemoteAddr(), func() {
 				s.metrics.refused.Inc()
 				panics.Go(func() { _ = conn.Close() }) // over TLS it may wait to say goodbye
 			})
 			conns.Go(func() {
-				defer guest.Leave()
+				defer guest.Release()
 				s.metrics.tcpConns.Inc()
 				defer s.metrics.tcpConns.Dec()
 				s.serveConn(ctx, conn, via)
@@ -129,4 +129,4 @@ func messageBuffered(in *bufio.Reader) bool {
 }
 
 // QuotaUsage says how many places for TCP are taken.
-func (s *Server) QuotaUsage() []connlimit.Use { return s.lobby.Uses()[:2] }
+func (s *Server) QuotaUsage() []connlimit.Usage { return s.lobby.Usage()[:2] }

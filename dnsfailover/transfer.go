@@ -119,7 +119,7 @@ func (s *Server) transfer(req *dns.Msg, msg []byte, client netip.AddrPort, via t
 	case s.cfg.Source.QuorumContactAge() > staleNotice:
 		return refuse(dns.RcodeServerFailure) // a secondary must not spread what may be old
 	}
-	s.lobby.Recognise(client.String(), "")
+	s.lobby.Identify(client.String(), "")
 	count(dns.RcodeSuccess)
 	return s.stream(req, z, p.histories[z.apex], sig, write)
 }

@@ -2,12 +2,12 @@ package connlimit
 
 import "net"
 
-// Listen lets each connection of a listener enter, and leave when it is closed.
-func (l *Lobby) Listen(inner net.Listener) net.Listener { return listener{inner, l} }
+// WrapListener lets each connection of a listener enter, and leave when it is closed.
+func (l *Limiter) WrapListener(inner net.Listener) net.Listener { return listener{inner, l} }
 
 type listener struct {
 	net.Listener
-	lobby *Lobby
+	lobby *Limiter
 }
 
 func (l listener) Accept() (net.Conn, error) {
@@ -15,16 +15,16 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &conn{c, l.lobby.Enter(c.RemoteAddr(), func() { _ = c.Close() })}, nil
+	return &conn{c, l.lobby.Admit(c.RemoteAddr(), func() { _ = c.Close() })}, nil
 }
 
 type conn struct {
 	net.Conn
-	guest *Guest
+	guest *Conn
 }
 
 func (c *conn) Close() error {
-	c.guest.Leave()
+	c.guest.Release()
 	return c.Conn.Close()
 }
 

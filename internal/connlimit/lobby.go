@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// SharePlaces is how many connections an owner has for each of its shares.
-	SharePlaces = 64
+	// ConnsPerShare is how many connections an owner has for each of its shares.
+	ConnsPerShare = 64
 
 	defaultStrangers = 256
 	defaultKnown     = 4096
@@ -24,31 +24,31 @@ const (
 	maxFamiliar      = 1 << 16 // addresses that are remembered
 )
 
-// Lobby has the places of one port. The zero value is ready; set the limits before its first use.
-type Lobby struct {
-	Strangers int // places for strangers, and as many for familiar addresses; default 256
-	Known     int // places for those who have said who they are; default 4096
-	// TurnedAway is told of each connection, ip:port, that loses its place or gets no memory; nil = nobody. party is its
+// Limiter has the places of one port. The zero value is ready; set the limits before its first use.
+type Limiter struct {
+	MaxUnauthenticated int // places for strangers, and as many for familiar addresses; default 256
+	MaxAuthenticated   int // places for those who have said who they are; default 4096
+	// OnReject is told of each connection, ip:port, that loses its place or gets no memory; nil = nobody. party is its
 	// owner, or its network. It is called under the lock, and must not block.
-	TurnedAway func(remote, party, why string)
+	OnReject func(remote, party, why string)
 
-	// Expected says whether an address is familiar from the start, because it is declared; may be nil.
-	Expected func(netip.Addr) bool
-	// Closed says whether clients have to say who they are; may be nil. Then strangers share a few places only, and a
+	// IsConfiguredAddr says whether an address is familiar from the start, because it is declared; may be nil.
+	IsConfiguredAddr func(netip.Addr) bool
+	// RequiresAuth says whether clients have to say who they are; may be nil. Then strangers share a few places only, and a
 	// familiar address has as many.
-	Closed func() bool
+	RequiresAuth func() bool
 
 	held                       struct{ strangers, shared, free int } // bytes beyond the allowances
 	mu                         sync.Mutex
 	strangers, returning, kept places
-	byRemote                   map[string]*Guest
+	byRemote                   map[string]*Conn
 	familiar                   map[netip.Addr]bool
 	entered, evicted           uint64
 }
 
-// Guest is one connection.
-type Guest struct {
-	lobby  *Lobby
+// Conn is one connection.
+type Conn struct {
+	lobby  *Limiter
 	remote string
 	number uint64
 	evict  func()
@@ -62,49 +62,49 @@ type Guest struct {
 // places of one kind; each party has its guests in the order in which they came.
 type places struct {
 	taken   int
-	parties map[string][]*Guest
+	parties map[string][]*Conn
 	held    map[string]int // bytes beyond the allowances
 }
 
-// Enter gives a place to a new connection. evict closes it if it has to make room later; it must not block.
-func (l *Lobby) Enter(remote net.Addr, evict func()) *Guest {
+// Admit gives a place to a new connection. evict closes it if it has to make room later; it must not block.
+func (l *Limiter) Admit(remote net.Addr, evict func()) *Conn {
 	l.mu.Lock()
 	if l.byRemote == nil {
-		l.byRemote, l.familiar = map[string]*Guest{}, map[netip.Addr]bool{}
+		l.byRemote, l.familiar = map[string]*Conn{}, map[netip.Addr]bool{}
 	}
 	l.entered++
-	g := &Guest{lobby: l, remote: remote.String(), number: l.entered, evict: evict}
+	g := &Conn{lobby: l, remote: remote.String(), number: l.entered, evict: evict}
 	l.byRemote[g.remote] = g
-	if addr := address(g.remote); l.familiar[addr] || l.Expected != nil && l.Expected(addr) {
+	if addr := address(g.remote); l.familiar[addr] || l.IsConfiguredAddr != nil && l.IsConfiguredAddr(addr) {
 		g.move(&l.returning, addr.String())
 	} else {
 		g.move(&l.strangers, network(addr))
 	}
-	var out *Guest
-	if few := l.few(); g.in.taken > cmp.Or(l.Strangers, defaultStrangers) || len(g.in.parties[g.party]) > few || g.in == &l.strangers && g.in.taken > few {
+	var out *Conn
+	if few := l.few(); g.in.taken > cmp.Or(l.MaxUnauthenticated, defaultStrangers) || len(g.in.parties[g.party]) > few || g.in == &l.strangers && g.in.taken > few {
 		out = g.in.largest()[0]
 	}
 	l.unlock(out)
 	return g
 }
 
-func (l *Lobby) few() int {
-	n := cmp.Or(l.Strangers, defaultStrangers)
-	if l.Closed != nil && l.Closed() {
+func (l *Limiter) few() int {
+	n := cmp.Or(l.MaxUnauthenticated, defaultStrangers)
+	if l.RequiresAuth != nil && l.RequiresAuth() {
 		return min(n, fewStrangers)
 	}
 	return n
 }
 
-// Recognise says whose the connection from remote, ip:port, is. The first name counts. Where nobody has to say who they
+// Identify says whose the connection from remote, ip:port, is. The first name counts. Where nobody has to say who they
 // are, owner is "" after a request that makes sense, and the network stands in for it. When all places of the known are
 // taken, the owner who has most loses the newest one: the older ones are at work.
-func (l *Lobby) Recognise(remote, owner string) { l.RecogniseShares(remote, owner, 0) }
+func (l *Limiter) Identify(remote, owner string) { l.IdentifyWithShares(remote, owner, 0) }
 
-// RecogniseShares is Recognise for an owner with a budget. Beyond it, the owner's address that has most loses its newest.
-func (l *Lobby) RecogniseShares(remote, owner string, shares int) {
+// IdentifyWithShares is Recognise for an owner with a budget. Beyond it, the owner's address that has most loses its newest.
+func (l *Limiter) IdentifyWithShares(remote, owner string, shares int) {
 	l.mu.Lock()
-	var out *Guest
+	var out *Conn
 	if g := l.byRemote[remote]; g != nil && (g.in != &l.kept || !g.named && owner != "") {
 		addr := address(remote)
 		if len(l.familiar) < maxFamiliar {
@@ -113,9 +113,9 @@ func (l *Lobby) RecogniseShares(remote, owner string, shares int) {
 		g.move(nil, "")
 		g.shares, g.named = shares, owner != ""
 		g.move(&l.kept, cmp.Or(owner, network(addr)))
-		if own := l.kept.parties[g.party]; shares > 0 && len(own) > shares*SharePlaces {
+		if own := l.kept.parties[g.party]; shares > 0 && len(own) > shares*ConnsPerShare {
 			out = greediest(own)
-		} else if l.kept.taken > cmp.Or(l.Known, defaultKnown) {
+		} else if l.kept.taken > cmp.Or(l.MaxAuthenticated, defaultKnown) {
 			if most := l.kept.largest(); len(most) > len(l.kept.parties[g.party]) {
 				g = most[len(most)-1]
 			}
@@ -126,7 +126,7 @@ func (l *Lobby) RecogniseShares(remote, owner string, shares int) {
 }
 
 // unlock evicts a guest, if there is one; its connection may call Leave.
-func (l *Lobby) unlock(out *Guest) {
+func (l *Limiter) unlock(out *Conn) {
 	if out != nil {
 		l.evicted++
 		out.turnAway("connection limit reached")
@@ -136,39 +136,39 @@ func (l *Lobby) unlock(out *Guest) {
 	l.mu.Unlock()
 }
 
-func (g *Guest) turnAway(why string) {
-	if tell := g.lobby.TurnedAway; tell != nil {
+func (g *Conn) turnAway(why string) {
+	if tell := g.lobby.OnReject; tell != nil {
 		tell(g.remote, g.party, why)
 	}
 }
 
-// Leave gives the place back. It may be called more than once.
-func (g *Guest) Leave() {
+// Release gives the place back. It may be called more than once.
+func (g *Conn) Release() {
 	g.lobby.mu.Lock()
 	defer g.lobby.mu.Unlock()
 	g.leave()
 }
 
-func (g *Guest) leave() {
+func (g *Conn) leave() {
 	g.move(nil, "")
 	if g.lobby.byRemote[g.remote] == g {
 		delete(g.lobby.byRemote, g.remote)
 	}
 }
 
-// Count returns how many places are taken now, and how many connections had to make room since the start.
-func (l *Lobby) Count() (strangers, known int, evicted uint64) {
+// Stats returns how many places are taken now, and how many connections had to make room since the start.
+func (l *Limiter) Stats() (strangers, known int, evicted uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.strangers.taken + l.returning.taken, l.kept.taken, l.evicted
 }
 
-func (g *Guest) move(to *places, party string) {
+func (g *Conn) move(to *places, party string) {
 	g.book(-1)
 	defer g.book(1)
 	if from := g.in; from != nil {
 		from.taken--
-		from.parties[g.party] = slices.DeleteFunc(from.parties[g.party], func(o *Guest) bool { return o == g })
+		from.parties[g.party] = slices.DeleteFunc(from.parties[g.party], func(o *Conn) bool { return o == g })
 		if len(from.parties[g.party]) == 0 {
 			delete(from.parties, g.party)
 		}
@@ -177,14 +177,14 @@ func (g *Guest) move(to *places, party string) {
 		return
 	}
 	if to.parties == nil {
-		to.parties, to.held = map[string][]*Guest{}, map[string]int{}
+		to.parties, to.held = map[string][]*Conn{}, map[string]int{}
 	}
 	to.taken++
 	to.parties[party] = append(to.parties[party], g)
 }
 
 // largest returns the party with the most guests; of equal ones, that which came first.
-func (p *places) largest() (most []*Guest) {
+func (p *places) largest() (most []*Conn) {
 	for _, party := range p.parties {
 		if len(party) > len(most) || len(party) == len(most) && party[0].number < most[0].number {
 			most = party
@@ -194,7 +194,7 @@ func (p *places) largest() (most []*Guest) {
 }
 
 // greediest returns the newest guest of the address that has most.
-func greediest(guests []*Guest) (out *Guest) {
+func greediest(guests []*Conn) (out *Conn) {
 	has, most := map[netip.Addr]int{}, 0
 	for _, g := range guests {
 		addr := address(g.remote)

@@ -10,8 +10,8 @@ import (
 // maxPaced is how many parties a Pace remembers.
 const maxPaced = 20000
 
-// Pace gives each party a budget of requests, by the generic cell rate algorithm. The zero value is ready for use.
-type Pace struct {
+// RateLimiter gives each party a budget of requests, by the generic cell rate algorithm. The zero value is ready for use.
+type RateLimiter struct {
 	Rate  float64 // a second; default 200
 	Burst int     // at once; default 2000
 
@@ -20,10 +20,10 @@ type Pace struct {
 }
 
 // Allow says whether a party may make a request now.
-func (p *Pace) Allow(party string) bool { return p.Wait(party, 0) }
+func (p *RateLimiter) Allow(party string) bool { return p.Wait(party, 0) }
 
 // Wait holds a request back until its turn, or returns false at once if that is further away than most.
-func (p *Pace) Wait(party string, most time.Duration) bool {
+func (p *RateLimiter) Wait(party string, most time.Duration) bool {
 	wait := p.reserve(party, most)
 	if wait > most {
 		return false
@@ -32,7 +32,7 @@ func (p *Pace) Wait(party string, most time.Duration) bool {
 	return true
 }
 
-func (p *Pace) reserve(party string, most time.Duration) time.Duration {
+func (p *RateLimiter) reserve(party string, most time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, each := time.Now(), time.Duration(float64(time.Second)/cmp.Or(p.Rate, 200))
@@ -48,8 +48,8 @@ func (p *Pace) reserve(party string, most time.Duration) time.Duration {
 	return wait
 }
 
-// Network returns the party that a stranger at an IP address belongs to.
-func Network(ip string) string {
+// NetworkKey returns the party that a stranger at an IP address belongs to.
+func NetworkKey(ip string) string {
 	addr, err := netip.ParseAddr(ip)
 	if err != nil {
 		return ip

@@ -240,7 +240,7 @@ func TestListener(t *testing.T) {
 	id := witness(t, ca, "a", WitnessLife, time.Now())
 	raw := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	why := make(chan string, 1000)
-	l := Listen((&connlimit.Lobby{Strangers: 64}).Listen(raw), id.Server(), func(_ net.Addr, err error) { why <- Reason(err) })
+	l := Listen((&connlimit.Limiter{MaxUnauthenticated: 64}).WrapListener(raw), id.Server(), func(_ net.Addr, err error) { why <- Reason(err) })
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

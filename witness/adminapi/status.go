@@ -29,7 +29,7 @@ type StatusBody struct {
 	Machine        string             `json:"machine,omitempty" doc:"a one-line summary of this witness's hardware; GET /v1/hardware has the details"`
 	Witnesses      []WitnessInfo      `json:"witnesses"`
 	Conditions     []api.Condition    `json:"conditions" doc:"current problems from GET /v1/conditions: up to 100 about clusters, hosts and DNS names, and up to 100 others"`
-	Quotas         []connlimit.Use    `json:"quotas,omitempty" doc:"the quota usage of this witness"`
+	Quotas         []connlimit.Usage  `json:"quotas,omitempty" doc:"the quota usage of this witness"`
 	PendingActions []*api.Action      `json:"pending" doc:"the actions that have not finished yet"`
 
 	FormerAddresses []api.FormerAddress `json:"former_addresses,omitempty" doc:"addresses that a witness used earlier and that no witness uses now"`

@@ -25,12 +25,12 @@ import (
 )
 
 // httpAPI hands the parts to the HTTP API, which knows none of them.
-func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
+func (p *parts) httpAPI(places *connlimit.Limiter) http.Handler {
 	o := httpapi.Options{
 		Backend: httpBackend{p.node}, Membership: p.node.Node, CheckReplayed: p.node.CheckReplayed, ServingContext: p.node.ServingContext, Log: p.log,
 		Authenticator: authn.ConnAuthenticator{Authenticator: p.gate, Limiter: places}, AuthenticateRoleChecks: p.cfg.Access.RoleChecks == "authenticated", CORSOrigins: p.cfg.HTTP.CORSOrigins,
 		Sessions: p.gate, AdvertiseURL: p.cfg.HTTP.Advertise,
-		CertIssuer: p.certs, Secrets: p.secrets, OnRenewalRejected: places.TurnedAway, OnRenewal: p.life.Renewals.Record,
+		CertIssuer: p.certs, Secrets: p.secrets, OnRenewalRejected: places.OnReject, OnRenewal: p.life.Renewals.Record,
 		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups}, Plans: p.plans,
 		Conditions: p.conditions, EvaluateHealth: p.survey, Drift: p.drift, Hardware: p.machine.Report, QuotaUsage: p.uses, QnetdInfo: p.qnetdInfo(),
 		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),

@@ -30,8 +30,8 @@ type fronts struct {
 	dns   *dnsfailover.Server
 	api   http.Handler
 
-	servers []worker                    // of those that are on
-	lobbies map[string]*connlimit.Lobby // by port
+	servers []worker                      // of those that are on
+	lobbies map[string]*connlimit.Limiter // by port
 
 	EtcdAddr, HTTPAddr, DNSAddr, QnetdAddr string // addresses, with the ports that were chosen
 }
@@ -52,9 +52,9 @@ func (p *parts) openEtcd() error {
 		Authenticator: &etcdapi.PrincipalAuthenticator{Authn: p.gate, State: p.node.State},
 		OnDenied:      p.gate.DenialRecorder(portEtcd), OnHandshakeError: func(from net.Addr, err error) { p.rejected.RecordConn(portEtcd, from, err) },
 	}
-	s.Limiter.Strangers = 2048 // all clients of a witness that dies come at once
-	s.Limiter.Known = cmp.Or(cfg.MaxConnections, placesFor(hw.ResourceLimits()))
-	s.Limiter.TurnedAway = p.life.Overload.RecordRejection
+	s.Limiter.MaxUnauthenticated = 2048 // all clients of a witness that dies come at once
+	s.Limiter.MaxAuthenticated = cmp.Or(cfg.MaxConnections, placesFor(hw.ResourceLimits()))
+	s.Limiter.OnReject = p.life.Overload.RecordRejection
 	p.openLobby(portEtcd, &s.Limiter)
 	if s.TLS == nil && !p.cfg.inClear(portEtcd) {
 		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
@@ -125,15 +125,15 @@ func (p *parts) openHTTP() error {
 	if err != nil {
 		return err
 	}
-	places := &connlimit.Lobby{TurnedAway: p.life.Overload.RecordHTTPRejection}
+	places := &connlimit.Limiter{OnReject: p.life.Overload.RecordHTTPRejection}
 	p.openLobby(portHTTP, places)
 	p.api, p.HTTPAddr = p.httpAPI(places), l.Addr().String()
-	l = places.Listen(p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)))
+	l = places.WrapListener(p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)))
 	if !p.cfg.inClear(portHTTP) {
 		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.RecordConn(portHTTP, from, err) })
 	}
 	p.servers = append(p.servers, func(ctx context.Context) error {
-		web, ended := httpapi.NewServer(ctx, places.Bodies(places.Answers(p.api)), p.log), make(chan error, 1)
+		web, ended := httpapi.NewServer(ctx, places.LimitRequestBodies(places.LimitResponses(p.api)), p.log), make(chan error, 1)
 		panics.Go(func() { ended <- panics.Try(func() error { return web.Serve(l) }) })
 		select {
 		case err := <-ended:
@@ -160,9 +160,9 @@ func listenOn(addr, what string) (net.Listener, error) {
 }
 
 // openLobby tells the lobby of a port for clients who is expected.
-func (p *parts) openLobby(port string, l *connlimit.Lobby) {
-	l.Closed = func() bool { return p.node.State().HasPrincipals() }
-	l.Expected = func(addr netip.Addr) bool {
+func (p *parts) openLobby(port string, l *connlimit.Limiter) {
+	l.RequiresAuth = func() bool { return p.node.State().HasPrincipals() }
+	l.IsConfiguredAddr = func(addr netip.Addr) bool {
 		_, declared := p.node.State().HostByAddress(addr.String())
 		return declared
 	}
@@ -174,8 +174,8 @@ func (p *parts) openLobby(port string, l *connlimit.Lobby) {
 func placesFor(files, memory uint64) int { return int(min(files/4*3, memory/2/(96<<10))) }
 
 // uses says how full each port is, in the order of their names.
-func (p *parts) uses() (out []connlimit.Use) {
-	add := func(port string, uses []connlimit.Use) {
+func (p *parts) uses() (out []connlimit.Usage) {
+	add := func(port string, uses []connlimit.Usage) {
 		for _, u := range uses {
 			u.Port = port
 			out = append(out, u)
@@ -187,7 +187,7 @@ func (p *parts) uses() (out []connlimit.Use) {
 	if p.etcd != nil {
 		add(portEtcd, p.etcd.QuotaUsage())
 	}
-	add(portHTTP, p.lobbies[portHTTP].Uses())
+	add(portHTTP, p.lobbies[portHTTP].Usage())
 	add(portPeer, p.node.QuotaUsage())
 	if p.qnetd != nil {
 		add(drift.PortQnetd, p.qnetd.ConnUsage())

@@ -81,7 +81,7 @@ var lines = hw.Root("/").GPIOLines()
 
 // open takes the data directory and all ports. Nothing runs yet.
 func (p *parts) open() error {
-	p.rejected, p.lobbies = rejected.New(p.reg), map[string]*connlimit.Lobby{}
+	p.rejected, p.lobbies = rejected.New(p.reg), map[string]*connlimit.Limiter{}
 	n, err := openNode(p.cfg, p.rejected.RecordConn, p.log, p.reg)
 	if err != nil {
 		return err

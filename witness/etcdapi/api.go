@@ -27,14 +27,14 @@ type api struct {
 	progress  time.Duration // between progress notifications of a quiet watch
 
 	state      func() *witness.State // may be nil
-	lobby      *connlimit.Lobby
+	lobby      *connlimit.Limiter
 	sessions   *sessions
 	index      watchIndex
 	reports    reports
 	usages     usages
 	watchCount atomic.Int64 // of all who have no budget
 
-	strangers connlimit.Pace
+	strangers connlimit.RateLimiter
 	denied    func(who, reason, from string)
 	behind    func() bool                             // may be nil
 	replayed  func(context.Context) error             // may be nil
@@ -56,8 +56,8 @@ func (a *api) headerNow() *pb.ResponseHeader { return a.header(a.backend.Store()
 
 // turnAway owns up to a call that failed for a reason of this node, so that the silence of its client is not held against it.
 func (a *api) turnAway(ctx context.Context, acc *account, why string) {
-	if a.lobby.TurnedAway != nil && !errors.Is(ctx.Err(), context.Canceled) { // else the client has left by itself
-		a.lobby.TurnedAway(connOf(ctx), acc.owner(), why)
+	if a.lobby.OnReject != nil && !errors.Is(ctx.Err(), context.Canceled) { // else the client has left by itself
+		a.lobby.OnReject(connOf(ctx), acc.owner(), why)
 	}
 }
 

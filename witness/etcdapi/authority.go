@@ -64,7 +64,7 @@ func (a *authentication) Authenticate(ctx context.Context, r *pb.AuthenticateReq
 	if err != nil {
 		return nil, err
 	}
-	a.lobby.RecogniseShares(connOf(ctx), acc.name, acc.shares)
+	a.lobby.IdentifyWithShares(connOf(ctx), acc.name, acc.shares)
 	return &pb.AuthenticateResponse{Header: a.headerNow(), Token: acc.token}, nil
 }
 

@@ -65,7 +65,7 @@ func (a *api) recognise(ctx context.Context) (acc *account, err error) {
 		}
 		name, shares = acc.name, acc.shares
 	}
-	a.lobby.RecogniseShares(connOf(ctx), name, shares)
+	a.lobby.IdentifyWithShares(connOf(ctx), name, shares)
 	return acc, nil
 }
 

@@ -71,7 +71,7 @@ func (a *api) refuse(ctx context.Context, acc *account, key string) error {
 // else runs on its host.
 func (a *api) paceStranger(ctx context.Context, req any) error {
 	_, login := req.(*pb.AuthenticateRequest)
-	if list, ok := req.(*pb.MemberListRequest); login || ok && !list.Linearizable || !a.authority.on() || a.strangers.Wait(connlimit.Network(remoteOf(ctx)), shareWait) {
+	if list, ok := req.(*pb.MemberListRequest); login || ok && !list.Linearizable || !a.authority.on() || a.strangers.Wait(connlimit.NetworkKey(remoteOf(ctx)), shareWait) {
 		return nil
 	}
 	a.denied("", "too many requests", remoteOf(ctx))

@@ -22,7 +22,7 @@ func TestUndecidedCallIsRefused(t *testing.T) {
 }
 
 func TestStrangersDoNotKeepPatroniFromComingBack(t *testing.T) {
-	a := &api{authority: &authority{directory: enabledDirectory{}}, strangers: connlimit.Pace{Rate: 0.001, Burst: 1}, denied: func(_, _, _ string) {}}
+	a := &api{authority: &authority{directory: enabledDirectory{}}, strangers: connlimit.RateLimiter{Rate: 0.001, Burst: 1}, denied: func(_, _, _ string) {}}
 	for i, req := range []any{&pb.StatusRequest{}, &pb.MemberListRequest{Linearizable: true}, &pb.MemberListRequest{}, &pb.AuthenticateRequest{}} {
 		if err := a.paceStranger(t.Context(), req); (err != nil) != (i == 1) {
 			t.Errorf("call %d: %v", i, err)

@@ -20,7 +20,7 @@ const prefixSize = 5
 // when the service asks for one, and counts it against the memory limit of the client.
 type onDemand struct {
 	io.ReadCloser
-	guest    *connlimit.Guest
+	guest    *connlimit.Conn
 	asked    chan struct{}
 	ctx      context.Context
 	close    func()
@@ -33,7 +33,7 @@ type onDemand struct {
 type demandKey struct{}
 
 // readOnDemand replaces the body of a request. The caller must release the body after the call.
-func readOnDemand(r *http.Request, guest *connlimit.Guest) (*http.Request, *onDemand) {
+func readOnDemand(r *http.Request, guest *connlimit.Conn) (*http.Request, *onDemand) {
 	ctx, cancel := context.WithCancel(r.Context())
 	body := &onDemand{ReadCloser: r.Body, guest: guest, asked: make(chan struct{}, 1), ctx: ctx, close: cancel}
 	body.asked <- struct{}{}
@@ -73,7 +73,7 @@ func (b *onDemand) admit(length uint32) error {
 	size := int(min(length, recvBytes)) // grpc-go ends the call if a message is larger.
 	if size > smallBytes {
 		// Waiting for memory would fill the window of the connection, and stall its lease renewals.
-		if !b.guest.Take(size) {
+		if !b.guest.TryReserveBytes(size) {
 			return http2.StreamError{Code: http2.ErrCodeEnhanceYourCalm} // The client gets ResourceExhausted.
 		}
 		b.held = size
@@ -84,7 +84,7 @@ func (b *onDemand) admit(length uint32) error {
 
 func (b *onDemand) release() {
 	if b.held > 0 {
-		b.guest.Hold(-b.held)
+		b.guest.AddBytes(-b.held)
 		b.held = 0
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 )
 
-// What a call makes this node hold counts against the memory of its client, see [connlimit.Guest.Take].
+// What a call makes this node hold counts against the memory of its client, see [connlimit.Conn.TryReserveBytes].
 const (
 	// streamBytes is what an open call costs, with a request and an answer of up to smallBytes.
 	streamBytes = 12 << 10
@@ -30,7 +30,7 @@ const (
 // held is an answer for which room was taken. Until it is encoded it only points into the store.
 type held struct {
 	proto.Message
-	guest *connlimit.Guest
+	guest *connlimit.Conn
 	size  int
 	back  sync.Once
 }
@@ -45,8 +45,8 @@ func (a *api) hold(ctx context.Context, res any, patience time.Duration) (_ any,
 	if fromGateway(ctx) {
 		size *= jsonFactor
 	}
-	h := &held{Message: m, guest: a.lobby.Guest(connOf(ctx)), size: size}
-	return h, h.guest.Await(ctx, size, patience)
+	h := &held{Message: m, guest: a.lobby.Lookup(connOf(ctx)), size: size}
+	return h, h.guest.ReserveBytes(ctx, size, patience)
 }
 
 // holdUnary takes room for the answer of a call.
@@ -70,7 +70,7 @@ func (a *api) holdUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, n
 
 func (a *api) largestTxn(acc *account) int64 {
 	if acc != nil && acc.shares > 0 {
-		return min(2*int64(acc.shares)*connlimit.ShareBytes, DefaultQuota)
+		return min(2*int64(acc.shares)*connlimit.BytesPerShare, DefaultQuota)
 	}
 	return max(a.limits.QuotaBytes, DefaultQuota)
 }
@@ -79,7 +79,7 @@ func (a *api) largestTxn(acc *account) int64 {
 func (h *held) Get(n int) *[]byte { return new(make([]byte, n)) }
 
 // Put implements mem.BufferPool: gRPC calls it when the answer is written or dropped, which can be long after the call's end.
-func (h *held) Put(*[]byte) { h.back.Do(func() { h.guest.Hold(-h.size) }) }
+func (h *held) Put(*[]byte) { h.back.Do(func() { h.guest.AddBytes(-h.size) }) }
 
 // holdingCodec is the usual one, which also knows a *held.
 type holdingCodec struct{ encoding.CodecV2 }
@@ -100,9 +100,9 @@ func (c holdingCodec) Marshal(v any) (mem.BufferSlice, error) {
 
 // welcome returns the connection of a call, and finds out whose it is before anything is read of the request. Who is
 // nobody hears that from the call.
-func (a *api) welcome(ctx context.Context) *connlimit.Guest {
-	g := a.lobby.Guest(connOf(ctx))
-	if !g.Known() {
+func (a *api) welcome(ctx context.Context) *connlimit.Conn {
+	g := a.lobby.Lookup(connOf(ctx))
+	if !g.IsIdentified() {
 		ctx, cancel := a.limit(ctx)
 		defer cancel()
 		_, _ = a.recognise(ctx)

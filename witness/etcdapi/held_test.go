@@ -64,9 +64,9 @@ func TestMemoryOfAnOwner(t *testing.T) {
 			s := start(t, limits(etcdapi.Limits{BodyTimeout: time.Minute}), directory(b))
 			calm := s.client(as("calm", "calm"))
 			must.Get(calm.Put(ctxOf(t), key, strings.Repeat("x", size)))(t)
-			memory := func() connlimit.Use {
+			memory := func() connlimit.Usage {
 				all := s.srv.QuotaUsage()
-				u := all[slices.IndexFunc(all, func(u connlimit.Use) bool { return u.What == "memory" })]
+				u := all[slices.IndexFunc(all, func(u connlimit.Usage) bool { return u.Resource == "memory" })]
 				if u.Used > u.Limit+4*size {
 					t.Fatalf("far beyond the ceiling: %+v", u)
 				}

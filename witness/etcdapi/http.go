@@ -45,17 +45,17 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 	return http.HandlerFunc(func(inner http.ResponseWriter, r *http.Request) {
 		w := newPatientWriter(inner, a.limits.WriteTimeout)
 		defer w.expired.Stop()
-		guest := a.lobby.Guest(r.RemoteAddr)
-		if !guest.Known() && r.Method == http.MethodPost {
+		guest := a.lobby.Lookup(r.RemoteAddr)
+		if !guest.IsIdentified() && r.Method == http.MethodPost {
 			guest = a.welcome(asCall(r))
 		}
 		if r.ProtoMajor == 2 {
 			cost := streamBytes + max(0, headerSize(r)-smallBytes)
-			if !guest.Take(cost) {
+			if !guest.TryReserveBytes(cost) {
 				refuseStream(w, r)
 				return
 			}
-			defer guest.Hold(-cost)
+			defer guest.AddBytes(-cost)
 		}
 		switch {
 		case isFromWebPage(r):
@@ -65,7 +65,7 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 		case isGRPC(r):
 			a.serveGRPC(w, r, guest, rpc)
 		default:
-			a.lobby.Bodies(plain).ServeHTTP(w, r)
+			a.lobby.LimitRequestBodies(plain).ServeHTTP(w, r)
 		}
 		if r.ProtoMajor == 2 {
 			// net/http would send the rest after this handler, without a time limit and uncounted.
@@ -85,7 +85,7 @@ func isGRPC(r *http.Request) bool {
 	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
 }
 
-func (a *api) serveGRPC(w http.ResponseWriter, r *http.Request, guest *connlimit.Guest, rpc *grpc.Server) {
+func (a *api) serveGRPC(w http.ResponseWriter, r *http.Request, guest *connlimit.Conn, rpc *grpc.Server) {
 	r, body := readOnDemand(r, guest)
 	defer body.release()
 	if r.URL.Path != pb.Watch_Watch_FullMethodName && r.URL.Path != pb.Lease_LeaseKeepAlive_FullMethodName {
@@ -247,7 +247,7 @@ func (a *api) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	switch {
 	case errors.As(err, &tooLarge):
 		return nil, rpctypes.ErrGRPCRequestTooLarge
-	case errors.Is(err, connlimit.ErrFull):
+	case errors.Is(err, connlimit.ErrQuotaExceeded):
 		return nil, rpctypes.ErrGRPCRequestTooManyRequests
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		panic(http.ErrAbortHandler) // whoever sends this slowly waits for no answer

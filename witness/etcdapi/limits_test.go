@@ -43,14 +43,14 @@ func (s *server) connect() net.Conn {
 
 // Silent connections make room for each other and for whoever comes to work, and never take the place of who is at work.
 func TestConnectionsAreBounded(t *testing.T) {
-	s := start(t, func(s *etcdapi.Server) { s.Limiter.Strangers = 3 })
+	s := start(t, func(s *etcdapi.Server) { s.Limiter.MaxUnauthenticated = 3 })
 	w := s.watch(`{"create_request":{"key":"YQ=="}}`)
 	w.next()
 	for range 10 {
 		s.connect()
 	}
 	s.want("/v3/kv/put", `{"key":"YQ=="}`, 200, `{`+header(2)+`}`)
-	if strangers, known, evicted := s.srv.Limiter.Count(); strangers > 3 || known == 0 || evicted < 7 || w.next()["events"] == nil {
+	if strangers, known, evicted := s.srv.Limiter.Stats(); strangers > 3 || known == 0 || evicted < 7 || w.next()["events"] == nil {
 		t.Errorf("%d strangers, %d known, %d made room", strangers, known, evicted)
 	}
 }
@@ -273,7 +273,7 @@ func TestOverloadRefusesReportsOnly(t *testing.T) {
 	put("status", 429)
 	put("leader", 200)
 	put("members/new", 200)
-	if !slices.ContainsFunc(s.srv.QuotaUsage(), func(u connlimit.Use) bool { return u.What == "load" && u.Ratio() == 1 }) {
+	if !slices.ContainsFunc(s.srv.QuotaUsage(), func(u connlimit.Usage) bool { return u.Resource == "load" && u.Ratio() == 1 }) {
 		t.Error("it does not say so")
 	}
 }

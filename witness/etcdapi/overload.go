@@ -64,8 +64,8 @@ func (q *reports) renewed(began time.Time) {
 }
 
 // use is half full when all places are taken, and full when reports are refused.
-func (q *reports) use() connlimit.Use {
-	u := connlimit.Use{What: "load", Used: int64(len(q.door)), Limit: 2 * reportsAtOnce}
+func (q *reports) use() connlimit.Usage {
+	u := connlimit.Usage{Resource: "load", Used: int64(len(q.door)), Limit: 2 * reportsAtOnce}
 	if at := q.refused.Load(); at != nil && time.Since(*at) < overloadShown {
 		u.Used = u.Limit
 	}

@@ -202,8 +202,8 @@ func FuzzOwner(f *testing.F) {
 func TestWhoIsTurnedAwayIsNamed(t *testing.T) {
 	told, ctx := make(chan string, 100), ctxOf(t)
 	s := start(t, twoOwners, func(s *etcdapi.Server) {
-		s.Limiter.Strangers = 4
-		s.Limiter.TurnedAway = func(remote, principal, why string) {
+		s.Limiter.MaxUnauthenticated = 4
+		s.Limiter.OnReject = func(remote, principal, why string) {
 			told <- strings.Split(remote, ":")[0] + " " + principal + ": " + why
 		}
 	})

@@ -54,7 +54,7 @@ type Server struct {
 	// State tells which keys have room of their own, outside the quota; nil = none.
 	State func() *witness.State
 	// Limiter has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
-	Limiter connlimit.Lobby
+	Limiter connlimit.Limiter
 	// InService reports whether the state may be served at all, even for local reads. Nil means always.
 	InService func() bool
 	// OnRenewal is told that a Patroni on a host has renewed its lease, and within which time it does so
@@ -87,7 +87,7 @@ func (s *Server) Run(ctx context.Context) error {
 		a.denied = func(_, _, _ string) {}
 	}
 	if s.Limits.MaxWatches == 0 {
-		a.limits.MaxWatches = max(a.limits.MaxWatches, s.Limiter.Known)
+		a.limits.MaxWatches = max(a.limits.MaxWatches, s.Limiter.MaxAuthenticated)
 	}
 	a.inService = s.InService
 	a.reports.door = make(chan struct{}, reportsAtOnce)

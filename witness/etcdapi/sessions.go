@@ -103,7 +103,7 @@ const (
 type countingListener struct {
 	net.Listener
 	sessions *sessions
-	lobby    *connlimit.Lobby
+	lobby    *connlimit.Limiter
 }
 
 // Accept returns the next connection.
@@ -116,11 +116,11 @@ func (l *countingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	host, guest := remoteHost(conn.RemoteAddr().String()), l.lobby.Enter(conn.RemoteAddr(), func() { _ = conn.Close() })
+	host, guest := remoteHost(conn.RemoteAddr().String()), l.lobby.Admit(conn.RemoteAddr(), func() { _ = conn.Close() })
 	l.sessions.add(host, 1, 0)
 	counted := &countedConn{Conn: conn}
 	counted.closed = sync.OnceFunc(func() {
-		guest.Leave()
+		guest.Release()
 		l.sessions.untrack(host, counted)
 		l.sessions.add(host, -1, 0)
 	})

@@ -167,29 +167,29 @@ func (a *api) sharedBytes(store *kv.Store, acc *account) (size int64) {
 }
 
 // QuotaUsage says how full the key space is, and who has used most of their leases, watches, calls, connections and memory.
-func (s *Server) QuotaUsage() []connlimit.Use {
+func (s *Server) QuotaUsage() []connlimit.Usage {
 	a := s.running.Load()
 	if a == nil {
 		return nil
 	}
 	store := a.backend.Store()
-	leases, watches, calls := connlimit.Use{What: "leases", Limit: shareLeases}, connlimit.Use{What: "watches"}, connlimit.Use{What: "calls", Limit: shareBurst}
-	watches.Consider("", int(a.watchCount.Load()), a.limits.MaxWatches)
+	leases, watches, calls := connlimit.Usage{Resource: "leases", Limit: shareLeases}, connlimit.Usage{Resource: "watches"}, connlimit.Usage{Resource: "calls", Limit: shareBurst}
+	watches.KeepHighest("", int(a.watchCount.Load()), a.limits.MaxWatches)
 	for owner, has := range store.LeaseOwners() { // also of those who do not call here
 		if a.state == nil || owner == access.AnonymousName || float64(has) <= leases.Ratio()*shareLeases {
 			continue
 		}
 		if p := a.state().Principal(owner); p != nil {
 			if prefixes, admin := a.state().WritableKeyPrefixes(access.Caller{Name: p.Name, Kind: p.Kind}); !admin {
-				leases.Consider(owner, has, max(len(prefixes), 1)*shareLeases)
+				leases.KeepHighest(owner, has, max(len(prefixes), 1)*shareLeases)
 			}
 		}
 	}
 	for name, found := range a.usages.byOwner.Range {
 		owner, u := name.(string), found.(*usage)
 		burst := u.calls.Burst()
-		watches.Consider(owner, int(u.watches.Load()), burst/shareBurst*shareWatches)
-		calls.Consider(owner, burst-int(max(0, min(u.calls.Tokens(), u.renewals.Tokens(), u.elections.Tokens()))), burst)
+		watches.KeepHighest(owner, int(u.watches.Load()), burst/shareBurst*shareWatches)
+		calls.KeepHighest(owner, burst-int(max(0, min(u.calls.Tokens(), u.renewals.Tokens(), u.elections.Tokens()))), burst)
 	}
-	return append(s.Limiter.Uses(), connlimit.Use{What: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls, a.reports.use())
+	return append(s.Limiter.Usage(), connlimit.Usage{Resource: "keys", Used: store.Size(), Limit: a.limits.QuotaBytes}, leases, watches, calls, a.reports.use())
 }

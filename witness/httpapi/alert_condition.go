@@ -67,11 +67,11 @@ func visible(c *alert.Condition, sees func(cluster, host string) bool) bool {
 }
 
 // room returns how full this witness is; for a reader who does not see everything, with what is their own.
-func (a *API) room(ctx context.Context, sees func(cluster, host string) bool) []connlimit.Use {
+func (a *API) room(ctx context.Context, sees func(cluster, host string) bool) []connlimit.Usage {
 	if a.opts.QuotaUsage == nil {
 		return nil
 	}
-	return slices.DeleteFunc(a.opts.QuotaUsage(), func(u connlimit.Use) bool {
+	return slices.DeleteFunc(a.opts.QuotaUsage(), func(u connlimit.Usage) bool {
 		return !sees("", "") && (u.Owner == "" || u.Owner != callerOf(ctx).who.Name)
 	})
 }

@@ -89,7 +89,7 @@ type Options struct {
 	// Hardware looks at the machine under this witness; nil looks at none.
 	Hardware func() hw.Report
 	// QuotaUsage says how full the ports of this witness are; may be nil.
-	QuotaUsage func() []connlimit.Use
+	QuotaUsage func() []connlimit.Usage
 	// Updater takes new versions of the machine; nil if it is no appliance.
 	Updater Updater
 	// Appliance has the settings of the machine; nil if it is none.
@@ -176,7 +176,7 @@ type API struct {
 
 	validating sync.Mutex // limits the memory that readers can take by validating configurations
 
-	entries   connlimit.Pace // see admitEntry
+	entries   connlimit.RateLimiter // see admitEntry
 	positions positions
 	uptimes   uptimes
 	mapped    atomic.Pointer[topology.Analysis] // of the latest configuration that a map was made of
@@ -276,7 +276,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.Body != nil && r.Body != http.NoBody {
 		// Nobody can make this witness hold more than the operation could use.
-		if err := dw.takeBody(r, cmp.Or(c.op.maxBody, maxBody)); errors.Is(err, connlimit.ErrFull) {
+		if err := dw.takeBody(r, cmp.Or(c.op.maxBody, maxBody)); errors.Is(err, connlimit.ErrQuotaExceeded) {
 			a.refuse(dw, r, errorf(entry.CodeExhausted, "%s. Send one request at a time", err))
 			return
 		} else if err != nil {

@@ -62,5 +62,5 @@ func (a *API) entrySender(c *caller, cmd entry.Command) string {
 	}
 	// The nodes of a cluster share a principal, and a faulty one must not use up the rate of its peers.
 	address, _, _ := net.SplitHostPort(c.address)
-	return "principal " + c.who.Name + " at " + connlimit.Network(address)
+	return "principal " + c.who.Name + " at " + connlimit.NetworkKey(address)
 }

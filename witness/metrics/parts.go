@@ -56,7 +56,7 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 }
 
 // NewPortCollector shows how full the budgets of the ports are, and who is in the lobbies of those for clients.
-func NewPortCollector(uses func() []connlimit.Use, lobbies map[string]*connlimit.Lobby) prometheus.Collector {
+func NewPortCollector(uses func() []connlimit.Usage, lobbies map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
 		"quota_used_ratio":            gauge("Highest usage of a quota for this resource, by one client or by all clients together. At 1, the quota is exhausted.", "port", "resource"),
 		"connections_unauthenticated": gauge("Number of open connections whose client has not been identified.", "port"),
@@ -64,10 +64,10 @@ func NewPortCollector(uses func() []connlimit.Use, lobbies map[string]*connlimit
 		"connections_evicted_total":   counter("Number of connections that were closed to free capacity for a new connection.", "port"),
 	}, func(put sink) {
 		for _, u := range uses() {
-			put("quota_used_ratio", u.Ratio(), u.Port, u.What)
+			put("quota_used_ratio", u.Ratio(), u.Port, u.Resource)
 		}
 		for port, l := range lobbies {
-			unknown, known, evicted := l.Count()
+			unknown, known, evicted := l.Stats()
 			put("connections_unauthenticated", float64(unknown), port)
 			put("connections_authenticated", float64(known), port)
 			put("connections_evicted_total", float64(evicted), port)

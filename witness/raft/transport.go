@@ -57,7 +57,7 @@ type transport struct {
 
 	raft  chan net.Conn // accepted connections, for streamLayer.Accept
 	done  chan struct{}
-	lobby connlimit.Lobby // bounds connections that have not shown a witness's name yet
+	lobby connlimit.Limiter // bounds connections that have not shown a witness's name yet
 	work  tasks
 	away  atomic.Pointer[string] // see Node.SimulateOutage
 
@@ -219,7 +219,7 @@ func (p *transport) serve() {
 			}
 			continue
 		}
-		guest := p.lobby.Enter(c.RemoteAddr(), func() { _ = c.Close() })
+		guest := p.lobby.Admit(c.RemoteAddr(), func() { _ = c.Close() })
 		if !p.work.start(func() { p.receive(c, guest) }) {
 			_ = c.Close()
 			return
@@ -236,8 +236,8 @@ func hostOf(a net.Addr) string {
 }
 
 // receive does the handshake. A witness needs its place only until then.
-func (p *transport) receive(raw net.Conn, guest *connlimit.Guest) {
-	defer guest.Leave()
+func (p *transport) receive(raw net.Conn, guest *connlimit.Conn) {
+	defer guest.Release()
 	c, err := p.track(raw)
 	if err != nil {
 		return
@@ -252,8 +252,8 @@ func (p *transport) receive(raw net.Conn, guest *connlimit.Guest) {
 		return
 	}
 	// From now on a flood of strangers does not crowd out this address.
-	p.lobby.Recognise(raw.RemoteAddr().String(), g.From)
-	guest.Leave()
+	p.lobby.Identify(raw.RemoteAddr().String(), g.From)
+	guest.Release()
 	if kind == kindRPC {
 		p.rpc(conn, g.From)
 		_ = conn.Close()
@@ -461,4 +461,4 @@ func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.C
 }
 
 // QuotaUsage says how many places strangers have taken at the port between witnesses.
-func (n *Node) QuotaUsage() []connlimit.Use { return n.transport.lobby.Uses()[:1] }
+func (n *Node) QuotaUsage() []connlimit.Usage { return n.transport.lobby.Usage()[:1] }

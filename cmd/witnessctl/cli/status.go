@@ -128,8 +128,8 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 	}
 	t.write(w)
 	if len(s.Quotas) > 0 {
-		u := slices.MaxFunc(s.Quotas, func(x, y connlimit.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
-		fmt.Fprintf(w, "highest quota usage on %s: %s on the %s port (%.0f%%)\n", s.Node, u.What, u.Port, 100*u.Ratio())
+		u := slices.MaxFunc(s.Quotas, func(x, y connlimit.Usage) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
+		fmt.Fprintf(w, "highest quota usage on %s: %s on the %s port (%.0f%%)\n", s.Node, u.Resource, u.Port, 100*u.Ratio())
 	}
 	if s.Machine != "" {
 		fmt.Fprintf(w, "hardware of %s: %s\n", s.Node, s.Machine)

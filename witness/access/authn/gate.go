@@ -57,8 +57,8 @@ type Authenticator struct {
 	opts     Options
 	throttle *throttle
 	tally    *tally
-	pace     connlimit.Pace
-	signOuts connlimit.Pace
+	pace     connlimit.RateLimiter
+	signOuts connlimit.RateLimiter
 
 	mu         sync.Mutex
 	isolated   map[string]isolated        // sessions of codes that were used without a quorum, by hash
@@ -75,8 +75,8 @@ func New(opts Options) *Authenticator {
 		opts.IsStale = func() bool { return false }
 	}
 	return &Authenticator{
-		opts: opts, throttle: newThrottle(), tally: newTally(), pace: connlimit.Pace{Rate: opts.RateLimit, Burst: opts.Burst},
-		signOuts: connlimit.Pace{Rate: 0.2, Burst: 10}, isolated: map[string]isolated{}, signedOut: map[string]access.SignOut{},
+		opts: opts, throttle: newThrottle(), tally: newTally(), pace: connlimit.RateLimiter{Rate: opts.RateLimit, Burst: opts.Burst},
+		signOuts: connlimit.RateLimiter{Rate: 0.2, Burst: 10}, isolated: map[string]isolated{}, signedOut: map[string]access.SignOut{},
 	}
 }
 
@@ -86,7 +86,7 @@ func New(opts Options) *Authenticator {
 func (g *Authenticator) CheckRateLimit(who access.Caller, address, budget string) error {
 	party := who.Name
 	if budget != "" || who.Name == "" || who.Name == access.AnonymousName {
-		party += " " + budget + " " + connlimit.Network(host(address))
+		party += " " + budget + " " + connlimit.NetworkKey(host(address))
 	}
 	if who.AuthDisabled || g.pace.Allow(party) {
 		return nil

@@ -10,7 +10,7 @@ import (
 // ConnAuthenticator gives the connection of whoever it recognises a place among the known.
 type ConnAuthenticator struct {
 	*Authenticator
-	Limiter *connlimit.Lobby
+	Limiter *connlimit.Limiter
 }
 
 // Authenticate is [Gate.Identify].
@@ -19,13 +19,13 @@ func (g ConnAuthenticator) Authenticate(r *http.Request) (access.Caller, error) 
 	switch {
 	case err != nil:
 	case who.Name == access.AnonymousName: // anybody can be that
-		g.Limiter.Recognise(r.RemoteAddr, "")
-	case !g.Limiter.Guest(r.RemoteAddr).Known():
+		g.Limiter.Identify(r.RemoteAddr, "")
+	case !g.Limiter.Lookup(r.RemoteAddr).IsIdentified():
 		shares := 0
 		if prefixes, admin := g.opts.Node.State().WritableKeyPrefixes(who); !admin && !who.AuthDisabled {
 			shares = max(2, len(prefixes)) // as many connections again as may wait
 		}
-		g.Limiter.RecogniseShares(r.RemoteAddr, who.Name, shares)
+		g.Limiter.IdentifyWithShares(r.RemoteAddr, who.Name, shares)
 	}
 	return who, err
 }

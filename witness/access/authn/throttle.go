@@ -43,14 +43,14 @@ func (g *throttle) pause(from, token string) time.Duration {
 	if at, ok := g.trusted[pair(from, token)]; ok && token != "" && now.Sub(at) < trustFor {
 		return 0
 	}
-	return max(g.strikes[connlimit.Network(from)].until.Sub(now), 0)
+	return max(g.strikes[connlimit.NetworkKey(from)].until.Sub(now), 0)
 }
 
 // strike notes a wrong token.
 func (g *throttle) strike(from string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now, key := time.Now(), connlimit.Network(from)
+	now, key := time.Now(), connlimit.NetworkKey(from)
 	s, known := g.strikes[key]
 	if now.Sub(s.last) > forgetAfter {
 		s = strike{}
@@ -76,7 +76,7 @@ func (g *throttle) good(from, token string) {
 	g.trusted[pair(from, token)] = now
 }
 
-func pair(from, token string) string { return connlimit.Network(from) + " " + token }
+func pair(from, token string) string { return connlimit.NetworkKey(from) + " " + token }
 
 // makeRoom keeps a memory small: first what is old goes, then anything.
 func makeRoom[V any](m map[string]V, old func(V) bool) {

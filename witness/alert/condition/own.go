@@ -18,7 +18,7 @@ import (
 // LocalStatus is what only one witness knows of itself.
 type LocalStatus struct {
 	Self          drift.WitnessReport // its name, certificates, machine, and whom it has refused
-	QuotaUsage    []connlimit.Use
+	QuotaUsage    []connlimit.Usage
 	AuditProblems []string // what is wrong with its archive
 	BackupOverdue bool
 	BackupError   string
@@ -123,37 +123,37 @@ func remembered(board *alert.State, name string) (out []alert.Condition) {
 }
 
 // QuotaConditions names what is nearly full at one witness.
-func QuotaConditions(node string, uses []connlimit.Use) (out []alert.Condition) {
+func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition) {
 	for _, u := range uses {
 		if u.Ratio() < nearlyFull {
 			continue
 		}
 		amount := fmt.Sprintf("%d of %d", u.Used, u.Limit)
-		if u.What == "memory" || u.What == "keys" {
+		if u.Resource == "memory" || u.Resource == "keys" {
 			amount = fmt.Sprintf("%.1f of %d MiB", float64(u.Used)/(1<<20), u.Limit>>20)
 		}
-		c := alert.NewCondition(alert.WitnessQuotaHigh, u.Port+"/"+u.What, "high quota usage on the %s port (%s): %s", u.Port, u.What, amount)
+		c := alert.NewCondition(alert.WitnessQuotaHigh, u.Port+"/"+u.Resource, "high quota usage on the %s port (%s): %s", u.Port, u.Resource, amount)
 		c.Witness = node
 		switch {
 		case u.Owner != "":
 			c.Text += " used by " + u.Owner + ". Requests over this quota are rejected, but other clients are not affected"
 			c.NextSteps = []api.Remedy{{Text: "stop the client that is filling its quota. To see which cluster the client belongs to, run:", Command: "witnessctl access list"}}
-			if u.What == "leases" {
+			if u.Resource == "leases" {
 				c.NextSteps = append(c.NextSteps, api.Remedy{Text: "revoke unused etcd leases with `etcdctl lease revoke ID`, or wait until they expire. Never " +
 					"revoke a lease that has keys (check with `etcdctl lease timetolive --keys ID`). To list the " +
 					"leases, run this as " + u.Owner + ":", Command: "etcdctl lease list"})
 			}
-		case u.What == "load":
+		case u.Resource == "load":
 			c.Text = "this witness is overloaded and rejects some status updates from database members. " +
 				"The replication positions that it shows may be out of date. Lease renewals and failovers have priority"
 			c.NextSteps = []api.Remedy{{Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. To check for other causes, run:", Command: "witnessctl doctor"}}
-		case u.What == "unauthenticated":
+		case u.Resource == "unauthenticated":
 			c.Text += " used by unauthenticated connections. Configured hosts and known clients have a separate quota"
 			c.NextSteps = []api.Remedy{{Text: "block the sources of the unauthenticated connections with a firewall. To list all connections, run:", Host: node, Command: "ss -tn"}}
-		case u.What == "keys":
+		case u.Resource == "keys":
 			c.Text += " used. When the quota is full, only the clusters in the Quorate configuration can write keys"
 			c.NextSteps = []api.Remedy{{Text: "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:", Command: "etcdctl get --keys-only --prefix ''"}}
-		case u.What == "connections" && u.Port == "etcd":
+		case u.Resource == "connections" && u.Port == "etcd":
 			c.Text += " used by all clients together. If another witness fails, this witness must also accept the " +
 				"connections of that witness's clients"
 			c.NextSteps = []api.Remedy{{Text: "give the witness more memory and a higher open-file limit, or raise `etcd.max_connections` in witnessd.yaml. " +

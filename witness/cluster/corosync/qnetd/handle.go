@@ -229,9 +229,9 @@ func (c *session) onInit(m wire.Init) *ending {
 	c.init, c.cluster, c.node, c.hold = true, cl.Name, m.NodeID, m.Hold
 	c.hb.Store(m.HeartbeatMS)
 	c.alive()
-	c.s.lobby.Recognise(c.raw.RemoteAddr().String(), cl.Name)
+	c.s.lobby.Identify(c.raw.RemoteAddr().String(), cl.Name)
 	// No longer a stranger: a flood of idle connections cannot push it out.
-	c.guest.Leave()
+	c.guest.Release()
 	op := corosync.QnetdOp{
 		Kind: corosync.QnetdInit, Algorithm: alg, TieBreaker: vote.TieBreaker{Mode: uint8(m.TieBreaker.Mode), Node: m.TieBreaker.NodeID},
 		Heartbeat: m.HeartbeatMS, Ring: ringIn(m.Ring), Addr: c.addr, TLS: c.tls != nil, Verified: c.tls != nil && certificate(c.tls, c.name) == nil,

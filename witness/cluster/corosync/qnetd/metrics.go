@@ -23,7 +23,7 @@ func newMetrics(s *Server) metrics {
 	gauge := func(name, help string, f func() float64) prometheus.GaugeFunc {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "quorate_qnetd_" + name, Help: help}, f)
 	}
-	waiting := func() float64 { n, _, _ := s.lobby.Count(); return float64(n) }
+	waiting := func() float64 { n, _, _ := s.lobby.Stats(); return float64(n) }
 	return metrics{
 		accepted: counter("connections_total", "Number of accepted qnetd connections."),
 		received: counter("messages_received_total", "Number of messages received from corosync-qdevice clients."),
@@ -67,4 +67,4 @@ func (m *metrics) all() []prometheus.Collector {
 }
 
 // ConnUsage says how many places are taken.
-func (s *Server) ConnUsage() []connlimit.Use { return s.lobby.Uses()[:2] }
+func (s *Server) ConnUsage() []connlimit.Usage { return s.lobby.Usage()[:2] }

@@ -27,7 +27,7 @@ const AliveMethod = "qnetd.alive"
 // Limits bound what clients can make a witness hold; zero means the default.
 type Limits struct {
 	Clients         int // connections in all; default 20000
-	Unauthenticated int // connections without a session, see connlimit.Lobby; default 2048
+	Unauthenticated int // connections without a session, see connlimit.Limiter; default 2048
 }
 
 // Server serves the clients of one witness. Fill in the exported fields, then
@@ -57,10 +57,10 @@ type Server struct {
 		RecordError(error) bool
 	}
 
-	pace     connlimit.Pace // by connection
-	entries  connlimit.Pace // by cluster and host
-	boot     uint64         // random, of this process: tells its sessions from those of an earlier one
-	addr     string         // with the port that Open was given, so that each new listener has the same
+	pace     connlimit.RateLimiter // by connection
+	entries  connlimit.RateLimiter // by cluster and host
+	boot     uint64                // random, of this process: tells its sessions from those of an earlier one
+	addr     string                // with the port that Open was given, so that each new listener has the same
 	pipe     *pipeline
 	keeper   keeper
 	contact  contact
@@ -72,7 +72,7 @@ type Server struct {
 		over bool                // no more are taken
 		all  map[uint64]*session // every connection
 	}
-	lobby connlimit.Lobby
+	lobby connlimit.Limiter
 	quiet quiet
 	work  panics.Jobs
 }
@@ -98,8 +98,8 @@ func (s *Server) Open() error {
 	s.sessions.all = map[uint64]*session{}
 	s.pipe = &pipeline{s: s, in: make(chan *pending, queueMax)}
 	s.Limits.Clients = cmp.Or(s.Limits.Clients, 20000)
-	s.lobby.Strangers, s.lobby.Known = cmp.Or(s.Limits.Unauthenticated, 2048), s.Limits.Clients
-	s.lobby.TurnedAway = func(remote, _, why string) { s.turnAway(remote, why) }
+	s.lobby.MaxUnauthenticated, s.lobby.MaxAuthenticated = cmp.Or(s.Limits.Unauthenticated, 2048), s.Limits.Clients
+	s.lobby.OnReject = func(remote, _, why string) { s.turnAway(remote, why) }
 	s.keeper.node, s.keeper.log, s.keeper.ContactTimeout = s.Node, s.Log, s.ContactTimeout
 	s.contact.limit = s.ContactTimeout
 	s.pace.Rate, s.entries.Rate = cmp.Or(s.pace.Rate, messageRate), cmp.Or(s.entries.Rate, entryRate)
@@ -225,7 +225,7 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	ses := newSession(s, conn, s.sessions.next)
 	s.sessions.all[ses.conn] = ses
 	// The lobby may push another stranger out from within this call, under our lock.
-	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() {
+	ses.guest = s.lobby.Admit(conn.RemoteAddr(), func() {
 		panics.Go(func() { ses.drop(corosync.EndDropped, "too many connections without a session") })
 	})
 	return ses, true
@@ -234,7 +234,7 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 // forget ends the life of a session here. One that the log knows is kept until the log
 // knows of its end, or reconcile would report that end first, and with a worse cause.
 func (s *Server) forget(ses *session) {
-	ses.guest.Leave()
+	ses.guest.Release()
 	s.sessions.Lock()
 	delete(s.sessions.all, ses.conn)
 	s.sessions.Unlock()

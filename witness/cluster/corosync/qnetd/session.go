@@ -45,7 +45,7 @@ type session struct {
 	conn   uint64 // its number; with owner and boot, the session's name in the log
 	remote netip.Addr
 	addr   string
-	guest  *connlimit.Guest
+	guest  *connlimit.Conn
 
 	// Of the goroutine that reads.
 	raw        net.Conn
