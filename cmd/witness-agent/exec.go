@@ -81,7 +81,7 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			if verbose {
 				level = slog.LevelInfo
 			}
-			code, err := e.Run(c.Context(), witnesses, escape.Logger(c.ErrOrStderr(), level, false))
+			code, err := e.Run(c.Context(), witnesses, escape.NewLogger(c.ErrOrStderr(), level, false))
 			switch {
 			case errors.Is(err, agent.ErrLeaseNotAcquired):
 				code = ExitLeaseNotAcquired

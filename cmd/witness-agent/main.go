@@ -90,5 +90,5 @@ func logger(c *cobra.Command, output string) (*slog.Logger, error) {
 	if output != "text" && output != "json" {
 		return nil, fmt.Errorf("--output must be text or json, not %q", output)
 	}
-	return escape.Logger(c.ErrOrStderr(), slog.LevelInfo, output == "json"), nil
+	return escape.NewLogger(c.ErrOrStderr(), slog.LevelInfo, output == "json"), nil
 }

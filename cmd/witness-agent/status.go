@@ -73,7 +73,7 @@ func status(c *cobra.Command, dir string, leases []string, output string) error 
 			lacks = append(lacks, name)
 		}
 		if output == "json" {
-			_ = json.NewEncoder(escape.Writer(c.OutOrStdout(), escape.Quoted)).Encode(
+			_ = json.NewEncoder(escape.NewWriter(c.OutOrStdout(), escape.Quoted)).Encode(
 				map[string]any{"lease": name, "member": s.Member, "epoch": s.Epoch, "holds": s.HoldsLease, "seconds_left": left.Seconds()})
 		} else if s.HoldsLease {
 			fmt.Fprintln(c.OutOrStdout(), escape.Line(fmt.Sprintf("%s holds the lease %s in epoch %d for at least another %.1f s", s.Member, name, s.Epoch, left.Seconds())))

@@ -40,7 +40,7 @@ Exit codes:
 			case err != nil:
 				return err
 			case output == "json":
-				err = json.NewEncoder(escape.Writer(c.OutOrStdout(), escape.Quoted)).Encode(map[string]any{"node": node, "stranded": stranded})
+				err = json.NewEncoder(escape.NewWriter(c.OutOrStdout(), escape.Quoted)).Encode(map[string]any{"node": node, "stranded": stranded})
 			case len(stranded) == 0:
 				fmt.Fprintln(c.OutOrStdout(), escape.Line(node), "can run all resources that are currently running")
 			}

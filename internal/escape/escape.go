@@ -37,10 +37,10 @@ var (
 // Line is [Lines] with line feeds and tabs spelled out. Doing it twice changes nothing.
 func Line(text string) string { return breaks.Replace(Lines(text)) }
 
-// Strings spells out the line feeds and tabs in all strings of a JSON document,
+// JSONStrings spells out the line feeds and tabs in all strings of a JSON document,
 // before it is decoded for people: once a name stands in a page, nobody can tell its line
 // from one of ours. The page still goes through [Lines].
-func Strings(document []byte) []byte { return []byte(jsonBreaks.Replace(string(document))) }
+func JSONStrings(document []byte) []byte { return []byte(jsonBreaks.Replace(string(document))) }
 
 // Quoted is for a document that has all foreign text in double quotes: JSON, YAML, logfmt.
 // Their encoders let DEL, C1 or the controls of direction pass. As \uXXXX these are harmless
@@ -61,9 +61,9 @@ func Quoted(document string) string {
 	return b.String()
 }
 
-// Writer passes each write through a function of this package. A write must end with a
+// NewWriter passes each write through a function of this package. A write must end with a
 // whole character.
-func Writer(to io.Writer, escape func(string) string) io.Writer { return &writer{to, escape} }
+func NewWriter(to io.Writer, escape func(string) string) io.Writer { return &writer{to, escape} }
 
 type writer struct {
 	to     io.Writer
@@ -77,9 +77,9 @@ func (w *writer) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Logger returns a log with one line for each record, as JSON or as text.
-func Logger(to io.Writer, level slog.Level, json bool) *slog.Logger {
-	to, opts := Writer(to, Quoted), &slog.HandlerOptions{Level: level}
+// NewLogger returns a log with one line for each record, as JSON or as text.
+func NewLogger(to io.Writer, level slog.Level, json bool) *slog.Logger {
+	to, opts := NewWriter(to, Quoted), &slog.HandlerOptions{Level: level}
 	if json {
 		return slog.New(slog.NewJSONHandler(to, opts))
 	}

@@ -19,13 +19,13 @@ func FuzzOneField(f *testing.F) {
 	}
 	grammars := map[*regexp.Regexp]func(string) string{
 		regexp.MustCompile(`^[^\t]*$`):                Line,
-		regexp.MustCompile(`^[^|]*$`):                 Cell,
+		regexp.MustCompile(`^[^|]*$`):                 TableCell,
 		regexp.MustCompile(`^([^|<\[\\]|\\[^|<])*$`):  Markdown,
 		regexp.MustCompile(`^([^"\]\\]|\\["\]\\])*$`): SyslogParam,
 		regexp.MustCompile(`^[!-~]{1,9}$`):            func(s string) string { return SyslogHeader(s, 9) },
 		regexp.MustCompile(`^([^|\\]|\\[|\\])*$`):     CEFHeader,
 		regexp.MustCompile(`^([^=\\]|\\[=\\nr])*$`):   CEFValue,
-		regexp.MustCompile(`^([^"\\]|\\.)*$`):         Label,
+		regexp.MustCompile(`^([^"\\]|\\.)*$`):         MetricLabel,
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		text = strings.ReplaceAll(text, "Q", "q") // no marks
@@ -41,16 +41,16 @@ func FuzzOneField(f *testing.F) {
 		line := Line(text)
 		want(line, Line(line) == line)
 		want(HTML(line), !strings.ContainsAny(HTML(line), `<>"`) && html.UnescapeString(HTML(line)) == line)
-		back, _ := strconv.Unquote(`"` + Label(text) + `"`)
-		want(Label(text), back == text)
+		back, _ := strconv.Unquote(`"` + MetricLabel(text) + `"`)
+		want(MetricLabel(text), back == text)
 		row, _ := csv.NewReader(strings.NewReader(CSV(text, "b"))).Read()
 		want(CSV(text, "b"), len(row) == 2 && strings.HasSuffix(row[0], line) && strings.IndexAny(strings.TrimSpace(row[0]), "=+-@") != 0)
 		raw, _ := json.Marshal(text)
 		want(Quoted(string(raw)), json.Unmarshal([]byte(Quoted(string(raw))), &back) == nil && back == string([]rune(text)))
-		want(line, json.Unmarshal(Strings(raw), &back) == nil && Lines(back) == line)
+		want(line, json.Unmarshal(JSONStrings(raw), &back) == nil && Lines(back) == line)
 		for _, asJSON := range []bool{false, true} {
 			var log strings.Builder
-			Logger(&log, 0, asJSON).Info(text, "name", text)
+			NewLogger(&log, 0, asJSON).Info(text, "name", text)
 			want(strings.CutSuffix(log.String(), "\n"))
 		}
 	})
@@ -58,7 +58,7 @@ func FuzzOneField(f *testing.F) {
 
 func TestHarmlessTextStays(t *testing.T) {
 	const text = "Zoë's db-1 (東京): 10.0.0.1/24"
-	for i, got := range []string{Line(text), Cell(text), Markdown(text), CSV(text), SyslogParam(text), CEFValue(text), Label(text), Quoted(text)} {
+	for i, got := range []string{Line(text), TableCell(text), Markdown(text), CSV(text), SyslogParam(text), CEFValue(text), MetricLabel(text), Quoted(text)} {
 		if got != text {
 			t.Errorf("%d: %q", i, got)
 		}

@@ -13,8 +13,8 @@ var (
 	cefValue  = strings.NewReplacer(`\`, `\\`, `=`, `\=`, "\n", `\n`, "\r", `\r`, "\t", " ")
 )
 
-// Cell is for a table with bars between its columns.
-func Cell(text string) string { return strings.ReplaceAll(Line(text), "|", "¦") }
+// TableCell is for a table with bars between its columns.
+func TableCell(text string) string { return strings.ReplaceAll(Line(text), "|", "¦") }
 
 // HTML is for the content of an element, or an attribute in double quotes; of XML too.
 func HTML(text string) string { return markup.Replace(Lines(text)) }
@@ -61,9 +61,9 @@ func CEFHeader(text string) string { return cefHeader.Replace(Line(text)) }
 // CEFValue is for a value of its extension.
 func CEFValue(text string) string { return Lines(cefValue.Replace(text)) }
 
-// Label is for the value of a label of a metric. Different texts stay different: two
+// MetricLabel is for the value of a label of a metric. Different texts stay different: two
 // series of one name would fail the whole scrape.
-func Label(text string) string {
+func MetricLabel(text string) string {
 	quoted := strconv.Quote(text)
 	return quoted[1 : len(quoted)-1]
 }

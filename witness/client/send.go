@@ -86,7 +86,7 @@ func (c *Client) attempt(ctx context.Context, witness string, r Request, wait ti
 		return nil, err
 	}
 	if res.StatusCode/100 != 2 {
-		return nil, decodeError(res.StatusCode, escape.Strings(body))
+		return nil, decodeError(res.StatusCode, escape.JSONStrings(body))
 	}
 	var meta api.Meta
 	if json.Unmarshal(body, &meta) == nil && meta.ReadOnly {

@@ -284,5 +284,5 @@ func (c LogConfig) NewLogger() *slog.Logger {
 	if err := level.UnmarshalText([]byte(c.Level)); err != nil {
 		level = slog.LevelInfo
 	}
-	return escape.Logger(os.Stderr, level, c.JSON)
+	return escape.NewLogger(os.Stderr, level, c.JSON)
 }

@@ -43,7 +43,7 @@ func TestRightsAreListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	s, stop := serve(t, cfg, escape.Logger(log, 0, false))
+	s, stop := serve(t, cfg, escape.NewLogger(log, 0, false))
 	defer stop()
 	said, _ := os.ReadFile("log")
 	want(string(said), `ERROR.*can read the secret in .*witnessd.yaml.*chmod`, `ERROR.*can read the secret in .*node.key`)

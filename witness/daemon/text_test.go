@@ -137,7 +137,7 @@ http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {l
 	must.NoError(t, err)
 	log := must.Get(os.Create(filepath.Join(t.TempDir(), "log")))(t)
 	defer log.Close()
-	services, stop := serve(t, cfg, slog.New(slog.NewMultiHandler(escape.Logger(log, slog.LevelDebug, false).Handler(), escape.Logger(log, slog.LevelDebug, true).Handler())))
+	services, stop := serve(t, cfg, slog.New(slog.NewMultiHandler(escape.NewLogger(log, slog.LevelDebug, false).Handler(), escape.NewLogger(log, slog.LevelDebug, true).Handler())))
 	defer stop()
 	d := &doors{T: t, parts: services, ca: ca}
 	waitFor(t, "the configuration is applied", func() bool {

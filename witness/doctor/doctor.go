@@ -119,7 +119,7 @@ func WriteRemedies(w io.Writer, steps []api.Remedy) {
 
 // WriteJSON writes a result for programs.
 func (r *Result) WriteJSON(w io.Writer) error {
-	enc := json.NewEncoder(escape.Writer(w, escape.Quoted))
+	enc := json.NewEncoder(escape.NewWriter(w, escape.Quoted))
 	enc.SetIndent("", "  ")
 	r.Problems = append([]api.Condition{}, r.Problems...)
 	return enc.Encode(r)

@@ -27,7 +27,7 @@ func NewConditionCollector(all func() []alert.Condition) prometheus.Collector {
 		for i := range list {
 			c := &list[i]
 			count[[2]string{c.Kind, c.Severity}]++
-			if key := [2]string{c.Kind, escape.Label(c.Subject)}; !shown[key] && len(shown) < maxConditions { // several witnesses may say the same
+			if key := [2]string{c.Kind, escape.MetricLabel(c.Subject)}; !shown[key] && len(shown) < maxConditions { // several witnesses may say the same
 				shown[key] = true
 				put("condition", 1, c.Kind, c.Severity, c.Subject, c.Cluster, c.Site, c.Tier, strconv.FormatBool(c.SuppressedBy != ""))
 			}

@@ -57,7 +57,7 @@ func (t *table) Collect(ch chan<- prometheus.Metric) {
 	t.values(func(name string, v float64, labels ...string) {
 		escaped := make([]string, len(labels)) // they may be by others: a holder names itself
 		for i := range labels {
-			escaped[i] = escape.Label(labels[i])
+			escaped[i] = escape.MetricLabel(labels[i])
 		}
 		ch <- prometheus.MustNewConstMetric(t.desc[name], t.metrics[name].kind, v, escaped...)
 	})

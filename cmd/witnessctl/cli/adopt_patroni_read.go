@@ -144,7 +144,7 @@ func getBody(ctx context.Context, client *http.Client, u *url.URL) ([]byte, erro
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(res.Body, manifest.MaxBytes))
-	return escape.Strings(body), err
+	return escape.JSONStrings(body), err
 }
 
 // resolveHosts replaces host names by IP addresses, because the witnesses must be able to probe a

@@ -48,14 +48,14 @@ func (a *app) decode(raw []byte, out any) error {
 	case *[]byte, *adminapi.ConfigBody, *api.CertResponse:
 	default:
 		if a.format == formatTable {
-			raw = escape.Strings(raw)
+			raw = escape.JSONStrings(raw)
 		}
 	}
 	return decode(raw, out)
 }
 
 // shown is for what is written at once, without a page.
-func shown(w io.Writer) io.Writer { return escape.Writer(w, escape.Lines) }
+func shown(w io.Writer) io.Writer { return escape.NewWriter(w, escape.Lines) }
 
 // structured writes v as JSON or YAML, with the names of the API in both.
 func (a *app) structured(v any) error {
@@ -106,7 +106,7 @@ type table struct {
 	rows [][]string
 }
 
-func (t *table) add(cells ...string) { t.rows = append(t.rows, each(cells, escape.Cell)) }
+func (t *table) add(cells ...string) { t.rows = append(t.rows, each(cells, escape.TableCell)) }
 
 func (t *table) write(w io.Writer) {
 	width, least := make([]int, len(t.head)), make([]int, len(t.head))

@@ -48,7 +48,7 @@ func (a *app) consoleLog(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return (&consoleLog{to: to, host: host, uptime: uptime, log: escape.Logger(a.err, slog.LevelInfo, false)}).run(ctx, a.stdin)
+	return (&consoleLog{to: to, host: host, uptime: uptime, log: escape.NewLogger(a.err, slog.LevelInfo, false)}).run(ctx, a.stdin)
 }
 
 // consoleLog sends the kernel's log to a collector.

@@ -41,7 +41,7 @@ and 0 if there is only advice.
 					return err
 				}
 			} else {
-				r.WriteText(escape.Writer(c.OutOrStdout(), escape.Lines))
+				r.WriteText(escape.NewWriter(c.OutOrStdout(), escape.Lines))
 			}
 			if r.FailureCount() > 0 {
 				return doctor.ErrProblemsFound

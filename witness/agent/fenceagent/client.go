@@ -69,7 +69,7 @@ func (c *quorumClient) until(ctx context.Context, try func(context.Context) ([]b
 		}
 		if err == nil {
 			// Names and messages end up in Pacemaker's log and on terminals.
-			if err := json.Unmarshal(escape.Strings(raw), out); err != nil {
+			if err := json.Unmarshal(escape.JSONStrings(raw), out); err != nil {
 				return fmt.Errorf("the response is not from a witness. Check the url parameter. Cause: %w", err)
 			}
 			return nil

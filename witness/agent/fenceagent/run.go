@@ -28,7 +28,7 @@ var hostname = os.Hostname
 
 // Run does what the command line, or without one the input, asks for, and returns the exit code.
 func Run(ctx context.Context, version string, argv []string, in io.Reader, out, errs io.Writer) int {
-	out, errs = escape.Writer(out, escape.Lines), escape.Writer(errs, escape.Lines) // Pacemaker logs both
+	out, errs = escape.NewWriter(out, escape.Lines), escape.NewWriter(errs, escape.Lines) // Pacemaker logs both
 	fail := func(err error) int {
 		fmt.Fprintln(errs, "fence_witness:", err)
 		return exitFail

@@ -96,7 +96,7 @@ func (c *Client) send(b *batch) {
 	var out api.BatchResponse
 	raw, _ := json.Marshal(map[string]any{"calls": b.calls})
 	if raw, b.err = c.witnesses.DoHedgedWithBackoff(http.MethodPost, "/v1/leases/renew", raw, time.Duration(len(b.calls))*perCall); b.err == nil {
-		b.err = json.Unmarshal(escape.Strings(raw), &out)
+		b.err = json.Unmarshal(escape.JSONStrings(raw), &out)
 	}
 	b.answers = out.Results
 }

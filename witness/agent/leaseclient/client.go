@@ -91,7 +91,7 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte, out a
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(escape.Strings(raw), out)
+	return json.Unmarshal(escape.JSONStrings(raw), out)
 }
 
 // RefusalRule returns the rule by which the witnesses refused a call, such as [lease.RuleEnded], or "".
