@@ -15,7 +15,7 @@ func TestHostileTextOnTheConsole(t *testing.T) {
 	var out strings.Builder
 	kernelLog = &out
 	for _, text := range escapetest.Corpus {
-		say("dhcp: %s", escapetest.Marked("", text))
+		say("dhcp: %s", escapetest.WithMarkers("", text))
 	}
 	writeLine(strings.Repeat("x", longest-1) + "ä is off")
 	got := out.String()

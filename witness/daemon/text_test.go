@@ -126,7 +126,7 @@ func TestHostileText(t *testing.T) {
 	t.Parallel()
 	bmc := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusBadRequest)
-		_ = json.NewEncoder(w).Encode(object{"error": object{"message": escapetest.Marked("device", strings.Join(escapetest.Corpus[:13], ""))}})
+		_ = json.NewEncoder(w).Encode(object{"error": object{"message": escapetest.WithMarkers("device", strings.Join(escapetest.Corpus[:13], ""))}})
 	}))
 	defer bmc.Close()
 	dir := t.TempDir()
@@ -150,12 +150,12 @@ clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members
 	})
 	tell := func(door func(int, func(string) string)) {
 		for i, text := range escapetest.Corpus {
-			door(i, func(input string) string { return escapetest.Marked(input, text) })
+			door(i, func(input string) string { return escapetest.WithMarkers(input, text) })
 		}
 	}
 	d.send("POST", d.EtcdAddr+"/v3/lease/grant", object{"ID": 1, "TTL": 600})
 	tell(d.programs)
-	d.programs(0, func(input string) string { return escapetest.Marked(input, "\n\x1b[2K\u202e|\xff") }) // of a state or holder only the last is shown
+	d.programs(0, func(input string) string { return escapetest.WithMarkers(input, "\n\x1b[2K\u202e|\xff") }) // of a state or holder only the last is shown
 	var first struct{ Token string }
 	_ = json.Unmarshal(d.send("PUT", d.HTTPAddr+"/v1/access/principals/anna", object{"kind": "user", "roles": []object{{"role": "admin"}}}), &first)
 	d.token = first.Token

@@ -53,7 +53,7 @@ func TestNobodyForgesALine(t *testing.T) {
 // Whatever a member, a person or a program says, there are as many lines and columns as with a harmless word.
 func TestHostileTextKeepsTheShape(t *testing.T) {
 	shape := func(text string) (out []string) {
-		tr, said := newTrio(t), escapetest.Marked("", text)
+		tr, said := newTrio(t), escapetest.WithMarkers("", text)
 		m, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
 		tr.mem.Put(tr.t, "members/"+said, string(m), 2)
 		tr.mem.Put(tr.t, "members/pg3", string(m), 3)

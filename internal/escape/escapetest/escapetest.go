@@ -17,9 +17,9 @@ var Corpus = []string{
 	"=1+1", " @A1", "<b>[a](b)&lt;", "%s%n", // formulas and markup
 }
 
-// Marked puts a text between two marks, by which [Check] sees whether it was torn apart.
+// WithMarkers puts a text between two marks, by which [Check] sees whether it was torn apart.
 // The second occurs in no random key.
-func Marked(input, text string) string { return "Qa" + input + text + "Q!z" }
+func WithMarkers(input, text string) string { return "Qa" + input + text + "Q!z" }
 
 var (
 	obeyed = regexp.MustCompile(`[\x00-\x08\x0b-\x1f\x7f-\x9f\x{2028}-\x{202e}\x{2066}-\x{2069}]`)

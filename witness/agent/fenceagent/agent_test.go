@@ -314,7 +314,7 @@ func TestOrdersAreGivenUp(t *testing.T) {
 // Pacemaker logs each line of an agent, and reads its list by commas.
 func TestHostileText(t *testing.T) {
 	for _, text := range escapetest.Corpus {
-		said := escapetest.Marked("", text)
+		said := escapetest.WithMarkers("", text)
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPost {
 				w.WriteHeader(http.StatusForbidden)
