@@ -17,13 +17,13 @@ import (
 	"time"
 )
 
-// Dial opens a connection, as [net.Dialer.DialContext] does.
-type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
+// DialFunc opens a connection, as [net.Dialer.DialContext] does.
+type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Options are the settings of one client. The zero value is usable.
 type Options struct {
 	// Dial opens the connections that do not go through the proxy.
-	Dial Dial
+	Dial DialFunc
 	// TLS verifies the server, also behind a proxy.
 	TLS *tls.Config
 	// KeepAlive reuses connections and allows HTTP/2. Without it, each request has a new connection.
@@ -43,7 +43,7 @@ type Transport struct{ direct, proxied *http.Transport }
 
 // NewTransport returns the transport of [New].
 func NewTransport(o Options) *Transport {
-	build := func(dial Dial) *http.Transport {
+	build := func(dial DialFunc) *http.Transport {
 		return &http.Transport{
 			DialContext:         dial,
 			TLSClientConfig:     o.TLS.Clone(),

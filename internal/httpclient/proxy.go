@@ -40,7 +40,7 @@ func (p Proxy) HasPassword() bool { return strings.Contains(p.URL, "@") }
 type proxySettings struct {
 	config     *httpproxy.Config
 	choose     func(*url.URL) (*url.URL, error)
-	dial       Dial
+	dial       DialFunc
 	restricted func(netip.Addr) bool
 }
 
@@ -50,7 +50,7 @@ var current atomic.Pointer[proxySettings]
 //
 // dial opens the connections to the proxy. URLs with an address for which restricted returns true
 // never use the proxy, so that the proxy cannot bypass the checks in [Options.Dial].
-func SetProxy(p Proxy, dial Dial, restricted func(netip.Addr) bool) {
+func SetProxy(p Proxy, dial DialFunc, restricted func(netip.Addr) bool) {
 	config := httpproxy.FromEnvironment()
 	if p.URL != "" {
 		config.HTTPProxy = p.URL
