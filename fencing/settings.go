@@ -10,7 +10,7 @@ import (
 // device. The error has the faults of both steps.
 func Open[C any, D Device](driver string, settings map[string]string, config *C, build func(C) (D, error), fields options.Fields) (Device, error) {
 	faults := options.Errors{Driver: driver}
-	faults.Read(settings, fields)
+	faults.Parse(settings, fields)
 	device, err := build(*config)
 	if err = errors.Join(faults.Err(), err); err != nil {
 		return nil, err

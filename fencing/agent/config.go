@@ -42,8 +42,8 @@ type Config struct {
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Options: map[string]string{}}
 	fields := options.Fields{
-		"name": &c.Name, "agent": &c.Agent, "evidence": (*string)(&c.OffEvidence), "parallel": options.Parsed(&c.Parallel, parseBool),
-		"plug":           func(value string) error { c.Plugs = options.List(value); return nil },
+		"name": &c.Name, "agent": &c.Agent, "evidence": (*string)(&c.OffEvidence), "parallel": options.ParseInto(&c.Parallel, parseBool),
+		"plug":           func(value string) error { c.Plugs = options.SplitList(value); return nil },
 		"status_timeout": &c.StatusTimeout, "call_timeout": &c.CallTimeout, "attempt_timeout": &c.AttemptTimeout,
 	}
 	for key := range settings {

@@ -42,8 +42,8 @@ func Open(settings map[string]string, here string, lines Lines) (fencing.Device,
 	}
 	return fencing.Open("gpio", settings, &c, build, options.Fields{
 		"name": &c.Name, "witness": &c.Witness, "chip": &c.Chip,
-		"line": options.Parsed(&c.Line, parseLine), "off_level": options.Parsed(&c.OffLevel, parseLevel),
-		"sense_line": options.Parsed(&c.SenseLine, parseLine), "sense_off_level": options.Parsed(&c.SenseOffLevel, parseLevel),
+		"line": options.ParseInto(&c.Line, parseLine), "off_level": options.ParseInto(&c.OffLevel, parseLevel),
+		"sense_line": options.ParseInto(&c.SenseLine, parseLine), "sense_off_level": options.ParseInto(&c.SenseOffLevel, parseLevel),
 	})
 }
 

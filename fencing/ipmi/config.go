@@ -45,13 +45,13 @@ func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
 	return fencing.Open("ipmi", settings, &c, New, options.Fields{
 		"name": &c.Name, "address": &c.Address, "user": &c.Username, "password": &c.Password, "guid": &c.GUID,
-		"privilege": &c.Privilege, "cipher_suites": options.Parsed(&c.CipherSuites, parseSuites),
+		"privilege": &c.Privilege, "cipher_suites": options.ParseInto(&c.CipherSuites, parseSuites),
 		"call_timeout": &c.CallTimeout, "resend_interval": &c.ResendInterval,
 	})
 }
 
 func parseSuites(value string) ([]int, error) {
-	suites, err := options.Numbers(value)
+	suites, err := options.ParseInts(value)
 	if err != nil {
 		err = fmt.Errorf("%w. Use a list such as 17,3", err)
 	}

@@ -70,7 +70,7 @@ var (
 // at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	number := func(to **int) any { return options.Parsed(to, parseNumber) }
+	number := func(to **int) any { return options.ParseInto(to, parseNumber) }
 	return fencing.Open("pdu", settings, &c, New, options.Fields{
 		"name": &c.Name, "address": &c.Address, "model": &c.Model, "outlets": &c.Outlets, "sysname": &c.SysName,
 		"version": &c.Version, "community": &c.Community, "user": &c.Username, "context": &c.Context,

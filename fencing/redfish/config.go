@@ -38,7 +38,7 @@ type Config struct {
 	// It must hold this system and no other.
 	Chassis string
 
-	options.Trust
+	options.TLSOptions
 
 	DialTimeout time.Duration // default 2 s
 	CallTimeout time.Duration // one request and its whole answer; default 5 s
@@ -101,7 +101,7 @@ func New(c Config) (*Device, error) {
 		}
 	}
 	c.DialTimeout, c.CallTimeout = cmp.Or(c.DialTimeout, 2*time.Second), cmp.Or(c.CallTimeout, 5*time.Second)
-	trust := c.TLS(&faults, errPin)
+	trust := c.TLSConfig(&faults, errPin)
 	if err := faults.Err(); err != nil {
 		return nil, err
 	}

@@ -47,7 +47,7 @@ func TestOffWhenOff(t *testing.T) {
 				}
 			}))
 			defer bmc.Close()
-			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: options.Trust{Insecure: true}, System: "/redfish/v1/Systems/1"})
+			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", TLSOptions: options.TLSOptions{Insecure: true}, System: "/redfish/v1/Systems/1"})
 			err := d.Off(t.Context())
 			if errors.Is(err, fencing.ErrAlreadyInState) != c.already || (err == nil) != (c.status == 204) {
 				t.Errorf("%v", err)

@@ -41,7 +41,7 @@ func startBMC(t testing.TB, c simulated.Config, faults ...simulated.Fault) *simu
 
 func config(bmc *simulated.BMC) redfish.Config {
 	return redfish.Config{
-		Name: "bmc", URL: bmc.URL(), Username: "admin", Password: password, Trust: options.Trust{CertSHA256: bmc.Fingerprint()},
+		Name: "bmc", URL: bmc.URL(), Username: "admin", Password: password, TLSOptions: options.TLSOptions{CertSHA256: bmc.Fingerprint()},
 		CallTimeout: 30 * time.Second, // the tests' Timing bounds the calls
 	}
 }

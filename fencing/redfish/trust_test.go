@@ -91,7 +91,7 @@ func TestCredentialsStayHome(t *testing.T) {
 				}
 			}))
 			defer bmc.Close()
-			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: options.Trust{Insecure: true}})
+			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", TLSOptions: options.TLSOptions{Insecure: true}})
 			_, readErr := d.Read(t.Context())
 			offErr := d.Off(t.Context())
 			if !errors.Is(offErr, fencing.ErrPermanent) {

@@ -23,7 +23,7 @@ type Config struct {
 	Outputs  []int  // all must be off
 	Identity string // MAC address or serial number that the device must have; checked before anything is sent
 
-	options.Trust // Insecure allows http as well
+	options.TLSOptions // Insecure allows http as well
 
 	DialTimeout time.Duration // default 2 s
 	CallTimeout time.Duration // one request and its whole answer; default 5 s
@@ -35,7 +35,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
 	return fencing.Open("relay", settings, &c, New, options.Fields{
 		"name": &c.Name, "model": &c.Model, "url": &c.URL, "user": &c.Username, "password": &c.Password, "identity": &c.Identity,
-		"output":  options.Parsed(&c.Outputs, options.Numbers),
+		"output":  options.ParseInto(&c.Outputs, options.ParseInts),
 		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "insecure": &c.Insecure,
 		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
 	})
@@ -76,7 +76,7 @@ func New(c Config) (*Device, error) {
 	if c.Username != "" && c.Password == "" {
 		faults.Add("password: required when `user` is set")
 	}
-	trust := c.TLS(&faults, errPin)
+	trust := c.TLSConfig(&faults, errPin)
 	if err := faults.Err(); err != nil {
 		return nil, err
 	}

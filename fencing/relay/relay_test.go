@@ -22,7 +22,7 @@ var models = map[string][2]int{"shelly-gen1": {0, 1}, "shelly-gen2": {0, 1}, "ta
 
 func config(s *sim, outputs ...int) relay.Config {
 	return relay.Config{
-		Name: "relay", Model: s.model, URL: s.url, Trust: options.Trust{Insecure: true}, Username: user, Password: password, Outputs: outputs, Identity: mac,
+		Name: "relay", Model: s.model, URL: s.url, TLSOptions: options.TLSOptions{Insecure: true}, Username: user, Password: password, Outputs: outputs, Identity: mac,
 		CallTimeout: 30 * time.Second,
 	}
 }

@@ -92,7 +92,7 @@ func TestAgentAndDriverAgree(t *testing.T) {
 			must.NoError(t, errors.Join(theirs.SetFaults(faults...), ours.SetFaults(faults...)))
 			code, out := agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "--power-timeout", "3", "-o", "off")
 			device := must.Get(redfish.New(redfish.Config{
-				URL: ours.URL(), Username: "admin", Password: "password", Trust: options.Trust{CertSHA256: ours.Fingerprint()}, System: "/redfish/v1/Systems/1",
+				URL: ours.URL(), Username: "admin", Password: "password", TLSOptions: options.TLSOptions{CertSHA256: ours.Fingerprint()}, System: "/redfish/v1/Systems/1",
 			}))(t)
 			r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{OffAttemptTimeout: 5 * time.Second})
 			if (code == 0) != (r.Outcome == fencing.Confirmed) {
@@ -109,7 +109,7 @@ func TestAgentTimes(t *testing.T) {
 	started := time.Now()
 	agent(t, theirs, "--systems-uri", "/redfish/v1/Systems/1", "-o", "off")
 	agentTime := time.Since(started) - delay
-	device := must.Get(redfish.New(redfish.Config{URL: ours.URL(), Username: "admin", Password: "password", Trust: options.Trust{CertSHA256: ours.Fingerprint()}}))(t)
+	device := must.Get(redfish.New(redfish.Config{URL: ours.URL(), Username: "admin", Password: "password", TLSOptions: options.TLSOptions{CertSHA256: ours.Fingerprint()}}))(t)
 	started = time.Now()
 	r := fencing.Off(t.Context(), fencing.Host{Name: "db1", Levels: []fencing.Level{{device}}}, fencing.Timing{})
 	t.Logf("overhead with a device of %v: fence_redfish %v, ours %v (%s)", delay, agentTime, time.Since(started)-delay, r.Outcome)

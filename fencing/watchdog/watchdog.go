@@ -19,7 +19,7 @@ type Config struct {
 // Open makes a device from textual settings. Its error reports every fault at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Contract: Contract{Kind: Hardware}}
-	duration := func(to *time.Duration) any { return options.Parsed(to, time.ParseDuration) } // zero is allowed
+	duration := func(to *time.Duration) any { return options.ParseInto(to, time.ParseDuration) } // zero is allowed
 	return fencing.Open("watchdog", settings, &c, New, options.Fields{
 		"name": &c.Name, "kind": (*string)(&c.Kind), "nowayout": &c.Nowayout,
 		"timeout": duration(&c.Timeout), "feed_interval": duration(&c.FeedInterval), "margin": duration(&c.Margin),

@@ -25,7 +25,7 @@ func TestCAFileMustBeASmallRegularFile(t *testing.T) {
 		os.DevNull: "not a regular file",
 	} {
 		var faults options.Errors
-		options.Trust{CAFile: path}.TLS(&faults, nil)
+		options.TLSOptions{CAFile: path}.TLSConfig(&faults, nil)
 		must.Contain(t, faults.Err().Error(), want)
 	}
 }

@@ -24,8 +24,8 @@ func (f *Errors) Add(format string, args ...any) {
 // Err has one line a fault; nil if there is none.
 func (f *Errors) Err() error { return errors.Join(f.list...) }
 
-// Read puts settings into their fields, and notes those that are unknown or cannot be read.
-func (f *Errors) Read(settings map[string]string, fields Fields) {
+// Parse puts settings into their fields, and notes those that are unknown or cannot be read.
+func (f *Errors) Parse(settings map[string]string, fields Fields) {
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		if err := set(fields[key], settings[key]); err != nil {
 			f.Add("%s: %w", key, err)
@@ -57,23 +57,23 @@ func set(field any, value string) (err error) {
 	return err
 }
 
-// Parsed is the field that parse reads.
-func Parsed[T any](to *T, parse func(string) (T, error)) func(string) error {
+// ParseInto is the field that parse reads.
+func ParseInto[T any](to *T, parse func(string) (T, error)) func(string) error {
 	return func(value string) (err error) {
 		*to, err = parse(value)
 		return err
 	}
 }
 
-// List splits a setting at commas and blanks.
-func List(value string) []string {
+// SplitList splits a setting at commas and blanks.
+func SplitList(value string) []string {
 	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-// Numbers reads a [List] of whole numbers.
-func Numbers(value string) ([]int, error) {
+// ParseInts reads a [List] of whole numbers.
+func ParseInts(value string) ([]int, error) {
 	var numbers []int
-	for _, text := range List(value) {
+	for _, text := range SplitList(value) {
 		n, err := strconv.Atoi(text)
 		if err != nil {
 			return nil, fmt.Errorf("%q is not a whole number", text)

@@ -11,16 +11,16 @@ import (
 	"strings"
 )
 
-// Trust is how the certificate of a device is judged: in one of these ways, or else by the system's authorities.
-type Trust struct {
+// TLSOptions is how the certificate of a device is judged: in one of these ways, or else by the system's authorities.
+type TLSOptions struct {
 	CAFile     string // PEM
 	CertSHA256 string // fingerprint of the certificate: hex (colons allowed) or base64
 	SPKISHA256 string // fingerprint of its public key, which survives a renewal
 	Insecure   bool   // any certificate: whoever is on the path can read the password and fake "off"
 }
 
-// TLS reads the settings, and CAFile. A connection to a certificate that is not the pinned one fails with mismatch.
-func (t Trust) TLS(faults *Errors, mismatch error) *tls.Config {
+// TLSConfig reads the settings, and CAFile. A connection to a certificate that is not the pinned one fails with mismatch.
+func (t TLSOptions) TLSConfig(faults *Errors, mismatch error) *tls.Config {
 	var ways []string
 	pin := func(key, value string) []byte {
 		if value == "" {

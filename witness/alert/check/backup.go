@@ -54,7 +54,7 @@ func (c *Checker) keep(cluster string, r api.BackupReport, at time.Time) {
 
 func (c *Checker) backup(s *settings) probe {
 	most := 26 * time.Hour
-	s.Read(s.given, options.Fields{"max_age": &most})
+	s.Parse(s.given, options.Fields{"max_age": &most})
 	return func(_ context.Context, r *alert.CheckResult) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -24,7 +24,7 @@ type lagLimits struct {
 }
 
 func readLimits(s *settings) (l lagLimits) {
-	s.Read(s.given, options.Fields{"max_lag": number(&l.bytes, 1, math.MaxInt64), "max_lag_time": &l.delay})
+	s.Parse(s.given, options.Fields{"max_lag": number(&l.bytes, 1, math.MaxInt64), "max_lag_time": &l.delay})
 	return l
 }
 

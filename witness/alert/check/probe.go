@@ -43,7 +43,7 @@ type settings struct {
 
 func (s *settings) read(fields options.Fields) {
 	fields["timeout"] = &s.timeout
-	if s.Read(s.given, fields); s.timeout > time.Minute {
+	if s.Parse(s.given, fields); s.timeout > time.Minute {
 		s.Add("timeout: must be at most 1m")
 	}
 }

@@ -36,7 +36,7 @@ const (
 
 // ParseAddresses parses the setting "address", which is a list of HOST:PORT.
 func ParseAddresses(faults *options.Errors, setting string) []string {
-	list := options.List(setting)
+	list := options.SplitList(setting)
 	if len(list) == 0 {
 		faults.Add("address: is required, in the form HOST:PORT. Separate multiple addresses with commas")
 	}
@@ -51,7 +51,7 @@ func ParseAddresses(faults *options.Errors, setting string) []string {
 
 // ParseNames parses a list of names that will be used in commands.
 func ParseNames(faults *options.Errors, key, setting string) []string {
-	list := options.List(setting)
+	list := options.SplitList(setting)
 	if len(list) == 0 {
 		faults.Add("%s: is required. Separate multiple names with commas", key)
 	}
@@ -206,7 +206,7 @@ func (s *Step) MemberAt(host, port string) (found recovery.MemberLocation) {
 
 // HasPooler reports whether a PgBouncer on a member's host is an endpoint of the cluster.
 func (s *Step) HasPooler(member recovery.MemberLocation) bool {
-	return slices.ContainsFunc(options.List(strings.Join(s.Poolers, ",")), func(address string) bool {
+	return slices.ContainsFunc(options.SplitList(strings.Join(s.Poolers, ",")), func(address string) bool {
 		host, _, _ := net.SplitHostPort(address)
 		return s.MemberAt(host, "").Address == member.Address
 	})

@@ -33,7 +33,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	d := &Driver{dial: dial, wait: time.Second}
 	var address, backend string
 	faults := &options.Errors{Driver: recovery.DriverHAProxy}
-	faults.Read(settings, options.Fields{"address": &address, "backend": &backend, "drain_timeout": &d.wait})
+	faults.Parse(settings, options.Fields{"address": &address, "backend": &backend, "drain_timeout": &d.wait})
 	d.addresses = drain.ParseAddresses(faults, address)
 	d.backends = drain.ParseNames(faults, "backend", backend)
 	return d, faults.Err()

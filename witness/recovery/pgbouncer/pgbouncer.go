@@ -44,7 +44,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 		fields[key] = new(string)
 	}
 	faults := &options.Errors{Driver: recovery.DriverPgBouncer}
-	faults.Read(settings, fields)
+	faults.Parse(settings, fields)
 	d.addresses = drain.ParseAddresses(faults, address)
 	d.databases = drain.ParseNames(faults, "database", database)
 	if d.cut = busy == "terminate"; !d.cut && busy != "abort" {
@@ -155,4 +155,4 @@ func (j *job) isLocal(p *process, db row) bool {
 }
 
 // hostsOf returns the hosts of a database. PgBouncer uses the hosts of a list in turn.
-func hostsOf(db row) []string { return options.List(db["host"]) }
+func hostsOf(db row) []string { return options.SplitList(db["host"]) }

@@ -185,7 +185,7 @@ func (j *job) cacheExpiry(ctx context.Context, p *process, db row) (wait time.Du
 	}
 	names, err := p.run(ctx, "SHOW DNS_HOSTS", func(r row) bool { return slices.Contains(hosts, r["hostname"]) })
 	for _, name := range names {
-		for _, address := range options.List(name["addrs"]) {
+		for _, address := range options.SplitList(name["addrs"]) {
 			if ip, _, _ := net.SplitHostPort(address); j.otherServerAt(ip, db["port"]) != "" {
 				wait = max(wait, j.dnsWait, time.Duration(name.number("ttl")+1)*time.Second) // The TTL is rounded down.
 			}

@@ -39,9 +39,9 @@ var errPin = errors.New("the server's certificate does not match the pinned fing
 
 // Configure reads the settings ca_file, cert_sha256 and spki_sha256, and the fields, which may point into c. It connects to nothing.
 func (c *Client) Configure(faults *options.Errors, dial drain.Dial, settings map[string]string, fields options.Fields) {
-	var trust options.Trust
+	var trust options.TLSOptions
 	fields["ca_file"], fields["cert_sha256"], fields["spki_sha256"] = &trust.CAFile, &trust.CertSHA256, &trust.SPKISHA256
-	faults.Read(settings, fields)
+	faults.Parse(settings, fields)
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
 		faults.Add("token: contains a line break or another character that is not allowed in an HTTP header")
 	}
@@ -51,7 +51,7 @@ func (c *Client) Configure(faults *options.Errors, dial drain.Dial, settings map
 			faults.Add("secret: must be whsec_ followed by a key in base64. Create one with: echo whsec_$(openssl rand -base64 32)")
 		}
 	}
-	c.TLS = trust.TLS(faults, errPin)
+	c.TLS = trust.TLSConfig(faults, errPin)
 	c.http = httpclient.New(httpclient.Options{Dial: dial, TLS: c.TLS})
 }
 
