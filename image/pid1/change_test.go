@@ -110,7 +110,7 @@ func TestSecondSeed(t *testing.T) {
 func TestClockByToken(t *testing.T) {
 	built := time.Unix(1_700_000_000, 0)
 	for years, want := range map[int]int{-1: 0, 3: 3, 50: 0} {
-		token := &pki.Token{Servers: []string{"https://10.0.1.11:8080"}, Issued: built.AddDate(years, 0, 0)}
+		token := &pki.JoinToken{Servers: []string{"https://10.0.1.11:8080"}, Issued: built.AddDate(years, 0, 0)}
 		if got := floor(built, time.Time{}, token.String()); !got.Equal(built.AddDate(want, 0, 0)) {
 			t.Errorf("a token %d years after the version: %s", years, got)
 		}

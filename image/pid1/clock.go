@@ -78,7 +78,7 @@ func lastWrite(dir string, end time.Time) (last time.Time) {
 // floor is the time that has surely come: by this version, the log, and a token.
 func floor(built, written time.Time, token string) time.Time {
 	times := []time.Time{built, written}
-	if t, err := pki.ParseToken(token); err == nil && t.Issued.Before(built.AddDate(longestUse, 0, 0)) {
+	if t, err := pki.ParseJoinToken(token); err == nil && t.Issued.Before(built.AddDate(longestUse, 0, 0)) {
 		times = append(times, t.Issued)
 	}
 	return slices.MaxFunc(times, time.Time.Compare)

@@ -53,7 +53,7 @@ func TestTokenOfIPv4(t *testing.T) {
 		{[]string{"https://10.0.2.11:7480", "https://[2001:db8::1]:7480"}, false},
 		{[]string{"https://w1.example.org:7480"}, false},
 	} {
-		if got := onlyIPv4((&pki.Token{Servers: c.servers}).String()); got != c.want {
+		if got := onlyIPv4((&pki.JoinToken{Servers: c.servers}).String()); got != c.want {
 			t.Errorf("%v: %v", c.servers, got)
 		}
 	}

@@ -62,7 +62,7 @@ func (s *machineSettings) goOn(ctx context.Context, link netlink.Link, silent er
 
 // invitedBy returns the addresses of the witnesses in a token; an invalid one for a name.
 func invitedBy(token string) (out []netip.Addr) {
-	t, err := pki.ParseToken(token)
+	t, err := pki.ParseJoinToken(token)
 	if err != nil {
 		return nil
 	}

@@ -112,7 +112,7 @@ func (s *machineSettings) tryToJoin(ctx context.Context, address netip.Addr) err
 // reaches waits until a witness of the token answers to this address. The machine still has that of its
 // page, by which it could join, and be out of reach afterwards.
 func (s *machineSettings) reaches(ctx context.Context, address netip.Addr) error {
-	t, err := pki.ParseToken(s.Join)
+	t, err := pki.ParseJoinToken(s.Join)
 	if err != nil {
 		return err
 	}

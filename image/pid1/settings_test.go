@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	token = (&pki.Token{Servers: []string{"https://10.0.1.11:8080"}}).String()
+	token = (&pki.JoinToken{Servers: []string{"https://10.0.1.11:8080"}}).String()
 	full  = `
 name: w2
 site: south

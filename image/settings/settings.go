@@ -214,7 +214,7 @@ func (s *Settings) check(before ValidationErrors) ValidationErrors {
 		add("name", "a name is required to join. Choose a name that no witness has used before")
 	}
 	if s.Join != "" { // half a token is seen here, before the file that has it is removed
-		if _, err := pki.ParseToken(s.Join); err != nil {
+		if _, err := pki.ParseJoinToken(s.Join); err != nil {
 			add("join", "%v", err)
 			s.Join = ""
 		}

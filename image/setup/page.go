@@ -169,7 +169,7 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 		faults = append(faults, settings.ValidationError{Setting: "name", Text: "a name is required. Choose a name that no witness has used before. It cannot be changed later"})
 	}
 	if !o.Bootstrap && !o.Restore && faults.ForSetting("join") == "" {
-		if _, err := pki.ParseToken(s.Join); err != nil {
+		if _, err := pki.ParseJoinToken(s.Join); err != nil {
 			faults = append(faults, settings.ValidationError{Setting: "join", Text: err.Error()})
 		}
 	}

@@ -129,8 +129,8 @@ func serve(t *testing.T, m *bench) (*browser, <-chan error) {
 
 func token(t *testing.T) string {
 	t.Helper()
-	ca := must.Get(pki.NewAuthority("quorate", time.Hour, time.Now()))(t)
-	text := must.Get(pki.NewToken(ca.Cert, []string{"https://10.0.1.11:8080"}))(t)
+	ca := must.Get(pki.NewCA("quorate", time.Hour, time.Now()))(t)
+	text := must.Get(pki.NewJoinToken(ca.Cert, []string{"https://10.0.1.11:8080"}))(t)
 	return text.String()
 }
 

@@ -14,25 +14,25 @@ import (
 
 // Lifetimes, unless somebody says otherwise.
 const (
-	AuthorityLife = 20 * 365 * 24 * time.Hour
-	WitnessLife   = 365 * 24 * time.Hour
-	ClientLife    = 365 * 24 * time.Hour
+	CALifetime          = 20 * 365 * 24 * time.Hour
+	WitnessCertLifetime = 365 * 24 * time.Hour
+	ClientCertLifetime  = 365 * 24 * time.Hour
 )
 
-// Authority signs the certificates of one witness cluster.
-type Authority struct {
+// CA signs the certificates of one witness cluster.
+type CA struct {
 	Cluster string
 	Issuer
 }
 
-// NewAuthority makes the authority of a witness cluster. It can issue certificates only for the
+// NewCA makes the authority of a witness cluster. It can issue certificates only for the
 // permitted DNS domains, and, if there are any, only for the permitted IP ranges in CIDR notation.
-func NewAuthority(cluster string, life time.Duration, now time.Time, permitted ...string) (*Authority, error) {
+func NewCA(cluster string, life time.Duration, now time.Time, permitted ...string) (*CA, error) {
 	if err := CheckName("cluster", cluster); err != nil {
 		return nil, err
 	}
 	subject := pkix.Name{CommonName: "Quorate " + cluster, Organization: []string{"Quorate witnesses"}}
-	template := &x509.Certificate{Subject: subject, URIs: []*url.URL{{Scheme: Scheme, Host: cluster, Path: "/authority"}}}
+	template := &x509.Certificate{Subject: subject, URIs: []*url.URL{{Scheme: URIScheme, Host: cluster, Path: "/authority"}}}
 	if err := constrain(template, permitted); err != nil {
 		return nil, err
 	}
@@ -40,11 +40,11 @@ func NewAuthority(cluster string, life time.Duration, now time.Time, permitted .
 	if err != nil {
 		return nil, err
 	}
-	return &Authority{Cluster: cluster, Issuer: root}, nil
+	return &CA{Cluster: cluster, Issuer: root}, nil
 }
 
-// ParseAuthority reads what [Issuer.PEM] and [Issuer.KeyPEM] wrote.
-func ParseAuthority(cert, key []byte) (*Authority, error) {
+// ParseCA reads what [Issuer.PEM] and [Issuer.KeyPEM] wrote.
+func ParseCA(cert, key []byte) (*CA, error) {
 	certs, err := ParseCerts(cert)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the CA certificate: %w", err)
@@ -53,16 +53,16 @@ func ParseAuthority(cert, key []byte) (*Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the CA key: %w", err)
 	}
-	a := new(Authority)
+	a := new(CA)
 	for _, u := range certs[0].URIs {
-		if u.Scheme == Scheme && u.Path == "/authority" {
+		if u.Scheme == URIScheme && u.Path == "/authority" {
 			a.Cluster = u.Host
 		}
 	}
 	if a.Cluster == "" {
 		return nil, errors.New("the certificate is not the CA certificate of a witness cluster")
 	}
-	if a.Issuer, err = IssuerOf(certs[0], signer); err != nil {
+	if a.Issuer, err = IssuerFromKeyPair(certs[0], signer); err != nil {
 		return nil, err
 	}
 	return a, nil
@@ -70,7 +70,7 @@ func ParseAuthority(cert, key []byte) (*Authority, error) {
 
 // SignWitness signs the certificate of a witness: its name and its addresses, IP
 // or DNS.
-func (a *Authority) SignWitness(name string, addresses []string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
+func (a *CA) SignWitness(name string, addresses []string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	t := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},
 		DNSNames:    []string{name + "." + ownDomain},
@@ -97,11 +97,11 @@ func (a *Authority) SignWitness(name string, addresses []string, public crypto.P
 }
 
 // SignPrincipal signs the certificate of a client.
-func (a *Authority) SignPrincipal(name string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
+func (a *CA) SignPrincipal(name string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	return a.signClient(KindPrincipal, name, public, life, now)
 }
 
-func (a *Authority) signClient(kind, name string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
+func (a *CA) signClient(kind, name string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	return a.sign(name, &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},
 		URIs:        []*url.URL{nameURI(a.Cluster, kind, name)},
@@ -111,29 +111,29 @@ func (a *Authority) signClient(kind, name string, public crypto.PublicKey, life 
 
 // Renew signs the certificate of a witness again, as long and with the same
 // names and key.
-func (a *Authority) Renew(old *x509.Certificate, now time.Time) (*x509.Certificate, error) {
+func (a *CA) Renew(old *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	cluster, kind, name, ok := PrincipalOf(old)
 	if !ok || kind != KindWitness || cluster != a.Cluster {
 		return nil, fmt.Errorf("the certificate does not belong to a witness of the witness cluster %s", a.Cluster)
 	}
 	return a.sign(name, &x509.Certificate{
 		Subject: old.Subject, DNSNames: old.DNSNames, IPAddresses: old.IPAddresses, URIs: old.URIs, ExtKeyUsage: old.ExtKeyUsage,
-	}, old.PublicKey, Life(old), now)
+	}, old.PublicKey, Lifetime(old), now)
 }
 
-func (a *Authority) sign(name string, t *x509.Certificate, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
+func (a *CA) sign(name string, t *x509.Certificate, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	if err := CheckName("name", name); err != nil {
 		return nil, err
 	}
 	cert, err := a.Issue(t, public, life, now)
-	if errors.Is(err, ErrEnded) {
+	if errors.Is(err, ErrIssuerExpired) {
 		err = fmt.Errorf("%w. See docs/guides/certificates.md for how to replace the CA", err)
 	}
 	return cert, err
 }
 
-// Life is how long a certificate was good for when it was signed.
-func Life(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) - Early }
+// Lifetime is how long a certificate was good for when it was signed.
+func Lifetime(c *x509.Certificate) time.Duration { return c.NotAfter.Sub(c.NotBefore) - Backdate }
 
 // RenewAt is when two thirds of a certificate's life are over.
-func RenewAt(c *x509.Certificate) time.Time { return c.NotAfter.Add(-Life(c) / 3) }
+func RenewAt(c *x509.Certificate) time.Time { return c.NotAfter.Add(-Lifetime(c) / 3) }

@@ -52,7 +52,7 @@ func DefaultDomain(address string) (string, bool) {
 }
 
 // checkPermitted returns an error if clients would reject a certificate for the address.
-func (a *Authority) checkPermitted(address string) error {
+func (a *CA) checkPermitted(address string) error {
 	if ip := net.ParseIP(address); ip != nil {
 		ranges := a.Cert.PermittedIPRanges
 		if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r *net.IPNet) bool { return r.Contains(ip) }) {
@@ -76,7 +76,7 @@ func (a *Authority) checkPermitted(address string) error {
 // for the NSS database of corosync-qdevice only. NSS checks the fixed common name "Qnetd Server"
 // against DNS constraints, and no valid constraint can permit a name that contains a space
 // (NSS 3.87.1, findings/nss-name-constraints-qnetd.sh).
-func (a *Authority) QdeviceRoot(now time.Time) (*x509.Certificate, error) {
+func (a *CA) QdeviceRoot(now time.Time) (*x509.Certificate, error) {
 	return a.create(&x509.Certificate{
 		RawSubject: a.Cert.RawSubject, SubjectKeyId: a.Cert.SubjectKeyId, URIs: a.Cert.URIs, NotAfter: a.Cert.NotAfter,
 		IsCA: true, MaxPathLenZero: true, KeyUsage: a.Cert.KeyUsage, ExtKeyUsage: a.Cert.ExtKeyUsage,

@@ -11,7 +11,7 @@ import (
 
 func TestAuthorityCannotVouchForOtherNames(t *testing.T) {
 	now := time.Now()
-	ca := must.Get(NewAuthority("quorate", time.Hour, now, "db.example.com", "10.0.0.0/8"))(t)
+	ca := must.Get(NewCA("quorate", time.Hour, now, "db.example.com", "10.0.0.0/8"))(t)
 	public := must.Get(NewKey())(t).Public()
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// ServeFiles returns the TLS of a port whose certificate somebody else signs and may renew in place.
+// ServerConfigFromFiles returns the TLS of a port whose certificate somebody else signs and may renew in place.
 // The configuration is there even if the files cannot be read now.
-func ServeFiles(cert, key string) (*tls.Config, error) {
+func ServerConfigFromFiles(cert, key string) (*tls.Config, error) {
 	pair := &filePair{certFile: cert, keyFile: key}
 	_, err := pair.get(nil)
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: pair.get}, err
 }
 
-// RequireClients lets only those in whose certificates an authority in a file has signed.
-func RequireClients(c *tls.Config, file string) error {
+// RequireClientCerts lets only those in whose certificates an authority in a file has signed.
+func RequireClientCerts(c *tls.Config, file string) error {
 	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
 	pem, err := os.ReadFile(file)
 	if err == nil && !c.ClientCAs.AppendCertsFromPEM(pem) {

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/internal/atomicfile"
 )
 
-// MakeFolder makes a folder that only its owner may enter: the owner of another
+// MakePrivateDir makes a folder that only its owner may enter: the owner of another
 // folder, like, or of the one above it if that is not there.
-func MakeFolder(dir, like string) error {
+func MakePrivateDir(dir, like string) error {
 	if err := atomicfile.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return err
 	}
@@ -37,20 +37,20 @@ func MakeFolder(dir, like string) error {
 // WriteIdentity writes the files of an identity into their folder, which is made
 // if need be. The certificate comes last: with it the identity is complete.
 func WriteIdentity(files Files, authority, cert *x509.Certificate, key crypto.Signer) error {
-	if err := MakeFolder(filepath.Dir(files.Cert), ""); err != nil {
+	if err := MakePrivateDir(filepath.Dir(files.Cert), ""); err != nil {
 		return err
 	}
 	keyPEM, err := EncodeKey(key)
 	if err != nil {
 		return err
 	}
-	if err := Replace(files.Key, keyPEM, 0o600); err != nil {
+	if err := ReplaceFile(files.Key, keyPEM, 0o600); err != nil {
 		return err
 	}
-	if err := Replace(files.CA, EncodeCert(authority.Raw), 0o644); err != nil {
+	if err := ReplaceFile(files.CA, EncodeCert(authority.Raw), 0o644); err != nil {
 		return err
 	}
-	return Replace(files.Cert, EncodeCert(cert.Raw), 0o644)
+	return ReplaceFile(files.Cert, EncodeCert(cert.Raw), 0o644)
 }
 
 // NewGossipKey returns a key for hints between witnesses, as it is in its file.

@@ -15,11 +15,11 @@ import (
 // Names of the files in a folder with an identity. Those of a witness are kept
 // apart from those of clients by their names.
 const (
-	AuthorityFile    = "ca.pem"
-	NodeCertFile     = "node.pem"
-	NodeKeyFile      = "node.key"
-	AuthorityKeyFile = "ca.key"     // only until the first witness leads
-	GossipKeyFile    = "gossip.key" // base64; for hints, never for votes
+	CAFile        = "ca.pem"
+	NodeCertFile  = "node.pem"
+	NodeKeyFile   = "node.key"
+	CAKeyFile     = "ca.key"     // only until the first witness leads
+	GossipKeyFile = "gossip.key" // base64; for hints, never for votes
 )
 
 // Files name an identity: PEM files that may be replaced at any time.
@@ -28,7 +28,7 @@ type Files struct{ CA, Cert, Key string }
 
 // NodeFiles are the files of a witness in its folder.
 func NodeFiles(dir string) Files {
-	return Files{CA: filepath.Join(dir, AuthorityFile), Cert: filepath.Join(dir, NodeCertFile), Key: filepath.Join(dir, NodeKeyFile)}
+	return Files{CA: filepath.Join(dir, CAFile), Cert: filepath.Join(dir, NodeCertFile), Key: filepath.Join(dir, NodeKeyFile)}
 }
 
 // Identity is a certificate with its key, and the authorities that are believed.
@@ -38,7 +38,7 @@ type Identity struct {
 	files Files
 
 	mu     sync.Mutex
-	loaded *Material
+	loaded *Credentials
 	stamp  [3]fileStamp
 	fault  error // why newer files are not in use
 }
@@ -48,18 +48,18 @@ type fileStamp struct {
 	size    int64
 }
 
-// Material is what an identity consists of at one time. It does not change.
-type Material struct {
-	Cert        tls.Certificate // with its intermediates, and the authority
-	Leaf        *x509.Certificate
-	Authorities []*x509.Certificate
-	Pool        *x509.CertPool
+// Credentials is what an identity consists of at one time. It does not change.
+type Credentials struct {
+	Cert    tls.Certificate // with its intermediates, and the authority
+	Leaf    *x509.Certificate
+	CACerts []*x509.Certificate
+	Pool    *x509.CertPool
 }
 
 // OpenIdentity reads an identity. Every fault is reported at once.
 func OpenIdentity(files Files) (*Identity, error) {
 	id := &Identity{files: files}
-	if m := id.Now(); m == nil {
+	if m := id.Current(); m == nil {
 		return nil, id.fault
 	}
 	return id, nil
@@ -68,17 +68,17 @@ func OpenIdentity(files Files) (*Identity, error) {
 // Files are the names of the files.
 func (id *Identity) Files() Files { return id.files }
 
-// Fault says why the newest files are not in use, or nil.
-func (id *Identity) Fault() error {
-	id.Now()
+// ReloadError says why the newest files are not in use, or nil.
+func (id *Identity) ReloadError() error {
+	id.Current()
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	return id.fault
 }
 
-// Now returns the newest material. If the files do not fit together, since one of
+// Current returns the newest material. If the files do not fit together, since one of
 // them is written first, the old one stays in use.
-func (id *Identity) Now() *Material {
+func (id *Identity) Current() *Credentials {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	var stamp [3]fileStamp
@@ -98,12 +98,12 @@ func (id *Identity) Now() *Material {
 	return id.loaded
 }
 
-func load(files Files) (*Material, error) {
-	m := &Material{Pool: x509.NewCertPool()}
+func load(files Files) (*Credentials, error) {
+	m := &Credentials{Pool: x509.NewCertPool()}
 	var faults []error
 	raw, err := os.ReadFile(files.CA)
 	if err == nil {
-		m.Authorities, err = ParseCerts(raw)
+		m.CACerts, err = ParseCerts(raw)
 	}
 	if err != nil {
 		faults = append(faults, describe(files.CA, err))
@@ -118,7 +118,7 @@ func load(files Files) (*Material, error) {
 		return nil, describe(files.Cert, err)
 	}
 	m.Cert.Leaf = m.Leaf
-	for _, ca := range m.Authorities {
+	for _, ca := range m.CACerts {
 		m.Pool.AddCert(ca)
 	}
 	// Who joins knows only the fingerprint of the authority, so it is sent, too.
@@ -126,7 +126,7 @@ func load(files Files) (*Material, error) {
 	if err != nil {
 		return nil, describe(files.Cert, err)
 	}
-	for _, ca := range m.Authorities {
+	for _, ca := range m.CACerts {
 		if last.CheckSignatureFrom(ca) == nil && !last.Equal(ca) {
 			m.Cert.Certificate = append(m.Cert.Certificate, ca.Raw)
 			break
@@ -144,7 +144,7 @@ func describe(name string, err error) error {
 
 // CheckWitness returns every reason why this is not the certificate of a witness
 // of a cluster, as it must be on the port between witnesses.
-func (m *Material) CheckWitness(cluster, name string, now time.Time) error {
+func (m *Credentials) CheckWitness(cluster, name string, now time.Time) error {
 	var faults []error
 	uri := nameURI(cluster, KindWitness, name)
 	if c, kind, n, ok := PrincipalOf(m.Leaf); !ok || c != cluster || kind != KindWitness || n != name {

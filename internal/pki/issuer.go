@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// Early is how far before its making a certificate begins: clocks differ, and a
+// Backdate is how far before its making a certificate begins: clocks differ, and a
 // certificate from tomorrow is refused.
-const Early = 24 * time.Hour
+const Backdate = 24 * time.Hour
 
 // Issuer is a root certificate with its key: the one place where certificates are signed.
 // It has no opinion on names. [Authority] adds those of a witness cluster, and package
@@ -24,8 +24,8 @@ type Issuer struct {
 	key crypto.Signer
 }
 
-// ErrEnded is wrapped by the error of an issuer whose own certificate has expired.
-var ErrEnded = errors.New("cannot issue certificates")
+// ErrIssuerExpired is wrapped by the error of an issuer whose own certificate has expired.
+var ErrIssuerExpired = errors.New("cannot issue certificates")
 
 // NewIssuer makes a key and a root with these names. It signs leaves only, no other authority.
 func NewIssuer(subject pkix.Name, uris []*url.URL, life time.Duration, now time.Time) (Issuer, error) {
@@ -47,8 +47,8 @@ func newIssuer(template *x509.Certificate, life time.Duration, now time.Time) (I
 	return root, err
 }
 
-// IssuerOf puts a certificate and a key together that were read from somewhere.
-func IssuerOf(cert *x509.Certificate, key crypto.Signer) (Issuer, error) {
+// IssuerFromKeyPair puts a certificate and a key together that were read from somewhere.
+func IssuerFromKeyPair(cert *x509.Certificate, key crypto.Signer) (Issuer, error) {
 	switch {
 	case !cert.IsCA:
 		return Issuer{}, errors.New("the certificate is not a CA certificate")
@@ -71,7 +71,7 @@ func (i *Issuer) Issue(t *x509.Certificate, public crypto.PublicKey, life time.D
 		return nil, errors.New("the validity period of a certificate must be positive")
 	}
 	if !now.Before(i.Cert.NotAfter) {
-		return nil, fmt.Errorf("the CA expired on %s and %w", i.Cert.NotAfter.Format(time.DateOnly), ErrEnded)
+		return nil, fmt.Errorf("the CA expired on %s and %w", i.Cert.NotAfter.Format(time.DateOnly), ErrIssuerExpired)
 	}
 	t.KeyUsage |= x509.KeyUsageDigitalSignature
 	t.NotAfter = now.Add(min(life, i.Cert.NotAfter.Sub(now)))
@@ -80,7 +80,7 @@ func (i *Issuer) Issue(t *x509.Certificate, public crypto.PublicKey, life time.D
 
 // create completes a template and signs it.
 func (i *Issuer) create(t *x509.Certificate, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
-	t.SerialNumber, t.NotBefore, t.BasicConstraintsValid = serial(), now.Add(-Early), true
+	t.SerialNumber, t.NotBefore, t.BasicConstraintsValid = serial(), now.Add(-Backdate), true
 	der, err := x509.CreateCertificate(rand.Reader, t, i.Cert, public, i.key)
 	if err != nil {
 		return nil, err

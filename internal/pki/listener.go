@@ -98,12 +98,12 @@ func (l *Listener) Close() error {
 	return err
 }
 
-// HungUp is the [Reason] of who went away without a word: a witness that did not wait for one that
+// ReasonClosedByPeer is the [Reason] of who went away without a word: a witness that did not wait for one that
 // starts, or the check of a load balancer. Nobody was refused.
-const HungUp = "closed by peer"
+const ReasonClosedByPeer = "closed by peer"
 
-// Reason says in a few words, of which there are few, why a handshake failed.
-func Reason(err error) string {
+// HandshakeFailureReason says in a few words, of which there are few, why a handshake failed.
+func HandshakeFailureReason(err error) string {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.Is(err, net.ErrClosed): // by us, to make room
@@ -129,7 +129,7 @@ func Reason(err error) string {
 	case strings.Contains(err.Error(), "didn't provide a certificate"): // an error without a type
 		return "no certificate"
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return HungUp
+		return ReasonClosedByPeer
 	}
 	return "protocol error"
 }

@@ -15,12 +15,12 @@ const (
 	KindPrincipal = "principal"
 )
 
-// Scheme begins the URIs in our certificates.
-const Scheme = "quorate"
+// URIScheme begins the URIs in our certificates.
+const URIScheme = "quorate"
 
 // nameURI is the URI that says whose certificate it is.
 func nameURI(cluster, kind, name string) *url.URL {
-	return &url.URL{Scheme: Scheme, Host: cluster, Path: "/" + kind + "/" + name}
+	return &url.URL{Scheme: URIScheme, Host: cluster, Path: "/" + kind + "/" + name}
 }
 
 // PrincipalOf returns whose certificate this is, as its URI says: the witness
@@ -29,7 +29,7 @@ func nameURI(cluster, kind, name string) *url.URL {
 // ask it only for certificates that TLS has verified.
 func PrincipalOf(cert *x509.Certificate) (cluster, kind, name string, ok bool) {
 	for _, u := range cert.URIs {
-		if u.Scheme != Scheme {
+		if u.Scheme != URIScheme {
 			continue
 		}
 		if ok {

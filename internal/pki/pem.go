@@ -86,8 +86,8 @@ func serial() *big.Int {
 	return n.Add(n, big.NewInt(1))
 }
 
-// WriteNew creates a file and syncs it and its directory. It fails if the file exists.
-func WriteNew(path string, data []byte, mode fs.FileMode) error {
+// CreateFile creates a file and syncs it and its directory. It fails if the file exists.
+func CreateFile(path string, data []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
@@ -99,9 +99,9 @@ func WriteNew(path string, data []byte, mode fs.FileMode) error {
 	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
-// Replace is like [atomicfile.Write]. When it runs as root, the new file keeps the owner of the
+// ReplaceFile is like [atomicfile.Write]. When it runs as root, the new file keeps the owner of the
 // old file, or gets the owner of the directory.
-func Replace(path string, data []byte, mode fs.FileMode) error {
+func ReplaceFile(path string, data []byte, mode fs.FileMode) error {
 	return atomicfile.WriteWith(path, data, mode, func(f *os.File) error {
 		keepOwner(f, path)
 		return nil

@@ -16,30 +16,30 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-func authority(t *testing.T, cluster string) *Authority {
+func authority(t *testing.T, cluster string) *CA {
 	t.Helper()
-	return must.Get(NewAuthority(cluster, AuthorityLife, time.Now()))(t)
+	return must.Get(NewCA(cluster, CALifetime, time.Now()))(t)
 }
 
 // witness writes the identity of a witness into a folder of its own.
-func witness(t *testing.T, ca *Authority, name string, life time.Duration, now time.Time) *Identity {
+func witness(t *testing.T, ca *CA, name string, life time.Duration, now time.Time) *Identity {
 	t.Helper()
 	key := must.Get(NewKey())(t)
 	cert := must.Get(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), life, now))(t)
 	return identity(t, ca, cert, key)
 }
 
-func identity(t *testing.T, ca *Authority, cert *x509.Certificate, key crypto.Signer) *Identity {
+func identity(t *testing.T, ca *CA, cert *x509.Certificate, key crypto.Signer) *Identity {
 	t.Helper()
 	files := NodeFiles(filepath.Join(t.TempDir(), "identity"))
 	must.NoError(t, WriteIdentity(files, ca.Cert, cert, key))
 	return must.Get(OpenIdentity(files))(t)
 }
 
-func principal(t *testing.T, ca *Authority, name string) *Identity {
+func principal(t *testing.T, ca *CA, name string) *Identity {
 	t.Helper()
 	key := must.Get(NewKey())(t)
-	return identity(t, ca, must.Get(ca.SignPrincipal(name, key.Public(), ClientLife, time.Now()))(t), key)
+	return identity(t, ca, must.Get(ca.SignPrincipal(name, key.Public(), ClientCertLifetime, time.Now()))(t), key)
 }
 
 // shake connects two ends over a real socket and returns what each of them says.
@@ -79,11 +79,11 @@ func named(cfg *tls.Config, name string) *tls.Config {
 
 func TestOnlyWitnessesTalkToWitnesses(t *testing.T) {
 	ca, now := authority(t, "quorate"), time.Now()
-	a, b := witness(t, ca, "a", WitnessLife, now), witness(t, ca, "b", WitnessLife, now)
-	if s, c := shake(t, a.Peer(), named(b.Peer(), "a")); s != nil || c != nil {
+	a, b := witness(t, ca, "a", WitnessCertLifetime, now), witness(t, ca, "b", WitnessCertLifetime, now)
+	if s, c := shake(t, a.PeerTLSConfig(), named(b.PeerTLSConfig(), "a")); s != nil || c != nil {
 		t.Fatalf("two witnesses: %v, %v", s, c)
 	}
-	if s, c := shake(t, a.Peer(), named(b.Peer(), "c")); s == nil || c == nil {
+	if s, c := shake(t, a.PeerTLSConfig(), named(b.PeerTLSConfig(), "c")); s == nil || c == nil {
 		t.Error("a passes for c")
 	}
 	other := authority(t, "quorate")
@@ -91,22 +91,22 @@ func TestOnlyWitnessesTalkToWitnesses(t *testing.T) {
 	for what, id := range map[string]*Identity{
 		"a client":                     principal(t, ca, "admin"),
 		"a client called as a witness": principal(t, ca, "b"),
-		"another authority":            witness(t, other, "b", WitnessLife, now),
+		"another authority":            witness(t, other, "b", WitnessCertLifetime, now),
 		"an expired certificate":       witness(t, ca, "b", time.Hour, now.Add(-2*time.Hour)),
-		"another cluster":              witness(t, otherCluster, "b", WitnessLife, now),
+		"another cluster":              witness(t, otherCluster, "b", WitnessCertLifetime, now),
 	} {
-		mine := id.Peer()
-		mine.RootCAs = a.Now().Pool // an attacker believes whom he likes
+		mine := id.PeerTLSConfig()
+		mine.RootCAs = a.Current().Pool // an attacker believes whom he likes
 		mine.VerifyConnection = nil
-		if s, c := shake(t, a.Peer(), named(mine, "a")); s == nil || c == nil {
+		if s, c := shake(t, a.PeerTLSConfig(), named(mine, "a")); s == nil || c == nil {
 			t.Errorf("%s gets in as a client: %v, %v", what, s, c)
 		}
 		mine.ClientAuth = tls.NoClientCert
-		if _, c := shake(t, mine, named(a.Peer(), "b")); c == nil {
+		if _, c := shake(t, mine, named(a.PeerTLSConfig(), "b")); c == nil {
 			t.Errorf("%s gets in as a server", what)
 		}
 	}
-	if s, _ := shake(t, a.Peer(), &tls.Config{RootCAs: a.Now().Pool, ServerName: "127.0.0.1"}); s == nil {
+	if s, _ := shake(t, a.PeerTLSConfig(), &tls.Config{RootCAs: a.Current().Pool, ServerName: "127.0.0.1"}); s == nil {
 		t.Error("nobody at all gets in")
 	}
 }
@@ -114,24 +114,24 @@ func TestOnlyWitnessesTalkToWitnesses(t *testing.T) {
 // A company's authority may believe in both clusters at once; the name decides.
 func TestWitnessOfAnotherClusterOfTheSameAuthority(t *testing.T) {
 	x, y := authority(t, "x"), authority(t, "y")
-	a := witness(t, x, "a", WitnessLife, time.Now())
-	b := witness(t, y, "b", WitnessLife, time.Now())
+	a := witness(t, x, "a", WitnessCertLifetime, time.Now())
+	b := witness(t, y, "b", WitnessCertLifetime, time.Now())
 	both := append(x.PEM(), y.PEM()...)
-	must.NoError(t, Replace(a.Files().CA, both, 0o644))
-	mine := b.Peer()
-	mine.RootCAs, mine.VerifyConnection = a.Now().Pool, nil
-	if s, _ := shake(t, a.Peer(), named(mine, "a")); s == nil || !strings.Contains(s.Error(), `cluster "y", not to "x"`) {
+	must.NoError(t, ReplaceFile(a.Files().CA, both, 0o644))
+	mine := b.PeerTLSConfig()
+	mine.RootCAs, mine.VerifyConnection = a.Current().Pool, nil
+	if s, _ := shake(t, a.PeerTLSConfig(), named(mine, "a")); s == nil || !strings.Contains(s.Error(), `cluster "y", not to "x"`) {
 		t.Errorf("a witness of cluster y: %v", s)
 	}
 }
 
 func TestPrincipalOf(t *testing.T) {
 	ca := authority(t, "quorate")
-	c, kind, name, ok := PrincipalOf(principal(t, ca, "admin").Now().Leaf)
+	c, kind, name, ok := PrincipalOf(principal(t, ca, "admin").Current().Leaf)
 	if c != "quorate" || kind != KindPrincipal || name != "admin" || !ok {
 		t.Error(c, kind, name, ok)
 	}
-	c, kind, name, ok = PrincipalOf(witness(t, ca, "w1", WitnessLife, time.Now()).Now().Leaf)
+	c, kind, name, ok = PrincipalOf(witness(t, ca, "w1", WitnessCertLifetime, time.Now()).Current().Leaf)
 	if c != "quorate" || kind != KindWitness || name != "w1" || !ok {
 		t.Error(c, kind, name, ok)
 	}
@@ -148,32 +148,32 @@ func TestPrincipalOf(t *testing.T) {
 // What is renewed is used by the next connection, and half a renewal by none.
 func TestRenewalInPlace(t *testing.T) {
 	ca, now := authority(t, "quorate"), time.Now()
-	a, b := witness(t, ca, "a", time.Hour, now), witness(t, ca, "b", WitnessLife, now)
-	old := a.Now().Leaf
+	a, b := witness(t, ca, "a", time.Hour, now), witness(t, ca, "b", WitnessCertLifetime, now)
+	old := a.Current().Leaf
 	if at := RenewAt(old); at.Sub(now) < 39*time.Minute || at.Sub(now) > 41*time.Minute {
 		t.Errorf("an hour is renewed after %s", at.Sub(now))
 	}
 	fresh := must.Get(ca.Renew(old, now.Add(40*time.Minute)))(t)
-	must.NoError(t, Replace(a.Files().Cert, EncodeCert(fresh.Raw), 0o644))
-	if got := a.Now().Leaf; !got.Equal(fresh) || Life(got) != Life(old) || got.DNSNames[0] != old.DNSNames[0] || len(got.IPAddresses) != 1 {
+	must.NoError(t, ReplaceFile(a.Files().Cert, EncodeCert(fresh.Raw), 0o644))
+	if got := a.Current().Leaf; !got.Equal(fresh) || Lifetime(got) != Lifetime(old) || got.DNSNames[0] != old.DNSNames[0] || len(got.IPAddresses) != 1 {
 		t.Errorf("renewed: %v until %s", got.DNSNames, got.NotAfter)
 	}
 	must.Write(t, a.Files().Key, "half a k")
-	if !a.Now().Leaf.Equal(fresh) || a.Fault() == nil {
+	if !a.Current().Leaf.Equal(fresh) || a.ReloadError() == nil {
 		t.Error("half a key is in use, or nobody is told")
 	}
-	if s, c := shake(t, a.Server(), named(b.Client(), "127.0.0.1")); s != nil || c != nil {
+	if s, c := shake(t, a.ServerTLSConfig(), named(b.ClientTLSConfig(), "127.0.0.1")); s != nil || c != nil {
 		t.Errorf("the old identity does not work any more: %v, %v", s, c)
 	}
 }
 
 func TestCheckWitness(t *testing.T) {
 	ca := authority(t, "quorate")
-	m := witness(t, ca, "a", WitnessLife, time.Now()).Now()
+	m := witness(t, ca, "a", WitnessCertLifetime, time.Now()).Current()
 	if err := m.CheckWitness("quorate", "a", time.Now()); err != nil {
 		t.Error(err)
 	}
-	err := principal(t, ca, "a").Now().CheckWitness("quorate", "a", time.Now())
+	err := principal(t, ca, "a").Current().CheckWitness("quorate", "a", time.Now())
 	for _, want := range []string{"quorate://quorate/witness/a", "not valid for a TLS server"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %q in %v", want, err)
@@ -183,13 +183,13 @@ func TestCheckWitness(t *testing.T) {
 
 func TestToken(t *testing.T) {
 	ca := authority(t, "quorate")
-	token := must.Get(NewToken(ca.Cert, []string{"https://10.0.1.11:8080", "https://[fd00::1]:8080"}))(t)
-	got := must.Get(ParseToken(" " + token.String() + "\n"))(t)
-	if got.Hash() != token.Hash() || got.Issued.IsZero() || !got.Issued.Equal(token.Issued) || len(got.Servers) != 2 || got.Servers[1] != token.Servers[1] || got.Authority != sha256.Sum256(ca.Cert.Raw) {
+	token := must.Get(NewJoinToken(ca.Cert, []string{"https://10.0.1.11:8080", "https://[fd00::1]:8080"}))(t)
+	got := must.Get(ParseJoinToken(" " + token.String() + "\n"))(t)
+	if got.SecretHash() != token.SecretHash() || got.Issued.IsZero() || !got.Issued.Equal(token.Issued) || len(got.Servers) != 2 || got.Servers[1] != token.Servers[1] || got.CAFingerprint != sha256.Sum256(ca.Cert.Raw) {
 		t.Errorf("%+v", got)
 	}
 	for _, bad := range []string{"", "qj1.", "qj1.AAAA", "qj2" + token.String()[3:], token.String()[:60], "qj1.!!!", token.String() + "x"} {
-		if _, err := ParseToken(bad); err == nil {
+		if _, err := ParseJoinToken(bad); err == nil {
 			t.Errorf("%q is a token", bad)
 		}
 	}
@@ -198,23 +198,23 @@ func TestToken(t *testing.T) {
 // Who knows only the fingerprint tells nothing to anybody else.
 func TestPinned(t *testing.T) {
 	ca := authority(t, "quorate")
-	token := must.Get(NewToken(ca.Cert, []string{"https://x"}))(t)
+	token := must.Get(NewJoinToken(ca.Cert, []string{"https://x"}))(t)
 	var found *x509.Certificate
-	pinned := Pinned(token.Authority, func(c *x509.Certificate) { found = c })
-	if _, err := shake(t, witness(t, ca, "a", WitnessLife, time.Now()).Server(), pinned); err != nil || found == nil || !found.Equal(ca.Cert) {
+	pinned := PinnedTLSConfig(token.CAFingerprint, func(c *x509.Certificate) { found = c })
+	if _, err := shake(t, witness(t, ca, "a", WitnessCertLifetime, time.Now()).ServerTLSConfig(), pinned); err != nil || found == nil || !found.Equal(ca.Cert) {
 		t.Errorf("the witness itself: %v", err)
 	}
-	if _, err := shake(t, witness(t, authority(t, "quorate"), "a", WitnessLife, time.Now()).Server(), pinned); !errors.Is(err, ErrOtherAuthority) {
+	if _, err := shake(t, witness(t, authority(t, "quorate"), "a", WitnessCertLifetime, time.Now()).ServerTLSConfig(), pinned); !errors.Is(err, ErrCAMismatch) {
 		t.Errorf("somebody in between: %v", err)
 	}
 	// He may send the real authority's certificate along: everybody has it.
-	liar := witness(t, authority(t, "quorate"), "a", WitnessLife, time.Now()).Server()
+	liar := witness(t, authority(t, "quorate"), "a", WitnessCertLifetime, time.Now()).ServerTLSConfig()
 	liar.GetConfigForClient = nil
 	liar.Certificates[0].Certificate = append(liar.Certificates[0].Certificate[:1:1], ca.Cert.Raw)
 	if _, err := shake(t, liar, pinned); err == nil {
 		t.Error("somebody in between passes with a borrowed authority")
 	}
-	client := principal(t, ca, "admin").Server()
+	client := principal(t, ca, "admin").ServerTLSConfig()
 	client.GetConfigForClient = nil
 	if _, err := shake(t, client, pinned); err == nil {
 		t.Error("a client passes for a witness")
@@ -224,11 +224,11 @@ func TestPinned(t *testing.T) {
 func FuzzParseToken(f *testing.F) {
 	f.Add("qj1.AAAA")
 	f.Fuzz(func(t *testing.T, text string) {
-		token, err := ParseToken(text)
+		token, err := ParseJoinToken(text)
 		if err != nil {
 			return
 		}
-		if again, err := ParseToken(token.String()); err != nil || again.Hash() != token.Hash() {
+		if again, err := ParseJoinToken(token.String()); err != nil || again.SecretHash() != token.SecretHash() {
 			t.Errorf("%q is not read again: %v", text, err)
 		}
 	})
@@ -237,10 +237,10 @@ func FuzzParseToken(f *testing.F) {
 // Whoever opens connections and says nothing shuts nobody else out.
 func TestListener(t *testing.T) {
 	ca := authority(t, "quorate")
-	id := witness(t, ca, "a", WitnessLife, time.Now())
+	id := witness(t, ca, "a", WitnessCertLifetime, time.Now())
 	raw := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	why := make(chan string, 1000)
-	l := Listen((&connlimit.Limiter{MaxUnauthenticated: 64}).WrapListener(raw), id.Server(), func(_ net.Addr, err error) { why <- Reason(err) })
+	l := Listen((&connlimit.Limiter{MaxUnauthenticated: 64}).WrapListener(raw), id.ServerTLSConfig(), func(_ net.Addr, err error) { why <- HandshakeFailureReason(err) })
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -259,7 +259,7 @@ func TestListener(t *testing.T) {
 	}
 	var dialer net.Dialer
 	dialer.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}
-	c, err := tls.DialWithDialer(&dialer, "tcp", raw.Addr().String(), id.Client())
+	c, err := tls.DialWithDialer(&dialer, "tcp", raw.Addr().String(), id.ClientTLSConfig())
 	if err == nil {
 		_, err = c.Read(make([]byte, 1))
 		_ = c.Close()
@@ -281,14 +281,14 @@ func TestListener(t *testing.T) {
 }
 
 func TestEveryTypoAndCutOfATokenIsNamed(t *testing.T) {
-	text := must.Get(NewToken(authority(t, "quorate").Cert, []string{"https://10.0.1.11:8080", "https://10.0.2.11:8080"}))(t).String()
+	text := must.Get(NewJoinToken(authority(t, "quorate").Cert, []string{"https://10.0.1.11:8080", "https://10.0.2.11:8080"}))(t).String()
 	for i := len(tokenPrefix); i < len(text); i++ {
 		damaged := []string{text[:i], text[:i] + text[i+1:]}
 		for c := '!'; c <= '~'; c++ {
 			damaged = append(damaged, text[:i]+string(c)+text[i+1:])
 		}
 		for _, bad := range damaged {
-			if _, err := ParseToken(bad); bad != text && (err == nil || !strings.Contains(err.Error(), "incomplete or has a typo")) {
+			if _, err := ParseJoinToken(bad); bad != text && (err == nil || !strings.Contains(err.Error(), "incomplete or has a typo")) {
 				t.Fatalf("%s: %v", bad, err)
 			}
 		}

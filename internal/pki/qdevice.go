@@ -18,21 +18,21 @@ import (
 // and opens no other port; [PrincipalOf] does not know it.
 const KindQdevice = "qdevice"
 
-// ClusterLife is how long such a certificate is good for. Nothing renews it by itself,
+// QdeviceCertLifetime is how long such a certificate is good for. Nothing renews it by itself,
 // and a corosync cluster that loses its quorum device for that is a bad surprise.
-const ClusterLife = 10 * 365 * 24 * time.Hour
+const QdeviceCertLifetime = 10 * 365 * 24 * time.Hour
 
 // SignQdevice signs the certificate of a corosync cluster.
-func (a *Authority) SignQdevice(cluster string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
+func (a *CA) SignQdevice(cluster string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	return a.signClient(KindQdevice, cluster, public, life, now)
 }
 
 // SignQnetd signs a certificate for a witness as quorum device. All of them have the
 // one common name that corosync-qdevice asks for.
-func (a *Authority) SignQnetd(name string, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
+func (a *CA) SignQnetd(name string, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	return a.sign("qnetd", &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}, public, WitnessLife, now)
+	}, public, WitnessCertLifetime, now)
 }
 
 // noQdevice refuses the certificate of a corosync cluster at all other ports: some know a
@@ -40,7 +40,7 @@ func (a *Authority) SignQnetd(name string, public crypto.PublicKey, now time.Tim
 func noQdevice(chain []*x509.Certificate) error {
 	for _, c := range chain[:min(len(chain), 1)] {
 		for _, u := range c.URIs {
-			if u.Scheme == Scheme && strings.HasPrefix(u.Path, "/"+KindQdevice+"/") {
+			if u.Scheme == URIScheme && strings.HasPrefix(u.Path, "/"+KindQdevice+"/") {
 				return fmt.Errorf("the certificate of the corosync cluster %q is valid only for the quorum device port", c.Subject.CommonName)
 			}
 		}
@@ -62,10 +62,10 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 	return nil
 }
 
-// Qnetd returns the TLS of a quorum device whose certificates the witnesses sign
+// QnetdTLSConfig returns the TLS of a quorum device whose certificates the witnesses sign
 // themselves: nothing has to be made, copied or renewed by a person. records returns the current
 // records of issued certificates.
-func (id *Identity) Qnetd(cluster string, sign func() (*tls.Certificate, error), records func() Records) *tls.Config {
+func (id *Identity) QnetdTLSConfig(cluster string, sign func() (*tls.Certificate, error), records func() IssuedCerts) *tls.Config {
 	var mu sync.Mutex
 	var now *tls.Certificate
 	certificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -85,7 +85,7 @@ func (id *Identity) Qnetd(cluster string, sign func() (*tls.Certificate, error),
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			return &tls.Config{
 				MinVersion: tls.VersionTLS12, GetCertificate: certificate, SessionTicketsDisabled: true,
-				ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: id.Now().Pool,
+				ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: id.Current().Pool,
 				// The same authority signs for people and programs: none of them is a cluster.
 				VerifyConnection: func(s tls.ConnectionState) error {
 					if err := CheckQdevice(s.PeerCertificates, cluster); err != nil {

@@ -12,7 +12,7 @@ import (
 // corosync clusters, and each certificate opens its own door only, whatever its name.
 func TestClustersAreNoPrincipals(t *testing.T) {
 	now := time.Now()
-	ca := must.Get(NewAuthority("quorate", time.Hour, now))(t)
+	ca := must.Get(NewCA("quorate", time.Hour, now))(t)
 	key := must.Get(NewKey())(t)
 	cluster := must.Get(ca.SignQdevice("admin", key.Public(), time.Hour, now))(t)
 	if _, kind, name, ok := PrincipalOf(cluster); ok {
@@ -25,11 +25,11 @@ func TestClustersAreNoPrincipals(t *testing.T) {
 		t.Error("a cluster of other witnesses may vote here")
 	}
 	// Users of the etcd port may be known by a common name alone.
-	clients := witness(t, ca, "a", time.Hour, now).Server()
-	if s, _ := shake(t, clients, named(identity(t, ca, cluster, key).Client(), "127.0.0.1")); s == nil {
+	clients := witness(t, ca, "a", time.Hour, now).ServerTLSConfig()
+	if s, _ := shake(t, clients, named(identity(t, ca, cluster, key).ClientTLSConfig(), "127.0.0.1")); s == nil {
 		t.Error("a port for clients takes the certificate of a corosync cluster")
 	}
-	if s, c := shake(t, clients, named(principal(t, ca, "admin").Client(), "127.0.0.1")); s != nil || c != nil {
+	if s, c := shake(t, clients, named(principal(t, ca, "admin").ClientTLSConfig(), "127.0.0.1")); s != nil || c != nil {
 		t.Errorf("a port for clients refuses an admin: %v, %v", s, c)
 	}
 	person := must.Get(ca.SignPrincipal("hacluster", key.Public(), time.Hour, now))(t)

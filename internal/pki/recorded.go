@@ -13,8 +13,8 @@ var ErrNotRecorded = errors.New("the witnesses have no record of issuing this ce
 	"A removed witness still has the CA key and could have forged the certificate. " +
 	"Get a new certificate from the witnesses")
 
-// Records are the certificates that the witnesses have issued.
-type Records interface {
+// IssuedCerts are the certificates that the witnesses have issued.
+type IssuedCerts interface {
 	// ExposedCAs returns the authorities whose key a removed witness has, in PEM.
 	ExposedCAs() []string
 	// IsCertificateRecorded reports whether the witnesses have issued such a certificate.
@@ -23,7 +23,7 @@ type Records interface {
 
 // CheckRecorded refuses a verified certificate if it comes from an exposed authority and is not in
 // the records. Certificates of other authorities pass.
-func CheckRecorded(cert *x509.Certificate, records Records) error {
+func CheckRecorded(cert *x509.Certificate, records IssuedCerts) error {
 	exposed := records.ExposedCAs()
 	if len(exposed) == 0 {
 		return nil

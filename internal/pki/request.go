@@ -12,10 +12,10 @@ import (
 	"fmt"
 )
 
-// NewRequest returns a request for a certificate, PKCS#10 in PEM. It says
+// NewCSR returns a request for a certificate, PKCS#10 in PEM. It says
 // nothing but the public key: names are asked for beside it, and given by who
 // may give them.
-func NewRequest(key crypto.Signer) ([]byte, error) {
+func NewCSR(key crypto.Signer) ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 	if err != nil {
 		return nil, err
@@ -23,18 +23,18 @@ func NewRequest(key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der}), nil
 }
 
-// ParseRequest returns the public key of a request, PEM or DER, that its private
+// ParseCSRPublicKey returns the public key of a request, PEM or DER, that its private
 // key has signed.
-func ParseRequest(raw []byte) (crypto.PublicKey, error) {
-	req, err := ReadRequest(raw)
+func ParseCSRPublicKey(raw []byte) (crypto.PublicKey, error) {
+	req, err := ParseCSR(raw)
 	if err != nil {
 		return nil, err
 	}
 	return req.PublicKey, nil
 }
 
-// ReadRequest is ParseRequest for those who want the names in it, too. Nothing vouches for them.
-func ReadRequest(raw []byte) (*x509.CertificateRequest, error) {
+// ParseCSR is ParseCSRPublicKey for those who want the names in it, too. Nothing vouches for them.
+func ParseCSR(raw []byte) (*x509.CertificateRequest, error) {
 	if block, _ := pem.Decode(raw); block != nil {
 		raw = block.Bytes
 	}

@@ -8,10 +8,10 @@ import (
 	"fmt"
 )
 
-// Peer returns the TLS of the port between witnesses, for both ends of a
+// PeerTLSConfig returns the TLS of the port between witnesses, for both ends of a
 // connection. Ask for it again for every connection: files are renewed.
-func (id *Identity) Peer() *tls.Config {
-	m := id.Now()
+func (id *Identity) PeerTLSConfig() *tls.Config {
+	m := id.Current()
 	cluster, _, _, _ := PrincipalOf(m.Leaf)
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.Cert},
@@ -62,12 +62,12 @@ func onlyWitness(chain []*x509.Certificate, cluster string) error {
 	return nil
 }
 
-// Server returns the TLS of a port for clients. Certificates of clients are asked
+// ServerTLSConfig returns the TLS of a port for clients. Certificates of clients are asked
 // for, and verified if there is one; that of a corosync cluster is refused. protocols are those of ALPN. It follows the
 // files.
-func (id *Identity) Server(protocols ...string) *tls.Config {
+func (id *Identity) ServerTLSConfig(protocols ...string) *tls.Config {
 	fresh := func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		m := id.Now()
+		m := id.Current()
 		return &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.Cert}, NextProtos: protocols,
 			ClientCAs: m.Pool, ClientAuth: tls.VerifyClientCertIfGiven, SessionTicketsDisabled: true,
@@ -79,16 +79,16 @@ func (id *Identity) Server(protocols ...string) *tls.Config {
 	return out
 }
 
-// Client returns the TLS with which this identity asks witnesses.
-func (id *Identity) Client() *tls.Config {
-	m := id.Now()
+// ClientTLSConfig returns the TLS with which this identity asks witnesses.
+func (id *Identity) ClientTLSConfig() *tls.Config {
+	m := id.Current()
 	return &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.Cert}, RootCAs: m.Pool}
 }
 
-// Pinned returns the TLS of somebody who knows nothing of a witness cluster but
+// PinnedTLSConfig returns the TLS of somebody who knows nothing of a witness cluster but
 // the SHA-256 of its authority's certificate. found gets that certificate before
 // anything is sent.
-func Pinned(authority [sha256.Size]byte, found func(*x509.Certificate)) *tls.Config {
+func PinnedTLSConfig(authority [sha256.Size]byte, found func(*x509.Certificate)) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		InsecureSkipVerify: true, // VerifyConnection does it, by the fingerprint
@@ -108,12 +108,12 @@ func Pinned(authority [sha256.Size]byte, found func(*x509.Certificate)) *tls.Con
 				found(ca)
 				return nil
 			}
-			return ErrOtherAuthority
+			return ErrCAMismatch
 		},
 	}
 }
 
-// ErrOtherAuthority says that somebody answered who is not of the cluster that a
+// ErrCAMismatch says that somebody answered who is not of the cluster that a
 // token names.
-var ErrOtherAuthority = errors.New("the server does not belong to the witness cluster that issued the join token. " +
+var ErrCAMismatch = errors.New("the server does not belong to the witness cluster that issued the join token. " +
 	"The address is wrong, or the connection is being intercepted. No secret was sent")

@@ -15,28 +15,28 @@ import (
 	"time"
 )
 
-// Token lets one new witness in, once. It names the authority, so that the new
+// JoinToken lets one new witness in, once. It names the authority, so that the new
 // witness knows the old ones before it tells them the secret.
-type Token struct {
-	Authority [sha256.Size]byte // SHA-256 of the authority's certificate
-	Secret    [16]byte
-	Issued    time.Time // by the clock of the witness that made it, to the second: it is no earlier now
-	Servers   []string  // URLs of witnesses
+type JoinToken struct {
+	CAFingerprint [sha256.Size]byte // SHA-256 of the authority's certificate
+	Secret        [16]byte
+	Issued        time.Time // by the clock of the witness that made it, to the second: it is no earlier now
+	Servers       []string  // URLs of witnesses
 }
 
 // tokenPrefix has the version of the format.
 const tokenPrefix = "qj1."
 
-// NewToken makes a token with a new secret.
-func NewToken(authority *x509.Certificate, servers []string) (*Token, error) {
-	t := &Token{Authority: sha256.Sum256(authority.Raw), Issued: time.Unix(time.Now().Unix(), 0).UTC(), Servers: servers}
+// NewJoinToken makes a token with a new secret.
+func NewJoinToken(authority *x509.Certificate, servers []string) (*JoinToken, error) {
+	t := &JoinToken{CAFingerprint: sha256.Sum256(authority.Raw), Issued: time.Unix(time.Now().Unix(), 0).UTC(), Servers: servers}
 	_, err := rand.Read(t.Secret[:])
 	return t, err
 }
 
 // String returns the token as a person hands it over.
-func (t *Token) String() string {
-	raw := append(append([]byte{}, t.Authority[:]...), t.Secret[:]...)
+func (t *JoinToken) String() string {
+	raw := append(append([]byte{}, t.CAFingerprint[:]...), t.Secret[:]...)
 	raw = binary.BigEndian.AppendUint64(raw, uint64(t.Issued.Unix()))
 	raw = append(raw, strings.Join(t.Servers, ",")...)
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(raw, crc32.ChecksumIEEE(raw)))
@@ -44,18 +44,18 @@ func (t *Token) String() string {
 
 var errDamaged = errors.New("the join token is incomplete or has a typo. Copy the exact token that `witnessctl witness invite` printed")
 
-// ParseToken reads what String wrote. A checksum finds typos and cuts; it proves nothing else.
-func ParseToken(text string) (*Token, error) {
+// ParseJoinToken reads what String wrote. A checksum finds typos and cuts; it proves nothing else.
+func ParseJoinToken(text string) (*JoinToken, error) {
 	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
 	if !ok {
 		return nil, errors.New("the value is not a join token. Run `witnessctl witness invite`, and copy the whole token")
 	}
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
-	t, end := &Token{}, len(raw)-crc32.Size
-	if err != nil || end <= len(t.Authority)+len(t.Secret)+8 || crc32.ChecksumIEEE(raw[:end]) != binary.BigEndian.Uint32(raw[end:]) {
+	t, end := &JoinToken{}, len(raw)-crc32.Size
+	if err != nil || end <= len(t.CAFingerprint)+len(t.Secret)+8 || crc32.ChecksumIEEE(raw[:end]) != binary.BigEndian.Uint32(raw[end:]) {
 		return nil, errDamaged
 	}
-	n := copy(t.Authority[:], raw)
+	n := copy(t.CAFingerprint[:], raw)
 	n += copy(t.Secret[:], raw[n:])
 	t.Issued = time.Unix(int64(binary.BigEndian.Uint64(raw[n:])), 0).UTC()
 	t.Servers = strings.Split(string(raw[n+8:end]), ",")
@@ -68,8 +68,8 @@ func ParseToken(text string) (*Token, error) {
 }
 
 // CheckClock says so if a clock is too far behind to believe a certificate that is signed now.
-func (t *Token) CheckClock(now time.Time) error {
-	if now.Before(t.Issued.Add(-Early)) {
+func (t *JoinToken) CheckClock(now time.Time) error {
+	if now.Before(t.Issued.Add(-Backdate)) {
 		return fmt.Errorf("cannot join, because the clock of this host is behind. It shows %s UTC, but the token was created "+
 			"at %s UTC, so new certificates would not be valid yet. Set the clock, and try again with the same token",
 			now.UTC().Format(time.DateTime), t.Issued.UTC().Format(time.DateTime))
@@ -77,11 +77,11 @@ func (t *Token) CheckClock(now time.Time) error {
 	return nil
 }
 
-// Hash is what the witnesses keep of the secret.
-func (t *Token) Hash() string { return HashSecret(hex.EncodeToString(t.Secret[:])) }
+// SecretHash is what the witnesses keep of the secret.
+func (t *JoinToken) SecretHash() string { return HashSecret(hex.EncodeToString(t.Secret[:])) }
 
 // SecretText is the secret as it is sent to a witness.
-func (t *Token) SecretText() string { return hex.EncodeToString(t.Secret[:]) }
+func (t *JoinToken) SecretText() string { return hex.EncodeToString(t.Secret[:]) }
 
 // HashSecret returns the hash of a secret as SecretText has it. It has 128 random
 // bits, so that a plain hash can be kept.

@@ -16,8 +16,8 @@ func (o *office) newcomers() {
 	ctx, ways := o.t.Context(), 0
 	invite := func(more string) string { return tokens.FindString(o.types("witness invite "+more, "qj")) }
 	good, late, named := invite(""), invite("--ttl 1s"), invite("w7")
-	changed := func(change func(*pki.Token)) string {
-		t, err := pki.ParseToken(good)
+	changed := func(change func(*pki.JoinToken)) string {
+		t, err := pki.ParseJoinToken(good)
 		must.NoError(o.t, err)
 		change(t)
 		return t.String()
@@ -58,8 +58,8 @@ func (o *office) newcomers() {
 		{"join", good[:len(good)-4], "incomplete or has a typo"},
 		{"join", late, "this invitation has expired"},
 		{"join", named, "is valid only for witness w7"},
-		{"join", changed(func(t *pki.Token) { t.Secret[0]++ }), "the invitation is unknown"},
-		{"join", changed(func(t *pki.Token) { t.Authority[0]++ }), "does not belong"},
+		{"join", changed(func(t *pki.JoinToken) { t.Secret[0]++ }), "the invitation is unknown"},
+		{"join", changed(func(t *pki.JoinToken) { t.CAFingerprint[0]++ }), "does not belong"},
 		{"vlan", "7", "the network did not come up"},
 		{"address", "10.0.7.14/24", "no witness is reachable"},
 	} {

@@ -113,9 +113,9 @@ func TestSetupPage(t *testing.T) {
 	t.Logf("the page is there %.1f s after power-on", time.Since(began).Seconds())
 
 	// A cluster that does not answer, and another address: nothing changes.
-	ca, err := pki.NewAuthority("other", time.Hour, time.Now())
+	ca, err := pki.NewCA("other", time.Hour, time.Now())
 	must.NoError(t, err)
-	token, err := pki.NewToken(ca.Cert, []string{"https://10.0.2.200:8080"})
+	token, err := pki.NewJoinToken(ca.Cert, []string{"https://10.0.2.200:8080"})
 	must.NoError(t, err)
 	_, err = p.post(ctx, "/take", false, map[string]string{"join": token.String(), "name": "w7", "address": "10.0.2.77/24"})
 	if err == nil || !strings.Contains(err.Error(), "no witness is reachable") {

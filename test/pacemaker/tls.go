@@ -31,7 +31,7 @@ func (c *Cluster) Certify(t testing.TB, ca *qnetdca.CA) {
 	first := c.Nodes[0]
 	first.run(t, tool+" -r -n "+clusterName)
 	etc := filepath.Join(first.dir, "etc-corosync")
-	request := must.Get(pki.ReadRequest(must.Read(t, filepath.Join(etc, "qdevice/net/nssdb/qdevice-net-node.crq"))))(t)
+	request := must.Get(pki.ParseCSR(must.Read(t, filepath.Join(etc, "qdevice/net/nssdb/qdevice-net-node.crq"))))(t)
 	must.Write(t, filepath.Join(etc, "cluster.crt"), ca.Sign(t, clusterName, request.PublicKey))
 	first.run(t, tool+" -M -c /etc/corosync/cluster.crt")
 	for _, n := range c.Nodes[1:] {

@@ -23,7 +23,7 @@ func startProvider(t *testing.T, l *lab.Lab) (ca string) {
 	dir, on := filepath.Join(l.DataDir(), "provider"), l.AddRouted(t, "provider", providerIP)
 	must.NoError(t, os.CopyFS(dir, os.DirFS("testdata/provider")))
 	must.Get(lab.Local(t).Exec(t.Context(), lab.Command{Dir: dir, Env: os.Environ(), Argv: strings.Fields("npm ci --prefer-offline --ignore-scripts --no-audit --no-fund")}))(t)
-	authority, key, files := must.Get(pki.NewAuthority("company", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(dir)
+	authority, key, files := must.Get(pki.NewCA("company", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(dir)
 	must.NoError(t, pki.WriteIdentity(files, authority.Cert, must.Get(authority.SignWitness("login", []string{providerIP}, key.Public(), time.Hour, time.Now()))(t), key))
 	argv := []string{"node", "provider.mjs", providerIP, files.Cert, files.Key}
 	for i := 1; i <= 3; i++ {

@@ -108,8 +108,8 @@ corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.
 	run(t, "cd "+dir+" && unshare -m --propagation private sh -e export.sh")
 
 	in := func(name string) string { return filepath.Join(dir, name) }
-	serverConfig := must.Get(pki.ServeFiles(in("qnetd/server.crt"), in("qnetd/server.key")))(t)
-	must.NoError(t, pki.RequireClients(serverConfig, in("qnetd/ca.crt")))
+	serverConfig := must.Get(pki.ServerConfigFromFiles(in("qnetd/server.crt"), in("qnetd/server.key")))(t)
+	must.NoError(t, pki.RequireClientCerts(serverConfig, in("qnetd/ca.crt")))
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(must.Read(t, in("ca.crt")))
 	pair := must.Get(tls.LoadX509KeyPair(in("hacluster.crt"), in("hacluster.key")))(t)

@@ -32,7 +32,7 @@ type accessRig struct {
 	*lab.Trio
 	t     *testing.T
 	clear bool
-	ca    *pki.Authority
+	ca    *pki.CA
 	http  []string // host:port of each witness
 	etcd  []string
 	admin *caller
@@ -41,7 +41,7 @@ type accessRig struct {
 // newAccessRig starts one; more are lines for the configuration of each witness, with $IP for its address.
 func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 	t.Helper()
-	ca := must.Get(pki.NewAuthority("lab", time.Hour, time.Now()))(t)
+	ca := must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t)
 	identify := func(n *lab.Node) {
 		key := must.Get(pki.NewKey())(t)
 		cert := must.Get(ca.SignWitness(n.Name, []string{n.Host.IP()}, key.Public(), time.Hour, time.Now()))(t)

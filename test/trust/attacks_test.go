@@ -28,7 +28,7 @@ import (
 // attacker sits on a machine of its own, and may have certificates.
 type attacker struct {
 	*rig
-	ca *pki.Authority // the real one: what it signs here, somebody has stolen or was given
+	ca *pki.CA // the real one: what it signs here, somebody has stolen or was given
 }
 
 // shown returns the TLS of somebody who shows a certificate whether it is asked
@@ -41,7 +41,7 @@ func shown(cert tls.Certificate) *tls.Config {
 }
 
 // witness returns the identity of a witness, signed by any authority at any time.
-func (a *attacker) witness(ca *pki.Authority, name string, at time.Time) *tls.Config {
+func (a *attacker) witness(ca *pki.CA, name string, at time.Time) *tls.Config {
 	return shown(certificate(a.t, func(key crypto.PublicKey) (*x509.Certificate, error) {
 		return ca.SignWitness(name, []string{a.stranger.IP()}, key, time.Hour, at)
 	}))
@@ -53,8 +53,8 @@ func (a *attacker) client(name string) *tls.Config {
 	}))
 }
 
-func (a *attacker) other() *pki.Authority {
-	return must.Get(pki.NewAuthority("quorate", time.Hour, time.Now()))(a.t)
+func (a *attacker) other() *pki.CA {
+	return must.Get(pki.NewCA("quorate", time.Hour, time.Now()))(a.t)
 }
 
 // greet says hello on the port between witnesses as somebody, and returns whether
@@ -173,7 +173,7 @@ func (a *attacker) tokens() {
 
 // between is somebody who answers at the address that a token names.
 func (a *attacker) between(join func(token, name string) error) {
-	token := must.Get(pki.ParseToken(a.invite("")))(a.t)
+	token := must.Get(pki.ParseJoinToken(a.invite("")))(a.t)
 	got := a.listen(a.witness(a.other(), "w1", time.Now()))
 	token.Servers = []string{"https://10.0.9.66:8080"}
 	if err := mentions(join(token.String(), "w7"), "does not belong to the witness cluster"); err != nil {

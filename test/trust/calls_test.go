@@ -111,7 +111,7 @@ func table(page, heading string) (columns []string, rows map[string][]string) {
 
 func newCallsRig(t *testing.T) *callsRig {
 	// The quorum device has an authority of its own, as it has with every user who brings their own.
-	ca, key, files := must.Get(pki.NewAuthority("lab", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
+	ca, key, files := must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
 	must.NoError(t, pki.WriteIdentity(files, ca.Cert, must.Get(ca.SignQnetd(wire.ServerName, key.Public(), time.Now()))(t), key))
 	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate_limit: 20}",
 		fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %q, key: %q, client_ca: %q}`, files.Cert, files.Key, files.CA))}

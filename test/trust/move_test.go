@@ -40,7 +40,7 @@ func (r *rig) arrives(machine, at string) {
 		return err
 	})
 	r.t.Logf("%s is well at %s after %.1f s", machine, at, time.Since(began).Seconds())
-	if ips := r.identity(machine).Now().Leaf.IPAddresses; len(ips) != 1 {
+	if ips := r.identity(machine).Current().Leaf.IPAddresses; len(ips) != 1 {
 		r.t.Errorf("its certificate is for %v", ips)
 	}
 }
@@ -61,7 +61,7 @@ func TestMoveOfAJoinedWitness(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	must.NoError(r.t, os.WriteFile(file, []byte("zones:\n- {name: db.example., ns: [{name: ns1.db.example., address: 10.0.1.11}, {name: ns2.db.example., address: 10.0.2.11}]}\n"), 0o644))
 	r.run("w1", "witnessctl apply -f "+file)
-	etcd := r.stranger.API(bound, r.identity("w1").Client())
+	etcd := r.stranger.API(bound, r.identity("w1").ClientTLSConfig())
 	followed := func(at string) {
 		t.Helper()
 		r.arrives("w2", at)

@@ -20,8 +20,8 @@ func TestNewcomers(t *testing.T) {
 	over, good, named := r.invite(" --ttl 1s"), r.invite(""), r.invite(" w7")
 	r.stop("w3")
 	r.voters("w1", "w2")
-	changed := func(change func(*pki.Token)) string {
-		token := must.Get(pki.ParseToken(good))(t)
+	changed := func(change func(*pki.JoinToken)) string {
+		token := must.Get(pki.ParseJoinToken(good))(t)
 		change(token)
 		return token.String()
 	}
@@ -47,10 +47,10 @@ func TestNewcomers(t *testing.T) {
 		{good, "w/4", "10.0.9.66", 2, "needs a name"},
 		{good, "w4", "10.0.2.11", 2, "10.0.2.11 is already the address of witness w2"},
 		{good, "w4", "10.0.3.11", 2, "10.0.3.11 is already the address of witness w3"},
-		{changed(func(t *pki.Token) { t.Secret[0]++ }), "w4", "10.0.9.66", 2, "the invitation is unknown"},
-		{changed(func(t *pki.Token) { t.Authority[0]++ }), "w4", "10.0.9.66", 2, "does not belong"},
-		{changed(func(t *pki.Token) { t.Issued = t.Issued.AddDate(5, 0, 0) }), "w4", "10.0.9.66", 1, "clock of this host is behind"},
-		{changed(func(t *pki.Token) { t.Servers = t.Servers[2:] }), "w4", "10.0.9.66", 1, "no witness accepted the request"},
+		{changed(func(t *pki.JoinToken) { t.Secret[0]++ }), "w4", "10.0.9.66", 2, "the invitation is unknown"},
+		{changed(func(t *pki.JoinToken) { t.CAFingerprint[0]++ }), "w4", "10.0.9.66", 2, "does not belong"},
+		{changed(func(t *pki.JoinToken) { t.Issued = t.Issued.AddDate(5, 0, 0) }), "w4", "10.0.9.66", 1, "clock of this host is behind"},
+		{changed(func(t *pki.JoinToken) { t.Servers = t.Servers[2:] }), "w4", "10.0.9.66", 1, "no witness accepted the request"},
 	} {
 		ends("x", fmt.Sprintf("witnessctl join %s --name %s --address %s", c.token, c.name, c.address), c.code, c.says)
 	}

@@ -29,13 +29,13 @@ func TestTrust(t *testing.T) {
 	r.setUp(" --node-ttl " + life + " --ca-key-out " + keyFile)
 	first := map[string]string{}
 	for _, name := range []string{"w1", "w2", "w3"} {
-		first[name] = r.identity(name).Now().Leaf.SerialNumber.String()
+		first[name] = r.identity(name).Current().Leaf.SerialNumber.String()
 	}
 	r.installedWell()
 	r.patroni()
 	w := r.writer()
 	raw := must.Get(os.ReadFile(keyFile))(t)
-	ca := must.Get(pki.ParseAuthority(raw, raw))(t)
+	ca := must.Get(pki.ParseCA(raw, raw))(t)
 	before := r.events()
 	a := &attacker{rig: r, ca: ca}
 	a.peerPort()
@@ -47,7 +47,7 @@ func TestTrust(t *testing.T) {
 
 	for name, serial := range first {
 		r.until("a new certificate of "+name, func() error {
-			return lab.Unless(r.identity(name).Now().Leaf.SerialNumber.String() != serial, "it has the old one")
+			return lab.Unless(r.identity(name).Current().Leaf.SerialNumber.String() != serial, "it has the old one")
 		})
 	}
 	r.voters("w1", "w2", "w3")
@@ -58,7 +58,7 @@ func TestTrust(t *testing.T) {
 func (r *rig) installedWell() {
 	r.t.Helper()
 	r.until("the removal of the authority's key from the disk", func() error {
-		if _, err := os.Stat(filepath.Join(r.etc("w1"), "identity", pki.AuthorityKeyFile)); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(r.etc("w1"), "identity", pki.CAKeyFile)); !errors.Is(err, os.ErrNotExist) {
 			return errors.New("it is there")
 		}
 		return nil

@@ -39,7 +39,7 @@ func (r *rig) writer() *writer {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	w := &writer{rig: r, cancel: cancel}
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints: []string{"https://10.0.2.11:2379"}, TLS: id.Client(), Logger: zap.NewNop(),
+		Endpoints: []string{"https://10.0.2.11:2379"}, TLS: id.ClientTLSConfig(), Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			w.dials++
 			return r.stranger.DialTCP(ctx, addr)

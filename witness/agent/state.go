@@ -69,7 +69,7 @@ func (d *disk) save(r core.Record) error {
 		return nil
 	}
 	if r.Session != d.saved.Session {
-		if err := pki.Replace(d.path(".session"), []byte(r.Session), 0o600); err != nil {
+		if err := pki.ReplaceFile(d.path(".session"), []byte(r.Session), 0o600); err != nil {
 			return err
 		}
 	}

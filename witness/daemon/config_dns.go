@@ -75,7 +75,7 @@ func (c *DNSTLSConfig) load() (*tls.Config, error) {
 	if c.Listen == "" || c.Cert == "" || c.Key == "" {
 		return nil, errors.New("dns.tls: DNS over TLS requires all of `listen`, `cert` and `key`")
 	}
-	out, err := pki.ServeFiles(c.Cert, c.Key)
+	out, err := pki.ServerConfigFromFiles(c.Cert, c.Key)
 	if err != nil {
 		return nil, fmt.Errorf("dns.tls: %w", err)
 	}

@@ -23,14 +23,14 @@ type TLSConfig struct {
 func (t *TLSConfig) load() (*tls.Config, error) {
 	var faults []error
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  etcd.tls."+format, args...)) }
-	out, err := pki.ServeFiles(t.Cert, t.Key)
+	out, err := pki.ServerConfigFromFiles(t.Cert, t.Key)
 	if t.Cert == "" || t.Key == "" {
 		add("cert, key: both files are required for TLS")
 	} else if err != nil {
 		add("cert, key: %w", err)
 	}
 	if t.ClientCA != "" {
-		if err := pki.RequireClients(out, t.ClientCA); err != nil {
+		if err := pki.RequireClientCerts(out, t.ClientCA); err != nil {
 			add("client_ca: %w", err)
 		}
 	}

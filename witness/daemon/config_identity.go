@@ -44,7 +44,7 @@ func (c *Config) loadIdentity(dir string) error {
 	if c.Name == "" {
 		return nil // the fault is reported already
 	}
-	if err := id.Now().CheckWitness(c.Cluster, c.Name, time.Now()); err != nil && !c.inClear(portPeer) {
+	if err := id.Current().CheckWitness(c.Cluster, c.Name, time.Now()); err != nil && !c.inClear(portPeer) {
 		return fmt.Errorf("  tls: this witness cannot connect to the other witnesses with the certificate %s:\n    %s", files.Cert, strings.ReplaceAll(err.Error(), "\n", "\n    "))
 	}
 	return nil

@@ -11,11 +11,11 @@ import (
 )
 
 // identify writes the identity of a witness beside its configuration.
-func identify(t *testing.T, dir, cluster, name string) *pki.Authority {
+func identify(t *testing.T, dir, cluster, name string) *pki.CA {
 	t.Helper()
-	ca := must.Get(pki.NewAuthority(cluster, pki.AuthorityLife, time.Now()))(t)
+	ca := must.Get(pki.NewCA(cluster, pki.CALifetime, time.Now()))(t)
 	key := must.Get(pki.NewKey())(t)
-	cert := must.Get(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), pki.WitnessLife, time.Now()))(t)
+	cert := must.Get(ca.SignWitness(name, []string{"127.0.0.1"}, key.Public(), pki.WitnessCertLifetime, time.Now()))(t)
 	must.NoError(t, pki.WriteIdentity(pki.NodeFiles(filepath.Join(dir, identityFolder)), ca.Cert, cert, key))
 	return ca
 }

@@ -60,7 +60,7 @@ func (q *QnetdConfig) load(dir string, signs bool) error {
 		add("tls: %q must be `required`, `on` or `off`", q.TLS)
 	}
 	var err error
-	q.tls, err = pki.ServeFiles(q.Cert, q.Key)
+	q.tls, err = pki.ServerConfigFromFiles(q.Cert, q.Key)
 	if q.Cert == "" || q.Key == "" {
 		add("cert, key: both files are required for TLS. See docs/guides/pacemaker.md, or set `tls: off`")
 	} else if err != nil {
@@ -71,7 +71,7 @@ func (q *QnetdConfig) load(dir string, signs bool) error {
 	case "required":
 		if q.ClientCA == "" {
 			add("client_ca: a CA certificate is required to verify the certificates of the corosync clusters")
-		} else if err := pki.RequireClients(q.tls, q.ClientCA); err != nil {
+		} else if err := pki.RequireClientCerts(q.tls, q.ClientCA); err != nil {
 			add("client_ca: %w", err)
 		}
 	default:

@@ -53,7 +53,7 @@ func (c *Config) secretFiles() []string {
 	}
 	if c.identity != nil {
 		own := c.identity.Files()
-		files = append(files, own.Key, filepath.Join(filepath.Dir(own.Cert), pki.GossipKeyFile), filepath.Join(filepath.Dir(own.Cert), pki.AuthorityKeyFile))
+		files = append(files, own.Key, filepath.Join(filepath.Dir(own.Cert), pki.GossipKeyFile), filepath.Join(filepath.Dir(own.Cert), pki.CAKeyFile))
 	}
 	if c.file != "" {
 		folders = append(folders, filepath.Join(filepath.Dir(c.file), qnetdFolder))

@@ -57,7 +57,7 @@ func (p *parts) openEtcd() error {
 	s.Limiter.OnReject = p.life.Overload.RecordRejection
 	p.openLobby(portEtcd, &s.Limiter)
 	if s.TLS == nil && !p.cfg.inClear(portEtcd) {
-		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
+		s.TLS = p.cfg.identity.ServerTLSConfig("h2", "http/1.1")
 	}
 	p.etcd, p.EtcdAddr, p.servers = s, l.Addr().String(), append(p.servers, s.Run)
 	return nil
@@ -78,7 +78,7 @@ func (p *parts) openQnetd() error {
 	}
 	if cfg.own {
 		sign := func() (*tls.Certificate, error) { return p.certs.IssueQnetdCertificate(wire.ServerName) }
-		s.TLS.Config = p.cfg.identity.Qnetd(p.cfg.Cluster, sign, func() pki.Records { return p.node.State() })
+		s.TLS.Config = p.cfg.identity.QnetdTLSConfig(p.cfg.Cluster, sign, func() pki.IssuedCerts { return p.node.State() })
 	}
 	if err := s.Open(); err != nil {
 		return err
@@ -130,7 +130,7 @@ func (p *parts) openHTTP() error {
 	p.api, p.HTTPAddr = p.httpAPI(places), l.Addr().String()
 	l = places.WrapListener(p.life.Sockets.WrapListener(p.life.Overload.WrapListener(l)))
 	if !p.cfg.inClear(portHTTP) {
-		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.RecordConn(portHTTP, from, err) })
+		l = pki.Listen(l, p.cfg.identity.ServerTLSConfig("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.RecordConn(portHTTP, from, err) })
 	}
 	p.servers = append(p.servers, func(ctx context.Context) error {
 		web, ended := httpapi.NewServer(ctx, places.LimitRequestBodies(places.LimitResponses(p.api)), p.log), make(chan error, 1)

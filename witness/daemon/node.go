@@ -50,7 +50,7 @@ func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logg
 		return nil, err
 	}
 	if !cfg.inClear(portPeer) {
-		o.TLS = cfg.identity.Peer
+		o.TLS = cfg.identity.PeerTLSConfig
 	}
 	o.Bootstrap, o.Join, o.GossipListen, o.VersionOnTrial = !cfg.Join, cfg.Join, cfg.Peer.Gossip, supervise.OnAppliance()
 	o.HeartbeatTimeout, o.ElectionTimeout = cfg.Timing.Heartbeat, cfg.Timing.Election
@@ -152,7 +152,7 @@ func (c candidates) ProbeWitness(ctx context.Context, name, peer string) error {
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", peer)
 	if err == nil && !c.cfg.inClear(portPeer) {
-		secure := c.cfg.identity.Peer()
+		secure := c.cfg.identity.PeerTLSConfig()
 		secure.ServerName = name
 		err = tls.Client(conn, secure).HandshakeContext(ctx)
 	}

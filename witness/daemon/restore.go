@@ -92,11 +92,11 @@ func sameAuthority(cfg *Config, ca *member.CA) error {
 		return nil
 	}
 	folder := filepath.Dir(cfg.identity.Files().Cert)
-	same := cfg.TLS != (pki.Files{}) || slices.ContainsFunc(cfg.identity.Now().Authorities, func(c *x509.Certificate) bool {
+	same := cfg.TLS != (pki.Files{}) || slices.ContainsFunc(cfg.identity.Current().CACerts, func(c *x509.Certificate) bool {
 		return string(pki.EncodeCert(c.Raw)) == ca.Cert
 	})
-	if key, err := os.ReadFile(filepath.Join(folder, pki.AuthorityKeyFile)); same && err == nil {
-		_, err = pki.ParseAuthority([]byte(ca.Cert), key)
+	if key, err := os.ReadFile(filepath.Join(folder, pki.CAKeyFile)); same && err == nil {
+		_, err = pki.ParseCA([]byte(ca.Cert), key)
 		same = err == nil
 	}
 	if same {

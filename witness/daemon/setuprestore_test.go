@@ -68,7 +68,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 		t.Fatal(out, err)
 	}
 	cfg := must.Get(LoadConfig(filepath.Join(dir, "witnessd.yaml")))(t)
-	if cfg.Cluster != "lab" || cfg.Peer.Gossip == "" || !cfg.identity.Now().Authorities[0].Equal(old.identity.Now().Authorities[0]) {
+	if cfg.Cluster != "lab" || cfg.Peer.Gossip == "" || !cfg.identity.Current().CACerts[0].Equal(old.identity.Current().CACerts[0]) {
 		t.Errorf("an appliance gets %+v", cfg)
 	}
 }

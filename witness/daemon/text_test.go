@@ -42,7 +42,7 @@ type doors struct {
 	*testing.T
 	*parts
 	token string
-	ca    *pki.Authority
+	ca    *pki.CA
 	certs []tls.Certificate // that are shown at the etcd port
 }
 

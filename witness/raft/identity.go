@@ -152,7 +152,7 @@ func writeRequest(dataDir, name string, request any) error {
 	if err != nil {
 		return err
 	}
-	return pki.Replace(filepath.Join(dataDir, name), raw, 0o600)
+	return pki.ReplaceFile(filepath.Join(dataDir, name), raw, 0o600)
 }
 
 func randomHex() string {

@@ -142,7 +142,7 @@ func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairmen
 		return nil
 	}
 	i.Detail = p.err.Error()
-	reason := pki.Reason(p.err)
+	reason := pki.HandshakeFailureReason(p.err)
 	var refused refusedError
 	switch {
 	case p.impaired != nil && p.impaired.Cause == health.ImpairedDiskFull: // and then it stopped

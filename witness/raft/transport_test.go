@@ -135,14 +135,14 @@ func TestMutualTLS(t *testing.T) {
 	}
 }
 
-func newCA(t *testing.T) *pki.Authority {
-	return must.Get(pki.NewAuthority("lab", time.Hour, time.Now()))(t)
+func newCA(t *testing.T) *pki.CA {
+	return must.Get(pki.NewCA("lab", time.Hour, time.Now()))(t)
 }
 
 // certified returns the TLS configuration of a witness with a new key.
-func certified(t *testing.T, ca *pki.Authority, name string) *tls.Config {
+func certified(t *testing.T, ca *pki.CA, name string) *tls.Config {
 	key, files := must.Get(pki.NewKey())(t), pki.NodeFiles(fastDir(t))
 	cert := must.Get(ca.SignWitness(name, nil, key.Public(), time.Hour, time.Now()))(t)
 	must.NoError(t, pki.WriteIdentity(files, ca.Cert, cert, key))
-	return must.Get(pki.OpenIdentity(files))(t).Peer()
+	return must.Get(pki.OpenIdentity(files))(t).PeerTLSConfig()
 }

@@ -17,7 +17,7 @@ import (
 // securedLab has witnesses with mutual TLS, whose authority and certificates are in the state.
 type securedLab struct {
 	*lab
-	ca      *pki.Authority
+	ca      *pki.CA
 	configs map[string]*tls.Config
 }
 

@@ -55,7 +55,7 @@ type issued struct {
 }
 
 func (a *app) issueCert(c *cobra.Command) action {
-	ttl := lifetime(pki.ClientLife)
+	ttl := lifetime(pki.ClientCertLifetime)
 	var out string
 
 	c.Flags().Var(&ttl, "ttl", "lifetime of the certificate, such as 90d or 12h")
@@ -95,7 +95,7 @@ func (a *app) signed(ctx context.Context, order api.CertRequest) (crypto.Signer,
 	if err != nil {
 		return nil, nil, err
 	}
-	request, err := pki.NewRequest(key)
+	request, err := pki.NewCSR(key)
 	if err != nil {
 		return nil, nil, err
 	}

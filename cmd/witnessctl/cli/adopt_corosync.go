@@ -80,7 +80,7 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 			out.Unfenced = append(out.Unfenced, h.Name)
 		}
 	}
-	if err := pki.Replace(out.Script, found.NodeScript(device), 0o600); err != nil {
+	if err := pki.ReplaceFile(out.Script, found.NodeScript(device), 0o600); err != nil {
 		return err
 	}
 	return a.print(out, func(w io.Writer) { out.next(w) })

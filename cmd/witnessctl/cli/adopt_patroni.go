@@ -163,7 +163,7 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 	if err != nil {
 		return err
 	}
-	return pki.Replace(file, script, 0o600)
+	return pki.ReplaceFile(file, script, 0o600)
 }
 
 func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {

@@ -85,7 +85,7 @@ func (c clientConfig) save(path string) error {
 	if err != nil {
 		return err
 	}
-	return pki.Replace(path, raw, 0o600)
+	return pki.ReplaceFile(path, raw, 0o600)
 }
 
 // learn keeps the list of witnesses in the client's configuration up to date, so

@@ -94,7 +94,7 @@ func (a *app) newKeyFile(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		if err := pki.WriteNew(*out, []byte(key.Private), 0o600); err != nil { // never over a key that is in use
+		if err := pki.CreateFile(*out, []byte(key.Private), 0o600); err != nil { // never over a key that is in use
 			return fmt.Errorf("cannot write the key file: %w", err)
 		}
 		return printDS(a, args[0], key)

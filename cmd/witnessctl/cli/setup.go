@@ -75,13 +75,13 @@ func (w *newWitness) makeFolders() error {
 			return err
 		}
 	}
-	return errors.Join(os.MkdirAll(w.Dir, 0o755), pki.MakeFolder(w.identity(), w.data))
+	return errors.Join(os.MkdirAll(w.Dir, 0o755), pki.MakePrivateDir(w.identity(), w.data))
 }
 
 // writeIdentity writes what a witness is known by. The certificate comes last: with it the folder is taken.
 func (w *newWitness) writeIdentity(ca *x509.Certificate, own keyPair, gossip string) error {
 	if gossip != "" {
-		if err := pki.Replace(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
+		if err := pki.ReplaceFile(filepath.Join(w.identity(), pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
 			return err
 		}
 	}
@@ -123,7 +123,7 @@ func (w *newWitness) writeConfig() error {
 	say("etcd: {listen: %q, advertise: %s}", at(etcdPort), advertise(etcdPort))
 	say("dns: {listen: %q}", at(dnsPort))
 	say("qnetd: {listen: %q}", at(qnetdPort))
-	return pki.Replace(filepath.Join(w.Dir, daemonFile), []byte(b.String()), 0o644)
+	return pki.ReplaceFile(filepath.Join(w.Dir, daemonFile), []byte(b.String()), 0o644)
 }
 
 // FirstWitness is the first witness of a cluster that has its identity from elsewhere: from a backup.

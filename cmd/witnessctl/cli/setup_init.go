@@ -64,7 +64,7 @@ recovering from the loss of all witnesses.`,
 }
 
 func (a *app) initialize(c *cobra.Command) action {
-	o := &initOptions{authorityLife: lifetime(pki.AuthorityLife), nodeLife: lifetime(pki.WitnessLife), clientLife: lifetime(pki.ClientLife)}
+	o := &initOptions{authorityLife: lifetime(pki.CALifetime), nodeLife: lifetime(pki.WitnessCertLifetime), clientLife: lifetime(pki.ClientCertLifetime)}
 	f := c.Flags()
 	o.flags(a, c)
 	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
@@ -135,7 +135,7 @@ func (o *initOptions) list() ([]*newWitness, error) {
 }
 
 // authority returns a new authority, or the old one.
-func (o *initOptions) authority(list []*newWitness, now time.Time) (*pki.Authority, error) {
+func (o *initOptions) authority(list []*newWitness, now time.Time) (*pki.CA, error) {
 	if o.keyIn == "" {
 		permitted := o.permitted
 		for _, w := range list {
@@ -143,7 +143,7 @@ func (o *initOptions) authority(list []*newWitness, now time.Time) (*pki.Authori
 				permitted = append(permitted, domain)
 			}
 		}
-		return pki.NewAuthority(o.cluster, time.Duration(o.authorityLife), now, permitted...)
+		return pki.NewCA(o.cluster, time.Duration(o.authorityLife), now, permitted...)
 	}
 	if len(o.permitted) > 0 {
 		return nil, errors.New("--permit cannot be combined with --ca-key. " +
@@ -153,7 +153,7 @@ func (o *initOptions) authority(list []*newWitness, now time.Time) (*pki.Authori
 	if err != nil {
 		return nil, err
 	}
-	ca, err := pki.ParseAuthority(raw, raw)
+	ca, err := pki.ParseCA(raw, raw)
 	if err == nil && ca.Cluster != o.cluster {
 		err = fmt.Errorf("the CA in %s belongs to witness cluster %s. To reuse this CA, add --cluster %[2]s", o.keyIn, ca.Cluster)
 	}
@@ -190,7 +190,7 @@ func (o *initOptions) found(now time.Time) (*founded, error) {
 		return nil, err
 	}
 	if o.keyOut != "" {
-		if err := pki.WriteNew(o.keyOut, append(ca.PEM(), caKey...), 0o600); err != nil {
+		if err := pki.CreateFile(o.keyOut, append(ca.PEM(), caKey...), 0o600); err != nil {
 			return nil, err
 		}
 	}
@@ -216,7 +216,7 @@ type keyPair struct {
 }
 
 // sign makes the certificate of each witness, and last that of whoever sets them up.
-func (o *initOptions) sign(list []*newWitness, ca *pki.Authority, now time.Time) ([]keyPair, error) {
+func (o *initOptions) sign(list []*newWitness, ca *pki.CA, now time.Time) ([]keyPair, error) {
 	out := make([]keyPair, len(list)+1)
 	for i := range out {
 		key, err := pki.NewKey()
@@ -236,14 +236,14 @@ func (o *initOptions) sign(list []*newWitness, ca *pki.Authority, now time.Time)
 }
 
 // write writes the folder of one witness.
-func (o *initOptions) write(w *newWitness, ca *pki.Authority, own keyPair, caKey []byte, gossip string) error {
+func (o *initOptions) write(w *newWitness, ca *pki.CA, own keyPair, caKey []byte, gossip string) error {
 	if err := w.makeFolders(); err != nil {
 		return err
 	}
 	if err := w.writeIdentity(ca.Cert, own, gossip); err != nil {
 		return err
 	}
-	if err := pki.Replace(filepath.Join(w.identity(), pki.AuthorityKeyFile), caKey, 0o600); err != nil {
+	if err := pki.ReplaceFile(filepath.Join(w.identity(), pki.CAKeyFile), caKey, 0o600); err != nil {
 		return err
 	}
 	return w.writeConfig()
@@ -253,7 +253,7 @@ func (o *initOptions) write(w *newWitness, ca *pki.Authority, own keyPair, caKey
 const operator = "admin"
 
 // writeClient writes the certificate of whoever sets the cluster up.
-func (o *initOptions) writeClient(list []*newWitness, ca *pki.Authority, own keyPair) (clientConfig, error) {
+func (o *initOptions) writeClient(list []*newWitness, ca *pki.CA, own keyPair) (clientConfig, error) {
 	files := clientFiles(o.client, operator)
 	c := clientConfig{CA: files.CA, Cert: files.Cert, Key: files.Key, Servers: each(list, (*newWitness).url)}
 	if err := pki.WriteIdentity(files, ca.Cert, own.cert, own.key); err != nil {
@@ -264,7 +264,7 @@ func (o *initOptions) writeClient(list []*newWitness, ca *pki.Authority, own key
 
 // clientFiles are the files of a client in its folder.
 func clientFiles(dir, name string) pki.Files {
-	return pki.Files{CA: filepath.Join(dir, pki.AuthorityFile), Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+".key")}
+	return pki.Files{CA: filepath.Join(dir, pki.CAFile), Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+".key")}
 }
 
 // next tells what to do now.

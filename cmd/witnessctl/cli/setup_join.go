@@ -102,7 +102,7 @@ func (j *joined) next(out io.Writer) {
 // join gets an identity with a token, and writes it with the configuration. It
 // returns the URLs of the witnesses.
 func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
-	token, err := pki.ParseToken(text)
+	token, err := pki.ParseJoinToken(text)
 	if err != nil {
 		err = &exitError{ExitRefused, err}
 	} else {
@@ -118,7 +118,7 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	request, err := pki.NewRequest(key)
+	request, err := pki.NewCSR(key)
 	if err != nil {
 		return nil, err
 	}
@@ -157,11 +157,11 @@ func (w *newWitness) newKey() (crypto.Signer, error) {
 	if err := w.makeFolders(); err != nil {
 		return nil, err
 	}
-	return key, pki.Replace(path, text, 0o600)
+	return key, pki.ReplaceFile(path, text, 0o600)
 }
 
 // askToJoin asks the witnesses that a token names, one after the other.
-func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinRequest) (*enrol.JoinResponse, error) {
+func askToJoin(ctx context.Context, token *pki.JoinToken, order enrol.JoinRequest) (*enrol.JoinResponse, error) {
 	raw, err := json.Marshal(order)
 	if err != nil {
 		return nil, err
@@ -170,7 +170,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinRequest) (
 	code, others := ExitError, 0
 	for _, server := range token.Servers {
 		var ca *x509.Certificate
-		pinned := pki.Pinned(token.Authority, func(c *x509.Certificate) { ca = c })
+		pinned := pki.PinnedTLSConfig(token.CAFingerprint, func(c *x509.Certificate) { ca = c })
 		if !strings.HasPrefix(server, "https://") {
 			failures = append(failures, fmt.Errorf("%s was skipped, because it does not use HTTPS. The token must not be sent without TLS", server))
 			others++
@@ -184,7 +184,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinRequest) (
 				"The CA certificate in its response is not the CA that signed its TLS certificate", server)}
 		case err == nil:
 			return got, nil
-		case errors.Is(err, pki.ErrOtherAuthority):
+		case errors.Is(err, pki.ErrCAMismatch):
 			others++
 		case !errors.As(err, &refused):
 		case refused.Code == api.CodeRefused:

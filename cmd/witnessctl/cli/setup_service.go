@@ -37,7 +37,7 @@ func installService() error {
 	if err != nil {
 		return err
 	}
-	if err := pki.Replace(unitFile, []byte(strings.Replace(files.SystemdUnit, "/usr/bin/witnessd", program, 1)), 0o644); err != nil {
+	if err := pki.ReplaceFile(unitFile, []byte(strings.Replace(files.SystemdUnit, "/usr/bin/witnessd", program, 1)), 0o644); err != nil {
 		return err
 	}
 	script := exec.Command("sh", "-s", "configure")

@@ -29,7 +29,7 @@ func TestInit(t *testing.T) {
 		t.Fatalf("%d\n%s%s", code, out, errs)
 	}
 	id := must.Get(pki.OpenIdentity(pki.NodeFiles(filepath.Join(etc, identityFolder))))(t)
-	if err := id.Now().CheckWitness("quorate", "w1", time.Now()); err != nil {
+	if err := id.Current().CheckWitness("quorate", "w1", time.Now()); err != nil {
 		t.Error(err)
 	}
 	for _, name := range []string{"etc/identity/ca.key", "etc/identity/node.key", "etc/identity/gossip.key", "home/quorate/admin.key", "ca.pem"} {
@@ -56,7 +56,7 @@ func TestInit(t *testing.T) {
 // there before the certificate, a power cut between the two leaves one that never starts.
 func TestJoinEndsWithTheConfiguration(t *testing.T) {
 	now := time.Now()
-	ca := must.Get(pki.NewAuthority("quorate", time.Hour, now))(t)
+	ca := must.Get(pki.NewCA("quorate", time.Hour, now))(t)
 	key := must.Get(pki.NewKey())(t)
 	cert := must.Get(ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), time.Hour, now))(t)
 	first := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -64,7 +64,7 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 		if err := json.NewDecoder(r.Body).Decode(&order); err != nil {
 			t.Error(err)
 		}
-		public, err := pki.ParseRequest([]byte(order.CSR))
+		public, err := pki.ParseCSRPublicKey([]byte(order.CSR))
 		if err != nil {
 			t.Error(err)
 			return
@@ -79,7 +79,7 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 	first.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw, ca.Cert.Raw}, PrivateKey: key}}}
 	first.StartTLS()
 	defer first.Close()
-	token := must.Get(pki.NewToken(ca.Cert, []string{first.URL}))(t)
+	token := must.Get(pki.NewJoinToken(ca.Cert, []string{first.URL}))(t)
 	etc := t.TempDir()
 	hole := filepath.Join(etc, identityFolder, pki.NodeCertFile) // where no file can get
 	must.NoError(t, os.MkdirAll(filepath.Join(hole, "x"), 0o700))

@@ -279,7 +279,7 @@ func newWalker(t *testing.T) *walker {
 // found gives the witnesses an authority, which signs from then on.
 func (w *walker) found() {
 	w.t.Helper()
-	ca := must.Get(pki.NewAuthority("demo", 24*time.Hour, time.Now()))(w.t)
+	ca := must.Get(pki.NewCA("demo", 24*time.Hour, time.Now()))(w.t)
 	key := must.Get(ca.KeyPEM())(w.t)
 	sealed, _ := signer{}.SealText("", string(key))
 	w.apply(member.CA{Cert: string(ca.PEM()), Key: sealed, By: "anna"})

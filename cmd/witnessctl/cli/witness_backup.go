@@ -79,7 +79,7 @@ func (a *app) newBackupKey(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		if err := pki.WriteNew(out, []byte(private), 0o600); err != nil { // never over a key that is in use
+		if err := pki.CreateFile(out, []byte(private), 0o600); err != nil { // never over a key that is in use
 			return fmt.Errorf("cannot write the key file: %w", err)
 		}
 		return a.print(map[string]string{"public": public, "file": out}, func(w io.Writer) {

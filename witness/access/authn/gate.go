@@ -176,7 +176,7 @@ func (g *Authenticator) named(cert *x509.Certificate) (kind, name string, ours b
 	switch {
 	case ok && cluster == g.opts.Cluster:
 		return kind, name, true
-	case slices.ContainsFunc(cert.URIs, func(u *url.URL) bool { return u.Scheme == pki.Scheme }):
+	case slices.ContainsFunc(cert.URIs, func(u *url.URL) bool { return u.Scheme == pki.URIScheme }):
 		return "", "", true
 	}
 	return "", cert.Subject.CommonName, false

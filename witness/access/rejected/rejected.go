@@ -88,7 +88,7 @@ func New(reg prometheus.Registerer) *Tracker {
 
 // RecordConn counts a connection that was not let in at a port.
 func (c *Tracker) RecordConn(port string, remote net.Addr, err error) {
-	from, reason := "", pki.Reason(err)
+	from, reason := "", pki.HandshakeFailureReason(err)
 	if remote != nil {
 		from = remote.String()
 	}
@@ -107,7 +107,7 @@ func (c *Tracker) RecordJoin(from string, err error) {
 
 func (c *Tracker) tell(port, reason, from string) {
 	c.count.WithLabelValues(port, reason).Inc()
-	if c.OnReject != nil && reason != pki.HungUp {
+	if c.OnReject != nil && reason != pki.ReasonClosedByPeer {
 		c.OnReject(port, reason, from)
 	}
 }

@@ -47,7 +47,7 @@ type collector struct {
 
 func newCollector(t *testing.T) *collector {
 	t.Helper()
-	ca, key := must.Get(pki.NewAuthority("siem", time.Hour, time.Now(), "collector"))(t), must.Get(pki.NewKey())(t)
+	ca, key := must.Get(pki.NewCA("siem", time.Hour, time.Now(), "collector"))(t), must.Get(pki.NewKey())(t)
 	cert := must.Get(ca.SignWitness("collector", []string{"collector"}, key.Public(), time.Hour, time.Now()))(t)
 	c := &collector{t: t, pem: string(ca.PEM()), cert: tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}, addr: ports.Addr(t)}
 	t.Cleanup(func() { c.down() })

@@ -93,7 +93,7 @@ func (a *Trail) RunForwarder(ctx context.Context) error {
 		if a.opts.Identity == nil {
 			return nil
 		}
-		return &a.opts.Identity.Now().Cert
+		return &a.opts.Identity.Current().Cert
 	}
 	return f.Run(ctx)
 }

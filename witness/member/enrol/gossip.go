@@ -53,5 +53,5 @@ func (k *CertManager) changeGossipKey(ctx context.Context, keyring GossipKeyring
 			return err
 		}
 	}
-	return pki.Replace(k.file(pki.GossipKeyFile), []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600)
+	return pki.ReplaceFile(k.file(pki.GossipKeyFile), []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600)
 }

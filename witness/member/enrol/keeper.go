@@ -100,7 +100,7 @@ func (k *CertManager) pause() time.Duration {
 	if k.Identity == nil {
 		return lookEvery
 	}
-	return max(min(lookEvery, time.Until(pki.RenewAt(k.Identity.Now().Leaf))), 100*time.Millisecond)
+	return max(min(lookEvery, time.Until(pki.RenewAt(k.Identity.Current().Leaf))), 100*time.Millisecond)
 }
 
 // isLevel says whether something has to wait until all witnesses are upgraded.
@@ -127,7 +127,7 @@ func (k *CertManager) importAuthority(ctx context.Context) error {
 	if k.Identity == nil {
 		return nil
 	}
-	path := k.file(pki.AuthorityKeyFile)
+	path := k.file(pki.CAKeyFile)
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return k.reseal(ctx)
@@ -135,7 +135,7 @@ func (k *CertManager) importAuthority(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ca, keyPEM, err := matching(raw, k.Identity.Now().Authorities)
+	ca, keyPEM, err := matching(raw, k.Identity.Current().CACerts)
 	if err != nil {
 		return fmt.Errorf("cannot import the CA key from %s: %w", path, err)
 	}
@@ -169,10 +169,10 @@ func (k *CertManager) gossipKey() string {
 }
 
 // matching returns the authority that a key in PEM belongs to.
-func matching(raw []byte, authorities []*x509.Certificate) (*pki.Authority, string, error) {
+func matching(raw []byte, authorities []*x509.Certificate) (*pki.CA, string, error) {
 	var last error
 	for _, cert := range authorities {
-		ca, err := pki.ParseAuthority(pki.EncodeCert(cert.Raw), raw)
+		ca, err := pki.ParseCA(pki.EncodeCert(cert.Raw), raw)
 		if err == nil {
 			key, err := ca.KeyPEM()
 			return ca, string(key), err
@@ -217,7 +217,7 @@ func (k *CertManager) secrets(a *member.CA) (key, gossip string, err error) {
 }
 
 // authority returns the authority with its key, and the gossip key.
-func (k *CertManager) authority() (*pki.Authority, string, error) {
+func (k *CertManager) authority() (*pki.CA, string, error) {
 	a := k.Node.State().CA()
 	if a == nil {
 		return nil, "", &entry.Error{Code: entry.CodeNotFound, Msg: "cannot issue a certificate, because the witness cluster has no built-in CA. " +
@@ -227,7 +227,7 @@ func (k *CertManager) authority() (*pki.Authority, string, error) {
 	if err != nil {
 		return nil, "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot use the CA key yet. Use another witness, or try again in a minute. Cause: " + err.Error()}
 	}
-	ca, err := pki.ParseAuthority([]byte(a.Cert), []byte(key))
+	ca, err := pki.ParseCA([]byte(a.Cert), []byte(key))
 	return ca, gossip, err
 }
 
@@ -237,7 +237,7 @@ func (k *CertManager) renew(context.Context) error {
 	if k.Identity == nil {
 		return nil
 	}
-	m, now := k.Identity.Now(), time.Now()
+	m, now := k.Identity.Current(), time.Now()
 	s := k.Node.State().CA()
 	if now.Before(pki.RenewAt(m.Leaf)) || s == nil {
 		return nil
@@ -251,7 +251,7 @@ func (k *CertManager) renew(context.Context) error {
 	}
 	cert, err := ca.Renew(m.Leaf, now)
 	if err == nil {
-		err = pki.Replace(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
+		err = pki.ReplaceFile(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
 	}
 	if err != nil {
 		if now.Sub(k.refusedRenewal) < time.Hour {
@@ -268,7 +268,7 @@ func (k *CertManager) renew(context.Context) error {
 func record(c *x509.Certificate, by string) member.Certificate {
 	_, kind, name, _ := pki.PrincipalOf(c)
 	return member.Certificate{
-		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, NotBefore: c.NotBefore.Add(pki.Early).Unix(), NotAfter: c.NotAfter.Unix(),
+		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, NotBefore: c.NotBefore.Add(pki.Backdate).Unix(), NotAfter: c.NotAfter.Unix(),
 		KeyFingerprint: pki.KeyFingerprint(c), Issuer: c.Issuer.CommonName, By: by,
 	}
 }
@@ -278,7 +278,7 @@ func (k *CertManager) report(ctx context.Context) error {
 	if k.Identity == nil {
 		return nil
 	}
-	c := record(k.Identity.Now().Leaf, "")
+	c := record(k.Identity.Current().Leaf, "")
 	if c.Kind != pki.KindWitness || c.Name != k.Node.Name() {
 		return nil // it is good for clients only
 	}

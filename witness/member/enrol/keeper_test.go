@@ -69,13 +69,13 @@ func first(t *testing.T, life, ago time.Duration) (*CertManager, *single) {
 		member.NodeKey{Node: "w1", PublicKey: "p"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}},
 	)
-	ca := must.Get(pki.NewAuthority("quorate", pki.AuthorityLife, time.Now().Add(-ago)))(t)
+	ca := must.Get(pki.NewCA("quorate", pki.CALifetime, time.Now().Add(-ago)))(t)
 	key := must.Get(pki.NewKey())(t)
 	cert := must.Get(ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), life, time.Now().Add(-ago)))(t)
 	files := pki.NodeFiles(filepath.Join(t.TempDir(), "identity"))
 	must.NoError(t, pki.WriteIdentity(files, ca.Cert, cert, key))
 	raw := must.Get(ca.KeyPEM())(t)
-	must.NoError(t, pki.WriteNew(filepath.Join(filepath.Dir(files.Cert), pki.AuthorityKeyFile), raw, 0o600))
+	must.NoError(t, pki.CreateFile(filepath.Join(filepath.Dir(files.Cert), pki.CAKeyFile), raw, 0o600))
 	id := must.Get(pki.OpenIdentity(files))(t)
 	k := &CertManager{Node: n, Sealer: n, Membership: n, Identity: id, ServerURLs: func() []string { return []string{"https://w1"} }, Log: slog.New(slog.DiscardHandler)}
 	return k, n
@@ -84,12 +84,12 @@ func first(t *testing.T, life, ago time.Duration) (*CertManager, *single) {
 // The key of the authority gets into the state, sealed, and off the disk; a new
 // data key seals it anew.
 func TestTheAuthorityMovesIntoTheState(t *testing.T) {
-	k, n := first(t, pki.WitnessLife, 0)
+	k, n := first(t, pki.WitnessCertLifetime, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
 	if a := n.State().CA(); a == nil || strings.Contains(a.Key, "PRIVATE KEY") {
 		t.Fatalf("%+v", a)
 	}
-	path := k.file(pki.AuthorityKeyFile)
+	path := k.file(pki.CAKeyFile)
 	if _, err := os.Stat(path); err != nil {
 		t.Error("the file went before the key was known to be readable")
 	}
@@ -111,10 +111,10 @@ func TestRenewal(t *testing.T) {
 	}{{30 * time.Minute, false}, {41 * time.Minute, true}} {
 		k, n := first(t, time.Hour, tc.ago)
 		must.NoError(t, k.importAuthority(t.Context()))
-		old := k.Identity.Now().Leaf
+		old := k.Identity.Current().Leaf
 		must.NoError(t, k.renew(t.Context()))
 		must.NoError(t, k.report(t.Context()))
-		now := k.Identity.Now().Leaf
+		now := k.Identity.Current().Leaf
 		if now.Equal(old) == tc.want {
 			t.Errorf("after %s of an hour: until %s, was %s", tc.ago, now.NotAfter, old.NotAfter)
 		}
@@ -126,12 +126,12 @@ func TestRenewal(t *testing.T) {
 
 // invited returns the secret of a new invitation, and a request for a certificate.
 func invited(t *testing.T, k *CertManager) (secret, request string) {
-	token := must.Get(pki.ParseToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}))(t)))(t)
-	return token.SecretText(), string(must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t))
+	token := must.Get(pki.ParseJoinToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}))(t)))(t)
+	return token.SecretText(), string(must.Get(pki.NewCSR(must.Get(pki.NewKey())(t)))(t))
 }
 
 func TestJoin(t *testing.T) {
-	k, n := first(t, pki.WitnessLife, 0)
+	k, n := first(t, pki.WitnessCertLifetime, 0)
 	if _, err := k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}); entry.ErrorCode(err) != entry.CodeNotFound {
 		t.Errorf("an invitation without an authority: %v", err)
 	}
@@ -154,7 +154,7 @@ func TestJoin(t *testing.T) {
 		}
 	}
 	index := n.State().Index
-	other := must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t)
+	other := must.Get(pki.NewCSR(must.Get(pki.NewKey())(t)))(t)
 	j.CSR = string(other)
 	if _, err := k.Join(t.Context(), j, "10.0.2.11"); err == nil || n.State().Index != index {
 		t.Errorf("a token is used twice, or costs the log an entry: %v", err)
@@ -173,7 +173,7 @@ func TestJoin(t *testing.T) {
 
 // Whoever is invited becomes a witness of their own, and cannot pass for another.
 func TestJoinAsAnother(t *testing.T) {
-	k, n := first(t, pki.WitnessLife, 0)
+	k, n := first(t, pki.WitnessCertLifetime, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
 	secret, request := invited(t, k)
 	for _, j := range []JoinRequest{{Name: "w1", Address: "10.0.2.11"}, {Name: "W1", Address: "10.0.2.11"}, {Name: "w2", Address: "w1"}, {Name: "w2", Address: "W1"}, {Name: "w2", Address: "127.0.0.1"}, {Name: "w2", Address: "::ffff:127.0.0.1"}} {
@@ -193,20 +193,20 @@ func TestJoinAsAnother(t *testing.T) {
 // A new authority beside the old one, with its key, takes its place: that is what
 // one does when the old key has leaked.
 func TestAnotherAuthority(t *testing.T) {
-	k, n := first(t, pki.WitnessLife, 0)
+	k, n := first(t, pki.WitnessCertLifetime, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
 	must.NoError(t, k.importAuthority(t.Context()))
 	before := n.State().CA().Cert
-	next := must.Get(pki.NewAuthority("quorate", pki.AuthorityLife, time.Now()))(t)
-	must.NoError(t, pki.Replace(k.Identity.Files().CA, append([]byte(before), next.PEM()...), 0o644))
+	next := must.Get(pki.NewCA("quorate", pki.CALifetime, time.Now()))(t)
+	must.NoError(t, pki.ReplaceFile(k.Identity.Files().CA, append([]byte(before), next.PEM()...), 0o644))
 	raw := must.Get(next.KeyPEM())(t)
-	must.NoError(t, pki.WriteNew(k.file(pki.AuthorityKeyFile), raw, 0o600))
+	must.NoError(t, pki.CreateFile(k.file(pki.CAKeyFile), raw, 0o600))
 	must.NoError(t, k.importAuthority(t.Context()))
 	must.NoError(t, k.importAuthority(t.Context()))
 	if got := n.State().CA().Cert; got != string(next.PEM()) {
 		t.Error("the old authority is in use")
 	}
-	if _, err := os.Stat(k.file(pki.AuthorityKeyFile)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(k.file(pki.CAKeyFile)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("its key is still on the disk: %v", err)
 	}
 }

@@ -19,7 +19,7 @@ func (k *CertManager) follow(context.Context) error {
 	if k.Identity == nil || s.CA() == nil || peer == "" || peer != k.Membership.Peers()[name] {
 		return nil
 	}
-	leaf, host := k.Identity.Now().Leaf, member.CanonicalHost(peer)
+	leaf, host := k.Identity.Current().Leaf, member.CanonicalHost(peer)
 	if leaf.VerifyHostname(host) == nil {
 		return nil
 	}
@@ -38,9 +38,9 @@ func (k *CertManager) follow(context.Context) error {
 	for _, f := range s.FormerAddresses(nil) {
 		addresses = slices.DeleteFunc(addresses, func(a string) bool { return f.Witness == name && f.MatchesHost(a) })
 	}
-	cert, err := ca.SignWitness(name, append(addresses, host), leaf.PublicKey, pki.Life(leaf), time.Now())
+	cert, err := ca.SignWitness(name, append(addresses, host), leaf.PublicKey, pki.Lifetime(leaf), time.Now())
 	if err == nil {
-		err = pki.Replace(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
+		err = pki.ReplaceFile(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
 	}
 	if err != nil {
 		return fmt.Errorf("clients cannot verify this witness at %s. Adding that address to its certificate failed: %w", host, err)

@@ -15,12 +15,12 @@ import (
 )
 
 func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
-	k, n := first(t, pki.WitnessLife, 0)
+	k, n := first(t, pki.WitnessCertLifetime, 0)
 	must.NoError(t, errors.Join(k.importAuthority(t.Context()), k.report(t.Context())))
 	admin := access.Principal{Name: "ann", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}
 	n.Must(t, access.SetPrincipal{Principal: admin, By: "w1"})
 	issue := func(kind, name string) *x509.Certificate {
-		request := must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t)
+		request := must.Get(pki.NewCSR(must.Get(pki.NewKey())(t)))(t)
 		text, _, err := k.Issue(t.Context(), kind, name, string(request), 0, "ann")
 		must.NoError(t, err)
 		return must.Get(pki.ParseCerts([]byte(text)))(t)[0]
@@ -46,14 +46,14 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 			t.Errorf("the certificate for %s: %v", name, err)
 		}
 	}
-	renewed := must.Get(ca.Renew(k.Identity.Now().Leaf, now))(t)
+	renewed := must.Get(ca.Renew(k.Identity.Current().Leaf, now))(t)
 	for _, genuine := range []*x509.Certificate{issuedBefore, issue(pki.KindPrincipal, "ann"), renewed} {
 		must.Get(gate.AuthenticateCertificate(genuine, "192.0.2.1"))(t)
 	}
 	must.NoError(t, pki.CheckRecorded(issue(pki.KindQdevice, "ha"), n.State()))
 
 	// The old authority stays exposed after it has been replaced, and the new one is not.
-	next := must.Get(pki.NewAuthority("quorate", time.Hour, now))(t)
+	next := must.Get(pki.NewCA("quorate", time.Hour, now))(t)
 	must.NoError(t, k.keep(t.Context(), member.CA{Cert: string(next.PEM()), Replace: true}, "key", ""))
 	must.NoError(t, pki.CheckRecorded(must.Get(next.SignPrincipal("ann", public, time.Hour, now))(t), n.State()))
 	if pki.CheckRecorded(must.Get(ca.SignPrincipal("ann", public, time.Hour, now))(t), n.State()) == nil {
@@ -62,7 +62,7 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 }
 
 func TestRemovalEndsTheInvitationsOfThatWitness(t *testing.T) {
-	k, n := first(t, pki.WitnessLife, 0)
+	k, n := first(t, pki.WitnessCertLifetime, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
 	secret, _ := invited(t, k)
 	n.Must(t, member.RecordChange{Op: member.OpRemove, Name: "w2"})

@@ -11,12 +11,12 @@ import (
 
 // DecryptCA returns the authority of a state, with its key; open opens a
 // sealed text.
-func DecryptCA(a *member.CA, open func(place, text string) (string, error)) (*pki.Authority, error) {
+func DecryptCA(a *member.CA, open func(place, text string) (string, error)) (*pki.CA, error) {
 	keyPEM, err := open(placeKey, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot decrypt the CA key in the backup. Cause: %w", err)
 	}
-	return pki.ParseAuthority([]byte(a.Cert), []byte(keyPEM))
+	return pki.ParseCA([]byte(a.Cert), []byte(keyPEM))
 }
 
 // WriteRestoredIdentity writes the identity of the first witness of a restored cluster, signed
@@ -32,7 +32,7 @@ func WriteRestoredIdentity(a *member.CA, open func(place, text string) (string, 
 	if err != nil {
 		return err
 	}
-	cert, err := ca.SignWitness(name, addresses, key.Public(), pki.WitnessLife, now)
+	cert, err := ca.SignWitness(name, addresses, key.Public(), pki.WitnessCertLifetime, now)
 	if err != nil {
 		return err
 	}
@@ -42,10 +42,10 @@ func WriteRestoredIdentity(a *member.CA, open func(place, text string) (string, 
 			return fmt.Errorf("cannot decrypt the gossip encryption key in the backup. Cause: %w", err)
 		}
 		folder := filepath.Dir(files.Cert)
-		if err := pki.MakeFolder(folder, ""); err != nil {
+		if err := pki.MakePrivateDir(folder, ""); err != nil {
 			return err
 		}
-		if err := pki.Replace(filepath.Join(folder, pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
+		if err := pki.ReplaceFile(filepath.Join(folder, pki.GossipKeyFile), []byte(gossip+"\n"), 0o600); err != nil {
 			return err
 		}
 	}

@@ -49,12 +49,12 @@ func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time
 	if err := k.free(name, address); err != nil {
 		return "", err
 	}
-	token, err := pki.NewToken(ca.Cert, k.ServerURLs())
+	token, err := pki.NewJoinToken(ca.Cert, k.ServerURLs())
 	if err != nil {
 		return "", err
 	}
 	invite := member.Invite{
-		Hash: token.Hash(), Name: name, TTL: ttl, Witness: k.Node.Name(),
+		Hash: token.SecretHash(), Name: name, TTL: ttl, Witness: k.Node.Name(),
 		By: by.By, Principal: by.Principal, Credential: by.Credential,
 	}
 	if err := k.propose(ctx, invite); err != nil {
@@ -77,7 +77,7 @@ func (k *CertManager) Join(ctx context.Context, j JoinRequest, from string) (Joi
 }
 
 func (k *CertManager) join(ctx context.Context, j JoinRequest, from string) (*JoinResponse, error) {
-	key, err := pki.ParseRequest([]byte(j.CSR))
+	key, err := pki.ParseCSRPublicKey([]byte(j.CSR))
 	if err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
@@ -140,15 +140,15 @@ func (k *CertManager) free(name, address string) error {
 // witnessLife is as long as this witness's own certificate is good for.
 func (k *CertManager) witnessLife() time.Duration {
 	if k.Identity == nil {
-		return pki.WitnessLife
+		return pki.WitnessCertLifetime
 	}
-	return pki.Life(k.Identity.Now().Leaf)
+	return pki.Lifetime(k.Identity.Current().Leaf)
 }
 
 // Issue signs the certificate of a client, or, of kind [pki.KindQdevice], that of a
 // corosync cluster, and records it. Without a life it is good for as long as is usual.
 func (k *CertManager) Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error) {
-	key, err := pki.ParseRequest([]byte(request))
+	key, err := pki.ParseCSRPublicKey([]byte(request))
 	if err != nil {
 		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
@@ -156,9 +156,9 @@ func (k *CertManager) Issue(ctx context.Context, kind, name, request string, lif
 	if err != nil {
 		return "", "", err
 	}
-	sign, usual := ca.SignPrincipal, pki.ClientLife
+	sign, usual := ca.SignPrincipal, pki.ClientCertLifetime
 	if kind == pki.KindQdevice {
-		sign, usual = ca.SignQdevice, pki.ClusterLife
+		sign, usual = ca.SignQdevice, pki.QdeviceCertLifetime
 	}
 	signed, err := sign(name, key, cmp.Or(life, usual), time.Now())
 	if err != nil {
@@ -199,7 +199,7 @@ func (k *CertManager) IssueQnetdCertificate(name string) (*tls.Certificate, erro
 
 // recordFirst lists the certificates that were signed before there was a log, those of the
 // first admin and witnesses. They stand in the file of the authority's key.
-func (k *CertManager) recordFirst(ctx context.Context, file []byte, ca *pki.Authority) error {
+func (k *CertManager) recordFirst(ctx context.Context, file []byte, ca *pki.CA) error {
 	certs, _ := pki.ParseCerts(file) // a key alone is fine
 	for _, cert := range certs {
 		c := record(cert, "witnessctl init")

@@ -97,7 +97,7 @@ func (l *Learner) save() {
 		put(ofSilences, name, s)
 	}
 	l.mu.Unlock()
-	if err := errors.Join(w.Close(), pki.Replace(l.File, packed.Bytes(), 0o600)); err != nil {
+	if err := errors.Join(w.Close(), pki.ReplaceFile(l.File, packed.Bytes(), 0o600)); err != nil {
 		l.Log.Warn("cannot save the latency baselines for anomaly detection; a restart would lose recent measurements", "err", err)
 	}
 }
