@@ -7,7 +7,7 @@ type Frame struct {
 }
 
 // Decode decodes a frame. Its errors are [*UnsupportedError] for an unknown
-// type, [*DecodeError] for a body that is not well formed, and [*MissingError]
+// type, [*DecodeError] for a body that is not well formed, and [*MissingOptionsError]
 // when options are missing that the receiver of the message needs. The message
 // shares no memory with the frame but the body of an echo.
 func Decode(f Frame) (Message, error) {
@@ -20,7 +20,7 @@ func Decode(f Frame) (Message, error) {
 		return nil, bad
 	}
 	if missing := o.missing(f.Type); len(missing) > 0 {
-		return nil, &MissingError{Type: f.Type, Options: missing, Seq: o.seq, HasSeq: o.has(OptSeq)}
+		return nil, &MissingOptionsError{Type: f.Type, Options: missing, Seq: o.seq, HasSeq: o.has(OptSeq)}
 	}
 	return o.message(f), nil
 }

@@ -101,7 +101,7 @@ func TestTolerance(t *testing.T) {
 
 func TestMissingNamesAll(t *testing.T) {
 	_, err := Decode(Frame{Type: TypeInit, Body: body(t, "0000 0004 00000009 0009 0004 00000001")})
-	var missing *MissingError
+	var missing *MissingOptionsError
 	if !errors.As(err, &missing) {
 		t.Fatal(err)
 	}

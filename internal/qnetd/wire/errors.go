@@ -49,28 +49,28 @@ func (c ErrorCode) String() string { return nameOf("error", codeNames, int(c)) }
 
 // DecodeError is a message that is not well formed.
 type DecodeError struct {
-	Type   Type
-	Option Option // the one at fault, if Known
-	Known  bool
-	Why    string
+	Type      Type
+	Option    Option // the one at fault, if Known
+	HasOption bool
+	Reason    string
 }
 
 func (e *DecodeError) Error() string {
-	if e.Known {
-		return fmt.Sprintf("cannot decode %v: option %v %s", e.Type, e.Option, e.Why)
+	if e.HasOption {
+		return fmt.Sprintf("cannot decode %v: option %v %s", e.Type, e.Option, e.Reason)
 	}
-	return fmt.Sprintf("cannot decode %v: %s", e.Type, e.Why)
+	return fmt.Sprintf("cannot decode %v: %s", e.Type, e.Reason)
 }
 
-// MissingError is a well-formed message without options that its receiver needs.
-type MissingError struct {
+// MissingOptionsError is a well-formed message without options that its receiver needs.
+type MissingOptionsError struct {
 	Type    Type
 	Options []Option // all that are missing
 	Seq     uint32   // of the message, if it has one
 	HasSeq  bool
 }
 
-func (e *MissingError) Error() string {
+func (e *MissingOptionsError) Error() string {
 	names := make([]string, len(e.Options))
 	for i, o := range e.Options {
 		names[i] = o.String()
@@ -103,7 +103,7 @@ func CodeOf(err error) (ErrorCode, bool) {
 	switch {
 	case errors.As(err, new(*DecodeError)):
 		return ErrorDecodingMessage, true
-	case errors.As(err, new(*MissingError)):
+	case errors.As(err, new(*MissingOptionsError)):
 		return DoesntContainRequiredOption, true
 	case errors.As(err, new(*UnsupportedError)):
 		return UnsupportedMessage, true

@@ -58,8 +58,8 @@ func (r *Reader) Next() (Frame, error) {
 	return Frame{Type: t, Body: body}, nil
 }
 
-// Message is [Reader.Next] and [Decode], for those to whom all errors are the same.
-func (r *Reader) Message() (Message, error) {
+// ReadMessage is [Reader.Next] and [Decode], for those to whom all errors are the same.
+func (r *Reader) ReadMessage() (Message, error) {
 	f, err := r.Next()
 	if err != nil {
 		return nil, err

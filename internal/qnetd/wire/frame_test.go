@@ -30,7 +30,7 @@ func count(t *testing.T, in io.Reader, want int) {
 	t.Helper()
 	r := NewReader(in, MaxMessage)
 	for n := 0; ; n++ {
-		_, err := r.Message()
+		_, err := r.ReadMessage()
 		if errors.Is(err, io.EOF) && n == want {
 			return
 		}

@@ -64,7 +64,7 @@ func TestGolden(t *testing.T) {
 	}
 	for name, want := range meaning {
 		raw := vectors[name]
-		got, err := NewReader(bytes.NewReader(raw), MaxMessage).Message()
+		got, err := NewReader(bytes.NewReader(raw), MaxMessage).ReadMessage()
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s decodes to\n%+v, %v, want\n%+v", name, got, err, want)
 		}
@@ -127,7 +127,7 @@ func TestEveryMessage(t *testing.T) {
 	for _, m := range all {
 		seen[m.Type()] = true
 		raw := must.Get(Append([]byte("before"), m))(t)
-		if got, err := NewReader(bytes.NewReader(raw[len("before"):]), MaxMessage).Message(); err != nil || !reflect.DeepEqual(got, m) {
+		if got, err := NewReader(bytes.NewReader(raw[len("before"):]), MaxMessage).ReadMessage(); err != nil || !reflect.DeepEqual(got, m) {
 			t.Errorf("%+v comes back as %+v, %v", m, got, err)
 		}
 	}

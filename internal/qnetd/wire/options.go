@@ -79,10 +79,10 @@ func scan(body []byte) (options, *DecodeError) {
 			return nil
 		}
 		if o.has(opt) && opt != OptNodeInfo { // the real server refuses it too, since Debian's 3.0.3-1+deb12u1
-			return &DecodeError{Option: opt, Known: true, Why: "occurs twice"}
+			return &DecodeError{Option: opt, HasOption: true, Reason: "occurs twice"}
 		}
 		if why := o.take(opt, value); why != "" {
-			return &DecodeError{Option: opt, Known: true, Why: why}
+			return &DecodeError{Option: opt, HasOption: true, Reason: why}
 		}
 		o.present |= bit(opt)
 		return nil
@@ -93,16 +93,16 @@ func scan(body []byte) (options, *DecodeError) {
 // each calls take for every option, and fails if there is none.
 func each(body []byte, take func(Option, []byte) *DecodeError) *DecodeError {
 	if len(body) == 0 {
-		return &DecodeError{Why: "the data contains no options"}
+		return &DecodeError{Reason: "the data contains no options"}
 	}
 	for len(body) > 0 {
 		if len(body) < 4 {
-			return &DecodeError{Why: "the data ends inside an option header"}
+			return &DecodeError{Reason: "the data ends inside an option header"}
 		}
 		opt, length := Option(binary.BigEndian.Uint16(body)), int(binary.BigEndian.Uint16(body[2:]))
 		body = body[4:]
 		if length > len(body) {
-			return &DecodeError{Option: opt, Known: true, Why: "is truncated"}
+			return &DecodeError{Option: opt, HasOption: true, Reason: "is truncated"}
 		}
 		if err := take(opt, body[:length]); err != nil {
 			return err
@@ -202,15 +202,15 @@ func (o *options) takeNode(v []byte) string {
 			return nil
 		}
 		if why := n.take(opt, value); why != "" {
-			return &DecodeError{Option: opt, Known: true, Why: why}
+			return &DecodeError{Option: opt, HasOption: true, Reason: why}
 		}
 		return nil
 	})
 	switch {
-	case err != nil && err.Known:
-		return fmt.Sprintf("contains %v, which %s", err.Option, err.Why)
+	case err != nil && err.HasOption:
+		return fmt.Sprintf("contains %v, which %s", err.Option, err.Reason)
 	case err != nil:
-		return "is malformed: " + err.Why
+		return "is malformed: " + err.Reason
 	case n.nodeID == 0:
 		return "has no node ID, or node ID 0"
 	}

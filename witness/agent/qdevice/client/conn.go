@@ -171,7 +171,7 @@ func (c *Conn) Send(m wire.Message) error {
 // Receive waits for one message from the server. Any error ends the connection:
 // a message that only a client sends is one.
 func (c *Conn) Receive() (wire.Message, error) {
-	m, err := c.reader.Message()
+	m, err := c.reader.ReadMessage()
 	if err != nil {
 		return nil, err
 	}

@@ -213,7 +213,7 @@ func (s *serving) post(e Event) bool {
 func (s *serving) readLocal() {
 	r := wire.NewReader(s.local, wire.MaxMessage)
 	for {
-		m, err := r.Message()
+		m, err := r.ReadMessage()
 		switch {
 		case errors.Is(err, io.EOF):
 			s.post(LocalClosed{"corosync-qdevice closed the connection"})

@@ -78,7 +78,7 @@ func (s *scripted) serve(nc net.Conn) {
 	var ring wire.RingID
 	var voteSeq uint32
 	for {
-		m, err := r.Message()
+		m, err := r.ReadMessage()
 		if err != nil {
 			return
 		}

@@ -106,7 +106,7 @@ func (c *session) undecoded(f wire.Frame, err error) *ending {
 	if !ok {
 		return dropped("%v", err)
 	}
-	var missing *wire.MissingError
+	var missing *wire.MissingOptionsError
 	// Nothing of it is believed, not even its sequence number.
 	if !errors.As(err, &missing) {
 		return c.serverError(code, nil)
