@@ -155,7 +155,7 @@ func (tx *applier) refusal() {
 	tx.Emit(entry.Event{
 		Kind: "refused", Severity: entry.SeverityWarn, Rule: tx.Err.Rule,
 		Message: message.New("log.command-refused",
-			"by", textutil.Short(by), "command", what.Truncate(textutil.MaxNamed), "cause", tx.Err.Cause()),
+			"by", textutil.TruncateName(by), "command", what.Truncate(textutil.MaxNameBytes), "cause", tx.Err.Cause()),
 	})
 }
 
@@ -175,7 +175,7 @@ func (tx *applier) EventOwner(ev entry.Event) string {
 	}
 	switch c := tx.Entry.Cmd.(type) {
 	case zone.WriteRecords:
-		return "DNS key " + textutil.Short(c.Key)
+		return "DNS key " + textutil.TruncateName(c.Key)
 	case cluster.RequestCmd:
 		return tx.State.EventQuotaOwner(c.Request.Principal)
 	case cluster.DecisionCmd:

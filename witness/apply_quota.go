@@ -109,7 +109,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 	default: // The other commands need an admin.
 		return "", false
 	}
-	return textutil.Short(principal) + subject, true
+	return textutil.TruncateName(principal) + subject, true
 }
 
 // isVoteRequest reports whether a cluster member asks to fence a peer. All nodes of a cluster share

@@ -59,7 +59,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	if faults := cfg.Validate(nil); len(faults) > 0 {
 		text := faults[0].String()
 		if more := len(faults) - 1; more > 0 {
-			text += " (and " + textutil.Count(more, "more error") + ")"
+			text += " (and " + textutil.FormatCount(more, "more error") + ")"
 		}
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", text)
 		return

@@ -167,7 +167,7 @@ func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error
 		}
 	}
 	switch {
-	case !textutil.GoodName(p.ID) || p.Number < 0:
+	case !textutil.IsValidName(p.ID) || p.Number < 0:
 		return nil, entry.Errorf(entry.CodeInvalid,
 			"the configuration was not applied, because its upload has an invalid ID or part number")
 	case p.Number >= maxParts:

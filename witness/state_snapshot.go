@@ -93,7 +93,7 @@ func (s *State) Marshal() ([]byte, error) {
 		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.FeatureLevel,
 		Digest: s.digest, ConfigVersion: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
 		Leaderless: s.Leaderless, Blackout: s.Blackout, UnreachableWitnesses: s.UnreachableWitnesses, Majority: s.QuorumRestoredAt, RiskyChange: s.RiskyChange, Serials: s.Serials, KV: s.KV,
-		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.AllCollectorProgress(),
+		Hosts: textutil.CollectValues(s.HostStates().All()), Pools: textutil.CollectValues(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.AllCollectorProgress(),
 	}
 	snap.Executions, snap.Followed = s.State.Save()
 	snap.Drills, snap.Alerts = s.Drills.Save(), s.Alerts.Save()

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Count words a number of things: 1 host, 3 hosts, 2 witnesses, 4 entries. What is
+// FormatCount words a number of things: 1 host, 3 hosts, 2 witnesses, 4 entries. What is
 // the word for one of them.
-func Count[N int | uint64](n N, what string) string {
+func FormatCount[N int | uint64](n N, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
@@ -27,8 +27,8 @@ func Count[N int | uint64](n N, what string) string {
 	return fmt.Sprintf("%d %s", n, what)
 }
 
-// Is agrees with a number.
-func Is(n int) string {
+// IsOrAre agrees with a number.
+func IsOrAre(n int) string {
 	if n == 1 {
 		return "is"
 	}
@@ -43,8 +43,8 @@ func Either[T any](first bool, a, b T) T {
 	return b
 }
 
-// Span words an age; a very long one means never.
-func Span(d time.Duration) string {
+// FormatAge words an age; a very long one means never.
+func FormatAge(d time.Duration) string {
 	switch {
 	case d > 10*365*24*time.Hour:
 		return "an unknown time"
@@ -54,54 +54,54 @@ func Span(d time.Duration) string {
 	return d.Round(time.Second).String()
 }
 
-// Some lists the first names, and how many more there are.
-func Some(names []string, n int) string {
+// JoinFirst lists the first names, and how many more there are.
+func JoinFirst(names []string, n int) string {
 	if len(names) <= n {
 		return strings.Join(names, ", ")
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:n], ", "), len(names)-n)
 }
 
-// Because returns a reason as the end of a sentence; "" for none.
-func Because(reason string) string {
+// ReasonSuffix returns a reason as the end of a sentence; "" for none.
+func ReasonSuffix(reason string) string {
 	if strings.TrimSpace(reason) == "" {
 		return ""
 	}
 	return ": " + reason
 }
 
-// OrUnknown names whoever has not said who they are.
-func OrUnknown(by string) string {
+// OrUnnamedUser names whoever has not said who they are.
+func OrUnnamedUser(by string) string {
 	if by == "" {
 		return "an unnamed user"
 	}
 	return by
 }
 
-// OrName returns the first unless it is "".
-func OrName(host, name string) string {
+// OrDefault returns the first unless it is "".
+func OrDefault(host, name string) string {
 	if host == "" {
 		return name
 	}
 	return host
 }
 
-// MaxNamed bounds the names and texts of a refused command, which nobody has
+// MaxNameBytes bounds the names and texts of a refused command, which nobody has
 // checked.
-const MaxNamed = 200
+const MaxNameBytes = 200
 
-// Short truncates a name from untrusted input after MaxNamed bytes.
-func Short(s string) string { return Truncate(s, MaxNamed+len(ellipsis)) }
+// TruncateName truncates a name from untrusted input after MaxNameBytes bytes.
+func TruncateName(s string) string { return Truncate(s, MaxNameBytes+len(ellipsis)) }
 
-// Text returns what clients wrote as text. Other bytes must not get into the
+// ToValidUTF8 returns what clients wrote as text. Other bytes must not get into the
 // state: JSON would change them, and a restored witness would differ.
-func Text(raw []byte) string { return strings.ToValidUTF8(string(raw), "\uFFFD") }
+func ToValidUTF8(raw []byte) string { return strings.ToValidUTF8(string(raw), "\uFFFD") }
 
-// Clip truncates a message from a device or a server after 300 bytes.
-func Clip(detail string) string { return Truncate(detail, 300+len(ellipsis)) }
+// TruncateDetail truncates a message from a device or a server after 300 bytes.
+func TruncateDetail(detail string) string { return Truncate(detail, 300+len(ellipsis)) }
 
-// GoodName says whether a name has 1 to 63 letters, digits, '-', '_' and '.'.
-func GoodName(s string) bool {
+// IsValidName says whether a name has 1 to 63 letters, digits, '-', '_' and '.'.
+func IsValidName(s string) bool {
 	if len(s) == 0 || len(s) > 63 {
 		return false
 	}
@@ -123,8 +123,8 @@ func FQDN(name string) string {
 	return name
 }
 
-// Values collects the values of a sequence.
-func Values[K cmp.Ordered, V any](seq iter.Seq2[K, V]) []V {
+// CollectValues collects the values of a sequence.
+func CollectValues[K cmp.Ordered, V any](seq iter.Seq2[K, V]) []V {
 	var out []V
 	for _, v := range seq {
 		out = append(out, v)
@@ -142,8 +142,8 @@ func SortedKeys[V any](m map[string]V) []string {
 	return keys
 }
 
-// Crowding returns the owner who has most of some things; of equal ones, who got there first.
-func Crowding[T any](all []T, owner func(T) string) (most string) {
+// LargestOwner returns the owner who has most of some things; of equal ones, who got there first.
+func LargestOwner[T any](all []T, owner func(T) string) (most string) {
 	count := map[string]int{}
 	for _, item := range all {
 		o := owner(item)
@@ -170,8 +170,8 @@ func OfLargestOwners[T any](all []T, owner func(T) string) (items []T) {
 	return items
 }
 
-// MaxNote bounds a reason or a note of several sentences, in bytes.
-const MaxNote = 500
+// MaxNoteBytes bounds a reason or a note of several sentences, in bytes.
+const MaxNoteBytes = 500
 
 const ellipsis = "…"
 
@@ -185,8 +185,8 @@ func Truncate(s string, limit int) string {
 	return strings.ToValidUTF8(s[:limit-len(ellipsis)], "") + ellipsis
 }
 
-// Days formats a duration of two days or more in days, and a shorter one to the second.
-func Days(d time.Duration) string {
+// FormatDays formats a duration of two days or more in days, and a shorter one to the second.
+func FormatDays(d time.Duration) string {
 	const day = 24 * time.Hour
 	if d.Abs() >= 2*day {
 		return fmt.Sprintf("%d days", d.Round(day)/day)

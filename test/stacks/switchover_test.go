@@ -153,7 +153,7 @@ func (s *stack) switchOverWithSessionPooling(t *testing.T) {
 	reported := s.switchOver(t)
 	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
 		return s.Try(ctx, "switchover", "shop", "--dry-run")
-	}, "downtime of previous primary changes: "+textutil.Span(reported))
+	}, "downtime of previous primary changes: "+textutil.FormatAge(reported))
 	pooled.requireNoErrors(t, "the switchover")
 	for _, c := range sessions {
 		c.waitForWrite(t)

@@ -70,8 +70,8 @@ func (s *Directory) PrincipalByAccount(account string) *Principal {
 func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	old := tx.State.PrincipalByLogin(c.Login)
 	switch {
-	case old == nil || !textutil.GoodName(c.Account):
-		return entry.Errorf(entry.CodeNotFound, "no principal has the SSO login %q", textutil.Short(c.Login))
+	case old == nil || !textutil.IsValidName(c.Account):
+		return entry.Errorf(entry.CodeNotFound, "no principal has the SSO login %q", textutil.TruncateName(c.Login))
 	case old.LinkedAccount(c.Login) == c.Account:
 		return nil
 	case old.LinkedAccount(c.Login) != "":
@@ -87,8 +87,8 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	tx.Emit(entry.Event{
 		Kind: "login-linked",
 		Message: message.New("access.login-linked",
-			"login", c.Login, "principal", p.Name, "subject", textutil.Short(c.Subject),
-			"issuer", textutil.Short(c.Issuer), "account", c.Account),
+			"login", c.Login, "principal", p.Name, "subject", textutil.TruncateName(c.Subject),
+			"issuer", textutil.TruncateName(c.Issuer), "account", c.Account),
 	})
 	return nil
 }

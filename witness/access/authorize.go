@@ -235,7 +235,7 @@ func (t Target) String() string {
 	case t.Member == AnyMember:
 		return "other hosts of cluster " + t.Cluster
 	case t.Member != "":
-		return fmt.Sprintf("member %s of cluster %s", textutil.Short(t.Member), t.Cluster)
+		return fmt.Sprintf("member %s of cluster %s", textutil.TruncateName(t.Member), t.Cluster)
 	case t.Cluster != "":
 		return "cluster " + t.Cluster
 	case t.Witness != "":

@@ -16,7 +16,7 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	add := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
 	if p.Name == AnonymousName || p.Name == BreakGlassName {
 		add("%q is reserved and cannot be the name of a principal. Choose another name", p.Name)
-	} else if !textutil.GoodName(p.Name) {
+	} else if !textutil.IsValidName(p.Name) {
 		add("%q is not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
 	}
 	if p.Kind != KindUser && p.Kind != KindServiceAccount {
@@ -67,7 +67,7 @@ func (g Grant) fault() string {
 	own, ofCluster := g.RoleCluster()
 	_, known := roles[g.Role]
 	switch {
-	case ofCluster && !textutil.GoodName(own):
+	case ofCluster && !textutil.IsValidName(own):
 		return fmt.Sprintf("role %q does not contain a valid cluster name", g.Role)
 	case ofCluster && g != Grant{Role: g.Role, Member: g.Member}:
 		return fmt.Sprintf("role %s is already limited to its cluster. The only further limit that it accepts is `member=NAME`", g.Role)
@@ -76,14 +76,14 @@ func (g Grant) fault() string {
 	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
 		return "the role etcd-reader must be limited to one cluster with `cluster=NAME`, and accepts no other scope"
 	case g.Member != "" && !ofCluster:
-		return fmt.Sprintf("the scope `member=%s` is valid only for the role `cluster:NAME`", textutil.Short(g.Member))
-	case g.Member != "" && !textutil.GoodName(g.Member):
-		return fmt.Sprintf("%q is not a valid member name", textutil.Short(g.Member))
+		return fmt.Sprintf("the scope `member=%s` is valid only for the role `cluster:NAME`", textutil.TruncateName(g.Member))
+	case g.Member != "" && !textutil.IsValidName(g.Member):
+		return fmt.Sprintf("%q is not a valid member name", textutil.TruncateName(g.Member))
 	case g.As != "" && g.Role != RoleFencer:
 		return fmt.Sprintf("the scope `as=%s` is valid only for the role `fencer`", g.As)
 	}
 	for _, scope := range [...]string{g.Cluster, g.Site, g.Tier} {
-		if scope != "" && !textutil.GoodName(scope) {
+		if scope != "" && !textutil.IsValidName(scope) {
 			return fmt.Sprintf("%q is not a valid cluster, site or tier name", scope)
 		}
 	}
@@ -96,7 +96,7 @@ func (g Grant) fault() string {
 func (s *Directory) checkToken(t *Token) *entry.Error {
 	isHash := len(t.Hash) == 64 && strings.Trim(t.Hash, "0123456789abcdef") == ""
 	switch {
-	case !textutil.GoodName(t.ID) || !isHash || t.ExpiresAt < 0:
+	case !textutil.IsValidName(t.ID) || !isHash || t.ExpiresAt < 0:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created, because its ID, hash or expiry time is invalid")
 	case len(t.CreatedBy)+len(t.Description) > maxAccessText:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created. "+
@@ -122,7 +122,7 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 func (tx Tx) setBreakGlass(c SetBreakGlassCodes) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
-		if !textutil.GoodName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
+		if !textutil.IsValidName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
 			return entry.Errorf(entry.CodeInvalid, "the list of break-glass codes is invalid")
 		}
 		seen[g.ID] = true

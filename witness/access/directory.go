@@ -70,7 +70,7 @@ func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Handler[Tx]
 
 // Save returns what a snapshot keeps.
 func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportPosition, _ []SignOut) {
-	return textutil.Values(s.principals.All()), s.breakGlass, s.openClusters, textutil.Values(s.reports.All()), textutil.Values(s.signedOut.All())
+	return textutil.CollectValues(s.principals.All()), s.breakGlass, s.openClusters, textutil.CollectValues(s.reports.All()), textutil.CollectValues(s.signedOut.All())
 }
 
 // Load takes back what Save returned.
@@ -287,9 +287,9 @@ func (s *Directory) ExplainKeyDenial(name, key string) Decision {
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
 		return deny(rule, "the etcd keys /%s/%s/ belong to no configured Patroni cluster. "+
-			"Use `witnessctl cluster adopt` to configure the cluster and create its certificate and role", textutil.Short(parts[1]), textutil.Short(parts[2]))
+			"Use `witnessctl cluster adopt` to configure the cluster and create its certificate and role", textutil.TruncateName(parts[1]), textutil.TruncateName(parts[2]))
 	}
-	return deny(rule, "only an admin can use the etcd key %s, because it belongs to no configured cluster", textutil.Short(key))
+	return deny(rule, "only an admin can use the etcd key %s, because it belongs to no configured cluster", textutil.TruncateName(key))
 }
 
 // opens says whether one of the grants is the role of a cluster.

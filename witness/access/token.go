@@ -23,7 +23,7 @@ func FormatSecret(prefix, id, random string) string { return prefix + id + "_" +
 func ParseSecret(prefix, text string) (id, hash string, ok bool) {
 	rest, ok := strings.CutPrefix(text, prefix)
 	id, random, found := strings.Cut(rest, "_")
-	if !ok || !found || !textutil.GoodName(id) || random == "" || len(text) > 200 {
+	if !ok || !found || !textutil.IsValidName(id) || random == "" || len(text) > 200 {
 		return "", "", false
 	}
 	sum := sha256.Sum256([]byte(text))

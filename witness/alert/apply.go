@@ -97,9 +97,9 @@ func (tx Tx) delivered(c Delivered) {
 	}
 	tx.say(a, "delivered", entry.SeverityInfo, message.New("alert.delivered",
 		"alert", a.ID, "root", a.RootCause, "notice", c.Notification, "receiver", c.Receiver,
-		"witness", textutil.Short(c.Via)))
+		"witness", textutil.TruncateName(c.Via)))
 	if execution, ok := a.drill(); ok && a.IsOpen() {
-		tx.Drills.RecordTestAlertDelivery(execution, c.Receiver, textutil.Short(c.Via))
+		tx.Drills.RecordTestAlertDelivery(execution, c.Receiver, textutil.TruncateName(c.Via))
 	}
 }
 
@@ -181,10 +181,10 @@ func (b *State) RecordDelivery(c Delivered, wall int64) (*Alert, *entry.Error) {
 	d := a.Delivery(c.Receiver)
 	if c.Notification <= d.LastDelivered || c.Notification > a.Notification || d.LastDue == 0 {
 		return nil, entry.Errorf(entry.CodeConflict, "cannot mark notification %d of alert %d as delivered to receiver %s. The notification is not "+
-			"waiting for delivery to that receiver", c.Notification, c.Alert, textutil.Short(c.Receiver))
+			"waiting for delivery to that receiver", c.Notification, c.Alert, textutil.TruncateName(c.Receiver))
 	}
 	d.FirstDelivered = cmp.Or(d.FirstDelivered, c.Notification)
-	d.LastDelivered, d.FirstDeliveredAt, d.LastDeliveredAt, d.Via = c.Notification, cmp.Or(d.FirstDeliveredAt, wall), wall, textutil.Short(c.Via)
+	d.LastDelivered, d.FirstDeliveredAt, d.LastDeliveredAt, d.Via = c.Notification, cmp.Or(d.FirstDeliveredAt, wall), wall, textutil.TruncateName(c.Via)
 	a.setDelivery(d)
 	b.put(&a)
 	return &a, nil

@@ -148,7 +148,7 @@ func (b *State) All() iter.Seq2[uint64, *Alert] { return b.alerts.All() }
 func (b *State) OpenAlerts() iter.Seq2[string, *Alert] { return b.open.All() }
 
 // Save returns the stored form.
-func (b *State) Save() []*Alert { return textutil.Values(b.alerts.All()) }
+func (b *State) Save() []*Alert { return textutil.CollectValues(b.alerts.All()) }
 
 // Load takes what Save has returned.
 func (b *State) Load(stored []*Alert) error {
@@ -179,7 +179,7 @@ func (b *State) put(a *Alert) {
 // have the most, so that an unstable cluster cannot push out the history of the others.
 func (b *State) forget() {
 	for b.alerts.Len() > maxKept {
-		resolved := slices.DeleteFunc(textutil.Values(b.alerts.All()), (*Alert).IsOpen)
+		resolved := slices.DeleteFunc(textutil.CollectValues(b.alerts.All()), (*Alert).IsOpen)
 		if len(resolved) == 0 {
 			return
 		}

@@ -51,7 +51,7 @@ func (k *Kind) Runbook() string {
 	case k.Severity == Info:
 		notified = "Only receivers with `min_severity: info` are notified."
 	case k.NotifyAfter > 0:
-		notified = "Receivers are notified when the problem has lasted " + textutil.Span(k.NotifyAfter) + "."
+		notified = "Receivers are notified when the problem has lasted " + textutil.FormatAge(k.NotifyAfter) + "."
 	}
 	if k.Escalates {
 		notified += " The severity is raised if the alert stays unacknowledged for `alerts.escalate_after` " +

@@ -70,12 +70,12 @@ func (b *State) MonthlyReviewConditions(now time.Time) []Condition {
 	var count int
 	var names []string
 	for _, u := range r.Unacknowledged {
-		count, names = count+u.Count, append(names, u.RootCause+" ("+textutil.Count(u.Count, "time")+")")
+		count, names = count+u.Count, append(names, u.RootCause+" ("+textutil.FormatCount(u.Count, "time")+")")
 	}
 	if count == 0 {
 		return nil
 	}
-	c := NewCondition(AlertsUnacknowledged, r.Month, "no operator acknowledged %d of the %s in %s. Unacknowledged alerts: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
+	c := NewCondition(AlertsUnacknowledged, r.Month, "no operator acknowledged %d of the %s in %s. Unacknowledged alerts: %s", count, textutil.FormatCount(r.Alerts, "alert"), r.Month, textutil.JoinFirst(names, 10))
 	c.NextSteps = []api.Remedy{{Text: "review these alerts, fix recurring causes, and lower the severity of alerts that need no action:", Command: "witnessctl alert review " + r.Month}}
 	return []Condition{c}
 }

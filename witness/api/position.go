@@ -38,5 +38,5 @@ func (p Position) String() string {
 	for _, history := range textutil.SortedKeys(p) {
 		parts = append(parts, fmt.Sprintf("%s:%d", history, p[history]))
 	}
-	return textutil.OrName(strings.Join(parts, ","), "nothing")
+	return textutil.OrDefault(strings.Join(parts, ","), "nothing")
 }

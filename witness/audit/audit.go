@@ -34,7 +34,7 @@ var Commands = []entry.Handler[Tx]{
 
 func (tx Tx) auditNote(c Note) {
 	level, ok := auditNotes[c.Kind]
-	if !ok || c.Text == "" || len(c.Text) > textutil.MaxNote || len(c.Node) > textutil.MaxNamed {
+	if !ok || c.Text == "" || len(c.Text) > textutil.MaxNoteBytes || len(c.Node) > textutil.MaxNameBytes {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness sent an invalid note for the audit log (unknown kind or invalid length)")
 		return
 	}

@@ -111,7 +111,7 @@ func (c *Checkpoint) IsSignedBy(public ed25519.PublicKey) bool {
 }
 
 // Signers returns the witnesses that have published a key to sign with.
-func (s *Trail) Signers() []*Signer { return textutil.Values(s.signers.All()) }
+func (s *Trail) Signers() []*Signer { return textutil.CollectValues(s.signers.All()) }
 
 // Signer returns what is known of the signatures of a witness, or nil.
 func (s *Trail) Signer(node string) *Signer { g, _ := s.signers.Get(node); return g }
@@ -153,7 +153,7 @@ func (tx Tx) signKey(c SetSigningKey) {
 	used := next.ActiveKey()
 	if c.Retire {
 		if used == nil {
-			tx.Err = entry.Errorf(entry.CodeNotFound, "witness %s has no active key for signing the audit log", textutil.Short(c.Node))
+			tx.Err = entry.Errorf(entry.CodeNotFound, "witness %s has no active key for signing the audit log", textutil.TruncateName(c.Node))
 			return
 		}
 		used.UntilIndex = tx.Entry.Index
@@ -161,7 +161,7 @@ func (tx Tx) signKey(c SetSigningKey) {
 		tx.Emit(entry.Event{
 			Kind: "sign-key", Severity: entry.SeverityWarn,
 			Message: message.New("audit.key-retired",
-				"witness", c.Node, "key", used.ID, "reason", textutil.Short(c.Reason)),
+				"witness", c.Node, "key", used.ID, "reason", textutil.TruncateName(c.Reason)),
 		})
 		tx.TrimEvents()
 		return
@@ -175,7 +175,7 @@ func (tx Tx) signKey(c SetSigningKey) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"cannot publish the audit signing key, because the limit of %d signing witnesses is reached", maxSigners)
 		return
-	case c.Node == "" || len(c.Node) > textutil.MaxNamed:
+	case c.Node == "" || len(c.Node) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot publish the audit signing key, because the witness name is invalid")
 		return
 	case used != nil && used.PublicKey == c.PublicKey:

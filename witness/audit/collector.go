@@ -80,7 +80,9 @@ func (s *Trail) CollectorProgress(collector string) *ForwardProgress {
 }
 
 // AllCollectorProgress returns that of all collectors, by name.
-func (s *Trail) AllCollectorProgress() []*ForwardProgress { return textutil.Values(s.forwards.All()) }
+func (s *Trail) AllCollectorProgress() []*ForwardProgress {
+	return textutil.CollectValues(s.forwards.All())
+}
 
 // CollectorWarnings says of each that does not take the events how far it is, and why.
 func (s *Trail) CollectorWarnings() (out []string) {
@@ -111,7 +113,7 @@ func (tx Tx) forwarded(c RecordForwardProgress) {
 	old := tx.State.CollectorProgress(c.Collector)
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured", textutil.Short(c.Collector))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured", textutil.TruncateName(c.Collector))
 		return
 	case c.Seq < old.Seq || c.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict, "a progress report for audit collector %s was rejected. "+
@@ -121,7 +123,7 @@ func (tx Tx) forwarded(c RecordForwardProgress) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "a progress report for an audit collector has the unknown status %d", c.Stage)
 		return
 	}
-	c.Reason = textutil.Short(c.Reason)
+	c.Reason = textutil.TruncateName(c.Reason)
 	tx.State.forwards = tx.State.forwards.Set(c.Collector, &c)
 	if c.Stage == old.Stage {
 		return

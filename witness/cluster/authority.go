@@ -114,7 +114,7 @@ func (s *Registry) late(a *Action) string {
 	}
 	if gap := s.Leaderless - a.Leaderless; a.Timeout > 0 && gap > 0 && s.Now.Sub(a.PlannedAt)+gap > a.Timeout {
 		return fmt.Sprintf("the request did not start within its timeout of %s. Repeat it if it is still needed",
-			textutil.Span(a.Timeout))
+			textutil.FormatAge(a.Timeout))
 	}
 	return ""
 }

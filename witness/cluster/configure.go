@@ -106,12 +106,12 @@ func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
 		if !tx.State.guarded(spec) || leader == nil || len(leader.Value) == 0 {
 			continue
 		}
-		host := hostOf(spec, textutil.Text(leader.Value))
+		host := hostOf(spec, textutil.ToValidUTF8(leader.Value))
 		if host == "" {
 			return entry.Refusedf("config.unknown-primary",
 				"cannot enable fencing for cluster %s. "+
 					"Its primary %s is not a configured member and could not be fenced. Add the primary to `members`",
-				spec.Name, textutil.Text(leader.Value))
+				spec.Name, textutil.ToValidUTF8(leader.Value))
 		}
 		c := tx.State.Cluster(spec.Name)
 		if lease, ok := tx.State.KV.Lease(leader.Lease); !ok || lease.Dead && (c == nil || c.PendingFence == nil) {
@@ -123,7 +123,7 @@ func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
 			return entry.Refusedf("config.fenced-primary",
 				"cannot enable fencing for cluster %s yet. Its leader key names %s as the primary, "+
 					"but that member's host %s is fenced. Wait until the leader key has expired",
-				spec.Name, textutil.Text(leader.Value), host)
+				spec.Name, textutil.ToValidUTF8(leader.Value), host)
 		}
 		if other, shared := leads[leader.Lease]; shared {
 			return entry.Refusedf("config.shared-lease",

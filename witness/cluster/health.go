@@ -28,7 +28,7 @@ func (v View) Health(cluster string) health.Health {
 	if v.NoQuorumFor > 0 {
 		return health.New(cluster, health.CauseWitnessIsolated, "query another witness",
 			"the status may be outdated, because %s has had no quorum for %s. The last known status was %s: %s",
-			v.Self(), textutil.Span(v.NoQuorumFor), h.Status, h.Reason)
+			v.Self(), textutil.FormatAge(v.NoQuorumFor), h.Status, h.Reason)
 	}
 	if h.Scenarios == (health.ScenarioOutcomes{}) {
 		h.Scenarios = v.defaultOutlook(c, &h)
@@ -82,7 +82,7 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 		return unavailable(health.CauseWrongHost, "correct the host of each member in the configuration",
 			"The primary is not on its configured host, so %s", wrongHost.Text)
 	case !device:
-		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrName(name, c.Primary),
+		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrDefault(name, c.Primary),
 			"The primary's host %s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:
 		return health.New(c.Name, health.CauseDeviceUnchecked, "witnessctl fence test "+name,
@@ -94,7 +94,7 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 		return h
 	case len(v.Hosts().AvailableFencers(name)) == 0:
 		return unavailable(health.CauseDeviceUnreachable, "witnessctl fence test "+name, "No witness can fence the primary's host %s%s",
-			name, textutil.Because(v.Hosts().DescribeBrokenPaths(name)))
+			name, textutil.ReasonSuffix(v.Hosts().DescribeBrokenPaths(name)))
 	case !blast:
 		return unavailable(health.CauseFenceLimit, "", "A safety limit blocks the next power-off: %s", tooMany.Text)
 	case !rate:

@@ -105,7 +105,7 @@ func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 		tx.leaderGone(name, Release{Evidence: host.EvidenceUnfenced, Reason: message.New("release.key-emptied")})
 	default:
 		before := tx.State.Cluster(name)
-		tx.leaderPut(name, textutil.Text(ev.KV.Value), ev.KV.Lease)
+		tx.leaderPut(name, textutil.ToValidUTF8(ev.KV.Value), ev.KV.Lease)
 		kind, ok := before.kind.(SuccessionKind)
 		adopting := before.Version == tx.Entry.Index && before.Primary == ""
 		if ok && !adopting && before.PrimaryLease != ev.KV.Lease {
@@ -174,7 +174,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 		}
 		return nil
 	}
-	value := textutil.Text(ev.KV.Value)
+	value := textutil.ToValidUTF8(ev.KV.Value)
 	// The end of the lease is what starts a failover, so the key needs one, and one of its own.
 	lease, ok := ch.next.Lease(ev.KV.Lease)
 	if !ok || lease.Dead {

@@ -19,11 +19,11 @@ func actingMember(c *Cluster, rest string, ev *kv.Event) string {
 	member, isMemberKey := strings.CutPrefix(rest, "members/")
 	switch {
 	case rest == "leader" && ev.Type == kv.Put:
-		return textutil.Text(ev.KV.Value)
+		return textutil.ToValidUTF8(ev.KV.Value)
 	case rest == "leader":
 		return c.Primary
 	case isMemberKey:
-		return textutil.Text([]byte(member))
+		return textutil.ToValidUTF8([]byte(member))
 	}
 	return ""
 }
@@ -36,7 +36,7 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 	}
 	if allowed, isLimited := txn.AllowedMembers[c.Name]; isLimited && !slices.Contains(allowed, member) {
 		return entry.Refuse(RuleCredential, message.New("identity.other-credential",
-			"member", textutil.Short(member), "cluster", c.Name, "allowed", allowed))
+			"member", textutil.TruncateName(member), "cluster", c.Name, "allowed", allowed))
 	}
 	if rest != "leader" && ev.Type != kv.Put {
 		return nil // An operator may delete the key of a member from anywhere.

@@ -37,7 +37,7 @@ func (LeaseBase) Adopt(tx Tx, c *Cluster) {
 		panic(fmt.Sprintf("witness: cannot read the keys below %s: %v", prefix, err))
 	}
 	if leader := tx.State.KV.Get(prefix + "leader"); leader != nil {
-		tx.RecordHostRunning(hostOf(spec, textutil.Text(leader.Value)), leader.Lease)
+		tx.RecordHostRunning(hostOf(spec, textutil.ToValidUTF8(leader.Value)), leader.Lease)
 	}
 	for _, kvp := range res.KVs {
 		tx.keyChanged(spec.Name, string(kvp.Key[len(prefix):]), &kv.Event{Type: kv.Put, KV: kvp}, Release{})
@@ -211,7 +211,7 @@ func (LeaseBase) Violations(s *Registry, old, c *Cluster) (out []string) {
 	switch {
 	case leader == nil && c.Primary != "":
 		out = append(out, fmt.Sprintf("%s has the primary %s, but no leader key", c.Name, c.Primary))
-	case leader != nil && textutil.Text(leader.Value) != c.Primary:
+	case leader != nil && textutil.ToValidUTF8(leader.Value) != c.Primary:
 		out = append(out, fmt.Sprintf("%s has the primary %s, but its leader key names %s", c.Name, c.Primary, leader.Value))
 	case leader != nil && c.Primary != "" && leader.Lease != c.PrimaryLease:
 		out = append(out, fmt.Sprintf("%s has lease %d, but its leader key has %d", c.Name, c.PrimaryLease, leader.Lease))

@@ -46,7 +46,7 @@ func CheckFenceRate(s *Registry, now entry.Time, host string, asked bool) (bool,
 	return ok, health.Finding{
 		Rule: "fence.rate", Verdict: health.VerdictOf(ok), Inputs: fmt.Sprintf("offs=%d limit=%d window=%s", n, limit, window),
 		Text: fmt.Sprintf("%s was powered off %s in the last %s, and the limit is %d (`fence_limit`)",
-			host, textutil.Count(n, "time"), window, limit),
+			host, textutil.FormatCount(n, "time"), window, limit),
 	}
 }
 

@@ -100,7 +100,7 @@ func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
 		}
 		before, after := levels(l.s.HostSpec(old.Host)), levels(l.next.Host(m.Host))
 		if l.s.Kinds.Of(spec).UsesFenceDevices(spec) && after < before {
-			l.Add(host.LossProtection, "host %s has %s now, but will have only %d after this change", m.Host, textutil.Count(before, "fencing level"), after)
+			l.Add(host.LossProtection, "host %s has %s now, but will have only %d after this change", m.Host, textutil.FormatCount(before, "fencing level"), after)
 		}
 	}
 	if l.s.Kinds.Of(c.Spec).UsesFenceDevices(c.Spec) && !l.s.Kinds.Of(spec).UsesFenceDevices(spec) {

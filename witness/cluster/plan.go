@@ -318,8 +318,8 @@ func (tx Tx) pruneActions() {
 		return
 	}
 	var oldest *Action // not the first: ids are ordered as text, and get longer with a restore
-	over := slices.DeleteFunc(textutil.Values(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == OutcomePending })
-	most := textutil.Crowding(over, func(act *Action) string { return act.Host })
+	over := slices.DeleteFunc(textutil.CollectValues(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == OutcomePending })
+	most := textutil.LargestOwner(over, func(act *Action) string { return act.Host })
 	for _, act := range over {
 		if act.Host == most && (oldest == nil || act.Index < oldest.Index) {
 			oldest = act

@@ -298,7 +298,7 @@ func (tx Tx) recordPowerOn(act *Action) {
 			*state = host.AutoPowerOn{LastSuccess: max(tx.State.Now, 1), KeepOff: state.KeepOff}
 			return
 		}
-		state.LastError = act.Reason.Truncate(textutil.MaxNote)
+		state.LastError = act.Reason.Truncate(textutil.MaxNoteBytes)
 		state.NotBefore = tx.State.Now.Add(min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff))
 		state.Attempts++
 		if state.Attempts >= maxPowerOnAttempts {

@@ -52,7 +52,7 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	if tx.Err != nil {
 		return
 	}
-	by, why := textutil.Short(c.By), textutil.Short(c.Reason)
+	by, why := textutil.TruncateName(c.By), textutil.TruncateName(c.Reason)
 	if c.State == entry.OverrideClear {
 		tx.setPrepared(old, nil, entry.SeverityWarn, message.New("dns.preparation-cleared", "by", by, "reason", why))
 		return

@@ -147,9 +147,9 @@ func (tx Tx) cancel(c CancelRequest) {
 	r := tx.State.Request(c.Request)
 	tx.ID = c.Request
 	switch gone := tx.State.AccessChecker.CheckPrincipalExists(c.Principal); {
-	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || max(len(c.By), len(c.Reason)) > textutil.MaxNote:
+	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || max(len(c.By), len(c.Reason)) > textutil.MaxNoteBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"canceling requires a name (--by) and a reason (--reason) of at most %d characters each", textutil.MaxNote)
+			"canceling requires a name (--by) and a reason (--reason) of at most %d characters each", textutil.MaxNoteBytes)
 	case gone != nil:
 		tx.Err = gone
 	case r == nil:

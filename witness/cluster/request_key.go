@@ -49,7 +49,7 @@ func (s *Registry) kept(r *Request) bool {
 // roomForKey makes room for one more key of a principal, or says that there is none. Only an order that did nothing is
 // forgotten early: to repeat it cannot do anything twice, and a program that was refused in a loop is not shut out for a day.
 func (tx Tx) roomForKey(principal string) *entry.Error {
-	own := slices.DeleteFunc(textutil.Values(tx.State.requests.All()), func(r *Request) bool { return r.Principal != principal || !tx.State.kept(r) })
+	own := slices.DeleteFunc(textutil.CollectValues(tx.State.requests.All()), func(r *Request) bool { return r.Principal != principal || !tx.State.kept(r) })
 	if len(own) < MaxIdempotencyKeys {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (tx Tx) pruneRequests() {
 			over = append(over, r)
 		}
 	}
-	most := textutil.Crowding(over, func(r *Request) string { return r.Principal })
+	most := textutil.LargestOwner(over, func(r *Request) string { return r.Principal })
 	if i := slices.IndexFunc(over, func(r *Request) bool { return r.Principal == most }); i >= 0 && len(over) > keepRequests {
 		tx.State.requests = tx.State.requests.Delete(over[i].ID)
 	}

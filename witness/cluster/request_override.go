@@ -56,7 +56,7 @@ func UnknownOverrides(overrides, known []string, subject string) (errs []string)
 	for _, rule := range overrides {
 		if !slices.Contains(known, rule) {
 			errs = append(errs,
-				fmt.Sprintf("%s cannot override the rule %q. %s", subject, textutil.Clip(rule), choices))
+				fmt.Sprintf("%s cannot override the rule %q. %s", subject, textutil.TruncateDetail(rule), choices))
 		}
 	}
 	return errs

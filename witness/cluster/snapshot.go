@@ -28,7 +28,7 @@ func (s *Registry) Save() ([]*Cluster, []*RemovedCluster, []*Action, []*Request,
 		releasing, _ := s.releasing.Get(id)
 		births = append(births, LeaseGrantedAt{ID: id, Index: index, Releasing: releasing})
 	}
-	return textutil.Values(s.clusters.All()), textutil.Values(s.retired.All()), textutil.Values(s.actions.All()), textutil.Values(s.requests.All()), births, textutil.Values(s.remaining.All())
+	return textutil.CollectValues(s.clusters.All()), textutil.CollectValues(s.retired.All()), textutil.CollectValues(s.actions.All()), textutil.CollectValues(s.requests.All()), births, textutil.CollectValues(s.remaining.All())
 }
 
 // Load takes back what Save returned. The hosts must be there.

@@ -30,7 +30,7 @@ func (tx Tx) CancelRequest(id uint64, why message.Message) {
 func (tx Tx) SetLowTTL(c *Cluster, by, reason string, low bool) {
 	switch {
 	case low && c.PreparedChange == nil:
-		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: textutil.Short(reason), Wall: tx.State.Wall}
+		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: textutil.TruncateName(reason), Wall: tx.State.Wall}
 		tx.setPrepared(c, &f, entry.SeverityInfo, message.New("dns.prepared-by-plan", "by", by, "reason", f.Reason))
 	case !low && c.PreparedChange != nil && c.PreparedChange.By == by:
 		tx.setPrepared(c, nil, entry.SeverityInfo, message.New("dns.preparation-cleared-by-plan", "by", by))

@@ -78,14 +78,14 @@ func patroniAPI(member *kv.KeyValue) string {
 func (u UnconfiguredCluster) NextSteps() []api.Remedy {
 	return []api.Remedy{{
 		Text:    "add the cluster to the configuration, using the REST API of any of its members:",
-		Command: "witnessctl cluster adopt " + textutil.OrName(u.APIURL, "http://HOST:8008"),
+		Command: "witnessctl cluster adopt " + textutil.OrDefault(u.APIURL, "http://HOST:8008"),
 	}}
 }
 
 // undeclared reads a leader key and the parts of its name. Nobody has checked how
 // long they are.
 func undeclared(parts []string, leader *kv.KeyValue) UnconfiguredCluster {
-	return UnconfiguredCluster{Namespace: textutil.Short(parts[1]), Scope: textutil.Short(parts[2]), Leader: textutil.Short(string(leader.Value))}
+	return UnconfiguredCluster{Namespace: textutil.TruncateName(parts[1]), Scope: textutil.TruncateName(parts[2]), Leader: textutil.TruncateName(string(leader.Value))}
 }
 
 // unbound says whether no declared cluster has keys below prefix.

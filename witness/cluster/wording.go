@@ -18,7 +18,7 @@ func FormatFencing(c *Cluster) string {
 // FormatUnconfirmed says that a failover is blocked after the given number of attempts to fence the primary.
 func FormatUnconfirmed(c *Cluster, attempts int) string {
 	return fmt.Sprintf("%s is down and failover is blocked. Fencing of %s, the host of primary %s, is unconfirmed after %s",
-		c.Name, c.PendingFence.Host, c.Primary, textutil.Count(attempts, "attempt"))
+		c.Name, c.PendingFence.Host, c.Primary, textutil.FormatCount(attempts, "attempt"))
 }
 
 // RetryingText is [FormatUnconfirmed] while the next attempt is in progress.
@@ -34,7 +34,7 @@ func FormatIneligibleList(members []string) string {
 	if len(members) == 0 {
 		return "The cluster has no other member"
 	}
-	return "Not eligible: " + textutil.Some(members, 5)
+	return "Not eligible: " + textutil.JoinFirst(members, 5)
 }
 
 // FormatBlocked says that a failover is blocked for the given reason.

@@ -73,12 +73,12 @@ func (r *Result) WriteText(w io.Writer) {
 	}
 	problems, advice := "no problems", ""
 	if n := r.FailureCount(); n > 0 {
-		problems = textutil.Count(n, "problem")
+		problems = textutil.FormatCount(n, "problem")
 	}
 	if n := len(r.Problems) - r.FailureCount(); n > 0 {
-		advice = ", " + textutil.Count(n, "recommendation")
+		advice = ", " + textutil.FormatCount(n, "recommendation")
 	}
-	fmt.Fprintf(w, "%s found in %s%s\n", problems, textutil.Count(r.Checks, "check"), advice)
+	fmt.Fprintf(w, "%s found in %s%s\n", problems, textutil.FormatCount(r.Checks, "check"), advice)
 }
 
 // FailureCount returns the number of findings that are more than advice. Only those change the exit code.

@@ -30,7 +30,7 @@ func (w Attribution) String() string {
 // Truncated bounds what nobody has checked.
 func (w Attribution) Truncated() Attribution {
 	for _, text := range []*string{&w.Principal, &w.By, &w.Reason, &w.Ticket, &w.RequestID, &w.TraceParent} {
-		*text = textutil.Short(*text)
+		*text = textutil.TruncateName(*text)
 	}
 	return w
 }

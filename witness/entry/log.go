@@ -39,7 +39,7 @@ const keepEvents = 2000
 
 // Save returns what a snapshot keeps beside the public fields.
 func (s *Log) Save() (events []*Event, seq uint64, head, base string, budgets []TokenBucket) {
-	return textutil.Values(s.events.All()), s.eventSeq, s.head, s.base, textutil.Values(s.budgets.All())
+	return textutil.CollectValues(s.events.All()), s.eventSeq, s.head, s.base, textutil.CollectValues(s.budgets.All())
 }
 
 // Load takes back what Save returned.

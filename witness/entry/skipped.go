@@ -18,7 +18,7 @@ func (tx *Tx) skipped(c Skipped) {
 	tx.Emit(Event{
 		Kind: "entry-skipped", Severity: SeverityAlert,
 		Message: message.New("log.entry-skipped",
-			"index", tx.Entry.Index, "command", textutil.Short(c.Kind),
+			"index", tx.Entry.Index, "command", textutil.TruncateName(c.Kind),
 			"sha256", textutil.Truncate(c.SHA256, 64)),
 	})
 }

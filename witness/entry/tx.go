@@ -56,7 +56,7 @@ func (tx *Tx) record(ev Event) {
 func (tx *Tx) Author() string {
 	if p, ok := tx.Entry.Cmd.(Attributable); ok {
 		by, _ := p.Requester()
-		return textutil.Short(by)
+		return textutil.TruncateName(by)
 	}
 	return ""
 }

@@ -49,7 +49,7 @@ func (tx Tx) ObservePath(from string, item Observation) {
 		p := &h.FencePaths[i]
 		return p.Device > item.Device || p.Device == item.Device && p.Witness >= from
 	})
-	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: textutil.Clip(item.Detail), FromAttempt: item.FromAttempt && item.Down}
+	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: textutil.TruncateDetail(item.Detail), FromAttempt: item.FromAttempt && item.Down}
 	known := i < len(h.FencePaths) && h.FencePaths[i].Device == item.Device && h.FencePaths[i].Witness == from
 	edge := item.Down
 	switch {

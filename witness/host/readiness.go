@@ -164,5 +164,5 @@ func (v View) DescribeBrokenPaths(host string) string {
 	if len(could) > 0 {
 		return fmt.Sprintf("every witness that can use the fence device is down (%s)", strings.Join(could, ", "))
 	}
-	return textutil.Some(out, 3)
+	return textutil.JoinFirst(out, 3)
 }

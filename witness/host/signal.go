@@ -192,8 +192,8 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	ok := down > 0 && up == 0
 	text := "no witness reports that " + host + " has disconnected"
 	if down > 0 {
-		text = fmt.Sprintf("%s has lost its connections to %s and is %s", host, textutil.Count(down, "witness"),
-			textutil.Either(up == 0, "connected to no other witness", "still connected to "+textutil.Count(up, "witness")))
+		text = fmt.Sprintf("%s has lost its connections to %s and is %s", host, textutil.FormatCount(down, "witness"),
+			textutil.Either(up == 0, "connected to no other witness", "still connected to "+textutil.FormatCount(up, "witness")))
 	}
 	return ok, health.Finding{
 		Rule: "signal.session", Verdict: health.VerdictOf(ok),

@@ -80,7 +80,7 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	case item.FollowsHost:
 		now.ReportedOn, now.FollowsHost, now.WrongReason = true, true, ""
 	case item.Down:
-		now.ReportedOn, now.FollowsHost, now.WrongReason = false, false, textutil.Clip(item.Detail)
+		now.ReportedOn, now.FollowsHost, now.WrongReason = false, false, textutil.TruncateDetail(item.Detail)
 	default:
 		now.ReportedOn, now.WrongReason = true, ""
 	}

@@ -73,7 +73,7 @@ func (v *Validator) CheckName(seen map[string]bool, path, name, what string) {
 	switch {
 	case name == "":
 		v.Add(path, "%s has no name", what)
-	case !textutil.GoodName(name):
+	case !textutil.IsValidName(name):
 		v.Add(path, "%s name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", what, name)
 	case seen[name]:
 		v.Add(path, "%s %q is defined twice", what, name)

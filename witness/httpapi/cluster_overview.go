@@ -90,7 +90,7 @@ func viewPath(v witness.View, name string, step host.FenceStep) api.FencePathVie
 	case v.State.Config.Device(step.Device).IsPassive():
 		out.Status, out.Text = "passive", cmp.Or(append(faults, "the witnesses cannot control this device")...)
 	case len(ready) == 0 && len(faults) > 0:
-		out.Status, out.Text = "unreachable", textutil.Some(faults, 3)
+		out.Status, out.Text = "unreachable", textutil.JoinFirst(faults, 3)
 	case trust.FollowsHost:
 		out.Status, out.Text = "tested", fmt.Sprintf("the device was seen to power off %s (%s)", name, checked)
 	default:

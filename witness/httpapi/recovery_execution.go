@@ -106,7 +106,7 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (api.Execu
 		} else if cmd.Step == "" {
 			return api.ExecutionBody{}, errorf(entry.CodeConflict, "execution %d is %s", e.ID, textutil.Either(len(open) == 0,
 				"not waiting for approval (state: "+e.State+")",
-				"waiting at several approval steps. Specify one of these steps: "+textutil.Some(open, 5)))
+				"waiting at several approval steps. Specify one of these steps: "+textutil.JoinFirst(open, 5)))
 		}
 		cmd.Approval = recovery.Approval{Deny: deny, Credential: callerOf(ctx).credential}
 		cmd.Approval.Who, cmd.Approval.OnBehalfOf = attribution(ctx, in.Body.By, in.Body.Reason)
@@ -141,7 +141,7 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 		return nil, err
 	}
 	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
-	cmd := recovery.Abort{Execution: e.ID, Rollback: in.Body.Rollback, By: textutil.OrUnknown(who.String()), Reason: who.Reason}
+	cmd := recovery.Abort{Execution: e.ID, Rollback: in.Body.Rollback, By: textutil.OrUnnamedUser(who.String()), Reason: who.Reason}
 	if cmd.Rollback && e.Drill == "" {
 		cmd.Operator = &recovery.Operator{Principal: who.Principal, Credential: callerOf(ctx).credential}
 	}

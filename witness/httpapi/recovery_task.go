@@ -97,7 +97,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 	// One answer for all of it: the agent of one cluster learns nothing of the steps of another.
 	switch c := s.Cluster(in.Cluster); {
 	case c == nil || step == nil || step.Cluster != in.Cluster || step.Agent != o.Host:
-		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
+		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.TruncateName(in.Step), in.Cluster, o.Host)
 	case o.From != "" && c.Spec.Member(o.From) == nil:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid, "the field `from` is invalid, because %q is not a member of %s", o.From, in.Cluster)
 	case step.HasEnded():

@@ -18,14 +18,14 @@ import (
 )
 
 func openAlerts(s *witness.State, sees func(cluster, host string) bool) (out []api.OpenAlert, total int) {
-	all := slices.DeleteFunc(textutil.Values(s.Alerts.OpenAlerts()), func(al *alert.Alert) bool { return !sees("", "") && !seesAll(sees, al.Scope()) })
+	all := slices.DeleteFunc(textutil.CollectValues(s.Alerts.OpenAlerts()), func(al *alert.Alert) bool { return !sees("", "") && !seesAll(sees, al.Scope()) })
 	slices.SortFunc(all, func(x, y *alert.Alert) int {
 		return cmp.Or(textutil.Either(x.IsAcknowledged(), 1, 0)-textutil.Either(y.IsAcknowledged(), 1, 0), y.Rank-x.Rank, cmp.Compare(y.ID, x.ID))
 	})
 	out = make([]api.OpenAlert, min(len(all), maxListed))
 	for i, al := range all[:len(out)] {
 		if out[i] = (api.OpenAlert{ID: al.ID, Text: al.WorstCondition().Describe(), Severity: al.Severity}); al.IsAcknowledged() {
-			out[i].AcknowledgedBy = textutil.OrUnknown(al.Ack.Who.String())
+			out[i].AcknowledgedBy = textutil.OrUnnamedUser(al.Ack.Who.String())
 		}
 	}
 	return out, len(all)
@@ -84,7 +84,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 		}
 		if total++; total <= maxListed {
 			over := only(e.Steps, (*recovery.Step).HasEnded)
-			out = append(out, api.Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s finished", executionName(e), textutil.Either(e.Paused == nil, e.State, "paused"), len(over), textutil.Count(len(e.Steps), "step"))})
+			out = append(out, api.Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s finished", executionName(e), textutil.Either(e.Paused == nil, e.State, "paused"), len(over), textutil.FormatCount(len(e.Steps), "step"))})
 		}
 	}
 	for _, c := range changing {

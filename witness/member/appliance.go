@@ -52,7 +52,7 @@ func (tx Tx) machineSettings(c ApplianceSettingsChange) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an appliance sent an invalid report about a settings change (no witness name, or an unknown step)")
 		return
 	}
-	cut := func(s string) string { return textutil.Truncate(s, textutil.MaxNote) }
+	cut := func(s string) string { return textutil.Truncate(s, textutil.MaxNoteBytes) }
 	switch r := tx.State.RiskyChange; {
 	case c.RiskDuration > 0 && r != nil && r.Node != c.Node && tx.State.Now < r.Until:
 		tx.Err = entry.Refusedf("settings.spare", "witness %s is already testing a risky settings change (%s). "+
@@ -60,12 +60,12 @@ func (tx Tx) machineSettings(c ApplianceSettingsChange) {
 			"Wait until that change is confirmed or reverted", r.Node, r.Change)
 		return
 	case c.RiskDuration > 0:
-		tx.State.RiskyChange = &RiskyChange{textutil.Short(c.Node), cut(c.Change), tx.State.Now.Add(min(c.RiskDuration, time.Hour))}
+		tx.State.RiskyChange = &RiskyChange{textutil.TruncateName(c.Node), cut(c.Change), tx.State.Now.Add(min(c.RiskDuration, time.Hour))}
 	case r != nil && r.Node == c.Node && r.Change == cut(c.Change):
 		tx.State.RiskyChange = nil
 	}
 	text := message.New("witness.settings",
-		"witness", textutil.Short(c.Node), "step", step.text, "change", cut(c.Change),
+		"witness", textutil.TruncateName(c.Node), "step", step.text, "change", cut(c.Change),
 		"reason", cut(c.Reason))
 	tx.Emit(entry.Event{Kind: "settings", Severity: step.level, Message: text})
 }
@@ -137,8 +137,8 @@ func (tx Tx) machineVersion(c ApplianceUpdate) {
 		return
 	}
 	for _, s := range []*string{&c.Node, &c.Version, &c.PreviousVersion, &c.KeyID} {
-		*s = cmp.Or(textutil.Short(*s), "?")
+		*s = cmp.Or(textutil.TruncateName(*s), "?")
 	}
-	c.Reason = textutil.Truncate(c.Reason, textutil.MaxNote)
+	c.Reason = textutil.Truncate(c.Reason, textutil.MaxNoteBytes)
 	tx.Emit(entry.Event{Kind: "version", Severity: step.level, Message: step.text(&c)})
 }

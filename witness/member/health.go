@@ -21,7 +21,7 @@ func (v View) WitnessHealth() health.Health {
 		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
 		h := health.New("", health.CauseNoQuorum, "check the status on the other witnesses. "+
 			"If none has a quorum, start the witnesses that are down and check the network between them",
-			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters, textutil.Span(v.NoQuorumFor), reasons(back))
+			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters, textutil.FormatAge(v.NoQuorumFor), reasons(back))
 		if len(back) > 0 {
 			h.NextSteps = back[0].NextSteps()
 		}
@@ -55,9 +55,9 @@ func (v View) promotions() []api.Remedy {
 // reliable counts the witnesses that can be relied on.
 func reliable(able, voters int, impaired []health.Impairment) string {
 	if len(impaired) == 0 {
-		return fmt.Sprintf("%d of %d witnesses %s up", able, voters, textutil.Is(able))
+		return fmt.Sprintf("%d of %d witnesses %s up", able, voters, textutil.IsOrAre(able))
 	}
-	return fmt.Sprintf("%d of %d witnesses %s healthy", able, voters, textutil.Is(able))
+	return fmt.Sprintf("%d of %d witnesses %s healthy", able, voters, textutil.IsOrAre(able))
 }
 
 // reasons says what ails the others.

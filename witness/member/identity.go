@@ -142,7 +142,7 @@ func (s *Roster) PendingEnrollments() []Enroll {
 }
 
 // Certificates returns the certificates that are known, by serial number.
-func (s *Roster) Certificates() []*Certificate { return textutil.Values(s.certificates.All()) }
+func (s *Roster) Certificates() []*Certificate { return textutil.CollectValues(s.certificates.All()) }
 
 // CertificateAccounts returns the accounts that could have requested a certificate.
 func (s *Roster) CertificateAccounts(serial string) entry.Accounts {
@@ -185,7 +185,7 @@ func (tx Tx) invite(c Invite) {
 			"the invitation is invalid. Its lifetime must be positive and at most %s", maxInviteTTL)
 	case max(len(c.Name), len(c.Witness)) > 63:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. A witness name must have at most 63 characters")
-	case len(c.By) > textutil.MaxNamed:
+	case len(c.By) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The name of its creator is too long")
 	case len(c.Hash) != 64:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The hash of its secret is malformed")

@@ -78,7 +78,7 @@ func (s *Roster) Save() (keys []NodeKey, _ []FormerAddress, removed []RemovedWit
 	for name, index := range s.removed.All() {
 		removed = append(removed, RemovedWitness{name, index})
 	}
-	return keys, s.former, removed, s.authority, textutil.Values(s.invites.All()), s.Certificates()
+	return keys, s.former, removed, s.authority, textutil.CollectValues(s.invites.All()), s.Certificates()
 }
 
 // Load takes back what Save returned.

@@ -109,9 +109,9 @@ func shared(kind string, groups map[string][]string, voters int, impaired []stri
 			r.Fatal = false // they go on deciding
 			r.Text = fmt.Sprintf("%s depend on the same service (%s). %s", strings.Join(who, " and "), what, advice)
 		} else if r.Fatal {
-			r.Text = fmt.Sprintf("%s share %s. If it fails, the quorum is lost, because only %d of %d witnesses %s left. Move one of these witnesses", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
+			r.Text = fmt.Sprintf("%s share %s. If it fails, the quorum is lost, because only %d of %d witnesses %s left. Move one of these witnesses", strings.Join(who, " and "), what, left, voters, textutil.IsOrAre(left))
 		} else {
-			r.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
+			r.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, textutil.IsOrAre(left))
 		}
 		out = append(out, r)
 	}

@@ -58,7 +58,7 @@ func encode(value any) []byte {
 
 // Text returns a message that consists of text. The state machine may use it only for text from a
 // log entry, such as an operator's reason, because that text is the same on every witness.
-func Text(text string) Message { return Message{data: textutil.Text([]byte(text))} }
+func Text(text string) Message { return Message{data: textutil.ToValidUTF8([]byte(text))} }
 
 // Join returns one message that lists several, or the empty message if there are none.
 func Join(messages []Message) Message {

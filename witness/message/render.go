@@ -45,16 +45,16 @@ func catalogEntries(yield func(code, source string) bool) {
 }
 
 var functions = template.FuncMap{
-	"because": textutil.Because,
+	"because": textutil.ReasonSuffix,
 	"comment": Comment,
-	"person":  textutil.OrUnknown,
-	"span":    textutil.Span,
-	"days":    textutil.Days,
+	"person":  textutil.OrUnnamedUser,
+	"span":    textutil.FormatAge,
+	"days":    textutil.FormatDays,
 	"join":    strings.Join,
 	"domain":  func(name string) string { return strings.TrimSuffix(name, ".") },
 	"action":  ActionName,
 	"signal":  describeSignal,
-	"count":   func(n int64, noun string) string { return textutil.Count(int(n), noun) },
+	"count":   func(n int64, noun string) string { return textutil.FormatCount(int(n), noun) },
 	"clock":   func(t time.Time) string { return t.Format("15:04:05 UTC") },
 	"date":    func(t time.Time) string { return t.Format("2006-01-02 15:04") },
 }

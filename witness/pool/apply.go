@@ -55,7 +55,7 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 	if !known {
 		t.Results = slices.Insert(t.Results, at, ProbeResult{})
 	}
-	t.Results[at] = ProbeResult{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: textutil.Short(item.Detail)}
+	t.Results[at] = ProbeResult{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: textutil.TruncateName(item.Detail)}
 	p.Version = tx.Entry.Index
 	tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
@@ -182,7 +182,7 @@ func (tx Tx) poolOrder(c OverrideRequest) {
 		return f.Target == c.Target && (c.Target != "" || f.State == c.State) || c.State == entry.OverrideClear && c.Target == "" || c.State == entry.OverridePrimary && f.State == entry.OverridePrimary
 	})
 	if c.State != entry.OverrideClear && c.State != entry.OverrideRelease {
-		f := entry.Override{Target: c.Target, State: c.State, By: textutil.Short(c.By), Reason: textutil.Short(c.Reason), Wall: tx.State.Wall}
+		f := entry.Override{Target: c.Target, State: c.State, By: textutil.TruncateName(c.By), Reason: textutil.TruncateName(c.Reason), Wall: tx.State.Wall}
 		if c.Duration > 0 {
 			f.Expires = tx.State.Now.Add(min(c.Duration, entry.Forever))
 		}
@@ -195,7 +195,7 @@ func (tx Tx) poolOrder(c OverrideRequest) {
 		Kind: "pool-override", Severity: entry.SeverityWarn,
 		Message: message.New("dns.pool-override",
 			"pool", p.Name, "state", c.State, "target", c.Target, "for_seconds", min(c.Duration, entry.Forever),
-			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)),
+			"by", textutil.TruncateName(c.By), "reason", textutil.TruncateName(c.Reason)),
 	})
 }
 

@@ -170,7 +170,7 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 		m.machineRecord = machineRecord{Machine: current, Binding: next}
 		// The original may have voted and stored entries after the copy was made.
 		n.guard.settled = false
-		m.note(&rollback{FoundIndex: last, Moved: true, Evidence: "confirmed by " + textutil.OrUnknown(given.By)})
+		m.note(&rollback{FoundIndex: last, Moved: true, Evidence: "confirmed by " + textutil.OrUnnamedUser(given.By)})
 	case needed:
 		n.halt(health.ImpairedMovedOrCopied, why)
 		return false, nil

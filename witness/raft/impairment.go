@@ -90,7 +90,7 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	p, now := n.peers.get(name), time.Now()
 	i := &health.Impairment{Witness: name}
 	if halted, ok := errors.AsType[haltedError](p.err); ok {
-		i.Cause, i.Reason = textutil.Clip(halted.reason.Cause), textutil.Clip(halted.reason.Reason)
+		i.Cause, i.Reason = textutil.TruncateDetail(halted.reason.Cause), textutil.TruncateDetail(halted.reason.Reason)
 		return i
 	}
 	if now.Sub(p.heard) > impairedAfter {
@@ -103,7 +103,7 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	// Of its own disk a witness knows best; why it is not reached is seen better from
 	// here.
 	case p.impaired != nil && p.impaired.Cause != health.ImpairedUnreachable:
-		i.Cause, i.Reason, i.Detail = p.impaired.Cause, textutil.Clip(p.impaired.Reason), textutil.Clip(p.impaired.Detail)
+		i.Cause, i.Reason, i.Detail = p.impaired.Cause, textutil.TruncateDetail(p.impaired.Reason), textutil.TruncateDetail(p.impaired.Detail)
 	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
 		i.Cause, i.Reason = health.ImpairedBehind, "responds, but is not storing new Raft log entries"
 		if p.err != nil {
@@ -150,7 +150,7 @@ func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairmen
 	case errors.Is(p.err, errWithoutLog):
 		i.Cause, i.Reason = health.ImpairedWiped, "is rejected by the other witnesses, because it restarted without its Raft log"
 	case errors.As(p.err, &refused):
-		i.Cause, i.Reason = health.ImpairedRefused, "rejects connections from the other witnesses: "+textutil.Clip(string(refused))
+		i.Cause, i.Reason = health.ImpairedRefused, "rejects connections from the other witnesses: "+textutil.TruncateDetail(string(refused))
 	case reason == "expired certificate":
 		i.Cause, i.Reason = health.ImpairedCertificate, "is not trusted, because its certificate has expired or the clocks differ"
 	case reason == "unknown CA" || reason == "name mismatch" || reason == "invalid certificate":

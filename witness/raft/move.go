@@ -165,5 +165,5 @@ func (n *Node) ownMoveRefused() *health.Impairment {
 }
 
 func refusedMove(name, to, why string) *health.Impairment {
-	return &health.Impairment{Witness: name, Cause: health.ImpairedAddressRejected, Peer: to, Reason: textutil.Clip("cannot move to " + to + ": " + why)}
+	return &health.Impairment{Witness: name, Cause: health.ImpairedAddressRejected, Peer: to, Reason: textutil.TruncateDetail("cannot move to " + to + ": " + why)}
 }

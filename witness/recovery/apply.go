@@ -100,7 +100,7 @@ func (b *State) mayStart(c *StartCommand) *entry.Error {
 		followed, _ := b.followed.Get(a.Cluster)
 		switch cl, other := b.clusters.Cluster(a.Cluster), b.OpenExecutionFor(a.Cluster); {
 		case cl == nil:
-			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.Short(a.Cluster))
+			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.TruncateName(a.Cluster))
 		case e.Mode == ModeAfterFailover && followed > a.Epoch:
 			return entry.Errorf(entry.CodeConflict, "the follow-up steps for this change of primary in %s have already been started", a.Cluster)
 		case e.Mode == ModeAfterFailover:
@@ -119,7 +119,7 @@ func (tx Tx) open(id uint64, step string, states ...string) (*Execution, *Step) 
 	e := tx.State.Execution(id)
 	switch {
 	case e == nil || e.Step(step) == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or has no step %q", id, textutil.Short(step))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or has no step %q", id, textutil.TruncateName(step))
 	case !e.IsOpen() || !slices.Contains(states, e.Step(step).State):
 		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d cannot accept this request, because the step's state is %s", step, id, e.Step(step).State)
 	default:
@@ -143,7 +143,7 @@ func (tx Tx) begin(c StartStep) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was not started. The execution or the cluster changed in the meantime", s.ID, e.ID)
 		return
 	}
-	s.State, s.Started, s.Epoch, s.Target, s.Agent, s.Preconditions = Running, tx.now(), c.Epoch, textutil.Short(c.Target), textutil.Short(c.Agent), clipped(c.Findings)
+	s.State, s.Started, s.Epoch, s.Target, s.Agent, s.Preconditions = Running, tx.now(), c.Epoch, textutil.TruncateName(c.Target), textutil.TruncateName(c.Agent), clipped(c.Findings)
 	if s.Dispatched = true; cl != nil {
 		s.From = cmp.Or(tx.State.holder(e, cl), textutil.Either(cl.Traits().SinglePrimary, cmp.Or(cl.Primary, cl.LastPrimary), ""))
 	}
@@ -165,7 +165,7 @@ func (tx Tx) begin(c StartStep) {
 // act does what a step does in the log itself.
 func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err *entry.Error) {
 	if host := cmp.Or(victim, s.Host); s.IsDisruptive() && host != "" && !tx.State.clusters.Host(host).Fenced {
-		s.FencedHost = textutil.Short(host)
+		s.FencedHost = textutil.TruncateName(host)
 	}
 	switch {
 	case s.Kind == StepDNS:
@@ -192,7 +192,7 @@ func (tx Tx) end(c EndStep) {
 	switch {
 	case e == nil:
 	case c.Agent != s.Agent && (c.Agent != "" || c.Outcome.OK):
-		tx.Err = entry.Errorf(entry.CodeConflict, "the result of step %s of execution %d was rejected. The step is not assigned to the agent on %q", s.ID, e.ID, textutil.Short(c.Agent))
+		tx.Err = entry.Errorf(entry.CodeConflict, "the result of step %s of execution %d was rejected. The step is not assigned to the agent on %q", s.ID, e.ID, textutil.TruncateName(c.Agent))
 	case s.Kind == StepApprove && c.Outcome.OK:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an approval step can be completed only by a user's approval")
 	default:
@@ -205,7 +205,7 @@ func (tx Tx) end(c EndStep) {
 
 // close ends a step, and draws the consequence of a failure.
 func (tx Tx) close(e *Execution, s *Step, o Outcome) {
-	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.TruncateClientText(o.Text), textutil.Short(o.Rule), textutil.Short(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
+	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.TruncateClientText(o.Text), textutil.TruncateName(o.Rule), textutil.TruncateName(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
 	s.State, s.Started, s.Ended, s.Outcome = textutil.Either(o.OK, Done, Failed), textutil.Either(s.Dispatched, s.Started, tx.now()), tx.now(), o
 	if aim := e.Target(s.Cluster); o.From != "" && s.ChangesPrimary() && s.Agent != "" {
 		s.From, aim.From = o.From, cmp.Or(aim.From, o.From)
@@ -250,7 +250,7 @@ func (tx Tx) Abort(c Abort) {
 		e.RollbackBy = c.Operator
 		e.TimedOut = c.TimedOut
 		tx.halt(e, textutil.Either(c.Rollback, RolledBack, Aborted), message.New("execution.aborted",
-			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)))
+			"by", textutil.TruncateName(c.By), "reason", textutil.TruncateName(c.Reason)))
 		tx.settle(e)
 		tx.ID = e.ID
 	}

@@ -60,7 +60,7 @@ func (tx Tx) answer(c SubmitApproval) {
 		return
 	}
 	a := c.Approval
-	a.Who, a.OnBehalfOf, a.At, a.Hash = a.Who.Truncated(), textutil.Short(a.OnBehalfOf), tx.now(), e.Hash
+	a.Who, a.OnBehalfOf, a.At, a.Hash = a.Who.Truncated(), textutil.TruncateName(a.OnBehalfOf), tx.now(), e.Hash
 	s.Approvals = append(slices.Clip(s.Approvals), a)
 	text := message.New("step.approval",
 		"by", a.Who.String(), "denied", a.Deny, "reason", a.Who.Reason, "ticket", a.Who.Ticket)
@@ -101,9 +101,9 @@ func (b *State) CheckApproval(e *Execution, s *Step, c SubmitApproval, now entry
 			"author", e.Who.String(), "execution", e.ID, "explanation", why))
 	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.OnBehalfOf) }):
 		return entry.Refuse("approval.two-person", message.New("approval.repeated",
-			"by", textutil.Short(a.Who.String()), "step", s.ID, "required", s.RequiredApprovals))
+			"by", textutil.TruncateName(a.Who.String()), "step", s.ID, "required", s.RequiredApprovals))
 	case !asks(s.Approvers[:s.ApproversNotified], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
-		return entry.Refusedf("approval.approver", "approval step %s can currently be approved only by %s, and not by %s", s.ID, textutil.Some(s.Approvers[:s.ApproversNotified], 10), textutil.Short(a.Who.String()))
+		return entry.Refusedf("approval.approver", "approval step %s can currently be approved only by %s, and not by %s", s.ID, textutil.JoinFirst(s.Approvers[:s.ApproversNotified], 10), textutil.TruncateName(a.Who.String()))
 	}
 	return nil
 }
@@ -146,8 +146,8 @@ func (b *State) openable(s *StepSpec, e *Execution) []health.Finding {
 	}
 	return []health.Finding{e.judged(no("approval.no-approver", "step %s cannot be approved, because there are too few approvers. "+
 		"The step needs %s from %s, but %s has %s%s. See `witnessctl access list`",
-		s.ID, textutil.Count(max(s.RequiredApprovals, 1), "approval"), textutil.OrName(textutil.Some(s.Approvers, 5), "any approver"),
-		textutil.Some(b.ClustersAffectedBy(e), 5), textutil.Count(len(could), "eligible approver"),
+		s.ID, textutil.FormatCount(max(s.RequiredApprovals, 1), "approval"), textutil.OrDefault(textutil.JoinFirst(s.Approvers, 5), "any approver"),
+		textutil.JoinFirst(b.ClustersAffectedBy(e), 5), textutil.FormatCount(len(could), "eligible approver"),
 		textutil.Either(e.Who.By == "", "", " other than the requester")))}
 }
 

@@ -101,7 +101,7 @@ func (b *State) CheckConfigChange(next Config) *entry.Error {
 
 // Save returns what a snapshot keeps.
 func (b *State) Save() ([]*Execution, map[string]uint64) {
-	return textutil.Values(b.executions.All()), maps.Collect(b.followed.All())
+	return textutil.CollectValues(b.executions.All()), maps.Collect(b.followed.All())
 }
 
 // Load takes back what Save returned.

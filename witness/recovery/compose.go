@@ -124,7 +124,7 @@ func (b *State) places(spec *cluster.ClusterSpec) string {
 		site := b.LocateMember(spec, m.Name).Site
 		all = append(all, m.Name+textutil.Either(site == "", "", " at "+site))
 	}
-	return textutil.Some(all, 9)
+	return textutil.JoinFirst(all, 9)
 }
 
 // entrance returns the gates before everything else: for a way back those of the way there, and one if the execution overrides a rule
@@ -236,10 +236,10 @@ func (e *Execution) validate() *entry.Error {
 	}
 	fault(strings.TrimSpace(e.Who.By) == "", "the requester's name (--by) is required")
 	fault(strings.TrimSpace(e.Who.Reason) == "", "a reason (--reason) is required")
-	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.IdempotencyKey), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > textutil.MaxNote,
-		fmt.Sprintf("each text field must be at most %d characters long", textutil.MaxNote))
+	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.IdempotencyKey), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > textutil.MaxNoteBytes,
+		fmt.Sprintf("each text field must be at most %d characters long", textutil.MaxNoteBytes))
 	fault(len(e.Override) > 19, "an execution can override at most 19 rules")
-	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfterFailover}, e.Mode), fmt.Sprintf("unknown mode %q. Use planned or failover", textutil.Short(e.Mode)))
+	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfterFailover}, e.Mode), fmt.Sprintf("unknown mode %q. Use planned or failover", textutil.TruncateName(e.Mode)))
 	if len(faults) > 0 {
 		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	}

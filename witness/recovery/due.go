@@ -28,7 +28,7 @@ func (v View) DueCommands() (out []entry.Command) {
 			late := v.Elapsed.Sub(e.Deadline) > patience+entry.MaxLeaderlessDelay // no witness led: by now a move may meet a blocked time
 			out = append(out, Abort{
 				Execution: e.ID, Rollback: !e.IsFinalizing() && !late,
-				TimedOut: true, By: TimerActor, Reason: "the execution did not finish within " + textutil.Span(e.Deadline.Sub(e.Started)),
+				TimedOut: true, By: TimerActor, Reason: "the execution did not finish within " + textutil.FormatAge(e.Deadline.Sub(e.Started)),
 			})
 			continue
 		}
@@ -96,7 +96,7 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 		return fail(Outcome{Text: s.Cluster + " is no longer configured"})
 	case s.Undoes == "" && waited > patience+entry.MaxLeaderlessDelay && (s.IsDisruptive() || s.is(StepDrain, DrainBegin) || s.Kind == StepHook):
 		return fail(Outcome{Rule: "step.late", Text: fmt.Sprintf("the step was not started, because it is %s overdue. "+
-			"The witnesses had no Raft leader for a long time, and the cluster may have changed since then", textutil.Span(waited))})
+			"The witnesses had no Raft leader for a long time, and the cluster may have changed since then", textutil.FormatAge(waited))})
 	case c != nil:
 		cmd.Epoch = c.Epoch
 	}
@@ -175,10 +175,10 @@ func (v View) watch(e *Execution, s *Step) entry.Command {
 	switch age := v.Elapsed.Sub(s.Started); {
 	case over:
 	case age > s.EffectiveTimeout():
-		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("timed out after %s: %s", textutil.Span(s.EffectiveTimeout()), o.Text)}
+		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("timed out after %s: %s", textutil.FormatAge(s.EffectiveTimeout()), o.Text)}
 		if s.Agent != "" { // one that listens speaks before the limit
 			o.Text = fmt.Sprintf("timed out after %s without a response from the agent on %s. "+
-				"Check that witness-agent runs there, and that its agent.yaml has a task for cluster %s", textutil.Span(s.EffectiveTimeout()), s.Agent, s.Cluster)
+				"Check that witness-agent runs there, and that its agent.yaml has a task for cluster %s", textutil.FormatAge(s.EffectiveTimeout()), s.Agent, s.Cluster)
 		}
 	case s.Kind == StepApprove && s.ApproversNotified < len(s.Approvers) && age >= time.Duration(s.EscalateAfter)*time.Duration(s.ApproversNotified):
 		return EscalateApproval{Execution: e.ID, Step: s.ID, ApproversNotified: s.ApproversNotified + 1}
@@ -333,7 +333,7 @@ func (v View) PostFailoverCommand(name string) (StartCommand, bool) {
 	}
 	e := Execution{
 		Plan: name, Mode: ModeAfterFailover, ConfigVersion: b.clusters.ConfigVersion,
-		Who:     entry.Attribution{By: "the witnesses", Reason: textutil.Short(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Primary))},
+		Who:     entry.Attribution{By: "the witnesses", Reason: textutil.TruncateName(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Primary))},
 		Targets: []ClusterTarget{{Cluster: name, Objectives: b.config.Objectives(c.Spec), From: run.From, To: c.Primary, Epoch: run.Epoch}},
 	}
 	b.freeze(&e, nil, aftermath(b.config, c.Spec))

@@ -58,8 +58,8 @@ func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
 	}[r.Invariant+r.Precondition]
 	return health.Finding{
 		Rule: "rule." + r.Name, Verdict: health.VerdictOf(met >= want), Inputs: fmt.Sprintf("met=%d at_least=%d", met, want),
-		Text: fmt.Sprintf("rule %s requires %d of %s to %s %s step %s. Clusters that meet this requirement: %d. Currently, %s", r.Name, want, textutil.Count(len(figures), "cluster"), what,
-			textutil.Either(r.Precondition != "", "before", "after"), s.ID, met, textutil.Some(figures, 5)),
+		Text: fmt.Sprintf("rule %s requires %d of %s to %s %s step %s. Clusters that meet this requirement: %d. Currently, %s", r.Name, want, textutil.FormatCount(len(figures), "cluster"), what,
+			textutil.Either(r.Precondition != "", "before", "after"), s.ID, met, textutil.JoinFirst(figures, 5)),
 	}
 }
 
@@ -93,7 +93,7 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 		h := w.clusters().Health(c.Name)
 		return h.Status.OK() || h.Status == health.Switchover && r.Invariant != "", "is " + string(h.Status)
 	case ConditionHasReplica:
-		return true, "has " + textutil.Count(len(standbys), "replica")
+		return true, "has " + textutil.FormatCount(len(standbys), "replica")
 	}
 	var figures []string
 	for _, s := range standbys {
@@ -117,7 +117,7 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at its last report; the time lag and sync state are unknown without a working postgres endpoint", textutil.Count(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at its last report; the time lag and sync state are unknown without a working postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	return fmt.Sprintf("%s, %s behind", textutil.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }

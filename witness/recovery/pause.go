@@ -135,7 +135,7 @@ func (b *State) lapsed(e *Execution, now entry.Time) string {
 			return fmt.Sprintf("a %s of %s occurred during the pause, so the remaining steps may no longer be safe", run.Kind, c.Name)
 		}
 	}
-	return textutil.Either(now > p.Until, fmt.Sprintf("the execution was not resumed within %s", textutil.Span(p.Until.Sub(p.Started))), "")
+	return textutil.Either(now > p.Until, fmt.Sprintf("the execution was not resumed within %s", textutil.FormatAge(p.Until.Sub(p.Started))), "")
 }
 
 // held returns the ids of the steps that a pause keeps from beginning: all but those that finish what is begun, with all that

@@ -42,7 +42,7 @@ func (tx Tx) put(e *Execution) {
 func (tx Tx) prune() {
 	b := tx.State
 	for b.executions.Len()-b.open.Len() > keepExecutions {
-		finished := slices.DeleteFunc(textutil.Values(b.executions.All()), (*Execution).IsOpen)
+		finished := slices.DeleteFunc(textutil.CollectValues(b.executions.All()), (*Execution).IsOpen)
 		finished = textutil.OfLargestOwners(finished, func(e *Execution) string { return strings.Join(e.Clusters(), " ") })
 		finished = textutil.OfLargestOwners(finished, func(e *Execution) string { return e.Who.Principal })
 		oldest := finished[max(0, slices.IndexFunc(finished, tx.isMinor))]
@@ -68,7 +68,7 @@ func (tx Tx) event(e *Execution, s *Step, kind, level, rule string, text message
 	}
 	if s != nil {
 		ev.Message = message.New("step.event", "execution", e.ID, "step", s.ID, "event", text)
-		ev.Cluster, ev.Epoch = textutil.OrName(s.Cluster, ev.Cluster), s.Epoch
+		ev.Cluster, ev.Epoch = textutil.OrDefault(s.Cluster, ev.Cluster), s.Epoch
 	}
 	tx.Emit(ev)
 	e.LastEvent = tx.State.clusters.LastEventSeq()
@@ -79,7 +79,7 @@ func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
 	for _, f := range findings {
 		told := s != nil && slices.ContainsFunc(e.Preconditions, func(g health.Finding) bool { return g.Rule == f.Rule && g.Verdict == f.Verdict })
 		if f.Verdict == health.Overridden && !told {
-			tx.event(e, nil, "rule-overridden", entry.SeverityWarn, textutil.Short(f.Rule), message.Text(tx.TruncateClientText(f.Text)))
+			tx.event(e, nil, "rule-overridden", entry.SeverityWarn, textutil.TruncateName(f.Rule), message.Text(tx.TruncateClientText(f.Text)))
 		}
 	}
 }
@@ -89,7 +89,7 @@ const maxFindings = 100
 // clipped bounds what an endpoint or an agent has a say in.
 func clipped(all []health.Finding) (out []health.Finding) {
 	for _, f := range all[:min(len(all), maxFindings)] {
-		out = append(out, health.Finding{Rule: textutil.Short(f.Rule), Inputs: textutil.Short(f.Inputs), Verdict: textutil.Short(f.Verdict), Text: textutil.Truncate(f.Text, api.MaxTaskText)})
+		out = append(out, health.Finding{Rule: textutil.TruncateName(f.Rule), Inputs: textutil.TruncateName(f.Inputs), Verdict: textutil.TruncateName(f.Verdict), Text: textutil.Truncate(f.Text, api.MaxTaskText)})
 	}
 	return out
 }

@@ -116,7 +116,7 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 // order returns the order that an execution gives, but for its kind and what it is about.
 func (e *Execution) order() cluster.Request {
 	r := cluster.Request{
-		By: textutil.Short(e.Who.String()), Reason: e.Who.Reason, OnBehalfOf: e.OnBehalfOf, Execution: max(e.ID, 1),
+		By: textutil.TruncateName(e.Who.String()), Reason: e.Who.Reason, OnBehalfOf: e.OnBehalfOf, Execution: max(e.ID, 1),
 		Principal: e.Who.Principal, Credential: e.Credential, Accounts: e.Who.Accounts,
 	}
 	if op := e.RollbackBy; op != nil {

@@ -61,7 +61,7 @@ func (tx Tx) settle(e *Execution) {
 			failed = append(failed, message.New("step.failed", "step", s.ID, "cause", s.Outcome.Summary()))
 		}
 	}
-	e.State, e.FinalState, e.Ended = textutil.OrName(e.FinalState, Completed), "", tx.now()
+	e.State, e.FinalState, e.Ended = textutil.OrDefault(e.FinalState, Completed), "", tx.now()
 	e.ExpectedEpochs = nil
 	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Targets, func(a ClusterTarget) bool { return tx.State.moved(e, a.Cluster) }) {
 		e.State = Stopped

@@ -132,7 +132,7 @@ func (c checker) rule(at string, r *RuleSpec) {
 	is := r.Invariant + r.Precondition
 	c.choice(at+textutil.Either(r.Precondition == "", ".invariant", ".precondition"), is, ConditionProtected, ConditionAtSite, ConditionHasReplica, ConditionLowLag, ConditionSynchronous)
 	if r.AtLeast < 0 || r.AtLeast > len(r.about()) {
-		c.Add(at+".at_least", "rule %q checks %s, so at_least cannot be %d. `at_least` sets how many of those clusters must meet the rule", r.Name, textutil.Count(len(r.about()), "cluster"), r.AtLeast)
+		c.Add(at+".at_least", "rule %q checks %s, so at_least cannot be %d. `at_least` sets how many of those clusters must meet the rule", r.Name, textutil.FormatCount(len(r.about()), "cluster"), r.AtLeast)
 	}
 	switch {
 	case r.Site != "" && is != ConditionAtSite:

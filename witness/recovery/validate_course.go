@@ -161,7 +161,7 @@ func (w *course) majority(s *StepSpec) {
 		}
 		if spec != nil && 2*len(off) > len(spec.Members) {
 			w.add(s, "step %q could leave most hosts of cluster %q powered off: %d of %d hosts (%s). "+
-				"Power a host on again before this step", s.ID, name, len(off), len(spec.Members), textutil.Some(textutil.SortedKeys(off), 5))
+				"Power a host on again before this step", s.ID, name, len(off), len(spec.Members), textutil.JoinFirst(textutil.SortedKeys(off), 5))
 		}
 	}
 }

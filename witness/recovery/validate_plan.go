@@ -86,8 +86,8 @@ func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
 	if min(s.Timeout, s.Duration, s.EscalateAfter) < 0 || max(s.Timeout, s.Duration, s.EscalateAfter) > entry.Duration(maxTimeout) {
 		c.Add(at, "`timeout`, `duration` and `escalate_after` of step %q must each be between 0s and %s", s.ID, maxTimeout)
 	}
-	if len(s.Message) > textutil.MaxNote {
-		c.Add(at+".message", "the message must be at most %d characters long", textutil.MaxNote)
+	if len(s.Message) > textutil.MaxNoteBytes {
+		c.Add(at+".message", "the message must be at most %d characters long", textutil.MaxNoteBytes)
 	}
 	spec := c.config.Cluster(s.Cluster)
 	if s.Cluster != "" && !slices.Contains(p.Clusters, s.Cluster) {
@@ -105,7 +105,7 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 	case e == nil:
 		c.AddMissing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not configured", s.Endpoint)
 	case !slices.Contains(k.drivers, e.Driver):
-		c.Add(at+".endpoint", "endpoint %q uses the driver %s, but a step of kind %s requires one of these drivers: %s", e.Name, e.Driver, s.Kind, textutil.Some(k.drivers, 5))
+		c.Add(at+".endpoint", "endpoint %q uses the driver %s, but a step of kind %s requires one of these drivers: %s", e.Name, e.Driver, s.Kind, textutil.JoinFirst(k.drivers, 5))
 	case e.Driver != DriverWebhook && s.Cluster != "" && e.Cluster != s.Cluster:
 		c.Add(at+".endpoint", "endpoint %q belongs to cluster %q, not to %q", e.Name, e.Cluster, s.Cluster)
 	}
@@ -136,7 +136,7 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 		lacks(s.Host == "" || c.config.Host(s.Host) != nil && len(clustersOn(c.config, p.Clusters, s.Host)) == 0, "a host that runs a member of one of the plan's clusters")
 	case StepHook:
 		lacks((s.Endpoint == "") == (s.Command == "") || s.Host != "" && s.Command == "", "either `endpoint` (to call a webhook) or `command` (to run on an agent). `host` is allowed only with `command`")
-		lacks(s.Command != "" && !textutil.GoodName(s.Command), "the name of a command from agent.yaml, not a command line")
+		lacks(s.Command != "" && !textutil.IsValidName(s.Command), "the name of a command from agent.yaml, not a command line")
 	case StepDNS:
 		lacks(spec != nil && spec.Zone == "", "a cluster that has a DNS zone")
 	case StepWait:

@@ -65,7 +65,7 @@ func (sc *scene) grid(single func(thing) bool) *grid {
 	}
 	var counts *row
 	if len(sc.rows) < len(sc.clusters) {
-		counts = add(textutil.Count(len(sc.clusters), "cluster"), fmt.Sprintf("%d shown", len(sc.rows)))
+		counts = add(textutil.FormatCount(len(sc.clusters), "cluster"), fmt.Sprintf("%d shown", len(sc.rows)))
 	}
 	first := len(g.rows)
 	for _, c := range sc.rows {
@@ -129,7 +129,7 @@ func (sc *scene) host(title, name string) *card {
 	k.lines[0].hangs = append(things("feed", h.PowerFeeds...), things("uplink", h.Uplinks...)...)
 	for i, f := range h.Fence {
 		if i == maxDevices {
-			k.lines = append(k.lines, line{text: "and " + textutil.Count(len(h.Fence)-i, "more device")})
+			k.lines = append(k.lines, line{text: "and " + textutil.FormatCount(len(h.Fence)-i, "more device")})
 			break
 		}
 		d := sc.Config.Device(f.Device)
@@ -208,9 +208,9 @@ func (sc *scene) count() map[string]*card {
 	}
 	out := map[string]*card{}
 	for site, n := range sums {
-		out[site] = &card{name: textutil.Count(n.members, "member"), lines: []line{
-			{text: fmt.Sprintf("%s, %d off", textutil.Count(n.holders, "primary"),
-				n.off)}, {text: textutil.Count(n.alone, "cluster") + " only at this site"},
+		out[site] = &card{name: textutil.FormatCount(n.members, "member"), lines: []line{
+			{text: fmt.Sprintf("%s, %d off", textutil.FormatCount(n.holders, "primary"),
+				n.off)}, {text: textutil.FormatCount(n.alone, "cluster") + " only at this site"},
 		}}
 	}
 	return out

@@ -163,9 +163,9 @@ func (sc *scene) word(p *SinglePoint, hosts []string) {
 	p.Clusters = slices.Compact(p.Clusters)
 	if own := len(p.Clusters); p.Stops == StopsService {
 		p.Text = fmt.Sprintf("all members of %s depend on %s. If it fails, no member is left to take over",
-			textutil.Some(p.Clusters, 5), thing{p.Kind, p.Name})
+			textutil.JoinFirst(p.Clusters, 5), thing{p.Kind, p.Name})
 		if p.Clusters = sc.reach(p.Clusters, sc.neededBy); len(p.Clusters) > own {
-			p.Text += ", which also affects " + textutil.Some(p.Clusters[own:], 5)
+			p.Text += ", which also affects " + textutil.JoinFirst(p.Clusters[own:], 5)
 		}
 		p.Text += textutil.Either(p.Kind == "host" || p.Kind == "site", ". Add a member elsewhere",
 			". Move one member to another "+p.Kind)
@@ -173,7 +173,7 @@ func (sc *scene) word(p *SinglePoint, hosts []string) {
 	first := hosts[0]
 	slices.Sort(hosts)
 	if others := slices.DeleteFunc(slices.Compact(hosts), func(h string) bool { return h == first }); len(others) > 0 {
-		p.Text += " (the same applies to " + textutil.Some(others, 5) + ")"
+		p.Text += " (the same applies to " + textutil.JoinFirst(others, 5) + ")"
 	}
 	p.Clusters = p.Clusters[:min(len(p.Clusters), maxNamed)]
 }

@@ -117,7 +117,7 @@ func (p *pen) text(class string, x, y, room, size int, text string, more ...any)
 		more = append(more, "font-size", size, "font-weight", 600)
 	}
 	s := p.add("text", class, append(more, "x", x, "y", y)...)
-	text = escape.Line(textutil.Short(text))
+	text = escape.Line(textutil.TruncateName(text))
 	s.Text = text
 	for all, n := []rune(text), len([]rune(text))-1; n > 0 && measure(s.Text, size) > room; n-- {
 		s.Text = string(all[:n-n/3]) + "…" + string(all[len(all)-n/3:])

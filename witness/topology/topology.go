@@ -71,12 +71,12 @@ func (v *Analysis) BuildMap(s *witness.State, w MapOptions) (Map, error) {
 	for _, name := range w.Clusters {
 		if v.Config.Cluster(name) == nil || !sc.sees(name, "") {
 			return m, entry.Errorf(entry.CodeNotFound,
-				"cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", textutil.Short(name))
+				"cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", textutil.TruncateName(name))
 		}
 	}
 	if w.Site != "" && !slices.Contains(m.Sites, w.Site) {
 		return m, entry.Errorf(entry.CodeNotFound, "site %q does not exist. Configured sites: %s",
-			textutil.Short(w.Site), textutil.OrName(textutil.Some(m.Sites, 20), "none"))
+			textutil.TruncateName(w.Site), textutil.OrDefault(textutil.JoinFirst(m.Sites, 20), "none"))
 	}
 	if kept := v.whole[w.Site]; w.CanView == nil && len(w.Clusters) == 0 {
 		sc = kept()
@@ -211,23 +211,23 @@ func (sc *scene) choose() {
 }
 
 func (sc *scene) describe(g *grid, points int) string {
-	what := textutil.Count(len(sc.clusters), "cluster")
+	what := textutil.FormatCount(len(sc.clusters), "cluster")
 	if sc.Site != "" {
 		what += " with a member at " + sc.Site
 	}
 	if len(sc.Witnesses) > 0 {
-		what += " and " + textutil.Count(len(sc.Witnesses), "witness")
+		what += " and " + textutil.FormatCount(len(sc.Witnesses), "witness")
 	}
-	text := fmt.Sprintf("%s, with %s of failure.", what, textutil.Either(points == 0, "no known single point", textutil.Count(points, "single point")))
+	text := fmt.Sprintf("%s, with %s of failure.", what, textutil.Either(points == 0, "no known single point", textutil.FormatCount(points, "single point")))
 	var out []string
 	if n := len(sc.clusters) - len(sc.rows); n > 0 {
-		out = append(out, textutil.Count(n, "cluster"))
+		out = append(out, textutil.FormatCount(n, "cluster"))
 	}
 	if g.hidden > 0 {
-		out = append(out, textutil.Count(g.hidden, "site"))
+		out = append(out, textutil.FormatCount(g.hidden, "site"))
 	}
 	if len(out) > 0 {
-		text += fmt.Sprintf(" Not shown: %s. Filter by cluster or site to see them.", textutil.Some(out, 2))
+		text += fmt.Sprintf(" Not shown: %s. Filter by cluster or site to see them.", textutil.JoinFirst(out, 2))
 	}
 	return text
 }

@@ -43,7 +43,7 @@ func (w DynamicRecords) QuotaWarning() message.Message {
 		return message.None
 	}
 	return message.New("dns.records-quota",
-		"key", textutil.Short(w.Key), "percent", 100*len(w.Records)/MaxDynamicRecordBytes, "zone", w.Zone)
+		"key", textutil.TruncateName(w.Key), "percent", 100*len(w.Records)/MaxDynamicRecordBytes, "zone", w.Zone)
 }
 
 // DynamicRecordsByKey returns what each key has written into a zone, in the order of the keys. It must not be changed.
@@ -90,7 +90,7 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		return
 	case len(c.Records) > MaxDynamicRecordBytes:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "TSIG key %s has reached its quota in zone %s (%d bytes of records). "+
-			"Delete records, move permanent records to the zone configuration, or use additional keys", textutil.OrUnknown(textutil.Short(c.Key)), c.Zone, MaxDynamicRecordBytes)
+			"Delete records, move permanent records to the zone configuration, or use additional keys", textutil.OrUnnamedUser(textutil.TruncateName(c.Key)), c.Zone, MaxDynamicRecordBytes)
 		return
 	}
 	for _, w := range c.Others {
@@ -107,7 +107,7 @@ func (tx Tx) writeRecords(c WriteRecords) {
 	tx.Emit(entry.Event{
 		Kind: "records",
 		Message: message.New("dns.records-changed",
-			"zone", c.Zone, "change", textutil.Short(c.Summary), "by", textutil.Short(c.By)),
+			"zone", c.Zone, "change", textutil.TruncateName(c.Summary), "by", textutil.TruncateName(c.By)),
 	})
 }
 

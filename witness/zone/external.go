@@ -103,7 +103,7 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 // dnsName says whether a text is a plain name of labels.
 func dnsName(s string) bool {
 	for label := range strings.SplitSeq(strings.TrimSuffix(s, "."), ".") {
-		if !textutil.GoodName(label) {
+		if !textutil.IsValidName(label) {
 			return false
 		}
 	}
@@ -181,7 +181,7 @@ func (tx Tx) externalDone(c ExternalUpdateResult) {
 		return
 	}
 	f := *old
-	f.Written, f.Reason = c.OK, textutil.Short(c.Reason)
+	f.Written, f.Reason = c.OK, textutil.TruncateName(c.Reason)
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	switch {
 	case c.OK:

@@ -154,10 +154,10 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		tx.ID = tx.Entry.Index
 		tx.DigestExtra = fmt.Appendf(tx.DigestExtra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
 		text := message.New("dnssec.ksk-added",
-			"zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By), "wait_seconds", settle)
+			"zone", k.Zone, "key", k.ID, "by", textutil.TruncateName(c.By), "wait_seconds", settle)
 		if k.ZSK {
 			text = message.New("dnssec.zsk-added",
-				"zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By), "wait_seconds", settle)
+				"zone", k.Zone, "key", k.ID, "by", textutil.TruncateName(c.By), "wait_seconds", settle)
 		}
 		tx.Emit(entry.Event{Kind: "zone-key", Severity: entry.SeverityWarn, Message: text})
 	}
@@ -192,7 +192,7 @@ func (tx Tx) moveZoneKey(c AdvanceZoneKey) {
 	case c.Stage == KeyReady && k.Stage == KeyIncoming && !k.ZSK:
 		text = message.New("dnssec.ksk-ready", "key", k.ID, "zone", k.Zone, "ds", k.DS)
 	case c.Stage == KeyActive && k.Stage == KeyReady:
-		text = message.New("dnssec.ksk-active", "zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By))
+		text = message.New("dnssec.ksk-active", "zone", k.Zone, "key", k.ID, "by", textutil.TruncateName(c.By))
 		retire(keys, k, tx.State.Now, dsTime(c))
 	case c.Stage == "" && k.Stage == KeyLeaving && k.ZSK:
 		text = message.New("dnssec.zsk-removed", "key", k.ID, "zone", k.Zone)

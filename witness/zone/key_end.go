@@ -43,7 +43,7 @@ func (tx Tx) endZoneKeys(c AdvanceZoneKey) {
 		return
 	}
 	from, until := keys[last].Stage, keys[last].Until
-	by, text, settle := textutil.Short(c.By), message.None, max(KeyPropagationDelay, tx.State.unsigned(c.Zone).Sub(tx.State.Now))
+	by, text, settle := textutil.TruncateName(c.By), message.None, max(KeyPropagationDelay, tx.State.unsigned(c.Zone).Sub(tx.State.Now))
 	switch {
 	case c.Stage == KeyEnding && leaves && from == KeyLeaving:
 		text = message.New("dnssec.ds-returned", "zone", c.Zone, "by", by)

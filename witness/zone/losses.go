@@ -14,7 +14,7 @@ func (s *Zones) AddZoneRemovals(l *host.LossCollector, now, next []ZoneSpec) {
 		z := &now[i]
 		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return textutil.FQDN(n.Name) == textutil.FQDN(z.Name) })
 		n := recordLines(z.Records)
-		l.Kind, l.Name, l.CurrentState = "zone", strings.TrimSuffix(z.Name, "."), "the zone has "+textutil.Count(n, "line")+" of static records"
+		l.Kind, l.Name, l.CurrentState = "zone", strings.TrimSuffix(z.Name, "."), "the zone has "+textutil.FormatCount(n, "line")+" of static records"
 		written := s.DynamicRecordsText(z.Name) != ""
 		if written {
 			l.CurrentState += ", has records from dynamic updates"
@@ -32,7 +32,7 @@ func (s *Zones) AddZoneRemovals(l *host.LossCollector, now, next []ZoneSpec) {
 			kept, _ := recordSets(z.Name, next[at].Records)
 			_, gone := recordSets(z.Name, z.Records)
 			if gone = slices.DeleteFunc(gone, func(set string) bool { return kept[set] }); len(gone) > 0 {
-				l.Add(host.LossNames, "these records will be removed: %s", textutil.Some(gone, 5))
+				l.Add(host.LossNames, "these records will be removed: %s", textutil.JoinFirst(gone, 5))
 			}
 		}
 	}

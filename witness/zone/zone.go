@@ -96,7 +96,7 @@ func (tx Tx) Restore() {
 
 // Save returns what a snapshot keeps beside the serials.
 func (s *Zones) Save() ([]ZoneKey, []DynamicRecords, []*ExternalRecord) {
-	return s.zoneKeys, slices.Concat(textutil.Values(s.written.All())...), textutil.Values(s.external.All())
+	return s.zoneKeys, slices.Concat(textutil.CollectValues(s.written.All())...), textutil.CollectValues(s.external.All())
 }
 
 // Load takes back what Save returned, for the external records that are declared.

@@ -61,7 +61,7 @@ func (a *app) listAlerts(c *cobra.Command) action {
 				told := each(al.Deliveries, func(d api.AlertDelivery) string {
 					return d.Receiver + textutil.Either(d.LastDelivered < d.LastDue, " (pending)", "")
 				})
-				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrName(textutil.Some(told, 3), "none"), al.WorstCondition().Describe())
+				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrDefault(textutil.JoinFirst(told, 3), "none"), al.WorstCondition().Describe())
 			}
 			if len(body.Alerts) > 0 {
 				t.write(w)
@@ -92,7 +92,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 	al := body.Alert
 	fmt.Fprintf(w, "Alert %d (%s, %s): %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.WorstCondition().Kind).Title)
 	if len(al.Clusters) > 0 {
-		fmt.Fprintf(w, "Affected clusters: %s\n", textutil.Some(al.Clusters, 20))
+		fmt.Fprintf(w, "Affected clusters: %s\n", textutil.JoinFirst(al.Clusters, 20))
 	}
 	for _, c := range al.Conditions {
 		fmt.Fprintf(w, "%s (%s)\n", c.Describe(), c.Kind)
@@ -118,7 +118,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 		}
 	}
 	if al.Ack != nil {
-		lines = append(lines, line{al.Ack.Time, "acknowledged by " + textutil.OrUnknown(al.Ack.Who.String()) + givenReason(al.Ack.Who.Reason)})
+		lines = append(lines, line{al.Ack.Time, "acknowledged by " + textutil.OrUnnamedUser(al.Ack.Who.String()) + givenReason(al.Ack.Who.Reason)})
 	}
 	if !al.IsOpen() {
 		lines = append(lines, line{al.ResolvedAt, "resolved"})
@@ -141,7 +141,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 func (a *app) acknowledge(ctx context.Context, args []string) error {
 	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), api.AcknowledgeRequest{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *api.AlertBody) {
 		if ack := body.Alert.Ack; ack != nil {
-			fmt.Fprintf(w, "Alert %d was acknowledged by %s at %s.\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Time))
+			fmt.Fprintf(w, "Alert %d was acknowledged by %s at %s.\n", body.Alert.ID, textutil.OrUnnamedUser(ack.Who.String()), when(ack.Time))
 		}
 	})
 }
@@ -152,9 +152,9 @@ func (a *app) reviewAlerts(ctx context.Context, args []string) error {
 		t, count := &table{head: []string{"Count", "Kind", "Subject", "Severity", "Longest duration", "Last alert"}}, 0
 		for _, u := range body.Unacknowledged {
 			count += u.Count
-			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.RootCause, u.Severity, textutil.Span(u.Longest.Std().Round(time.Second)), fmt.Sprint(u.LastAlertID))
+			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.RootCause, u.Severity, textutil.FormatAge(u.Longest.Std().Round(time.Second)), fmt.Sprint(u.LastAlertID))
 		}
-		fmt.Fprintf(w, "%s: %s sent, %d not acknowledged\n", body.Month, textutil.Count(body.Alerts, "alert"), count)
+		fmt.Fprintf(w, "%s: %s sent, %d not acknowledged\n", body.Month, textutil.FormatCount(body.Alerts, "alert"), count)
 		if count > 0 {
 			t.write(w)
 		}

@@ -67,7 +67,7 @@ func writeTimeouts(w io.Writer, t baseline.TTLAnalysis) {
 	observed := textutil.Either(t.Observed < 2*day, since(t.Observed), fmt.Sprintf("%d days", int(t.Observed/day)))
 	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n", t.Cluster, t.LongestDelay, textutil.Either(t.Observed < 14*day, " (less than 14 days of data, which is too little to justify a shorter TTL)", ""))
 	for _, c := range t.Candidates {
-		count := textutil.Either(c.Failovers == 0, "no unnecessary failover", textutil.Either(c.IsLowerBound, "at least ", "")+textutil.Count(c.Failovers, "unnecessary failover"))
+		count := textutil.Either(c.Failovers == 0, "no unnecessary failover", textutil.Either(c.IsLowerBound, "at least ", "")+textutil.FormatCount(c.Failovers, "unnecessary failover"))
 		fmt.Fprintf(w, "  lease TTL of %2g s, renewed every %.3g s%s: this TTL would have caused %s in %s\n",
 			c.TTL, c.RenewInterval, textutil.Either(c.IsCurrent, " (current setting)", ""), count, observed)
 	}

@@ -257,4 +257,4 @@ func givenReason(reason string) string {
 func sorted(names []string) []string { slices.Sort(names); return names }
 
 // count words a number of things.
-func count(n int, what string) string { return textutil.Count(n, what) }
+func count(n int, what string) string { return textutil.FormatCount(n, what) }

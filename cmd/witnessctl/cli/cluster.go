@@ -231,7 +231,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	}
 	for _, n := range body.DNSNames {
 		answer := textutil.Either(len(n.Values) == 0, "(no records)", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
-		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, textutil.Because(n.Text))
+		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, textutil.ReasonSuffix(n.Text))
 	}
 	if p := c.PreparedChange; p != nil {
 		until := "until it is cleared"

@@ -290,7 +290,7 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.progress(func(w io.Writer) {
 		writeMessage(w, "", fmt.Sprintf("The power-off of %s is not confirmed yet. Cause: %s", request.Host, request.Message))
 		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\n",
-			request.Host, f.report.PreviousPrimary, textutil.Span(ttl))
+			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }
 
@@ -332,7 +332,7 @@ func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
 	if devices, isTested := firstLevel(view.FencePaths, r.Host); len(devices) > 0 && !isTested {
 		ttl := ""
 		if view.Lease != nil {
-			ttl = " (TTL " + textutil.Span(time.Duration(view.Lease.TTL)*time.Second) + ")"
+			ttl = " (TTL " + textutil.FormatAge(time.Duration(view.Lease.TTL)*time.Second) + ")"
 		}
 		fmt.Fprintf(w, "warning: the fence device of %s is untested, so it may control another machine\n", r.Host)
 		fmt.Fprintf(w, "warning: because the device is untested, the failover may wait until the lease of %s has expired%s\n", r.PreviousPrimary, ttl)

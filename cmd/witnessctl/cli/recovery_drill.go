@@ -61,7 +61,7 @@ func writeDrills(w io.Writer, body *api.DrillsBody) {
 		if r := d.LastResult; r != nil {
 			last = fmt.Sprintf("%s, %s (%d)", r.Outcome, when(r.Time), r.ID)
 		}
-		t.add(d.Name, d.Kind, dash(textutil.Some(d.Clusters, 3)), dash(d.Interval), next, last)
+		t.add(d.Name, d.Kind, dash(textutil.JoinFirst(d.Clusters, 3)), dash(d.Interval), next, last)
 	}
 	t.write(w)
 	for _, d := range body.Drills {
@@ -138,7 +138,7 @@ func (a *app) drillHistory(c *cobra.Command) action {
 			t := &table{head: []string{
 				"ID", "Time", "Drill", "Result", "Automated time", "Manual time", "Recovery time", "Lost transactions", "Reason",
 			}}
-			span := func(is bool, d api.Duration) string { return textutil.Either(is, textutil.Span(d.Std()), "-") }
+			span := func(is bool, d api.Duration) string { return textutil.Either(is, textutil.FormatAge(d.Std()), "-") }
 			for _, r := range body.Results[max(0, len(body.Results)-max(*limit, 0)):] {
 				t.add(fmt.Sprint(r.ID), when(r.Time), r.Drill, r.Outcome+textutil.Either(r.Repeats == 0, "", fmt.Sprintf(" %d times", r.Repeats+1)), span(r.Ran, r.AutomaticTime), span(r.ManualTime > 0, r.ManualTime),
 					span(r.Measured, r.RecoveryTime), textutil.Either(r.LossMeasured, fmt.Sprint(r.LostTransactions), "-"), dash(r.Reason))

@@ -65,7 +65,7 @@ func (a *app) listExecutions(c *cobra.Command) action {
 		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *api.ExecutionsBody) {
 			t := &table{head: []string{"Execution", "Plan", "Mode", "Target", "State", "Started", "Duration", "Started by", "Reason"}}
 			for _, e := range body.Executions {
-				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Started), textutil.Either(e.IsOpen(), "-", textutil.Span(e.Ended.Sub(e.Started))), e.Who.String(), e.Who.Reason)
+				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Started), textutil.Either(e.IsOpen(), "-", textutil.FormatAge(e.Ended.Sub(e.Started))), e.Who.String(), e.Who.Reason)
 			}
 			t.write(w)
 			readOnlyNote(w, &body.Meta)
@@ -103,7 +103,7 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 		when(e.Started), e.Who, givenReason(e.Who.Reason), textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
 	t, notes := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}}, slices.Clone(e.Preconditions)
 	for _, s := range e.Steps {
-		t.add(s.ID, s.State, textutil.Either(s.Dispatched, "+"+textutil.Span(s.Started.Sub(e.Started)), "-"), textutil.Either(s.Dispatched && s.HasEnded(), textutil.Span(s.Ended.Sub(s.Started)), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Description))
+		t.add(s.ID, s.State, textutil.Either(s.Dispatched, "+"+textutil.FormatAge(s.Started.Sub(e.Started)), "-"), textutil.Either(s.Dispatched && s.HasEnded(), textutil.FormatAge(s.Ended.Sub(s.Started)), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Description))
 		notes = append(append(notes, s.Preconditions...), s.Outcome.Findings...)
 	}
 	t.write(w)
@@ -115,13 +115,13 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
 			fmt.Fprintf(w, "Phases of %s (step %s), measured from the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p api.MeasuredPhase) string {
-				return p.Name + " " + textutil.Span(p.At.Std().Abs()) + textutil.Either(p.At < 0, " before that write", "")
+				return p.Name + " " + textutil.FormatAge(p.At.Std().Abs()) + textutil.Either(p.At < 0, " before that write", "")
 			}), ", "))
 		}
 	}
 	for _, p := range e.Pauses {
 		fmt.Fprintf(w, "Paused at +%s for %s by %s%s\n",
-			textutil.Span(p.Started.Sub(e.Started)), textutil.Span(p.Ended.Sub(p.Started)), p.By, givenReason(p.Reason))
+			textutil.FormatAge(p.Started.Sub(e.Started)), textutil.FormatAge(p.Ended.Sub(p.Started)), p.By, givenReason(p.Reason))
 	}
 	if p := e.Paused; p != nil {
 		fmt.Fprintf(w, "Paused by %s%s\nThe execution is aborted at %s unless you run `witnessctl execution resume %d --reason TEXT`.\n",
@@ -275,7 +275,7 @@ func (a *app) concludeExecution(body *api.ExecutionBody, left bool) error {
 		if e.IsOpen() {
 			fmt.Fprintf(w, "Execution %d has not finished. Follow it with `witnessctl execution show %[1]d --follow`.\n", e.ID)
 		} else {
-			fmt.Fprintf(w, "Execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended.Sub(e.Started)), textutil.Either(e.NextStep == "", "", "\nNext step: "+e.NextStep))
+			fmt.Fprintf(w, "Execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.FormatAge(e.Ended.Sub(e.Started)), textutil.Either(e.NextStep == "", "", "\nNext step: "+e.NextStep))
 		}
 	}); err != nil {
 		return err

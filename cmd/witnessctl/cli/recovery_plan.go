@@ -228,7 +228,7 @@ func objection(body *api.ExecutionBody) *api.Error {
 
 func writeForecast(w io.Writer, body *api.ExecutionBody) {
 	e, spans := body.Execution, func(all []api.Duration) string {
-		texts := each(all, func(d api.Duration) string { return textutil.Span(d.Std()) })
+		texts := each(all, func(d api.Duration) string { return textutil.FormatAge(d.Std()) })
 		return cmp.Or(strings.Join(texts, ", "), "unknown")
 	}
 	fmt.Fprintf(w, "Steps of plan %s (%s):\n", e.Plan, e.Mode)

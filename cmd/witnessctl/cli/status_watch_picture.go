@@ -57,7 +57,7 @@ func (v *picture) writeWitnesses(w io.Writer) {
 func (v *picture) writeGates(w io.Writer) {
 	for _, g := range v.PendingApprovals {
 		approve := textutil.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
-		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.SecondsLeft)*time.Second))
+		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n", g.Text, g.By, textutil.FormatAge(time.Duration(g.SecondsLeft)*time.Second))
 		doctor.WriteRemedies(w, []api.Remedy{{Text: "a second user must approve or deny this. To approve:", Command: "witnessctl " + approve + " --reason 'reviewed and approved'"}})
 	}
 }
@@ -88,7 +88,7 @@ func (v *picture) writeServices(w io.Writer) {
 	for _, s := range v.Services {
 		drill := "-"
 		if d := s.LastDrill; d != nil {
-			drill = d.Time.Local().Format(time.DateOnly) + " " + d.Result + textutil.Because(recoveryFigures(d.RTO, d.RPO))
+			drill = d.Time.Local().Format(time.DateOnly) + " " + d.Result + textutil.ReasonSuffix(recoveryFigures(d.RTO, d.RPO))
 		}
 		aims := recoveryFigures(textutil.Either(s.RTO > 0, &s.RTO, nil), s.RPO)
 		t.add(s.Name, dash(s.Primary), string(s.Status), dash(aims), drill)

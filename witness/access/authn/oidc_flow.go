@@ -90,7 +90,7 @@ func (g *Authenticator) FinishOIDCSignIn(h http.Header, r *http.Request) (locati
 	c, _ := r.Cookie(gone.Name)
 	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")
 	if secret == "" || !access.EqualHashes(query.Get("state"), digest("state "+secret)) {
-		return "", g.unknown("access.provider-state", from, "", "this sign-in was started in another browser or more than %s ago. Sign in again", textutil.Span(flowTime))
+		return "", g.unknown("access.provider-state", from, "", "this sign-in was started in another browser or more than %s ago. Sign in again", textutil.FormatAge(flowTime))
 	}
 	h.Add("Set-Cookie", gone.String())
 	if query.Has("error") {
@@ -108,7 +108,7 @@ func (g *Authenticator) FinishOIDCSignIn(h http.Header, r *http.Request) (locati
 
 // errorCode returns an error of RFC 6749, section 4.1.2.1 or 5.2, unless it is something else: it gets into events.
 func errorCode(code string) string {
-	return textutil.Either(textutil.GoodName(code), code, "no error code")
+	return textutil.Either(textutil.IsValidName(code), code, "no error code")
 }
 
 // redeem trades a code for the person whom it stands for, and the end of their ID token.

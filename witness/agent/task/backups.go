@@ -28,7 +28,7 @@ type Barman struct {
 }
 
 func (b *Barman) faults() (faults []string) {
-	if !textutil.GoodName(b.Server) || b.Server[0] == '-' || b.Server == "all" {
+	if !textutil.IsValidName(b.Server) || b.Server[0] == '-' || b.Server == "all" {
 		faults = append(faults, "barman.server: must be the name of a single Barman server")
 	}
 	if b.ConfigFile != "" && !filepath.IsAbs(b.ConfigFile) {
@@ -62,7 +62,7 @@ func (b *Barman) LatestBackup(ctx context.Context) (label string, ended time.Tim
 		}
 	}
 	if label == "" {
-		return "", ended, fmt.Errorf("no backup can be restored. The Barman server %s has %s, and none has the status DONE. Run `barman check %[1]s`", b.Server, textutil.Count(len(backups), "backup"))
+		return "", ended, fmt.Errorf("no backup can be restored. The Barman server %s has %s, and none has the status DONE. Run `barman check %[1]s`", b.Server, textutil.FormatCount(len(backups), "backup"))
 	}
 	return label, ended, nil
 }
@@ -76,7 +76,7 @@ func (w *Worker) reportBackups(ctx context.Context, newest func(context.Context)
 		for next := time.Now().Add(reportEvery); ctx.Err() == nil && time.Now().Before(next); {
 			r := api.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
 			if fault != nil {
-				r = api.BackupReport{Host: w.Host, Error: textutil.Clip(fault.Error())}
+				r = api.BackupReport{Host: w.Host, Error: textutil.TruncateDetail(fault.Error())}
 			}
 			body, _ := json.Marshal(r) // of texts and a number
 			_, err := w.witnesses.DoHedged(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)

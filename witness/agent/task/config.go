@@ -48,7 +48,7 @@ func ValidateConfigs(all []*Config) error {
 }
 
 func (c *Config) check(seen map[string]bool) (faults []string) {
-	if !textutil.GoodName(c.Cluster) || c.Cluster[0] == '.' {
+	if !textutil.IsValidName(c.Cluster) || c.Cluster[0] == '.' {
 		faults = append(faults, "cluster: must be the name of a cluster in the Quorate configuration")
 	} else if seen[c.Cluster] {
 		faults = append(faults, "cluster: must be unique among the tasks, but an earlier task has the same cluster")
@@ -56,11 +56,11 @@ func (c *Config) check(seen map[string]bool) (faults []string) {
 	seen[c.Cluster] = true
 	name, _ := os.Hostname()
 	name, _, _ = strings.Cut(name, ".")
-	if c.Host = cmp.Or(c.Host, name); !textutil.GoodName(c.Host) {
+	if c.Host = cmp.Or(c.Host, name); !textutil.IsValidName(c.Host) {
 		faults = append(faults, "host: must be the name of this host in the Quorate configuration")
 	}
 	for _, name := range textutil.SortedKeys(c.Commands) {
-		if !textutil.GoodName(name) {
+		if !textutil.IsValidName(name) {
 			faults = append(faults, fmt.Sprintf("commands: %q is not a valid name. Use letters, digits, '-', '_' and '.'", name))
 		}
 		if argv := c.Commands[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {

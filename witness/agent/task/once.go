@@ -45,7 +45,7 @@ func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
 		return w.interrupted(name)
 	case !known:
 		return w.failed("the agent has no command %s. It has only %s. "+
-			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml", name, textutil.Some(textutil.SortedKeys(w.jobs), 10), w.Cluster)
+			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml", name, textutil.JoinFirst(textutil.SortedKeys(w.jobs), 10), w.Cluster)
 	case ctx.Err() != nil:
 		return w.failed("%s was not run, because the step's timeout had already expired", name)
 	}
@@ -65,7 +65,7 @@ func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
 		out.Text = w.failed("%v", err).Text
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		out.Text = w.failed("%s timed out and was killed after %s. Check what the command has already changed, "+
-			"and increase the step's timeout", name, textutil.Span(time.Since(r.Started))).Text
+			"and increase the step's timeout", name, textutil.FormatAge(time.Since(r.Started))).Text
 	case errors.Is(context.Cause(ctx), errOver):
 		out.Text = w.failed("%s was killed, because %v", name, errOver).Text
 	default:

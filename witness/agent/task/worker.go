@@ -111,7 +111,7 @@ func (w *Worker) report(ctx context.Context, work api.Task, out api.TaskOutcome)
 	out.Text = textutil.Truncate(out.Text, api.MaxTaskText)
 	out.Findings = slices.Clone(out.Findings)
 	for i, f := range out.Findings {
-		out.Findings[i].Inputs = textutil.Short(f.Inputs)
+		out.Findings[i].Inputs = textutil.TruncateName(f.Inputs)
 		out.Findings[i].Text = textutil.Truncate(f.Text, api.MaxTaskText)
 	}
 	body, _ := json.Marshal(out) // It contains only strings and a boolean.

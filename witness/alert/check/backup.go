@@ -27,7 +27,7 @@ type report struct {
 func (c *Checker) RecordBackupReport(cluster string, r api.BackupReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r.Label, r.Error = textutil.Clip(r.Label), textutil.Clip(r.Error)
+	r.Label, r.Error = textutil.TruncateDetail(r.Label), textutil.TruncateDetail(r.Error)
 	c.keep(cluster, r, time.Now())
 }
 
@@ -80,9 +80,9 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 		silence := now.Sub(o.at)
 		if a := silence + span(o.Age); o.Label != "" && (r.LastBackupAt == 0 || a < age) && (!faulty || silence < agentSilence) {
 			age, r.LastBackupAt = a, now.Add(-a).Unix()
-			r.Text = fmt.Sprintf("the newest backup (%s) finished %s ago", o.Label, textutil.Span(a))
+			r.Text = fmt.Sprintf("the newest backup (%s) finished %s ago", o.Label, textutil.FormatAge(a))
 			if silence >= agentSilence {
-				r.Text += fmt.Sprintf(", and the agent on %s has not reported for %s", o.Host, textutil.Span(silence))
+				r.Text += fmt.Sprintf(", and the agent on %s has not reported for %s", o.Host, textutil.FormatAge(silence))
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 	case r.LastBackupAt == 0:
 		return fault
 	case age > most:
-		return fmt.Errorf("%s. The check's `max_age` is %s", r.Text, textutil.Span(most))
+		return fmt.Errorf("%s. The check's `max_age` is %s", r.Text, textutil.FormatAge(most))
 	}
 	return nil
 }

@@ -184,7 +184,7 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 			r.Text = strings.ReplaceAll(r.Text, value, "********")
 		}
 	}
-	r.Text = textutil.Clip(r.Text)
+	r.Text = textutil.TruncateDetail(r.Text)
 	return r, !errors.Is(err, errNoVerdict) && ctx.Err() == nil
 }
 

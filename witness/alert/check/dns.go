@@ -74,10 +74,10 @@ func (c *Checker) dns(s *settings) probe {
 			if wrong && len(expect) == 0 && c.mayBeCached(name) {
 				return errNoVerdict
 			} else if wrong {
-				return fmt.Errorf("resolver %s returned %s for %s (expected %s)", resolver, cmp.Or(textutil.Some(got, 3), "no address"), name, textutil.Some(want, 3))
+				return fmt.Errorf("resolver %s returned %s for %s (expected %s)", resolver, cmp.Or(textutil.JoinFirst(got, 3), "no address"), name, textutil.JoinFirst(want, 3))
 			}
 		}
-		r.Text = fmt.Sprintf("%s resolves to %s on %s", name, textutil.Some(want, 3), textutil.Count(len(resolvers), "resolver"))
+		r.Text = fmt.Sprintf("%s resolves to %s on %s", name, textutil.JoinFirst(want, 3), textutil.FormatCount(len(resolvers), "resolver"))
 		return nil
 	}
 }
@@ -93,7 +93,7 @@ func list(to *[]string, fault string, parse func(string) (string, error)) func(s
 		for _, word := range strings.Fields(strings.ReplaceAll(text, ",", " ")) {
 			parsed, err := parse(word)
 			if err != nil {
-				return fmt.Errorf("%q %s", textutil.Short(word), fault)
+				return fmt.Errorf("%q %s", textutil.TruncateName(word), fault)
 			}
 			*to = append(*to, parsed)
 		}

@@ -80,7 +80,7 @@ func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lag
 }
 
 func (s *standby) behind() string {
-	return textutil.Count(uint64(s.bytes.now), "byte") + textutil.Either(s.delay == 0, "", " and at least "+textutil.Span(s.delay))
+	return textutil.FormatCount(uint64(s.bytes.now), "byte") + textutil.Either(s.delay == 0, "", " and at least "+textutil.FormatAge(s.delay))
 }
 
 func (s *standby) judge(l lagLimits) (kind, text string) {
@@ -88,14 +88,14 @@ func (s *standby) judge(l lagLimits) (kind, text string) {
 		return alert.LagHigh, fmt.Sprintf(" (the limit is %d bytes)", l.bytes)
 	}
 	if l.delay > 0 && s.delay > l.delay {
-		return alert.LagHigh, " (the limit is " + textutil.Span(l.delay) + ")"
+		return alert.LagHigh, " (the limit is " + textutil.FormatAge(l.delay) + ")"
 	}
 	if in, soon := s.bytes.reaches(float64(l.bytes)); soon {
-		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %d bytes in %s", l.bytes, textutil.Span(in))
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %d bytes in %s", l.bytes, textutil.FormatAge(in))
 	}
 	// The delay is known only to a loop, too coarse for a pace of its own: it is taken to grow as the bytes do.
 	if in, soon := s.bytes.reaches(float64(s.bytes.now) * float64(l.delay) / float64(max(s.delay, 1))); soon {
-		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %s in %s", textutil.Span(l.delay), textutil.Span(in))
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %s in %s", textutil.FormatAge(l.delay), textutil.FormatAge(in))
 	}
 	return "", ""
 }

@@ -139,9 +139,9 @@ func (c *Checker) tls(s *settings) probe {
 		first := firstToEnd(conn.ConnectionState())
 		left := time.Until(first.NotAfter)
 		r.Expires, r.Expiring = first.NotAfter.Unix(), left < time.Duration(days)*24*time.Hour
-		r.Text = fmt.Sprintf("the certificate %q of %s expires on %s", textutil.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+		r.Text = fmt.Sprintf("the certificate %q of %s expires on %s", textutil.TruncateName(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
 		if left < 0 {
-			return fmt.Errorf("the certificate %q of %s expired on %s", textutil.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+			return fmt.Errorf("the certificate %q of %s expired on %s", textutil.TruncateName(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
 		}
 		return nil
 	}

@@ -30,7 +30,7 @@ func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 	}
 	if len(weaknesses) > 0 && c.ProtectsLeaderKey() {
 		out = append(out, alert.NewCondition(alert.WeakIdentity, c.Name,
-			"a member of %s could be mistaken for another member: %s", c.Name, textutil.Some(weaknesses, 4)))
+			"a member of %s could be mistaken for another member: %s", c.Name, textutil.JoinFirst(weaknesses, 4)))
 	}
 	return out
 }

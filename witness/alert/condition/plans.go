@@ -37,7 +37,7 @@ func ofRequests(s *witness.State) (out []alert.Condition) {
 // ofExecutions names the gates that wait, and the plans whose last execution has left something to do within the last day.
 func ofExecutions(v witness.View) (out []alert.Condition) {
 	s, later := v.State, map[string]bool{}
-	for _, e := range slices.Backward(textutil.Values(s.Executions())) {
+	for _, e := range slices.Backward(textutil.CollectValues(s.Executions())) {
 		show := func() string { return fmt.Sprint("witnessctl execution show ", e.ID) }
 		switch gates := e.PendingApprovalSteps(); {
 		case e.AwaitsAlertAck(): // its gate is the acknowledgement of its test alert

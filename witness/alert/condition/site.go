@@ -98,7 +98,7 @@ func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Conditi
 			continue
 		}
 		clusters = distinct(clusters)
-		c := alert.NewCondition(alert.SiteDown, site.Name, "site %s is down (no response from %s). Affected clusters: %s", site.Name, textutil.Some(names, 5), textutil.Some(clusters, 20))
+		c := alert.NewCondition(alert.SiteDown, site.Name, "site %s is down (no response from %s). Affected clusters: %s", site.Name, textutil.JoinFirst(names, 5), textutil.JoinFirst(clusters, 20))
 		c.Site, c.Severe, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
 		c.NextSteps = []api.Remedy{{Text: "find out whether the site has lost power or only its network connection"}}
 		if planned {

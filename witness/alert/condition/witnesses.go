@@ -119,7 +119,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 			api.Remedy{Text: "replace the old address in the zone's `ns` setting and in the parent zone's glue records. " +
 				"Then apply the configuration:", Command: "witnessctl apply -f quorate.yaml"})
 		if c.DNS = zones[0]; len(zones) > 1 {
-			c.Text += ". The same applies to " + textutil.Count(len(zones)-1, "other zone")
+			c.Text += ". The same applies to " + textutil.FormatCount(len(zones)-1, "other zone")
 		}
 		out = append(out, c)
 	}

@@ -78,7 +78,7 @@ func labels(m *message, s alert.Stage) map[string]string {
 	for word := range strings.FieldsFuncSeq(s.Kind, func(r rune) bool { return r == '-' }) {
 		name += strings.ToUpper(word[:1]) + word[1:]
 	}
-	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.Short(m.alert.RootCause), "witness_cluster": m.trio}
+	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.TruncateName(m.alert.RootCause), "witness_cluster": m.trio}
 	if !m.lone {
 		maps.Copy(out, map[string]string{"cluster": s.Cluster, "site": s.Site, "tier": s.Tier, "alert_id": fmt.Sprint(m.alert.ID), "stage": fmt.Sprint(s.Notification)})
 	}
@@ -204,7 +204,7 @@ func (am *alertmanager) probe(ctx context.Context) error {
 	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
 		return &webhook.Failure{Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size %d, but "+
 			"the receiver's `url` lists %s. In `url`, list every instance of that Alertmanager cluster "+
-			"and no other instance", am.url.Host, n, textutil.Count(am.instances, "instance"))}
+			"and no other instance", am.url.Host, n, textutil.FormatCount(am.instances, "instance"))}
 	}
 	return nil
 }

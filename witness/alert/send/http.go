@@ -123,7 +123,7 @@ func (p *pagerDuty) trigger(m *message) webhook.Request {
 	}
 	event["client"], event["client_url"], event["links"] = "Quorate", m.link, links
 	event["payload"] = object{
-		"summary": textutil.Truncate(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": textutil.Short(m.alert.RootCause),
+		"summary": textutil.Truncate(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": textutil.TruncateName(m.alert.RootCause),
 		"custom_details": object{"text": m.body, "witness": m.witness},
 	}
 	return postJSON(p.url, event)

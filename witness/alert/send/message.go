@@ -55,9 +55,9 @@ func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
 		what, name = alert.KindOf(told.Kind).Title, cmp.Or(told.Cluster, told.Site)
 	}
 	if strings.HasPrefix(a.RootCause, "many/") {
-		what += ": " + textutil.Short(name) + " and others"
+		what += ": " + textutil.TruncateName(name) + " and others"
 	} else if name != "" && lead.Kind != alert.AlertDrill { // whose name is the number of its execution
-		what += ": " + textutil.Short(name)
+		what += ": " + textutil.TruncateName(name)
 	}
 	marks := []string{a.Severity}
 	switch {
@@ -92,23 +92,23 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 	}
 	lead, open := a.WorstCondition(), a.IsOpen()
 	add(a.IsTest(), "This is a TEST. Nothing is wrong.")
-	add(true, "%s%s", textutil.Either(open, "", "Resolved: "), textutil.Clip(lead.Describe()))
+	add(true, "%s%s", textutil.Either(open, "", "Resolved: "), textutil.TruncateDetail(lead.Describe()))
 	add(s.lone && open, "Witness %s sent this alert on its own. The other witnesses may still have a quorum.", s.witness)
-	add(len(a.Clusters) > 0, "Affected clusters: %s", textutil.Some(a.Clusters, 20))
+	add(len(a.Clusters) > 0, "Affected clusters: %s", textutil.JoinFirst(a.Clusters, 20))
 	add(true, "Started: %s", stamp(a.Since))
 	add(!open, "Ended: %s", stamp(a.ResolvedAt))
 	if open {
 		add(a.Flapping, "This alert is flapping. It stays open until the problem has stopped recurring.")
 		add(lead.IfIgnored != "", "If no action is taken: %s", lead.IfIgnored)
 		if a.IsAcknowledged() {
-			add(true, "Acknowledged by %s at %s", textutil.OrUnknown(a.Ack.Who.String()), stamp(a.Ack.Wall))
+			add(true, "Acknowledged by %s at %s", textutil.OrUnnamedUser(a.Ack.Who.String()), stamp(a.Ack.Wall))
 		} else {
 			add(!s.lone, "Acknowledge: witnessctl alert ack %d", a.ID)
 		}
 	}
 	advise := open // with the steps of the worst condition that has any
 	for i, c := range a.Conditions {
-		add(i > 0, "Related: %s", textutil.Clip(c.Describe()))
+		add(i > 0, "Related: %s", textutil.TruncateDetail(c.Describe()))
 		for _, r := range c.NextSteps {
 			add(advise, "Action: %s", strings.TrimSpace(r.Text+" "+r.FormatCommand()))
 		}
@@ -125,9 +125,9 @@ func (s sender) digest(all []*alert.Alert) *message {
 	lines := []string{"These alerts were raised and resolved while this receiver was unreachable. " +
 		"Run `witnessctl alert show ID` for details. Most recent alerts:"}
 	for _, a := range slices.Backward(all[max(0, len(all)-20):]) {
-		lines = append(lines, fmt.Sprintf("Alert %d (%s): %s, started %s", a.ID, a.Severity, textutil.Short(a.RootCause), stamp(a.Since)))
+		lines = append(lines, fmt.Sprintf("Alert %d (%s): %s, started %s", a.ID, a.Severity, textutil.TruncateName(a.RootCause), stamp(a.Since)))
 	}
-	m.say([]string{worst.Severity, "already resolved"}, textutil.Count(len(all), "alert")+" could not be delivered", lines)
+	m.say([]string{worst.Severity, "already resolved"}, textutil.FormatCount(len(all), "alert")+" could not be delivered", lines)
 	return m
 }
 

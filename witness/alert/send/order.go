@@ -41,7 +41,7 @@ func (c *Notifier) barrier(ctx context.Context) bool {
 
 // owed returns the alerts of which a receiver is or was to be told, the oldest first.
 func owed(board *alert.State, receiver string) []*alert.Alert {
-	return slices.DeleteFunc(textutil.Values(board.All()), func(a *alert.Alert) bool { return a.Delivery(receiver).LastDue == 0 })
+	return slices.DeleteFunc(textutil.CollectValues(board.All()), func(a *alert.Alert) bool { return a.Delivery(receiver).LastDue == 0 })
 }
 
 func (c *Notifier) sender(lone bool) sender {

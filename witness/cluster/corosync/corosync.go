@@ -196,7 +196,7 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	}
 	cluster.RejectInapplicable(v, p, c, foreign)
 	cluster.RejectOtherKinds(v, p, c, c.CorosyncSpec)
-	if c.CorosyncClusterName != "" && !textutil.GoodName(c.CorosyncClusterName) {
+	if c.CorosyncClusterName != "" && !textutil.IsValidName(c.CorosyncClusterName) {
 		v.Add(p+".corosync_cluster_name",
 			"the corosync cluster name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", c.CorosyncClusterName)
 	} else if other, dup := names[c.QnetdName()]; dup {

@@ -185,7 +185,7 @@ func judgeSelfFencing(j *cluster.Evaluator) {
 				m.Name+" has lost quorum, and SBD is armed on that node")
 		default:
 			why := fmt.Sprintf("%s is considered self-fenced. It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",
-				m.Name, textutil.Span(n.SBD.Status.SelfFencingTime()))
+				m.Name, textutil.FormatAge(n.SBD.Status.SelfFencingTime()))
 			j.AddFinding(ruleSelfFenced, health.Yes, "", why)
 			j.Propose(ruleSelfFenced, why, cluster.PlannedAction{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})
 			return

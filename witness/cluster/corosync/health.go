@@ -127,7 +127,7 @@ func NoVoteReason(c *cluster.Cluster) string {
 	case len(away) == len(c.Spec.Members):
 		return "no node is connected"
 	case len(away) > 0:
-		return fmt.Sprintf("%s %s not connected", strings.Join(away, ", "), textutil.Is(len(away)))
+		return fmt.Sprintf("%s %s not connected", strings.Join(away, ", "), textutil.IsOrAre(len(away)))
 	case c.Primary == "":
 		return "no partition has the vote"
 	}

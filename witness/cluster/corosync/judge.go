@@ -153,7 +153,7 @@ func withdrawing(j *cluster.Evaluator) {
 			why = fmt.Sprintf("%s is disconnected but keeps the vote (%s with wait_for_all). "+
 				"The node may still be running, so it must be confirmed off first. Run `witnessctl fence off %s`. "+
 				"If wait_for_all is off in corosync.conf, set `wait_for_all: no` in Quorate instead",
-				name, q.Algorithm, textutil.OrName(NodeHost(c.Spec, n.ID), name))
+				name, q.Algorithm, textutil.OrDefault(NodeHost(c.Spec, n.ID), name))
 		default:
 			why = fmt.Sprintf("%s may still be using the vote, for up to %s after it disconnected (%s)", name,
 				n.SessionEnd.ACKLifetime().Round(100*time.Millisecond), goneText(n.SessionEnd.Cause))

@@ -45,7 +45,7 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 			return health.New(c.Name, health.CauseSelfFencing, "",
 				"%s has lost quorum. SBD will have reset it in %s, and Pacemaker then recovers its resources. "+
 					"A confirmed power-off ends the wait earlier",
-				m.Name, textutil.Span(max(left, 0))), true
+				m.Name, textutil.FormatAge(max(left, 0))), true
 		}
 		noSBD = err.Error()
 	}

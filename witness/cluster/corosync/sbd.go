@@ -173,7 +173,7 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, n.SBD.Problem)
 	case n.SBD.ageAt(s, at) > SBDReportLifetime:
 		return fmt.Errorf("the last SBD report of %s is older than %s. Either Pacemaker does not monitor fence_witness there, "+
-			"or the node is in maintenance mode", name, textutil.Span(SBDReportLifetime))
+			"or the node is in maintenance mode", name, textutil.FormatAge(SBDReportLifetime))
 	case ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm):
 		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+
 			"With the algorithm %s, a disconnected node keeps the quorum device's vote",
@@ -196,7 +196,7 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 		Armed:   true,
 		Seconds: wait.Seconds(),
 		Reason: fmt.Sprintf("SBD resets %s within %s after it has lost the quorum device's vote", NodeName(c.Spec, id),
-			textutil.Span(wait)),
+			textutil.FormatAge(wait)),
 	}
 }
 

@@ -283,7 +283,7 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 	for _, item := range cmd.Items {
 		c := tx.State.Cluster(item.Cluster)
-		why := textutil.Text([]byte(item.Reason))
+		why := textutil.ToValidUTF8([]byte(item.Reason))
 		if c == nil || QuorumOf(c) == nil || QuorumOf(c).NoVoteReason == why {
 			continue
 		}

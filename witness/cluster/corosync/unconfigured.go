@@ -39,7 +39,7 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 	}
 	h := health.New(c.Name, health.CauseUnconfiguredNode, "",
 		"the witnesses cannot fence some corosync nodes of %s. These nodes vote but are not configured: %s",
-		c.Name, textutil.Some(names, 5))
+		c.Name, textutil.JoinFirst(names, 5))
 	h.NextSteps = []api.Remedy{{
 		Text: fmt.Sprintf("add the host of each node, and a member such as {name: NAME, host: HOST, node_id: %d}, to the "+
 			"configuration of %s. If the node is retired, remove it from corosync.conf instead. Then apply the file:",

@@ -25,7 +25,7 @@ func (f *Forecast) time(t *trial) (duration, basis string) {
 	case len(past) > 0:
 		var each []string
 		for _, d := range past {
-			each = append(each, textutil.Span(d))
+			each = append(each, textutil.FormatAge(d))
 		}
 		slices.Sort(past)
 		took, from = past[len(past)/2], "The time was measured in earlier failovers"
@@ -36,8 +36,8 @@ func (f *Forecast) time(t *trial) (duration, basis string) {
 	case t.was.Traits().SinglePrimary:
 		promotion := t.model.promotionTime(t)
 		took += promotion
-		f.note("forecast.time", fmt.Sprintf("detected=%s released=%s promotion=%s", textutil.Span(t.noticed()), textutil.Span(t.spent()), promotion),
-			"no failover of this kind has been recorded, so the time is an estimate. A power-off is assumed to take %s", textutil.Span(cmp.Or(t.before.State.Host(t.host).MedianPowerOffTime(),
+		f.note("forecast.time", fmt.Sprintf("detected=%s released=%s promotion=%s", textutil.FormatAge(t.noticed()), textutil.FormatAge(t.spent()), promotion),
+			"no failover of this kind has been recorded, so the time is an estimate. A power-off is assumed to take %s", textutil.FormatAge(cmp.Or(t.before.State.Host(t.host).MedianPowerOffTime(),
 				powerOffTime)))
 	default:
 		f.note("forecast.time", "",
@@ -47,7 +47,7 @@ func (f *Forecast) time(t *trial) (duration, basis string) {
 	if backlog := t.model.applyLag(t); backlog > 0 {
 		took += backlog
 		from += ", and includes applying the replica's backlog of changes"
-		f.note("forecast.apply-lag", "lag="+textutil.Span(backlog), "the replica must apply its backlog first. "+
+		f.note("forecast.apply-lag", "lag="+textutil.FormatAge(backlog), "the replica must apply its backlog first. "+
 			"The forecast assumes that this takes as long as the replica's current apply lag")
 	}
 	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
@@ -162,7 +162,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.StandbyLag) string {
 		return "An unknown amount of data would be lost. "
 	case *f.Lag > 0:
 		amount = textutil.Either(c.Traits().WALPositions, baseline.FormatValue("bytes", float64(*f.Lag))+" of WAL",
-			textutil.Count(uint64(*f.Lag), "position")+" of the replication log (bytes for Redis, transactions for MariaDB)")
+			textutil.FormatCount(uint64(*f.Lag), "position")+" of the replication log (bytes for Redis, transactions for MariaDB)")
 	}
 	f.note("forecast.loss", "",
 		"replication is asynchronous, so the loss could be larger. The estimate is the lag of the best replica, according to %s",

@@ -111,7 +111,7 @@ func (f *Forecast) tell(t *trial, standbys []recovery.StandbyLag) {
 	f.note("forecast.failure", "",
 		"the forecast assumes that %s loses power. "+
 			"Its fence devices, the witnesses and the other members are assumed to keep working",
-		textutil.OrName(t.host, t.member))
+		textutil.OrDefault(t.host, t.member))
 	f.Findings = append(f.Findings, apiconv.Slice(t.verdict.Findings, apiconv.Finding)...)
 	would := "the outcome would be unknown"
 	switch t.outcome {

@@ -72,7 +72,7 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	case s.PendingPowerOff(spec.Host) != nil:
 		return "its host is being powered off"
 	case !m.Report.Ready:
-		return textutil.OrName(m.Report.Reason, "it does not report that it is ready")
+		return textutil.OrDefault(m.Report.Reason, "it does not report that it is ready")
 	case needsGuard(c.Spec) && !isTrustedGuard(m.Report.SelfFencing, c.Spec):
 		return untrustedGuardReason(c, m.Report.SelfFencing)
 	}
@@ -116,7 +116,7 @@ func behind(c *cluster.Cluster, member string) string {
 		return m.Report.NoFailover
 	case m.LastFollowedEpoch < d.Epoch:
 		return fmt.Sprintf("it has not yet replicated from the latest primary %s (epoch %d)%s",
-			d.Member, d.Epoch, textutil.Because(m.Report.LinkError))
+			d.Member, d.Epoch, textutil.ReasonSuffix(m.Report.LinkError))
 	case replacesPrimary && staleReason(c, m) != "":
 		return staleReason(c, m)
 	case d.Mode == api.ModeAlone && member != d.Member && !r.complete(m):
@@ -199,7 +199,7 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		case accepts(c, member):
 		case o.Session != 0 && o.Report.MayBePrimary:
 			return fmt.Sprintf("%s may be running as the primary (%s). If this persists, repair its service or run `witnessctl fence off %s`",
-				spec.Name, textutil.OrName(o.Report.Reason, "its agent has not checked yet"), spec.Host)
+				spec.Name, textutil.OrDefault(o.Report.Reason, "its agent has not checked yet"), spec.Host)
 		case len(own.Position) > 0 && len(o.Report.Position) == 0:
 			return spec.Name + " has not reported its position" + textutil.Either(o.Report.Reason == "", "", ": "+o.Report.Reason)
 		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):

@@ -50,7 +50,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			own.Unchecked)
 	case !own.Primary || !own.Ready:
 		return of(health.CausePrimaryUnhealthy, "%s has the lease of %s, but is not a healthy primary: %s", c.Primary, c.Name,
-			textutil.OrName(own.Reason, "it does not accept writes yet"))
+			textutil.OrDefault(own.Reason, "it does not accept writes yet"))
 	case own.WritesBlocked != "":
 		return of(health.CausePrimaryUnhealthy, "primary %s does not accept writes: %s", c.Primary, own.WritesBlocked)
 	case !candidate:

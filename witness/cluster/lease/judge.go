@@ -267,7 +267,7 @@ func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) 
 				"Wait until the lag is gone, and repeat the switchover", to, ApplyLag(c, to))
 	case !forced && isDisconnected(c, to):
 		refuse("switchover.target", "%s cannot take over, because it is not replicating from %s%s. Repair replication, "+
-			"and repeat the switchover", to, c.Primary, textutil.Because(StateOf(c).Replica(to).Report.LinkError))
+			"and repeat the switchover", to, c.Primary, textutil.ReasonSuffix(StateOf(c).Replica(to).Report.LinkError))
 	case !forced && unreachableReason(c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unreachableReason(c, to))
 	case !forced && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":

@@ -140,7 +140,7 @@ func (m *MemberUpdate) reachesTarget(c *cluster.Cluster) bool {
 
 // staleReason returns why a replica is too far behind to be promoted automatically, or "".
 func staleReason(c *cluster.Cluster, replica *Replica) string {
-	limit, cause := MaxLagTime(c.Spec), textutil.Because(replica.Report.LinkError)
+	limit, cause := MaxLagTime(c.Spec), textutil.ReasonSuffix(replica.Report.LinkError)
 	switch {
 	case replica.Lag.Disconnected:
 		return fmt.Sprintf("its replication link has been down for more than %s (max_lag_time)%s", limit, cause)

@@ -102,7 +102,7 @@ func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	}
 	v.CheckName(map[string]bool{}, p+".colocation_group", c.ColocationGroup, "group")
 	slices.Sort(hosts)
-	places, size, own := v.Owners("group places"), v.Owners("group size"), textutil.Some(hosts, len(hosts))+" preferred_site: "+c.PreferredSite
+	places, size, own := v.Owners("group places"), v.Owners("group size"), textutil.JoinFirst(hosts, len(hosts))+" preferred_site: "+c.PreferredSite
 	if other, ok := places[c.ColocationGroup]; ok && other != own {
 		v.Add(p+".colocation_group",
 			"the clusters in colocation group %q must have the same hosts and the same preferred_site", c.ColocationGroup)

@@ -68,7 +68,7 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 	}
 	c := tx.CopyCluster(m.Cluster)
 	r := edit(c)
-	by, reason := textutil.Short(m.By), textutil.Short(m.Reason)
+	by, reason := textutil.TruncateName(m.By), textutil.TruncateName(m.Reason)
 	event := entry.Event{Kind: "maintenance", Severity: entry.SeverityWarn, Cluster: c.Name, Epoch: c.Epoch}
 	c.Settings.Pause = m.Enabled
 	if m.Enabled {

@@ -43,13 +43,13 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Name, unfit)
 	case v.Now.Sub(since) > electTime(c):
 		return health.New(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
-			"%s has had no primary for %s, although %s could be promoted", c.Name, textutil.Span(v.Now.Sub(since)),
+			"%s has had no primary for %s, although %s could be promoted", c.Name, textutil.FormatAge(v.Now.Sub(since)),
 			strings.Join(fit, " and "))
 	}
 	return health.New(c.Name, health.CauseElecting, "",
 		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s. "+
 			"It no longer has that role (%[2]s)",
-		textutil.OrName(c.LastPrimary, "unknown"), how, strings.Join(fit, " or "), c.Name)
+		textutil.OrDefault(c.LastPrimary, "unknown"), how, strings.Join(fit, " or "), c.Name)
 }
 
 // electTime is how long healthy members may take to take over: each looks once a
@@ -77,7 +77,7 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		if tries(v, c) {
 			if g.Attempts > 0 {
 				why = fmt.Sprintf("fencing of %s is unconfirmed after %s, and another witness will try next. Last error: %s", g.Host,
-					textutil.Count(g.Attempts, "attempt"), g.LastError)
+					textutil.FormatCount(g.Attempts, "attempt"), g.LastError)
 			}
 			return health.New(c.Name, health.CauseFencing, "", "%s", why)
 		}
@@ -132,7 +132,7 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 		return health.New(c.Name, health.CausePrimaryUnresponsive, "",
 			"primary %s may be down. Its lease is still valid, but %s", c.Primary, strings.Join(signs, ", and ")), true
 	case m != nil && !m.Healthy():
-		return health.New(c.Name, health.CausePrimaryUnhealthy, "check the Patroni log on "+textutil.OrName(m.Host, m.Name),
+		return health.New(c.Name, health.CausePrimaryUnhealthy, "check the Patroni log on "+textutil.OrDefault(m.Host, m.Name),
 			"primary %s reports that PostgreSQL is in the state %q", c.Primary, m.State), true
 	}
 	return health.Health{}, false

@@ -71,7 +71,7 @@ func judgeVacant(j *cluster.Evaluator) {
 		return
 	}
 	j.AddFinding("race.won", health.No,
-		fmt.Sprintf("eligible=%s since=%s", strings.Join(fit, ","), textutil.Span(j.View.Now.Sub(c.LastRelease.At))),
+		fmt.Sprintf("eligible=%s since=%s", strings.Join(fit, ","), textutil.FormatAge(j.View.Now.Sub(c.LastRelease.At))),
 		"no member has acquired the leader key within the expected time")
 	j.Conclude("race.won", "%s has had no primary since %s lost that role (%s). %s", c.Name, c.LastPrimary, c.LastRelease.Describe(),
 		textutil.Either(len(fit) > 0,

@@ -21,7 +21,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	if movesAnswers(rest, ev) {
 		tx.MarkDNSChanged(name)
 	}
-	switch rest = textutil.Text([]byte(rest)); {
+	switch rest = textutil.ToValidUTF8([]byte(rest)); {
 	case strings.HasPrefix(rest, "members/"):
 		memberChanged(tx, name, rest[len("members/"):], ev)
 		clearStaleSync(tx, name)
@@ -208,7 +208,7 @@ func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
 func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
 	c := tx.CopyCluster(name)
 	if ev.Type == kv.Put && asksForSwitch(ev.KV.Value) {
-		edit(c).FailoverKey = textutil.Text(ev.KV.Value)
+		edit(c).FailoverKey = textutil.ToValidUTF8(ev.KV.Value)
 		tx.Put(c, true)
 		return
 	}

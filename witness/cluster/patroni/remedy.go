@@ -106,7 +106,7 @@ func missingMembers(w *cluster.RemediationBuilder) {
 			w.AddStep("", spec.Host, restartPatroni)
 		case m.State == "crashed" || strings.HasSuffix(m.State, " failed"):
 			w.AddIneligible(spec, "cannot start ("+m.State+")")
-			w.AddStep(fmt.Sprintf("check the PostgreSQL log on %s for the cause. To reinitialize the replica from %s, run:", spec.Host, textutil.OrName(w.Cluster.Primary, "the primary")),
+			w.AddStep(fmt.Sprintf("check the PostgreSQL log on %s for the cause. To reinitialize the replica from %s, run:", spec.Host, textutil.OrDefault(w.Cluster.Primary, "the primary")),
 				spec.Host,
 				patronictl(w.Cluster, "reinit", spec.Name))
 		}

@@ -41,7 +41,7 @@ const (
 func (tx Tx) date(drill string, version uint64) (*Spec, *Occurrence) {
 	spec, t := tx.State.config.Drill(drill), *cmp.Or(tx.State.NextOccurrence(drill), &Occurrence{Drill: drill})
 	if spec == nil || spec.Interval == "" || t.Version != version {
-		tx.Err = entry.Errorf(entry.CodeConflict, "a scheduled action for drill %q was skipped, because the drill's schedule has changed", textutil.Short(drill))
+		tx.Err = entry.Errorf(entry.CodeConflict, "a scheduled action for drill %q was skipped, because the drill's schedule has changed", textutil.TruncateName(drill))
 		return nil, nil
 	}
 	return spec, &t
@@ -69,7 +69,7 @@ func (tx Tx) schedule(c Schedule) {
 		return
 	}
 	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Outcome) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s", textutil.Short(c.Outcome))
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s", textutil.TruncateName(c.Outcome))
 		return
 	}
 	if c.ClockJump != 0 {
@@ -127,7 +127,7 @@ func (tx Tx) begin(c Start) {
 	if tx.Err != nil || tx.Start(c.Start) == 0 {
 		return
 	}
-	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: textutil.Short(c.Subject), Duration: spec.lasts(), ScheduledAt: t.From, Since: d.clusters.Now}
+	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: textutil.TruncateName(c.Subject), Duration: spec.lasts(), ScheduledAt: t.From, Since: d.clusters.Now}
 	if c.Version != 0 {
 		tx.pass(spec, t, c.Wall)
 	}
@@ -220,13 +220,13 @@ func (tx Tx) skip(c Skip) {
 	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "your name (--by) and a reason (--reason) are required to skip a drill")
 	case spec == nil || t == nil || t.From == 0:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "drill %q is not scheduled. Run `witnessctl drill list` to see the scheduled drills", textutil.Short(c.Drill))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "drill %q is not scheduled. Run `witnessctl drill list` to see the scheduled drills", textutil.TruncateName(c.Drill))
 	case c.ScheduledAt != 0 && c.ScheduledAt != t.From:
 		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s was not skipped, because it has been rescheduled to %s. Check the new time and try again", c.Drill, stamp(t.From))
 	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Outcome == Skipped && r.ScheduledAt > tx.State.clusters.Wall }):
 		tx.Err = entry.Errorf(entry.CodeConflict, "an upcoming run of drill %s has already been skipped. To suspend the drill for longer, set its `blackout_windows`", c.Drill)
 	default:
-		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.Short(c.By), "reason", tx.ReasonSuffix(c.Reason))))
+		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.TruncateName(c.By), "reason", tx.ReasonSuffix(c.Reason))))
 		tx.pass(spec, t, t.From)
 		tx.ID = tx.Entry.Index
 	}

@@ -57,7 +57,7 @@ func (Skip) CommandName() string     { return "drill-skip" }
 func (AddNote) CommandName() string  { return "report-note" }
 
 func (c Start) Requester() (by string, what message.Message) {
-	return c.Start.Execution.Who.By, message.New("command.run-drill", "drill", textutil.Short(c.Start.Execution.Drill))
+	return c.Start.Execution.Who.By, message.New("command.run-drill", "drill", textutil.TruncateName(c.Start.Execution.Drill))
 }
 
 func (c Skip) Requester() (by string, what message.Message) {

@@ -25,7 +25,7 @@ const (
 func (v View) BuildStart(name string, who entry.Attribution) (Start, *entry.Error) {
 	spec := v.DrillState.config.Drill(name)
 	if spec == nil {
-		return Start{}, entry.Errorf(entry.CodeNotFound, "drill %q is not configured. Run `witnessctl drill list` to see the configured drills", textutil.Short(name))
+		return Start{}, entry.Errorf(entry.CodeNotFound, "drill %q is not configured. Run `witnessctl drill list` to see the configured drills", textutil.TruncateName(name))
 	}
 	if err := v.hindrance(spec); err != nil {
 		return Start{}, err
@@ -92,7 +92,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 	case KindFenceTest:
 		why = fmt.Sprintf("cannot test fencing on %s now. The drill requires a replica host that the cluster can spare "+
 			"and that can be powered off. The primary's host is never tested",
-			textutil.OrName(spec.Host, "any host of "+spec.Cluster))
+			textutil.OrDefault(spec.Host, "any host of "+spec.Cluster))
 		for _, m := range s.Cluster(spec.Cluster).Spec.Members {
 			if (spec.Host == "" || spec.Host == m.Host) && s.NotSpareReason(m.Host) == message.None && len(s.ReadyWitnesses(m.Host)) > 0 {
 				fit = append(fit, m.Host)

@@ -124,7 +124,7 @@ func (d *State) Result(id uint64) *Result { r, _ := d.results.Get(id); return r 
 
 // Results returns those of one drill, or with "" of all, the oldest first.
 func (d *State) Results(drill string) []*Result {
-	return slices.DeleteFunc(textutil.Values(d.results.All()), func(r *Result) bool { return drill != "" && r.Drill != drill })
+	return slices.DeleteFunc(textutil.CollectValues(d.results.All()), func(r *Result) bool { return drill != "" && r.Drill != drill })
 }
 
 // Notes returns those about an execution or a result, the oldest first.
@@ -223,7 +223,7 @@ func (d *State) Save() *Snapshot {
 	if d.Running == nil && d.dates.Len()+d.results.Len()+len(d.notes) == 0 {
 		return nil
 	}
-	return &Snapshot{d.Running, textutil.Values(d.dates.All()), d.Results(""), d.notes}
+	return &Snapshot{d.Running, textutil.CollectValues(d.dates.All()), d.Results(""), d.notes}
 }
 
 // Load takes back what Save returned.

@@ -20,7 +20,7 @@ const (
 	maxNotesOfPrincipal = 1000 // so that one principal cannot use up keepNotes
 )
 
-func clip(text string) string { return textutil.Truncate(text, textutil.MaxNote) }
+func clip(text string) string { return textutil.Truncate(text, textutil.MaxNoteBytes) }
 
 // unheld returns the result of a date that was not kept.
 func (tx Tx) unheld(spec *Spec, t *Occurrence, verdict string, why message.Message) *Result {
@@ -33,7 +33,7 @@ func (tx Tx) unheld(spec *Spec, t *Occurrence, verdict string, why message.Messa
 // record keeps a result and tells of it. When there are too many, the drill that has most loses its oldest.
 func (tx Tx) record(r *Result) {
 	d := tx.State
-	r.Reason = r.Reason.Truncate(textutil.MaxNote)
+	r.Reason = r.Reason.Truncate(textutil.MaxNoteBytes)
 	month := func(r *Result) string { return stamp(r.Wall)[:7] }
 	if own := d.Results(r.Drill); r.Kind == KindDryRun && len(own) > 0 {
 		if last := own[len(own)-1]; last.Kind == KindDryRun && last.Outcome == r.Outcome && r.Outcome != Skipped && month(last) == month(r) &&
@@ -42,7 +42,7 @@ func (tx Tx) record(r *Result) {
 		}
 	}
 	if d.results = d.results.Set(r.ID, r); d.results.Len() > keepResults {
-		most := textutil.Crowding(d.Results(""), func(r *Result) string { return r.Drill })
+		most := textutil.LargestOwner(d.Results(""), func(r *Result) string { return r.Drill })
 		d.results = d.results.Delete(d.Results(most)[0].ID)
 	}
 	tx.forgetNotes()
@@ -98,7 +98,7 @@ func (tx Tx) note(c AddNote) {
 	kinds := []string{NoteScenario, NoteAssumption, NoteThirdParty, NoteObservation, NoteAction, NoteDone, NoteAccepted}
 	fault(!slices.Contains(kinds, n.Kind), "the kind of a note must be one of "+strings.Join(kinds, ", ")+" (objectives can be set only in the drill's configuration)")
 	fault(strings.TrimSpace(n.Who.By) == "", "the author's name (--by) is required")
-	fault(strings.TrimSpace(text) == "" || len(text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("the text must have 1 to %d characters, and the owner at most %d characters", textutil.MaxNote, textutil.MaxNamed))
+	fault(strings.TrimSpace(text) == "" || len(text) > textutil.MaxNoteBytes || len(n.Owner) > textutil.MaxNameBytes, fmt.Sprintf("the text must have 1 to %d characters, and the owner at most %d characters", textutil.MaxNoteBytes, textutil.MaxNameBytes))
 	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action item requires an owner (--owner) and a due date (such as --due 2027-03-31)")
 	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action item can have an owner or a due date")
 	switch e, gone := d.book.Execution(n.ReportID), d.clusters.AccessChecker.CheckPrincipalExists(n.Who.Principal); {

@@ -40,9 +40,9 @@ func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster str
 				"so the test might power off the active node", s.Cluster)
 		}
 		texts := slices.Concat([]string{s.Scenario}, s.Objectives, s.Assumptions, s.ThirdParties)
-		if max(len(s.Objectives), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > textutil.MaxNote }) {
+		if max(len(s.Objectives), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > textutil.MaxNoteBytes }) {
 			v.Add(at, "drill %q exceeds a limit. `objectives`, `assumptions` and `third_parties` can each have at most %d entries, "+
-				"and each text can have at most %d characters", s.Name, maxTexts, textutil.MaxNote)
+				"and each text can have at most %d characters", s.Name, maxTexts, textutil.MaxNoteBytes)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 		lacks(spec != nil && (len(spec.Members) < 2 || s.Host != "" && spec.MemberOn(s.Host) == nil), "a cluster with at least two members. If `host` is set, it must be the host of one of these members")
 	case KindWitnessLoss:
 		lacks(s.lasts() < minAway || s.lasts() > time.Hour, fmt.Sprintf("a `duration` between %s and 1h", minAway))
-		lacks(s.Witness != "" && !textutil.GoodName(s.Witness), "a valid witness name")
+		lacks(s.Witness != "" && !textutil.IsValidName(s.Witness), "a valid witness name")
 	case KindRestore:
 		lacks(s.Host == "", "a host whose agent restores the backup to its scratch directory")
 	case KindAlert:

@@ -90,7 +90,7 @@ func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery
 	for range v.DrillState.clusters.Clusters() {
 		count++
 	}
-	return end(s, true, "the other witnesses kept their quorum for %s (Raft log entries %d to %d), and no primary changed (%s checked)", v.DrillState.Running.Duration, e.ID, v.DrillState.clusters.Index, textutil.Count(count, "cluster"))
+	return end(s, true, "the other witnesses kept their quorum for %s (Raft log entries %d to %d), and no primary changed (%s checked)", v.DrillState.Running.Duration, e.ID, v.DrillState.clusters.Index, textutil.FormatCount(count, "cluster"))
 }
 
 // failure says which cluster has got into trouble that is not of the drill's making, or "".

@@ -256,7 +256,7 @@ func (j *job) waitForSessions(ctx context.Context, servers []server) (string, er
 		isOver := open == 0 || time.Since(changed) > idle || time.Now().After(deadline)
 		if isOver || !retry.Sleep(ctx, drain.PollInterval) {
 			return fmt.Sprintf("sends no new sessions to %s, which still has %s",
-				j.step.Primary.Member, textutil.Count(open, "open session")), nil
+				j.step.Primary.Member, textutil.FormatCount(open, "open session")), nil
 		}
 	}
 }
@@ -345,7 +345,7 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 		open += n
 	}
 	if open > 0 {
-		return fmt.Errorf("members other than the primary still have %s. Run `show sess` on HAProxy's stats socket to list the sessions", textutil.Count(open, "session"))
+		return fmt.Errorf("members other than the primary still have %s. Run `show sess` on HAProxy's stats socket to list the sessions", textutil.FormatCount(open, "session"))
 	}
 	return nil
 }

@@ -51,10 +51,10 @@ func (j *job) check(ctx context.Context) (string, error) {
 		text += fmt.Sprintf(" (%d processes)", n)
 	}
 	if localClients > 0 {
-		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler", textutil.Count(localClients, "client"))
+		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler", textutil.FormatCount(localClients, "client"))
 	}
 	if sessionClients > 0 {
-		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect", textutil.Count(sessionClients, "client"))
+		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect", textutil.FormatCount(sessionClients, "client"))
 	}
 	return text, nil
 }

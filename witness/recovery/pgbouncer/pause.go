@@ -52,7 +52,7 @@ func (j *job) begin(ctx context.Context) (string, error) {
 		return "", errors.Join(err, j.resumeAll(ctx))
 	}
 	if n := int(busy.Load()); n > 0 {
-		return fmt.Sprintf("has paused its clients, but the switchover will terminate %s", textutil.Count(n, "busy connection")), nil
+		return fmt.Sprintf("has paused its clients, but the switchover will terminate %s", textutil.FormatCount(n, "busy connection")), nil
 	}
 	return "has paused its clients", nil
 }
@@ -104,7 +104,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 			return 0, drain.PermanentError(fmt.Sprintf("the pause was canceled, because %s did not finish within %s. "+
 				"Find the open transactions with SHOW SERVERS and try again. Alternatively, raise the endpoint's `drain_timeout`, "+
 				"or set `on_drain_timeout: terminate`",
-				textutil.Count(transactions, "transaction"), patience))
+				textutil.FormatCount(transactions, "transaction"), patience))
 		}
 	}
 	return 0, context.Cause(ctx)

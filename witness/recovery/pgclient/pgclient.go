@@ -38,7 +38,7 @@ type Error struct {
 func (e *Error) Error() string { return fmt.Sprintf("%s (SQLSTATE %s)", e.Message, e.Code) }
 
 func newError(e *pgconn.PgError) *Error {
-	clean := func(text string) string { return textutil.Clip(textutil.Text([]byte(text))) }
+	clean := func(text string) string { return textutil.TruncateDetail(textutil.ToValidUTF8([]byte(text))) }
 	// Poolers send only the localized severity.
 	return &Error{clean(cmp.Or(e.SeverityUnlocalized, e.Severity)), clean(e.Code), clean(e.Message)}
 }

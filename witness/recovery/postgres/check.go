@@ -57,7 +57,7 @@ func (j *job) check(ctx context.Context) {
 	}
 	b := v.standby(s)
 	if b.IneligibleReason == "" && s.Err != nil {
-		b.IneligibleReason = textutil.Clip("its PostgreSQL server is not responding: " + s.Err.Error())
+		b.IneligibleReason = textutil.TruncateDetail("its PostgreSQL server is not responding: " + s.Err.Error())
 	}
 	if j.expected = &b; b.IneligibleReason != "" {
 		j.say(ruleFit, health.No, "cannot promote %s, because %s. Fix this member, or choose another member", s.Member, b.IneligibleReason)
@@ -74,14 +74,14 @@ func (j *job) check(ctx context.Context) {
 	if s.Paused || s.Delay > 0 {
 		j.find(ruleDelayed, no, "%s %s. A promotion would first replay the remaining %d bytes of WAL, including any unwanted changes. "+
 			"To stop at an earlier point, start the replica with `recovery_target_time` and `recovery_target_action = promote`", s.Member,
-			textutil.Either(s.Paused, "has paused WAL replay", "delays WAL replay by "+textutil.Span(time.Duration(s.Delay)*time.Millisecond)+" (recovery_min_apply_delay)"), s.Position-min(s.Replayed, s.Position))
+			textutil.Either(s.Paused, "has paused WAL replay", "delays WAL replay by "+textutil.FormatAge(time.Duration(s.Delay)*time.Millisecond)+" (recovery_min_apply_delay)"), s.Position-min(s.Replayed, s.Position))
 	}
 	if s.ReadOnly {
 		j.find(ruleReadOnly, no, "%s would reject writes after its promotion, because default_transaction_read_only "+
 			"is on. Turn it off on that member", s.Member)
 	}
 	if risks := slotsAtRisk(v.primary, s); len(risks) > 0 {
-		j.find(ruleSlots, no, "logical replication failover slots are not ready on %s: %s", s.Member, textutil.Some(risks, 5))
+		j.find(ruleSlots, no, "logical replication failover slots are not ready on %s: %s", s.Member, textutil.JoinFirst(risks, 5))
 	}
 	if s.Restores {
 		j.archive(ctx, s.Member, no)
@@ -119,7 +119,7 @@ func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *s
 	case v.primary.sender(s.Member) == nil:
 		j.find(ruleReceiving, no, "%s is not connected to %s, and its WAL position is stuck at %s. Check its log and the network between the two members", s.Member, v.primary.Member, lsn(s.Position))
 	default:
-		j.find(ruleReceiving, no, "%s has been stuck at WAL position %s for %s, although %s reports it as %s. The replica may be frozen or disconnected", s.Member, lsn(s.Position), textutil.Span(within), v.primary.Member, v.primary.sender(s.Member).State)
+		j.find(ruleReceiving, no, "%s has been stuck at WAL position %s for %s, although %s reports it as %s. The replica may be frozen or disconnected", s.Member, lsn(s.Position), textutil.FormatAge(within), v.primary.Member, v.primary.sender(s.Member).State)
 	}
 	return later
 }
@@ -132,7 +132,7 @@ func (j *job) writes() bool {
 
 // expect holds the loss that a promotion would bring now against the objective.
 func (j *job) expect(b recovery.StandbyLag, planned bool) {
-	text, rpo := []string{b.Member + " is " + textutil.Count(b.LagBytes, "byte") + " behind"}, j.move.Target.RPO
+	text, rpo := []string{b.Member + " is " + textutil.FormatCount(b.LagBytes, "byte") + " behind"}, j.move.Target.RPO
 	if b.Measured {
 		text[0] += " (at most " + synthetic.FormatSeconds(b.Lag) + " of writes)"
 	}
@@ -171,5 +171,5 @@ func (j *job) archive(ctx context.Context, member, no string) {
 	}
 	j.find(ruleArchive, no, "the restore_command of %s takes %s%s, which would delay its promotion by about %s. "+
 		"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
-		member, textutil.Either(err != nil, "over ", ""), synthetic.FormatSeconds(took), textutil.Span(archiveAsks*took))
+		member, textutil.Either(err != nil, "over ", ""), synthetic.FormatSeconds(took), textutil.FormatAge(archiveAsks*took))
 }

@@ -54,7 +54,7 @@ func (v *survey) standby(s *server) recovery.StandbyLag {
 	default:
 		out.IneligibleReason = fork(s, v.primary)
 	}
-	if out.IneligibleReason = textutil.Clip(out.IneligibleReason); out.IneligibleReason != "" { // it has words of the server
+	if out.IneligibleReason = textutil.TruncateDetail(out.IneligibleReason); out.IneligibleReason != "" { // it has words of the server
 		return out
 	}
 	want, seen := v.primary.Position, v.primary.At

@@ -21,7 +21,7 @@ func (j *job) digest(ctx context.Context, member, table string) (recovery.TableS
 	// The server must not read on for a step that is over.
 	text, err := j.sessions.ask(ctx, member, fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)", j.Remaining.Milliseconds(), pgclient.Quote(table)))
 	rows, sum, _ := strings.Cut(text, " ")
-	return recovery.TableStats{Name: table, Rows: int64(number(rows)), Checksum: textutil.Clip(sum)}, err
+	return recovery.TableStats{Name: table, Rows: int64(number(rows)), Checksum: textutil.TruncateDetail(sum)}, err
 }
 
 // digestAll reads the named tables on the primary.
@@ -83,7 +83,7 @@ func (j *job) compare(ctx context.Context, v *survey, checksums bool) {
 		}
 	}
 	if len(j.tables) > 0 {
-		j.said = append(j.said, fmt.Sprintf("%d of %s verified as unchanged", proven, textutil.Count(len(j.tables), "table")))
+		j.said = append(j.said, fmt.Sprintf("%d of %s verified as unchanged", proven, textutil.FormatCount(len(j.tables), "table")))
 	}
 }
 
@@ -121,5 +121,5 @@ func (j *job) againstStandby(ctx context.Context, first recovery.TableStats, sam
 }
 
 func show(t recovery.TableStats) string {
-	return fmt.Sprintf("%s (checksum %s)", textutil.Count(int(t.Rows), "row"), t.Checksum)
+	return fmt.Sprintf("%s (checksum %s)", textutil.FormatCount(int(t.Rows), "row"), t.Checksum)
 }

@@ -126,7 +126,7 @@ func (s *Signed) HTML() ([]byte, error) {
 func (p *page) year(r *Report) {
 	verdicts := drill.TrendOf(r.Results).Outcomes
 	good := len(r.NotTested) == 0 && verdicts[drill.NotMeasured]+verdicts[drill.Failed]+verdicts[drill.Missed]+verdicts[drill.Refused] == 0
-	detail := "Not fully tested this year: " + textutil.Count(len(r.NotTested), "component") + "."
+	detail := "Not fully tested this year: " + textutil.FormatCount(len(r.NotTested), "component") + "."
 	p.add(block{Verdict: &verdict{Passed: good, Result: FormatOutcomeCounts(verdicts), Detail: detail}})
 	p.heading("Not tested this year")
 	var rows [][]string
@@ -160,15 +160,15 @@ func FormatOutcomeCounts(verdicts map[string]int) string {
 			out = append(out, fmt.Sprint(verdicts[v], " ", v))
 		}
 	}
-	return textutil.OrName(strings.Join(out, ", "), "No results")
+	return textutil.OrDefault(strings.Join(out, ", "), "No results")
 }
 
 func figure(t *drill.Trend) string {
-	return fmt.Sprintf("%s: median %s, worst %s (%s)", t.Metric, took(t.Median), took(t.Worst), textutil.Count(t.Count, "run"))
+	return fmt.Sprintf("%s: median %s, worst %s (%s)", t.Metric, took(t.Median), took(t.Worst), textutil.FormatCount(t.Count, "run"))
 }
 
 func lost(r *drill.Result) string {
-	return textutil.Either(r.LossMeasured, textutil.Count(int(r.LostTransactions), "transaction")+" lost", "data loss not measured")
+	return textutil.Either(r.LossMeasured, textutil.FormatCount(int(r.LostTransactions), "transaction")+" lost", "data loss not measured")
 }
 
 func (p *page) results(all []*drill.Result, none string) {
@@ -184,7 +184,7 @@ func (p *page) results(all []*drill.Result, none string) {
 				said = append(said, text)
 			}
 		}
-		rows = append(rows, []string{fmt.Sprint(r.ID), when(r.Wall)[:16], textutil.OrName(r.Drill, r.Kind), r.Outcome, strings.Join(said, "; ")})
+		rows = append(rows, []string{fmt.Sprint(r.ID), when(r.Wall)[:16], textutil.OrDefault(r.Drill, r.Kind), r.Outcome, strings.Join(said, "; ")})
 	}
 	p.table("ID|Time|Name|Result|Details", rows, none)
 }

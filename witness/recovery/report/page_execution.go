@@ -70,7 +70,7 @@ func notes(r *Report, kind string) string {
 			out = append(out, n.Text.String()+textutil.Either(n.Preconfigured, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
 		}
 	}
-	return textutil.OrName(strings.Join(out, "; "), "none recorded")
+	return textutil.OrDefault(strings.Join(out, "; "), "none recorded")
 }
 
 func objective(d *time.Duration) string {
@@ -136,7 +136,7 @@ func (p *page) measured(e *recovery.Execution) {
 			if l.IsLowerBound {
 				loss = "at least " + loss + textutil.Either(l.UpperBound > 0, ", at most "+took(l.UpperBound), "")
 			}
-			loss = fmt.Sprintf("%s; %s lost, %d with unknown outcome", loss, textutil.Count(int(l.Transactions), "transaction"), l.InDoubt)
+			loss = fmt.Sprintf("%s; %s lost, %d with unknown outcome", loss, textutil.FormatCount(int(l.Transactions), "transaction"), l.InDoubt)
 		}
 		for _, phase := range m.Phases {
 			phases = append(phases, phase.Name+" "+took(phase.At.Abs())+textutil.Either(phase.At < 0, " before the last write", ""))
@@ -256,7 +256,7 @@ func (p *page) findings(e *recovery.Execution) {
 			data = append(data, []string{s.ID, f.Rule, f.Verdict, f.Text})
 		}
 		for _, t := range s.Outcome.Tables {
-			data = append(data, []string{s.ID, "table " + t.Name, "", textutil.Count(int(t.Rows), "row") + textutil.Either(t.Checksum == "", "", ", checksum "+t.Checksum)})
+			data = append(data, []string{s.ID, "table " + t.Name, "", textutil.FormatCount(int(t.Rows), "row") + textutil.Either(t.Checksum == "", "", ", checksum "+t.Checksum)})
 		}
 	}
 	if e.State != recovery.Completed {

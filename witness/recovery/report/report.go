@@ -131,11 +131,11 @@ func facts(s *witness.State, w Options) (*Report, error) {
 		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. Run `witnessctl execution show %[1]d` to see its progress", e.ID)
 	}
 	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Drills.Notes(e.ID), map[string][]string{}
-	r.Objective = textutil.OrName(drill.KindOf(r.Result.Kind).Objective, "every step succeeds, and every cluster meets its RTO and RPO")
+	r.Objective = textutil.OrDefault(drill.KindOf(r.Result.Kind).Objective, "every step succeeds, and every cluster meets its RTO and RPO")
 	for _, name := range e.Clusters() {
 		if spec := s.Config.Cluster(name); spec != nil {
 			for _, m := range spec.Members {
-				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrName(s.State.LocateMember(spec, m.Name).Site, "an unspecified site"))
+				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrDefault(s.State.LocateMember(spec, m.Name).Site, "an unspecified site"))
 			}
 		}
 	}

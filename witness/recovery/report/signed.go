@@ -139,7 +139,7 @@ func Verify(file []byte, trusted map[string]TrustedKey) (*Verification, error) {
 	for _, g := range s.Signatures {
 		key, known := trusted[g.PublicKey]
 		switch name := key.Witness; {
-		case !textutil.GoodName(g.Witness):
+		case !textutil.IsValidName(g.Witness):
 			return bad("a signature in the report names %.64q, which is not a valid witness name", g.Witness)
 		case !g.covers(s.Report):
 			return bad("the signature of witness %.64q does not match the report", g.Witness)

@@ -38,7 +38,7 @@ func (o *Outage) Describe() string {
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)", l.Survived, o.Witness)
 	default:
 		text += fmt.Sprintf(". Lost %s from %s (last acknowledged: %d, last surviving: %d), covering %s of writes",
-			textutil.Count(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived, FormatSeconds(l.Time))
+			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived, FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
 			text += fmt.Sprintf(". Across all clients, at least %d bytes of WAL and %d transaction IDs were lost", l.Bytes, l.XIDs)
 		}

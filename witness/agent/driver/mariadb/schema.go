@@ -84,7 +84,7 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	}
 	if len(names) > 0 {
 		warnings = append(warnings, "MEMORY tables lose their rows when a member restarts, which can stop "+
-			"replication. On the primary, convert these tables to InnoDB: "+textutil.Some(names, 8))
+			"replication. On the primary, convert these tables to InnoDB: "+textutil.JoinFirst(names, 8))
 	}
 	failure := s.gateFailure()
 	if failure != "" {
@@ -101,7 +101,7 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	}
 	if len(names) > 0 {
 		warnings = append(warnings, "Clients that reach a replica can write to it despite read_only. They can use these privileged "+
-			"accounts, routines and views: "+textutil.Some(names, 8)+". On the primary only, revoke READ_ONLY ADMIN "+
+			"accounts, routines and views: "+textutil.JoinFirst(names, 8)+". On the primary only, revoke READ_ONLY ADMIN "+
 			"from those accounts, or change the definer of those routines and views")
 	}
 	return warnings, err

@@ -38,7 +38,7 @@ type Config struct {
 // ValidationErrors fills in the defaults, and returns what is wrong with it.
 func (c *Config) ValidationErrors() (faults []string) {
 	c.Repo, c.User, c.Database = cmp.Or(c.Repo, 1), cmp.Or(c.User, "postgres"), cmp.Or(c.Database, "postgres")
-	if !textutil.GoodName(c.Stanza) {
+	if !textutil.IsValidName(c.Stanza) {
 		faults = append(faults, "pgbackrest.stanza: must be the name of a stanza")
 	}
 	if c.Repo < 1 {
@@ -96,7 +96,7 @@ func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, e
 			"To list the files, run `pgbackrest info --stanza=%s --set=%[1]s`", b.Label, c.Stanza)
 	}
 	took := time.Since(began)
-	out.Text = fmt.Sprintf("took the full backup %s (%s) in %s%s", b.Label, size(b.Info.Size), textutil.Span(took), note)
+	out.Text = fmt.Sprintf("took the full backup %s (%s) in %s%s", b.Label, size(b.Info.Size), textutil.FormatAge(took), note)
 	out.Findings = append(out.Findings, api.TaskFinding{
 		Rule: "backup.taken", Verdict: api.VerdictYes, Text: b.Label + " is a full backup",
 		Inputs: fmt.Sprintf("bytes=%d stored=%d seconds=%.1f", b.Info.Size, b.Info.Repository.Delta, took.Seconds()),
@@ -138,7 +138,7 @@ func (c *Config) latest(ctx context.Context) (*backup, error) {
 	}
 	s := stanzas[0]
 	if len(s.Backup) == 0 {
-		return nil, fmt.Errorf("the stanza %s has no backup (%s). Take a backup first", c.Stanza, textutil.Clip(s.Status.Message))
+		return nil, fmt.Errorf("the stanza %s has no backup (%s). Take a backup first", c.Stanza, textutil.TruncateDetail(s.Status.Message))
 	}
 	b := s.Backup[len(s.Backup)-1]
 	for _, db := range s.DB {

@@ -59,13 +59,13 @@ func (c *Config) chain(ctx context.Context, b *backup) (f api.TaskFinding, last 
 	missing := slices.DeleteFunc(needed, func(name string) bool { _, has := slices.BinarySearch(a.segments, name); return has })
 	f = api.TaskFinding{
 		Rule: ruleChain, Inputs: fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, all, len(missing)), Verdict: api.VerdictYes,
-		Text: fmt.Sprintf("the WAL archive has all %s since the backup %s", textutil.Count(all, "segment"), b.Label),
+		Text: fmt.Sprintf("the WAL archive has all %s since the backup %s", textutil.FormatCount(all, "segment"), b.Label),
 	}
 	if len(missing) > 0 {
 		f.Verdict = api.VerdictNo
 		f.Text = fmt.Sprintf("the WAL archive has a gap. %s after the backup %s %s missing (%s). "+
 			"A restore of that backup stops at the gap without an error",
-			textutil.Count(len(missing), "segment"), b.Label, textutil.Is(len(missing)), textutil.Some(missing, 3))
+			textutil.FormatCount(len(missing), "segment"), b.Label, textutil.IsOrAre(len(missing)), textutil.JoinFirst(missing, 3))
 	}
 	return f, last, nil
 }

@@ -92,7 +92,7 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	}
 	out.Findings = append(out.Findings, api.TaskFinding{Rule: "restore.archive", Verdict: api.VerdictYes, Text: "no new timeline appeared in the WAL archive during the restore test"})
 	out.Text = fmt.Sprintf("backup %s (%s, %s old) was restored in %s, recovered in %s and read in %s",
-		b.Label, size(b.Info.Size), textutil.Span(age), textutil.Span(took[0]), textutil.Span(took[1]), textutil.Span(took[2]))
+		b.Label, size(b.Info.Size), textutil.FormatAge(age), textutil.FormatAge(took[0]), textutil.FormatAge(took[1]), textutil.FormatAge(took[2]))
 	return out, nil
 }
 
@@ -191,7 +191,7 @@ func (c *Config) start(ctx context.Context, b *backup) error {
 	log, _ := c.run(ctx, "tail", "--lines=100", c.in("log"))
 	for _, why := range fatal.FindAllString(log, -1) {
 		if !strings.Contains(why, "the database system is") { // that is what it told us while we asked
-			err = errors.New(textutil.Clip(why))
+			err = errors.New(textutil.TruncateDetail(why))
 		}
 	}
 	return fmt.Errorf("the restored copy of %s failed to start: %w", b.Label, err)

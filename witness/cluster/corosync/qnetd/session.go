@@ -318,7 +318,7 @@ func (c *session) submit(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
 		// Another connection of the node has taken over, or the leader has given this one
 		// up.
 		case r.SessionGone:
-			c.drop(corosync.EndDropped, "the session is no longer valid"+textutil.Because(r.Reason))
+			c.drop(corosync.EndDropped, "the session is no longer valid"+textutil.ReasonSuffix(r.Reason))
 		default:
 			done(r)
 			c.replied(op.Number)
