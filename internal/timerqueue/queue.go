@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Agenda has one moment for each key. The zero value is empty; it is not safe for concurrent use.
-type Agenda[K comparable] struct {
+// Queue has one moment for each key. The zero value is empty; it is not safe for concurrent use.
+type Queue[K comparable] struct {
 	byKey map[K]*item[K]
 	queue queue[K]
 }
@@ -18,8 +18,8 @@ type item[K any] struct {
 	index int
 }
 
-// By makes a key due at that moment, unless it is due earlier already.
-func (a *Agenda[K]) By(key K, at time.Time) {
+// ScheduleBy makes a key due at that moment, unless it is due earlier already.
+func (a *Queue[K]) ScheduleBy(key K, at time.Time) {
 	if a.byKey == nil {
 		a.byKey = map[K]*item[K]{}
 	}
@@ -32,28 +32,28 @@ func (a *Agenda[K]) By(key K, at time.Time) {
 	}
 }
 
-// Drop forgets a key.
-func (a *Agenda[K]) Drop(key K) {
+// Remove forgets a key.
+func (a *Queue[K]) Remove(key K) {
 	if it := a.byKey[key]; it != nil {
 		heap.Remove(&a.queue, it.index)
 		delete(a.byKey, key)
 	}
 }
 
-// Due takes out the keys whose moment has come, the earliest first.
-func (a *Agenda[K]) Due(now time.Time) []K { return a.Take(now, len(a.queue)) }
+// PopDue takes out the keys whose moment has come, the earliest first.
+func (a *Queue[K]) PopDue(now time.Time) []K { return a.PopDueN(now, len(a.queue)) }
 
-// Take is Due for so many keys at most.
-func (a *Agenda[K]) Take(now time.Time, most int) (keys []K) {
+// PopDueN is Due for so many keys at most.
+func (a *Queue[K]) PopDueN(now time.Time, most int) (keys []K) {
 	for len(keys) < most && len(a.queue) > 0 && !a.queue[0].at.After(now) {
 		keys = append(keys, a.queue[0].key)
-		a.Drop(a.queue[0].key)
+		a.Remove(a.queue[0].key)
 	}
 	return keys
 }
 
-// Wait returns how long it is from now until the next key is due, or most if that is less.
-func (a *Agenda[K]) Wait(now time.Time, most time.Duration) time.Duration {
+// UntilNext returns how long it is from now until the next key is due, or most if that is less.
+func (a *Queue[K]) UntilNext(now time.Time, most time.Duration) time.Duration {
 	if len(a.queue) == 0 {
 		return most
 	}

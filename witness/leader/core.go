@@ -34,9 +34,9 @@ type Core struct {
 	// cluster triggers does not stop the failovers of the others. It may be nil.
 	Isolate func(func())
 
-	running map[string]bool           // actions in the hands of this process
-	seen    *witness.State            // when signals last looked
-	agenda  timerqueue.Agenda[string] // clusters, by cluster time
+	running map[string]bool          // actions in the hands of this process
+	seen    *witness.State           // when signals last looked
+	agenda  timerqueue.Queue[string] // clusters, by cluster time
 }
 
 // Round is commands that the leader proposes side by side.
@@ -101,19 +101,19 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		c.seen = witness.New()
 	}
 	for name := range s.ChangedClusters(c.seen) {
-		c.agenda.By(name, now)
+		c.agenda.ScheduleBy(name, now)
 	}
 	c.seen = s
 	var items []host.Observation
 	var commands []entry.Command
 	var armed []patroni.WatchdogRef
-	for _, name := range c.agenda.Due(now) {
+	for _, name := range c.agenda.PopDue(now) {
 		cl := s.Cluster(name)
 		if cl == nil {
 			continue
 		}
 		if cl.PreparedChange != nil {
-			c.agenda.By(name, now.Add(tick))
+			c.agenda.ScheduleBy(name, now.Add(tick))
 		}
 		if end, over := cl.ExpiredPreparation(v.Now); over {
 			commands = append(commands, end)
@@ -122,7 +122,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 			continue
 		}
 		if patroni.AwaitsWatchdog(cl) {
-			c.agenda.By(name, now.Add(watchdogTick))
+			c.agenda.ScheduleBy(name, now.Add(watchdogTick))
 			ago, renewed := c.LastRenewal(cl.PrimaryLease)
 			if renewed && patroni.ConfirmsWatchdog(cl, v.Now.Add(-ago)) && len(armed) < maxSignals {
 				armed = append(armed, patroni.WatchdogRef{Cluster: name, Index: patroni.StateOf(cl).Watchdog.Index})
@@ -132,10 +132,10 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		limit := cluster.RenewalTimeout(cl.Settings)
 		late := since > limit
 		if ok && !late && cl.OverdueRenewal == nil {
-			c.agenda.By(name, now.Add(limit-since))
+			c.agenda.ScheduleBy(name, now.Add(limit-since))
 			continue
 		}
-		c.agenda.By(name, now.Add(tick))
+		c.agenda.ScheduleBy(name, now.Add(tick))
 		if ok && late != (cl.OverdueRenewal != nil) && len(items) < maxSignals {
 			detail := "last renewed " + since.Round(time.Millisecond).String() + " ago"
 			if late {

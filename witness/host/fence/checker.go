@@ -41,10 +41,10 @@ type Checker struct {
 	Log    *slog.Logger
 
 	mu     sync.Mutex
-	failed map[string]bool           // host and device → the last check failed
-	warned map[string][]string       // host → warnings of the latest check
-	heard  map[string]uint64         // each host with fence devices → the last report of another witness that was followed
-	turns  timerqueue.Agenda[string] // of those that are not busy
+	failed map[string]bool          // host and device → the last check failed
+	warned map[string][]string      // host → warnings of the latest check
+	heard  map[string]uint64        // each host with fence devices → the last report of another witness that was followed
+	turns  timerqueue.Queue[string] // of those that are not busy
 	busy   map[string]bool
 	seen   *witness.State // at the last pick
 	wg     panics.Jobs

@@ -12,14 +12,14 @@ import (
 
 // schedule sets the turn of a host. c.mu is held.
 func (c *Checker) schedule(host string, due time.Time) {
-	c.turns.Drop(host)
+	c.turns.Remove(host)
 	c.hurry(host, due)
 }
 
 // hurry brings the turn of a host forward, unless it has none or is being looked at. c.mu is held.
 func (c *Checker) hurry(host string, due time.Time) {
 	if _, fenced := c.heard[host]; fenced && !c.busy[host] {
-		c.turns.By(host, due)
+		c.turns.ScheduleBy(host, due)
 	}
 }
 
@@ -50,7 +50,7 @@ func (c *Checker) pick(s *witness.State) []string {
 	for _, a := range s.PendingActions() { // its devices have something better to do
 		c.schedule(a.Host, now.Add(c.Timing.RetryInterval))
 	}
-	out := c.turns.Take(now, checkParallel-len(c.busy))
+	out := c.turns.PopDueN(now, checkParallel-len(c.busy))
 	for _, host := range out {
 		c.busy[host] = true
 	}
@@ -72,7 +72,7 @@ func (c *Checker) redeclare(s *witness.State, now time.Time) {
 	for host := range c.heard {
 		if h := s.Config.Host(host); h == nil || len(h.Fence) == 0 {
 			delete(c.heard, host)
-			c.turns.Drop(host)
+			c.turns.Remove(host)
 		} else if !fencedAlike(c.seen.Config, s.Config, h) {
 			c.hurry(host, now.Add(rand.N(soon)))
 		}

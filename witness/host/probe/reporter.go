@@ -33,11 +33,11 @@ type Reporter struct {
 	detection sync.Map // host name → time.Duration; see DetectionTime
 
 	seen      *witness.State
-	swept     time.Time                 // when all hosts were last looked at
-	due       timerqueue.Agenda[string] // hosts of which there may be something to say
-	reach     map[string]finding        // by host, while the state may not know it
-	connected map[string]bool           // by IP address
-	lostAt    map[string]*loss          // by host
+	swept     time.Time                // when all hosts were last looked at
+	due       timerqueue.Queue[string] // hosts of which there may be something to say
+	reach     map[string]finding       // by host, while the state may not know it
+	connected map[string]bool          // by IP address
+	lostAt    map[string]*loss         // by host
 	downAt    map[host.Observation]time.Time
 	wake      chan struct{}
 	waiting   panics.Jobs
@@ -101,7 +101,7 @@ func (r *Reporter) gather(s *witness.State, now time.Time) {
 	r.mu.Lock()
 	for host, f := range r.fresh {
 		r.reach[host] = f
-		r.due.By(host, now)
+		r.due.ScheduleBy(host, now)
 	}
 	clear(r.fresh)
 	r.mu.Unlock()
@@ -110,17 +110,17 @@ func (r *Reporter) gather(s *witness.State, now time.Time) {
 			delete(r.connected, ip)
 		}
 		if host, ok := s.HostByAddress(ip); ok {
-			r.due.By(host, now)
+			r.due.ScheduleBy(host, now)
 		}
 	}
 	hosts, anybody := r.Overload.concerned(r.swept)
 	for _, host := range slices.AppendSeq(hosts, s.ChangedHosts(r.seen)) {
-		r.due.By(host, now)
+		r.due.ScheduleBy(host, now)
 	}
 	if s.ConfigVersion != r.seen.ConfigVersion || s.Term != r.seen.Term || anybody && now.Sub(r.swept) > time.Duration(len(s.Config.Hosts))*sweepEach {
 		r.swept = now
 		for i := range s.Config.Hosts {
-			r.due.By(s.Config.Hosts[i].Name, now)
+			r.due.ScheduleBy(s.Config.Hosts[i].Name, now)
 		}
 	}
 	r.seen = s
@@ -131,7 +131,7 @@ func (r *Reporter) report(ctx context.Context) {
 	s, now := r.Node.State(), time.Now()
 	r.gather(s, now)
 	var items []host.Observation
-	for _, host := range r.due.Due(now) {
+	for _, host := range r.due.PopDue(now) {
 		before := len(items)
 		if _, _, member := s.MemberOn(host); !member {
 			delete(r.reach, host)
@@ -141,7 +141,7 @@ func (r *Reporter) report(ctx context.Context) {
 			items = r.about(items, s, host, r.session(s, spec, now), now)
 		}
 		if len(items) > before || before >= batchMax {
-			r.due.By(host, now) // the entry may be lost
+			r.due.ScheduleBy(host, now) // the entry may be lost
 		} else if !r.reach[host].down {
 			delete(r.reach, host)
 		}
@@ -176,7 +176,7 @@ func (r *Reporter) about(items []host.Observation, s *witness.State, hostName st
 	}
 	if session.down && turnedAway+deaf != "" {
 		session = finding{}
-		r.due.By(hostName, now)
+		r.due.ScheduleBy(hostName, now)
 	}
 	items = r.edge(items, s, hostName, host.SignalReach, reach, now)
 	items = r.edge(items, s, hostName, host.SignalSession, session, now)
@@ -198,9 +198,9 @@ func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind s
 	repeats := f.down && !f.once && !h.Fenced
 	again := repeats && (old || now.Sub(r.downAt[obs]) > host.SignalRefreshInterval)
 	if f.down && (kind == host.SignalRejected || kind == host.SignalOverloaded) {
-		r.due.By(name, now) // it ends by time
+		r.due.ScheduleBy(name, now) // it ends by time
 	} else if repeats {
-		r.due.By(name, r.downAt[obs].Add(host.SignalRefreshInterval))
+		r.due.ScheduleBy(name, r.downAt[obs].Add(host.SignalRefreshInterval))
 	}
 	// An "up" that was never down needs no entry, except for sessions: that one
 	// witness still has them is what contradicts the others.

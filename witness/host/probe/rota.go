@@ -32,7 +32,7 @@ type rota struct {
 
 	seen     *witness.State
 	stops    map[string]*stop
-	due      timerqueue.Agenda[string]
+	due      timerqueue.Queue[string]
 	troubled int
 	booked   time.Time // up to when visits out of turn are given away
 }
@@ -85,7 +85,7 @@ func (r *rota) run(ctx context.Context) {
 		for ctx.Err() == nil {
 			changed, now := r.node.Changed(), time.Now()
 			r.follow(r.node.State(), now)
-			for _, name := range r.due.Due(now) {
+			for _, name := range r.due.PopDue(now) {
 				st, c := r.stops[name], r.seen.Cluster(name)
 				st.busy, st.early, st.began = true, false, now
 				visits.Go(func() {
@@ -102,7 +102,7 @@ func (r *rota) run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 			case <-changed:
-			case <-time.After(r.due.Wait(now, r.timing.Interval)):
+			case <-time.After(r.due.UntilNext(now, r.timing.Interval)):
 			case plan := <-ended:
 				plan()
 			}
@@ -124,13 +124,13 @@ func (r *rota) follow(s *witness.State, now time.Time) {
 				r.count(st, false)
 			}
 			delete(r.stops, name)
-			r.due.Drop(name)
+			r.due.Remove(name)
 			continue
 		}
 		if st == nil {
 			st = &stop{name: name, visit: r.visitor()}
 			r.stops[name] = st
-			r.due.By(name, now.Add(rand.N(1+r.calm(len(s.Config.Clusters))-r.timing.Interval)))
+			r.due.ScheduleBy(name, now.Add(rand.N(1+r.calm(len(s.Config.Clusters))-r.timing.Interval)))
 		}
 		if reason := reasonOf(s, c); reason != st.reason {
 			if !st.busy && !st.early {
@@ -156,7 +156,7 @@ func (r *rota) outOfTurn(st *stop, clusters int) {
 	now := time.Now()
 	at := now.Add(max(0, r.booked.Sub(now)))
 	r.booked = at.Add(sweepTime / time.Duration(max(clusters, 1000)))
-	r.due.By(st.name, at.Add(max(0, r.hurry-at.Sub(st.began))))
+	r.due.ScheduleBy(st.name, at.Add(max(0, r.hurry-at.Sub(st.began))))
 }
 
 // plan sets the next visit after one has ended.
@@ -168,9 +168,9 @@ func (r *rota) plan(st *stop, troubled bool) {
 	if r.align != nil {
 		due = r.align(due)
 	}
-	r.due.By(st.name, due)
+	r.due.ScheduleBy(st.name, due)
 	if r.count(st, troubled); troubled {
-		r.due.By(st.name, st.began.Add(r.round(r.troubled-1, r.hurry)))
+		r.due.ScheduleBy(st.name, st.began.Add(r.round(r.troubled-1, r.hurry)))
 	}
 	if st.early {
 		r.outOfTurn(st, len(r.stops))

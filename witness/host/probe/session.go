@@ -51,7 +51,7 @@ func (r *Reporter) session(s *witness.State, h *host.Host, now time.Time) findin
 	reach := r.reach[h.Name]
 	justFell := reach.fell && now.Sub(reach.since) < recentFall
 	if justFell {
-		r.due.By(h.Name, now) // the answer can change with time alone
+		r.due.ScheduleBy(h.Name, now) // the answer can change with time alone
 	}
 	if runsAgent(s, h.Name) {
 		return r.agentSession(s, h, justFell, now)
@@ -74,7 +74,7 @@ func (r *Reporter) session(s *witness.State, h *host.Host, now time.Time) findin
 	l := cmp.Or(r.lostAt[h.Name], &loss{at: now})
 	r.lostAt[h.Name] = l
 	if l.looks++; l.looks <= sessionLooks || now.Sub(l.at) < sessionGrace {
-		r.due.By(h.Name, now)
+		r.due.ScheduleBy(h.Name, now)
 		return finding{}
 	}
 	// The loss is no news while the host is reachable and uses another witness.

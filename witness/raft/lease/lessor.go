@@ -52,7 +52,7 @@ type Lessor struct {
 	timers   map[int64]*timer
 	granting map[int64]int // grants under way, by id
 	seen     *kv.Store
-	agenda   timerqueue.Agenda[int64] // never later than a deadline or a mark; renewals leave it alone
+	agenda   timerqueue.Queue[int64] // never later than a deadline or a mark; renewals leave it alone
 }
 
 // New returns the lessor of a leadership; election is the election timeout of all witnesses.
@@ -82,7 +82,7 @@ func (l *Lessor) arm(now time.Time, s *witness.State, marks bool) {
 			t = &timer{epoch: lease.Epoch}
 			l.timers[lease.ID] = t
 		}
-		l.agenda.By(lease.ID, now)
+		l.agenda.ScheduleBy(lease.ID, now)
 		t.ttl, t.renewed = lease.TTL, now
 		left, first := seconds(lease.TTL), int64(firstMark)
 		rest, marked := s.RemainingTTL(lease.ID)
@@ -117,26 +117,26 @@ func (l *Lessor) StartExpiry(now time.Time, s *witness.State) (ids []int64, epoc
 // gone, and looks at no others. The lock is held.
 func (l *Lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
 	for id := range s.KV.ChangedLeases(l.seen) {
-		l.agenda.By(id, now)
+		l.agenda.ScheduleBy(id, now)
 	}
 	l.seen = s.KV
-	ids := l.agenda.Due(now)
+	ids := l.agenda.PopDue(now)
 	slices.Sort(ids)
 	for _, id := range ids {
 		lease, ok := s.KV.Lease(id)
 		if t := l.timers[id]; t != nil && t.busy() {
-			l.agenda.By(id, now)
+			l.agenda.ScheduleBy(id, now)
 		} else if !ok {
 			delete(l.timers, id)
 		} else if t = l.timerOf(now, s, id); s.AwaitsExpiry(id) {
 			// The deadline of a lease that was revoked early starts the time of the primary's watchdog.
-			l.agenda.By(id, t.deadline)
+			l.agenda.ScheduleBy(id, t.deadline)
 			if !now.Before(t.deadline) {
 				out = append(out, lease)
 			}
 		} else if !lease.Dead {
-			l.agenda.By(id, t.deadline)
-			l.agenda.By(id, t.mark)
+			l.agenda.ScheduleBy(id, t.deadline)
+			l.agenda.ScheduleBy(id, t.mark)
 			if !now.Before(t.deadline) || !now.Before(t.mark) {
 				out = append(out, lease)
 			}
@@ -150,7 +150,7 @@ func (l *Lessor) ripe(now time.Time, s *witness.State) (out []*kv.Lease) {
 func (l *Lessor) NextWait(now time.Time, most time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.agenda.Wait(now, most)
+	return l.agenda.UntilNext(now, most)
 }
 
 // timerOf returns the timer of a lease of s, made now if it is new; nil if s
@@ -164,7 +164,7 @@ func (l *Lessor) timerOf(now time.Time, s *witness.State, id int64) *timer {
 	if t == nil || (t.epoch != lease.Epoch && !t.busy()) {
 		t = &timer{epoch: lease.Epoch, ttl: lease.TTL, renewed: now, deadline: now.Add(seconds(lease.TTL)), mark: now.Add(eighths(firstMark, lease.TTL))}
 		l.timers[id] = t
-		l.agenda.By(id, t.mark)
+		l.agenda.ScheduleBy(id, t.mark)
 	}
 	return t
 }

@@ -186,7 +186,7 @@ func TestLeasesAreLookedAtWhenTheyAreDue(t *testing.T) {
 		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cluster.LeaseGrant{ID: id + 1, TTL: 30 + 100*min(id, 1)}})
 	}
 	l.StartExpiry(now, s)
-	if early, late := l.agenda.Due(now.Add(10*time.Second)), l.agenda.Due(now.Add(30*time.Second)); len(early) != 0 || len(late) != 1 {
+	if early, late := l.agenda.PopDue(now.Add(10*time.Second)), l.agenda.PopDue(now.Add(30*time.Second)); len(early) != 0 || len(late) != 1 {
 		t.Errorf("%d leases would be looked at within 10 s, %d within 30", len(early), len(late))
 	}
 }
