@@ -51,7 +51,7 @@ func (h *held) handOver(ctx context.Context, to int) error {
 
 func (h *held) lead(ctx context.Context, i int) error {
 	for j, role := range map[int]string{i: "primary", 1 - i: "replica"} {
-		if _, err := h.keys.Put(ctx, h.key("members/"+heldMembers[j]), crowd.Key(h.addresses[j], 8008, role, 1), clientv3.WithLease(h.leases[j])); err != nil {
+		if _, err := h.keys.Put(ctx, h.key("members/"+heldMembers[j]), crowd.MemberJSON(h.addresses[j], 8008, role, 1), clientv3.WithLease(h.leases[j])); err != nil {
 			return err
 		}
 	}

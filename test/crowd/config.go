@@ -13,11 +13,11 @@ import (
 // Zone has the names of all clusters of [Config].
 const Zone = "db.test."
 
-// Name is that of a cluster, counted from 0.
-func Name(cluster int) string { return fmt.Sprint("c", cluster) }
+// ClusterName is that of a cluster, counted from 0.
+func ClusterName(cluster int) string { return fmt.Sprint("c", cluster) }
 
-// Address is that of member 0 or 1 of a cluster.
-func Address(cluster, member int) string {
+// MemberAddress is that of member 0 or 1 of a cluster.
+func MemberAddress(cluster, member int) string {
 	return fmt.Sprintf("127.%d.%d.%d", 100+member, cluster/250, 1+cluster%250)
 }
 
@@ -26,11 +26,11 @@ func Address(cluster, member int) string {
 func Config(clusters int, nameServer string) witness.Config {
 	cfg := witness.Config{Zones: []zone.ZoneSpec{{Name: Zone, NS: []zone.NameServer{{Name: "ns." + Zone, Address: nameServer}}}}}
 	for i := range clusters {
-		spec := cluster.ClusterSpec{Name: Name(i), Kind: patroni.Name, Zone: Zone, Fencing: cluster.FencingRequired}
+		spec := cluster.ClusterSpec{Name: ClusterName(i), Kind: patroni.Name, Zone: Zone, Fencing: cluster.FencingRequired}
 		for j, member := range []string{"a", "b"} {
 			name := spec.Name + member
 			cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "manual", Settings: map[string]string{"instructions": name}})
-			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{Address(i, j)}, Fence: []host.FenceStep{{Level: 1, Device: name}}})
+			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{MemberAddress(i, j)}, Fence: []host.FenceStep{{Level: 1, Device: name}}})
 			spec.Members = append(spec.Members, cluster.MemberSpec{Name: member, Host: name})
 		}
 		cfg.Clusters = append(cfg.Clusters, spec)

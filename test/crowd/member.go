@@ -30,13 +30,13 @@ type Member struct {
 	TLS           *tls.Config // nil = in clear
 	Primary       bool        // when it starts
 	TTL, LoopWait time.Duration
-	// Took is told how long each renewal and each whole turn took, also one that failed; may be nil.
-	Took func(renewal, turn time.Duration)
+	// ObserveLatency is told how long each renewal and each whole turn took, also one that failed; may be nil.
+	ObserveLatency func(renewal, turn time.Duration)
 
-	Reconnects atomic.Bool  // it needs new connections for each turn
-	Leads      atomic.Int64 // since when, in Unix nanoseconds; 0 = it does not
-	Turns      atomic.Int64 // that went well
-	LeasesLost atomic.Int64
+	Reconnects     atomic.Bool  // it needs new connections for each turn
+	PrimarySince   atomic.Int64 // since when, in Unix nanoseconds; 0 = it does not
+	CompletedLoops atomic.Int64 // that went well
+	LeasesLost     atomic.Int64
 
 	server       int
 	calls, watch *conn
@@ -49,7 +49,7 @@ type Member struct {
 // Run takes turns until ctx ends, and then says no word more, as after a loss of power.
 func (m *Member) Run(ctx context.Context) {
 	m.wake = make(chan struct{}, 1)
-	defer m.Leads.Store(0)
+	defer m.PrimarySince.Store(0)
 	defer m.hangUp()
 	for ctx.Err() == nil {
 		next := time.After(m.LoopWait)
@@ -79,15 +79,15 @@ func (m *Member) turn(ctx context.Context) error {
 	}
 	began := time.Now()
 	err := m.renew()
-	if renewal := time.Since(began); m.Took != nil {
-		defer func() { m.Took(renewal, time.Since(began)) }()
+	if renewal := time.Since(began); m.ObserveLatency != nil {
+		defer func() { m.ObserveLatency(renewal, time.Since(began)) }()
 	}
 	leader := m.leader.Load()
 	if err != nil || leader == nil {
 		return errors.Join(err, io.EOF)
 	}
 	leads, role := *leader == m.Name, "replica"
-	if first := m.Turns.Load() == 0; first && m.Primary { // it says so before it asks for the key
+	if first := m.CompletedLoops.Load() == 0; first && m.Primary { // it says so before it asks for the key
 		role = "primary"
 		m.rouse()
 	} else if *leader == "" && !first {
@@ -96,16 +96,16 @@ func (m *Member) turn(ctx context.Context) error {
 	}
 	position := time.Now().Unix() // a database that is written to
 	if leads {
-		m.Leads.CompareAndSwap(0, time.Now().UnixNano())
+		m.PrimarySince.CompareAndSwap(0, time.Now().UnixNano())
 		role = "primary"
 		if _, err := m.calls.call("kv/put", `{"key":%q,"value":%q}`, m.key("status"), b64(fmt.Sprintf(`{"optime":%d}`, position))); err != nil && !errors.Is(err, errRefused) {
 			return err
 		}
 	} else {
-		m.Leads.Store(0)
+		m.PrimarySince.Store(0)
 	}
-	if _, err = m.calls.call("kv/put", `{"key":%q,"value":%q,"lease":%q}`, m.key("members/"+m.Name), b64(Key(m.Address, m.Port, role, position)), m.lease); err == nil {
-		m.Turns.Add(1)
+	if _, err = m.calls.call("kv/put", `{"key":%q,"value":%q,"lease":%q}`, m.key("members/"+m.Name), b64(MemberJSON(m.Address, m.Port, role, position)), m.lease); err == nil {
+		m.CompletedLoops.Add(1)
 	}
 	return err
 }

@@ -9,8 +9,8 @@ import (
 	"strconv"
 )
 
-// Serve answers the probes of witnesses as a primary does, until ctx ends.
-func Serve(ctx context.Context, address string, port int) error {
+// ServeProbes answers the probes of witnesses as a primary does, until ctx ends.
+func ServeProbes(ctx context.Context, address string, port int) error {
 	l, err := net.Listen("tcp", net.JoinHostPort(address, strconv.Itoa(port)))
 	if err != nil {
 		return err
@@ -23,7 +23,7 @@ func Serve(ctx context.Context, address string, port int) error {
 	return nil
 }
 
-// Key returns what a member says of itself.
-func Key(address string, port int, role string, position int64) string {
+// MemberJSON returns what a member says of itself.
+func MemberJSON(address string, port int, role string, position int64) string {
 	return fmt.Sprintf(`{"conn_url":"postgres://%[1]s:%[2]d/postgres","api_url":"http://%[1]s:%[2]d/patroni","state":"running","role":%q,"version":"3.0.2","xlog_location":%d,"timeline":1}`, address, port, role, position)
 }

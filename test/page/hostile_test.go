@@ -122,7 +122,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 func work(t *testing.T, w *lab.Trio, m *crowd.Member) (stop func()) {
 	m.Port, m.Servers, m.LoopWait = ports.Port(t), w.Addrs(lab.EtcdPort), time.Second
 	return must.Run(t, func(ctx context.Context) error {
-		err := crowd.Serve(ctx, m.Address, m.Port)
+		err := crowd.ServeProbes(ctx, m.Address, m.Port)
 		m.Run(ctx)
 		return err
 	})

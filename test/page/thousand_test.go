@@ -35,7 +35,7 @@ func TestThousandClusters(t *testing.T) {
 	w := lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`})
 	w.Apply(t, string(must.Get(json.Marshal(crowd.Config(clusters, w.Nodes[0].Host.IP())))(t)))
 	for i, name := range []string{"a", "b"} {
-		work(t, w, &crowd.Member{Cluster: crowd.Name(777), Name: name, Primary: i == 0, Address: crowd.Address(777, i), TTL: time.Hour})
+		work(t, w, &crowd.Member{Cluster: crowd.ClusterName(777), Name: name, Primary: i == 0, Address: crowd.MemberAddress(777, i), TTL: time.Hour})
 	}
 	b := browse(t, w.Client, profile{})
 	page := w.Others(w.WaitLeader(t))[0].URL()

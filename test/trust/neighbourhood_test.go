@@ -91,16 +91,16 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 	}
 	var outages []float64
 	for _, p := range pairs[n:] {
-		lab.WaitFor(r.t, lab.Bound, "a successor in "+p.members[1].Cluster, func() bool { return p.members[1].Leads.Load() != 0 })
-		outages = append(outages, time.Duration(p.members[1].Leads.Load()-p.died.Load()).Seconds())
+		lab.WaitFor(r.t, lab.Bound, "a successor in "+p.members[1].Cluster, func() bool { return p.members[1].PrimarySince.Load() != 0 })
+		outages = append(outages, time.Duration(p.members[1].PrimarySince.Load()-p.died.Load()).Seconds())
 	}
 	for name, count := range stopped {
 		lab.WaitFor(r.t, lab.Bound, name+" to meet a limit", func() bool { return count.Load() > 0 })
 	}
 	for i, p := range pairs {
 		for j, m := range p.members {
-			if dead := i >= n && j == 0; p.off[j].Load() != dead || m.LeasesLost.Load() > 0 || (m.Leads.Load() != 0) != (j == i/n) {
-				t.Errorf("%s: dead %t, powered off %t, leads %t, %d leases lost", m.Name, dead, p.off[j].Load(), m.Leads.Load() != 0, m.LeasesLost.Load())
+			if dead := i >= n && j == 0; p.off[j].Load() != dead || m.LeasesLost.Load() > 0 || (m.PrimarySince.Load() != 0) != (j == i/n) {
+				t.Errorf("%s: dead %t, powered off %t, leads %t, %d leases lost", m.Name, dead, p.off[j].Load(), m.PrimarySince.Load() != 0, m.LeasesLost.Load())
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: m.Name, Addresses: []string{m.Address}, Fence: []host.FenceStep{{Level: 1, Device: m.Name}}})
 			spec.Members = append(spec.Members, cluster.MemberSpec{Name: m.Name, Host: m.Name})
 		}
-		p.members[0].Took = func(_, _ time.Duration) { // when in its turn a primary dies would else decide its outage
+		p.members[0].ObserveLatency = func(_, _ time.Duration) { // when in its turn a primary dies would else decide its outage
 			if p.doomed.Load() {
 				p.died.Store(time.Now().UnixNano())
 				p.kill[0]()
@@ -155,12 +155,12 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 	for j := range 2 {
 		for _, p := range pairs {
 			m := p.members[j]
-			must.NoError(r.t, crowd.Serve(lives[m], m.Address, m.Port))
+			must.NoError(r.t, crowd.ServeProbes(lives[m], m.Address, m.Port))
 			work.Go(func() { m.Run(lives[m]) })
 			time.Sleep(time.Second / time.Duration(n)) // their turns are spread
 		}
 		for _, p := range pairs {
-			lab.WaitFor(r.t, lab.Bound, p.members[j].Name, func() bool { return p.members[0].Leads.Load() != 0 && p.members[j].Turns.Load() > 0 })
+			lab.WaitFor(r.t, lab.Bound, p.members[j].Name, func() bool { return p.members[0].PrimarySince.Load() != 0 && p.members[j].CompletedLoops.Load() > 0 })
 		}
 	}
 	return pairs
