@@ -117,7 +117,7 @@ func measure(t *testing.T, s *server, c cell, length time.Duration) sample {
 		if err != nil {
 			t.Fatalf("%s: %v", s.name, err)
 		}
-		answered, out.qps = res.Answered, float64(res.Answered)/res.Took.Seconds()
+		answered, out.qps = res.Answered, float64(res.Answered)/res.Duration.Seconds()
 		out.p50, out.p99 = micros(res.P50), micros(res.P99)
 	}
 	if answered == 0 {
@@ -138,7 +138,7 @@ var (
 func dnsperf(t *testing.T, s *server, length time.Duration) (answered int, qps float64) {
 	t.Helper()
 	var b strings.Builder
-	for _, q := range Mix() {
+	for _, q := range QueryMix() {
 		fmt.Fprintf(&b, "%s %s\n", q.Name, dns.TypeToString[q.Type])
 	}
 	data := lab.Write(t, t.TempDir(), "queries", b.String())

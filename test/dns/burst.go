@@ -30,7 +30,7 @@ type Burst struct {
 // Result of a run.
 type Result struct {
 	Sent, Answered int
-	Took           time.Duration
+	Duration       time.Duration
 	P50, P99       time.Duration
 }
 
@@ -146,7 +146,7 @@ func (b *Burst) loop(fd int, length time.Duration) (Result, error) {
 		res.Answered += int(n)
 		open = max(0, open-int(n))
 	}
-	res.Took = time.Since(began)
+	res.Duration = time.Since(began)
 	slices.Sort(latencies)
 	if n := len(latencies); n > 0 {
 		res.P50, res.P99 = latencies[n/2], latencies[n*99/100]

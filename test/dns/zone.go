@@ -29,9 +29,9 @@ type Question struct {
 	Type uint16
 }
 
-// Mix is what is asked: hits, apex records, mixed case, a name server's host, and
+// QueryMix is what is asked: hits, apex records, mixed case, a name server's host, and
 // names that do not exist (15 %).
-func Mix() []Question {
+func QueryMix() []Question {
 	q := []Question{
 		{"bench.test.", dns.TypeSOA},
 		{"bench.test.", dns.TypeNS},
@@ -52,7 +52,7 @@ func Mix() []Question {
 // Packets are the mix on the wire, with a cookie option, and asking for signatures, if wanted.
 func Packets(edns, cookie, signed bool) ([][]byte, error) {
 	var out [][]byte
-	for _, q := range Mix() {
+	for _, q := range QueryMix() {
 		m := new(dns.Msg).SetQuestion(q.Name, q.Type)
 		m.RecursionDesired = false
 		if edns || cookie || signed {
