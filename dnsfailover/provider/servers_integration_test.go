@@ -21,7 +21,7 @@ import (
 // TestPowerDNS writes through the API of a real PowerDNS.
 func TestPowerDNS(t *testing.T) {
 	port, api := ports.Port(t), strconv.Itoa(ports.Port(t))
-	lab.PowerDNS(t, port, fmt.Sprintf(`launch=lmdb
+	lab.StartPowerDNS(t, port, fmt.Sprintf(`launch=lmdb
 lmdb-filename=DIR/pdns.lmdb
 api=yes
 api-key=%s
@@ -55,7 +55,7 @@ webserver-port=%s
 // TestKnot writes to a real Knot by RFC 2136.
 func TestKnot(t *testing.T) {
 	port := ports.Port(t)
-	lab.Knot(t, port, fmt.Sprintf(`key:
+	lab.StartKnot(t, port, fmt.Sprintf(`key:
   - id: k
     algorithm: hmac-sha256
     secret: %s

@@ -85,7 +85,7 @@ set_working_mc 0x20
 			t.Logf("ipmi_sim: %s", log)
 		}
 	})
-	lab.Await(t, time.Minute, "ipmi_sim", func(context.Context) (string, error) { return s.ipmitool(t, "chassis", "power", "status") })
+	lab.WaitValue(t, time.Minute, "ipmi_sim", func(context.Context) (string, error) { return s.ipmitool(t, "chassis", "power", "status") })
 	return s
 }
 

@@ -27,20 +27,20 @@ func TestBenchOverhead(t *testing.T) {
 		return s.took - own
 	}
 	var ours, peer []time.Duration
-	for range lab.Runs(t) {
+	for range lab.BenchRuns(t) {
 		for range 20 {
 			ours = append(ours, overhead(fenceByUs, adversary{any: true}))
 		}
 		peer = append(peer, overhead(fenceByAgent, adversary{}))
 	}
-	(&lab.Times{ours, peer}).Publish(t, "fence-overhead",
+	(&lab.BenchSamples{ours, peer}).Publish(t, "fence-overhead",
 		"above 450 to 550 ms of the machine's own time; Redfish over TLS on loopback; peer fence_redfish; target 150 ms at p99", 50, 99)
 }
 
 // TestBenchNextLevel measures how long a BMC that is silent after TLS holds up the next level.
 func TestBenchNextLevel(t *testing.T) {
 	var ours []time.Duration
-	for range lab.Runs(t) {
+	for range lab.BenchRuns(t) {
 		bad, good := startBMC(t, simulated.Config{}, simulated.StallTLS), startBMC(t, simulated.Config{})
 		r := fencing.Off(t.Context(), fencetest.NewHost(open(t, config(bad)), open(t, config(good))), fencing.Timing{})
 		if r.Outcome != fencing.Confirmed || r.Evidence.Level != 2 {
@@ -48,18 +48,18 @@ func TestBenchNextLevel(t *testing.T) {
 		}
 		ours = append(ours, r.Evidence.Devices[1].Started.Sub(r.Evidence.Started))
 	}
-	(&lab.Times{ours}).Publish(t, "fence-next-level", "until the second level starts, the first BMC being silent after TLS; target 5 s", 100)
+	(&lab.BenchSamples{ours}).Publish(t, "fence-next-level", "until the second level starts, the first BMC being silent after TLS; target 5 s", 100)
 }
 
 // TestBenchMany measures 50 hosts fenced at once by one process, against one alone.
 func TestBenchMany(t *testing.T) {
 	const hosts, device = 50, 1500 * time.Millisecond
 	var one, all []float64
-	for range lab.Runs(t) {
+	for range lab.BenchRuns(t) {
 		one = append(one, 1000*fenceMany(t, 1, device).Seconds())
 		all = append(all, 1000*fenceMany(t, hosts, device).Seconds())
 	}
-	lab.Medians("fence-50-hosts", "ms",
+	lab.MedianResult("fence-50-hosts", "ms",
 		"50 hosts at once against one (peer), 1.5 s of the machines' own time; BMCs and witness on the same processors; target ratio 1.5", all, one).Publish(t)
 }
 

@@ -110,7 +110,7 @@ func (l *lan) start(known, text string) *machineSettings {
 
 func (l *lan) until(want string, got func() string) {
 	l.Helper()
-	must.NoError(l.T, lab.Until(l.Context(), time.Minute, want, func(context.Context) error {
+	must.NoError(l.T, lab.Poll(l.Context(), time.Minute, want, func(context.Context) error {
 		if text := got(); !strings.Contains(text, want) {
 			return errors.New(text)
 		}

@@ -14,7 +14,7 @@ import (
 // openCorosync has a pair of Alertmanagers.
 func openCorosync(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeQnetd})
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.QnetdConfig})
 	r := &rig{w, newPager(t, w, 2)}
 	c := pacemaker.NewCluster(t, l, pacemaker.Settings{Nodes: 2, Addresses: lab.Map(w.Hosts(), (*lab.Host).IP), Timeout: 4 * time.Second})
 	c.Declare(t, w, "")
@@ -34,7 +34,7 @@ func openCorosync(t *testing.T) (*rig, []fault) {
 			return func() { c.Heal(t) }
 		}},
 		{name: "the nodes lose the quorum device, and an Alertmanager dies before the end", kind: alert.Unprotected, known: "qnetd-disconnected", bring: func() func() {
-			l.Split(t, []*lab.Host{c.Nodes[0].Host, c.Nodes[1].Host}, w.Hosts())
+			l.Partition(t, []*lab.Host{c.Nodes[0].Host, c.Nodes[1].Host}, w.Hosts())
 			return func() {
 				r.managers[0].Kill()
 				c.Heal(t)

@@ -35,7 +35,7 @@ type fault struct {
 
 // rig is witnesses that tell a pager.
 type rig struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	*pager
 }
 
@@ -47,7 +47,7 @@ const (
 	echo = 3 * time.Second
 )
 
-var full = lab.Full()
+var full = lab.IsFullRun()
 
 // TestFaults has laboratories side by side, and in each one fault after the other. QUORATE_ONLY is a pattern for their names.
 func TestFaults(t *testing.T) {
@@ -93,7 +93,7 @@ func (r *rig) connect(t *testing.T) {
 func (r *rig) waitCalm(t *testing.T) {
 	t.Helper()
 	for _, n := range r.Nodes {
-		lab.Wait(t, lab.Bound, n.Name+" to be calm", func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, n.Name+" to be calm", func(ctx context.Context) error {
 			var body struct {
 				Conditions []api.Condition
 				Alerts     []*api.Alert
@@ -102,7 +102,7 @@ func (r *rig) waitCalm(t *testing.T) {
 				return err
 			}
 			wrong := slices.DeleteFunc(body.Conditions, func(c api.Condition) bool { return c.Severity == alert.Info })
-			return lab.Unless(len(wrong) == 0 && len(body.Alerts) == 0, wrong)
+			return lab.ErrorUnless(len(wrong) == 0 && len(body.Alerts) == 0, wrong)
 		})
 	}
 	lab.Sleep(t, echo)
@@ -119,7 +119,7 @@ func (r *rig) play(t *testing.T, f fault) string {
 		lab.Sleep(t, lasts)
 		mend()
 		r.wait(t, "resolved", f.with)
-		if err := lab.Has(fmt.Sprint(first.Annotations), f.says, "runbook_url"); err != nil {
+		if err := lab.CheckContains(fmt.Sprint(first.Annotations), f.says, "runbook_url"); err != nil {
 			t.Errorf("%s: %v", f.name, err)
 		}
 		want = []string{"firing " + f.kind, "resolved " + f.kind}
@@ -157,7 +157,7 @@ func (r *rig) knowable(t *testing.T, f fault, began time.Time) time.Time {
 // powerOn gives a host its network again, and its power if the witnesses have taken it.
 func (r *rig) powerOn(t *testing.T, h *lab.Host, bmc *lab.BMC) {
 	if bmc.Power(t) == "Off" {
-		r.WaitSays(t, lab.Bound, "", "fence", "on", h.Name(), "--reason", "repaired")
+		r.WaitCtlOutput(t, lab.DefaultTimeout, "", "fence", "on", h.Name(), "--reason", "repaired")
 	}
 	r.Lab.Heal(t, h)
 }

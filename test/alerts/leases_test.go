@@ -33,14 +33,14 @@ type leases struct {
 
 func newLeases(t *testing.T) *leases {
 	l := lab.Open(t)
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + "fencing: {check_interval: 2s}"})
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + "fencing: {check_interval: 2s}"})
 	r, hosts, devices, clusters := &leases{rig: &rig{w, newPager(t, w, 1)}, t: t}, "", "", ""
 	for i, lease := range []string{"shop", "shop", "mail", "mail"} {
 		m := &member{lease: lease, name: fmt.Sprint("h", i+1), site: 1 + i%2}
-		m.host = l.Add(t, m.name, 21+i)
-		m.bmc, r.members = l.BMC(t, i+1, m.host), append(r.members, m)
+		m.host = l.AddHost(t, m.name, 21+i)
+		m.bmc, r.members = l.AddBMC(t, i+1, m.host), append(r.members, m)
 		hosts += fmt.Sprintf("- {name: %s, site: site%d, addresses: [%s], fence: [{level: 1, device: bmc-%[1]s}]}\n", m.name, m.site, m.host.IP())
-		devices += m.bmc.Device("bmc-"+m.name) + "\n"
+		devices += m.bmc.DeviceYAML("bmc-"+m.name) + "\n"
 		if m.site == 2 {
 			clusters += fmt.Sprintf("- {name: %s, kind: lease, ttl: 4s, fence_window: 1s, power_on: manual, members: [{name: h%d, host: h%[2]d}, {name: %s, host: %[3]s}]}\n", lease, i, m.name)
 		}
@@ -57,21 +57,21 @@ func (r *leases) boot(members ...*member) {
 		m.host.KillAll(r.t)
 		r.powerOn(r.t, m.host, m.bmc)
 		dir := filepath.Join(r.Lab.DataDir(), m.name)
-		m.agent = m.host.Spawn(r.t, lab.Command{Argv: []string{lab.Build(r.t, "cmd/witness-agent"), "run", "--config", lab.Write(r.t, dir, "agent.yaml", fmt.Sprintf(
+		m.agent = m.host.MustStart(r.t, lab.Command{Argv: []string{lab.Build(r.t, "cmd/witness-agent"), "run", "--config", lab.WriteFile(r.t, dir, "agent.yaml", fmt.Sprintf(
 			"witnesses: [%s]\nstate_dir: %s/state\nreset: none\nleases: [{name: %s, member: %s, script: {command: [%s, %[2]s]}}]\n", r.URLs(), dir, m.lease, m.name, script))}})
 	}
 	for _, m := range members {
-		pairs.WaitReady(r.t, r.Trio, m.lease, m.name)
+		pairs.WaitReady(r.t, r.WitnessCluster, m.lease, m.name)
 	}
 }
 
 // roles waits until shop has a holder, which may be anybody but one.
 func (r *leases) roles(but *member) (holder, standby *member) {
-	holder = lab.Await(r.t, lab.Bound, "a holder", func(ctx context.Context) (*member, error) {
+	holder = lab.WaitValue(r.t, lab.DefaultTimeout, "a holder", func(ctx context.Context) (*member, error) {
 		var body struct{ Cluster pairs.View }
 		err := r.Get(ctx, "/v1/clusters/shop?consistent=1", &body)
 		for _, m := range r.members {
-			if m.name == body.Cluster.Holder && m != but {
+			if m.name == body.Cluster.Primary && m != but {
 				return m, nil
 			}
 		}
@@ -106,7 +106,7 @@ func openLeases(t *testing.T) (*rig, []fault) {
 		}},
 		{name: "the holder loses its power", kind: alert.Failover, says: "shop", known: leaseEnd, bring: r.failover(func(m *member) { r.powerLoss(t, m.host) })},
 		{name: "the holder's agent hangs", kind: alert.Failover, known: leaseEnd, bring: r.failover(func(m *member) { m.agent.Signal(syscall.SIGSTOP) })},
-		{name: "the holder loses the witnesses", kind: alert.Failover, known: leaseEnd, bring: r.failover(func(m *member) { r.Lab.Split(t, []*lab.Host{m.host}, r.Hosts()) })},
+		{name: "the holder loses the witnesses", kind: alert.Failover, known: leaseEnd, bring: r.failover(func(m *member) { r.Lab.Partition(t, []*lab.Host{m.host}, r.Hosts()) })},
 		{name: "the standby is lost", kind: alert.Unprotected, bring: r.loseStandby},
 		{name: "a BMC does not answer", kind: alert.Unfenceable, known: "unfenceable", bring: func() func() {
 			m, _ := r.roles(nil)

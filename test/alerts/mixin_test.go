@@ -18,21 +18,21 @@ import (
 )
 
 func mixin(t *testing.T, pattern string) []string {
-	return must.Get(filepath.Glob(filepath.Join(lab.Top(t), "witness/alert/mixin", pattern)))(t)
+	return must.Get(filepath.Glob(filepath.Join(lab.ModuleRoot(t), "witness/alert/mixin", pattern)))(t)
 }
 
 func TestRules(t *testing.T) {
-	here, tests := lab.Local(t), mixin(t, "testdata/tests.yaml")[0]
+	here, tests := lab.LocalHost(t), mixin(t, "testdata/tests.yaml")[0]
 	here.Run(t, append([]string{"promtool", "check", "rules", "--lint=all", "--lint-fatal"}, mixin(t, "*.yaml")...)...)
 	here.Run(t, "promtool", "test", "rules", tests)
 	vendored := here.Run(t, "jsonnet", "-e", fmt.Sprintf(`local m = (import %q) + {_config+: {quorate+: {job: "wit", runbooks: "https://wiki/"}}};
 		{groups: m.prometheusRules.groups + m.prometheusAlerts.groups}`, mixin(t, "mixin.libsonnet")[0]))
-	here.Run(t, "promtool", "check", "rules", lab.Write(t, t.TempDir(), "rules.json", vendored))
+	here.Run(t, "promtool", "check", "rules", lab.WriteFile(t, t.TempDir(), "rules.json", vendored))
 	must.Contain(t, vendored, `up{job=\"wit\"}`, "https://wiki/no-quorum")
 	for _, file := range mixin(t, "*.yaml") {
-		for _, m := range regexp.MustCompile(`- (alert|record): (\S+)`).FindAllStringSubmatch(lab.Read(t, file), -1) {
+		for _, m := range regexp.MustCompile(`- (alert|record): (\S+)`).FindAllStringSubmatch(lab.ReadFile(t, file), -1) {
 			must.Contain(t, vendored, m[2])
-			must.Contain(t, lab.Read(t, tests), textutil.Either(m[1] == "alert", m[2]+"\n        exp_alerts:", "expr: "+m[2]))
+			must.Contain(t, lab.ReadFile(t, tests), textutil.Either(m[1] == "alert", m[2]+"\n        exp_alerts:", "expr: "+m[2]))
 		}
 	}
 }
@@ -41,32 +41,32 @@ func TestRules(t *testing.T) {
 func TestPrometheus(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
-	w := l.Init(t, lab.Setup{})
+	w := l.InitWitnesses(t, lab.WitnessOptions{})
 	r, host, dir := &rig{w, newPager(t, w, 1)}, beside(t, w, "prometheus", 80), l.DataDir()
 	r.Ctl(t, "access", "grant", "prometheus", "viewer", "--reason", "metrics")
-	r.WaitSays(t, lab.Bound, "", "cert", "issue", "prometheus", "--out", filepath.Join(dir, "quorate"))
+	r.WaitCtlOutput(t, lab.DefaultTimeout, "", "cert", "issue", "prometheus", "--out", filepath.Join(dir, "quorate"))
 	r.Apply(t, `hosts: [{name: h1, addresses: [10.0.9.21]}]
 clusters: [{name: shop, kind: lease, fencing: self, members: [{name: a, host: h1}]}]
 checks: [{name: pager, driver: tcp, interval: 1s, settings: {address: "10.0.9.70:9000"}}]`)
 	for _, file := range mixin(t, "*.yaml") {
-		lab.Write(t, dir, "quorate/"+filepath.Base(file), regexp.MustCompile(`for: \w+`).ReplaceAllString(lab.Read(t, file), "for: 2s"))
+		lab.WriteFile(t, dir, "quorate/"+filepath.Base(file), regexp.MustCompile(`for: \w+`).ReplaceAllString(lab.ReadFile(t, file), "for: 2s"))
 	}
-	host.Spawn(t, lab.Command{Argv: []string{"prometheus", "--storage.tsdb.path", filepath.Join(dir, "tsdb"), "--config.file", lab.Write(t, dir, "prometheus.yml",
-		lab.PageBlock(t, "guides/monitoring.md", "### 3. Add the scrape job", "yaml")+`
+	host.MustStart(t, lab.Command{Argv: []string{"prometheus", "--storage.tsdb.path", filepath.Join(dir, "tsdb"), "--config.file", lab.WriteFile(t, dir, "prometheus.yml",
+		lab.DocCodeBlock(t, "guides/monitoring.md", "### 3. Add the scrape job", "yaml")+`
 global: {scrape_interval: 1s, evaluation_interval: 1s}
 alerting: {alertmanagers: [{static_configs: [{targets: ["10.0.9.71:9093"]}]}]}`)}})
 	ask := func(ctx context.Context, query string) (series int, err error) {
 		var body struct{ Data struct{ Result []any } }
-		err = host.API(lab.Bound, nil).OK(ctx, "GET", "http://127.0.0.1:9090/api/v1/query?query="+url.QueryEscape(query), "", &body)
+		err = host.APIClient(lab.DefaultTimeout, nil).CallOK(ctx, "GET", "http://127.0.0.1:9090/api/v1/query?query="+url.QueryEscape(query), "", &body)
 		return len(body.Data.Result), err
 	}
 	waitSeries := func(query string) {
-		lab.Wait(t, lab.Bound, query, func(ctx context.Context) error { n, err := ask(ctx, query); return lab.Unless(n > 0, err) })
+		lab.Wait(t, lab.DefaultTimeout, query, func(ctx context.Context) error { n, err := ask(ctx, query); return lab.ErrorUnless(n > 0, err) })
 	}
 	waitSeries("count(check:quorate_check_success:avg == 1) and sum(up) == 3")
 
 	n := r.follower(t)
-	_, metrics, err := host.API(lab.Bound, r.Admin.TLS()).Call(t.Context(), "GET", n.URL()+"/metrics", "", nil)
+	_, metrics, err := host.APIClient(lab.DefaultTimeout, r.Admin.TLS()).Call(t.Context(), "GET", n.URL()+"/metrics", "", nil)
 	must.NoError(t, err)
 	must.Contain(t, metrics, "quorate_cluster_health", "quorate_dns_", "quorate_qnetd_")
 	must.Get(host.Exec(t.Context(), lab.Command{Argv: []string{"promtool", "check", "metrics"}, Stdin: metrics}))(t)

@@ -48,14 +48,14 @@ route: {receiver: pager, group_by: ["..."], group_wait: 0s, group_interval: %ds,
 receivers: [{name: pager, webhook_configs: [{url: "http://%s:9000"}]}]`
 
 // beside makes a host in the network of the witnesses' client.
-func beside(t *testing.T, w *lab.Trio, name string, n int) *lab.Host {
+func beside(t *testing.T, w *lab.WitnessCluster, name string, n int) *lab.Host {
 	if w.Admin != nil {
-		return w.Lab.AddRouted(t, name, fmt.Sprint("10.0.9.", n))
+		return w.Lab.AddRoutedHost(t, name, fmt.Sprint("10.0.9.", n))
 	}
-	return w.Lab.Add(t, name, n)
+	return w.Lab.AddHost(t, name, n)
 }
 
-func newPager(t *testing.T, w *lab.Trio, managers int) *pager {
+func newPager(t *testing.T, w *lab.WitnessCluster, managers int) *pager {
 	p, l := &pager{host: beside(t, w, "pager", 70)}, w.Lab
 	serve(t, p.host, ":9000", func(_ http.ResponseWriter, r *http.Request) {
 		var body struct{ Alerts []message }
@@ -69,7 +69,7 @@ func newPager(t *testing.T, w *lab.Trio, managers int) *pager {
 			p.got = append(p.got, m)
 		}
 	})
-	config := lab.Write(t, l.DataDir(), "alertmanager.yml", fmt.Sprintf(managerConfig, textutil.Either(managers > 1, 10, 1), p.host.IP()))
+	config := lab.WriteFile(t, l.DataDir(), "alertmanager.yml", fmt.Sprintf(managerConfig, textutil.Either(managers > 1, 10, 1), p.host.IP()))
 	for i := range managers {
 		h := beside(t, w, fmt.Sprint("am", i+1), 71+i)
 		m := &manager{host: h, argv: []string{
@@ -86,8 +86,8 @@ func newPager(t *testing.T, w *lab.Trio, managers int) *pager {
 }
 
 func (m *manager) start(t *testing.T) {
-	m.Process = m.host.Spawn(t, lab.Command{Argv: m.argv})
-	m.host.WaitPort(t, lab.Bound, m.host.IP()+":9093")
+	m.Process = m.host.MustStart(t, lab.Command{Argv: m.argv})
+	m.host.WaitPort(t, lab.DefaultTimeout, m.host.IP()+":9093")
 }
 
 func (m *manager) url() string { return "http://" + m.host.IP() + ":9093" }
@@ -96,13 +96,13 @@ func (m *manager) url() string { return "http://" + m.host.IP() + ":9093" }
 func (p *pager) silence(t *testing.T, d time.Duration) {
 	body := fmt.Sprintf(`{"matchers":[{"name":"alertname","value":".+","isRegex":true}],"startsAt":%q,"endsAt":%q,"createdBy":"anna","comment":"I am on it"}`,
 		time.Now().Format(time.RFC3339), time.Now().Add(d).Format(time.RFC3339))
-	must.NoError(t, p.host.API(lab.Bound, nil).OK(t.Context(), "POST", p.managers[0].url()+"/api/v2/silences", body, nil))
+	must.NoError(t, p.host.APIClient(lab.DefaultTimeout, nil).CallOK(t.Context(), "POST", p.managers[0].url()+"/api/v2/silences", body, nil))
 }
 
 // wait returns the first message of a status since the last take, of any kind but one.
 func (p *pager) wait(t *testing.T, status, but string) message {
 	t.Helper()
-	return lab.Await(t, lab.Bound, "a message that says "+status, func(context.Context) (message, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout, "a message that says "+status, func(context.Context) (message, error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if i := slices.IndexFunc(p.got, func(m message) bool { return m.Status == status && m.Labels["kind"] != but }); i >= 0 {

@@ -13,17 +13,17 @@ import (
 
 func openPatroni(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
-	w := &patroni.Witnesses{Trio: l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + `dns: {listen: "$IP:53"}` + "\nfencing: {check_interval: 2s}"})}
-	r, bmcs := &rig{w.Trio, newPager(t, w.Trio, 1)}, map[string]*lab.BMC{}
+	w := &patroni.Witnesses{WitnessCluster: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.EtcdConfig + `dns: {listen: "$IP:53"}` + "\nfencing: {check_interval: 2s}"})}
+	r, bmcs := &rig{w.WitnessCluster, newPager(t, w.WitnessCluster, 1)}, map[string]*lab.BMC{}
 	db := patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
 	for i, m := range db.Members {
-		bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	w.Declare(t, db, bmcs, patroni.Policy{Fast: "off", Cluster: "fence_window: 1s"})
 	db.Bootstrap(t)
-	db.Exec(t, lab.Example(t, "measuring/postgres.sql"))
+	db.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
 
-	primary := func() *patroni.Member { return lab.Await(t, lab.Bound, "a primary", db.Leader) }
+	primary := func() *patroni.Member { return lab.WaitValue(t, lab.DefaultTimeout, "a primary", db.Leader) }
 	boot := func(m *patroni.Member) {
 		r.powerOn(t, m.Host, bmcs[m.Name])
 		db.Start(t, m)
@@ -34,7 +34,7 @@ func openPatroni(t *testing.T) (*rig, []fault) {
 			old := primary()
 			hit(old)
 			return func() {
-				w.WaitView(t, "a successor", func(v patroni.ClusterView) bool { return v.Holder == db.Replica(old).Name })
+				w.WaitView(t, "a successor", func(v patroni.ClusterView) bool { return v.Primary == db.Replica(old).Name })
 				boot(old)
 			}
 		}

@@ -27,7 +27,7 @@ checks:
 // openServices has witnesses as `witnessctl init` makes them, and what they look at beside clusters.
 func openServices(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
-	w := l.Init(t, lab.Setup{})
+	w := l.InitWitnesses(t, lab.WitnessOptions{})
 	r := &rig{w, newPager(t, w, 1)}
 	north, south, app, portal := beside(t, w, "north", 21), beside(t, w, "south", 22), beside(t, w, "app", 23), beside(t, w, "portal", 24)
 	fine := func(http.ResponseWriter, *http.Request) {}
@@ -44,7 +44,7 @@ func openServices(t *testing.T) (*rig, []fault) {
 	return r, []fault{
 		{name: "a target of a pool is lost", kind: alert.PoolDegraded, says: "north", bring: loseNorth},
 		{name: "all targets of a pool are lost", kind: alert.PoolDown, says: "www", bring: func() func() {
-			l.Split(t, []*lab.Host{north, south}, r.Hosts())
+			l.Partition(t, []*lab.Host{north, south}, r.Hosts())
 			return func() {
 				l.Heal(t, north)
 				l.Heal(t, south)
@@ -72,7 +72,7 @@ func openServices(t *testing.T) (*rig, []fault) {
 		}},
 		{name: "the certificate of a client is near its end", kind: alert.CertificateExpiring, says: "patroni", known: "certificate-expiring", bring: func() func() {
 			r.Ctl(t, "cert", "issue", "patroni", "--ttl", "20s", "--out", t.TempDir())
-			return func() { r.Issue(t, "patroni") }
+			return func() { r.IssueCert(t, "patroni") }
 		}},
 		{name: "a receiver does not answer", kind: alert.ReceiverFailing, says: "chat", with: alert.PoolDegraded, bring: func() func() {
 			r.Apply(t, fmt.Sprintf(`receivers: [{name: chat, driver: webhook, settings: {url: "http://%s:8000/"}}]`, app.IP()))

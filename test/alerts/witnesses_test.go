@@ -19,7 +19,7 @@ import (
 func openWitnesses(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
 	// The sample runs beside other laboratories, whose load must not cost these witnesses their quorum: they would say so.
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + textutil.Either(full, "", "timing: {heartbeat: 2s}")})
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + textutil.Either(full, "", "timing: {heartbeat: 2s}")})
 	r := &rig{w, newPager(t, w, 1)}
 	kill := func(nodes ...*lab.Node) (mend func()) {
 		for _, n := range nodes {
@@ -54,12 +54,12 @@ func openWitnesses(t *testing.T) (*rig, []fault) {
 		}},
 		{name: "a witness is cut off from the others, and reaches the pager", kind: alert.WitnessDown, bring: func() func() {
 			n := r.follower(t)
-			l.Split(t, []*lab.Host{n.Host}, lab.Map(r.Others(n), func(n *lab.Node) *lab.Host { return n.Host }))
+			l.Partition(t, []*lab.Host{n.Host}, lab.Map(r.Others(n), func(n *lab.Node) *lab.Host { return n.Host }))
 			return func() { l.Heal(t, n.Host) }
 		}},
 		{name: "two witnesses are killed", kind: alert.NoQuorum, bring: func() func() { return kill(r.Others(r.follower(t))...) }},
 		{name: "no witness reaches another", kind: alert.NoQuorum, bring: func() func() {
-			l.Split(t, r.Hosts()[:2], r.Hosts()[1:])
+			l.Partition(t, r.Hosts()[:2], r.Hosts()[1:])
 			return func() {
 				l.Heal(t, r.Nodes[0].Host)
 				l.Heal(t, r.Nodes[1].Host)
@@ -73,19 +73,19 @@ func openWitnesses(t *testing.T) (*rig, []fault) {
 		{name: "a witness is rolled back", kind: alert.WitnessRolledBack, says: "rolled back", bring: func() func() {
 			n := r.follower(t)
 			restart(n, func(data string) error { return exec.Command("cp", "-a", data, data+".old").Run() })
-			r.WaitCurrent(t)
+			r.WaitUpToDate(t)
 			l.Cut(t, n.Host, r.Others(r.WaitLeader(t))[1].Host) // else it has caught up in a second
 			restart(n, back)
 			return func() { l.Heal(t, n.Host) }
 		}},
 		{name: "the disk of a witness is full", kind: alert.WitnessDisk, says: "disk", bring: func() func() {
 			n := r.follower(t)
-			restart(n, func(data string) error { lab.SmallDisk(t, data); return nil })
-			r.WaitCurrent(t)
+			restart(n, func(data string) error { lab.MountSmallDisk(t, data); return nil })
+			r.WaitUpToDate(t)
 			ballast := filepath.Join(n.Dir, "data", "ballast")
-			lab.Fill(t, ballast)
+			lab.FillDisk(t, ballast)
 			return func() {
-				if must.NoError(t, os.Remove(ballast)); n.Ended() {
+				if must.NoError(t, os.Remove(ballast)); n.Exited() {
 					r.Start(t, n)
 				}
 			}

@@ -28,8 +28,8 @@ func TestGenerated(t *testing.T) {
 			t.Error(said)
 		}
 		spoilt := t.TempDir()
-		lab.Write(t, spoilt, "openapi.json", strings.Replace(lab.Read(t, dir, "openapi.json"), "/v1/dns/{zone}", "/v1/dns/{name}", 1))
-		must.NoError(t, lab.Has(inTools(t, validate, spoilt), "path-parameters-defined", "Validation error"))
+		lab.WriteFile(t, spoilt, "openapi.json", strings.Replace(lab.ReadFile(t, dir, "openapi.json"), "/v1/dns/{zone}", "/v1/dns/{name}", 1))
+		must.NoError(t, lab.CheckContains(inTools(t, validate, spoilt), "path-parameters-defined", "Validation error"))
 	})
 
 	// Each script makes a program, and prints how it is started.
@@ -46,14 +46,14 @@ func TestGenerated(t *testing.T) {
 			r.hosts(host)
 			r.guarded(guarded)
 			program := strings.Fields(inTools(t, script, dir, must.Get(exec.LookPath("node"))(t)))
-			ctx, cancel := context.WithTimeout(t.Context(), lab.Bound)
+			ctx, cancel := context.WithTimeout(t.Context(), lab.DefaultTimeout)
 			defer cancel()
 			out, err := r.Client.Exec(ctx, lab.Command{
 				Argv: append(program, r.url(""), token, host, guarded), Env: []string{"SSL_CERT_FILE=" + r.Admin.CA, "NODE_EXTRA_CA_CERTS=" + r.Admin.CA},
 			})
 			t.Log(out)
 			must.NoError(t, err)
-			must.NoError(t, lab.Has(out, "order: done confirmed\n", "proof: observed-off off true\n", "event: fence-off-confirmed\n", "taken back: refused none\n", "error: not-found\n"))
+			must.NoError(t, lab.CheckContains(out, "order: done confirmed\n", "proof: observed-off off true\n", "event: fence-off-confirmed\n", "taken back: refused none\n", "error: not-found\n"))
 			if a, b := r.told(host, "ForceOff"), r.told(guarded, "ForceOff"); len(a) != 1 || len(b) != 0 {
 				t.Errorf("%s was powered off at %v, and %s at %v", host, a, guarded, b)
 			}

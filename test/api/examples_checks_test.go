@@ -37,7 +37,7 @@ func database(t *testing.T, h *lab.Host, name string) {
 
 // whoIsAt names the database at the end of a connection; "" if it was closed.
 func whoIsAt(c net.Conn) string {
-	_ = c.SetDeadline(time.Now().Add(lab.Bound)) // a failure shows in the read
+	_ = c.SetDeadline(time.Now().Add(lab.DefaultTimeout)) // a failure shows in the read
 	fmt.Fprintln(c)
 	line, _ := bufio.NewReader(c).ReadString('\n')
 	return strings.TrimSpace(line)
@@ -69,18 +69,18 @@ func TestExampleHAProxy(t *testing.T) {
 	r := newRig(t)
 	demo := r.demo()
 	for i, name := range heldMembers {
-		database(t, r.Lab.AddRouted(t, name, demo.addresses[i]), name)
+		database(t, r.Lab.AddRoutedHost(t, name, demo.addresses[i]), name)
 	}
 	socket := filepath.Join(r.Lab.DataDir(), "haproxy.sock")
-	config := strings.ReplaceAll(lab.PageBlock(t, examplesPage, "## HAProxy", "haproxy"), "/etc/haproxy/ca.pem", r.Admin.CA)
-	r.Client.Spawn(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", lab.Write(t, r.Lab.DataDir(), "haproxy.cfg", "global\n  stats socket "+socket+"\n"+config)}})
+	config := strings.ReplaceAll(lab.DocCodeBlock(t, examplesPage, "## HAProxy", "haproxy"), "/etc/haproxy/ca.pem", r.Admin.CA)
+	r.Client.MustStart(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", lab.WriteFile(t, r.Lab.DataDir(), "haproxy.cfg", "global\n  stats socket "+socket+"\n"+config)}})
 
 	// shows waits for these servers to be UP. Then new connections, one for each server, have to reach that database.
 	shows := func(want, primary string) (open []net.Conn) {
 		t.Helper()
-		lab.Wait(t, lab.Bound, "UP: "+want, func(context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, "UP: "+want, func(context.Context) error {
 			up, err := serversUp(socket)
-			return errors.Join(err, lab.Unless(up == want, up))
+			return errors.Join(err, lab.ErrorUnless(up == want, up))
 		})
 		for range 3 {
 			c := must.Get(r.Client.DialTCP(t.Context(), "127.0.0.1:5432"))(t)
@@ -93,8 +93,8 @@ func TestExampleHAProxy(t *testing.T) {
 	}
 	shows("pg1/w1 pg1/w2 pg1/w3", "pg1")
 
-	r.Lab.Split(t, r.Hosts()[:1], r.Hosts()[1:])
-	lab.Wait(t, lab.Bound, "the change", func(ctx context.Context) error { return demo.handOver(ctx, 1) })
+	r.Lab.Partition(t, r.Hosts()[:1], r.Hosts()[1:])
+	lab.Wait(t, lab.DefaultTimeout, "the change", func(ctx context.Context) error { return demo.handOver(ctx, 1) })
 	shows("pg1/w1 pg2/w2 pg2/w3", "pg2")
 	r.Lab.Heal(t, r.Nodes[0].Host)
 	open := shows("pg2/w1 pg2/w2 pg2/w3", "pg2")
@@ -102,9 +102,9 @@ func TestExampleHAProxy(t *testing.T) {
 	r.Lab.Isolate(t, r.Nodes[0].Host) // it falls silent; the others refuse connections
 	shows("pg2/w2 pg2/w3", "pg2")
 	r.Nodes[1].Kill()
-	lab.Wait(t, lab.Bound, "the last one to miss the majority", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "the last one to miss the majority", func(ctx context.Context) error {
 		s, err := r.Nodes[2].Status(ctx)
-		return errors.Join(err, lab.Unless(s.ReadOnly && s.Age > 3, s))
+		return errors.Join(err, lab.ErrorUnless(s.ReadOnly && s.Age > 3, s))
 	})
 	shows("pg2/w3", "pg2")
 	r.Nodes[2].Kill()
@@ -122,12 +122,12 @@ func TestExampleKubernetes(t *testing.T) {
 	pod := r.Nodes[0]
 	finds := func(results ...string) {
 		t.Helper()
-		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
-			return r.Client.Exec(ctx, lab.Command{Argv: []string{kubelet, pod.Host.IP()}, Stdin: lab.PageBlock(t, examplesPage, "## Kubernetes", "yaml")})
+		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
+			return r.Client.Exec(ctx, lab.Command{Argv: []string{kubelet, pod.Host.IP()}, Stdin: lab.DocCodeBlock(t, examplesPage, "## Kubernetes", "yaml")})
 		}, results...)
 	}
 	finds("startup: success", "liveness: success", "readiness: success")
-	r.Lab.Split(t, r.Hosts()[:1], r.Hosts()[1:])
+	r.Lab.Partition(t, r.Hosts()[:1], r.Hosts()[1:])
 	finds("startup: success", "liveness: success", "readiness: failure: HTTP probe failed with statuscode: 503")
 	r.Lab.Heal(t, pod.Host)
 	finds("readiness: success")

@@ -31,39 +31,39 @@ type reader struct {
 func newReader(t *testing.T) *reader {
 	t.Helper()
 	r := &reader{rig: newRig(t), dir: t.TempDir()}
-	r.Issue(t, "nobody") // from now on certificates can be had
-	env := []string{"QUORATE_CONFIG=" + filepath.Join(r.Admin.Dir, "client.yaml"), "PATH=/usr/bin:/bin:" + filepath.Dir(r.Control)}
-	out := must.Get(r.Client.Exec(t.Context(), lab.Command{Argv: []string{"sh", "-ec", lab.PageBlock(t, examplesPage, "## Credentials", "sh")}, Dir: r.dir, Env: env}))(t)
+	r.IssueCert(t, "nobody") // from now on certificates can be had
+	env := []string{"QUORATE_CONFIG=" + filepath.Join(r.Admin.Dir, "client.yaml"), "PATH=/usr/bin:/bin:" + filepath.Dir(r.CtlPath)}
+	out := must.Get(r.Client.Exec(t.Context(), lab.Command{Argv: []string{"sh", "-ec", lab.DocCodeBlock(t, examplesPage, "## Credentials", "sh")}, Dir: r.dir, Env: env}))(t)
 	r.token = regexp.MustCompile(`qt_\S+`).FindString(out)
-	r.WaitCurrent(t)
+	r.WaitUpToDate(t)
 	return r
 }
 
 // copy saves an example under a name.
 func (r *reader) copy(heading, language, name string) string {
-	return lab.Write(r.t, r.dir, name, lab.PageBlock(r.t, examplesPage, heading, language))
+	return lab.WriteFile(r.t, r.dir, name, lab.DocCodeBlock(r.t, examplesPage, heading, language))
 }
 
 func (r *reader) start(name string, argv ...string) *lab.Process {
-	return r.Client.Spawn(r.t, lab.Command{Name: name, Argv: argv, Dir: r.dir, Env: []string{"QUORATE_TOKEN=" + r.token, "HOME=" + r.dir, "ANSIBLE_VERBOSITY=1", "PYTHONUNBUFFERED=1"}})
+	return r.Client.MustStart(r.t, lab.Command{Name: name, Argv: argv, Dir: r.dir, Env: []string{"QUORATE_TOKEN=" + r.token, "HOME=" + r.dir, "ANSIBLE_VERBOSITY=1", "PYTHONUNBUFFERED=1"}})
 }
 
 // prints waits until a program has printed something.
 func prints(t *testing.T, p *lab.Process, pattern string) {
 	t.Helper()
 	match := regexp.MustCompile(pattern)
-	lab.WaitFor(t, lab.Bound, fmt.Sprintf("%q in %s", pattern, p.Log), func() bool { return match.MatchString(p.Output()) || p.Ended() })
+	lab.WaitFor(t, lab.DefaultTimeout, fmt.Sprintf("%q in %s", pattern, p.LogPath), func() bool { return match.MatchString(p.Output()) || p.Exited() })
 	if !match.MatchString(p.Output()) {
-		t.Fatalf("nothing like %q in %s", pattern, p.Log)
+		t.Fatalf("nothing like %q in %s", pattern, p.LogPath)
 	}
 }
 
 // ends waits for the end of an example, which has to tell what the BMC of its host knows.
 func (r *reader) ends(p *lab.Process, host, effect string) {
 	r.t.Helper()
-	lab.WaitFor(r.t, lab.Bound, "the end of "+p.Log, p.Ended)
+	lab.WaitFor(r.t, lab.DefaultTimeout, "the end of "+p.LogPath, p.Exited)
 	offs := map[string]int{"done": 1}[effect]
-	if err := lab.Has(p.Output(), "effect: "+effect); err != nil || (p.Err() == nil) != (effect == "done") || len(r.told(host, "ForceOff")) != offs {
+	if err := lab.CheckContains(p.Output(), "effect: "+effect); err != nil || (p.Err() == nil) != (effect == "done") || len(r.told(host, "ForceOff")) != offs {
 		r.t.Errorf("%s: %v, told at %v: %v", host, p.Err(), r.told(host, "ForceOff"), err)
 	}
 }
@@ -112,7 +112,7 @@ func TestExampleOrders(t *testing.T) {
 	}
 	r.guarded("interrupted")
 	person := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
-	anna := r.Issue(t, "anna")
+	anna := r.IssueCert(t, "anna")
 
 	t.Log("the first witness is dead, and at first the others do not reach each other")
 	r.Nodes[0].Kill()
@@ -123,7 +123,7 @@ func TestExampleOrders(t *testing.T) {
 		r.ends(p, host, "done")
 	}
 	r.Start(t, r.Nodes[0])
-	r.WaitCurrent(t)
+	r.WaitUpToDate(t)
 
 	t.Log("a program that names no requester is not let in")
 	for host, p := range all("-refused", "requester") {
@@ -131,15 +131,15 @@ func TestExampleOrders(t *testing.T) {
 	}
 
 	t.Log("off without quotes")
-	lab.Write(t, r.dir, "bare.yml", strings.Replace(lab.Read(t, play), `op: "off"`, "op: off", 1))
+	lab.WriteFile(t, r.dir, "bare.yml", strings.Replace(lab.ReadFile(t, play), `op: "off"`, "op: off", 1))
 	bare := r.start("bare", "ansible-playbook", "bare.yml", "-e", "host=ansible-agreed", "-e", "reason=hangs")
 	prints(t, bare, `"status": 400`)
 	prints(t, bare, `effect: none: .*YAML`)
 
 	t.Log("a person's order waits for a second one")
 	r.token = person
-	lab.Write(t, r.dir, "monitor.pem", lab.Read(t, anna.Cert))
-	lab.Write(t, r.dir, "monitor.key", lab.Read(t, anna.Key))
+	lab.WriteFile(t, r.dir, "monitor.pem", lab.ReadFile(t, anna.Cert))
+	lab.WriteFile(t, r.dir, "monitor.key", lab.ReadFile(t, anna.Key))
 	interrupted := order("go", "interrupted")
 	running = all("-agreed", ": 202,")
 	prints(t, interrupted, ": 202,")
@@ -170,10 +170,10 @@ func TestExampleWatchers(t *testing.T) {
 	mark := func() string {
 		marks++
 		name := fmt.Sprintf("mark-%d", marks)
-		r.WaitSays(t, lab.Bound, "", "access", "grant", name, "viewer", "--reason", "an event")
+		r.WaitCtlOutput(t, lab.DefaultTimeout, "", "access", "grant", name, "viewer", "--reason", "an event")
 		return name
 	}
-	lab.WaitFor(t, lab.Bound, "the stream to begin", func() bool { return mark() != "" && strings.Contains(events.Output(), "mark-") })
+	lab.WaitFor(t, lab.DefaultTimeout, "the stream to begin", func() bool { return mark() != "" && strings.Contains(events.Output(), "mark-") })
 	first := marks
 	must.NoError(t, demo.handOver(t.Context(), 1))
 	prints(t, holder, "pg2 is primary (epoch 2)\n")
@@ -184,7 +184,7 @@ func TestExampleWatchers(t *testing.T) {
 	}
 	r.Nodes[0].Kill()
 	mark()
-	lab.Wait(t, lab.Bound, "the change", func(ctx context.Context) error { return demo.handOver(ctx, 0) })
+	lab.Wait(t, lab.DefaultTimeout, "the change", func(ctx context.Context) error { return demo.handOver(ctx, 0) })
 	for _, p := range []*lab.Process{events, holder} {
 		must.NoError(t, syscall.Kill(-p.PID, syscall.SIGCONT))
 	}

@@ -20,7 +20,7 @@ func TestGoClient(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(t.TempDir(), "fence")
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program)
-	build.Dir = filepath.Join(lab.Top(t), "examples", "go-client")
+	build.Dir = filepath.Join(lab.ModuleRoot(t), "examples", "go-client")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -28,7 +28,7 @@ func TestGoClient(t *testing.T) {
 	token := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
 	r.hosts("db")
 
-	ctx, cancel := context.WithTimeout(t.Context(), lab.Bound)
+	ctx, cancel := context.WithTimeout(t.Context(), lab.DefaultTimeout)
 	defer cancel()
 	out, err := r.Client.Exec(ctx, lab.Command{
 		Argv: []string{program, "-server", "https://127.0.0.1:1," + r.url(""), "-ca", r.Admin.CA, "-host", "db"},
@@ -36,6 +36,6 @@ func TestGoClient(t *testing.T) {
 	})
 	t.Log(out)
 	must.NoError(t, err)
-	must.NoError(t, lab.Has(out, "fenced: ", "event fence-off-confirmed", "event request-done"))
+	must.NoError(t, lab.CheckContains(out, "fenced: ", "event fence-off-confirmed", "event request-done"))
 	must.Equal(t, len(r.told("db", "ForceOff")), 1)
 }

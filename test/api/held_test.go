@@ -87,6 +87,6 @@ func (r *rig) demo() *held {
 	h := &held{keys: r.keys(r.Nodes[2]), name: "demo", addresses: [2]string{"10.0.1.21", "10.0.2.21"}}
 	r.declareHeld(h)
 	must.NoError(r.t, h.begin(r.t.Context()))
-	r.WaitCurrent(r.t)
+	r.WaitUpToDate(r.t)
 	return h
 }

@@ -61,7 +61,7 @@ func (c *caller) order() {
 			"-H", "Content-Type: application/json", "-H", "Authorization: Bearer " + c.token, "-H", "Idempotency-Key:" + c.key,
 		}
 	case "urllib3":
-		argv, start = []string{"python3", filepath.Join(lab.Top(c.t), "test/api/testdata/peers/retry.py"), url, order, c.key}, c.at.Add(-2*time.Second)
+		argv, start = []string{"python3", filepath.Join(lab.ModuleRoot(c.t), "test/api/testdata/peers/retry.py"), url, order, c.key}, c.at.Add(-2*time.Second)
 	}
 	lab.Sleep(c.t, time.Until(start))
 	out, err := c.Client.Exec(c.t.Context(), lab.Command{Argv: argv, Env: []string{"CA=" + c.Admin.CA, "TOKEN=" + c.token, fmt.Sprintf("AT=%.3f", float64(c.at.UnixMilli())/1000)}})
@@ -85,9 +85,9 @@ func (c *caller) lookUp() (failed error) {
 		}
 		path = fmt.Sprintf("/v1/requests/%d?consistent=1", request.ID)
 	}
-	api, tries := c.Client.API(5*time.Second, c.trust()), 0
+	api, tries := c.Client.APIClient(5*time.Second, c.trust()), 0
 	api.Token = c.token
-	err := lab.UntilEvery(c.t.Context(), 2*lab.Bound, 500*time.Millisecond, "the outcome", func(ctx context.Context) error {
+	err := lab.PollEvery(c.t.Context(), 2*lab.DefaultTimeout, 500*time.Millisecond, "the outcome", func(ctx context.Context) error {
 		var found struct {
 			Effect   string
 			Request  struct{ Status string }
@@ -108,7 +108,7 @@ func (c *caller) lookUp() (failed error) {
 			found.Effect, found.Request.Status = "none", cluster.StatusRefused
 		}
 		c.effect, c.text = found.Effect, text
-		return lab.Unless(slices.Contains([]string{cluster.StatusDone, cluster.StatusRefused, cluster.StatusFailed}, found.Request.Status), text)
+		return lab.ErrorUnless(slices.Contains([]string{cluster.StatusDone, cluster.StatusRefused, cluster.StatusFailed}, found.Request.Status), text)
 	})
 	return cmp.Or(failed, err)
 }

@@ -51,7 +51,7 @@ func (o outage) begin(r *rig, two []*lab.Node) (end func()) {
 		return func() { each(func(n *lab.Node) { n.Signal(syscall.SIGCONT) }) }
 	}
 	each(func(n *lab.Node) {
-		r.Lab.Split(r.t, []*lab.Host{n.Host}, lab.Map(r.Others(n), func(n *lab.Node) *lab.Host { return n.Host }))
+		r.Lab.Partition(r.t, []*lab.Host{n.Host}, lab.Map(r.Others(n), func(n *lab.Node) *lab.Host { return n.Host }))
 	})
 	return func() { each(func(n *lab.Node) { r.Lab.Heal(r.t, n.Host) }) }
 }
@@ -131,7 +131,7 @@ func ordersAround(t *testing.T, o outage, retryable string) (all []*caller) {
 	lab.Sleep(t, o.length)
 	end()
 	callers.Wait()
-	r.WaitCurrent(t)
+	r.WaitUpToDate(t)
 	lab.Sleep(t, orderTimeout) // for whatever was said to be over, and is not
 
 	slices.SortFunc(all, func(a, b *caller) int { return a.at.Compare(b.at) })

@@ -32,14 +32,14 @@ const (
 type polled struct {
 	*rig
 	witness *lab.Node
-	clients []lab.API
+	clients []lab.APIClient
 	tags    [pollers]string // of the list that each has
 }
 
-func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
-	p := &polled{rig: &rig{Trio: l.Init(t, s), t: t}}
+func newPolled(t *testing.T, l *lab.Lab, s lab.WitnessOptions) *polled {
+	p := &polled{rig: &rig{WitnessCluster: l.InitWitnesses(t, s), t: t}}
 	// One host answers the probes for all: so many neighbours would not fit into the kernel's table.
-	farm := l.AddRouted(t, "farm", "10.0.9.40")
+	farm := l.AddRoutedHost(t, "farm", "10.0.9.40")
 	farm.Run(t, "ip", "route", "add", "local", "10.1.0.0/16", "dev", "lo")
 	for _, h := range p.Hosts() {
 		h.Run(t, "ip", "route", "add", "10.1.0.0/16", "via", farm.IP(), "dev", "eth0", "onlink")
@@ -60,30 +60,30 @@ func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
 	var fill errgroup.Group
 	fill.SetLimit(16)
 	for _, h := range all {
-		fill.Go(func() error { return lab.Until(t.Context(), lab.Bound, h.name, h.begin) })
+		fill.Go(func() error { return lab.Poll(t.Context(), lab.DefaultTimeout, h.name, h.begin) })
 	}
 	must.NoError(t, fill.Wait())
 
 	for _, name := range names("program", pollers) {
 		transport := &http.Transport{DialContext: p.Client.DialContext, TLSClientConfig: p.trust(), DisableCompression: true}
 		t.Cleanup(transport.CloseIdleConnections)
-		p.clients = append(p.clients, lab.API{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.KindServiceAccount, api.Grant{Role: "viewer"})})
+		p.clients = append(p.clients, lab.APIClient{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.KindServiceAccount, api.Grant{Role: "viewer"})})
 	}
 	p.witness = p.Others(p.WaitLeader(t))[0]
 	// The first check of all fence devices takes four minutes, and is written to the log.
 	var index uint64
-	must.NoError(t, lab.UntilEvery(t.Context(), 5*lab.Bound, 5*time.Second, "a log that rests", func(ctx context.Context) error {
+	must.NoError(t, lab.PollEvery(t.Context(), 5*lab.DefaultTimeout, 5*time.Second, "a log that rests", func(ctx context.Context) error {
 		s, err := p.witness.Status(ctx)
 		rests := s.Index == index
 		index = s.Index
-		return errors.Join(err, lab.Unless(rests, index))
+		return errors.Join(err, lab.ErrorUnless(rests, index))
 	}))
 	var list struct {
 		Clusters []struct {
 			Holder string `json:"primary"`
 		}
 	}
-	must.NoError(t, p.clients[0].OK(t.Context(), "GET", p.witness.URL()+"/v1/clusters", "", &list))
+	must.NoError(t, p.clients[0].CallOK(t.Context(), "GET", p.witness.URL()+"/v1/clusters", "", &list))
 	if len(list.Clusters) != polledClusters || list.Clusters[polledClusters-1].Holder != "pg1" {
 		t.Fatalf("%d clusters, not all held", len(list.Clusters))
 	}
@@ -91,7 +91,7 @@ func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
 }
 
 // ask returns the ETag of the list and the bytes of its body.
-func (p *polled) ask(ctx context.Context, c lab.API, header, value string) (string, int64) {
+func (p *polled) ask(ctx context.Context, c lab.APIClient, header, value string) (string, int64) {
 	req, _ := http.NewRequestWithContext(ctx, "GET", p.witness.URL()+"/v1/clusters", nil) // the URL is ours
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	if value != "" {
@@ -114,7 +114,7 @@ func (p *polled) ask(ctx context.Context, c lab.API, header, value string) (stri
 func (p *polled) measure(kind string) (percent float64, size int64) {
 	var programs sync.WaitGroup
 	var bytes atomic.Int64
-	began, before := time.Now(), p.witness.Processor(p.t)
+	began, before := time.Now(), p.witness.CPUSeconds(p.t)
 	for i, c := range p.clients {
 		programs.Go(func() {
 			for at := time.Duration(i) * time.Second / pollers; at < pollTime && kind != "idle"; at += time.Second {
@@ -130,7 +130,7 @@ func (p *polled) measure(kind string) (percent float64, size int64) {
 	programs.Wait()
 	lab.Sleep(p.t, time.Until(began.Add(pollTime)))
 	// By the time that was meant: one that cannot keep up would else look better.
-	return 100 * (p.witness.Processor(p.t) - before) / pollTime.Seconds(), bytes.Load() / int64(pollers*pollTime/time.Second)
+	return 100 * (p.witness.CPUSeconds(p.t) - before) / pollTime.Seconds(), bytes.Load() / int64(pollers*pollTime/time.Second)
 }
 
 // What it costs a witness that ten programs ask for all clusters every second, beyond what it takes when nobody asks.
@@ -139,9 +139,9 @@ func TestBenchPolling(t *testing.T) {
 	if !full() {
 		t.Skip("a benchmark: make integration RUN=api")
 	}
-	sides := []*polled{newPolled(t, lab.Open(t), lab.Setup{})}
-	if commit := lab.Against(); commit != "" {
-		sides = append(sides, newPolled(t, lab.Open(t, "against"), lab.Setup{Prepare: lab.Of(t, commit)}))
+	sides := []*polled{newPolled(t, lab.Open(t), lab.WitnessOptions{})}
+	if commit := lab.BenchBaseline(); commit != "" {
+		sides = append(sides, newPolled(t, lab.Open(t, "against"), lab.WitnessOptions{Prepare: lab.WithCommit(t, commit)}))
 	}
 	kinds := []string{"idle", "plain", "gzip", "etag"}
 	percents, sizes := [2]map[string][]float64{{}, {}}, [2]map[string]int64{{}, {}}
@@ -161,6 +161,6 @@ func TestBenchPolling(t *testing.T) {
 	}
 	for _, kind := range kinds {
 		note := fmt.Sprintf("of a core; %d clusters, %d programs, answers of %d and %d bytes", polledClusters, pollers, sizes[0][kind], sizes[1][kind])
-		lab.Medians("api-clusters-"+kind, "%", note, percents[0][kind], percents[1][kind]).Publish(t)
+		lab.MedianResult("api-clusters-"+kind, "%", note, percents[0][kind], percents[1][kind]).Publish(t)
 	}
 }

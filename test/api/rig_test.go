@@ -18,11 +18,11 @@ import (
 )
 
 // full says whether the campaigns run in full, as `make integration RUN=api` has it, or by a sample.
-func full() bool { return lab.Full() }
+func full() bool { return lab.IsFullRun() }
 
 // rig is three witnesses with TLS, and hosts on simulated BMCs. Programs run in r.Client; r.Admin has the admin's files.
 type rig struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	t    *testing.T
 	rack *lab.Host // has all BMCs, each at a port of its own
 	bmcs map[string]*simulated.BMC
@@ -31,13 +31,13 @@ type rig struct {
 // newRig starts one; more are lines for each witnessd.yaml.
 func newRig(t *testing.T, more ...string) *rig {
 	t.Helper()
-	return newRigOf(t, lab.Setup{Config: strings.Join(more, "\n")})
+	return newRigOf(t, lab.WitnessOptions{Config: strings.Join(more, "\n")})
 }
 
-func newRigOf(t *testing.T, s lab.Setup) *rig {
+func newRigOf(t *testing.T, s lab.WitnessOptions) *rig {
 	t.Helper()
 	l := lab.Open(t)
-	return &rig{Trio: l.Init(t, s), t: t, rack: l.AddRouted(t, "rack", "10.0.9.30"), bmcs: map[string]*simulated.BMC{}}
+	return &rig{WitnessCluster: l.InitWitnesses(t, s), t: t, rack: l.AddRoutedHost(t, "rack", "10.0.9.30"), bmcs: map[string]*simulated.BMC{}}
 }
 
 // names are prefix1 to prefixN.
@@ -53,9 +53,9 @@ func (r *rig) hosts(names ...string) {
 	r.t.Helper()
 	devices, hosts := "devices:\n", "hosts:\n"
 	for _, name := range names {
-		b, n := r.rack.Simulate(r.t, simulated.Config{}), len(r.bmcs)
+		b, n := r.rack.SimulateBMC(r.t, simulated.Config{}), len(r.bmcs)
 		r.bmcs[name] = b
-		devices += (&lab.BMC{URL: b.URL(), Fingerprint: b.Fingerprint()}).Device("bmc-"+name) + "\n"
+		devices += (&lab.BMC{URL: b.URL(), Fingerprint: b.Fingerprint()}).DeviceYAML("bmc-"+name) + "\n"
 		hosts += fmt.Sprintf("- {name: %s, addresses: [10.0.%d.%d], fence: [{level: 1, device: bmc-%[1]s}]}\n", name, 100+n/250, 1+n%250)
 	}
 	r.declare(devices + hosts)
@@ -77,7 +77,7 @@ func (r *rig) guarded(names ...string) {
 func (r *rig) declare(manifest string) {
 	r.t.Helper()
 	r.Apply(r.t, manifest)
-	r.WaitCurrent(r.t)
+	r.WaitUpToDate(r.t)
 }
 
 // told are the times at which the BMC of a host got a command: "ForceOff" or "On".
@@ -94,11 +94,11 @@ func (r *rig) told(host, command string) (at []time.Time) {
 func (r *rig) trust() *tls.Config { return &tls.Config{RootCAs: r.Admin.TLS().RootCAs} }
 
 // admin asks from the client's host with the certificate that init has made.
-func (r *rig) admin() lab.API { return r.Client.API(lab.Bound, r.Admin.TLS()) }
+func (r *rig) admin() lab.APIClient { return r.Client.APIClient(lab.DefaultTimeout, r.Admin.TLS()) }
 
 // with asks from there with a token, or as nobody.
-func (r *rig) with(token string) lab.API {
-	api := r.Client.API(lab.Bound, r.trust())
+func (r *rig) with(token string) lab.APIClient {
+	api := r.Client.APIClient(lab.DefaultTimeout, r.trust())
 	api.Token = token
 	return api
 }
@@ -112,9 +112,9 @@ func (r *rig) principal(name, kind string, roles ...api.Grant) string {
 	order := must.Get(json.Marshal(api.PrincipalRequest{Kind: kind, Roles: append([]api.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
 	url := r.url("/v1/access/principals/" + name)
 	var made api.TokenBody
-	must.NoError(r.t, r.admin().OK(r.t.Context(), "PUT", url, string(order), nil))
-	must.NoError(r.t, r.admin().OK(r.t.Context(), "POST", url+"/tokens", `{"description":"the laboratory"}`, &made))
-	r.WaitCurrent(r.t)
+	must.NoError(r.t, r.admin().CallOK(r.t.Context(), "PUT", url, string(order), nil))
+	must.NoError(r.t, r.admin().CallOK(r.t.Context(), "POST", url+"/tokens", `{"description":"the laboratory"}`, &made))
+	r.WaitUpToDate(r.t)
 	return made.Token
 }
 
@@ -125,9 +125,9 @@ func TestRig(t *testing.T) {
 	r.hosts(names("db", 2)...)
 	r.guarded("pay")
 	token := r.principal("anna", access.KindUser, api.Grant{Role: "fencer"})
-	certified := r.Client.API(lab.Bound, r.Issue(t, "anna").TLS())
+	certified := r.Client.APIClient(lab.DefaultTimeout, r.IssueCert(t, "anna").TLS())
 	for host, c := range map[string]struct {
-		api          lab.API
+		api          lab.APIClient
 		status, offs int
 	}{"db1": {r.with(token), 200, 1}, "db2": {r.with(""), 401, 0}, "pay": {certified, 202, 0}} {
 		status, text, err := c.api.Call(t.Context(), "POST", r.url("/v1/fences"), `{"op":"off","host":"`+host+`","reason":"a test","wait":"90s"}`, nil)

@@ -98,7 +98,7 @@ func TestSuite(t *testing.T) {
 	}
 	r.principal("eve1", access.KindUser, api.Grant{Role: "viewer"})
 	var declared adminapi.ConfigBody
-	must.NoError(t, r.admin().OK(t.Context(), "GET", r.url("/v1/config"), "", &declared))
+	must.NoError(t, r.admin().CallOK(t.Context(), "GET", r.url("/v1/config"), "", &declared))
 	description := fetch(t, r.admin(), r.Nodes[0], "openapi-3.0.json") + "/openapi-3.0.json"
 	plan := map[string]any{
 		"tokens": tokens, "known": known(t),
@@ -132,11 +132,11 @@ func TestSuite(t *testing.T) {
 
 	// It finds the lies of a description: a status, a field, a role, and what a valid request is.
 	lies := strings.NewReplacer(`"401":`, `"402":`, `"rule":`, `"law":`, `"viewer"`, `"visitor"`, `"name":"X-Request-Id","schema":{"type":"string"`, `"name":"X-Request-Id","schema":{"type":"boolean"`)
-	out, _ := run(lab.Write(t, t.TempDir(), "lies.json", lies.Replace(lab.Read(t, description))), 200, 12, r.Nodes...)
-	must.NoError(t, lab.Has(out, "the status is not described", `"rule" is unsupported`, "a role that may not", "accepted: a wrong value"))
+	out, _ := run(lab.WriteFile(t, t.TempDir(), "lies.json", lies.Replace(lab.ReadFile(t, description))), 200, 12, r.Nodes...)
+	must.NoError(t, lab.CheckContains(out, "the status is not described", `"rule" is unsupported`, "a role that may not", "accepted: a wrong value"))
 
 	r.Nodes[1].Kill()
 	r.Nodes[2].Kill()
 	plan["noMajority"] = true
-	must.NoError(t, lab.Has(passes(run(description, requests/50+100, 100, r.Nodes[0])), " 503:"))
+	must.NoError(t, lab.CheckContains(passes(run(description, requests/50+100, 100, r.Nodes[0])), " 503:"))
 }

@@ -28,7 +28,7 @@ func inTools(t *testing.T, script string, args ...string) string {
 	tools.Lock()
 	defer tools.Unlock()
 	if tools.dir == "" {
-		dir := filepath.Join(lab.Top(t), "out", "lab", "tools")
+		dir := filepath.Join(lab.ModuleRoot(t), "out", "lab", "tools")
 		must.NoError(t, os.RemoveAll(dir))
 		must.NoError(t, os.CopyFS(dir, os.DirFS("testdata/tools")))
 		tools.dir = dir
@@ -49,7 +49,7 @@ func inTools(t *testing.T, script string, args ...string) string {
 }
 
 // fetch writes what a witness serves at some paths into a folder.
-func fetch(t *testing.T, api lab.API, n *lab.Node, paths ...string) (dir string) {
+func fetch(t *testing.T, api lab.APIClient, n *lab.Node, paths ...string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	for _, path := range paths {
@@ -57,7 +57,7 @@ func fetch(t *testing.T, api lab.API, n *lab.Node, paths ...string) (dir string)
 		if status != 200 || err != nil {
 			t.Fatalf("%s: %d %s %v", path, status, text, err)
 		}
-		lab.Write(t, dir, path, text)
+		lab.WriteFile(t, dir, path, text)
 	}
 	return dir
 }

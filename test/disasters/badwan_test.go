@@ -27,7 +27,7 @@ const (
 func TestBadWAN(t *testing.T) {
 	requireFull(t)
 	duration := must.Get(time.ParseDuration(cmp.Or(os.Getenv("QUORATE_DURATION"), "1h")))(t)
-	witnesses := lab.Open(t).Init(t, lab.Setup{Config: "qnetd: {tls: off}\n"})
+	witnesses := lab.Open(t).InitWitnesses(t, lab.WitnessOptions{Config: "qnetd: {tls: off}\n"})
 	d := deployOnWitnesses(t, witnesses, withSync)
 	d.addRedis(t)
 	nodes := d.addPacemaker(t)
@@ -64,7 +64,7 @@ func (d *deployment) readViews(t *testing.T) map[string]adminapi.ClusterView {
 	t.Helper()
 	views := map[string]adminapi.ClusterView{}
 	for _, name := range []string{clusterName, leaseName, corosyncName} {
-		views[name] = lab.Await(t, lab.Bound, name, func(ctx context.Context) (adminapi.ClusterView, error) {
+		views[name] = lab.WaitValue(t, lab.DefaultTimeout, name, func(ctx context.Context) (adminapi.ClusterView, error) {
 			return d.queryView(ctx, name)
 		})
 	}
@@ -78,7 +78,7 @@ func (d *deployment) declareServer(t *testing.T, h *lab.Host) {
 %s
 hosts:
 - {name: %[2]s, site: %s, addresses: [%s], fence: [{level: 1, device: bmc-%[2]s}]}
-`, d.bmcs[h].Device("bmc-"+h.Name()), h.Name(), d.siteOf[h], h.IP()))
+`, d.bmcs[h].DeviceYAML("bmc-"+h.Name()), h.Name(), d.siteOf[h], h.IP()))
 }
 
 const redisConfig = `bind %[1]s
@@ -112,12 +112,12 @@ func (d *deployment) addRedis(t *testing.T) {
 	agent, admin := lab.Build(t, "cmd/witness-agent"), d.store.Admin
 	var starts []func()
 	for i, site := range sites[:2] {
-		h := d.lab.Add(t, fmt.Sprint("redis", i+1), 41+i)
+		h := d.lab.AddHost(t, fmt.Sprint("redis", i+1), 41+i)
 		dir := filepath.Join(d.lab.DataDir(), h.Name())
-		lab.Write(t, dir, "redis.conf", fmt.Sprintf(redisConfig, h.IP(), dir))
-		config := lab.Write(t, dir, "agent.yaml",
+		lab.WriteFile(t, dir, "redis.conf", fmt.Sprintf(redisConfig, h.IP(), dir))
+		config := lab.WriteFile(t, dir, "agent.yaml",
 			fmt.Sprintf(agentConfig, d.store.URLs(), admin.CA, admin.Cert, admin.Key, dir, leaseName, h.Name()))
-		start := func() { h.Spawn(t, lab.Command{Argv: []string{agent, "run", "--config", config}}) }
+		start := func() { h.MustStart(t, lab.Command{Argv: []string{agent, "run", "--config", config}}) }
 		d.addServer(t, site, h, start)
 		d.declareServer(t, h)
 		starts = append(starts, start)
@@ -158,8 +158,8 @@ func (d *deployment) addPacemaker(t *testing.T) []*pacemaker.Node {
 		c.Nodes[0].Host.Run(t, "crm_resource", "-r", "witness", "--set-parameter", name, "--parameter-value", path)
 	}
 	c.Nodes[0].Host.Run(t, "crm_resource", "--cleanup")
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
-		return c.Nodes[0].Host.Try(ctx, "crm_resource", "-r", "witness", "--locate")
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
+		return c.Nodes[0].Host.TryRun(ctx, "crm_resource", "-r", "witness", "--locate")
 	}, "is running on")
 	return c.Nodes
 }

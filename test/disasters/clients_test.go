@@ -42,7 +42,7 @@ func (d *deployment) startClients(t *testing.T, interval time.Duration) *clients
 		c.remote = append(c.remote, client)
 		c.stops = append(c.stops, must.Run(t, client.Run))
 	}
-	lab.WaitFor(t, lab.Bound, "a commit of every client", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "a commit of every client", func() bool {
 		isWaiting := func(w *probe.Writes) bool { return len(w.Acked()) == 0 }
 		return !slices.ContainsFunc(c.remote, isWaiting) && len(c.local.Accepted()) > 0
 	})
@@ -66,7 +66,7 @@ func (d *deployment) waitSuccessor(t *testing.T, old *patroni.Member) (first pro
 			defer must.Run(t, client.Run)()
 		}
 	}
-	lab.WaitFor(t, lab.Bound, "a commit on the successor of "+old.Name, func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "a commit on the successor of "+old.Name, func() bool {
 		i := slices.IndexFunc(candidates, func(w *probe.Writes) bool { return len(w.Acked()) > 0 })
 		if i >= 0 {
 			first = candidates[i].Acked()[0]
@@ -88,7 +88,7 @@ func (c *clients) stopAndVerify(t *testing.T) (lost int) {
 	}
 	for _, client := range c.remote {
 		client.Dial = c.d.store.Client.DialContext // The client's own site may be lost.
-		lost += len(lab.Await(t, lab.Bound, "the rows of a client", func(ctx context.Context) ([]int64, error) {
+		lost += len(lab.WaitValue(t, lab.DefaultTimeout, "the rows of a client", func(ctx context.Context) ([]int64, error) {
 			return client.Lost(ctx)
 		}))
 	}

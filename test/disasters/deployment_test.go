@@ -30,7 +30,7 @@ const (
 	// pollEvery is for checks that open sessions and are not part of a measurement.
 	pollEvery = 500 * time.Millisecond
 	// recoveryBound includes a boot, crash recovery and pg_rewind over the WAN.
-	recoveryBound = 2 * lab.Bound
+	recoveryBound = 2 * lab.DefaultTimeout
 )
 
 // sites has one node of the store each. Member i of a cluster is at site i.
@@ -57,7 +57,7 @@ type deployment struct {
 	configuration
 	lab     *lab.Lab
 	wan     *lab.WAN
-	store   *lab.Trio
+	store   *lab.WitnessCluster
 	isEtcd  bool
 	cluster *patroni.Cluster
 	bmcs    map[*lab.Host]*lab.BMC
@@ -68,10 +68,10 @@ type deployment struct {
 // deployWithQuorate follows the guide, but does not test the fence devices yet.
 func deployWithQuorate(t *testing.T, c configuration) *deployment {
 	t.Helper()
-	return deployOnWitnesses(t, lab.Open(t).Init(t, lab.Setup{}), c)
+	return deployOnWitnesses(t, lab.Open(t).InitWitnesses(t, lab.WitnessOptions{}), c)
 }
 
-func deployOnWitnesses(t *testing.T, witnesses *lab.Trio, c configuration) *deployment {
+func deployOnWitnesses(t *testing.T, witnesses *lab.WitnessCluster, c configuration) *deployment {
 	t.Helper()
 	d := newDeployment(t, witnesses, c)
 	t.Cleanup(func() { d.saveEvents(t) })
@@ -83,18 +83,18 @@ func deployOnWitnesses(t *testing.T, witnesses *lab.Trio, c configuration) *depl
 // deployWithEtcd has the same Patroni settings and the same watchdog.
 func deployWithEtcd(t *testing.T, c configuration) *deployment {
 	t.Helper()
-	d := newDeployment(t, lab.Open(t, "etcd").Etcd(t, "e", 60), c)
+	d := newDeployment(t, lab.Open(t, "etcd").StartEtcd(t, "e", 60), c)
 	d.isEtcd = true
 	d.start(t)
 	return d
 }
 
-func newDeployment(t *testing.T, store *lab.Trio, c configuration) *deployment {
+func newDeployment(t *testing.T, store *lab.WitnessCluster, c configuration) *deployment {
 	t.Helper()
 	d := &deployment{
 		configuration: c,
 		lab:           store.Lab,
-		wan:           store.Lab.WAN(t, lab.GoodLink),
+		wan:           store.Lab.AddWAN(t, lab.GoodLink),
 		store:         store,
 		bmcs:          map[*lab.Host]*lab.BMC{},
 		siteOf:        map[*lab.Host]string{},
@@ -114,7 +114,7 @@ func newDeployment(t *testing.T, store *lab.Trio, c configuration) *deployment {
 	})
 	for i, m := range d.cluster.Members {
 		d.addServer(t, sites[i], m.Host, func() { d.cluster.Start(t, m) })
-		d.apps = append(d.apps, d.lab.Add(t, fmt.Sprint("app", i+1), 51+i))
+		d.apps = append(d.apps, d.lab.AddHost(t, fmt.Sprint("app", i+1), 51+i))
 		d.place(t, sites[i], d.apps[i])
 	}
 	return d
@@ -123,7 +123,7 @@ func newDeployment(t *testing.T, store *lab.Trio, c configuration) *deployment {
 // addServer places a host at a site and gives it a BMC. The host calls start whenever it has booted.
 func (d *deployment) addServer(t *testing.T, site string, h *lab.Host, start func()) {
 	t.Helper()
-	bmc := d.lab.BMC(t, len(d.bmcs)+1, h)
+	bmc := d.lab.AddBMC(t, len(d.bmcs)+1, h)
 	d.bmcs[h] = bmc
 	d.place(t, site, h, bmc.Host)
 	h.OnBoot(t, bootTime, func() error { start(); return nil })
@@ -142,13 +142,13 @@ func (d *deployment) place(t *testing.T, site string, hosts ...*lab.Host) {
 // addRoute connects the subnets of `witnessctl init` in the guide with the subnet of the lab.
 func addRoute(t *testing.T, h *lab.Host) {
 	t.Helper()
-	must.Get(lab.Local(t).Try(t.Context(), "ip", "-n", h.Namespace(), "route", "add", "10.0.0.0/8", "dev", "eth0"))(t)
+	must.Get(lab.LocalHost(t).TryRun(t.Context(), "ip", "-n", h.Namespace(), "route", "add", "10.0.0.0/8", "dev", "eth0"))(t)
 }
 
 func (d *deployment) start(t *testing.T) {
 	t.Helper()
 	d.cluster.Start(t, d.cluster.Members[0])
-	lab.Await(t, lab.Bound, "the first primary", d.cluster.Leader)
+	lab.WaitValue(t, lab.DefaultTimeout, "the first primary", d.cluster.Leader)
 	d.cluster.Start(t, d.cluster.Members[1:]...)
 	d.waitRedundant(t)
 	d.cluster.Exec(t, probe.Schema)
@@ -158,7 +158,7 @@ func (d *deployment) start(t *testing.T) {
 func (d *deployment) waitRedundant(t *testing.T) (primary *patroni.Member) {
 	t.Helper()
 	const what = "a primary with all its standbys"
-	must.NoError(t, lab.UntilEvery(t.Context(), recoveryBound, pollEvery, what, func(ctx context.Context) (err error) {
+	must.NoError(t, lab.PollEvery(t.Context(), recoveryBound, pollEvery, what, func(ctx context.Context) (err error) {
 		primary, err = d.checkRedundant(ctx)
 		return err
 	}))
@@ -207,7 +207,7 @@ func queryStandbys(ctx context.Context, m *patroni.Member) ([]string, error) {
 func waitRenewal(t *testing.T, primary *patroni.Member) {
 	t.Helper()
 	before := primary.Renewals()
-	lab.WaitFor(t, lab.Bound, "a renewal by "+primary.Name, func() bool { return primary.Renewals() > before })
+	lab.WaitFor(t, lab.DefaultTimeout, "a renewal by "+primary.Name, func() bool { return primary.Renewals() > before })
 }
 
 // moveStoreLeader makes the store's node at a site the leader. Both stores have etcd's call for it.
@@ -216,7 +216,7 @@ func (d *deployment) moveStoreLeader(t *testing.T, site string) {
 	clients := lab.Map(d.store.Nodes, func(n *lab.Node) *clientv3.Client {
 		return etcdclient.NewTLS(t, n.Host, d.store.Admin.TLS(), n.Addr(lab.EtcdPort))
 	})
-	lab.Wait(t, lab.Bound, "the store's leader to move to "+site, func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "the store's leader to move to "+site, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, loopWait)
 		defer cancel()
 		var ids, leaders []uint64
@@ -246,6 +246,6 @@ func (d *deployment) moveStoreLeader(t *testing.T, site string) {
 // findVersion returns the first line that a program prints for --version.
 func findVersion(t *testing.T, program string) string {
 	t.Helper()
-	line, _, _ := strings.Cut(lab.Local(t).Run(t, program, "--version"), "\n")
+	line, _, _ := strings.Cut(lab.LocalHost(t).Run(t, program, "--version"), "\n")
 	return line
 }

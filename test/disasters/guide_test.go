@@ -40,7 +40,7 @@ func (d *deployment) adopt(t *testing.T) {
 	default:
 		args = append(args, "--site-failover", "manual")
 	}
-	out, code := d.store.Type(t, strings.Repeat(lab.BMCPassword+"\n", len(d.cluster.Members)), args...)
+	out, code := d.store.CtlWithInput(t, strings.Repeat(lab.BMCPassword+"\n", len(d.cluster.Members)), args...)
 	if code != 0 {
 		t.Fatalf("cluster adopt exited with %d:\n%s", code, out)
 	}
@@ -48,16 +48,16 @@ func (d *deployment) adopt(t *testing.T) {
 	for _, m := range d.cluster.Members {
 		out += m.Host.Run(t, "/usr/bin/python3", script, "--no-restart", m.ConfigFile())
 	}
-	lab.Write(t, d.lab.LogDir(), "adopt.log", out)
+	lab.WriteFile(t, d.lab.LogDir(), "adopt.log", out)
 }
 
 // testFenceDevices power-cycles each host of a cluster while it is a standby, as the guide describes.
 func (d *deployment) testFenceDevices(t *testing.T, name string) {
 	t.Helper()
-	lab.Wait(t, lab.Bound, "all members of "+name, func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "all members of "+name, func(ctx context.Context) error {
 		return d.checkMembersReady(ctx, name)
 	})
-	lab.Write(t, d.lab.LogDir(), "test-fencing-"+name+".log", d.store.Ctl(t, "cluster", "test-fencing", name, "--yes"))
+	lab.WriteFile(t, d.lab.LogDir(), "test-fencing-"+name+".log", d.store.Ctl(t, "cluster", "test-fencing", name, "--yes"))
 }
 
 // liftRateLimits lets a test fence the same hosts more often than the defaults allow. This is the
@@ -82,7 +82,7 @@ func (d *deployment) queryView(ctx context.Context, name string) (adminapi.Clust
 
 func (d *deployment) view(t *testing.T) adminapi.ClusterView {
 	t.Helper()
-	return lab.Await(t, lab.Bound, "a response of the witnesses", func(ctx context.Context) (adminapi.ClusterView, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout, "a response of the witnesses", func(ctx context.Context) (adminapi.ClusterView, error) {
 		return d.queryView(ctx, clusterName)
 	})
 }
@@ -107,7 +107,7 @@ func (d *deployment) checkMembersReady(ctx context.Context, name string) error {
 func (d *deployment) waitForecast(t *testing.T, id, outcome string) forecast.Scenario {
 	t.Helper()
 	what := fmt.Sprintf("the forecast %q for the scenario %s", outcome, id)
-	return lab.Await(t, lab.Bound, what, func(ctx context.Context) (forecast.Scenario, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout, what, func(ctx context.Context) (forecast.Scenario, error) {
 		o, err := d.queryOverview(ctx, clusterName)
 		i := slices.IndexFunc(o.Forecast.Scenarios, func(s forecast.Scenario) bool { return s.ID == id })
 		if err != nil || i < 0 {
@@ -119,7 +119,7 @@ func (d *deployment) waitForecast(t *testing.T, id, outcome string) forecast.Sce
 		if d.synchronous != "" && id == cluster.ScenarioSite && s.Evidence != host.EvidenceSyncReplication {
 			return s, errors.New(s.Summary)
 		}
-		return s, lab.Unless(s.Outcome == outcome, s.Summary)
+		return s, lab.ErrorUnless(s.Outcome == outcome, s.Summary)
 	})
 }
 
@@ -127,6 +127,6 @@ func (d *deployment) waitForecast(t *testing.T, id, outcome string) forecast.Sce
 func (d *deployment) saveEvents(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), ttl)
 	defer cancel()
-	out, err := d.store.Try(ctx, "events", "--since", "-1000")
-	lab.Write(t, d.lab.LogDir(), "events.log", fmt.Sprintln(out, err))
+	out, err := d.store.TryCtl(ctx, "events", "--since", "-1000")
+	lab.WriteFile(t, d.lab.LogDir(), "events.log", fmt.Sprintln(out, err))
 }

@@ -117,7 +117,7 @@ func TestFailsafePrimaryIsCutOff(t *testing.T) {
 			old, clients := d.prepareFailure(t)
 			local := d.store.Hosts()[slices.Index(sites, d.siteOf[old.Host])]
 			majority := slices.DeleteFunc(d.store.Hosts(), func(h *lab.Host) bool { return h == local })
-			d.lab.Split(t, []*lab.Host{old.Host, d.bmcs[old.Host].Host, local}, majority)
+			d.lab.Partition(t, []*lab.Host{old.Host, d.bmcs[old.Host].Host, local}, majority)
 			lab.Sleep(t, 2*ttl)
 			clients.waitCommitOn(t, old)
 
@@ -133,7 +133,7 @@ func TestFailsafePrimaryIsCutOff(t *testing.T) {
 func (c *clients) waitCommitOn(t *testing.T, m *patroni.Member) {
 	t.Helper()
 	since := time.Now()
-	lab.WaitFor(t, lab.Bound, "a commit on "+m.Name, func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "a commit on "+m.Name, func() bool {
 		isWanted := func(a probe.Ack) bool { return a.At.After(since) && a.Node == m.Host.IP() }
 		return slices.ContainsFunc(c.remote[0].Acked(), isWanted)
 	})
@@ -204,7 +204,7 @@ func TestQuorumCommit(t *testing.T) {
 	bmc := d.bmcs[old.Host].Host
 	cutAt := time.Now()
 	old.Signal(syscall.SIGSTOP)
-	d.lab.Split(t, []*lab.Host{old.Host, bmc}, append(d.store.Hosts(), d.cluster.Replica(old).Host))
+	d.lab.Partition(t, []*lab.Host{old.Host, bmc}, append(d.store.Hosts(), d.cluster.Replica(old).Host))
 	t.Logf("%s kept one standby, outage %.1f s", old.Name, d.waitSuccessor(t, old).At.Sub(cutAt).Seconds())
 	must.Equal(t, host.Evidence(d.view(t).LastRelease.Evidence), host.EvidenceSyncReplication, "as the evidence")
 	lab.Sleep(t, loopWait)

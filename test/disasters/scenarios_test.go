@@ -57,8 +57,8 @@ var (
 	}
 	siteLoss = failure{
 		forecast: cluster.ScenarioSite,
-		inject:   func(t *testing.T, d *deployment, h *lab.Host) { d.wan.Lose(t, d.siteOf[h]) },
-		repair:   func(t *testing.T, d *deployment, h *lab.Host) { d.wan.Restore(t, d.siteOf[h]) },
+		inject:   func(t *testing.T, d *deployment, h *lab.Host) { d.wan.FailSite(t, d.siteOf[h]) },
+		repair:   func(t *testing.T, d *deployment, h *lab.Host) { d.wan.RestoreSite(t, d.siteOf[h]) },
 	}
 	wanCut = failure{
 		forecast: cluster.ScenarioSite,
@@ -120,12 +120,12 @@ func TestSiteLossWithSynchronousStandby(t *testing.T) {
 
 // TestBenchDisasters measures each scenario with Quorate and with etcd in turns.
 func TestBenchDisasters(t *testing.T) {
-	runs := lab.Runs(t)
+	runs := lab.BenchRuns(t)
 	note := findVersion(t, "patroni") + ", ttl 20, loop_wait 5, retry_timeout 5, failsafe_mode, 30 ms round trips; " +
 		findVersion(t, "etcd")
 	tests := newParallelTests(t)
 	for _, s := range scenarios {
-		if lab.Part(s.name) {
+		if lab.BenchPartEnabled(s.name) {
 			tests.start(s.name, func(t *testing.T) { s.measure(t, runs, note) })
 		}
 	}
@@ -158,7 +158,7 @@ func (s scenario) measure(t *testing.T, runs int, note string) {
 
 	note = fmt.Sprintf("%s; evidence %v; forecasts %.1f s; lost rows %v, with etcd %v",
 		note, ours.evidences, ours.forecasts, ours.lostRows, peer.lostRows)
-	result := lab.Medians("disaster-"+s.name, "s", note, ours.outages, peer.outages)
+	result := lab.MedianResult("disaster-"+s.name, "s", note, ours.outages, peer.outages)
 	result.Publish(t)
 	if runs < minRuns {
 		t.Logf("The times were not compared with the target and the forecast, which needs %d runs.", minRuns)
@@ -300,7 +300,7 @@ func readCount(t *testing.T, variable string, byDefault int) int {
 // requireFull skips a test that takes too long for the default integration run.
 func requireFull(t *testing.T) {
 	t.Helper()
-	if !lab.Full() {
+	if !lab.IsFullRun() {
 		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
 	}
 }

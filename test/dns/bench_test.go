@@ -37,7 +37,7 @@ type cell struct {
 // one core, with the same zone and the same questions. Nothing is asserted but that
 // the answers come.
 func TestBenchDNS(t *testing.T) {
-	rounds := lab.Runs(t)
+	rounds := lab.BenchRuns(t)
 	servers := []*server{startOurs(t, 0), startNSD(t), startKnot(t), startGdnsd(t), changing(t)}
 	for _, c := range []cell{
 		{name: "burst", outstanding: 64},
@@ -141,7 +141,7 @@ func dnsperf(t *testing.T, s *server, length time.Duration) (answered int, qps f
 	for _, q := range QueryMix() {
 		fmt.Fprintf(&b, "%s %s\n", q.Name, dns.TypeToString[q.Type])
 	}
-	data := lab.Write(t, t.TempDir(), "queries", b.String())
+	data := lab.WriteFile(t, t.TempDir(), "queries", b.String())
 	out, err := exec.Command("taskset", "-c", "1", "dnsperf", "-s", s.addr.Addr().String(), "-p", strconv.Itoa(int(s.addr.Port())),
 		"-d", data, "-l", strconv.Itoa(int(length/time.Second)), "-c", "4", "-T", "1", "-q", "100").CombinedOutput()
 	if err != nil {
@@ -167,7 +167,7 @@ func publish(t *testing.T, name, peer, unit string, got map[string][]sample, of 
 		a, b := of(got["quorate"][i]), of(got[peer][i])
 		ours, theirs, ratios = append(ours, a), append(theirs, b), append(ratios, a/b)
 	}
-	r := lab.Medians("dns-"+name+"-"+peer, unit, "one core, loopback; ours with counters, rate limit and cookies on; the median of each round's ratio", ours, theirs)
+	r := lab.MedianResult("dns-"+name+"-"+peer, unit, "one core, loopback; ours with counters, rate limit and cookies on; the median of each round's ratio", ours, theirs)
 	r.Ratio = lab.Percentile(ratios, 50)
 	r.Publish(t)
 }

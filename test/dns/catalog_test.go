@@ -36,7 +36,7 @@ func TestCatalog(t *testing.T) {
 	master := runServer(t, dnsfailover.Config{Source: source, Transfer: dnsfailover.TransferConfig{
 		Keys: []dnsfailover.TSIGKey{{Name: keyName, Secret: keySecret}}, Notify: []dnsfailover.Secondary{{Addr: loopback(port), Key: keyName}},
 	}})
-	knot := answering(t, "knot", port, lab.Knot(t, port, knotFollows(master)+`template:
+	knot := answering(t, "knot", port, lab.StartKnot(t, port, knotFollows(master)+`template:
   - id: member
     storage: DIR
     master: quorate

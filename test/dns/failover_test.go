@@ -42,7 +42,7 @@ type contestant struct {
 // an unbound of its own with default settings. Then people force a change: ours on all three
 // witnesses, gdnsd's by its admin_state.
 func TestBenchFailover(t *testing.T) {
-	rounds := lab.Runs(t)
+	rounds := lab.BenchRuns(t)
 	port := ports.Port(t)
 	webServer(t, second, port)
 	stop := webServer(t, first, port)
@@ -84,16 +84,16 @@ func TestBenchFailover(t *testing.T) {
 			{`{"target":"b","state":"primary","by":"bench","reason":"bench"}`, second}, {`{"state":"clear","by":"bench","reason":"bench"}`, first},
 		} {
 			began := time.Now()
-			must.NoError(t, lab.API{Client: http.DefaultClient}.OK(t.Context(), "POST", trio.Nodes[0].URL()+"/v1/pools/www", turn.order, nil))
+			must.NoError(t, lab.APIClient{Client: http.DefaultClient}.CallOK(t.Context(), "POST", trio.Nodes[0].URL()+"/v1/pools/www", turn.order, nil))
 			for _, w := range witnesses {
 				await(t, "a witness", w, turn.want)
 			}
 			times["quorate forced, all witnesses"] = append(times["quorate forced, all witnesses"], time.Since(began))
 		}
 		for text, want := range map[string]string{first + "/web => DOWN\n": second} {
-			lab.Write(t, state, "admin_state", text)
+			lab.WriteFile(t, state, "admin_state", text)
 			times["gdnsd forced"] = append(times["gdnsd forced"], await(t, "gdnsd", gdnsd, want))
-			lab.Write(t, state, "admin_state", "")
+			lab.WriteFile(t, state, "admin_state", "")
 			times["gdnsd forced"] = append(times["gdnsd forced"], await(t, "gdnsd", gdnsd, first))
 		}
 	}
@@ -157,11 +157,11 @@ func stayWarm(all []contestant, span time.Duration) {
 }
 
 // run starts a program that ends with the test.
-func run(t *testing.T, command ...string) { lab.Local(t).Spawn(t, lab.Command{Argv: command}) }
+func run(t *testing.T, command ...string) { lab.LocalHost(t).MustStart(t, lab.Command{Argv: command}) }
 
 // startWitnesses runs three witnesses that check as often as PowerDNS does.
-func startWitnesses(t *testing.T, port int) *lab.Trio {
-	trio := lab.Loopback(t).Witnesses(t, lab.Setup{Config: `dns: {listen: "$IP:5353", rate_limit: 0}`})
+func startWitnesses(t *testing.T, port int) *lab.WitnessCluster {
+	trio := lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: `dns: {listen: "$IP:5353", rate_limit: 0}`})
 	trio.Apply(t, fmt.Sprintf(`
 zones: [{name: %s, ns: [{name: ns1, address: 127.0.0.1}]}]
 pools:
@@ -176,7 +176,7 @@ pools:
 // failoverGdnsd checks every 2 s, the shortest interval that it takes, with all thresholds at 1.
 func failoverGdnsd(t *testing.T, port int) (state, addr string) {
 	listen := ports.Port(t)
-	p := lab.Gdnsd(t, listen, fmt.Sprintf(`
+	p := lab.StartGdnsd(t, listen, fmt.Sprintf(`
 service_types => { web => { plugin => tcp_connect, port => %d, interval => 2, timeout => 1, up_thresh => 1, ok_thresh => 1, down_thresh => 1 } }
 plugins => { simplefo => { web => { service_types => web, primary => %s, secondary => %s } } }
 `, port, first, second), lab.Files{"zones/bench.test": ZoneText() + "www 5 DYNA simplefo!web\n"})
@@ -187,7 +187,7 @@ plugins => { simplefo => { web => { service_types => web, primary => %s, seconda
 func failoverPowerDNS(t *testing.T, port int) string {
 	listen := ports.Port(t)
 	lua := fmt.Sprintf("www 5 IN LUA A \"ifurlup('http://%s:%d/', {{'%s'}, {'%s'}})\"\n", strings.TrimSuffix(watch, "."), port, first, second)
-	lab.PowerDNS(t, listen, "launch=bind\nbind-config=DIR/named.conf\nenable-lua-records=yes\nlua-health-checks-interval=1\nwebserver=no\n",
+	lab.StartPowerDNS(t, listen, "launch=bind\nbind-config=DIR/named.conf\nenable-lua-records=yes\nlua-health-checks-interval=1\nwebserver=no\n",
 		lab.Files{"zone": ZoneText() + lua, "named.conf": `zone "bench.test" { type master; file "DIR/zone"; };`})
 	return fmt.Sprintf("127.0.0.1:%d", listen)
 }
@@ -195,6 +195,6 @@ func failoverPowerDNS(t *testing.T, port int) string {
 // plainUnbound is a resolver with default settings in front of one server.
 func plainUnbound(t *testing.T, upstream string) string {
 	port := ports.Port(t)
-	lab.Unbound(t, port, Apex, upstream, "module-config: iterator", nil)
+	lab.StartUnbound(t, port, Apex, upstream, "module-config: iterator", nil)
 	return fmt.Sprintf("127.0.0.1:%d", port)
 }

@@ -85,7 +85,7 @@ func connect(ip string) string {
 
 // startPostgres runs a real database at one address.
 func startPostgres(t *testing.T, ip string) {
-	bin := lab.PostgreSQL(t)
+	bin := lab.PostgresBinDir(t)
 	dir, err := os.MkdirTemp("", "followers") // that of the test is closed to other users
 	must.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })

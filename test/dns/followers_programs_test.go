@@ -141,7 +141,7 @@ stream { resolver %s; server { listen %s:5432; set $db %s; proxy_pass $db:5432; 
 	}
 	for how, more := range map[string]string{"": "", ", failover SERVFAIL": "{\nfailover SERVFAIL\n}"} {
 		ip := next()
-		conf := lab.Write(l.t, l.t.TempDir(), "Corefile", fmt.Sprintf(".:53 {\nbind %s\nforward . %s %s\ncache 30\n}\n", ip, servers("IP", " "), more)) // as in Kubernetes
+		conf := lab.WriteFile(l.t, l.t.TempDir(), "Corefile", fmt.Sprintf(".:53 {\nbind %s\nforward . %s %s\ncache 30\n}\n", ip, servers("IP", " "), more)) // as in Kubernetes
 		run(l.t, os.Getenv(coreDNSVariable), "-conf", conf)
 		out = append(out, follower{"CoreDNS " + coreDNSVersion + how, func() string { return lookUp(ip + ":53") }})
 	}
@@ -153,8 +153,8 @@ const coreDNSVersion = "1.15.0"
 // buildCoreDNS builds it with the three plugins that count here: Debian has no package of it.
 func buildCoreDNS(t *testing.T) string {
 	dir := t.TempDir()
-	lab.Write(t, dir, "go.mod", "module dns\ngo 1.26\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
-	lab.Write(t, dir, "main.go", strings.ReplaceAll(`package main
+	lab.WriteFile(t, dir, "go.mod", "module dns\ngo 1.26\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
+	lab.WriteFile(t, dir, "main.go", strings.ReplaceAll(`package main
 import ("@/coremain"; _ "@/plugin/bind"; _ "@/plugin/cache"; _ "@/plugin/forward")
 func main() { coremain.Run() }`, "@", "github.com/coredns/coredns"))
 	sh(t, "go build -C "+dir+" -mod=mod -o coredns .")
@@ -171,7 +171,7 @@ func (l *followLab) inRoot(name, folder, resolver string, files map[string]strin
 	n := 0
 	for file, text := range files {
 		n++
-		from := lab.Write(l.t, dir, strconv.Itoa(n), text)
+		from := lab.WriteFile(l.t, dir, strconv.Itoa(n), text)
 
 		if strings.HasPrefix(file, "/tmp/") {
 			script += "cp " + from + " " + folder + file + "\n"
@@ -180,5 +180,5 @@ func (l *followLab) inRoot(name, folder, resolver string, files map[string]strin
 		}
 	}
 	script += "exec chroot " + folder + ` "$@"`
-	lab.Local(l.t).Spawn(l.t, lab.Command{Name: name, Dir: "/", Argv: append([]string{"unshare", "--mount", "sh", "-c", script, "sh"}, command...)})
+	lab.LocalHost(l.t).MustStart(l.t, lab.Command{Name: name, Dir: "/", Argv: append([]string{"unshare", "--mount", "sh", "-c", script, "sh"}, command...)})
 }

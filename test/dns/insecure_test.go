@@ -54,7 +54,7 @@ func TestLeavingDNSSEC(t *testing.T) {
 	signed, unsigned := serve(child, []dnsfailover.SigningKey{ending}), serve(child, nil)
 
 	parts := strings.Fields(ds[1]) // name ttl class DS tag algorithm digest-type digest
-	anchor := lab.Write(t, t.TempDir(), "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", child, parts[4], parts[5], parts[6], parts[7]))
+	anchor := lab.WriteFile(t, t.TempDir(), "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", child, parts[4], parts[5], parts[6], parts[7]))
 	for typ, want := range map[string]string{"CDS": "0 0 0 00", "CDNSKEY": "0 3 0 AA=="} { // RFC 8078 section 4, with its errata
 		out, err := exec.Command("delv", "@127.0.0.1", "-p", fmt.Sprint(signed.Port()), "-a", anchor, "+root="+child, child, typ).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "fully validated") || !strings.Contains(string(out), typ+"\t"+want) {

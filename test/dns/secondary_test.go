@@ -129,7 +129,7 @@ func knotSecondary(t *testing.T, port int, master netip.AddrPort, zones ...strin
 	for _, zone := range orApex(zones) {
 		conf += fmt.Sprintf("  - domain: %s\n    storage: DIR\n    master: quorate\n    acl: [notify, look]\n", zone)
 	}
-	return answering(t, "knot", port, lab.Knot(t, port, conf, nil))
+	return answering(t, "knot", port, lab.StartKnot(t, port, conf, nil))
 }
 
 // nsdSecondary runs NSD as a secondary of the given zones, or of Apex.
@@ -146,12 +146,12 @@ key:
 		conf += fmt.Sprintf("zone:\n\tname: %q\n\trequest-xfr: 127.0.0.1@%d %s\n\tallow-notify: 127.0.0.1 %[3]s\n\tprovide-xfr: 127.0.0.1 NOKEY\n",
 			strings.TrimSuffix(zone, "."), master.Port(), keyName)
 	}
-	return answering(t, "nsd", port, lab.NSD(t, port, conf, nil))
+	return answering(t, "nsd", port, lab.StartNSD(t, port, conf, nil))
 }
 
 // bindSecondary runs BIND as a secondary of Apex.
 func bindSecondary(t *testing.T, port int, master netip.AddrPort) *server {
-	return answering(t, "bind", port, lab.BIND(t, port, fmt.Sprintf(`key %[1]q { algorithm hmac-sha256; secret %[2]q; };
+	return answering(t, "bind", port, lab.StartBIND(t, port, fmt.Sprintf(`key %[1]q { algorithm hmac-sha256; secret %[2]q; };
 zone %[3]q {
 	type secondary;
 	file "zone";
@@ -204,8 +204,8 @@ func compareZones(t *testing.T, s *server, ours []string) {
 	t.Helper()
 	dir := t.TempDir()
 	theirs := zoneFrom(t, s.addr, false)
-	a := lab.Write(t, dir, "ours", strings.Join(slices.Compact(slices.Clone(ours)), "\n")+"\n")
-	b := lab.Write(t, dir, s.name, strings.Join(slices.Compact(theirs), "\n")+"\n")
+	a := lab.WriteFile(t, dir, "ours", strings.Join(slices.Compact(slices.Clone(ours)), "\n")+"\n")
+	b := lab.WriteFile(t, dir, s.name, strings.Join(slices.Compact(theirs), "\n")+"\n")
 	out, err := exec.Command("ldns-compare-zones", "-a", "-e", a, b).CombinedOutput()
 	if err != nil {
 		t.Errorf("ldns-compare-zones of %s: %v\n%s", s.name, err, out)

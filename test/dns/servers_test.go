@@ -121,7 +121,7 @@ func (s *server) wait(t *testing.T, bound time.Duration, name string, typ uint16
 	t.Helper()
 	lab.Wait(t, bound, s.name+" to answer for "+name, func(context.Context) error {
 		reply, _, err := (&dns.Client{Timeout: time.Second}).Exchange(new(dns.Msg).SetQuestion(name, typ), s.addr.String())
-		return cmp.Or(err, lab.Unless(err == nil && want(reply), reply))
+		return cmp.Or(err, lab.ErrorUnless(err == nil && want(reply), reply))
 	})
 }
 
@@ -129,7 +129,7 @@ func startOurs(t *testing.T, changes int, env ...string) *server {
 	port := ports.Port(t)
 	exe := must.Get(os.Executable())(t)
 	env = append(env, fmt.Sprintf("%s=127.0.0.1:%d", serverVariable, port), fmt.Sprintf("%s=%d", changesVariable, changes))
-	return answering(t, "quorate", port, lab.Local(t).Spawn(t, lab.Command{Env: env, Argv: []string{"taskset", "-c", "0", exe}}))
+	return answering(t, "quorate", port, lab.LocalHost(t).MustStart(t, lab.Command{Env: env, Argv: []string{"taskset", "-c", "0", exe}}))
 }
 
 // zoneFile is our zone with more lines.
@@ -139,17 +139,17 @@ func zoneFile(more []string) lab.Files {
 
 func startNSD(t *testing.T, more ...string) *server {
 	port := ports.Port(t)
-	return answering(t, "nsd", port, lab.NSD(t, port, "zone:\n\tname: bench.test\n\tzonefile: zone", zoneFile(more)))
+	return answering(t, "nsd", port, lab.StartNSD(t, port, "zone:\n\tname: bench.test\n\tzonefile: zone", zoneFile(more)))
 }
 
 func startKnot(t *testing.T, more ...string) *server {
 	port := ports.Port(t)
-	return answering(t, "knot", port, lab.Knot(t, port, "zone:\n  - domain: bench.test\n    storage: DIR\n    file: zone\n", zoneFile(more)))
+	return answering(t, "knot", port, lab.StartKnot(t, port, "zone:\n  - domain: bench.test\n    storage: DIR\n    file: zone\n", zoneFile(more)))
 }
 
 func startGdnsd(t *testing.T) *server {
 	port := ports.Port(t)
-	return answering(t, "gdnsd", port, lab.Gdnsd(t, port, "", lab.Files{"zones/bench.test": ZoneText()}))
+	return answering(t, "gdnsd", port, lab.StartGdnsd(t, port, "", lab.Files{"zones/bench.test": ZoneText()}))
 }
 
 // busy returns the processor time that a server, its threads and its children have

@@ -68,7 +68,7 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 	ds := must.Get(csk.DS(Apex))(t)
 	dir := t.TempDir()
 	parts := strings.Fields(ds) // name ttl class DS tag algorithm digest-type digest
-	anchor := lab.Write(t, dir, "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", Apex, parts[4], parts[5], parts[6], parts[7]))
+	anchor := lab.WriteFile(t, dir, "anchor", fmt.Sprintf("trust-anchors { %s static-ds %s %s %s %q; };\n", Apex, parts[4], parts[5], parts[6], parts[7]))
 	resolver := startUnbound(t, addr, ds)
 	for _, tt := range []struct {
 		name  string
@@ -132,7 +132,7 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 		}
 	}
 	zone := strings.Join(zoneFrom(t, addr, false), "\n") + "\n"
-	file := lab.Write(t, dir, "zone", zone)
+	file := lab.WriteFile(t, dir, "zone", zone)
 	if out, err := exec.Command("ldns-verify-zone", file).CombinedOutput(); err != nil {
 		t.Errorf("ldns-verify-zone: %v\n%s\n%s", err, out, zone)
 	}
@@ -143,5 +143,5 @@ func validators(t *testing.T, csk dnsfailover.SigningKey, keys []dnsfailover.Sig
 func startUnbound(t *testing.T, upstream netip.AddrPort, ds string, more ...string) netip.AddrPort {
 	t.Helper()
 	port, conf := ports.Port(t), "\tmodule-config: \"validator iterator\"\n\ttrust-anchor-file: ds\n\tval-log-level: 2\n"+strings.Join(more, "")
-	return answering(t, "unbound", port, lab.Unbound(t, port, Apex, upstream.String(), conf, lab.Files{"ds": ds + "\n"})).addr
+	return answering(t, "unbound", port, lab.StartUnbound(t, port, Apex, upstream.String(), conf, lab.Files{"ds": ds + "\n"})).addr
 }

@@ -23,8 +23,8 @@ const (
 func benchFailover(t *testing.T, l *lab.Lab, sides [2]*cluster, deaths int) {
 	t.Helper()
 	all, notes := sides[:], []string{1: "etcd default", 2: "etcd tuned 20/200 ms"}
-	if lab.Against() == "" {
-		all = append(all, &cluster{l.Etcd(t, "f", 50, "--heartbeat-interval", "20", "--election-timeout", "200"), t})
+	if lab.BenchBaseline() == "" {
+		all = append(all, &cluster{l.StartEtcd(t, "f", 50, "--heartbeat-interval", "20", "--election-timeout", "200"), t})
 	} else {
 		notes[1] = "and so has the peer"
 	}
@@ -40,8 +40,8 @@ func benchFailover(t *testing.T, l *lab.Lab, sides [2]*cluster, deaths int) {
 	}
 	for i := 1; i < len(all); i++ {
 		suffix, note := []string{2: "-tuned"}[i], "to the first write; ours heartbeat 300 ms, "+notes[i]
-		(&lab.Times{killed[0], killed[i]}).Publish(t, "etcd-leader-killed"+suffix, note, 50, 100)
-		(&lab.Times{vanished[0], vanished[i]}).Publish(t, "etcd-leader-vanished"+suffix, note, 50, 100)
+		(&lab.BenchSamples{killed[0], killed[i]}).Publish(t, "etcd-leader-killed"+suffix, note, 50, 100)
+		(&lab.BenchSamples{vanished[0], vanished[i]}).Publish(t, "etcd-leader-vanished"+suffix, note, 50, 100)
 	}
 }
 
@@ -88,7 +88,7 @@ func (c *cluster) outage(phase time.Duration, vanish bool) time.Duration {
 	mu.Lock()
 	dead = time.Now()
 	mu.Unlock()
-	lab.WaitFor(c.t, lab.Bound, "a write", func() bool {
+	lab.WaitFor(c.t, lab.DefaultTimeout, "a write", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return !first.IsZero()
@@ -109,7 +109,7 @@ func (c *cluster) outage(phase time.Duration, vanish bool) time.Duration {
 // finds three of them.
 func (c *cluster) waitWhole() {
 	c.t.Helper()
-	lab.Wait(c.t, lab.Bound, "three nodes of one state", func(ctx context.Context) error {
+	lab.Wait(c.t, lab.DefaultTimeout, "three nodes of one state", func(ctx context.Context) error {
 		var applied, leaders [3]uint64
 		for i, n := range c.Nodes {
 			st, err := c.status(ctx, n)

@@ -28,7 +28,7 @@ const (
 // written is how much the nodes have had written to the disk, in bytes.
 func (c *cluster) written() (sum float64) {
 	for _, n := range c.Nodes {
-		sum += n.Proc(c.t, "io", "write_bytes")
+		sum += n.ProcValue(c.t, "io", "write_bytes")
 	}
 	return sum
 }
@@ -41,7 +41,7 @@ func benchIdle(t *testing.T, sides [2]*cluster) {
 		before[i] = c.written()
 	}
 	sides[0].sleep(idleTime)
-	r := lab.Result{Name: "etcd-idle-log-writes", Unit: "B/s", Note: fmt.Sprintf("write_bytes of the three processes over %s without a client, per node", idleTime)}
+	r := lab.BenchResult{Name: "etcd-idle-log-writes", Unit: "B/s", Note: fmt.Sprintf("write_bytes of the three processes over %s without a client, per node", idleTime)}
 	r.Ours = (sides[0].written() - before[0]) / idleTime.Seconds() / 3
 	r.Peer = (sides[1].written() - before[1]) / idleTime.Seconds() / 3
 	r.Publish(t)
@@ -57,10 +57,10 @@ func benchMemory(t *testing.T, sides [2]*cluster, when string) {
 		var mean [2]float64
 		for i, c := range sides {
 			for _, n := range c.Nodes {
-				mean[i] += n.Memory(t, m[1]) / 3
+				mean[i] += n.MemoryMiB(t, m[1]) / 3
 			}
 		}
-		lab.Result{Name: "etcd-" + m[0] + "-" + when, Unit: "MiB", Ours: mean[0], Peer: mean[1], Note: m[1] + ", mean of the three processes"}.Publish(t)
+		lab.BenchResult{Name: "etcd-" + m[0] + "-" + when, Unit: "MiB", Ours: mean[0], Peer: mean[1], Note: m[1] + ", mean of the three processes"}.Publish(t)
 	}
 }
 
@@ -68,7 +68,7 @@ func benchMemory(t *testing.T, sides [2]*cluster, when string) {
 // looks whether that writes anything to the log.
 func benchLeases(t *testing.T, sides [2]*cluster, runs int) {
 	t.Helper()
-	var m lab.Times
+	var m lab.BenchSamples
 	var leases [2][]clientv3.LeaseID
 	for i, c := range sides {
 		leases[i] = grantMany(c, leaseCount)
@@ -84,10 +84,10 @@ func benchLeases(t *testing.T, sides [2]*cluster, runs int) {
 	}
 	note := fmt.Sprintf("%d leases, %d streams over all nodes, 1000 renewals/s asked for, %d rounds of %s", leaseCount, keepStreams, runs, cell)
 	rate := func(i int) float64 { return float64(len(m[i])) / (float64(runs) * cell.Seconds()) }
-	lab.Result{Name: "etcd-keepalive-rate", Unit: "/s", Ours: rate(0), Peer: rate(1), Note: note}.Publish(t)
+	lab.BenchResult{Name: "etcd-keepalive-rate", Unit: "/s", Ours: rate(0), Peer: rate(1), Note: note}.Publish(t)
 	m.Publish(t, "etcd-keepalive", note, 50, 99)
-	lab.Result{Name: "etcd-keepalive-log-entries", Unit: "", Ours: entries[0], Peer: entries[1], Note: note}.Publish(t)
-	lab.Result{Name: "etcd-keepalive-written", Unit: "B", Ours: bytes[0], Peer: bytes[1], Note: note + "; bytes written to disk per node and round"}.Publish(t)
+	lab.BenchResult{Name: "etcd-keepalive-log-entries", Unit: "", Ours: entries[0], Peer: entries[1], Note: note}.Publish(t)
+	lab.BenchResult{Name: "etcd-keepalive-written", Unit: "B", Ours: bytes[0], Peer: bytes[1], Note: note + "; bytes written to disk per node and round"}.Publish(t)
 }
 
 // grantMany grants leases that outlive the benchmark.
@@ -114,7 +114,7 @@ func grantMany(c *cluster, count int) []clientv3.LeaseID {
 
 func raftIndex(c *cluster) uint64 {
 	c.t.Helper()
-	st := must.Get(c.status(c.t.Context(), lab.Await(c.t, lab.Bound, "a leader", c.leader)))(c.t)
+	st := must.Get(c.status(c.t.Context(), lab.WaitValue(c.t, lab.DefaultTimeout, "a leader", c.leader)))(c.t)
 	return st.RaftIndex
 }
 

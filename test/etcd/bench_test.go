@@ -30,12 +30,12 @@ const (
 // TestBench measures three witnesses beside three real etcd servers: one
 // machine, one disk, the same client code, in turns. Against another commit, its witnesses are the peer.
 func TestBench(t *testing.T) {
-	runs, l := lab.Runs(t), lab.Open(t)
-	sides := [2]*cluster{witnesses(t, l, lab.Setup{})}
-	if commit := lab.Against(); commit != "" {
-		sides[1] = witnesses(t, l, lab.Setup{Prefix: "v", Offset: 30, Prepare: lab.Of(t, commit)})
+	runs, l := lab.BenchRuns(t), lab.Open(t)
+	sides := [2]*cluster{witnesses(t, l, lab.WitnessOptions{})}
+	if commit := lab.BenchBaseline(); commit != "" {
+		sides[1] = witnesses(t, l, lab.WitnessOptions{NamePrefix: "v", AddressOffset: 30, Prepare: lab.WithCommit(t, commit)})
 	} else {
-		sides[1] = &cluster{l.Etcd(t, "e", 30), t}
+		sides[1] = &cluster{l.StartEtcd(t, "e", 30), t}
 	}
 	lab.Sleep(t, 5*time.Second)
 	for _, part := range []struct {
@@ -49,7 +49,7 @@ func TestBench(t *testing.T) {
 		{"leases", func() { benchLeases(t, sides, runs); benchMemory(t, sides, "loaded") }},
 		{"failover", func() { benchFailover(t, l, sides, 3*runs) }},
 	} {
-		if lab.Part(part.name) {
+		if lab.BenchPartEnabled(part.name) {
 			part.run()
 		}
 	}
@@ -129,8 +129,8 @@ func benchLoad(t *testing.T, sides [2]*cluster, runs int) {
 		closedLoop(c, clients[i], time.Second, putOne) // warm connections, all keys exist
 	}
 	counts := []int{1, 16, 64}
-	puts, gets := map[int]*lab.Times{1: {}, 16: {}, 64: {}}, map[int]*lab.Times{1: {}, 16: {}, 64: {}}
-	var farPuts, farGets lab.Times
+	puts, gets := map[int]*lab.BenchSamples{1: {}, 16: {}, 64: {}}, map[int]*lab.BenchSamples{1: {}, 16: {}, 64: {}}
+	var farPuts, farGets lab.BenchSamples
 	var spent [2]float64 // processor seconds of the leader for gets of 64 clients
 	for round := range runs {
 		for _, n := range counts {
@@ -138,11 +138,11 @@ func benchLoad(t *testing.T, sides [2]*cluster, runs int) {
 				puts[n][i] = append(puts[n][i], closedLoop(c, clients[i][:n], cell, putOne)...)
 			})
 			inTurn(sides, round, func(i int, c *cluster) {
-				leader := lab.Await(t, lab.Bound, "a leader", c.leader)
-				before := leader.Processor(t)
+				leader := lab.WaitValue(t, lab.DefaultTimeout, "a leader", c.leader)
+				before := leader.CPUSeconds(t)
 				gets[n][i] = append(gets[n][i], closedLoop(c, clients[i][:n], cell, getOne)...)
 				if n == 64 {
-					spent[i] += leader.Processor(t) - before
+					spent[i] += leader.CPUSeconds(t) - before
 				}
 			})
 		}
@@ -162,7 +162,7 @@ func benchLoad(t *testing.T, sides [2]*cluster, runs int) {
 	}
 	farGets.Publish(t, "etcd-get-16-followers", note+", linearizable", 50, 99)
 	perGet := func(i int) float64 { return spent[i] * 1e6 / float64(len(gets[64][i])) }
-	lab.Result{Name: "etcd-get-64-processor", Unit: "us", Ours: perGet(0), Peer: perGet(1), Note: note + ", linearizable: processor time of the leader's process for each get"}.Publish(t)
+	lab.BenchResult{Name: "etcd-get-64-processor", Unit: "us", Ours: perGet(0), Peer: perGet(1), Note: note + ", linearizable: processor time of the leader's process for each get"}.Publish(t)
 }
 
 // compact forgets the history, which would otherwise meet a witness's quota.
@@ -183,7 +183,7 @@ func compact(c *cluster, cli *clientv3.Client) {
 // watcher, on all three nodes, while four clients put.
 func benchWatch(t *testing.T, sides [2]*cluster, runs int) {
 	t.Helper()
-	var m lab.Times
+	var m lab.BenchSamples
 	base := time.Now()
 	for round := range runs {
 		inTurn(sides, round, func(i int, c *cluster) {
@@ -245,7 +245,7 @@ func benchJSON(t *testing.T, sides [2]*cluster, runs int) {
 		{"get", "kv/range", `{"key":"YQ=="}`},
 		{"keepalive", "lease/keepalive", `{"ID":7}`},
 	} {
-		var times lab.Times
+		var times lab.BenchSamples
 		for round := range 500 * runs {
 			inTurn(sides, round, func(i int, _ *cluster) { times[i] = append(times[i], post(i, call.path, call.body)) })
 		}

@@ -18,15 +18,15 @@ import (
 
 // cluster is three servers of etcd's API, seen by etcd's own client.
 type cluster struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	t *testing.T
 }
 
 // witnesses starts three witnessd with timeouts of 300 ms.
-func witnesses(t *testing.T, l *lab.Lab, s lab.Setup) *cluster {
+func witnesses(t *testing.T, l *lab.Lab, s lab.WitnessOptions) *cluster {
 	t.Helper()
-	s.Config = lab.ServeEtcd + "timing: {heartbeat: 300ms}"
-	c := &cluster{l.Witnesses(t, s), t}
+	s.Config = lab.EtcdConfig + "timing: {heartbeat: 300ms}"
+	c := &cluster{l.StartWitnesses(t, s), t}
 	c.waitLeader()
 	return c
 }
@@ -77,7 +77,7 @@ func (c *cluster) waitLeader() (leader *lab.Node) {
 	cli := c.dial(c.Nodes...)
 	defer cli.Close()
 	// At a steady pace: leases run while it looks.
-	must.NoError(c.t, lab.Until(c.t.Context(), lab.Bound, "a leader", func(ctx context.Context) (err error) {
+	must.NoError(c.t, lab.Poll(c.t.Context(), lab.DefaultTimeout, "a leader", func(ctx context.Context) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
 		if leader, err = c.leader(ctx); err == nil {

@@ -196,7 +196,7 @@ func (ks *keepers) halt(count int) []*keeper {
 func TestLeases(t *testing.T) {
 	t.Parallel()
 	under := map[string][]string{"w2": {"unshare", "-T", "--monotonic=100000"}, "w3": {"unshare", "-T", "--monotonic=5000000"}}
-	c := witnesses(t, lab.Open(t), lab.Setup{Prepare: func(n *lab.Node) { n.Under = under[n.Name] }})
+	c := witnesses(t, lab.Open(t), lab.WitnessOptions{Prepare: func(n *lab.Node) { n.Wrapper = under[n.Name] }})
 	ks := keep(c, 90)
 	for range max(1, soakRounds()) {
 		ks.faults()
@@ -235,7 +235,7 @@ func (ks *keepers) faults() {
 // changes cost is logged.
 func TestLeaseEndsDespiteLeaderChanges(t *testing.T) {
 	t.Parallel()
-	c := witnesses(t, lab.Open(t), lab.Setup{})
+	c := witnesses(t, lab.Open(t), lab.WitnessOptions{})
 	ks := keep(c, 12)
 	c.sleep(leaseTTL * time.Second)
 	stopped := ks.halt(10)

@@ -219,7 +219,7 @@ func (c *cluster) faults(random *rand.Rand, long bool) []func() {
 // partitions in each.
 func TestLinearizable(t *testing.T) {
 	t.Parallel()
-	c := witnesses(t, lab.Open(t), lab.Setup{})
+	c := witnesses(t, lab.Open(t), lab.WitnessOptions{})
 	rounds := max(2, soakRounds())
 	for round := range rounds {
 		seed := uint64(time.Now().UnixNano())
@@ -263,7 +263,7 @@ func (c *cluster) clear() {
 
 func (h *history) save(t *testing.T) {
 	t.Helper()
-	path := filepath.Join(lab.Top(t), "out", "lab", fmt.Sprintf("history-%d.json", h.start.UnixNano()))
+	path := filepath.Join(lab.ModuleRoot(t), "out", "lab", fmt.Sprintf("history-%d.json", h.start.UnixNano()))
 	raw, err := json.Marshal(h.ops)
 	if err == nil {
 		err = os.WriteFile(path, raw, 0o644)
@@ -276,7 +276,7 @@ func (h *history) save(t *testing.T) {
 // Both checks have to find them.
 func TestStaleReadsAreFound(t *testing.T) {
 	t.Parallel()
-	c := witnesses(t, lab.Open(t), lab.Setup{})
+	c := witnesses(t, lab.Open(t), lab.WitnessOptions{})
 	h := &history{start: time.Now()}
 	stop := c.load(h, 1, true)
 	c.sleep(time.Second)

@@ -34,7 +34,7 @@ const counter = "/count"
 // Debian's etcdctl lock, while the leader is killed again and again: never two
 // holders, and everybody gets on.
 func TestLocksWhileLeadersDie(t *testing.T) {
-	c := witnesses(t, lab.Open(t), lab.Setup{})
+	c := witnesses(t, lab.Open(t), lab.WitnessOptions{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	users := map[string]func(context.Context, *user) error{"mutex": mutex, "election": election, "stm": stm}
@@ -73,7 +73,7 @@ func TestLocksWhileLeadersDie(t *testing.T) {
 	c.waitLeader()
 	for name, l := range all {
 		then := l.done.Load()
-		lab.WaitFor(t, lab.Bound, "progress of "+name+" after the last kill", func() bool { return l.done.Load() != then })
+		lab.WaitFor(t, lab.DefaultTimeout, "progress of "+name+" after the last kill", func() bool { return l.done.Load() != then })
 	}
 	cancel()
 	work.Wait()

@@ -77,7 +77,7 @@ func (p *pdu) writeConfig(handler, profile string) {
 			fmt.Sprintf("createUser %s %s %q %s %q", u.name, u.auth, authPassword, u.priv, privPassword),
 			fmt.Sprintf("%s %s priv", map[bool]string{true: "rwuser", false: "rouser"}[u.write], u.name))
 	}
-	lab.Write(p.t, p.folder, "snmpd.conf", strings.Join(lines, "\n")+"\n")
+	lab.WriteFile(p.t, p.folder, "snmpd.conf", strings.Join(lines, "\n")+"\n")
 }
 
 // objectID is what it says it is. One that is garbled on the real device is the maker's number here: snmpd tells no other.
@@ -107,7 +107,7 @@ var users = []struct {
 // handler serves its table.
 func (p *pdu) start() {
 	p.t.Helper()
-	p.Process = lab.Local(p.t).Spawn(p.t, lab.Command{
+	p.Process = lab.LocalHost(p.t).MustStart(p.t, lab.Command{
 		Env:  []string{"SNMP_PERSISTENT_DIR=" + filepath.Join(p.folder, "persistent"), "MIBS="},
 		Argv: []string{"snmpd", "-f", "-C", "-c", filepath.Join(p.folder, "snmpd.conf"), "-I", "-smux", "-Le"},
 	})
@@ -126,14 +126,14 @@ func (p *pdu) address() string { return fmt.Sprintf("127.0.0.1:%d", p.port) }
 func (p *pdu) configure(s snmppdu.Settings) {
 	p.t.Helper()
 	data := must.Get(json.Marshal(s))(p.t)
-	must.NoError(p.t, os.Rename(lab.Write(p.t, p.folder, "settings.new", string(data)), filepath.Join(p.folder, "settings.json")))
+	must.NoError(p.t, os.Rename(lab.WriteFile(p.t, p.folder, "settings.new", string(data)), filepath.Join(p.folder, "settings.json")))
 }
 
 func (p *pdu) state() snmppdu.State {
 	p.t.Helper()
 
 	var s snmppdu.State
-	must.NoError(p.t, json.Unmarshal([]byte(lab.Read(p.t, p.folder, "state.json")), &s))
+	must.NoError(p.t, json.Unmarshal([]byte(lab.ReadFile(p.t, p.folder, "state.json")), &s))
 	return s
 }
 

@@ -17,7 +17,7 @@ import (
 // TestBenchPDU measures what a fence costs above the outlet's own time: ours and Debian's fence_apc_snmp in turns, on PDUs
 // of the same kind, both by SNMPv3. With two outlets the agent is timed for what it says, which is not what it did.
 func TestBenchPDU(t *testing.T) {
-	runs := lab.Runs(t)
+	runs := lab.BenchRuns(t)
 	// The outlet's time is not a multiple of the interval at which it is read: that would flatter us.
 	odd := func(d time.Duration) time.Duration { return d + rand.N(100*time.Millisecond) }
 	const delay = 1500 * time.Millisecond
@@ -36,14 +36,14 @@ func TestBenchPDU(t *testing.T) {
 			}
 		}
 		name := fmt.Sprintf("fence-pdu-%d-outlets", 1+strings.Count(outlets, ","))
-		(&lab.Times{our, peer}).Publish(t, name, fmt.Sprintf("%s; the agent claimed %d successes that were none", note, lies), 50, 100)
+		(&lab.BenchSamples{our, peer}).Publish(t, name, fmt.Sprintf("%s; the agent claimed %d successes that were none", note, lies), 50, 100)
 	}
 	const quick = 300 * time.Millisecond
 	var many []time.Duration
 	for range 20 * runs {
 		many = append(many, fenceOurs(t, ours, "3,5", odd(quick)))
 	}
-	(&lab.Times{many}).Publish(t, "fence-pdu-overhead", "ours alone, two outlets, SNMPv3 authPriv on loopback, outlet takes 0.3 to 0.4 s", 50, 99, 100)
+	(&lab.BenchSamples{many}).Publish(t, "fence-pdu-overhead", "ours alone, two outlets, SNMPv3 authPriv on loopback, outlet takes 0.3 to 0.4 s", 50, 99, 100)
 }
 
 // fenceOurs fences once and returns the overhead. The outlets are on again afterwards.

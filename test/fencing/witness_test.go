@@ -15,7 +15,7 @@ import (
 // in the log outlet by outlet without a secret, held off, and powered on by another order.
 func TestWitnessFencesByPDU(t *testing.T) {
 	a, b := startPDU(t, "apc-rpdu2", 300*time.Millisecond), startPDU(t, "raritan-px2", 300*time.Millisecond)
-	w := lab.Loopback(t).Witnesses(t, lab.Setup{Single: true, Config: "site: north\nfencing: {allow_local: true}"})
+	w := lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Single: true, Config: "site: north\nfencing: {allow_local: true}"})
 	manifest := func(outlets, more string) string {
 		login := fmt.Sprintf("user: %s, auth_password: %s, priv_password: %s", userName, authPassword, privPassword)
 		return fmt.Sprintf(`devices:
@@ -26,7 +26,7 @@ hosts:
 `, a.address(), outlets, login, more, b.address(), login)
 	}
 	w.Apply(t, manifest("3,5", ""))
-	out, code := w.Type(t, manifest("3,3", ", colour: blue"), "apply", "-f", "-", "--by", "anna", "--reason", "test")
+	out, code := w.CtlWithInput(t, manifest("3,3", ", colour: blue"), "apply", "-f", "-", "--by", "anna", "--reason", "test")
 	if code == 0 || !strings.Contains(out, "colour: no such setting") || !strings.Contains(out, "3 is listed twice") {
 		t.Errorf("faulty settings: exit %d\n%s", code, out)
 	}
@@ -36,13 +36,13 @@ hosts:
 		t.Errorf("feeds are %s and %s", a.really("3", "5"), b.really("1.4"))
 	}
 	out = w.Ctl(t, "fence", "history", "-o", "json")
-	if err := lab.Has(out, "feeds-off", "outlet 3", "outlet 5", "outlet 4", "integration test"); err != nil {
+	if err := lab.CheckContains(out, "feeds-off", "outlet 3", "outlet 5", "outlet 4", "integration test"); err != nil {
 		t.Error(err)
 	}
 	if strings.Contains(out, authPassword) || strings.Contains(out, privPassword) {
 		t.Error("the history shows a password")
 	}
-	if out, code := w.Type(t, "", "fence", "on", "db1", "--by", "anna", "--reason", "done"); code != 0 || !a.on("3") || !a.on("5") || !b.on("1.4") {
+	if out, code := w.CtlWithInput(t, "", "fence", "on", "db1", "--by", "anna", "--reason", "done"); code != 0 || !a.on("3") || !a.on("5") || !b.on("1.4") {
 		t.Errorf("fence on: exit %d; feeds are %s and %s\n%s", code, a.really("3", "5"), b.really("1.4"), out)
 	}
 }

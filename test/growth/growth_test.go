@@ -45,7 +45,7 @@ func TestGrowth(t *testing.T) {
 		}
 		for _, key := range slices.Sorted(maps.Keys(sides[0])) {
 			what, unit, _ := strings.Cut(key, " ")
-			lab.Result{Name: fmt.Sprint("growth-", n, "-", what), Unit: unit, Ours: sides[0][key], Peer: sides[1][key]}.Publish(t)
+			lab.BenchResult{Name: fmt.Sprint("growth-", n, "-", what), Unit: unit, Ours: sides[0][key], Peer: sides[1][key]}.Publish(t)
 			if curves[what] == nil {
 				curves[what] = map[int][2]float64{}
 			}
@@ -130,7 +130,7 @@ func working(c *trio, n int) figures {
 	renewals, turns := took.take()
 	f := figures{
 		"settled s": settled, "turn-p50 ms": lab.Percentile(turns, 50), "turn-p99 ms": lab.Percentile(turns, 99), "renewal-p99 ms": lab.Percentile(renewals, 99),
-		"processor cores": processor / seconds, "memory-connected MiB": c.Memory(c.t, "VmRSS"),
+		"processor cores": processor / seconds, "memory-connected MiB": c.MaxMemoryMiB(c.t, "VmRSS"),
 	}
 	if n >= 1000 {
 		f["site-decided s"] = c.silence(members, fail)
@@ -159,7 +159,7 @@ func (c *trio) silence(members []*crowd.Member, fail func()) float64 {
 	read := 0
 	_, took := c.spent(func() {
 		c.until("all decisions", func() bool {
-			log, _ := os.ReadFile(c.Nodes[0].Log)
+			log, _ := os.ReadFile(c.Nodes[0].LogPath)
 			for _, m := range decision.FindAllSubmatch(log[read:], -1) {
 				delete(open, string(m[1]))
 			}
@@ -226,7 +226,7 @@ func resting(c *trio, n int) figures {
 			follows = append(follows, 1000*time.Since(began).Seconds())
 		}
 	})
-	f := figures{"change-processor ms": 1000 * processor / 3 / changes, "memory MiB": c.Memory(c.t, "VmRSS")}
+	f := figures{"change-processor ms": 1000 * processor / 3 / changes, "memory MiB": c.MaxMemoryMiB(c.t, "VmRSS")}
 	if c.ours {
 		f["dns-p50 ms"], f["dns-p99 ms"] = lab.Percentile(follows, 50), lab.Percentile(follows, 99)
 	}

@@ -14,7 +14,7 @@ import (
 
 // trio is three witnesses or three etcd on loopback, with default settings.
 type trio struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	t       *testing.T
 	ours    bool
 	servers []string
@@ -23,12 +23,12 @@ type trio struct {
 // newTrio starts one, and declares so many clusters of two members to witnesses.
 func newTrio(t *testing.T, ours bool, clusters int) *trio {
 	c := &trio{t: t, ours: ours}
-	if l := lab.Loopback(t); ours {
-		c.Trio = l.Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`})
+	if l := lab.OpenLoopback(t); ours {
+		c.WitnessCluster = l.StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}`})
 		c.WaitEtcd(t)
 		c.declare(clusters)
 	} else {
-		c.Trio = l.Etcd(t, "e", 10)
+		c.WitnessCluster = l.StartEtcd(t, "e", 10)
 	}
 	c.servers = c.Addrs(lab.EtcdPort)
 	return c
@@ -43,7 +43,7 @@ func (c *trio) declare(clusters int) {
 
 // until gives up after a minute, which is a result too.
 func (c *trio) until(what string, ok func() bool) {
-	if err := lab.UntilEvery(c.t.Context(), time.Minute, 100*time.Millisecond, what, func(context.Context) error { return lab.Unless(ok(), "in vain") }); err != nil {
+	if err := lab.PollEvery(c.t.Context(), time.Minute, 100*time.Millisecond, what, func(context.Context) error { return lab.ErrorUnless(ok(), "in vain") }); err != nil {
 		c.t.Log(err)
 	}
 }
@@ -52,7 +52,7 @@ func (c *trio) until(what string, ok func() bool) {
 func (c *trio) spent(do func()) (processor, took float64) {
 	add := func(sign float64) {
 		for _, n := range c.Nodes {
-			processor += sign * n.Processor(c.t)
+			processor += sign * n.CPUSeconds(c.t)
 		}
 	}
 	began := time.Now()

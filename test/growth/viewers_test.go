@@ -26,8 +26,8 @@ func TestViewers(t *testing.T) {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}
 	const clusters, viewers, rounds = 1000, 10, 50
-	const turnTime = 1700 * time.Millisecond                                                             // short, since the load drifts, and in step with nothing
-	c := &trio{t: t, Trio: lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd, Single: true})} // three would leave a small machine no room
+	const turnTime = 1700 * time.Millisecond                                                                                          // short, since the load drifts, and in step with nothing
+	c := &trio{t: t, WitnessCluster: lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig, Single: true})} // three would leave a small machine no room
 	c.WaitEtcd(t)
 	c.declare(clusters)
 	witness := c.Nodes[0]
@@ -69,12 +69,12 @@ func TestViewers(t *testing.T) {
 	measure := func(viewers int) float64 {
 		turn, end := context.WithTimeout(ctx, turnTime)
 		defer end()
-		before := witness.Processor(t)
+		before := witness.CPUSeconds(t)
 		for range viewers {
 			all.Go(func() { stream(turn, live, func([]byte) {}) })
 		}
 		<-turn.Done()
-		return 100 * (witness.Processor(t) - before) / turnTime.Seconds()
+		return 100 * (witness.CPUSeconds(t) - before) / turnTime.Seconds()
 	}
 	var idle, sum, squares float64
 	var first []float64
@@ -91,8 +91,8 @@ func TestViewers(t *testing.T) {
 	}
 	mean := sum / rounds
 	remark := fmt.Sprintf("of a core, beyond %.1f; standard error %.1f", idle/rounds, math.Sqrt((squares/rounds-mean*mean)/(rounds-1)))
-	lab.Result{Name: "viewers-cost", Unit: "%", Ours: mean, Note: remark}.Publish(t)
-	lab.Medians("viewers-first-answer", "ms", "", first, nil).Publish(t)
+	lab.BenchResult{Name: "viewers-cost", Unit: "%", Ours: mean, Note: remark}.Publish(t)
+	lab.MedianResult("viewers-first-answer", "ms", "", first, nil).Publish(t)
 
 	// Each hundredth cluster loses its holder: their turns are a second apart.
 	var mu sync.Mutex
@@ -120,7 +120,7 @@ func TestViewers(t *testing.T) {
 	}
 	streams.Wait()
 	must.Equal(t, len(seen), clusters/100*(viewers+1))
-	var late lab.Times
+	var late lab.BenchSamples
 	for key, at := range seen {
 		if key[1] >= 0 {
 			late[0] = append(late[0], at.Sub(seen[[2]int{key[0], -1}]))

@@ -69,7 +69,7 @@ var resident = regexp.MustCompile(`(?m)^process_resident_memory_bytes (\S+)`)
 
 func (m *vm) checkAPI(ctx context.Context, t *testing.T, who *tls.Config) {
 	var status string
-	err := lab.Until(ctx, time.Minute, "the first principal", func(ctx context.Context) (err error) {
+	err := lab.Poll(ctx, time.Minute, "the first principal", func(ctx context.Context) (err error) {
 		status, err = m.ask(ctx, who, "GET", "/v1/status", "")
 		return err
 	})
@@ -156,7 +156,7 @@ func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
 	var body adminapi.SettingsTrialBody
 	text, err := m.ask(ctx, who, "POST", "/v1/appliance", `{"settings": {"address": "`+slirp+`/24"}}`)
 	must.NoError(t, errors.Join(err, json.Unmarshal([]byte(text), &body)))
-	err = lab.UntilEvery(ctx, bootBound, gently, "the end of the trial", func(ctx context.Context) error {
+	err = lab.PollEvery(ctx, bootBound, gently, "the end of the trial", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
 		text, err := m.ask(ctx, who, "POST", "/v1/appliance/confirm", `{"id": "`+body.Trial.ID+`"}`)

@@ -112,7 +112,7 @@ type process struct {
 func (r *rack) process(number int) process {
 	t, name, address, dir := r.t, fmt.Sprint("w", number), fmt.Sprint("10.0.2.1", number), r.t.TempDir()
 	t.Helper()
-	host, err := r.lab.Host(t.Context(), name, address)
+	host, err := r.lab.NewHost(t.Context(), name, address)
 	must.NoError(t, err)
 	token := r.invite(name)
 	out, err := host.Exec(t.Context(), lab.Command{Env: []string{"HOME=" + dir}, Argv: []string{

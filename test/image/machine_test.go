@@ -100,7 +100,7 @@ func needFull(t *testing.T, fits bool, why string) {
 
 func until(t *testing.T, bound time.Duration, what string, f func(context.Context) error) {
 	t.Helper()
-	must.NoError(t, lab.Until(t.Context(), bound, what, f))
+	must.NoError(t, lab.Poll(t.Context(), bound, what, f))
 }
 
 func command(t *testing.T, env []string, name string, args ...string) string {

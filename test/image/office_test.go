@@ -79,7 +79,7 @@ func (o *office) types(line, want string) string {
 // looks repeats a command until it says so.
 func (o *office) looks(line, want string) (text string) {
 	o.t.Helper()
-	must.NoError(o.t, lab.UntilEvery(o.t.Context(), bootBound, gently, want, func(context.Context) error {
+	must.NoError(o.t, lab.PollEvery(o.t.Context(), bootBound, gently, want, func(context.Context) error {
 		if text = o.run(line); !regexp.MustCompile(want).MatchString(text) {
 			return errors.New(text)
 		}

@@ -53,7 +53,7 @@ func newRack(t *testing.T) *rack {
 			t.Error(err)
 		}
 	})
-	desk := must.Get(l.Host(t.Context(), "desk", "10.0.2.100"))(t)
+	desk := must.Get(l.NewHost(t.Context(), "desk", "10.0.2.100"))(t)
 	return &rack{t: t, lab: l, desk: desk}
 }
 
@@ -62,7 +62,7 @@ func newRack(t *testing.T) *rack {
 func (r *rack) start(number int, disk string, options ...string) *vm {
 	r.t.Helper()
 	name := fmt.Sprint("w", number)
-	plug := must.Get(r.lab.Tap(r.t.Context(), name))(r.t)
+	plug := must.Get(r.lab.AddTap(r.t.Context(), name))(r.t)
 	defer plug.Close()
 	m := &vm{t: r.t, address: fmt.Sprint("10.0.2.1", number), reach: r.desk.DialContext, plugs: []*os.File{plug}}
 	options = append(options, cable("lab", "tap,fd=3")...)

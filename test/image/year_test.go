@@ -115,7 +115,7 @@ func (o *office) walk() {
 
 // double is a machine that takes the address of a witness without a question.
 func (o *office) double() {
-	rude, err := o.lab.Host(o.t.Context(), "rude", "10.0.2.13")
+	rude, err := o.lab.NewHost(o.t.Context(), "rude", "10.0.2.13")
 	must.NoError(o.t, err)
 	_, err = rude.Exec(o.t.Context(), lab.Command{Argv: []string{"sh", "-ec", "arping -U -c1 -I eth0 10.0.2.13; ip addr flush dev eth0"}})
 	must.NoError(o.t, err)

@@ -11,20 +11,20 @@ import (
 	"time"
 )
 
-// API is somebody who calls HTTP servers that speak JSON.
-type API struct {
+// APIClient is somebody who calls HTTP servers that speak JSON.
+type APIClient struct {
 	Client *http.Client
 	Token  string // may be empty
 }
 
-// API calls from inside the host, each time over a new connection: hosts are cut off and killed here.
-func (h *Host) API(timeout time.Duration, secure *tls.Config) API {
+// APIClient calls from inside the host, each time over a new connection: hosts are cut off and killed here.
+func (h *Host) APIClient(timeout time.Duration, secure *tls.Config) APIClient {
 	transport := &http.Transport{DialContext: h.DialContext, TLSClientConfig: secure, DisableKeepAlives: true}
-	return API{Client: &http.Client{Timeout: timeout, Transport: transport}}
+	return APIClient{Client: &http.Client{Timeout: timeout, Transport: transport}}
 }
 
 // Call returns the status and the text of an answer. A success is decoded into out, unless that is nil. A refusal is no error.
-func (a API) Call(ctx context.Context, method, url, body string, out any) (status int, text string, err error) {
+func (a APIClient) Call(ctx context.Context, method, url, body string, out any) (status int, text string, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
 		return 0, "", err
@@ -47,8 +47,8 @@ func (a API) Call(ctx context.Context, method, url, body string, out any) (statu
 	return res.StatusCode, string(raw), err
 }
 
-// OK is Call for an answer that has to have the status 200.
-func (a API) OK(ctx context.Context, method, url, body string, out any) error {
+// CallOK is Call for an answer that has to have the status 200.
+func (a APIClient) CallOK(ctx context.Context, method, url, body string, out any) error {
 	status, text, err := a.Call(ctx, method, url, body, out)
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("%s %s: %d %s", method, url, status, text)

@@ -31,18 +31,18 @@ type BMC struct {
 
 // PowerEvent is one line of a BMC's output.
 type PowerEvent struct {
-	Event string    `json:"event"` // ready, off, on
-	Began time.Time `json:"began"` // off: when the killing began
-	At    time.Time `json:"at"`    // off: when no process was left
-	URL   string    `json:"url"`
-	Print string    `json:"fingerprint"`
-	Error string    `json:"error"`
+	Event       string    `json:"event"` // ready, off, on
+	Started     time.Time `json:"began"` // off: when the killing began
+	At          time.Time `json:"at"`    // off: when no process was left
+	URL         string    `json:"url"`
+	Fingerprint string    `json:"fingerprint"`
+	Error       string    `json:"error"`
 }
 
-// BMC makes the host bmc<i> and starts there the BMC of the given host.
-func (l *Lab) BMC(t testing.TB, i int, of *Host) *BMC {
+// AddBMC makes the host bmc<i> and starts there the BMC of the given host.
+func (l *Lab) AddBMC(t testing.TB, i int, of *Host) *BMC {
 	t.Helper()
-	return l.Add(t, fmt.Sprint("bmc", i), 30+i).ServeBMC(t, of, "-control", bmcControl, "-user", BMCUser, "-password", BMCPassword)
+	return l.AddHost(t, fmt.Sprint("bmc", i), 30+i).ServeBMC(t, of, "-control", bmcControl, "-user", BMCUser, "-password", BMCPassword)
 }
 
 // ServeBMC makes the host the BMC of another one, with flags of test/cmd/labbmc.
@@ -50,15 +50,15 @@ func (h *Host) ServeBMC(t testing.TB, of *Host, flags ...string) *BMC {
 	t.Helper()
 	argv := []string{Build(t, "test/cmd/labbmc"), "-namespace", of.Namespace(), "-listen", h.IP() + ":443"}
 	h.isBMC = true
-	b := &BMC{Host: h, of: of, process: h.Spawn(t, Command{Argv: append(argv, flags...)})}
-	WaitFor(t, Bound, h.name+" to say where it serves", func() bool { return len(b.Events()) > 0 })
+	b := &BMC{Host: h, of: of, process: h.MustStart(t, Command{Argv: append(argv, flags...)})}
+	WaitFor(t, DefaultTimeout, h.name+" to say where it serves", func() bool { return len(b.Events()) > 0 })
 	ready := b.Events()[0]
-	b.URL, b.Fingerprint = ready.URL, ready.Print
+	b.URL, b.Fingerprint = ready.URL, ready.Fingerprint
 	return b
 }
 
-// Simulate makes this process a BMC at a port of the host, until the test ends. Its machines are only states.
-func (h *Host) Simulate(t testing.TB, c simulated.Config) (b *simulated.BMC) {
+// SimulateBMC makes this process a BMC at a port of the host, until the test ends. Its machines are only states.
+func (h *Host) SimulateBMC(t testing.TB, c simulated.Config) (b *simulated.BMC) {
 	t.Helper()
 	c.Listen, c.User, c.Password = h.IP()+":0", BMCUser, BMCPassword
 	must.NoError(t, h.inside(c.Listen, func() (err error) {
@@ -69,8 +69,8 @@ func (h *Host) Simulate(t testing.TB, c simulated.Config) (b *simulated.BMC) {
 	return b
 }
 
-// Device declares it in the list of devices of a manifest.
-func (b *BMC) Device(name string) string {
+// DeviceYAML declares it in the list of devices of a manifest.
+func (b *BMC) DeviceYAML(name string) string {
 	return fmt.Sprintf("- {name: %s, driver: redfish, settings: {url: %q, user: %s, password: %s, cert_sha256: %q}}", name, b.URL, BMCUser, BMCPassword, b.Fingerprint)
 }
 
@@ -90,7 +90,7 @@ func (b *BMC) Events() []PowerEvent {
 // the given instant.
 func (b *BMC) OffSince(since time.Time) (PowerEvent, error) {
 	for _, e := range b.Events() {
-		if e.Event == "off" && e.Error == "" && e.Began.After(since) {
+		if e.Event == "off" && e.Error == "" && e.Started.After(since) {
 			return e, nil
 		}
 	}
@@ -100,12 +100,12 @@ func (b *BMC) OffSince(since time.Time) (PowerEvent, error) {
 // WaitOff waits for OffSince.
 func (b *BMC) WaitOff(t testing.TB, bound time.Duration, since time.Time) PowerEvent {
 	t.Helper()
-	return Await(t, bound, "the power-off", func(context.Context) (PowerEvent, error) { return b.OffSince(since) })
+	return WaitValue(t, bound, "the power-off", func(context.Context) (PowerEvent, error) { return b.OffSince(since) })
 }
 
-// Press sets the machine's power as its button does, without a command by
+// SetPower sets the machine's power as its button does, without a command by
 // Redfish: "On" or "Off".
-func (b *BMC) Press(t testing.TB, power string) {
+func (b *BMC) SetPower(t testing.TB, power string) {
 	b.post(t, "power", map[string]any{"system": "1", "power": power})
 }
 
@@ -113,7 +113,7 @@ func (b *BMC) Press(t testing.TB, power string) {
 func (b *BMC) Power(t testing.TB) string {
 	t.Helper()
 	var body struct{ Systems map[string]string }
-	must.NoError(t, b.Host.API(Bound, nil).OK(t.Context(), "GET", "http://"+bmcControl+"/control/power", "", &body))
+	must.NoError(t, b.Host.APIClient(DefaultTimeout, nil).CallOK(t.Context(), "GET", "http://"+bmcControl+"/control/power", "", &body))
 	return body.Systems["1"]
 }
 
@@ -122,13 +122,13 @@ func (b *BMC) SetFaults(t testing.TB, faults ...string) {
 	b.post(t, "fault", map[string]any{"faults": append([]string{}, faults...)})
 }
 
-// SetDelay ends its faults, and says how long its machine takes to follow an order.
-func (b *BMC) SetDelay(t testing.TB, d time.Duration) {
+// SetPowerDelay ends its faults, and says how long its machine takes to follow an order.
+func (b *BMC) SetPowerDelay(t testing.TB, d time.Duration) {
 	b.post(t, "fault", map[string]any{"faults": []string{}, "delay": d.String()})
 }
 
 func (b *BMC) post(t testing.TB, what string, order any) {
 	t.Helper()
 	body := must.Get(json.Marshal(order))(t)
-	must.NoError(t, b.Host.API(5*time.Second, nil).OK(t.Context(), "POST", "http://"+bmcControl+"/control/"+what, string(body), nil))
+	must.NoError(t, b.Host.APIClient(5*time.Second, nil).CallOK(t.Context(), "POST", "http://"+bmcControl+"/control/"+what, string(body), nil))
 }

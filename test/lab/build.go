@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Top is the folder of the module.
-func Top(t testing.TB) string {
+// ModuleRoot is the folder of the module.
+func ModuleRoot(t testing.TB) string {
 	t.Helper()
 	dir, err := os.Getwd()
 	for must.NoError(t, err); dir != "/"; dir = filepath.Dir(dir) {
@@ -36,7 +36,7 @@ func Build(t testing.TB, pkg string) string {
 	if dir := os.Getenv("QUORATE_PROGRAMS"); dir != "" {
 		return filepath.Join(dir, filepath.Base(pkg))
 	}
-	dir := filepath.Join(Top(t), "out", "lab", "bin")
+	dir := filepath.Join(ModuleRoot(t), "out", "lab", "bin")
 	defer lock(t, dir).Close()
 	if _, done := built.Load(pkg); !done {
 		shell(t, `go build -buildvcs=false -o "$1" "./$2"`, dir, pkg)
@@ -49,7 +49,7 @@ func Build(t testing.TB, pkg string) string {
 func BuildAt(t testing.TB, commit, version, pkg string) string {
 	t.Helper()
 	commit = strings.TrimSpace(shell(t, `git rev-parse --verify "$1^{commit}"`, commit))
-	dir := filepath.Join(Top(t), "out", "lab", "bin", commit+version)
+	dir := filepath.Join(ModuleRoot(t), "out", "lab", "bin", commit+version)
 	defer lock(t, dir).Close()
 	program := filepath.Join(dir, filepath.Base(pkg))
 	if _, err := os.Stat(program); err != nil {
@@ -59,8 +59,8 @@ func BuildAt(t testing.TB, commit, version, pkg string) string {
 	return program
 }
 
-// Of prepares witnesses to run the witnessd of another commit.
-func Of(t testing.TB, commit string) func(*Node) {
+// WithCommit prepares witnesses to run the witnessd of another commit.
+func WithCommit(t testing.TB, commit string) func(*Node) {
 	program := BuildAt(t, commit, "dev", "cmd/witnessd")
 	return func(n *Node) { n.Program = program }
 }
@@ -70,9 +70,9 @@ func Of(t testing.TB, commit string) func(*Node) {
 func BuildNextRelease(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
-	source := filepath.Join(Top(t), "witness", "entry", "level.go")
-	raised := Write(t, dir, "level.go", strings.Replace(Read(t, source), "const Level = ", "const Level = 1 + ", 1))
-	overlay := Write(t, dir, "overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, source, raised))
+	source := filepath.Join(ModuleRoot(t), "witness", "entry", "level.go")
+	raised := WriteFile(t, dir, "level.go", strings.Replace(ReadFile(t, source), "const Level = ", "const Level = 1 + ", 1))
+	overlay := WriteFile(t, dir, "overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, source, raised))
 	program := filepath.Join(dir, "witnessd")
 	shell(t, `go build -buildvcs=false -overlay "$1" -ldflags "-X main.version=next" -o "$2" ./cmd/witnessd`, overlay, program)
 	return program
@@ -91,7 +91,7 @@ func lock(t testing.TB, dir string) *os.File {
 func shell(t testing.TB, script string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", script, "sh"}, args...)...)
-	cmd.Dir, cmd.Env = Top(t), append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir, cmd.Env = ModuleRoot(t), append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", script, args, err, out)

@@ -25,7 +25,7 @@ type Status struct {
 	ReadOnly     bool    `json:"read_only"`
 	Digest       string  // hash of the state
 	Level        int     // feature level in use
-	Members      []struct {
+	Witnesses    []struct {
 		Name  string
 		Voter bool
 	} `json:"witnesses"`
@@ -33,7 +33,7 @@ type Status struct {
 
 // Voters are the names of the witnesses with a vote, as this one knows them.
 func (s Status) Voters() (names []string) {
-	for _, m := range s.Members {
+	for _, m := range s.Witnesses {
 		if m.Voter {
 			names = append(names, m.Name)
 		}
@@ -44,9 +44,9 @@ func (s Status) Voters() (names []string) {
 
 // Get asks a witness from its own host, so that one that is cut off answers too.
 func (n *Node) Get(ctx context.Context, path string, into any) error {
-	api := n.Host.API(askBound, n.admin.TLS())
+	api := n.Host.APIClient(askBound, n.admin.TLS())
 	api.Token = n.token
-	return api.OK(ctx, "GET", n.URL()+path, "", into)
+	return api.CallOK(ctx, "GET", n.URL()+path, "", into)
 }
 
 // Status asks a witness how it is.
@@ -56,7 +56,7 @@ func (n *Node) Status(ctx context.Context) (s Status, err error) {
 }
 
 // Get asks the witnesses in turn until one answers.
-func (tr *Trio) Get(ctx context.Context, path string, into any) (failed error) {
+func (tr *WitnessCluster) Get(ctx context.Context, path string, into any) (failed error) {
 	for _, n := range tr.Nodes {
 		err := n.Get(ctx, path, into)
 		if err == nil {
@@ -68,9 +68,9 @@ func (tr *Trio) Get(ctx context.Context, path string, into any) (failed error) {
 }
 
 // WaitLeader returns the witness that a majority calls the leader, once there is one.
-func (tr *Trio) WaitLeader(t testing.TB) *Node {
+func (tr *WitnessCluster) WaitLeader(t testing.TB) *Node {
 	t.Helper()
-	return Await(t, Bound, "a leader of the witnesses", func(ctx context.Context) (_ *Node, failed error) {
+	return WaitValue(t, DefaultTimeout, "a leader of the witnesses", func(ctx context.Context) (_ *Node, failed error) {
 		votes := map[string]int{}
 		for _, n := range tr.Nodes {
 			s, err := n.Status(ctx)
@@ -87,7 +87,7 @@ func (tr *Trio) WaitLeader(t testing.TB) *Node {
 }
 
 // ctl is witnessctl against all witnesses, or those that --server names, without the settings of whoever runs the tests.
-func (tr *Trio) ctl(args []string) Command {
+func (tr *WitnessCluster) ctl(args []string) Command {
 	env := []string{"QUORATE_SERVER=" + tr.URLs(), "USER=anna", "HOME=" + tr.Lab.dataDir}
 	if tr.Token != "" {
 		env = append(env, "QUORATE_TOKEN="+tr.Token)
@@ -95,11 +95,11 @@ func (tr *Trio) ctl(args []string) Command {
 	if tr.Admin != nil {
 		env = append(env, "QUORATE_CONFIG="+filepath.Join(tr.Admin.Dir, "client.yaml"))
 	}
-	return Command{Env: env, Argv: append([]string{tr.Control}, args...)}
+	return Command{Env: env, Argv: append([]string{tr.CtlPath}, args...)}
 }
 
-// Grant declares a principal with a role, and returns the witnesses as it sees them. The first has to be an admin, and asks from then on.
-func (tr *Trio) Grant(t testing.TB, name, role string) *Trio {
+// AddPrincipal declares a principal with a role, and returns the witnesses as it sees them. The first has to be an admin, and asks from then on.
+func (tr *WitnessCluster) AddPrincipal(t testing.TB, name, role string) *WitnessCluster {
 	t.Helper()
 	as, token := *tr, regexp.MustCompile(`qt_\S+`)
 	if as.Token = token.FindString(tr.Ctl(t, "access", "grant", name, role, "--reason", "set-up")); as.Token == "" {
@@ -113,8 +113,8 @@ func (tr *Trio) Grant(t testing.TB, name, role string) *Trio {
 	return &as
 }
 
-// Try runs witnessctl in the client's host, and returns its standard output.
-func (tr *Trio) Try(ctx context.Context, args ...string) (string, error) {
+// TryCtl runs witnessctl in the client's host, and returns its standard output.
+func (tr *WitnessCluster) TryCtl(ctx context.Context, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, ctlBound)
 	defer cancel()
 	return tr.Client.Exec(ctx, tr.ctl(args))
@@ -124,17 +124,17 @@ func (tr *Trio) Try(ctx context.Context, args ...string) (string, error) {
 const ctlBound = 5 * time.Minute
 
 // Ctl is Try for what has to succeed.
-func (tr *Trio) Ctl(t testing.TB, args ...string) string {
+func (tr *WitnessCluster) Ctl(t testing.TB, args ...string) string {
 	t.Helper()
-	out, err := tr.Try(t.Context(), args...)
+	out, err := tr.TryCtl(t.Context(), args...)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return out
 }
 
-// Type runs witnessctl with an input, and returns all that it printed and its exit code.
-func (tr *Trio) Type(t testing.TB, stdin string, args ...string) (out string, code int) {
+// CtlWithInput runs witnessctl with an input, and returns all that it printed and its exit code.
+func (tr *WitnessCluster) CtlWithInput(t testing.TB, stdin string, args ...string) (out string, code int) {
 	ctx, cancel := context.WithTimeout(t.Context(), ctlBound)
 	defer cancel()
 	c := tr.ctl(args)
@@ -146,22 +146,22 @@ func (tr *Trio) Type(t testing.TB, stdin string, args ...string) (out string, co
 	return out, ExitCode(err)
 }
 
-// Expect fails the test unless witnessctl, with an input, ends with this code and says this.
-func (tr *Trio) Expect(t testing.TB, code int, says, stdin string, args ...string) {
+// ExpectCtl fails the test unless witnessctl, with an input, ends with this code and says this.
+func (tr *WitnessCluster) ExpectCtl(t testing.TB, code int, says, stdin string, args ...string) {
 	t.Helper()
-	if out, got := tr.Type(t, stdin, args...); got != code || !strings.Contains(out+"\n"+usererror.Unfold(out), says) {
+	if out, got := tr.CtlWithInput(t, stdin, args...); got != code || !strings.Contains(out+"\n"+usererror.Unfold(out), says) {
 		t.Errorf("witnessctl %s: exit code %d, want %d with %q:\n%s", strings.Join(args, " "), got, code, says, out[max(0, len(out)-3000):])
 	}
 }
 
-// WaitSays waits until witnessctl succeeds and says this, and returns all that it says.
-func (tr *Trio) WaitSays(t testing.TB, bound time.Duration, says string, args ...string) string {
+// WaitCtlOutput waits until witnessctl succeeds and says this, and returns all that it says.
+func (tr *WitnessCluster) WaitCtlOutput(t testing.TB, bound time.Duration, says string, args ...string) string {
 	t.Helper()
-	return WaitText(t, bound, func(ctx context.Context) (string, error) { return tr.Try(ctx, args...) }, says)
+	return WaitText(t, bound, func(ctx context.Context) (string, error) { return tr.TryCtl(ctx, args...) }, says)
 }
 
 // Apply declares something, as soon as witnesses that have just begun take it.
-func (tr *Trio) Apply(t testing.TB, manifest string) {
+func (tr *WitnessCluster) Apply(t testing.TB, manifest string) {
 	t.Helper()
-	tr.WaitSays(t, Bound, "", "apply", "-f", Write(t, tr.Lab.logDir, "quorate.yaml", manifest), "--by", "the laboratory", "--reason", "set-up")
+	tr.WaitCtlOutput(t, DefaultTimeout, "", "apply", "-f", WriteFile(t, tr.Lab.logDir, "quorate.yaml", manifest), "--by", "the laboratory", "--reason", "set-up")
 }

@@ -32,8 +32,8 @@ func (h *Host) DialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return h.DialContext(ctx, "tcp", address)
 }
 
-// Reach opens a connection and closes it again.
-func (h *Host) Reach(ctx context.Context, address string) error {
+// CheckReachable opens a connection and closes it again.
+func (h *Host) CheckReachable(ctx context.Context, address string) error {
 	conn, err := h.DialTCP(ctx, address)
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (h *Host) Reach(ctx context.Context, address string) error {
 // WaitPort waits until the host reaches a port.
 func (h *Host) WaitPort(t testing.TB, bound time.Duration, address string) {
 	t.Helper()
-	Wait(t, bound, "somebody to listen at "+address, func(ctx context.Context) error { return h.Reach(ctx, address) })
+	Wait(t, bound, "somebody to listen at "+address, func(ctx context.Context) error { return h.CheckReachable(ctx, address) })
 }
 
 // Listen opens a TCP port inside the host's network for this process.

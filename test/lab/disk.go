@@ -9,8 +9,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// SmallDisk moves a folder to a small disk of its own.
-func SmallDisk(t testing.TB, dir string) {
+// MountSmallDisk moves a folder to a small disk of its own.
+func MountSmallDisk(t testing.TB, dir string) {
 	t.Helper()
 	aside := dir + ".old"
 	must.NoError(t, errors.Join(os.Rename(dir, aside), os.Mkdir(dir, 0o700), syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=300m,mode=700")))
@@ -19,11 +19,11 @@ func SmallDisk(t testing.TB, dir string) {
 			t.Errorf("unmount: %v", err)
 		}
 	})
-	Local(t).Run(t, "cp", "-a", aside+"/.", dir)
+	LocalHost(t).Run(t, "cp", "-a", aside+"/.", dir)
 }
 
-// Fill takes all room that is left on the disk of a file.
-func Fill(t testing.TB, path string) {
+// FillDisk takes all room that is left on the disk of a file.
+func FillDisk(t testing.TB, path string) {
 	t.Helper()
 	f, err := os.Create(path)
 	must.NoError(t, err)

@@ -4,10 +4,10 @@
 // Start at [Open], which makes a lab for a test. Every host is a network namespace, all hosts hang on one bridge that lives
 // in a namespace of its own, and nothing of it is connected to the machine's own network. That needs root, iproute2 and
 // nftables (test/install.sh). Where no cable has to be pulled, [Loopback] gives each host an address of this machine instead.
-// [Lab.Witnesses] starts a [Trio] in either; wait.go has the ways to wait, measure.go what benchmarks share.
+// [Lab.StartWitnesses] starts a [Trio] in either; wait.go has the ways to wait, measure.go what benchmarks share.
 //
-// [Lab.WAN] places hosts at sites with delay, jitter and loss between them. power.go has the silent failures of a single
-// host, and [Host.Watchdog] emulates a hardware watchdog.
+// [Lab.AddWAN] places hosts at sites with delay, jitter and loss between them. power.go has the silent failures of a single
+// host, and [Host.AddWatchdog] emulates a hardware watchdog.
 //
 // What takes a [testing.TB] ends the test if it fails. What takes a context returns its error, to be tried again.
 //

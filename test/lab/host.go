@@ -60,8 +60,8 @@ type Command struct {
 type Process struct {
 	// PID is its process id and its process group.
 	PID int
-	// Log is the path of its output.
-	Log string
+	// LogPath is the path of its output.
+	LogPath string
 	// Dir is where it works.
 	Dir string
 
@@ -75,8 +75,8 @@ func (p *Process) Done() <-chan struct{} { return p.done }
 // Err is why the process ended; only to be read after Done.
 func (p *Process) Err() error { return p.err }
 
-// Ended says whether it is done.
-func (p *Process) Ended() bool {
+// Exited says whether it is done.
+func (p *Process) Exited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -87,20 +87,20 @@ func (p *Process) Ended() bool {
 
 // Output is what it has written so far, and those before it under its name.
 func (p *Process) Output() string {
-	raw, _ := os.ReadFile(p.Log) // Start has made it
+	raw, _ := os.ReadFile(p.LogPath) // Start has made it
 	return string(raw)
 }
 
 // Signal goes to the process alone, and to nobody once it has ended: the id may be somebody else's by then.
 func (p *Process) Signal(s syscall.Signal) {
-	if !p.Ended() {
+	if !p.Exited() {
 		_ = syscall.Kill(p.PID, s) // gone already is fine
 	}
 }
 
 // Kill sends signal 9 to the process and its group, and waits for its end.
 func (p *Process) Kill() {
-	if !p.Ended() {
+	if !p.Exited() {
 		_ = syscall.Kill(-p.PID, syscall.SIGKILL) // gone already is fine
 	}
 	<-p.done
@@ -113,7 +113,7 @@ func (p *Process) Stop(t testing.TB) {
 	select {
 	case <-p.done:
 	case <-time.After(time.Minute):
-		t.Fatalf("the process of %s does not end", p.Log)
+		t.Fatalf("the process of %s does not end", p.LogPath)
 	}
 }
 
@@ -136,7 +136,7 @@ func (h *Host) Start(c Command) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s in %s: %w", name, h.name, err)
 	}
-	p := &Process{PID: cmd.Process.Pid, Log: path, Dir: cmd.Dir, done: make(chan struct{})}
+	p := &Process{PID: cmd.Process.Pid, LogPath: path, Dir: cmd.Dir, done: make(chan struct{})}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.done)
@@ -149,8 +149,8 @@ func (h *Host) Start(c Command) (*Process, error) {
 	return p, nil
 }
 
-// Spawn is Start for a test.
-func (h *Host) Spawn(t testing.TB, c Command) *Process {
+// MustStart is Start for a test.
+func (h *Host) MustStart(t testing.TB, c Command) *Process {
 	t.Helper()
 	p := must.Get(h.Start(c))(t)
 	return p
@@ -191,15 +191,15 @@ func (h *Host) Exec(ctx context.Context, c Command) (string, error) {
 	return stdout.String(), nil
 }
 
-// Try is Exec of a program as root.
-func (h *Host) Try(ctx context.Context, argv ...string) (string, error) {
+// TryRun is Exec of a program as root.
+func (h *Host) TryRun(ctx context.Context, argv ...string) (string, error) {
 	return h.Exec(ctx, Command{Argv: argv})
 }
 
 // Run is Try for what has to succeed.
 func (h *Host) Run(t testing.TB, argv ...string) string {
 	t.Helper()
-	out, err := h.Try(t.Context(), argv...)
+	out, err := h.TryRun(t.Context(), argv...)
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", h.name, err, out)
 	}
@@ -265,13 +265,13 @@ func (h *Host) command(ctx context.Context, c Command) *exec.Cmd {
 func (h *Host) KillAll(t testing.TB) {
 	t.Helper()
 	h.lab.log.Info("kill all", "host", h.name)
-	ctx, cancel := context.WithTimeout(context.Background(), Bound) // also when the test is over
+	ctx, cancel := context.WithTimeout(context.Background(), DefaultTimeout) // also when the test is over
 	defer cancel()
 	must.NoError(t, KillNamespace(ctx, h.namespace))
 }
 
-// Pids returns the ids of the processes that run in the host.
-func (h *Host) Pids() ([]int, error) { return namespacePids(h.namespace) }
+// PIDs returns the ids of the processes that run in the host.
+func (h *Host) PIDs() ([]int, error) { return namespacePids(h.namespace) }
 
 // wait returns when every started process of the host was waited for.
 func (h *Host) wait() {

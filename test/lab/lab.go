@@ -98,10 +98,10 @@ func (l *Lab) DataDir() string { return l.dataDir }
 // LogDir is where the output of the lab's processes goes; it outlives the lab.
 func (l *Lab) LogDir() string { return l.logDir }
 
-// Host makes a host: a namespace with loopback and one interface eth0 that has
+// NewHost makes a host: a namespace with loopback and one interface eth0 that has
 // the address ip in a /24 shared by the lab's hosts. The name must be unique in
 // the lab and at most 15 characters, because the bridge's port is named after it.
-func (l *Lab) Host(ctx context.Context, name, ip string) (*Host, error) {
+func (l *Lab) NewHost(ctx context.Context, name, ip string) (*Host, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if _, taken := l.hosts[name]; taken {

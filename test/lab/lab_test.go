@@ -59,7 +59,7 @@ func mustGreet(t *testing.T, from, to *Host) {
 
 func TestHostsReachEachOtherUntilCut(t *testing.T) {
 	l := Open(t)
-	a, b, c := l.Add(t, "a", 1), l.Add(t, "b", 2), l.Add(t, "c", 3)
+	a, b, c := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2), l.AddHost(t, "c", 3)
 	for _, h := range []*Host{a, b, c} {
 		listen(t, h)
 	}
@@ -85,13 +85,13 @@ func TestHostsReachEachOtherUntilCut(t *testing.T) {
 
 func TestKillAllKillsOnlyThisHost(t *testing.T) {
 	l := Open(t)
-	a, b := l.Add(t, "a", 1), l.Add(t, "b", 2)
+	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
 	dead, alive := listen(t, a), listen(t, b)
 	mustGreet(t, b, a)
 	// A grandchild in a session of its own must die too.
 	daemon := must.Get(a.Start(Command{Name: "daemon", Argv: []string{"sh", "-c", "setsid setsid sleep 1000 & exec sleep 1000"}}))(t)
 	WaitFor(t, long, "both sleeps", func() bool {
-		pids, _ := a.Pids()
+		pids, _ := a.PIDs()
 		return len(pids) >= 3
 	})
 
@@ -103,19 +103,19 @@ func TestKillAllKillsOnlyThisHost(t *testing.T) {
 			t.Fatalf("pid %d outlived KillAll", p.PID)
 		}
 	}
-	if pids, err := a.Pids(); err != nil || len(pids) != 0 {
+	if pids, err := a.PIDs(); err != nil || len(pids) != 0 {
 		t.Errorf("processes left: %v, %v", pids, err)
 	}
-	if alive.Ended() {
+	if alive.Exited() {
 		t.Error("KillAll of a killed a process of b")
 	}
 }
 
 // A power loss right after a start ends what was started.
 func TestKillAllRightAfterStart(t *testing.T) {
-	h := Open(t).Add(t, "a", 1)
+	h := Open(t).AddHost(t, "a", 1)
 	for range 30 {
-		p := h.Spawn(t, Command{Argv: []string{"/bin/sleep", "300"}})
+		p := h.MustStart(t, Command{Argv: []string{"/bin/sleep", "300"}})
 		h.KillAll(t)
 		select {
 		case <-p.done:
@@ -127,7 +127,7 @@ func TestKillAllRightAfterStart(t *testing.T) {
 
 func TestExecTellsWhatFailed(t *testing.T) {
 	l := Open(t)
-	a := l.Add(t, "a", 1)
+	a := l.AddHost(t, "a", 1)
 	out, err := a.Exec(t.Context(), Command{User: "daemon", Argv: []string{"id", "-un"}})
 	if err != nil || strings.TrimSpace(out) != "daemon" {
 		t.Errorf("id as daemon: %q, %v", out, err)
@@ -145,7 +145,7 @@ func TestCrashedLab(t *testing.T) {
 		t.Skip("only runs as the child of TestLeftoversAreRemoved")
 	}
 	l := must.Get(New(t.Context(), Options{LogDir: dir, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}))(t)
-	listen(t, l.Add(t, "a", 1))
+	listen(t, l.AddHost(t, "a", 1))
 	must.NoError(t, os.WriteFile(filepath.Join(dir, "id"), []byte(l.id), 0o644))
 	os.Exit(9) // no cleanup
 }
@@ -160,7 +160,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 		t.Fatalf("the child made no lab: %s", out)
 	}
 	living := Open(t) // finds and removes the dead one
-	living.Add(t, "a", 1)
+	living.AddHost(t, "a", 1)
 	Open(t, "third") // must not touch the living one
 
 	entries := must.Get(os.ReadDir("/run/netns"))(t)
@@ -182,7 +182,7 @@ func TestLeftoversAreRemoved(t *testing.T) {
 
 func TestBootedHostsHaveTheirOwnView(t *testing.T) {
 	l := Open(t)
-	a, b := l.Add(t, "a", 1), l.Add(t, "b", 2)
+	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
 	for _, h := range []*Host{a, b} {
 		h.Boot(t, "mount -t tmpfs tmpfs /run; echo "+h.Name()+" >/run/who")
 	}
@@ -206,7 +206,7 @@ func TestBootedHostsHaveTheirOwnView(t *testing.T) {
 
 	a.KillAll(t)
 	WaitFor(t, long, "a to refuse commands", func() bool {
-		_, err := a.Try(t.Context(), "true")
+		_, err := a.TryRun(t.Context(), "true")
 		return err != nil
 	})
 	a.Boot(t, "")

@@ -37,18 +37,18 @@ func (h *Host) boot(t testing.TB, setup string) error {
 	// bash as process 1 reaps orphans; a signal to the group must not end it.
 	script := "set -e\nmount --make-rprivate /\nhostname " + h.name + "\n" + setup +
 		"\n: >" + ready + "\nset +e\ntrap '' TERM INT HUP\nwhile :; do sleep 3600 & wait; done\n"
-	holder := h.Spawn(t, Command{Name: "machine", Argv: []string{
+	holder := h.MustStart(t, Command{Name: "machine", Argv: []string{
 		"unshare", "--mount", "--ipc", "--uts", "--pid", "--fork", "--mount-proc", "--propagation", "private",
 		"bash", "-c", script,
 	}})
 	WaitFor(t, bootBound, "the machine "+h.name, func() bool {
 		_, err := os.Stat(ready)
-		return err == nil || holder.Ended()
+		return err == nil || holder.Exited()
 	})
-	if holder.Ended() {
-		return fmt.Errorf("the set-up of the machine %s failed, see %s", h.name, holder.Log)
+	if holder.Exited() {
+		return fmt.Errorf("the set-up of the machine %s failed, see %s", h.name, holder.LogPath)
 	}
-	first := must.Get(strconv.Atoi(strings.TrimSpace(Read(t, fmt.Sprintf("/proc/%[1]d/task/%[1]d/children", holder.PID)))))(t)
+	first := must.Get(strconv.Atoi(strings.TrimSpace(ReadFile(t, fmt.Sprintf("/proc/%[1]d/task/%[1]d/children", holder.PID)))))(t)
 	h.mu.Lock()
 	h.machine = &machine{first: first, holder: holder}
 	h.mu.Unlock()
@@ -73,7 +73,7 @@ func (h *Host) enter() []string {
 	if m == nil {
 		return []string{"ip", "netns", "exec", h.namespace}
 	}
-	if m.holder.Ended() { // its process id may be somebody else's by now
+	if m.holder.Exited() { // its process id may be somebody else's by now
 		return []string{"sh", "-c", "echo the machine is off: boot it first >&2; exit 125", h.name}
 	}
 	argv := []string{"nsenter", "--target", strconv.Itoa(m.first), "--mount", "--net", "--ipc", "--uts", "--pid"}

@@ -12,8 +12,8 @@ import (
 // Debian's name servers, each on a port of 127.0.0.1 with one worker, until the test ends. Each gets the rest of its
 // configuration, and files by their names; DIR in any of them is the folder where they lie. None is waited for.
 
-// NSD starts one. The rest goes on with its section "server".
-func NSD(t testing.TB, port int, rest string, files Files) *Process {
+// StartNSD starts one. The rest goes on with its section "server".
+func StartNSD(t testing.TB, port int, rest string, files Files) *Process {
 	return files.with("conf", `server:
 	ip-address: 127.0.0.1
 	port: PORT
@@ -30,8 +30,8 @@ func NSD(t testing.TB, port int, rest string, files Files) *Process {
 `+rest+"\nremote-control:\n\tcontrol-enable: no\n").serve(t, port, "nsd -d -c DIR/conf")
 }
 
-// Knot starts one. The rest is more sections.
-func Knot(t testing.TB, port int, rest string, files Files) *Process {
+// StartKnot starts one. The rest is more sections.
+func StartKnot(t testing.TB, port int, rest string, files Files) *Process {
 	// Without the folder db, Knot 3.2 ends with a segmentation fault at its first catalog.
 	return files.with("db/.made", "").with("conf", `server:
     listen: 127.0.0.1@PORT
@@ -48,8 +48,8 @@ log:
 `+rest).serve(t, port, "knotd -c DIR/conf -s DIR/control")
 }
 
-// BIND starts one that does not recurse. The rest is keys and zones.
-func BIND(t testing.TB, port int, rest string) *Process {
+// StartBIND starts one that does not recurse. The rest is keys and zones.
+func StartBIND(t testing.TB, port int, rest string) *Process {
 	return Files{"conf": `options {
 	directory "DIR";
 	pid-file "pid";
@@ -65,21 +65,21 @@ controls { };
 ` + rest}.serve(t, port, "named -g -n 1 -c DIR/conf")
 }
 
-// Gdnsd starts one. Its zones are files below zones/, and the rest is more sections.
-func Gdnsd(t testing.TB, port int, rest string, files Files) *Process {
+// StartGdnsd starts one. Its zones are files below zones/, and the rest is more sections.
+func StartGdnsd(t testing.TB, port int, rest string, files Files) *Process {
 	const options = "options => { listen => 127.0.0.1:PORT, run_dir => DIR/run, state_dir => DIR/state, udp_threads => 1, tcp_threads => 1 }\n"
 	return files.with("run/.made", "").with("state/.made", "").with("config", options+rest).serve(t, port, "gdnsd -c DIR start")
 }
 
-// PowerDNS starts one. The rest names its backend.
-func PowerDNS(t testing.TB, port int, rest string, files Files) *Process {
+// StartPowerDNS starts one. The rest names its backend.
+func StartPowerDNS(t testing.TB, port int, rest string, files Files) *Process {
 	const options = "local-address=127.0.0.1\nlocal-port=PORT\nsocket-dir=DIR\ndaemon=no\nguardian=no\nwrite-pid=no\ndisable-syslog=yes\n"
 	return files.with("pdns.conf", options+rest).serve(t, port, "pdns_server --config-dir=DIR")
 }
 
-// Unbound starts a resolver that asks one server for a zone below test. The rest goes on with its section "server", and has to
+// StartUnbound starts a resolver that asks one server for a zone below test. The rest goes on with its section "server", and has to
 // say which modules it runs.
-func Unbound(t testing.TB, port int, zone, upstream, rest string, files Files) *Process {
+func StartUnbound(t testing.TB, port int, zone, upstream, rest string, files Files) *Process {
 	return files.with("conf", fmt.Sprintf(`server:
 	interface: 127.0.0.1
 	port: PORT
@@ -111,14 +111,14 @@ func (f Files) with(name, text string) Files {
 
 func (f Files) serve(t testing.TB, port int, line string) *Process {
 	t.Helper()
-	here := Local(t)
+	here := LocalHost(t)
 	place := strings.NewReplacer("DIR", here.lab.dataDir, "PORT", strconv.Itoa(port)).Replace
 	for name, text := range f {
-		Write(t, here.lab.dataDir, name, place(text))
+		WriteFile(t, here.lab.dataDir, name, place(text))
 	}
 	argv := strings.Fields(place(line))
 	if os.Getenv("QUORATE_BENCH_RUNS") != "" { // servers are compared on one core; their clients have the other
-		return here.Spawn(t, Command{Name: argv[0], Argv: append([]string{"taskset", "-c", "0"}, argv...)})
+		return here.MustStart(t, Command{Name: argv[0], Argv: append([]string{"taskset", "-c", "0"}, argv...)})
 	}
-	return here.Spawn(t, Command{Argv: argv})
+	return here.MustStart(t, Command{Argv: argv})
 }

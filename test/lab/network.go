@@ -42,11 +42,11 @@ func (l *Lab) Heal(t testing.TB, h *Host) {
 // Cut lets nothing pass between two hosts; both still reach all the others.
 func (l *Lab) Cut(t testing.TB, a, b *Host) {
 	t.Helper()
-	l.Split(t, []*Host{a}, []*Host{b})
+	l.Partition(t, []*Host{a}, []*Host{b})
 }
 
-// Split lets nothing pass between two sets of hosts, all of it at one moment.
-func (l *Lab) Split(t testing.TB, a, b []*Host) {
+// Partition lets nothing pass between two sets of hosts, all of it at one moment.
+func (l *Lab) Partition(t testing.TB, a, b []*Host) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/test/ports"
 )
 
-// Write puts a file into a folder, makes the folders that it lacks, and returns its path.
-func Write(t testing.TB, dir, name, text string) string {
+// WriteFile puts a file into a folder, makes the folders that it lacks, and returns its path.
+func WriteFile(t testing.TB, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	must.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
@@ -23,8 +23,8 @@ func Write(t testing.TB, dir, name, text string) string {
 	return path
 }
 
-// Read returns the text of a file.
-func Read(t testing.TB, path ...string) string {
+// ReadFile returns the text of a file.
+func ReadFile(t testing.TB, path ...string) string {
 	t.Helper()
 	raw := must.Get(os.ReadFile(filepath.Join(path...)))(t)
 	return string(raw)
@@ -38,7 +38,7 @@ func Open(t testing.TB, more ...string) *Lab {
 	acts := must.Get(os.Create(filepath.Join(dir, "lab.log")))(t)
 	l := must.Get(New(t.Context(), Options{LogDir: dir, Logger: slog.New(slog.NewTextHandler(acts, nil))}))(t)
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), Bound)
+		ctx, cancel := context.WithTimeout(context.Background(), DefaultTimeout)
 		defer cancel()
 		if err := errors.Join(l.Cleanup(ctx), acts.Close()); err != nil {
 			t.Error(err)
@@ -47,9 +47,9 @@ func Open(t testing.TB, more ...string) *Lab {
 	return l
 }
 
-// Loopback makes a lab whose hosts are addresses of this machine, which no other lab has meanwhile. The test reaches them
+// OpenLoopback makes a lab whose hosts are addresses of this machine, which no other lab has meanwhile. The test reaches them
 // as it reaches anything, but it cannot cut them off, boot them or take their power.
-func Loopback(t testing.TB) *Lab {
+func OpenLoopback(t testing.TB) *Lab {
 	t.Helper()
 	n := ports.Port(t) % 10000 // whoever has the port has the addresses
 	l := &Lab{
@@ -66,28 +66,28 @@ func Loopback(t testing.TB) *Lab {
 	return l
 }
 
-// Add makes the host with the n-th address of the lab.
-func (l *Lab) Add(t testing.TB, name string, n int) *Host {
+// AddHost makes the host with the n-th address of the lab.
+func (l *Lab) AddHost(t testing.TB, name string, n int) *Host {
 	t.Helper()
 	ip := fmt.Sprint(l.subnet, n)
 	if l.id == "" {
 		l.hosts[name] = &Host{lab: l, name: name, ip: ip}
 		return l.hosts[name]
 	}
-	h := must.Get(l.Host(t.Context(), name, ip))(t)
+	h := must.Get(l.NewHost(t.Context(), name, ip))(t)
 	return h
 }
 
-// AddRouted makes a host anywhere in 10.0.0.0/16, where the pages of docs have their sites.
-func (l *Lab) AddRouted(t testing.TB, name, ip string) *Host {
+// AddRoutedHost makes a host anywhere in 10.0.0.0/16, where the pages of docs have their sites.
+func (l *Lab) AddRoutedHost(t testing.TB, name, ip string) *Host {
 	t.Helper()
-	h := must.Get(l.Host(t.Context(), name, ip))(t)
+	h := must.Get(l.NewHost(t.Context(), name, ip))(t)
 	h.Run(t, "ip", "route", "add", "10.0.0.0/16", "dev", "eth0")
 	return h
 }
 
-// Local is this machine as a host: for a program that needs no lab around it.
-func Local(t testing.TB) *Host {
+// LocalHost is this machine as a host: for a program that needs no lab around it.
+func LocalHost(t testing.TB) *Host {
 	l := &Lab{logDir: t.TempDir(), dataDir: t.TempDir(), log: slog.New(slog.DiscardHandler)}
 	h := &Host{lab: l, name: "local", ip: "127.0.0.1"}
 	t.Cleanup(func() {
@@ -103,7 +103,7 @@ func logDir(t testing.TB, more []string) string {
 	t.Helper()
 	suite := must.Get(os.Getwd())(t)
 	name := strings.Join(append(strings.Split(t.Name(), "/"), more...), "-")
-	dir := filepath.Join(Top(t), "out", "lab", filepath.Base(suite), name)
+	dir := filepath.Join(ModuleRoot(t), "out", "lab", filepath.Base(suite), name)
 	must.NoError(t, errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755))) // tests read logs, and must not find those of the last run
 	t.Cleanup(func() { showLogs(t, dir) })
 	return dir

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// PageBlock returns the first block of code in a language that a page of docs has below a heading.
-func PageBlock(t testing.TB, page, heading, language string) string {
+// DocCodeBlock returns the first block of code in a language that a page of docs has below a heading.
+func DocCodeBlock(t testing.TB, page, heading, language string) string {
 	t.Helper()
-	_, rest, found := strings.Cut("\n"+Read(t, Top(t), "docs", page), "\n"+heading+"\n")
+	_, rest, found := strings.Cut("\n"+ReadFile(t, ModuleRoot(t), "docs", page), "\n"+heading+"\n")
 	_, rest, open := strings.Cut(rest, "```"+language+"\n")
 	text, _, closed := strings.Cut(rest, "```")
 	if !found || !open || !closed {
@@ -17,17 +17,17 @@ func PageBlock(t testing.TB, page, heading, language string) string {
 	return text
 }
 
-// Example returns the content of a file in the examples directory, such as "patroni/quorate.yaml".
-func Example(t testing.TB, name string) string {
+// ReadExample returns the content of a file in the examples directory, such as "patroni/quorate.yaml".
+func ReadExample(t testing.TB, name string) string {
 	t.Helper()
-	return Read(t, Top(t), "examples", name)
+	return ReadFile(t, ModuleRoot(t), "examples", name)
 }
 
-// PageCommands returns the commands of such a block of shell, without comments: what a reader would type.
-func PageCommands(t testing.TB, page, heading string) []string {
+// DocCommands returns the commands of such a block of shell, without comments: what a reader would type.
+func DocCommands(t testing.TB, page, heading string) []string {
 	t.Helper()
 	var out []string
-	for line := range strings.Lines(PageBlock(t, page, heading, "sh")) {
+	for line := range strings.Lines(DocCodeBlock(t, page, heading, "sh")) {
 		line, _, _ = strings.Cut(line, "#")
 		if line = strings.TrimSpace(line); line != "" {
 			out = append(out, line)

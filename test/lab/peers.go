@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// PostgreSQL is the folder of the programs of the newest PostgreSQL of this machine, as Patroni's bin_dir names it. Each
+// PostgresBinDir is the folder of the programs of the newest PostgresBinDir of this machine, as Patroni's bin_dir names it. Each
 // Debian has another one (test/root.sh).
-func PostgreSQL(t testing.TB) string {
+func PostgresBinDir(t testing.TB) string {
 	t.Helper()
 	folders, err := filepath.Glob("/usr/lib/postgresql/[0-9][0-9]/bin") // the versions since 10
 	if err != nil || len(folders) == 0 {

@@ -115,7 +115,7 @@ func (h *Host) reset() error {
 func (h *Host) halt() error {
 	h.power.isDown = true
 	h.power.cancelBoot()
-	ctx, cancel := context.WithTimeout(context.Background(), Bound)
+	ctx, cancel := context.WithTimeout(context.Background(), DefaultTimeout)
 	defer cancel()
 	return errors.Join(h.setSilent(true), KillNamespace(ctx, h.namespace))
 }
@@ -205,12 +205,12 @@ func (b *BMC) followEvent(e PowerEvent) error {
 func (b *BMC) CutPower(t testing.TB) {
 	t.Helper()
 	b.of.PowerOff(t)
-	b.Press(t, "Off")
+	b.SetPower(t, "Off")
 }
 
 // RestorePower undoes CutPower, as if the host were set to boot when the power returns.
 func (b *BMC) RestorePower(t testing.TB) {
 	t.Helper()
-	b.Press(t, "On")
+	b.SetPower(t, "On")
 	b.of.PowerOn(t)
 }

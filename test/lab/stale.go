@@ -107,7 +107,7 @@ func removeRun(ctx context.Context, id string) error {
 			errs = append(errs, err)
 		}
 	}
-	// A test that was killed has left the mounts of SmallDisk. The call fails for other directories.
+	// A test that was killed has left the mounts of MountSmallDisk. The call fails for other directories.
 	dirs, _ := filepath.Glob(filepath.Join(dataDirOf(id), "*"))
 	for _, dir := range dirs {
 		_ = syscall.Unmount(dir, syscall.MNT_DETACH|unix.UMOUNT_NOFOLLOW)

@@ -26,15 +26,15 @@ func (h *Host) BootSystemd(t testing.TB, binds ...string) {
 	must.NoError(t, h.layOut())
 	// `ip netns exec` hides the control groups, which systemd needs: back to the mounts
 	// of this process. --keep-unit and --register=no: there may be no systemd around it.
-	argv := []string{"nsenter", "--target", strconv.Itoa(os.Getpid()), "--mount", "--", "systemd-nspawn", "--quiet", "--directory", h.Root(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit", "--bind-ro=/usr"}
+	argv := []string{"nsenter", "--target", strconv.Itoa(os.Getpid()), "--mount", "--", "systemd-nspawn", "--quiet", "--directory", h.RootDir(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit", "--bind-ro=/usr"}
 	argv = append(argv, "--capability=CAP_NET_ADMIN") // The host has its own network namespace, and may use nftables.
 	for _, b := range binds {
 		argv = append(argv, "--bind-ro="+b)
 	}
-	holder := h.Spawn(t, Command{Name: "machine", Argv: append(argv, "--boot")})
+	holder := h.MustStart(t, Command{Name: "machine", Argv: append(argv, "--boot")})
 	Wait(t, bootBound, "systemd of "+h.name, func(ctx context.Context) error {
-		if holder.Ended() {
-			return fmt.Errorf("the machine is off, see %s", holder.Log)
+		if holder.Exited() {
+			return fmt.Errorf("the machine is off, see %s", holder.LogPath)
 		}
 		first, err := firstOf(holder.PID)
 		if err != nil {
@@ -51,12 +51,12 @@ func (h *Host) BootSystemd(t testing.TB, binds ...string) {
 	})
 }
 
-// Root is the folder of the files of a host that BootSystemd has booted.
-func (h *Host) Root() string { return filepath.Join(h.lab.dataDir, h.name, "root") }
+// RootDir is the folder of the files of a host that BootSystemd has booted.
+func (h *Host) RootDir() string { return filepath.Join(h.lab.dataDir, h.name, "root") }
 
 // layOut makes the folders of a machine, unless it has run before.
 func (h *Host) layOut() error {
-	root := h.Root()
+	root := h.RootDir()
 	if _, err := os.Stat(root); err == nil {
 		return nil
 	}

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Tap makes a port of the lab's switch for a virtual machine: QEMU takes the file as
+// AddTap makes a port of the lab's switch for a virtual machine: QEMU takes the file as
 // `-netdev tap,fd=`. The port is gone when the last copy of the file is closed, as a
 // cable is whose machine has no power. The name is that of Host.
-func (l *Lab) Tap(ctx context.Context, name string) (*os.File, error) {
+func (l *Lab) AddTap(ctx context.Context, name string) (*os.File, error) {
 	return l.addTap(ctx, name, bridgeName, 0)
 }
 

@@ -14,12 +14,12 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Trio is three servers of one store, each on a host of its own: witnessd, or etcd to compare with.
-type Trio struct {
+// WitnessCluster is three servers of one store, each on a host of its own: witnessd, or etcd to compare with.
+type WitnessCluster struct {
 	Lab     *Lab
 	Nodes   []*Node
 	Client  *Host     // where people and programs ask from
-	Control string    // path of witnessctl
+	CtlPath string    // path of witnessctl
 	Admin   *Identity // nil unless they come from Init
 	Token   string    // that witnessctl shows
 
@@ -33,7 +33,7 @@ type Node struct {
 	Host     *Host
 	Dir      string // has its configuration, and its data in "data"
 	Program  string
-	Under    []string // a command that runs the program
+	Wrapper  []string // a command that runs the program
 	Join     bool     // it belongs to no cluster yet, and waits to be added
 
 	site  int
@@ -59,31 +59,31 @@ const (
 	EtcdPort  = 2379
 	QnetdPort = 5403
 
-	ServeEtcd  = `etcd: {listen: "$IP:2379"}` + "\n"
-	ServeQnetd = `qnetd: {listen: "$IP:5403", tls: off}` + "\n"
-	OwnSites   = "site: site$N\n"
+	EtcdConfig          = `etcd: {listen: "$IP:2379"}` + "\n"
+	QnetdConfig         = `qnetd: {listen: "$IP:5403", tls: off}` + "\n"
+	SeparateSitesConfig = "site: site$N\n"
 )
 
-// Setup is how some witnesses differ from the usual ones.
-type Setup struct {
-	Config  string      // more lines of each one's configuration; $IP is its address, $N its number
-	Prepare func(*Node) // is called for each before its first start
-	TLS     bool        // no port is in clear: Prepare gives them identities, and the test waits for them
-	Single  bool        // one witness instead of three
-	Prefix  string      // of their names, if it is not "w"
-	Offset  int         // their addresses follow this one, if it is not 10
+// WitnessOptions is how some witnesses differ from the usual ones.
+type WitnessOptions struct {
+	Config        string      // more lines of each one's configuration; $IP is its address, $N its number
+	Prepare       func(*Node) // is called for each before its first start
+	TLS           bool        // no port is in clear: Prepare gives them identities, and the test waits for them
+	Single        bool        // one witness instead of three
+	NamePrefix    string      // of their names, if it is not "w"
+	AddressOffset int         // their addresses follow this one, if it is not 10
 }
 
-// Witnesses starts witnessd of this tree on the new hosts w1, w2, w3, and waits until they have a leader.
-func (l *Lab) Witnesses(t testing.TB, s Setup) *Trio {
+// StartWitnesses starts witnessd of this tree on the new hosts w1, w2, w3, and waits until they have a leader.
+func (l *Lab) StartWitnesses(t testing.TB, s WitnessOptions) *WitnessCluster {
 	t.Helper()
-	tr := l.trio(t, cmp.Or(s.Prefix, "w"), cmp.Or(s.Offset, 10), Build(t, "cmd/witnessd"))
+	tr := l.trio(t, cmp.Or(s.NamePrefix, "w"), cmp.Or(s.AddressOffset, 10), Build(t, "cmd/witnessd"))
 	if s.Single {
 		tr.Nodes = tr.Nodes[:1]
 	}
-	tr.Control = Build(t, "cmd/witnessctl")
+	tr.CtlPath = Build(t, "cmd/witnessctl")
 	tr.argv = func(t testing.TB, n *Node) []string {
-		config := Write(t, n.Dir, "witnessd.yaml", tr.config(n, s))
+		config := WriteFile(t, n.Dir, "witnessd.yaml", tr.config(n, s))
 		must.NoError(t, os.Chmod(config, 0o600)) // it may have secrets
 		return []string{"--config", config}
 	}
@@ -99,7 +99,7 @@ func (l *Lab) Witnesses(t testing.TB, s Setup) *Trio {
 	return tr
 }
 
-func (tr *Trio) config(n *Node, s Setup) string {
+func (tr *WitnessCluster) config(n *Node, s WitnessOptions) string {
 	text := fmt.Sprintf("name: %s\ndata_dir: %s/data\nhttp: {listen: %q}\n", n.Name, n.Dir, n.Addr(HTTPPort))
 	if n.Join {
 		text += fmt.Sprintf("join: true\npeer: {listen: %q, advertise: %[1]q}\n", n.Addr(PeerPort))
@@ -117,8 +117,8 @@ func (n *Node) expand(config string) string {
 	return strings.NewReplacer("$IP", n.Host.IP(), "$N", strconv.Itoa(n.site)).Replace(config)
 }
 
-// Etcd starts a real etcd, with its default settings but for flags, on three new hosts, and waits until all are well.
-func (l *Lab) Etcd(t testing.TB, prefix string, offset int, flags ...string) *Trio {
+// StartEtcd starts a real etcd, with its default settings but for flags, on three new hosts, and waits until all are well.
+func (l *Lab) StartEtcd(t testing.TB, prefix string, offset int, flags ...string) *WitnessCluster {
 	t.Helper()
 	tr := l.trio(t, prefix, offset, "/usr/bin/etcd")
 	tr.argv = func(_ testing.TB, n *Node) []string {
@@ -135,60 +135,64 @@ func (l *Lab) Etcd(t testing.TB, prefix string, offset int, flags ...string) *Tr
 }
 
 // WaitEtcd waits until each calls itself healthy at the port of etcd's API.
-func (tr *Trio) WaitEtcd(t testing.TB) {
+func (tr *WitnessCluster) WaitEtcd(t testing.TB) {
 	t.Helper()
 	for _, n := range tr.Nodes {
-		Wait(t, Bound, n.Name+" to be healthy", func(ctx context.Context) error {
-			return tr.Client.API(askBound, nil).OK(ctx, "GET", "http://"+n.Addr(EtcdPort)+"/health", "", nil)
+		Wait(t, DefaultTimeout, n.Name+" to be healthy", func(ctx context.Context) error {
+			return tr.Client.APIClient(askBound, nil).CallOK(ctx, "GET", "http://"+n.Addr(EtcdPort)+"/health", "", nil)
 		})
 	}
 }
 
-func (l *Lab) trio(t testing.TB, prefix string, offset int, program string) *Trio {
+func (l *Lab) trio(t testing.TB, prefix string, offset int, program string) *WitnessCluster {
 	t.Helper()
-	tr := &Trio{Lab: l, Client: l.hosts["client"]}
+	tr := &WitnessCluster{Lab: l, Client: l.hosts["client"]}
 	if tr.Client == nil {
-		tr.Client = l.Add(t, "client", 50)
+		tr.Client = l.AddHost(t, "client", 50)
 	}
 	for i := 1; i <= 3; i++ {
 		name := fmt.Sprint(prefix, i)
-		tr.Nodes = append(tr.Nodes, &Node{Name: name, Host: l.Add(t, name, offset+i), Dir: filepath.Join(l.dataDir, name), Program: program, site: i})
+		tr.Nodes = append(tr.Nodes, &Node{Name: name, Host: l.AddHost(t, name, offset+i), Dir: filepath.Join(l.dataDir, name), Program: program, site: i})
 	}
 	return tr
 }
 
 // Start starts nodes on the data that they have.
-func (tr *Trio) Start(t testing.TB, nodes ...*Node) {
+func (tr *WitnessCluster) Start(t testing.TB, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		n.Process = n.Host.Spawn(t, Command{Name: filepath.Base(n.Program), Argv: slices.Concat(n.Under, []string{n.Program}, tr.argv(t, n))})
+		n.Process = n.Host.MustStart(t, Command{Name: filepath.Base(n.Program), Argv: slices.Concat(n.Wrapper, []string{n.Program}, tr.argv(t, n))})
 	}
 }
 
 // Kill kills all of them; their hosts refuse connections from then on.
-func (tr *Trio) Kill() {
+func (tr *WitnessCluster) Kill() {
 	for _, n := range tr.Nodes {
 		n.Kill()
 	}
 }
 
 // Hosts are those of the nodes.
-func (tr *Trio) Hosts() []*Host { return Map(tr.Nodes, func(n *Node) *Host { return n.Host }) }
+func (tr *WitnessCluster) Hosts() []*Host {
+	return Map(tr.Nodes, func(n *Node) *Host { return n.Host })
+}
 
 // Addrs are the addresses of one port of each.
-func (tr *Trio) Addrs(port int) []string {
+func (tr *WitnessCluster) Addrs(port int) []string {
 	return Map(tr.Nodes, func(n *Node) string { return n.Addr(port) })
 }
 
 // URLs are those of their APIs, as programs take them.
-func (tr *Trio) URLs() string { return tr.list((*Node).URL) }
+func (tr *WitnessCluster) URLs() string { return tr.list((*Node).URL) }
 
 // Others are all nodes but one.
-func (tr *Trio) Others(but *Node) []*Node {
+func (tr *WitnessCluster) Others(but *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(tr.Nodes), func(n *Node) bool { return n == but })
 }
 
-func (tr *Trio) list(word func(*Node) string) string { return strings.Join(Map(tr.Nodes, word), ",") }
+func (tr *WitnessCluster) list(word func(*Node) string) string {
+	return strings.Join(Map(tr.Nodes, word), ",")
+}
 
 // Map returns one thing of each item.
 func Map[A, B any](items []A, of func(A) B) []B {

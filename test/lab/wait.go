@@ -11,20 +11,20 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// Bound is generous: what must happen has happened within it, on a loaded machine too.
-const Bound = 2 * time.Minute
+// DefaultTimeout is generous: what must happen has happened within it, on a loaded machine too.
+const DefaultTimeout = 2 * time.Minute
 
 // waitPoll is how often Until looks; short against every bound in the tests.
 const waitPoll = 50 * time.Millisecond
 
-// Until calls check until it returns nil, at most for the given time, and then
+// Poll calls check until it returns nil, at most for the given time, and then
 // returns the last error with what was waited for.
-func Until(ctx context.Context, bound time.Duration, what string, check func(context.Context) error) error {
-	return UntilEvery(ctx, bound, waitPoll, what, check)
+func Poll(ctx context.Context, bound time.Duration, what string, check func(context.Context) error) error {
+	return PollEvery(ctx, bound, waitPoll, what, check)
 }
 
-// UntilEvery is [Until] with a pause of its own between two calls.
-func UntilEvery(ctx context.Context, bound, every time.Duration, what string, check func(context.Context) error) error {
+// PollEvery is [Until] with a pause of its own between two calls.
+func PollEvery(ctx context.Context, bound, every time.Duration, what string, check func(context.Context) error) error {
 	return poll(ctx, bound, every, every, what, check)
 }
 
@@ -58,8 +58,8 @@ func Wait(t testing.TB, bound time.Duration, what string, check func(context.Con
 	must.NoError(t, poll(t.Context(), bound, waitPoll, 8*waitPoll, what, check))
 }
 
-// Await is [Wait] for something that has a value once it succeeds.
-func Await[T any](t testing.TB, bound time.Duration, what string, get func(context.Context) (T, error)) (value T) {
+// WaitValue is [Wait] for something that has a value once it succeeds.
+func WaitValue[T any](t testing.TB, bound time.Duration, what string, get func(context.Context) (T, error)) (value T) {
 	t.Helper()
 	Wait(t, bound, what, func(ctx context.Context) (err error) {
 		value, err = get(ctx)
@@ -71,28 +71,28 @@ func Await[T any](t testing.TB, bound time.Duration, what string, get func(conte
 // WaitFor is [Wait] for a condition that has nothing to say while it does not hold.
 func WaitFor(t testing.TB, bound time.Duration, what string, holds func() bool) {
 	t.Helper()
-	Wait(t, bound, what, func(context.Context) error { return Unless(holds(), "not yet") })
+	Wait(t, bound, what, func(context.Context) error { return ErrorUnless(holds(), "not yet") })
 }
 
 // WaitText waits until ask succeeds with a text that has all of want in it, and returns that text.
 func WaitText(t testing.TB, bound time.Duration, ask func(context.Context) (string, error), want ...string) string {
 	t.Helper()
-	return Await(t, bound, fmt.Sprintf("the words %q", want), func(ctx context.Context) (string, error) {
+	return WaitValue(t, bound, fmt.Sprintf("the words %q", want), func(ctx context.Context) (string, error) {
 		text, err := ask(ctx)
-		return text, errors.Join(err, Has(text, want...))
+		return text, errors.Join(err, CheckContains(text, want...))
 	})
 }
 
-// Unless returns an error that shows what was seen, unless that is as it should be.
-func Unless(ok bool, seen any) error {
+// ErrorUnless returns an error that shows what was seen, unless that is as it should be.
+func ErrorUnless(ok bool, seen any) error {
 	if ok {
 		return nil
 	}
 	return fmt.Errorf("%+v", seen)
 }
 
-// Has returns an error unless a text has all of want in it.
-func Has(text string, want ...string) error {
+// CheckContains returns an error unless a text has all of want in it.
+func CheckContains(text string, want ...string) error {
 	for _, part := range want {
 		if !strings.Contains(text, part) {
 			return fmt.Errorf("nothing about %q in:\n%s", part, text)

@@ -21,10 +21,10 @@ type Link struct {
 	Jitter time.Duration
 	// Loss is the probability, from 0 to 1, that a frame is dropped. It applies to each direction.
 	Loss float64
-	// Gap is the length of an outage in which all frames are dropped in both directions.
-	Gap time.Duration
-	// GapEvery is the mean time between two gaps. The actual time varies by half of it.
-	GapEvery time.Duration
+	// OutageDuration is the length of an outage in which all frames are dropped in both directions.
+	OutageDuration time.Duration
+	// OutageInterval is the mean time between two gaps. The actual time varies by half of it.
+	OutageInterval time.Duration
 }
 
 var (
@@ -32,16 +32,16 @@ var (
 	GoodLink = Link{RoundTrip: 30 * time.Millisecond}
 	// BadLink is a connection that is slow and unreliable, but must not cause a failover.
 	BadLink = Link{
-		RoundTrip: 150 * time.Millisecond,
-		Jitter:    30 * time.Millisecond,
-		Loss:      0.02,
-		Gap:       time.Second,
-		GapEvery:  time.Minute,
+		RoundTrip:      150 * time.Millisecond,
+		Jitter:         30 * time.Millisecond,
+		Loss:           0.02,
+		OutageDuration: time.Second,
+		OutageInterval: time.Minute,
 	}
 )
 
-// Outside is the site of all hosts that have not been placed.
-const Outside = ""
+// DefaultSite is the site of all hosts that have not been placed.
+const DefaultSite = ""
 
 // WAN connects the sites of a lab. Each site is a bridge with a TAP device, and the test process
 // relays frames between these devices. Traffic within a site stays in the kernel.
@@ -66,8 +66,8 @@ type site struct {
 	paths  map[*site]*path // by destination
 }
 
-// WAN adds a WAN to the lab, with the given link between any two sites. It ends with the test.
-func (l *Lab) WAN(t testing.TB, link Link) *WAN {
+// AddWAN adds a WAN to the lab, with the given link between any two sites. It ends with the test.
+func (l *Lab) AddWAN(t testing.TB, link Link) *WAN {
 	t.Helper()
 	w := &WAN{
 		lab:    l,
@@ -77,7 +77,7 @@ func (l *Lab) WAN(t testing.TB, link Link) *WAN {
 		siteOf: map[macAddress]*site{},
 	}
 	t.Cleanup(w.close)
-	w.addSite(t, Outside, bridgeName)
+	w.addSite(t, DefaultSite, bridgeName)
 	return w
 }
 
@@ -205,9 +205,9 @@ func (w *WAN) setCut(s *site, isCut bool) {
 	s.isCut = isCut
 }
 
-// Lose destroys a site silently: it cuts the site off, and then powers off its hosts. BMCs only
+// FailSite destroys a site silently: it cuts the site off, and then powers off its hosts. BMCs only
 // become unreachable, so that they still have their certificates after Restore.
-func (w *WAN) Lose(t testing.TB, name string) {
+func (w *WAN) FailSite(t testing.TB, name string) {
 	t.Helper()
 	w.Cut(t, name)
 	for _, h := range w.Hosts(t, name) {
@@ -217,8 +217,8 @@ func (w *WAN) Lose(t testing.TB, name string) {
 	}
 }
 
-// Restore undoes Lose. Each host starts what was registered with [Host.OnBoot].
-func (w *WAN) Restore(t testing.TB, name string) {
+// RestoreSite undoes Lose. Each host starts what was registered with [Host.OnBoot].
+func (w *WAN) RestoreSite(t testing.TB, name string) {
 	t.Helper()
 	for _, h := range w.Hosts(t, name) {
 		h.PowerOn(t)

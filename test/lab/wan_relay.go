@@ -33,15 +33,15 @@ func newConditions(link Link) *conditions {
 }
 
 func (c *conditions) scheduleGap(after time.Time) {
-	c.gapStart = after.Add(c.GapEvery/2 + rand.N(c.GapEvery+1))
+	c.gapStart = after.Add(c.OutageInterval/2 + rand.N(c.OutageInterval+1))
 }
 
 func (c *conditions) isInGap(now time.Time) bool {
-	if c.Gap == 0 {
+	if c.OutageDuration == 0 {
 		return false
 	}
-	for !now.Before(c.gapStart.Add(c.Gap)) {
-		c.scheduleGap(c.gapStart.Add(c.Gap))
+	for !now.Before(c.gapStart.Add(c.OutageDuration)) {
+		c.scheduleGap(c.gapStart.Add(c.OutageDuration))
 	}
 	return !now.Before(c.gapStart)
 }
@@ -112,7 +112,7 @@ func (w *WAN) forward(from *site, data []byte) {
 	defer w.mu.Unlock()
 	destination := w.siteOf[macAddress(data)]
 	if destination == nil {
-		destination = w.sites[Outside]
+		destination = w.sites[DefaultSite]
 	}
 	for to, p := range from.paths {
 		if !isMulticast && to != destination {

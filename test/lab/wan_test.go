@@ -18,13 +18,13 @@ import (
 // openEcho returns a connection to a process that sends everything back.
 func openEcho(t *testing.T, from, to *Host) net.Conn {
 	t.Helper()
-	to.Spawn(t, Command{Name: "echo", Argv: []string{"/usr/bin/python3", "-c", `
+	to.MustStart(t, Command{Name: "echo", Argv: []string{"/usr/bin/python3", "-c", `
 import socket
 c, _ = socket.create_server(("0.0.0.0", 7001)).accept()
 while data := c.recv(65536):
     c.sendall(data)
 `}})
-	conn := Await(t, long, "the echo server", func(ctx context.Context) (net.Conn, error) {
+	conn := WaitValue(t, long, "the echo server", func(ctx context.Context) (net.Conn, error) {
 		return from.DialTCP(ctx, to.IP()+":7001")
 	})
 	t.Cleanup(func() { _ = conn.Close() })
@@ -61,10 +61,10 @@ func requireSilence(t *testing.T, conn net.Conn) {
 
 func TestWANDelaysOnlyTrafficBetweenSites(t *testing.T) {
 	l := Open(t)
-	a, near, far := l.Add(t, "a", 1), l.Add(t, "near", 2), l.Add(t, "far", 3)
+	a, near, far := l.AddHost(t, "a", 1), l.AddHost(t, "near", 2), l.AddHost(t, "far", 3)
 	toNear, toFar := openEcho(t, a, near), openEcho(t, a, far)
 	link := Link{RoundTrip: 100 * time.Millisecond}
-	wan := l.WAN(t, link)
+	wan := l.AddWAN(t, link)
 	wan.Place(t, "north", a)
 	must.NoError(t, echo(toNear, long)) // The bridge of north learns that near is behind the WAN.
 	wan.Place(t, "north", near)
@@ -96,7 +96,7 @@ func TestLinkHasConfiguredLossJitterAndGaps(t *testing.T) {
 			burst++
 			continue
 		}
-		if time.Duration(burst)*step >= BadLink.Gap {
+		if time.Duration(burst)*step >= BadLink.OutageDuration {
 			gaps++
 		}
 		burst = 0
@@ -105,7 +105,7 @@ func TestLinkHasConfiguredLossJitterAndGaps(t *testing.T) {
 	if gaps < 45 || gaps > 75 {
 		t.Errorf("%d gaps in an hour, want about 59", gaps)
 	}
-	inGaps := gaps * int(BadLink.Gap/step)
+	inGaps := gaps * int(BadLink.OutageDuration/step)
 	if loss := 1 - float64(len(delays))/float64(frames-inGaps); loss < 0.018 || loss > 0.022 {
 		t.Errorf("the loss outside of gaps is %.4f, want 0.02", loss)
 	}
@@ -115,8 +115,8 @@ func TestLinkHasConfiguredLossJitterAndGaps(t *testing.T) {
 
 func TestCutsWorkAcrossSites(t *testing.T) {
 	l := Open(t)
-	a, b, c, outside := l.Add(t, "a", 1), l.Add(t, "b", 2), l.Add(t, "c", 3), l.Add(t, "outside", 4)
-	wan := l.WAN(t, Link{})
+	a, b, c, outside := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2), l.AddHost(t, "c", 3), l.AddHost(t, "outside", 4)
+	wan := l.AddWAN(t, Link{})
 	wan.Place(t, "north", a)
 	wan.Place(t, "south", b, c)
 	listen(t, b)
@@ -144,22 +144,22 @@ func TestCutsWorkAcrossSites(t *testing.T) {
 
 func TestLostSiteIsSilentAndBootsAgain(t *testing.T) {
 	l := Open(t)
-	a, b := l.Add(t, "a", 1), l.Add(t, "b", 2)
-	wan := l.WAN(t, Link{})
+	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
+	wan := l.AddWAN(t, Link{})
 	wan.Place(t, "south", b)
 	b.OnBoot(t, 0, func() error { listen(t, b); return nil })
 	conn := openEcho(t, a, b)
-	wan.Lose(t, "south")
+	wan.FailSite(t, "south")
 	requireSilence(t, conn)
-	must.Equal(t, len(must.Get(b.Pids())(t)), 0, "processes at the lost site")
-	wan.Restore(t, "south")
+	must.Equal(t, len(must.Get(b.PIDs())(t)), 0, "processes at the lost site")
+	wan.RestoreSite(t, "south")
 	mustGreet(t, a, b)
 }
 
 func TestWatchdogResetsHostUnlessDisarmed(t *testing.T) {
 	l := Open(t)
-	a, b := l.Add(t, "a", 1), l.Add(t, "b", 2)
-	watchdog := b.Watchdog(t)
+	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
+	watchdog := b.AddWatchdog(t)
 	write := func(text string) { must.NoError(t, os.WriteFile(watchdog.Device, []byte(text), 0)) }
 	conn := openEcho(t, a, b)
 
@@ -176,7 +176,7 @@ func TestWatchdogResetsHostUnlessDisarmed(t *testing.T) {
 		t.Errorf("the watchdog fired %s before its timeout", early)
 	}
 	requireSilence(t, conn)
-	must.Equal(t, len(must.Get(b.Pids())(t)), 0, "processes after the reset")
+	must.Equal(t, len(must.Get(b.PIDs())(t)), 0, "processes after the reset")
 
 	b.OnBoot(t, 0, func() error { listen(t, b); return nil })
 	write("Ctimeout=1\n")
@@ -185,8 +185,8 @@ func TestWatchdogResetsHostUnlessDisarmed(t *testing.T) {
 
 func TestHostFollowsItsBMC(t *testing.T) {
 	l := Open(t)
-	a, b := l.Add(t, "a", 1), l.Add(t, "b", 2)
-	bmc := l.BMC(t, 1, b)
+	a, b := l.AddHost(t, "a", 1), l.AddHost(t, "b", 2)
+	bmc := l.AddBMC(t, 1, b)
 	var boots atomic.Int32
 	b.OnBoot(t, 0, func() error { boots.Add(1); listen(t, b); return nil })
 	bmc.ControlPower(t)

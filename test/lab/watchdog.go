@@ -34,8 +34,8 @@ type Watchdog struct {
 	resets  []time.Time
 }
 
-// Watchdog gives the host a watchdog until the test ends.
-func (h *Host) Watchdog(t testing.TB) *Watchdog {
+// AddWatchdog gives the host a watchdog until the test ends.
+func (h *Host) AddWatchdog(t testing.TB) *Watchdog {
 	t.Helper()
 	w := &Watchdog{Device: filepath.Join(h.lab.dataDir, h.name+".watchdog"), timer: time.NewTimer(time.Hour)}
 	w.timer.Stop()

@@ -23,7 +23,7 @@ import (
 // declaring is three witnesses on loopback with a cluster that is held all the time, and people who
 // declare something else beside it.
 type declaring struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	t *testing.T
 }
 
@@ -45,7 +45,7 @@ func (d *declaring) post(path string, in, out any) error {
 	if err != nil {
 		return err
 	}
-	return d.Client.API(10*time.Second, nil).OK(d.t.Context(), "POST", "http://"+d.Nodes[2].Addr(lab.EtcdPort)+path, string(raw), out)
+	return d.Client.APIClient(10*time.Second, nil).CallOK(d.t.Context(), "POST", "http://"+d.Nodes[2].Addr(lab.EtcdPort)+path, string(raw), out)
 }
 
 func b64(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
@@ -55,7 +55,7 @@ func b64(text string) string { return base64.StdEncoding.EncodeToString([]byte(t
 func (d *declaring) hold() (end func() error) {
 	d.t.Helper()
 	var lease struct{ ID string }
-	lab.Wait(d.t, lab.Bound, "a lease", func(context.Context) error { return d.post("/v3/lease/grant", map[string]any{"TTL": 60}, &lease) })
+	lab.Wait(d.t, lab.DefaultTimeout, "a lease", func(context.Context) error { return d.post("/v3/lease/grant", map[string]any{"TTL": 60}, &lease) })
 	for _, pair := range [][2]string{ // in Patroni's order: who it is comes before what it wants
 		{"members/pg1", `{"role":"master","state":"running"}`}, {"leader", "pg1"}, {"members/pg2", `{"role":"replica","state":"streaming"}`},
 	} {
@@ -92,7 +92,7 @@ func (d *declaring) hold() (end func() error) {
 
 // runs says what is wrong with the first cluster, if anything: its vote, its name, its epoch.
 func (d *declaring) runs() error {
-	out, _ := d.Type(d.t, "", "cluster", "show", "demo", "-o", "json")
+	out, _ := d.CtlWithInput(d.t, "", "cluster", "show", "demo", "-o", "json")
 	var body struct {
 		Cluster struct {
 			Holder string `json:"primary"`
@@ -114,14 +114,14 @@ func (d *declaring) runs() error {
 // TestSecondFile applies a second file in ten variations. None of them takes anything from the cluster
 // that runs, until somebody says its name.
 func TestSecondFile(t *testing.T) {
-	d := &declaring{lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`}), t}
+	d := &declaring{lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}`}), t}
 	d.Apply(t, firstCluster)
 	end := d.hold()
-	lab.Wait(t, lab.Bound, "the holder", func(context.Context) error { return d.runs() })
+	lab.Wait(t, lab.DefaultTimeout, "the holder", func(context.Context) error { return d.runs() })
 
 	folder := t.TempDir()
 	const orders = "hosts: [{name: o1, site: north, addresses: [127.0.0.3]}]\nclusters: [{name: orders, kind: patroni, fencing: none, members: [{name: o1, host: o1}]}]\n"
-	lab.Write(t, folder, "orders.yaml", orders)
+	lab.WriteFile(t, folder, "orders.yaml", orders)
 	demo := func(settings string) string {
 		return "clusters: [{name: demo, kind: patroni, " + settings + "}]"
 	}
@@ -142,7 +142,7 @@ func TestSecondFile(t *testing.T) {
 		{"only the second cluster", orders, []string{"apply", "--prune", "-f", "-"}, 1, `host "o1" refers to site "north"`},
 		{"nothing but a site", "sites: [{name: north}]", []string{"apply", "--prune", "-f", "-"}, 2, "config.confirm"},
 	} {
-		d.Expect(t, v.code, v.says, v.stdin, v.args...)
+		d.ExpectCtl(t, v.code, v.says, v.stdin, v.args...)
 		if err := d.runs(); err != nil {
 			t.Fatalf("%s: %v", v.name, err)
 		}
@@ -151,10 +151,10 @@ func TestSecondFile(t *testing.T) {
 	t.Run("two people at once", func(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range 8 {
-			all.Go(func() { d.Expect(t, 0, "", fmt.Sprintf("sites: [{name: s%d}]", i), "apply", "-f", "-") })
+			all.Go(func() { d.ExpectCtl(t, 0, "", fmt.Sprintf("sites: [{name: s%d}]", i), "apply", "-f", "-") })
 		}
 		all.Wait()
-		out, _ := d.Type(d.t, "", "config", "show")
+		out, _ := d.CtlWithInput(d.t, "", "config", "show")
 		for i := range 8 {
 			if !strings.Contains(out, fmt.Sprintf("- name: s%d\n", i)) {
 				t.Errorf("what person %d has declared is lost:\n%s", i, out)
@@ -174,10 +174,10 @@ func TestSecondFile(t *testing.T) {
 	}
 
 	// Its name is typed: it goes, its history stays, and so do its epochs when it is back.
-	d.Expect(t, 0, "pg1 is primary (epoch 1)", "demo\n", "cluster", "remove", "demo")
-	d.Expect(t, 0, "was removed from the configuration", "", "cluster", "history", "demo")
-	d.Expect(t, 0, "", firstCluster, "apply", "-f", "-")
-	d.Expect(t, 0, `"epoch": 2`, "", "cluster", "show", "demo", "-o", "json")
+	d.ExpectCtl(t, 0, "pg1 is primary (epoch 1)", "demo\n", "cluster", "remove", "demo")
+	d.ExpectCtl(t, 0, "was removed from the configuration", "", "cluster", "history", "demo")
+	d.ExpectCtl(t, 0, "", firstCluster, "apply", "-f", "-")
+	d.ExpectCtl(t, 0, `"epoch": 2`, "", "cluster", "show", "demo", "-o", "json")
 	if err := end(); err != nil {
 		t.Error(err)
 	}

@@ -60,8 +60,8 @@ printf 'StrictHostKeyChecking accept-new\n' >/root/.ssh/config`)
 		h := s.hosts[name]
 		s.exec("w1", fmt.Sprintf("echo %s %s >>/etc/hosts", h.IP(), name))
 		s.exec(name, "mkdir -p /etc/ssh /run/sshd && mkdir -p -m 700 /root/.ssh && useradd --system sshd && usermod -p '*' root && ssh-keygen -q -A")
-		lab.Write(s.t, h.Root(), "root/.ssh/authorized_keys", key)
-		lab.Write(s.t, h.Root(), "etc/ssh/sshd_config", "UsePAM no\nSubsystem sftp internal-sftp\n")
+		lab.WriteFile(s.t, h.RootDir(), "root/.ssh/authorized_keys", key)
+		lab.WriteFile(s.t, h.RootDir(), "etc/ssh/sshd_config", "UsePAM no\nSubsystem sftp internal-sftp\n")
 		s.exec(name, "systemd-run --unit sshd-here /usr/sbin/sshd -D")
 	}
 }
@@ -73,7 +73,7 @@ func (s *setup) nodes() {
 	for _, name := range []string{"n1", "n2"} {
 		h := s.hosts[name]
 		s.exec(name, "mkdir -p /etc/corosync /var/lib/corosync /var/log/corosync")
-		must.NoError(s.t, os.WriteFile(filepath.Join(h.Root(), "etc/corosync/corosync.conf"), []byte(corosyncConf), 0o600))
+		must.NoError(s.t, os.WriteFile(filepath.Join(h.RootDir(), "etc/corosync/corosync.conf"), []byte(corosyncConf), 0o600))
 		s.exec(name, "systemctl enable --now corosync")
 	}
 	s.quorum(2, "", "n1", "n2")
@@ -95,7 +95,7 @@ func TestCorosyncInSixCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "n1": "10.0.1.21", "n2": "10.0.2.21"})
 	s.nodes()
 	s.witnesses()
-	for i, line := range lab.PageCommands(t, "guides/pacemaker.md", "### 1. Add the quorum device") {
+	for i, line := range lab.DocCommands(t, "guides/pacemaker.md", "### 1. Add the quorum device") {
 		s.types("w1", strings.NewReplacer("db1", "n1", "db2", "n2").Replace(line))
 		if i == 1 { // one node is done, the other is not: there must be no vote to win yet
 			if out := s.exec("n1", "systemctl is-active corosync-qdevice || true"); strings.TrimSpace(out) == "active" {

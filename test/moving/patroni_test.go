@@ -21,10 +21,10 @@ func patroniConf(t *testing.T, name, ip string) string {
 	return strings.NewReplacer(
 		"name: db1", "name: "+name,
 		"10.0.1.21", ip,
-		"/usr/lib/postgresql/15/bin", lab.PostgreSQL(t),
+		"/usr/lib/postgresql/15/bin", lab.PostgresBinDir(t),
 		"- data-checksums\n", "- data-checksums\n  - no-sync\n",
 		"/var/run/postgresql\n", "/tmp\n    shared_buffers: 32MB\n",
-	).Replace(lab.Example(t, "patroni/patroni.yml"))
+	).Replace(lab.ReadExample(t, "patroni/patroni.yml"))
 }
 
 // database is a host of the Patroni cluster.
@@ -46,13 +46,13 @@ func (s *setup) databases() map[string]*database {
 		text := patroniConf(s.t, name, h.IP())
 		db := &database{}
 		if name == "db1" {
-			db.watchdog = h.Watchdog(s.t)
-			must.NoError(s.t, os.Link(db.watchdog.Device, filepath.Join(h.Root(), "var/lib/watchdog")))
+			db.watchdog = h.AddWatchdog(s.t)
+			must.NoError(s.t, os.Link(db.watchdog.Device, filepath.Join(h.RootDir(), "var/lib/watchdog")))
 			text += "watchdog:\n  driver: testing\n  device: /var/lib/watchdog\n"
 			text += "etcd:\n  hosts: 10.0.9.1:2379\n"
 		}
-		lab.Write(s.t, h.Root(), "etc/patroni/config.yml", text)
-		bmcHost := s.lab.AddRouted(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
+		lab.WriteFile(s.t, h.RootDir(), "etc/patroni/config.yml", text)
+		bmcHost := s.lab.AddRoutedHost(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
 		db.bmc = bmcHost.ServeBMC(s.t, h, "-user", "fence", "-password", "secret-"+name)
 		out[name] = db
 	}
@@ -96,7 +96,7 @@ func TestPatroniInEightCommands(t *testing.T) {
 	s.witnesses()
 	var lines []string
 	for _, step := range []string{"### 2. Adopt the cluster", "### 4. Run the script on each host"} {
-		lines = append(lines, lab.PageCommands(t, "guides/patroni.md", step)...)
+		lines = append(lines, lab.DocCommands(t, "guides/patroni.md", step)...)
 	}
 	var said string
 	for _, line := range lines {
@@ -142,7 +142,7 @@ func TestPatroniInEightCommands(t *testing.T) {
 	}
 	s.exec("db1", patronictl+"resume --wait")
 
-	out := s.bootDuring(lab.PageCommands(t, "guides/patroni.md", "### 5. Test fencing")[0], databases)
+	out := s.bootDuring(lab.DocCommands(t, "guides/patroni.md", "### 5. Test fencing")[0], databases)
 	if !regexp.MustCompile(`(?s)Power-cycling db2.*Switching demo over.*Power-cycling db1.*Switching demo over to db1`).MatchString(out) {
 		t.Error("the fencing test did not take the standby first, or did not switch back")
 	}

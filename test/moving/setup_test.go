@@ -33,9 +33,9 @@ const setupBound = 90 * time.Second
 func newSetup(t *testing.T, machines map[string]string) *setup {
 	t.Helper()
 	s := &setup{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, programs: t.TempDir()}
-	lab.Local(t).Run(t, "cp", lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl"), s.programs)
+	lab.LocalHost(t).Run(t, "cp", lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl"), s.programs)
 	for name, ip := range machines {
-		s.hosts[name] = s.lab.AddRouted(t, name, ip)
+		s.hosts[name] = s.lab.AddRoutedHost(t, name, ip)
 		s.boot(name)
 	}
 	return s
@@ -112,7 +112,7 @@ func (s *setup) types(machine, line string) string {
 // witnesses sets three witnesses up by the commands of docs/getting-started/install.md.
 func (s *setup) witnesses() {
 	s.t.Helper()
-	for i, line := range lab.PageCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
+	for i, line := range lab.DocCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		s.types(fmt.Sprintf("w%d", i+1), line)
 	}
 }
@@ -139,7 +139,7 @@ func TestThreeCommands(t *testing.T) {
 			if err != nil {
 				return fmt.Errorf("%w\n%s", err, out)
 			}
-			return lab.Has(out, "no problems found")
+			return lab.CheckContains(out, "no problems found")
 		})
 	}
 
@@ -157,7 +157,7 @@ func TestInitRefusesAnAddressOfOthers(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11"})
 	s.refuses("w1", "witnessctl init --name w1 --address 10.0.1.99", "Its addresses are: 10.0.1.11")
 	for _, name := range []string{"etc/quorate", "etc/systemd/system/witnessd.service", "root/.config/quorate"} {
-		if _, err := os.Stat(filepath.Join(s.hosts["w1"].Root(), name)); err == nil {
+		if _, err := os.Stat(filepath.Join(s.hosts["w1"].RootDir(), name)); err == nil {
 			t.Errorf("%s was written", name)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // move is a database cluster that writes all the time while its store changes.
 type move struct {
 	t         *testing.T
-	etcd      *lab.Trio
+	etcd      *lab.WitnessCluster
 	witnesses *patroni.Witnesses
 	cluster   *patroni.Cluster
 	writes    *probe.Writes
@@ -68,18 +68,18 @@ func TestMoveThereAndBack(t *testing.T) {
 func newMove(t *testing.T) *move {
 	t.Helper()
 	l := lab.Open(t)
-	m := &move{t: t, etcd: l.Etcd(t, "e", 60), witnesses: patroni.NewWitnesses(t, l, nil)}
+	m := &move{t: t, etcd: l.StartEtcd(t, "e", 60), witnesses: patroni.NewWitnesses(t, l, nil)}
 	m.cluster = patroni.NewCluster(t, l, m.etcd.Client, patroni.Settings{Endpoints: m.etcd.Addrs(lab.EtcdPort)})
 	m.cluster.Bootstrap(t)
 	bmcs := map[string]*lab.BMC{}
 	for i, member := range m.cluster.Members {
-		bmcs[member.Name] = l.BMC(t, i+1, member.Host)
+		bmcs[member.Name] = l.AddBMC(t, i+1, member.Host)
 	}
 	m.witnesses.Declare(t, m.cluster, bmcs, patroni.Policy{Fast: "on"})
 
 	m.writes = &probe.Writes{Find: probe.Static(m.cluster.IPs()), Dial: m.etcd.Client.DialContext, Port: "5432", Interval: 20 * time.Millisecond}
 	m.stop = must.Run(t, m.writes.Run)
-	lab.WaitFor(t, lab.Bound, "the first write", func() bool { return len(m.writes.Acked()) > 0 })
+	lab.WaitFor(t, lab.DefaultTimeout, "the first write", func() bool { return len(m.writes.Acked()) > 0 })
 	return m
 }
 
@@ -89,9 +89,9 @@ func (m *move) point(endpoints []string) {
 	m.t.Helper()
 	for i, member := range m.cluster.Members {
 		m.cluster.Point(m.t, member, endpoints)
-		lab.Wait(m.t, lab.Bound, member.Name+" with the other store", func(ctx context.Context) error {
+		lab.Wait(m.t, lab.DefaultTimeout, member.Name+" with the other store", func(ctx context.Context) error {
 			_, out, err := m.cluster.Get(ctx, member, "/cluster", nil)
-			return cmp.Or(err, lab.Unless(strings.Count(out, `"name"`) == i+1, out), lab.Has(out, `"role": "leader"`, `"pause": true`))
+			return cmp.Or(err, lab.ErrorUnless(strings.Count(out, `"name"`) == i+1, out), lab.CheckContains(out, `"role": "leader"`, `"pause": true`))
 		})
 	}
 }
@@ -105,7 +105,7 @@ func (m *move) started() string {
 			Began string `json:"postmaster_start_time"`
 		}
 		_, out, err := m.cluster.Get(m.t.Context(), member, "/patroni", &own)
-		must.NoError(m.t, cmp.Or(err, lab.Unless(own.Began != "", out)))
+		must.NoError(m.t, cmp.Or(err, lab.ErrorUnless(own.Began != "", out)))
 		all = append(all, member.Name+" "+own.Began+"\n")
 	}
 	return strings.Join(all, "")

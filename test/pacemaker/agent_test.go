@@ -34,7 +34,7 @@ func TestFenceAgent(t *testing.T) {
 		t.Fatalf("off: %s, %v", out, err)
 	}
 	t.Logf("off: %s", ms(time.Since(start)))
-	if pids, err := n2.Host.Pids(); err != nil || len(pids) != 0 {
+	if pids, err := n2.Host.PIDs(); err != nil || len(pids) != 0 {
 		t.Errorf("n2 still runs: %v, %v", pids, err)
 	}
 

@@ -20,7 +20,7 @@ const watched = 30 * time.Second
 // default times. Figures are recorded, outcomes asserted elsewhere; -1 is "not while it was watched".
 func TestBenchSplits(t *testing.T) {
 	ours, peer := map[string][]float64{}, map[string][]float64{}
-	for i := range lab.Runs(t) {
+	for i := range lab.BenchRuns(t) {
 		for _, algorithm := range []string{ffsplit, lms} {
 			for side, figures := range map[string]map[string][]float64{"stock": peer, "witnesses": ours} {
 				t.Run(fmt.Sprintf("%s-%s-%d", algorithm, side, i), func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestBenchSplits(t *testing.T) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(ours)) {
-		lab.Medians("pacemaker-"+name, "s", "two nodes, token 1000, quorum.device.timeout 10000", ours[name], peer[name]).Publish(t)
+		lab.MedianResult("pacemaker-"+name, "s", "two nodes, token 1000, quorum.device.timeout 10000", ours[name], peer[name]).Publish(t)
 	}
 }
 
@@ -46,7 +46,7 @@ func measureSplits(t *testing.T, algorithm string, peer bool) map[string]float64
 		c, q = stock(t, Settings{Nodes: 2, Algorithm: algorithm})
 		devices = []*lab.Host{q}
 	} else {
-		var w *lab.Trio
+		var w *lab.WitnessCluster
 		policy := ""
 		if algorithm == lms {
 			policy = "  wait_for_all: \"no\""
@@ -62,7 +62,7 @@ func measureSplits(t *testing.T, algorithm string, peer bool) map[string]float64
 
 	winner.WaitEcho(t)
 	cut = time.Now()
-	c.lab.Split(t, []*lab.Host{winner.Host}, devices)
+	c.lab.Partition(t, []*lab.Host{winner.Host}, devices)
 	out["winner-lost-device"] = c.within(t, loser, cut)
 	out["winner-lost-device-overlap"] = c.settled(t, cut)
 

@@ -16,7 +16,7 @@ import (
 )
 
 // bound is for everything that must happen.
-const bound = lab.Bound
+const bound = lab.DefaultTimeout
 
 // Cluster is some hosts with corosync and corosync-qdevice.
 type Cluster struct {
@@ -49,13 +49,13 @@ func NewCluster(t testing.TB, l *lab.Lab, s Settings) *Cluster {
 	for i := 1; i <= s.Nodes; i++ {
 		name := fmt.Sprint("n", s.After+i)
 		c.Nodes = append(c.Nodes, &Node{
-			Name: name, ID: i, Host: l.Add(t, name, 20+s.After+i), agents: s.Agents,
+			Name: name, ID: i, Host: l.AddHost(t, name, 20+s.After+i), agents: s.Agents,
 			dir: filepath.Join(l.DataDir(), name), logs: filepath.Join(l.LogDir(), name),
 		})
 	}
 	c.write(t, s)
 	for i, n := range c.Nodes {
-		lab.Write(t, n.dir, "hosts", c.hosts(i))
+		lab.WriteFile(t, n.dir, "hosts", c.hosts(i))
 		n.Boot(t)
 	}
 	return c
@@ -64,7 +64,7 @@ func NewCluster(t testing.TB, l *lab.Lab, s Settings) *Cluster {
 // write replaces corosync.conf on every node.
 func (c *Cluster) write(t testing.TB, s Settings) {
 	for _, n := range c.Nodes {
-		lab.Write(t, n.dir, "etc-corosync/corosync.conf", s.corosync(c.Nodes))
+		lab.WriteFile(t, n.dir, "etc-corosync/corosync.conf", s.corosync(c.Nodes))
 	}
 }
 
@@ -113,17 +113,17 @@ chmod 750 /run/crm
 // answers.
 func (n *Node) StartCorosync(t testing.TB) {
 	t.Helper()
-	n.Host.Spawn(t, lab.Command{Name: "corosync", Argv: []string{"corosync", "-f"}})
-	n.probes = append(n.probes, n.Host.Spawn(t, lab.Command{
+	n.Host.MustStart(t, lab.Command{Name: "corosync", Argv: []string{"corosync", "-f"}})
+	n.probes = append(n.probes, n.Host.MustStart(t, lab.Command{
 		Name: fmt.Sprint("quorum-", len(n.probes)+1),
 		Argv: []string{"/usr/bin/python3", "-u", "-c", quorumProbe, fmt.Sprint(sampleEvery.Milliseconds())},
 	}))
-	lab.Await(t, bound, "corosync of "+n.Name, n.Quorum)
+	lab.WaitValue(t, bound, "corosync of "+n.Name, n.Quorum)
 }
 
 // StartDevice starts corosync-qdevice.
 func (n *Node) StartDevice(t testing.TB) {
-	n.qdevice = n.Host.Spawn(t, lab.Command{Name: "qdevice", Argv: []string{"corosync-qdevice", "-f", "-d"}})
+	n.qdevice = n.Host.MustStart(t, lab.Command{Name: "qdevice", Argv: []string{"corosync-qdevice", "-f", "-d"}})
 }
 
 //go:embed quorumprobe.py
@@ -140,7 +140,7 @@ type Quorum struct {
 
 // Quorum asks a node how it is.
 func (n *Node) Quorum(ctx context.Context) (Quorum, error) {
-	out, err := n.Host.Try(ctx, "corosync-quorumtool", "-s", "-i")
+	out, err := n.Host.TryRun(ctx, "corosync-quorumtool", "-s", "-i")
 	if err != nil && !strings.Contains(out, "Quorate:") { // its exit code also says that the node is not quorate
 		return Quorum{}, err
 	}
@@ -186,7 +186,7 @@ func (c *Cluster) waitAll(t testing.TB, what string, want func(Quorum) bool) {
 func (c *Cluster) Cut(t testing.TB, side ...*Node) time.Time {
 	t.Helper()
 	began, host := time.Now(), func(n *Node) *lab.Host { return n.Host }
-	c.lab.Split(t, lab.Map(side, host), lab.Map(c.Others(side...), host))
+	c.lab.Partition(t, lab.Map(side, host), lab.Map(c.Others(side...), host))
 	return began
 }
 

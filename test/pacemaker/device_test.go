@@ -27,15 +27,15 @@ type variant struct {
 }
 
 // device is a cluster over three witnesses, all votes present.
-func device(t *testing.T, v variant) (*Cluster, *lab.Trio) {
+func device(t *testing.T, v variant) (*Cluster, *lab.WitnessCluster) {
 	t.Helper()
 	l := lab.Open(t)
 	var authority *qnetdca.CA
-	serve := lab.ServeQnetd
+	serve := lab.QnetdConfig
 	if v.TLS == "required" {
 		authority, serve = NewAuthority(t)
 	}
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + serve})
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + serve})
 	if v.fences {
 		v.Agents = filepath.Join(l.DataDir(), "agents")
 		w.Client.Run(t, "install", "-D", "-t", v.Agents, lab.Build(t, "cmd/fence_witness"))
@@ -49,10 +49,10 @@ func device(t *testing.T, v variant) (*Cluster, *lab.Trio) {
 	}
 	for _, n := range c.Nodes {
 		if v.fences {
-			n.BMC = l.BMC(t, n.ID, n.Host)
+			n.BMC = l.AddBMC(t, n.ID, n.Host)
 		}
 		if v.proxy {
-			n.Host.Spawn(t, lab.Command{Argv: []string{
+			n.Host.MustStart(t, lab.Command{Argv: []string{
 				lab.Build(t, "cmd/witness-agent"), "qdevice-proxy", "--witness", strings.Join(w.Addrs(lab.QnetdPort), ","), "--plaintext", "--cluster", clusterName,
 			}})
 		}
@@ -111,7 +111,7 @@ func ringCut(t *testing.T, v variant) {
 	_, winner, loser := c.cutRing(t)
 	winner.WaitEcho(t)
 	cut := time.Now()
-	c.lab.Split(t, []*lab.Host{winner.Host}, w.Hosts())
+	c.lab.Partition(t, []*lab.Host{winner.Host}, w.Hosts())
 	t.Logf("the winner lost the witnesses: %s", c.waitSplit(t, cut, []*Node{loser}))
 	c.Heal(t)
 	c.neverTwoSides(t)
@@ -134,11 +134,11 @@ func TestWinnerIsIsolatedAtOnce(t *testing.T) {
 
 // proveDevices powers every node off and on once, as an operator does in a quiet hour: nobody is taken for off who may still
 // count the vote, on the word of a device that was never seen to follow its host.
-func (c *Cluster) proveDevices(t *testing.T, w *lab.Trio) {
+func (c *Cluster) proveDevices(t *testing.T, w *lab.WitnessCluster) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		// In the place of pcsd: a witness has to hear the host, which then falls silent.
-		n.Host.Spawn(t, lab.Command{Name: "pcsd", Argv: []string{"/usr/bin/python3", "-m", "http.server", "2224"}})
+		n.Host.MustStart(t, lab.Command{Name: "pcsd", Argv: []string{"/usr/bin/python3", "-m", "http.server", "2224"}})
 		w.Nodes[0].Host.WaitPort(t, bound, n.Host.IP()+":2224")
 		w.Ctl(t, "fence", "off", n.Name, "--yes", "--override", "fence.primary", "--by", "alice", "--reason", "prove its BMC")
 		w.Ctl(t, "fence", "on", n.Name, "--by", "alice", "--reason", "prove its BMC")
@@ -158,8 +158,8 @@ func TestStickyVote(t *testing.T) {
 	})
 	c.proveDevices(t, w)
 	_, n1, n2 := c.cutRing(t)
-	c.lab.Split(t, []*lab.Host{n1.Host}, w.Hosts())
-	w.WaitSays(t, bound, "so it must be confirmed off first", "cluster", "explain", clusterName)
+	c.lab.Partition(t, []*lab.Host{n1.Host}, w.Hosts())
+	w.WaitCtlOutput(t, bound, "so it must be confirmed off first", "cluster", "explain", clusterName)
 	if q, err := n2.Quorum(t.Context()); err != nil || q.Quorate {
 		t.Errorf("%s was given the vote that %s may still count: %+v, %v", n2.Name, n1.Name, q, err)
 	}

@@ -29,7 +29,7 @@ func TestPacemakerFencesTheLoser(t *testing.T) {
 
 	cut, winner, loser := c.cutRing(t)
 	// At once, before it is off: the loser asks for the winner's head.
-	refused, refusal := loser.Host.Try(t.Context(), "fence_witness", "-o", "off", "-n", winner.Name, "-u", w.URLs(), "-c", clusterName)
+	refused, refusal := loser.Host.TryRun(t.Context(), "fence_witness", "-o", "off", "-n", winner.Name, "-u", w.URLs(), "-c", clusterName)
 	off := loser.BMC.WaitOff(t, bound, cut).At.Sub(cut)
 	winner.waitSays(t, "stonith_admin --history "+loser.Name+" -V", "successful")
 	known := time.Since(cut)
@@ -52,7 +52,7 @@ func TestPacemakerFencesTheLoser(t *testing.T) {
 	t.Logf("stonith_admin --fence: %s", ms(time.Since(again)))
 
 	// What is recorded: the power-off, who asked for it, and from where.
-	out, err := w.Try(t.Context(), "fence", "status", loser.Name)
+	out, err := w.TryCtl(t.Context(), "fence", "status", loser.Name)
 	if err != nil || !strings.Contains(out, "observed-off") {
 		t.Errorf("fence status: %s, %v", out, err)
 	}
@@ -66,7 +66,7 @@ func TestFencedNodeLivesOn(t *testing.T) {
 	c.StartPacemaker(t, w.URLs())
 	c.Nodes[0].WaitService(t, "n")
 	c.Nodes[0].run(t, "stonith_admin --confirm "+c.Nodes[1].Name)
-	t.Log(w.WaitSays(t, bound, "running outside the cluster", "status"))
+	t.Log(w.WaitCtlOutput(t, bound, "running outside the cluster", "status"))
 	c.Nodes[1].waitSays(t, "! pidof corosync")
 }
 
@@ -104,7 +104,7 @@ func TestFencingAfterAnOutage(t *testing.T) {
 	w.Kill()
 	lab.Wait(t, 2*bound, "Pacemaker to have given the fence device up", func(ctx context.Context) error {
 		out, err := c.Nodes[0].sh(ctx, "crm_mon -1f")
-		return cmp.Or(err, lab.Unless(strings.Count(out, "fail-count=1000000") >= len(c.Nodes), out))
+		return cmp.Or(err, lab.ErrorUnless(strings.Count(out, "fail-count=1000000") >= len(c.Nodes), out))
 	})
 	w.Start(t, w.Nodes...)
 	c.WaitWhole(t)
@@ -140,7 +140,7 @@ func TestHeuristicsMoveTheVote(t *testing.T) {
 	flip := time.Now()
 	winner.run(t, "rm "+healthFile)
 	moved := loser.waitSeen(t, "to win", flip, quorate)
-	off := winner.BMC.WaitOff(t, bound, flip).Began
+	off := winner.BMC.WaitOff(t, bound, flip).Started
 	var recorded struct {
 		Events []struct {
 			Index            uint64

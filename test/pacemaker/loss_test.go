@@ -35,7 +35,7 @@ var moments = []struct {
 }{
 	{"before anybody has noticed", func(*testing.T, *Node, time.Time) bool { return true }},
 	{"memberships are told", func(t *testing.T, n *Node, _ time.Time) bool {
-		return strings.Contains(lab.Read(t, n.logs, corosyncLog), "A new membership")
+		return strings.Contains(lab.ReadFile(t, n.logs, corosyncLog), "A new membership")
 	}},
 	{"a side was told NACK", func(t *testing.T, n *Node, since time.Time) bool { return !n.FirstSeen(t, since, inquorate).IsZero() }},
 	{"a side was told ACK", func(t *testing.T, n *Node, since time.Time) bool { return !n.FirstSeen(t, since, alone).IsZero() }},
@@ -59,7 +59,7 @@ func TestLeaderDiesDuringRingCut(t *testing.T) {
 			delay = time.Duration(random.Int64N(int64(3500 * time.Millisecond)))
 		}
 		for _, n := range c.Nodes {
-			lab.Write(t, n.logs, corosyncLog, "")
+			lab.WriteFile(t, n.logs, corosyncLog, "")
 		}
 		cut := c.Cut(t, c.Nodes[0])
 		if delay > 0 {
@@ -106,7 +106,7 @@ func TestWitnessesIsolatedInTurn(t *testing.T) {
 		c.lab.Isolate(t, x.Host)
 		cut := time.Now()
 		// Asked from its own host, an error is a refusal: there is nobody else to time out on.
-		lab.WaitFor(t, bound, x.Name+" to refuse connections", func() bool { return x.Host.Reach(t.Context(), x.Addr(lab.QnetdPort)) != nil })
+		lab.WaitFor(t, bound, x.Name+" to refuse connections", func() bool { return x.Host.CheckReachable(t.Context(), x.Addr(lab.QnetdPort)) != nil })
 		if out := x.Host.Run(t, "ss", "-Htn", "state", "established", "sport = :5403"); strings.TrimSpace(out) != "" {
 			t.Errorf("%s, cut off, still holds sessions: %q", x.Name, out)
 		}
@@ -147,7 +147,7 @@ func TestWitnessOfALoneSurvivorDies(t *testing.T) {
 	n1.Host.KillAll(t)
 	t.Logf("power loss of %s: %s", n1.Name, c.waitSurvivor(t, dead, n2))
 	x := n2.witness(t, w)
-	must.NoError(t, lab.Unless(x != nil, "n2 is connected to no witness"))
+	must.NoError(t, lab.ErrorUnless(x != nil, "n2 is connected to no witness"))
 	killed := time.Now()
 	x.Kill()
 	lost := n2.waitSeen(t, "to lose its vote", killed, inquorate)
@@ -162,7 +162,7 @@ func (c *Cluster) waitSurvivor(t *testing.T, since time.Time, n *Node) string {
 }
 
 // witness returns the one that a node's qdevice, or its proxy, is connected to, or nil.
-func (n *Node) witness(t *testing.T, w *lab.Trio) *lab.Node {
+func (n *Node) witness(t *testing.T, w *lab.WitnessCluster) *lab.Node {
 	out := n.run(t, "ss -Htn state established 'dport = :5403' dst 10.77.0.0/24")
 	for _, x := range w.Nodes {
 		if strings.Contains(out, x.Addr(lab.QnetdPort)) {
@@ -188,7 +188,7 @@ func TestProxyKeepsALoneSurvivor(t *testing.T) {
 		"black-holed": func(x *lab.Node) { c.lab.Isolate(t, x.Host) },
 	} {
 		x := n2.witness(t, w)
-		must.NoError(t, lab.Unless(x != nil, "n2 is connected to no witness"))
+		must.NoError(t, lab.ErrorUnless(x != nil, "n2 is connected to no witness"))
 		lost := time.Now()
 		lose(x)
 		lab.WaitFor(t, bound, n2.Name+" to be connected to another witness", func() bool { return slices.Contains(w.Others(x), n2.witness(t, w)) })

@@ -15,7 +15,7 @@ func (c *Cluster) StartPacemaker(t testing.TB, urls string) {
 	t.Helper()
 	online := ""
 	for _, n := range c.Nodes {
-		n.Host.Spawn(t, lab.Command{Name: "pacemaker", Argv: []string{"pacemakerd", "-f"}})
+		n.Host.MustStart(t, lab.Command{Name: "pacemaker", Argv: []string{"pacemakerd", "-f"}})
 		online += n.Name + " "
 	}
 	c.Nodes[0].waitSays(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+"]")
@@ -60,5 +60,5 @@ func (n *Node) run(t testing.TB, script string) string {
 
 // sh runs a script on a node.
 func (n *Node) sh(ctx context.Context, script string) (string, error) {
-	return n.Host.Try(ctx, "sh", "-c", script)
+	return n.Host.TryRun(ctx, "sh", "-c", script)
 }

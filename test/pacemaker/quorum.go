@@ -136,7 +136,7 @@ func unix(seconds float64) time.Time { return time.UnixMicro(int64(seconds * 1e6
 func (n *Node) Spans(t testing.TB) (out []Span) {
 	t.Helper()
 	for _, p := range n.probes {
-		seen := must.Get(spans(n.ID, lab.Read(t, p.Log)))(t)
+		seen := must.Get(spans(n.ID, lab.ReadFile(t, p.LogPath)))(t)
 		out = append(out, seen...)
 	}
 	return out

@@ -56,7 +56,7 @@ func parseQuorum(text string, node int) (Quorum, error) {
 // deviceStatus asks a node's corosync-qdevice how it is; the keys are as
 // corosync-qdevice-tool prints them.
 func (n *Node) deviceStatus(ctx context.Context) (map[string]string, error) {
-	out, err := n.Host.Try(ctx, "corosync-qdevice-tool", "-s", "-v")
+	out, err := n.Host.TryRun(ctx, "corosync-qdevice-tool", "-s", "-v")
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (n *Node) WaitEcho(t testing.TB) {
 	t.Helper()
 	const key = "Echo reply received"
 	before := ""
-	must.NoError(t, lab.Until(t.Context(), bound, "an echo to "+n.Name, func(ctx context.Context) error {
+	must.NoError(t, lab.Poll(t.Context(), bound, "an echo to "+n.Name, func(ctx context.Context) error {
 		status, err := n.deviceStatus(ctx)
 		if err != nil {
 			return err
@@ -86,6 +86,6 @@ func (n *Node) WaitEcho(t testing.TB) {
 		if before == "" {
 			before = status[key]
 		}
-		return lab.Unless(status[key] != before, "none since "+before)
+		return lab.ErrorUnless(status[key] != before, "none since "+before)
 	}))
 }

@@ -26,9 +26,9 @@ func alone(s Span) bool     { return s.Quorate && len(s.Members) == 1 }
 // returns how long after it that was.
 func (n *Node) waitSeen(t *testing.T, what string, since time.Time, want func(Span) bool) time.Duration {
 	t.Helper()
-	return lab.Await(t, bound, n.Name+" "+what, func(context.Context) (time.Duration, error) {
+	return lab.WaitValue(t, bound, n.Name+" "+what, func(context.Context) (time.Duration, error) {
 		at := n.FirstSeen(t, since, want)
-		return at.Sub(since), lab.Unless(!at.IsZero(), n.last(t))
+		return at.Sub(since), lab.ErrorUnless(!at.IsZero(), n.last(t))
 	})
 }
 
@@ -59,7 +59,7 @@ func names(nodes []*Node) string {
 // it goes to the side that is there first.
 func (c *Cluster) waitSplit(t *testing.T, since time.Time, sides ...[]*Node) split {
 	t.Helper()
-	return lab.Await(t, bound, "one side to win", func(context.Context) (split, error) {
+	return lab.WaitValue(t, bound, "one side to win", func(context.Context) (split, error) {
 		last := lab.Map(c.Nodes, func(n *Node) Span { return n.last(t) })
 		// all says whether all of the nodes are in a state now, and when the last of them came to it.
 		all := func(nodes []*Node, want func(Span) bool) (took time.Duration, are bool) {

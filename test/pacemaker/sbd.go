@@ -75,7 +75,7 @@ func (n *Node) SetUpSBD(t testing.TB) string {
 // AddWatchdog gives a booted node an emulated watchdog that kills all its processes.
 func (n *Node) AddWatchdog(t testing.TB) *lab.Watchdog {
 	t.Helper()
-	watchdog := n.Host.Watchdog(t)
+	watchdog := n.Host.AddWatchdog(t)
 	n.Run(t, fmt.Sprintf(isolateMachine, watchdog.Device))
 	return watchdog
 }
@@ -86,18 +86,18 @@ func (c *Cluster) StartFromGuide(t testing.TB, urls string, withSBD bool) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		if withSBD {
-			n.Host.Spawn(t, contained(t, "sbd", runSBD))
+			n.Host.MustStart(t, contained(t, "sbd", runSBD))
 			n.waitSays(t, "cat /run/sbd.pid")
 		}
 		script := fmt.Sprintf("SBD_SYNC_RESOURCE_STARTUP=%t exec pacemakerd -f", withSBD)
-		n.Host.Spawn(t, contained(t, "pacemaker", script))
+		n.Host.MustStart(t, contained(t, "pacemaker", script))
 	}
 	first := c.Nodes[0]
 	online := strings.Join(lab.Map(c.Nodes, func(n *Node) string { return n.Name }), " ")
 	first.waitSays(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+" ]")
-	resource := strings.ReplaceAll(lab.Example(t, "pacemaker/witness.xml"), "db1 db2", "n1 n2")
+	resource := strings.ReplaceAll(lab.ReadExample(t, "pacemaker/witness.xml"), "db1 db2", "n1 n2")
 	resource = regexp.MustCompile(`.*_file".*\n`).ReplaceAllString(resource, "")
 	resource = regexp.MustCompile(`https://[^"]*`).ReplaceAllString(resource, urls)
-	lab.Write(t, first.dir, "witness.xml", strings.ReplaceAll(resource, "hacluster", clusterName))
-	first.Run(t, "cd "+first.dir+"\n"+lab.PageBlock(t, "guides/pacemaker.md", "### 4. Configure fencing", "sh"))
+	lab.WriteFile(t, first.dir, "witness.xml", strings.ReplaceAll(resource, "hacluster", clusterName))
+	first.Run(t, "cd "+first.dir+"\n"+lab.DocCodeBlock(t, "guides/pacemaker.md", "### 4. Configure fencing", "sh"))
 }

@@ -22,7 +22,7 @@ func TestNodeThatCannotTakeOver(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
 		lab.Wait(t, bound, "the status "+want, func(ctx context.Context) error {
-			out, err := w.Try(ctx, "status")
+			out, err := w.TryCtl(ctx, "status")
 			if err == nil && !strings.Contains("\n"+out, want) {
 				_, why := n1.sh(ctx, check)
 				err = errors.Join(errors.New(out), why)

@@ -9,14 +9,14 @@ import (
 )
 
 // Declare declares the nodes' hosts, with their BMCs if there are any, and the cluster; policy is more lines of the cluster.
-func (c *Cluster) Declare(t testing.TB, w *lab.Trio, policy string) {
+func (c *Cluster) Declare(t testing.TB, w *lab.WitnessCluster, policy string) {
 	t.Helper()
 	var hosts, devices, members string
 	for _, n := range c.Nodes {
 		fence := ""
 		if n.BMC != nil {
 			fence = fmt.Sprintf(", fence: [{level: 1, device: bmc-%s}]", n.Name)
-			devices += n.BMC.Device("bmc-"+n.Name) + "\n"
+			devices += n.BMC.DeviceYAML("bmc-"+n.Name) + "\n"
 		}
 		hosts += fmt.Sprintf("- {name: %s, site: %s, addresses: [%s]%s}\n", n.Name, cmp.Or(n.Site, "site1"), n.Host.IP(), fence)
 		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node_id: %d}\n", n.Name, n.ID)
@@ -31,12 +31,12 @@ func (c *Cluster) Declare(t testing.TB, w *lab.Trio, policy string) {
 // StartQnetd makes the host q1 and starts a stock corosync-qnetd there, without TLS.
 func StartQnetd(t testing.TB, l *lab.Lab) *lab.Host {
 	t.Helper()
-	q := l.Add(t, "q1", 41)
+	q := l.AddHost(t, "q1", 41)
 	q.Boot(t, `mkdir -p q1/qnetd
 mount --bind q1 /etc/corosync
 mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p /run/lock /run/corosync-qnetd`)
-	q.Spawn(t, lab.Command{Name: "qnetd", Argv: []string{"corosync-qnetd", "-f", "-d", "-s", "off"}})
+	q.MustStart(t, lab.Command{Name: "qnetd", Argv: []string{"corosync-qnetd", "-f", "-d", "-s", "off"}})
 	q.WaitPort(t, bound, q.IP()+":5403")
 	return q
 }

@@ -72,7 +72,7 @@ func TestChecksCanFail(t *testing.T) {
 			<button onclick="console.error('logged'); document.body.append('pressed ' + document.querySelector('input').value); missing()">Press</button>`)
 	}))
 	defer server.Close()
-	b := browse(t, lab.Local(t), profile{})
+	b := browse(t, lab.LocalHost(t), profile{})
 	b.open(server.URL)
 	b.fill("Word", "twice")
 	b.press("Tab")

@@ -64,19 +64,19 @@ func browse(t *testing.T, on *lab.Host, p profile) *browser {
 		return must.Get(os.OpenFile(filepath.Join(home, name), os.O_RDWR, 0))(t)
 	}
 	b, answers := &browser{t: t, orders: pipe("orders"), answers: make(chan message, 16)}, pipe("answers")
-	process := on.Spawn(t, lab.Command{Name: "chromium", Dir: home, Env: []string{"HOME=" + home, "TMPDIR=" + home, "TZ=UTC"}, Argv: []string{
+	process := on.MustStart(t, lab.Command{Name: "chromium", Dir: home, Env: []string{"HOME=" + home, "TMPDIR=" + home, "TZ=UTC"}, Argv: []string{
 		"setpriv", "--bounding-set=-sys_nice", // as root it would put its threads before all witnesses on the machine
 		"sh", "-c", `exec chromium "$@" 3<orders 4>answers`, "sh", "--remote-debugging-pipe", "--user-data-dir=profile", "--headless",
 		"--no-sandbox", // the laboratory runs as root
 		"--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",
 		"--disable-extensions", "--password-store=basic", "--hide-scrollbars", "--lang=en-GB", "--no-startup-window",
 	}})
-	b.screens = filepath.Join(filepath.Dir(process.Log), "screens")
+	b.screens = filepath.Join(filepath.Dir(process.LogPath), "screens")
 	go b.read(answers)
 	t.Cleanup(func() {
 		if t.Failed() {
 			png, _ := b.screenshot(true) // empty if Chromium is what has failed
-			lab.Write(t, b.screens, "last.png", string(png))
+			lab.WriteFile(t, b.screens, "last.png", string(png))
 		}
 		process.Kill()
 		_, _ = b.orders.Close(), answers.Close()
@@ -99,7 +99,7 @@ func browse(t *testing.T, on *lab.Host, p profile) *browser {
 // install writes where Chromium looks: certificates into the database of NSS, and the answer to "which certificate?".
 func (p profile) install(t *testing.T, on *lab.Host, home string) {
 	t.Helper()
-	lab.Write(t, home, "profile/Default/Preferences", `{"profile":{"content_settings":{"exceptions":{"auto_select_certificate":{"*,*":{"setting":{"filters":[{}]}}}}}}}`)
+	lab.WriteFile(t, home, "profile/Default/Preferences", `{"profile":{"content_settings":{"exceptions":{"auto_select_certificate":{"*,*":{"setting":{"filters":[{}]}}}}}}}`)
 	db := filepath.Join(home, ".pki", "nssdb")
 	must.NoError(t, os.MkdirAll(db, 0o700))
 	on.Run(t, "certutil", "-d", db, "-N", "--empty-password")
@@ -169,12 +169,12 @@ func (b *browser) call(method string, params object, out any) error {
 	}
 	raw, err := json.Marshal(order)
 	if err == nil {
-		err = b.orders.SetWriteDeadline(time.Now().Add(lab.Bound))
+		err = b.orders.SetWriteDeadline(time.Now().Add(lab.DefaultTimeout))
 	}
 	if err == nil {
 		_, err = b.orders.Write(append(raw, 0))
 	}
-	for late := time.After(lab.Bound); err == nil; {
+	for late := time.After(lab.DefaultTimeout); err == nil; {
 		select {
 		case <-late:
 			err = errors.New("Chromium does not answer")

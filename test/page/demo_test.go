@@ -14,14 +14,14 @@ import (
 // TestDemo opens the address that the demo prints, and does nothing more until the failover is over.
 func TestDemo(t *testing.T) {
 	t.Parallel()
-	laptop := lab.Open(t).Add(t, "laptop", 1) // the demo has fixed addresses
+	laptop := lab.Open(t).AddHost(t, "laptop", 1) // the demo has fixed addresses
 	b := browse(t, laptop, profile{})
-	demo := laptop.Spawn(t, lab.Command{Env: []string{"TMPDIR=" + t.TempDir()}, Argv: []string{lab.Build(t, "cmd/witness-demo"), "--wait", "5m"}})
+	demo := laptop.MustStart(t, lab.Command{Env: []string{"TMPDIR=" + t.TempDir()}, Argv: []string{lab.Build(t, "cmd/witness-demo"), "--wait", "5m"}})
 	printed := func(context.Context) (string, error) { return demo.Output(), nil }
 	b.tolerate(`^a request to http://127\.77\.0\.12:`) // where that leads
-	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.Bound, printed, "Open the web UI")))
+	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.DefaultTimeout, printed, "Open the web UI")))
 	b.record()
-	lab.WaitText(t, lab.Bound, printed, "No split-brain: ", "Ctrl-C")
+	lab.WaitText(t, lab.DefaultTimeout, printed, "No split-brain: ", "Ctrl-C")
 	b.wait("site1")
 	must.Contain(t, b.recorded(), "In progress", "failover of demo")
 

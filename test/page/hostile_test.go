@@ -34,9 +34,9 @@ func long(name string) string { return name + strings.Repeat("W", 63-len(name)) 
 // TestHostileText puts such text wherever the witnesses take text from others, and looks at each screen.
 func TestHostileText(t *testing.T) {
 	t.Parallel()
-	l := lab.Loopback(t)
-	w := l.Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}` + "\nfencing: {allow_local: true}\nsite: " + long("site") + "\n"})
-	a, z, name := l.Add(t, "a", 21).IP(), l.Add(t, "z", 22).IP(), strings.ToLower(long("db"))
+	l := lab.OpenLoopback(t)
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}` + "\nfencing: {allow_local: true}\nsite: " + long("site") + "\n"})
+	a, z, name := l.AddHost(t, "a", 21).IP(), l.AddHost(t, "z", 22).IP(), strings.ToLower(long("db"))
 	var link atomic.Pointer[string] // in the message about the cluster
 	pager := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var event struct{ Data struct{ Title, Link string } }
@@ -67,7 +67,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	b.open(w.Nodes[0].URL() + "/#/clusters/" + name)
 	b.wait(long("a") + " (for ")
 	member(long("z"), z, false)
-	member(strings.ReplaceAll(hostile("member"), "/", ""), l.Add(t, "stranger", 23).IP(), false)
+	member(strings.ReplaceAll(hostile("member"), "/", ""), l.AddHost(t, "stranger", 23).IP(), false)
 
 	b.visit("/drills")
 	b.use("button", "Run plan")
@@ -94,7 +94,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	look("/dns", "<i>record</i><img>", "NOERROR")
 	look("/clusters/"+name, "<i>member<i>", shown("how"))
 	look("/", shown("gate"), "Open alert")
-	lab.WaitFor(t, lab.Bound, "a message", func() bool { return link.Load() != nil })
+	lab.WaitFor(t, lab.DefaultTimeout, "a message", func() bool { return link.Load() != nil })
 	b.open(*link.Load())
 	b.use("button", "Acknowledge")
 	b.fill("Your name", hostile("by"))
@@ -110,7 +110,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	b.inspect("run")
 	look("/audit", shown("off"), shown("reason"))
 
-	w.Grant(t, long("admin"), "admin")
+	w.AddPrincipal(t, long("admin"), "admin")
 	w.Ctl(t, "access", "token", "create", long("admin"), "--description", shown("token")+"\u202e")
 	b.tolerate("status of 401")
 	b.signIn(w.Token)
@@ -119,7 +119,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 }
 
 // work plays a member of Patroni, until the test ends or it is stopped.
-func work(t *testing.T, w *lab.Trio, m *crowd.Member) (stop func()) {
+func work(t *testing.T, w *lab.WitnessCluster, m *crowd.Member) (stop func()) {
 	m.Port, m.Servers, m.LoopWait = ports.Port(t), w.Addrs(lab.EtcdPort), time.Second
 	return must.Run(t, func(ctx context.Context) error {
 		err := crowd.ServeProbes(ctx, m.Address, m.Port)

@@ -22,7 +22,7 @@ import (
 var update = flag.Bool("update", false, "write the screenshots of README and docs")
 
 // full is false in the sample of CI.
-var full = lab.Full()
+var full = lab.IsFullRun()
 
 // view is one way to look at the page. Paper is as wide as A4 within its margins, and printed from a browser in the dark.
 type view struct {
@@ -70,14 +70,14 @@ func (b *browser) inspect(name string) {
 			b.report(b.axe())
 		}
 		if full {
-			lab.Write(b.t, b.screens, fmt.Sprintf("%s-%d-%s.png", name, v.width, v.colours), string(must.Get(b.screenshot(true))(b.t)))
+			lab.WriteFile(b.t, b.screens, fmt.Sprintf("%s-%d-%s.png", name, v.width, v.colours), string(must.Get(b.screenshot(true))(b.t)))
 		}
 	}
 	must.NoError(b.t, b.evaluate("folded.forEach(e => e.open = false)", nil))
 	if b.show(paper); full {
 		var pdf struct{ Data []byte }
 		b.do("Page.printToPDF", object{"paperWidth": 8.27, "paperHeight": 11.69}, &pdf)
-		lab.Write(b.t, b.screens, name+".pdf", string(pdf.Data))
+		lab.WriteFile(b.t, b.screens, name+".pdf", string(pdf.Data))
 	}
 	b.show(desk)
 }
@@ -125,7 +125,7 @@ func (b *browser) picture(name string, v view) {
 	shot := must.Get(png.Decode(bytes.NewReader(must.Get(b.screenshot(false))(b.t))))(b.t)
 	var file bytes.Buffer
 	must.NoError(b.t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&file, paletted(shot)))
-	lab.Write(b.t, filepath.Join(lab.Top(b.t), "docs", "images"), "page-"+name+".png", file.String())
+	lab.WriteFile(b.t, filepath.Join(lab.ModuleRoot(b.t), "docs", "images"), "page-"+name+".png", file.String())
 	b.show(desk)
 }
 

@@ -15,7 +15,7 @@ import (
 func TestWitnessIsLost(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites})
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig})
 	w.Apply(t, "drills: [{name: lose, kind: witness-loss}]")
 	b, mine := browse(t, w.Client, profile{}), w.Nodes[0]
 	b.tolerate("net::ERR_")
@@ -26,9 +26,9 @@ func TestWitnessIsLost(t *testing.T) {
 		t.Helper()
 		age := regexp.MustCompile(`This data is [\d.]+ \w+ old`)
 		first := age.FindString(b.wait(why, "This data is", "witness-loss"))
-		lab.Wait(t, lab.Bound, "another age", func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, "another age", func(ctx context.Context) error {
 			text, _ := b.text(ctx)
-			return lab.Unless(age.MatchString(text) && age.FindString(text) != first, text)
+			return lab.ErrorUnless(age.MatchString(text) && age.FindString(text) != first, text)
 		})
 		must.Equal(t, len(b.all("button", "Run")), 0, why)
 	}
@@ -39,7 +39,7 @@ func TestWitnessIsLost(t *testing.T) {
 	}
 	well()
 
-	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
+	l.Partition(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
 	stale("w1 cannot reach a quorum")
 	for _, screen := range []string{"/timeline", "/topology", "/dns", "/audit", "/access", "/"} {
 		b.visit(screen, "No quorum")

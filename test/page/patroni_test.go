@@ -45,13 +45,13 @@ func TestPatroni(t *testing.T) {
 	o := &office{w: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
 	o.db = patroni.NewCluster(t, l, o.w.Client, patroni.Settings{Endpoints: o.w.Addrs(lab.EtcdPort), Loop: 2})
 	for i, m := range o.db.Members {
-		o.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		o.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	o.w.Declare(t, o.db, o.bmcs, patroni.Policy{Fast: "off", Cluster: "tier: gold", More: practised})
 	o.db.Bootstrap(t)
-	o.db.Exec(t, lab.Example(t, "measuring/postgres.sql"))
-	o.w.Grant(t, "anna", "admin")
-	o.bob = o.w.Grant(t, "bob", "approver").Token
+	o.db.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
+	o.w.AddPrincipal(t, "anna", "admin")
+	o.bob = o.w.AddPrincipal(t, "bob", "approver").Token
 	o.browser = browse(t, o.w.Client, profile{})
 	o.open(o.w.Nodes[0].URL())
 	o.tolerate("status of 401") // a stream of whoever has signed out
@@ -83,7 +83,7 @@ func (b *browser) submit() {
 	b.t.Helper()
 	b.waitGone("Loading the preview")
 	b.press("Enter")
-	lab.WaitFor(b.t, lab.Bound, "the dialog to close", func() bool {
+	lab.WaitFor(b.t, lab.DefaultTimeout, "the dialog to close", func() bool {
 		if fault := js[string](b, "document.querySelector('dialog .fault[role=alert]')?.textContent ?? ''"); fault != "" {
 			b.t.Fatal(fault)
 		}
@@ -94,7 +94,7 @@ func (b *browser) submit() {
 // shell runs a command of the page as whoever has signed in, and returns its exit code and what it printed.
 func (o *office) shell(command string) (int, string) {
 	out, err := o.w.Client.Exec(o.t.Context(), lab.Command{
-		Env:  []string{"PATH=/bin:" + filepath.Dir(o.w.Control), "QUORATE_SERVER=" + o.w.URLs(), "QUORATE_TOKEN=" + o.token},
+		Env:  []string{"PATH=/bin:" + filepath.Dir(o.w.CtlPath), "QUORATE_SERVER=" + o.w.URLs(), "QUORATE_TOKEN=" + o.token},
 		Argv: []string{"timeout", "2m", "sh", "-c", command}, Combined: true,
 	})
 	return lab.ExitCode(err), out
@@ -134,7 +134,7 @@ func (o *office) become(token string) {
 }
 
 func (o *office) drill() {
-	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
+	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
 	o.wait("never tested")
 	o.use("link", "Drills")
 	o.order("Run drill there-and-back", "The monthly practice")
@@ -149,17 +149,17 @@ func (o *office) drill() {
 	saved := o.t.TempDir()
 	o.do("Page.setDownloadBehavior", object{"behavior": "allow", "downloadPath": saved}, nil)
 	o.use("link", "Signed report")
-	report := lab.Await(o.t, lab.Bound, "the download", func(context.Context) ([]string, error) {
+	report := lab.WaitValue(o.t, lab.DefaultTimeout, "the download", func(context.Context) ([]string, error) {
 		files, _ := filepath.Glob(saved + "/report-*.html")
-		return files, lab.Unless(len(files) == 1, files)
+		return files, lab.ErrorUnless(len(files) == 1, files)
 	})[0]
-	keys := lab.Write(o.t, saved, "keys.json", o.w.Ctl(o.t, "audit", "keys", "-o", "json"))
-	o.w.Expect(o.t, 0, "Verified: the report is signed by w", "", "audit", "verify", report, "--keys", keys)
+	keys := lab.WriteFile(o.t, saved, "keys.json", o.w.Ctl(o.t, "audit", "keys", "-o", "json"))
+	o.w.ExpectCtl(o.t, 0, "Verified: the report is signed by w", "", "audit", "verify", report, "--keys", keys)
 }
 
 // plan gives all orders about a plan in one way. seen is called when its first gate waits for bob.
 func (o *office) plan(give func(button, reason string), seen func()) {
-	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
+	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
 	o.use("link", "Drills")
 	give("Run plan patch-day", "Kernel update")
 	o.use("link", "Overview")
@@ -189,7 +189,7 @@ func (o *office) plan(give func(button, reason string), seen func()) {
 
 // others gives the orders that are left.
 func (o *office) others() {
-	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
+	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
 	o.use("link", "Drills")
 	o.order("Run plan patch-day", "Another try")
 	o.order("Deny", "Not today")
@@ -209,15 +209,15 @@ func (o *office) others() {
 	if !full { // the drill has moved it twice, and the plan was started by the same dialog
 		return
 	}
-	first := lab.Await(o.t, lab.Bound, "a leader", o.db.Leader)
+	first := lab.WaitValue(o.t, lab.DefaultTimeout, "a leader", o.db.Leader)
 	o.visit("/clusters/demo")
 	o.order("Switch over", "New disks")
 	o.wait(first.Name + " → ")
 	o.order("Fail back", "They are in")
 	o.wait("Failback of", " → "+first.Name)
 	o.find("link", "Signed report")
-	must.Equal(o.t, lab.Await(o.t, lab.Bound, "a leader", o.db.Leader).Name, first.Name)
-	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
+	must.Equal(o.t, lab.WaitValue(o.t, lab.DefaultTimeout, "a leader", o.db.Leader).Name, first.Name)
+	o.w.WaitCtlOutput(o.t, lab.DefaultTimeout, "partial: demo: ", "status")
 }
 
 // calm looks at all screens while nothing is wrong.
@@ -242,7 +242,7 @@ func (o *office) calm() {
 // failover is held, since the BMC of the lost primary is cut off too: so it lasts for as long as the screens are looked at.
 func (o *office) failover() {
 	t := o.t
-	old := lab.Await(t, lab.Bound, "a leader", o.db.Leader)
+	old := lab.WaitValue(t, lab.DefaultTimeout, "a leader", o.db.Leader)
 	o.visit("/", "partial")
 	o.w.Lab.Isolate(t, o.bmcs[old.Name].Host)
 	old.Host.KillAll(t)
@@ -272,7 +272,7 @@ func (o *office) failover() {
 	code, out := o.shell(remedy)
 	must.Equal(t, code, 0, out)
 	o.wait("confirmed-by-operator", "Write downtime")
-	next := lab.Await(t, lab.Bound, "the next leader", o.db.Leader)
+	next := lab.WaitValue(t, lab.DefaultTimeout, "the next leader", o.db.Leader)
 	o.wait(old.Name + " → " + next.Name)
 	o.use("link", "demo")
 	o.wait("A "+next.Host.IP(), "fenced")

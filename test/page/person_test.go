@@ -39,15 +39,15 @@ func (b *browser) text(context.Context) (text string, err error) {
 // wait waits until the page says all of this, and returns all that it says.
 func (b *browser) wait(says ...string) string {
 	b.t.Helper()
-	return lab.WaitText(b.t, lab.Bound, b.text, says...)
+	return lab.WaitText(b.t, lab.DefaultTimeout, b.text, says...)
 }
 
 // waitGone waits until the page does not say this.
 func (b *browser) waitGone(says string) {
 	b.t.Helper()
-	lab.Wait(b.t, lab.Bound, fmt.Sprintf("%q to go", says), func(ctx context.Context) error {
+	lab.Wait(b.t, lab.DefaultTimeout, fmt.Sprintf("%q to go", says), func(ctx context.Context) error {
 		text, err := b.text(ctx)
-		return lab.Unless(err == nil && !strings.Contains(text, says), fmt.Sprint(text, err))
+		return lab.ErrorUnless(err == nil && !strings.Contains(text, says), fmt.Sprint(text, err))
 	})
 }
 
@@ -79,7 +79,7 @@ func (b *browser) ask(method, about string, params object) ([]element, error) {
 // all returns what has a role now, such as "button", and this in its name.
 func (b *browser) all(role, name string) []element {
 	b.t.Helper()
-	found := lab.Await(b.t, lab.Bound, "a page", func(context.Context) ([]element, error) {
+	found := lab.WaitValue(b.t, lab.DefaultTimeout, "a page", func(context.Context) ([]element, error) {
 		return b.ask("queryAXTree", "document", object{"role": role})
 	})
 	return slices.DeleteFunc(found, func(e element) bool { return !e.is(role, name) })
@@ -88,7 +88,7 @@ func (b *browser) all(role, name string) []element {
 // find waits for the first such thing.
 func (b *browser) find(role, name string) element {
 	b.t.Helper()
-	return lab.Await(b.t, lab.Bound, fmt.Sprintf("the %s %q", role, name), func(ctx context.Context) (element, error) {
+	return lab.WaitValue(b.t, lab.DefaultTimeout, fmt.Sprintf("the %s %q", role, name), func(ctx context.Context) (element, error) {
 		if found := b.all(role, name); len(found) > 0 {
 			return found[0], nil
 		}

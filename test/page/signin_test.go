@@ -20,17 +20,17 @@ const providerIP = "10.0.8.1"
 
 // startProvider starts oidc-provider for the witnesses of lab.Init, and returns the file with the certificate of its authority.
 func startProvider(t *testing.T, l *lab.Lab) (ca string) {
-	dir, on := filepath.Join(l.DataDir(), "provider"), l.AddRouted(t, "provider", providerIP)
+	dir, on := filepath.Join(l.DataDir(), "provider"), l.AddRoutedHost(t, "provider", providerIP)
 	must.NoError(t, os.CopyFS(dir, os.DirFS("testdata/provider")))
-	must.Get(lab.Local(t).Exec(t.Context(), lab.Command{Dir: dir, Env: os.Environ(), Argv: strings.Fields("npm ci --prefer-offline --ignore-scripts --no-audit --no-fund")}))(t)
+	must.Get(lab.LocalHost(t).Exec(t.Context(), lab.Command{Dir: dir, Env: os.Environ(), Argv: strings.Fields("npm ci --prefer-offline --ignore-scripts --no-audit --no-fund")}))(t)
 	authority, key, files := must.Get(pki.NewCA("company", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(dir)
 	must.NoError(t, pki.WriteIdentity(files, authority.Cert, must.Get(authority.SignWitness("login", []string{providerIP}, key.Public(), time.Hour, time.Now()))(t), key))
 	argv := []string{"node", "provider.mjs", providerIP, files.Cert, files.Key}
 	for i := 1; i <= 3; i++ {
 		argv = append(argv, fmt.Sprintf("https://10.0.%d.11:%d/v1/session/callback", i, lab.HTTPPort))
 	}
-	on.Spawn(t, lab.Command{Dir: dir, Env: []string{"PATH=" + os.Getenv("PATH")}, Argv: argv})
-	on.WaitPort(t, lab.Bound, providerIP+":443")
+	on.MustStart(t, lab.Command{Dir: dir, Env: []string{"PATH=" + os.Getenv("PATH")}, Argv: argv})
+	on.WaitPort(t, lab.DefaultTimeout, providerIP+":443")
 	return files.CA
 }
 
@@ -75,13 +75,13 @@ func TestSignIn(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
 	company := startProvider(t, l)
-	w := l.Init(t, lab.Setup{Prepare: func(n *lab.Node) {
+	w := l.InitWitnesses(t, lab.WitnessOptions{Prepare: func(n *lab.Node) {
 		client := map[bool]string{true: "public", false: `confidential, client_secret: "a b+c:%"`}[n.Name == "w1"]
-		lab.Write(t, n.Dir, "witnessd.yaml", lab.Read(t, n.Dir, "witnessd.yaml")+"access: {oidc: {issuer: https://"+providerIP+", roles: {dba: [admin]}, client_id: "+client+"}}\n")
-		n.Under = []string{"env", "SSL_CERT_FILE=" + company}
+		lab.WriteFile(t, n.Dir, "witnessd.yaml", lab.ReadFile(t, n.Dir, "witnessd.yaml")+"access: {oidc: {issuer: https://"+providerIP+", roles: {dba: [admin]}, client_id: "+client+"}}\n")
+		n.Wrapper = []string{"env", "SSL_CERT_FILE=" + company}
 	}})
 	w.Apply(t, "drills: [{name: lose, kind: witness-loss}]")
-	vera, w1 := w.Grant(t, "vera", "viewer").Token, w.Nodes[0]
+	vera, w1 := w.AddPrincipal(t, "vera", "viewer").Token, w.Nodes[0]
 	code := regexp.MustCompile(`qg_\S+`).FindString(w.Ctl(t, "access", "break-glass", "create", "--count", "1"))
 	revoke := "/v1/access/tokens/" + strings.Split(vera, "_")[1]
 	b := browse(t, w.Client, profile{trusts: []string{w.Admin.CA, company}})
@@ -127,22 +127,22 @@ func TestSignIn(t *testing.T) {
 	must.Contain(t, b.send("DELETE", revoke, ownToken), "403 ", "access.role")
 
 	for _, refusal := range []string{"access_denied", "the token is invalid"} { // a witness that is killed forgets what it has not written down
-		w.WaitSays(t, lab.Bound, refusal, "events")
+		w.WaitCtlOutput(t, lab.DefaultTimeout, refusal, "events")
 	}
 
 	t.Log("the session outlasts the leader, the quorum and a restart, and holds at another witness")
 	stolen := b.cookie()
 	leader.Kill()
 	w.Start(t, leader)
-	w.WaitCurrent(t)
+	w.WaitUpToDate(t)
 	must.Contain(t, b.send("GET", "/v1/access/me", ""), `"name":"vera"`)
-	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
+	l.Partition(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
 	b.wait("No quorum", "vera (via token)")
 	signOut()
 	b.signIn(vera)
 	b.wait("No quorum", "vera (via token)")
 	l.Heal(t, mine.Host)
-	lab.WaitFor(t, lab.Bound, "the others to hear of the signing out", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "the others to hear of the signing out", func() bool {
 		b.plant(stolen, leader)
 		b.find("heading", "")
 		return strings.HasPrefix(b.send("GET", "/v1/status", ""), "401")
@@ -151,12 +151,12 @@ func TestSignIn(t *testing.T) {
 	b.wait(mine.Name + " · vera (via token)")
 	mine.Kill()
 	b.wait("Connection lost")
-	b.tolerate("status of 503")                                                                                // while it catches up
-	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host })) // so it stays for a while without its log
+	b.tolerate("status of 503")                                                                                    // while it catches up
+	l.Partition(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host })) // so it stays for a while without its log
 	w.Start(t, mine)
 	b.wait("No quorum")
 	l.Heal(t, mine.Host)
-	w.WaitCurrent(t)
+	w.WaitUpToDate(t)
 	b.waitGone("No quorum")
 	b.wait(mine.Name + " · vera (via token)")
 	b.plant(b.cookie(), leader)
@@ -198,7 +198,7 @@ func TestSignIn(t *testing.T) {
 	b.wait("Access token")
 
 	leader.Stop(t) // it writes down whom it has refused
-	told := w.WaitSays(t, lab.Bound, "no valid CSRF token", "events", "-o", "json")
+	told := w.WaitCtlOutput(t, lab.DefaultTimeout, "no valid CSRF token", "events", "-o", "json")
 	must.Contain(t, told, "from a page of another site")
 	for _, n := range w.Nodes {
 		told += n.Output()
@@ -211,12 +211,12 @@ func TestSignIn(t *testing.T) {
 // In clear a browser says less about a request, and takes no cookie that is Secure.
 func TestSignInInClear(t *testing.T) {
 	t.Parallel()
-	w := lab.Open(t).Witnesses(t, lab.Setup{Single: true})
+	w := lab.Open(t).StartWitnesses(t, lab.WitnessOptions{Single: true})
 	b := browse(t, w.Client, profile{})
 	b.tolerate("status of 40[13]|net::ERR_")
 	b.open(w.Nodes[0].URL())
 	b.wait("access control disabled")
 	must.Contain(t, b.send("POST", "/v1/secrets/rotate", ""), "403 ", "http.csrf")
-	b.signIn(w.Grant(t, "anna", "admin").Token)
+	b.signIn(w.AddPrincipal(t, "anna", "admin").Token)
 	b.wait("anna (via token)")
 }

@@ -32,7 +32,7 @@ func TestThousandClusters(t *testing.T) {
 		t.Parallel()
 		loads = 1
 	}
-	w := lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`})
+	w := lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}`})
 	w.Apply(t, string(must.Get(json.Marshal(crowd.Config(clusters, w.Nodes[0].Host.IP())))(t)))
 	for i, name := range []string{"a", "b"} {
 		work(t, w, &crowd.Member{Cluster: crowd.ClusterName(777), Name: name, Primary: i == 0, Address: crowd.MemberAddress(777, i), TTL: time.Hour})
@@ -71,7 +71,7 @@ func TestThousandClusters(t *testing.T) {
 			paint, list = append(paint, times[0]), append(list, times[1])
 		}
 		note := fmt.Sprintf("%d clusters, loopback, the browser's cache %s", clusters, cache)
-		lab.Medians("page-first-paint-cache-"+cache, "ms", note, paint, nil).Publish(t)
-		lab.Medians("page-services-cache-"+cache, "ms", note, list, nil).Publish(t)
+		lab.MedianResult("page-first-paint-cache-"+cache, "ms", note, paint, nil).Publish(t)
+		lab.MedianResult("page-services-cache-"+cache, "ms", note, list, nil).Publish(t)
 	}
 }

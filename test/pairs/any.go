@@ -13,9 +13,9 @@ import (
 )
 
 // WaitReady waits until a member of any lease serves, or could take over.
-func WaitReady(t testing.TB, w *lab.Trio, lease, member string) {
+func WaitReady(t testing.TB, w *lab.WitnessCluster, lease, member string) {
 	t.Helper()
-	lab.Wait(t, lab.Bound, member+" to be ready", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, member+" to be ready", func(ctx context.Context) error {
 		var body struct{ Cluster View }
 		if err := w.Get(ctx, "/v1/clusters/"+lease, &body); err != nil {
 			return err
@@ -25,14 +25,14 @@ func WaitReady(t testing.TB, w *lab.Trio, lease, member string) {
 				return nil
 			}
 		}
-		return lab.Unless(false, body.Cluster)
+		return lab.ErrorUnless(false, body.Cluster)
 	})
 }
 
 // SignalAgent goes to `witness-agent run` in a host that was booted, where a [lab.Process] is only what has entered the host.
 func SignalAgent(t testing.TB, h *lab.Host, s syscall.Signal) {
 	t.Helper()
-	for _, pid := range must.Get(h.Pids())(t) {
+	for _, pid := range must.Get(h.PIDs())(t) {
 		if argv, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); strings.HasPrefix(string(argv), "witness-agent\x00run\x00") {
 			must.NoError(t, syscall.Kill(pid, s))
 			return

@@ -19,7 +19,7 @@ import (
 )
 
 // Full reports whether the tests run in full, as with `make integration RUN=pairs`, or as a sample.
-func Full() bool { return lab.Full() }
+func Full() bool { return lab.IsFullRun() }
 
 // campaignTTL is the shortest ttl at which an election among the witnesses causes no failover.
 const campaignTTL = 5 * time.Second

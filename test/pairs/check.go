@@ -25,7 +25,7 @@ func (p *Pair) Check(t testing.TB) (loss Loss) {
 		var err error
 		has, err = p.compare(t.Context(), holder)
 		after, verr := p.View(t.Context())
-		if verr == nil && after.Epoch == before.Epoch && after.Holder == holder.Name && err == nil {
+		if verr == nil && after.Epoch == before.Epoch && after.Primary == holder.Name && err == nil {
 			break
 		}
 		if try == 4 {
@@ -47,7 +47,7 @@ func (p *Pair) Check(t testing.TB) (loss Loss) {
 	if p.Exact == nil && len(loss.Acked) > 0 {
 		t.Errorf("acknowledged rows are lost: %v", loss.Acked)
 	}
-	lab.Wait(t, lab.Bound/4, "the loss to be printed exactly", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout/4, "the loss to be printed exactly", func(ctx context.Context) error {
 		if err := p.readEvents(ctx); err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (p *Pair) Check(t testing.TB) (loss Loss) {
 		if p.Exact == nil || len(loss.Acked)+len(loss.Kept)+len(loss.Printed) == 0 {
 			return nil
 		}
-		if err := cmp.Or(lab.Unless(len(loss.Printed) > 0, "nothing is printed"), p.Exact(loss)); err != nil {
+		if err := cmp.Or(lab.ErrorUnless(len(loss.Printed) > 0, "nothing is printed"), p.Exact(loss)); err != nil {
 			return fmt.Errorf("%w: %+v", err, loss)
 		}
 		return nil
@@ -78,11 +78,11 @@ func (p *Pair) compare(ctx context.Context, holder *Member) (map[int64]bool, err
 	if err != nil {
 		return nil, err
 	}
-	return has, lab.Until(ctx, 3*p.TTL, "the copies to be the same", func(ctx context.Context) error {
+	return has, lab.Poll(ctx, 3*p.TTL, "the copies to be the same", func(ctx context.Context) error {
 		copied, cerr := holder.Peer.rows(ctx, p.Service)
 		now, err := holder.rows(ctx, p.Service)
 		lacks, own := missing(has, copied), missing(copied, now)
-		return cmp.Or(cerr, err, lab.Unless(len(lacks)+len(own) == 0, fmt.Sprintf("%s lacks %v, and alone has %v", holder.Peer.Name, lacks, own)))
+		return cmp.Or(cerr, err, lab.ErrorUnless(len(lacks)+len(own) == 0, fmt.Sprintf("%s lacks %v, and alone has %v", holder.Peer.Name, lacks, own)))
 	})
 }
 

@@ -59,7 +59,7 @@ func Failsafe(t testing.TB, o Options) {
 	r := &failsafeRun{Pair: Open(t, o), failures: failures}
 	r.primary = r.Heal(t)
 	r.awaitFailsafe(t)
-	r.Witnesses.WaitSays(t, lab.Bound, "a replica receives each write", "cluster", "show", Lease)
+	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "a replica receives each write", "cluster", "show", Lease)
 	r.epoch = must.Get(r.View(t.Context()))(t).Epoch
 	failures.take(r.primary)
 
@@ -86,17 +86,17 @@ func Failsafe(t testing.TB, o Options) {
 	r.checkUndisturbed(t, "the witnesses returned together")
 
 	// The witnesses keep their quorum, so the lease expires.
-	r.Lab.Split(t, []*lab.Host{r.primary.Host, standby.Host}, r.Witnesses.Hosts())
-	r.Witnesses.WaitSays(t, lab.Bound, "there is no primary with a valid lease", "cluster", "show", Lease)
+	r.Lab.Partition(t, []*lab.Host{r.primary.Host, standby.Host}, r.Witnesses.Hosts())
+	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "there is no primary with a valid lease", "cluster", "show", Lease)
 	lab.Sleep(t, 2*r.TTL)
 	for _, h := range append(r.Witnesses.Hosts(), r.primary.Host, standby.Host) {
 		r.Lab.Heal(t, h)
 	}
 	r.checkUndisturbed(t, "both members were cut off from the witnesses")
 
-	r.Lab.Split(t, []*lab.Host{r.primary.Host}, r.Witnesses.Hosts())
+	r.Lab.Partition(t, []*lab.Host{r.primary.Host}, r.Witnesses.Hosts())
 	cut := time.Now()
-	lab.Wait(t, lab.Bound, "the standby to take over", func(context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "the standby to take over", func(context.Context) error {
 		return r.Client.AckedSince(cut, standby.Name)
 	})
 	r.Check(t)
@@ -104,14 +104,14 @@ func Failsafe(t testing.TB, o Options) {
 
 func (r *failsafeRun) awaitFailsafe(t testing.TB) {
 	t.Helper()
-	r.Witnesses.WaitSays(t, lab.Bound, "failsafe    available", "cluster", "show", Lease)
+	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "failsafe    available", "cluster", "show", Lease)
 }
 
 // checkWrites requires that the primary accepts writes, and that none has failed.
 func (r *failsafeRun) checkWrites(t testing.TB, when string) {
 	t.Helper()
 	since := time.Now()
-	err := lab.Until(t.Context(), r.TTL, "a write", func(context.Context) error {
+	err := lab.Poll(t.Context(), r.TTL, "a write", func(context.Context) error {
 		return r.Client.AckedSince(since, r.primary.Name)
 	})
 	if failed := r.failures.take(r.primary); len(failed) > 0 {
@@ -131,11 +131,11 @@ func (r *failsafeRun) checkUndisturbed(t testing.TB, when string) {
 	lab.Sleep(t, r.TTL) // A failover that the outage has started would show by now.
 	r.checkWrites(t, when)
 	view := must.Get(r.View(t.Context()))(t)
-	if view.Holder != r.primary.Name || view.Epoch != r.epoch || !view.IsServing() {
+	if view.Primary != r.primary.Name || view.Epoch != r.epoch || !view.IsServing() {
 		t.Fatalf("%s: want %s as the primary of epoch %d, got %+v", when, r.primary.Name, r.epoch, view)
 	}
 	for _, m := range r.Members {
-		if power := m.BMC.Power(t); power != "On" || m.Agent.Ended() {
+		if power := m.BMC.Power(t); power != "On" || m.Agent.Exited() {
 			t.Fatalf("%s: %s was stopped; its power is %s", when, m.Name, power)
 		}
 	}

@@ -82,7 +82,7 @@ func crash(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.PowerLoss(t, m) }
 func losePower(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
 	p.PowerLoss(t, m)
 	if dice.IntN(3) == 0 {
-		m.BMC.Press(t, "Off")
+		m.BMC.SetPower(t, "Off")
 	}
 }
 
@@ -122,9 +122,9 @@ func loseLeaderAndHost(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
 func pauseCluster(t testing.TB, p *Pair, _ *Member) {
 	p.setMaintenance(t, "pause")
 	p.repairs = append(p.repairs, func() {
-		out, err := p.Witnesses.Try(t.Context(), "cluster", "resume", Lease, "--timeout", "0s", "--by", "anna", "--reason", "down")
+		out, err := p.Witnesses.TryCtl(t.Context(), "cluster", "resume", Lease, "--timeout", "0s", "--by", "anna", "--reason", "down")
 		if err != nil { // The primary's agent is down, and cannot confirm the change.
-			must.NoError(t, lab.Has(out+err.Error(), "was changed, but the agents"))
+			must.NoError(t, lab.CheckContains(out+err.Error(), "was changed, but the agents"))
 		}
 	})
 }
@@ -142,14 +142,14 @@ func excludeReplica(t testing.TB, p *Pair, primary *Member) {
 
 func (p *Pair) awaitNotReady(t testing.TB, m *Member) {
 	t.Helper()
-	lab.Wait(t, lab.Bound/2, m.Name+" to be no candidate", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout/2, m.Name+" to be no candidate", func(ctx context.Context) error {
 		v, err := p.View(ctx)
 		for _, seen := range v.Members {
 			if seen.Name == m.Name && !seen.Ready {
 				return nil
 			}
 		}
-		return cmp.Or(err, lab.Unless(false, v))
+		return cmp.Or(err, lab.ErrorUnless(false, v))
 	})
 }
 
@@ -164,14 +164,14 @@ func signalAgent(s syscall.Signal) func(testing.TB, *Pair, *Member, *rand.Rand) 
 // fillDisk fills the file system that holds the server's data and logs, and the agent's state.
 func fillDisk(t testing.TB, p *Pair, m *Member, _ *rand.Rand) {
 	path := filepath.Join(m.Dir, "filler")
-	lab.Fill(t, path)
+	lab.FillDisk(t, path)
 	p.repairs = append(p.repairs, func() { must.NoError(t, os.Remove(path)) })
 }
 
 // pauseHost also kills the guard. The kernel would wake it, which a paused machine cannot do.
 func pauseHost(t testing.TB, _ *Pair, m *Member, _ *rand.Rand) {
 	m.Signal(t, syscall.SIGSTOP)
-	for _, pid := range must.Get(m.Host.Pids())(t) {
+	for _, pid := range must.Get(m.Host.PIDs())(t) {
 		if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); string(name) == "witness-guard\n" {
 			m.Signal(t, syscall.SIGKILL, pid)
 		}
@@ -179,7 +179,7 @@ func pauseHost(t testing.TB, _ *Pair, m *Member, _ *rand.Rand) {
 }
 
 func cutWitnesses(t testing.TB, p *Pair, m *Member, _ *rand.Rand) {
-	p.Lab.Split(t, []*lab.Host{m.Host}, p.Witnesses.Hosts())
+	p.Lab.Partition(t, []*lab.Host{m.Host}, p.Witnesses.Hosts())
 }
 
 func cutAll(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.Lab.Isolate(t, m.Host) }

@@ -29,10 +29,10 @@ func (p *Pair) CompareMeasurements(t testing.TB, e Endpoint) {
 endpoints: [{name: client, driver: %s, cluster: %s, settings: {interval: 100ms, %s}}]
 checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {%[3]s}}]
 `, e.Driver, Lease, e.Settings))
-	lab.Wait(t, lab.Bound/4, "the check to pass", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout/4, "the check to pass", func(ctx context.Context) error {
 		var body struct{ Checks []api.CheckStatus }
 		err := p.Witnesses.Get(ctx, "/v1/checks", &body)
-		return cmp.Or(err, lab.Unless(len(body.Checks) == 1 && body.Checks[0].Verdict == "passing", body))
+		return cmp.Or(err, lab.ErrorUnless(len(body.Checks) == 1 && body.Checks[0].Verdict == "passing", body))
 	})
 
 	p.Heal(t)
@@ -48,11 +48,11 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	old := p.Heal(t)
 	epoch = must.Get(p.View(t.Context()))(t).Epoch
 	p.Lab.Cut(t, old.Host, old.Peer.Host)
-	lab.Wait(t, lab.Bound/4, "the replica to miss 25 writes of each witness", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout/4, "the replica to miss 25 writes of each witness", func(ctx context.Context) error {
 		for _, w := range p.Witnesses.Nodes {
 			written, err := e.Marker(ctx, old, w.Name)
 			copied, copyErr := e.Marker(ctx, old.Peer, w.Name)
-			if err := cmp.Or(err, copyErr, lab.Unless(written >= copied+25, written-copied)); err != nil {
+			if err := cmp.Or(err, copyErr, lab.ErrorUnless(written >= copied+25, written-copied)); err != nil {
 				return err
 			}
 		}
@@ -80,7 +80,7 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 // awaitMeasurement returns the result of the verify step for the move that ended an epoch.
 func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 	t.Helper()
-	step := lab.Await(t, lab.Bound, "the verify step", func(ctx context.Context) (*api.ExecutionStep, error) {
+	step := lab.WaitValue(t, lab.DefaultTimeout, "the verify step", func(ctx context.Context) (*api.ExecutionStep, error) {
 		var body struct{ Executions []api.Execution }
 		err := p.Witnesses.Get(ctx, "/v1/executions", &body)
 		for _, e := range body.Executions {
@@ -90,7 +90,7 @@ func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 				}
 			}
 		}
-		return nil, cmp.Or(err, lab.Unless(false, body))
+		return nil, cmp.Or(err, lab.ErrorUnless(false, body))
 	})
 	t.Log(step.Outcome.Text)
 	if !step.Outcome.OK || step.Outcome.Measurement == nil || step.Outcome.Measurement.Loss == nil {
@@ -133,7 +133,7 @@ func (p *Pair) lostSpan(t testing.TB, failed *Member) time.Duration {
 // returns the certificate.
 func Certificate(t testing.TB, dir, name string) string {
 	base := dir + "/" + name
-	lab.Local(t).Run(t, "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN="+name,
+	lab.LocalHost(t).Run(t, "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN="+name,
 		"-addext", "subjectAltName=DNS:"+name, "-keyout", base+".key", "-out", base+".pem")
-	return lab.Read(t, base+".pem")
+	return lab.ReadFile(t, base+".pem")
 }

@@ -34,7 +34,7 @@ func Members(t testing.TB, l *lab.Lab) []*Member {
 	t.Helper()
 	var both []*Member
 	for i, name := range []string{"a", "b"} {
-		m := &Member{Name: name, Host: l.Add(t, fmt.Sprint("h", i+1), 21+i), Dir: filepath.Join(l.DataDir(), name)}
+		m := &Member{Name: name, Host: l.AddHost(t, fmt.Sprint("h", i+1), 21+i), Dir: filepath.Join(l.DataDir(), name)}
 		must.NoError(t, os.MkdirAll(m.Dir, 0o755))
 		m.reboot(t)
 		both = append(both, m)
@@ -46,7 +46,7 @@ func Members(t testing.TB, l *lab.Lab) []*Member {
 // reboot gives the host what a new start of its kernel would: another boot id, and clocks that have nothing to do with the last.
 func (m *Member) reboot(t testing.TB) {
 	m.uptime = rand.N(1_000_000)
-	lab.Write(t, m.Dir, "boot_id", lab.Read(t, "/proc/sys/kernel/random/uuid"))
+	lab.WriteFile(t, m.Dir, "boot_id", lab.ReadFile(t, "/proc/sys/kernel/random/uuid"))
 }
 
 // Command is a program as it runs on this host, with its clocks and its boot id.
@@ -75,7 +75,7 @@ func (m *Member) fakeTime(t testing.TB) {
 
 // SetClock puts the wall clock of the host's servers off by so much, within a second or two. The agent's stays: it has no C library.
 func (m *Member) SetClock(t testing.TB, off time.Duration) {
-	next := lab.Write(t, m.Dir, "clock.next", fmt.Sprintf("%+d\n", int64(off.Seconds())))
+	next := lab.WriteFile(t, m.Dir, "clock.next", fmt.Sprintf("%+d\n", int64(off.Seconds())))
 	must.NoError(t, os.Rename(next, filepath.Join(m.Dir, "clock")))
 }
 
@@ -85,14 +85,14 @@ func (m *Member) Config() string { return filepath.Join(m.Dir, "agent.yaml") }
 // StartAgent starts the agent, as its unit would.
 func (m *Member) StartAgent(t testing.TB) {
 	t.Helper()
-	m.Agent = m.Host.Spawn(t, m.Command(lab.Build(t, "cmd/witness-agent"), "run", "--config", m.Config()))
+	m.Agent = m.Host.MustStart(t, m.Command(lab.Build(t, "cmd/witness-agent"), "run", "--config", m.Config()))
 }
 
 // Signal goes to those of the processes that are in the host, and without any to all that are.
 func (m *Member) Signal(t testing.TB, s syscall.Signal, pids ...int) {
 	t.Helper()
 	for range 2 { // the second time for whoever was forked meanwhile
-		for _, pid := range must.Get(m.Host.Pids())(t) {
+		for _, pid := range must.Get(m.Host.PIDs())(t) {
 			if len(pids) == 0 || slices.Contains(pids, pid) {
 				_ = syscall.Kill(pid, s) // gone already is fine
 			}

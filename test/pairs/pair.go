@@ -20,7 +20,7 @@ const Lease = "pair"
 type Pair struct {
 	Options
 	Lab       *lab.Lab
-	Witnesses *lab.Trio
+	Witnesses *lab.WitnessCluster
 	Members   []*Member
 	Client    *Client
 
@@ -44,19 +44,19 @@ func Prepare(t testing.TB, o Options) *Pair {
 	t.Helper()
 	o.TTL, o.Every = cmp.Or(o.TTL, 4*time.Second), cmp.Or(o.Every, 50*time.Millisecond)
 	l := lab.Open(t)
-	p := &Pair{Options: o, Lab: l, Witnesses: l.Witnesses(t, lab.Setup{Config: lab.OwnSites}), Members: Members(t, l), judged: map[int64]bool{}}
+	p := &Pair{Options: o, Lab: l, Witnesses: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig}), Members: Members(t, l), judged: map[int64]bool{}}
 	hosts, devices := "", ""
 	for i, m := range p.Members {
-		m.BMC = l.BMC(t, i+1, m.Host)
+		m.BMC = l.AddBMC(t, i+1, m.Host)
 		hosts += fmt.Sprintf("- {name: h%d, site: site%[1]d, addresses: [%s], fence: [{level: 1, device: bmc%[1]d}]}\n", i+1, m.Host.IP())
-		devices += m.BMC.Device(fmt.Sprint("bmc", i+1)) + "\n"
+		devices += m.BMC.DeviceYAML(fmt.Sprint("bmc", i+1)) + "\n"
 		if o.SmallDisks {
-			lab.SmallDisk(t, m.Dir)
+			lab.MountSmallDisk(t, m.Dir)
 		}
 		if !o.TrueTime {
 			m.fakeTime(t)
 		}
-		lab.Write(t, m.Dir, "agent.yaml", fmt.Sprintf("witnesses: [%s]\nstate_dir: %s/agent\nreset: none\nleases:\n- name: %s\n  member: %s\n  %s\n",
+		lab.WriteFile(t, m.Dir, "agent.yaml", fmt.Sprintf("witnesses: [%s]\nstate_dir: %s/agent\nreset: none\nleases:\n- name: %s\n  member: %s\n  %s\n",
 			p.Witnesses.URLs(), m.Dir, Lease, m.Name, o.Service.SetUp(t, m)))
 	}
 	// A campaign powers a host off more often than the witnesses would allow by default.
@@ -99,7 +99,7 @@ func (p *Pair) Member(name string) *Member {
 }
 
 // PowerLoss is silent: nobody sees the host's connections being closed. Its BMC says "On" until it is told otherwise, as in the
-// other laboratories. After m.BMC.Press(t, "Off") the proof takes 20 s more (docs/concepts/fencing.md).
+// other laboratories. After m.BMC.SetPower(t, "Off") the proof takes 20 s more (docs/concepts/fencing.md).
 func (p *Pair) PowerLoss(t testing.TB, m *Member) {
 	t.Helper()
 	p.Lab.Isolate(t, m.Host)
@@ -125,7 +125,7 @@ func (p *Pair) Heal(t testing.TB) *Member {
 		}
 	}
 	for _, n := range p.Witnesses.Nodes {
-		if n.Ended() {
+		if n.Exited() {
 			p.Witnesses.Start(t, n)
 		}
 	}
@@ -134,19 +134,19 @@ func (p *Pair) Heal(t testing.TB) *Member {
 	}
 	var whole View
 	var since time.Time
-	return lab.Await(t, lab.Bound, "the pair to be whole", func(ctx context.Context) (*Member, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout, "the pair to be whole", func(ctx context.Context) (*Member, error) {
 		v, err := p.View(ctx)
 		if err != nil {
 			return nil, err
 		}
-		holder := p.Member(v.Holder)
+		holder := p.Member(v.Primary)
 		for _, seen := range v.Members {
-			err = errors.Join(err, p.mend(ctx, t, p.Member(seen.Name), holder, seen.Fenced, seen.Unfit), lab.Unless(seen.Ready && holder != nil, v))
+			err = errors.Join(err, p.mend(ctx, t, p.Member(seen.Name), holder, seen.Fenced, seen.Unfit), lab.ErrorUnless(seen.Ready && holder != nil, v))
 		}
 		if err != nil || whole.Epoch != v.Epoch {
 			whole, since = v, time.Now()
 		}
-		return holder, cmp.Or(err, p.Client.AckedSince(since, v.Holder))
+		return holder, cmp.Or(err, p.Client.AckedSince(since, v.Primary))
 	})
 }
 
@@ -165,12 +165,12 @@ func (p *Pair) mend(ctx context.Context, t testing.TB, m, holder *Member, fenced
 		m.Host.KillAll(t) // an agent that was started as the power went
 		m.clearFirewall(t)
 		if !fenced {
-			m.BMC.Press(t, "On")
-		} else if _, err := p.Witnesses.Try(ctx, "fence", "on", m.Host.Name(), "--by", "anna", "--reason", "repaired"); err != nil {
+			m.BMC.SetPower(t, "On")
+		} else if _, err := p.Witnesses.TryCtl(ctx, "fence", "on", m.Host.Name(), "--by", "anna", "--reason", "repaired"); err != nil {
 			return err
 		}
 		m.reboot(t)
-	case m.Agent == nil || m.Agent.Ended():
+	case m.Agent == nil || m.Agent.Exited():
 	case forks && holder == m.Peer && forking.Forked(why):
 		had, err := m.rows(ctx, p.Service)
 		has, herr := holder.rows(ctx, p.Service)

@@ -55,7 +55,7 @@ func (c *campaign) round(t testing.TB) outcome {
 // view waits for a quorum of the witnesses, because a fault may have started an election.
 func (c *campaign) view(t testing.TB) View {
 	t.Helper()
-	return lab.Await(t, lab.Bound/4, "the state of the cluster", c.View)
+	return lab.WaitValue(t, lab.DefaultTimeout/4, "the state of the cluster", c.View)
 }
 
 func clock() string { return time.Now().Format("15:04:05.000") }
@@ -115,12 +115,12 @@ func (c *campaign) inject(t testing.TB, o *outcome, primary, victim *Member) {
 		lab.Sleep(t, c.TTL*5/2) // An automatic failover takes at most the ttl and 4 s for self-fencing.
 	}
 	o.ended = time.Now()
-	o.bystanderStopped = !slices.Contains(must.Get(victim.Peer.Host.Pids())(t), bystander)
+	o.bystanderStopped = !slices.Contains(must.Get(victim.Peer.Host.PIDs())(t), bystander)
 }
 
 // awaitWrite reports whether a member acknowledges a write that starts after the given time.
 func (c *campaign) awaitWrite(t testing.TB, since time.Time, m *Member) bool {
-	return nil == lab.Until(t.Context(), lab.Bound/2, "a write", func(context.Context) error {
+	return nil == lab.Poll(t.Context(), lab.DefaultTimeout/2, "a write", func(context.Context) error {
 		return c.Client.AckedSince(since, m.Name)
 	})
 }
@@ -129,7 +129,7 @@ func (c *campaign) awaitWrite(t testing.TB, since time.Time, m *Member) bool {
 // Unless the fault has prepared otherwise, the pair is healthy and a host failure must be automatic.
 // The function waits for that, because one late renewal changes the forecast for a moment.
 func (c *campaign) forecast(t testing.TB, f Fault) forecast.Scenario {
-	return lab.Await(t, lab.Bound/4, "a forecast", func(ctx context.Context) (forecast.Scenario, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout/4, "a forecast", func(ctx context.Context) (forecast.Scenario, error) {
 		var body struct{ Forecast forecast.Forecast }
 		if err := c.Witnesses.Get(ctx, "/v1/clusters/"+Lease+"/overview?consistent=true", &body); err != nil {
 			return forecast.Scenario{}, err
@@ -141,7 +141,7 @@ func (c *campaign) forecast(t testing.TB, f Fault) forecast.Scenario {
 			if s.ID == f.scenario() && s.Outcome != forecast.Unknown {
 				// All witnesses are running, but one that has just restarted still counts as down.
 				missesWitness := strings.Contains(s.Summary, "not a quorum")
-				return s, lab.Unless(!missesWitness, s.Summary)
+				return s, lab.ErrorUnless(!missesWitness, s.Summary)
 			}
 		}
 		return forecast.Scenario{}, fmt.Errorf("the outcome of %s is unknown: %+v", f.scenario(), body.Forecast)

@@ -66,13 +66,13 @@ func (p *Pair) setMaintenance(t testing.TB, verb string) {
 func (p *Pair) shutdown(t testing.TB, m *Member) {
 	pid := p.Service.PID(m)
 	p.Service.(Database).Shutdown(t, m)
-	lab.WaitFor(t, lab.Bound, "the server of "+m.Name+" to exit", func() bool {
-		return !slices.Contains(must.Get(m.Host.Pids())(t), pid)
+	lab.WaitFor(t, lab.DefaultTimeout, "the server of "+m.Name+" to exit", func() bool {
+		return !slices.Contains(must.Get(m.Host.PIDs())(t), pid)
 	})
 }
 
 func (p *Pair) awaitServer(t testing.TB, m *Member) {
-	lab.Wait(t, lab.Bound, "the server of "+m.Name+" to start", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "the server of "+m.Name+" to start", func(ctx context.Context) error {
 		_, err := m.rows(ctx, p.Service)
 		return err
 	})

@@ -18,13 +18,13 @@ import (
 // other on the same machine. Times are recorded, outcomes asserted. With
 // QUORATE_BENCH_PEER=only it measures the peer alone.
 func TestBenchFailover(t *testing.T) {
-	runs := lab.Runs(t)
-	if !slices.ContainsFunc([]string{"power-loss", "silent-loss"}, lab.Part) {
+	runs := lab.BenchRuns(t)
+	if !slices.ContainsFunc([]string{"power-loss", "silent-loss"}, lab.BenchPartEnabled) {
 		t.Skip("none of its parts is wanted")
 	}
 	note := fmt.Sprintf("Patroni 3.0.2, ttl %d, loop_wait %d, retry_timeout %d", ttlSeconds, loopSeconds, retrySeconds)
 	var sides [2]*stack // ours, peer
-	if commit := lab.Against(); commit != "" {
+	if commit := lab.BenchBaseline(); commit != "" {
 		sides[1] = witnessStack(t, variant{fast: "on", commit: commit})
 	} else {
 		sides[1], note = etcdStack(t), note+"; etcd 3.4 with 3 nodes"
@@ -39,7 +39,7 @@ func TestBenchFailover(t *testing.T) {
 		{"power-loss", func(s *stack) float64 { return s.powerLoss(t, false) }},
 		{"silent-loss", func(s *stack) float64 { return s.powerLoss(t, true) }},
 	} {
-		if !lab.Part(fault.name) {
+		if !lab.BenchPartEnabled(fault.name) {
 			continue
 		}
 		var seconds [2][]float64
@@ -53,7 +53,7 @@ func TestBenchFailover(t *testing.T) {
 				}
 			}
 		}
-		lab.Medians("patroni-"+fault.name, "s", note, seconds[0], seconds[1]).Publish(t)
+		lab.MedianResult("patroni-"+fault.name, "s", note, seconds[0], seconds[1]).Publish(t)
 	}
 }
 

@@ -12,17 +12,17 @@ import (
 // TestBMCKillsItsHostOnly powers a host off that nothing else can reach.
 func TestBMCKillsItsHostOnly(t *testing.T) {
 	l := lab.Open(t)
-	victim := l.Add(t, "db1", 21)
-	bmc := l.BMC(t, 1, victim)
-	process := victim.Spawn(t, lab.Command{Argv: []string{"sleep", "1000"}})
+	victim := l.AddHost(t, "db1", 21)
+	bmc := l.AddBMC(t, 1, victim)
+	process := victim.MustStart(t, lab.Command{Argv: []string{"sleep", "1000"}})
 	l.Isolate(t, victim)
 
 	start := time.Now()
 	bmc.Host.Run(t, "curl", "-sS", "-k", "-u", lab.BMCUser+":"+lab.BMCPassword, "-H", "Content-Type: application/json",
 		"-d", `{"ResetType":"ForceOff"}`, bmc.URL+"/redfish/v1/Systems/1/Actions/ComputerSystem.Reset")
 	bmc.WaitOff(t, bound, start)
-	lab.WaitFor(t, bound, "the end of its process", process.Ended)
-	if pids, err := bmc.Host.Pids(); err != nil || len(pids) == 0 {
+	lab.WaitFor(t, bound, "the end of its process", process.Exited)
+	if pids, err := bmc.Host.PIDs(); err != nil || len(pids) == 0 {
 		t.Errorf("the BMC itself is dead: %v", err)
 	}
 }

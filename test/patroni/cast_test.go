@@ -241,7 +241,7 @@ func (c *cast) late(t *testing.T, members map[string]string) {
 	if len(behind) == 0 {
 		return
 	}
-	c.lab.Split(t, others, behind)
+	c.lab.Partition(t, others, behind)
 	c.write(t, c.roles["pg1"], plentyWAL)
 	c.until(t, "members far behind", func(now *eligibility.Cluster) error {
 		for _, m := range c.cluster.Members {
@@ -270,7 +270,7 @@ func (c *cast) fork(t *testing.T, role string, ahead bool) {
 	}
 	c.write(t, old, 1)
 	c.lose(t)
-	leader := lab.Await(t, settleBound, "the next leader", c.cluster.Leader)
+	leader := lab.WaitValue(t, settleBound, "the next leader", c.cluster.Leader)
 	c.lab.Heal(t, old.Host)
 	c.cluster.Start(t, old)
 	c.away, c.forked = nil, old

@@ -101,11 +101,11 @@ func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster
 	t.Helper()
 	c := &Cluster{client: client, settings: s}
 	for i := s.After + 1; i <= s.After+cmp.Or(s.Size, 3); i++ {
-		host := l.Add(t, fmt.Sprint("db", i), 20+i)
-		m := &Member{Name: fmt.Sprint("pg", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: lab.PostgreSQL(t), tags: plainTags}
+		host := l.AddHost(t, fmt.Sprint("db", i), 20+i)
+		m := &Member{Name: fmt.Sprint("pg", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: lab.PostgresBinDir(t), tags: plainTags}
 		host.Run(t, "install", "-d", "-o", postgresUser, "-g", postgresUser, m.dir, m.SocketDir())
 		if s.Watchdog {
-			m.Watchdog = host.Watchdog(t)
+			m.Watchdog = host.AddWatchdog(t)
 		}
 		m.configure(t, s)
 		c.Members = append(c.Members, m)
@@ -114,7 +114,7 @@ func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster
 }
 
 func (m *Member) configure(t testing.TB, s Settings) {
-	m.config = lab.Write(t, m.dir, "patroni.yml", m.yaml(s))
+	m.config = lab.WriteFile(t, m.dir, "patroni.yml", m.yaml(s))
 }
 
 // Tag gives a running member other tags (YAML), as its operator does: patroni.yml, then SIGHUP.
@@ -130,7 +130,7 @@ func (c *Cluster) Tag(t testing.TB, m *Member, tags string) {
 func (c *Cluster) Start(t testing.TB, members ...*Member) {
 	t.Helper()
 	for _, m := range members {
-		m.patroni = m.Host.Spawn(t, lab.Command{
+		m.patroni = m.Host.MustStart(t, lab.Command{
 			Name: "patroni", User: postgresUser, Dir: m.dir,
 			Env:  []string{"PATRONI_LOG_LEVEL=INFO"},
 			Argv: []string{"/usr/bin/python3", "/usr/bin/patroni", m.config},
@@ -154,7 +154,7 @@ func (c *Cluster) Point(t testing.TB, m *Member, endpoints []string) {
 func (c *Cluster) Bootstrap(t testing.TB) {
 	t.Helper()
 	c.Start(t, c.Members[0])
-	lab.Await(t, lab.Bound, "the first leader", c.Leader)
+	lab.WaitValue(t, lab.DefaultTimeout, "the first leader", c.Leader)
 	c.Start(t, c.Members[1:]...)
 	c.WaitHealthy(t)
 	must.NoError(t, c.query(t.Context(), c.Members[0], probe.Schema))
@@ -163,7 +163,7 @@ func (c *Cluster) Bootstrap(t testing.TB) {
 // Exec runs statements on the leader as its superuser.
 func (c *Cluster) Exec(t testing.TB, sql string) {
 	t.Helper()
-	must.NoError(t, c.query(t.Context(), lab.Await(t, lab.Bound, "a leader", c.Leader), sql))
+	must.NoError(t, c.query(t.Context(), lab.WaitValue(t, lab.DefaultTimeout, "a leader", c.Leader), sql))
 }
 
 // query runs statements on a member as its superuser.
@@ -209,7 +209,7 @@ func (c *Cluster) Leader(ctx context.Context) (*Member, error) {
 // such a replica loses rows (seen with 3.0.2).
 func (c *Cluster) WaitHealthy(t testing.TB) {
 	t.Helper()
-	lab.Wait(t, lab.Bound, "a healthy Patroni cluster", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "a healthy Patroni cluster", func(ctx context.Context) error {
 		leader, err := c.Leader(ctx)
 		if err != nil {
 			return err
@@ -318,7 +318,7 @@ func (m *Member) patronictl(t testing.TB, on *lab.Host, argv ...string) {
 
 // Get reads one path of a member's REST interface into into, unless that is nil.
 func (c *Cluster) Get(ctx context.Context, m *Member, path string, into any) (status int, text string, err error) {
-	return c.client.API(3*time.Second, nil).Call(ctx, "GET", "http://"+m.Host.IP()+":"+restPort+path, "", into)
+	return c.client.APIClient(3*time.Second, nil).Call(ctx, "GET", "http://"+m.Host.IP()+":"+restPort+path, "", into)
 }
 
 // list renders addresses for YAML's flow style.

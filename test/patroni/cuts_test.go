@@ -44,11 +44,11 @@ func TestCutsFromTheWitnesses(t *testing.T) {
 			c.stage(t, fmt.Sprintf("failsafe_mode=%t", failsafe), tags, "-")
 			old := c.roles["pg1"]
 			start := time.Now()
-			c.lab.Split(t, []*lab.Host{old.Host}, c.witnesses.Hosts())
+			c.lab.Partition(t, []*lab.Host{old.Host}, c.witnesses.Hosts())
 			lab.Sleep(t, long)
 			c.lab.Heal(t, old.Host)
 			var writer *Member
-			err := lab.Until(t.Context(), bound, "a writer", func(ctx context.Context) (err error) {
+			err := lab.Poll(t.Context(), bound, "a writer", func(ctx context.Context) (err error) {
 				if writer, err = c.cluster.Leader(ctx); err != nil {
 					return err
 				}

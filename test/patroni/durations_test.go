@@ -47,11 +47,11 @@ var failures = []failure{
 	{name: "cut off and running", bring: cutOff},
 	{name: "cut off and running, waiting for the lease", fast: "off", bring: cutOff},
 	{name: "cut off from the witnesses and clients, not from its replicas", bring: func(t *testing.T, s *stack, old *Member) {
-		s.lab.Split(t, []*lab.Host{old.Host}, append(s.witnesses.Hosts(), s.client))
+		s.lab.Partition(t, []*lab.Host{old.Host}, append(s.witnesses.Hosts(), s.client))
 	}},
 	{name: "frozen host", bring: func(t *testing.T, _ *stack, old *Member) { signalAll(t, old, syscall.SIGSTOP) }},
 	{name: "slow BMC", bring: func(t *testing.T, s *stack, old *Member) {
-		s.bmcs[old.Name].SetDelay(t, 4*time.Second)
+		s.bmcs[old.Name].SetPowerDelay(t, 4*time.Second)
 		powerOff(t, s, old)
 	}},
 	{name: "unreachable BMC, confirmed by a person", bring: func(t *testing.T, s *stack, old *Member) {
@@ -106,7 +106,7 @@ var prepared = map[string]func(t *testing.T, s *stack) (undo func()){
 	"power loss right after a switchover": func(t *testing.T, s *stack) func() {
 		old := s.leader(t)
 		moveAway(t, s, old)
-		s.witnesses.WaitView(t, "another holder", func(v ClusterView) bool { return v.Holder != "" && v.Holder != old.Name })
+		s.witnesses.WaitView(t, "another holder", func(v ClusterView) bool { return v.Primary != "" && v.Primary != old.Name })
 		s.cluster.WaitHealthy(t)
 		return nil
 	},
@@ -151,12 +151,12 @@ func (m *Member) waitTurn(t *testing.T) {
 	t.Helper()
 	turns := func() int { return strings.Count(m.patroni.Output(), "the leader with the lock") }
 	before := turns()
-	must.NoError(t, lab.UntilEvery(t.Context(), bound, interval, "a turn of "+m.Name, func(context.Context) error { return lab.Unless(turns() > before, before) }))
+	must.NoError(t, lab.PollEvery(t.Context(), bound, interval, "a turn of "+m.Name, func(context.Context) error { return lab.ErrorUnless(turns() > before, before) }))
 }
 
 func signalAll(t *testing.T, m *Member, sig syscall.Signal) {
 	t.Helper()
-	pids := must.Get(m.Host.Pids())(t)
+	pids := must.Get(m.Host.PIDs())(t)
 	for _, pid := range pids {
 		must.NoError(t, syscall.Kill(pid, sig))
 	}
@@ -165,7 +165,7 @@ func signalAll(t *testing.T, m *Member, sig syscall.Signal) {
 // postmaster is the first process of the member's PostgreSQL.
 func postmaster(t *testing.T, m *Member) int {
 	t.Helper()
-	first, _, _ := strings.Cut(lab.Read(t, m.dir, "data", "postmaster.pid"), "\n")
+	first, _, _ := strings.Cut(lab.ReadFile(t, m.dir, "data", "postmaster.pid"), "\n")
 	pid := must.Get(strconv.Atoi(first))(t)
 	return pid
 }
@@ -173,7 +173,7 @@ func postmaster(t *testing.T, m *Member) int {
 // patroniOf are the processes of the member's Patroni, without its PostgreSQL.
 func patroniOf(t *testing.T, m *Member) []int {
 	t.Helper()
-	pids := must.Get(m.Host.Pids())(t)
+	pids := must.Get(m.Host.PIDs())(t)
 	return slices.DeleteFunc(pids, func(pid int) bool {
 		line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 		return err != nil || !strings.Contains(string(line), "/usr/bin/patroni\x00")
@@ -256,9 +256,9 @@ func (s *stack) makeWhole(t *testing.T, old *Member) {
 	t.Helper()
 	s.lab.Heal(t, old.Host)
 	s.lab.Heal(t, s.bmcs[old.Name].Host)
-	s.bmcs[old.Name].SetDelay(t, 0)
+	s.bmcs[old.Name].SetPowerDelay(t, 0)
 	for _, n := range s.witnesses.Nodes {
-		if pids, err := n.Host.Pids(); err == nil && len(pids) == 0 {
+		if pids, err := n.Host.PIDs(); err == nil && len(pids) == 0 {
 			s.witnesses.Start(t, n)
 		}
 	}

@@ -26,7 +26,7 @@ func TestPlannedSwitchover(t *testing.T) {
 func (s *stack) plannedSwitchover(t *testing.T) {
 	o := s.observe(t)
 	before := s.view(t)
-	old := s.cluster.Member(t, before.Holder)
+	old := s.cluster.Member(t, before.Primary)
 	to := s.cluster.Replica(old)
 	start := time.Now()
 	s.switchTo(t, to.Name, "moving to the new rack")
@@ -98,7 +98,7 @@ func (s *stack) assertNamed(t *testing.T, o *observers, l loss) {
 	t.Helper()
 	living := 0
 	for _, n := range s.witnesses.Nodes {
-		if pids, err := n.Host.Pids(); err == nil && len(pids) > 0 {
+		if pids, err := n.Host.PIDs(); err == nil && len(pids) > 0 {
 			living++
 		}
 	}
@@ -122,7 +122,7 @@ func (s *stack) assertOffFirst(t *testing.T, old *Member, l loss) time.Time {
 	if !off.At.Before(l.released) {
 		t.Errorf("the leader key was released %s before the host was off", off.At.Sub(l.released))
 	}
-	if pids, err := old.Host.Pids(); err != nil || len(pids) > 0 {
+	if pids, err := old.Host.PIDs(); err != nil || len(pids) > 0 {
 		t.Errorf("%s still runs %v (%v)", old.Host.Name(), pids, err)
 	}
 	assertPhases(t, s.lastRun(t), "failover", "lease-lost", "decided", "fenced", "released", "promoted")
@@ -156,15 +156,15 @@ func TestManualFailover(t *testing.T) {
 	before := s.view(t)
 	old := s.leader(t)
 	start := time.Now()
-	s.witnesses.Expect(t, 2, "witnessctl switchover "+scope, "", "failover", scope, "--yes", "--reason", "test")
+	s.witnesses.ExpectCtl(t, 2, "witnessctl switchover "+scope, "", "failover", scope, "--yes", "--reason", "test")
 	s.assertPowered(t, start, nil)
 
 	out := s.witnesses.Ctl(t, "failover", scope, "--force", "--yes", "--by", "alice", "--reason", "test")
 	after := s.view(t) // The command must not return before the promotion.
-	if after.Holder == old.Name || !strings.Contains(out, "Failover completed: "+after.Holder+" is the primary") {
-		t.Fatalf("the primary is %q, and the command printed:\n%s", after.Holder, out)
+	if after.Primary == old.Name || !strings.Contains(out, "Failover completed: "+after.Primary+" is the primary") {
+		t.Fatalf("the primary is %q, and the command printed:\n%s", after.Primary, out)
 	}
-	assertHolder(t, after, after.Holder, before.Epoch+1)
+	assertHolder(t, after, after.Primary, before.Epoch+1)
 	o.waitWrite(t, start, "writes on another host", elsewhere(old))
 	o.stop()
 	o.assertOneWriter(t)

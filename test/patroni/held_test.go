@@ -44,8 +44,8 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	}
 
 	// A manual failover names the next step, and does not take it.
-	s.witnesses.WaitSays(t, bound, "down: "+scope, "status")
-	s.witnesses.Expect(t, 5, "witnessctl fence confirm-off "+old.Host.Name(), "", "failover", scope, "--force", "--yes", "--reason", "test")
+	s.witnesses.WaitCtlOutput(t, bound, "down: "+scope, "status")
+	s.witnesses.ExpectCtl(t, 5, "witnessctl fence confirm-off "+old.Host.Name(), "", "failover", scope, "--force", "--yes", "--reason", "test")
 	assertHolder(t, s.view(t), old.Name, held.Epoch)
 
 	confirmed := time.Now()

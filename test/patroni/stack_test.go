@@ -21,7 +21,7 @@ import (
 
 const (
 	// bound is for what must happen in a case; none is near it on an idle machine.
-	bound = lab.Bound
+	bound = lab.DefaultTimeout
 	// interval is how often the probes look.
 	interval = 20 * time.Millisecond
 )
@@ -40,7 +40,7 @@ type stack struct {
 // etcdStack is a healthy cluster over a real etcd.
 func etcdStack(t *testing.T) *stack {
 	t.Helper()
-	etcd := lab.Open(t, "etcd").Etcd(t, "e", 60)
+	etcd := lab.Open(t, "etcd").StartEtcd(t, "e", 60)
 	s := &stack{lab: etcd.Lab, client: etcd.Client, endpoints: etcd.Addrs(lab.EtcdPort)}
 	s.cluster = NewCluster(t, s.lab, s.client, Settings{Endpoints: s.endpoints})
 	s.cluster.Bootstrap(t)

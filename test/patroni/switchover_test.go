@@ -19,27 +19,27 @@ import (
 // TestBenchSwitchover measures the write outage of `witnessctl switchover` and of `patronictl switchover` over etcd in turn,
 // with the same settings of Patroni. All parts but the first need Patroni 4.
 func TestBenchSwitchover(t *testing.T) {
-	runs := lab.Runs(t)
+	runs := lab.BenchRuns(t)
 	parts := []string{"switchover", "switchover-before-stop", "switchover-quorum"}
-	if !slices.ContainsFunc(parts, lab.Part) {
+	if !slices.ContainsFunc(parts, lab.BenchPartEnabled) {
 		t.Skip("none of its parts is wanted")
 	}
 	version := strings.TrimSpace(string(must.Get(exec.CommandContext(t.Context(), "patroni", "--version").Output())(t)))
-	note := fmt.Sprintf("%s, %s, ttl %d, loop_wait %d, retry_timeout %d", version, lab.PostgreSQL(t), ttlSeconds, loopSeconds, retrySeconds)
+	note := fmt.Sprintf("%s, %s, ttl %d, loop_wait %d, retry_timeout %d", version, lab.PostgresBinDir(t), ttlSeconds, loopSeconds, retrySeconds)
 	sides := [2]*stack{witnessStack(t, variant{})} // ours, peer
-	if commit := lab.Against(); commit != "" {
+	if commit := lab.BenchBaseline(); commit != "" {
 		sides[1] = witnessStack(t, variant{commit: commit})
 	} else {
 		sides[1] = etcdStack(t)
 	}
 	for _, part := range parts {
-		if !lab.Part(part) || part != "switchover" && strings.HasPrefix(version, "patroni 3") {
+		if !lab.BenchPartEnabled(part) || part != "switchover" && strings.HasPrefix(version, "patroni 3") {
 			continue
 		}
 		// A PostgreSQL that is gone before Patroni looks spares that its sleep of a second: this part shows what the sleep costs.
 		stop := "null"
 		if part == "switchover-before-stop" {
-			stop = lab.PostgreSQL(t) + "/pg_ctl stop -m fast -t 1 -D data"
+			stop = lab.PostgresBinDir(t) + "/pg_ctl stop -m fast -t 1 -D data"
 		}
 		for _, s := range sides {
 			s.cluster.Patronictl(t, "edit-config", "--force", "-q", "-s", "postgresql.before_stop="+stop)
@@ -58,7 +58,7 @@ func TestBenchSwitchover(t *testing.T) {
 				t.Logf("%s, side %d: %.3f s", part, i, seconds[i][round])
 			}
 		}
-		lab.Medians("patroni-"+part, "s", note, seconds[0], seconds[1]).Publish(t)
+		lab.MedianResult("patroni-"+part, "s", note, seconds[0], seconds[1]).Publish(t)
 	}
 }
 
@@ -70,7 +70,7 @@ func (s *stack) quorumCommit(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return lab.Unless(strings.Count(text, `"quorum_standby"`) == 2, text)
+		return lab.ErrorUnless(strings.Count(text, `"quorum_standby"`) == 2, text)
 	}
 	if both(t.Context()) != nil {
 		s.cluster.Patronictl(t, "edit-config", "--force", "-q", "-s", "synchronous_mode=quorum")

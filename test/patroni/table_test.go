@@ -60,7 +60,7 @@ func TestAnswersOfMembers(t *testing.T) {
 		want := strings.Fields(row[5+column])
 		slices.Sort(want)
 		var got []string
-		err := lab.Until(t.Context(), settleBound/4, "the answers of the table", func(ctx context.Context) error {
+		err := lab.Poll(t.Context(), settleBound/4, "the answers of the table", func(ctx context.Context) error {
 			got = nil
 			for _, path := range eligibility.HealthCheckPaths {
 				if status, _, _ := c.cluster.Get(ctx, c.roles[name], "/"+path, nil); status == 200 { // nobody answers: not 200
@@ -107,7 +107,7 @@ func openTable(t *testing.T, path string) *rowTable {
 	t.Helper()
 
 	table := &rowTable{path: path}
-	for line := range strings.Lines(lab.Read(t, path)) {
+	for line := range strings.Lines(lab.ReadFile(t, path)) {
 		if strings.HasPrefix(line, "#") || strings.TrimSpace(line) == "" {
 			continue
 		}
@@ -129,7 +129,7 @@ type rowTable struct {
 func (r *rowTable) set(t *testing.T, row []string, column int, text string) {
 	t.Helper()
 
-	lines := strings.Split(lab.Read(t, r.path), "\n")
+	lines := strings.Split(lab.ReadFile(t, r.path), "\n")
 	for i, line := range lines {
 		cells := strings.Split(line, "|")
 		if strings.TrimSpace(cells[0]) != row[0] {

@@ -62,7 +62,7 @@ func TestRollingUpgrade(t *testing.T) {
 	for _, n := range s.witnesses.Nodes {
 		lab.Wait(t, bound, "the feature level of the next release", func(ctx context.Context) error {
 			status, err := n.Status(ctx)
-			return cmp.Or(err, lab.Unless(status.Level == entry.MaxFeatureLevel+1, status))
+			return cmp.Or(err, lab.ErrorUnless(status.Level == entry.MaxFeatureLevel+1, status))
 		})
 	}
 	s.waitSameDigest(t)

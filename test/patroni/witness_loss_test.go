@@ -64,14 +64,14 @@ func TestOneWitnessIsolated(t *testing.T) {
 func (s *stack) isolateWitness(t *testing.T, alone *lab.Node) {
 	o := s.observe(t)
 	before := s.view(t)
-	primary := s.cluster.Member(t, before.Holder)
+	primary := s.cluster.Member(t, before.Primary)
 	start := time.Now()
 	s.lab.Isolate(t, alone.Host)
 
 	// Everything is asked from inside its own host: nobody else reaches it.
 	lab.Wait(t, bound, "the isolated witness to be read-only", func(ctx context.Context) error {
 		status, err := alone.Status(ctx)
-		return cmp.Or(err, lab.Unless(status.ReadOnly && status.Age > 0, status))
+		return cmp.Or(err, lab.ErrorUnless(status.ReadOnly && status.Age > 0, status))
 	})
 	lab.Wait(t, bound, "etcd clients to be refused", func(ctx context.Context) error { return refusesEtcd(ctx, alone) })
 	names := probe.DNS{Name: primaryName, Servers: []string{alone.Host.IP() + ":53"}, Dial: alone.Host.DialContext}
@@ -86,7 +86,7 @@ func (s *stack) isolateWitness(t *testing.T, alone *lab.Node) {
 	o.assertNoOutage(t, start)
 	o.assertOneWriter(t)
 	o.assertNoneLost(t)
-	assertHolder(t, after, before.Holder, before.Epoch)
+	assertHolder(t, after, before.Primary, before.Epoch)
 
 	s.lab.Heal(t, alone.Host)
 	s.waitSameDigest(t)
@@ -144,7 +144,7 @@ func TestAllWitnessesKilledUnderFailsafeMode(t *testing.T) {
 	o.assertNoOutage(t, start)
 	o.assertOneWriter(t)
 	o.assertNoneLost(t)
-	assertHolder(t, after, before.Holder, before.Epoch)
+	assertHolder(t, after, before.Primary, before.Epoch)
 	s.assertPowered(t, start, nil)
 }
 
@@ -164,11 +164,11 @@ func TestWitnessReturns(t *testing.T) {
 	t.Run("with a wiped disk", func(t *testing.T) {
 		back.Host.KillAll(t)
 		// A change of the members is refused while another one is not finished.
-		s.witnesses.WaitSays(t, bound, "", "witness", "remove", back.Name) // its address goes to the new one
+		s.witnesses.WaitCtlOutput(t, bound, "", "witness", "remove", back.Name) // its address goes to the new one
 		must.NoError(t, os.RemoveAll(filepath.Join(back.Dir, "data")))
 		back.Name, back.Join = "w4", true // the vote of the old one must not be cast twice
 		s.witnesses.Start(t, back)
-		s.witnesses.WaitSays(t, bound, "", "witness", "add", back.Name, back.Addr(lab.PeerPort))
+		s.witnesses.WaitCtlOutput(t, bound, "", "witness", "add", back.Name, back.Addr(lab.PeerPort))
 		s.waitSameDigest(t)
 	})
 	o.stop()

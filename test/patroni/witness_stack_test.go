@@ -32,16 +32,16 @@ func witnessStack(t *testing.T, v variant) *stack {
 	if v.commit == "" {
 		l = lab.Open(t)
 	} else {
-		l, v.prepare = lab.Open(t, "against"), lab.Of(t, v.commit)
+		l, v.prepare = lab.Open(t, "against"), lab.WithCommit(t, v.commit)
 	}
 	w := NewWitnesses(t, l, v.prepare)
 	if v.commit != "" {
-		w.Control = lab.BuildAt(t, v.commit, "dev", "cmd/witnessctl")
+		w.CtlPath = lab.BuildAt(t, v.commit, "dev", "cmd/witnessctl")
 	}
 	s := &stack{lab: l, client: w.Client, witnesses: w, endpoints: w.Addrs(lab.EtcdPort), bmcs: map[string]*lab.BMC{}}
 	s.cluster = NewCluster(t, l, s.client, Settings{Endpoints: s.endpoints, Failsafe: v.failsafe})
 	for i, m := range s.cluster.Members {
-		s.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		s.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	w.Declare(t, s.cluster, s.bmcs, Policy{Fast: cmp.Or(v.fast, "off"), Quorum: v.quorum})
 	s.cluster.Bootstrap(t)
@@ -62,7 +62,7 @@ func (s *stack) proveDevices(t *testing.T) {
 		s.witnesses.Ctl(t, "fence", "off", m.Host.Name(), "--by", "alice", "--reason", "prove its BMC", "--yes", "--override", "fence.blast-radius")
 		s.revive(t, m)
 	}
-	first := s.view(t).Holder
+	first := s.view(t).Primary
 	next := ""
 	for _, m := range s.cluster.Members {
 		if m.Name != first {
@@ -95,7 +95,7 @@ func (s *stack) waitProtected(t *testing.T) {
 func (s *stack) switchTo(t *testing.T, member, reason string) {
 	t.Helper()
 	lab.Wait(t, bound, "Patroni to report that "+member+" is streaming", func(context.Context) error {
-		out, err := s.witnesses.Try(t.Context(), "switchover", scope, "--to", member, "--by", "alice", "--reason", reason)
+		out, err := s.witnesses.TryCtl(t.Context(), "switchover", scope, "--to", member, "--by", "alice", "--reason", reason)
 		if err != nil && !strings.Contains(err.Error(), "it is not replicating from") {
 			t.Fatalf("%v\n%s", err, out)
 		}
@@ -112,8 +112,8 @@ func (s *stack) view(t *testing.T) ClusterView {
 // assertHolder fails the test unless a member holds the cluster with this epoch.
 func assertHolder(t *testing.T, v ClusterView, holder string, epoch uint64) {
 	t.Helper()
-	if v.Holder != holder || v.Epoch != epoch {
-		t.Errorf("%s holds epoch %d, want %s and epoch %d", v.Holder, v.Epoch, holder, epoch)
+	if v.Primary != holder || v.Epoch != epoch {
+		t.Errorf("%s holds epoch %d, want %s and epoch %d", v.Primary, v.Epoch, holder, epoch)
 	}
 }
 
@@ -130,12 +130,12 @@ func (s *stack) assertPowered(t *testing.T, since time.Time, but *Member) {
 // waitRun waits until the newest run of the cluster, which is nil before the first, is as wanted.
 func (s *stack) waitRun(t *testing.T, what string, want func(*api.Transition) bool) *api.Transition {
 	t.Helper()
-	return lab.Await(t, bound, what, func(ctx context.Context) (newest *api.Transition, err error) {
+	return lab.WaitValue(t, bound, what, func(ctx context.Context) (newest *api.Transition, err error) {
 		var body struct{ Runs []*api.Transition }
 		if err = s.witnesses.Get(ctx, "/v1/clusters/"+scope+"/history?consistent=true", &body); len(body.Runs) > 0 {
 			newest = body.Runs[len(body.Runs)-1]
 		}
-		return newest, cmp.Or(err, lab.Unless(want(newest), newest))
+		return newest, cmp.Or(err, lab.ErrorUnless(want(newest), newest))
 	})
 }
 

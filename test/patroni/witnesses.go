@@ -18,12 +18,12 @@ const (
 )
 
 // Witnesses are a trio as the store, and the name servers, of the database cluster.
-type Witnesses struct{ *lab.Trio }
+type Witnesses struct{ *lab.WitnessCluster }
 
 // NewWitnesses starts them; prepare may be nil.
 func NewWitnesses(t testing.TB, l *lab.Lab, prepare func(*lab.Node)) *Witnesses {
 	t.Helper()
-	return &Witnesses{l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + lab.ServeQnetd + `dns: {listen: "$IP:53"}`, Prepare: prepare})}
+	return &Witnesses{l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.EtcdConfig + lab.QnetdConfig + `dns: {listen: "$IP:53"}`, Prepare: prepare})}
 }
 
 // ClusterView is what GET /v1/clusters/{name} tells that the cases look at.
@@ -38,10 +38,10 @@ type ClusterView struct {
 // WaitView waits until the cluster, as a quorum of the witnesses knows it, looks as wanted.
 func (w *Witnesses) WaitView(t testing.TB, what string, want func(ClusterView) bool) ClusterView {
 	t.Helper()
-	return lab.Await(t, lab.Bound, what, func(ctx context.Context) (ClusterView, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout, what, func(ctx context.Context) (ClusterView, error) {
 		var body struct{ Cluster ClusterView }
 		err := w.Get(ctx, "/v1/clusters/"+scope+"?consistent=true", &body)
-		return body.Cluster, cmp.Or(err, lab.Unless(want(body.Cluster), body.Cluster))
+		return body.Cluster, cmp.Or(err, lab.ErrorUnless(want(body.Cluster), body.Cluster))
 	})
 }
 
@@ -74,7 +74,7 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	}
 	add("devices:")
 	for _, m := range c.Members {
-		add("%s", bmcs[m.Name].Device("bmc-"+m.Host.Name()))
+		add("%s", bmcs[m.Name].DeviceYAML("bmc-"+m.Host.Name()))
 	}
 	add("clusters:")
 	add("- name: %s", scope)

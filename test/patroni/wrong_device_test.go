@@ -17,19 +17,19 @@ func TestWrongBMCMakesNoSecondPrimary(t *testing.T) {
 	t.Parallel()
 	s := witnessStack(t, variant{})
 	old := s.leader(t)
-	spare := s.lab.BMC(t, 9, s.lab.Add(t, "spare", 51))
-	spare.Press(t, "Off")
+	spare := s.lab.AddBMC(t, 9, s.lab.AddHost(t, "spare", 51))
+	spare.SetPower(t, "Off")
 	wrong := maps.Clone(s.bmcs)
 	wrong[old.Name] = spare
 	s.witnesses.Declare(t, s.cluster, wrong, Policy{Fast: "off"})
-	s.witnesses.WaitSays(t, bound, "bmc-"+old.Host.Name()+" seems to control another machine", "status")
+	s.witnesses.WaitCtlOutput(t, bound, "bmc-"+old.Host.Name()+" seems to control another machine", "status")
 
 	o := s.observe(t)
 	start := time.Now()
 	for _, pid := range patroniOf(t, old) {
 		must.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	}
-	s.witnesses.WaitSays(t, bound, "fence-off-unknown", "events", "-o", "json") // the power-off proves nothing
+	s.witnesses.WaitCtlOutput(t, bound, "fence-off-unknown", "events", "-o", "json") // the power-off proves nothing
 	if event, err := o.keys.ReleasedFrom(old.Name, start); err == nil {
 		t.Fatalf("the leader key went to %q while %s runs", event.Leader, old.Name)
 	}

@@ -47,7 +47,7 @@ func TestAbuse(t *testing.T) {
 		<-casts
 	}
 	target := tr.Nodes[0]
-	before := target.Memory(t, "VmRSS")
+	before := target.MemoryMiB(t, "VmRSS")
 
 	for name, abuse := range map[string]func(*testing.T, string, *tls.Config){
 		"malformed": malformed, "truncated": truncated, "oversized": oversized, "does not read": deaf,
@@ -76,7 +76,7 @@ func TestAbuse(t *testing.T) {
 			_, _ = c.Write(head) // the witness may have closed it already
 		}
 	}
-	during := target.Memory(t, "VmRSS")
+	during := target.MemoryMiB(t, "VmRSS")
 
 	// A cluster that is split meanwhile gets its decision.
 	nodes[1].Member(wire.RingID{NodeID: 2, Seq: 13}, 2)

@@ -27,7 +27,7 @@ const (
 // with nothing between the lists of both sides, and the time is taken until the
 // last of them has its decision on both sides.
 func TestBenchScale(t *testing.T) {
-	runs := lab.Runs(t)
+	runs := lab.BenchRuns(t)
 	raiseFileLimit(t)
 	tr := newTrio(t, benchClusters)
 	identities := make([]*tls.Config, benchClusters)
@@ -37,20 +37,20 @@ func TestBenchScale(t *testing.T) {
 
 	tr.waitServing()
 
-	ours := load(t, tr.Addrs(lab.QnetdPort), identities, runs, func() float64 { return tr.Memory(t, "VmRSS") })
+	ours := load(t, tr.Addrs(lab.QnetdPort), identities, runs, func() float64 { return tr.MaxMemoryMiB(t, "VmRSS") })
 	if ours == nil {
 		t.FailNow()
 	}
 	tr.Kill()
 	address, peer := stock(t, tr.dir)
-	peers := load(t, []string{address}, identities, runs, func() float64 { return peer.Memory(t, "VmRSS") })
+	peers := load(t, []string{address}, identities, runs, func() float64 { return peer.MemoryMiB(t, "VmRSS") })
 	if peers == nil {
 		peers = &sample{} // what it does under this load is the peer's business
 	}
-	lab.Medians("qdevice-split-200", "s",
+	lab.MedianResult("qdevice-split-200", "s",
 		"1,000 two-node clusters with TLS; 200 split at once, until the last has its decision on both sides; median", ours.splits, peers.splits).Publish(t)
-	lab.Result{
-		Name: "qdevice-memory", Unit: "MiB", Ours: ours.memory, Peer: peers.memory, Count: [2]int{1, min(1, len(peers.splits))},
+	lab.BenchResult{
+		Name: "qdevice-memory", Unit: "MiB", Ours: ours.memory, Peer: peers.memory, SampleCounts: [2]int{1, min(1, len(peers.splits))},
 		Note: "resident memory with 2,000 clients, after the splits; the largest of three witnesses, and one corosync-qnetd",
 	}.Publish(t)
 }
@@ -89,7 +89,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 		}
 	}
 	within := func(done func() bool) bool {
-		return lab.UntilEvery(ctx, lab.Bound, 20*time.Millisecond, "", func(context.Context) error { return lab.Unless(done(), nil) }) == nil
+		return lab.PollEvery(ctx, lab.DefaultTimeout, 20*time.Millisecond, "", func(context.Context) error { return lab.ErrorUnless(done(), nil) }) == nil
 	}
 	failed := func(what string) *sample {
 		without := map[string]int{}
@@ -98,7 +98,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 				without[digits.ReplaceAllString(fmt.Sprintf("%v, %s", c.Vote, c.Why), "N")]++
 			}
 		}
-		t.Logf("%s: not within %v; without an ACK are %v", what, lab.Bound, without)
+		t.Logf("%s: not within %v; without an ACK are %v", what, lab.DefaultTimeout, without)
 		return nil
 	}
 	start := time.Now()

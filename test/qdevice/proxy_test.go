@@ -17,7 +17,7 @@ import (
 func startAgent(t *testing.T, tr *trio, lease string) (*lab.Process, string) {
 	t.Helper()
 	listen := ports.Addr(t)
-	return tr.Client.Spawn(t, lab.Command{Dir: tr.dir, Argv: []string{
+	return tr.Client.MustStart(t, lab.Command{Dir: tr.dir, Argv: []string{
 		lab.Build(t, "cmd/witness-agent"), "qdevice-proxy", "--grace-period", lease, "--listen", listen,
 		"--witness", strings.Join(tr.Addrs(lab.QnetdPort), ","), "--ca", "ca/ca.crt", "--cert", "c1.crt", "--key", "c1.key",
 	}}), listen

@@ -38,8 +38,8 @@ certutil -A -d nssdb -f pw -t CT,c,c -n "QNet CA" -i ca/ca.crt
 openssl pkcs12 -export -passout pass: -name "QNetd Cert" -in ca/server.crt -inkey ca/server.key -out server.p12
 pk12util -d nssdb -k pw -W "" -i server.p12`, dir))
 	}
-	here, port := lab.Local(t), strconv.Itoa(ports.Port(t))
-	server = here.Spawn(t, lab.Command{Argv: []string{
+	here, port := lab.LocalHost(t), strconv.Itoa(ports.Port(t))
+	server = here.MustStart(t, lab.Command{Argv: []string{
 		"corosync-qnetd", "-4", "-f", "-l", "127.0.0.1", "-p", port, "-s", security,
 		"-S", fmt.Sprintf("lock_file=%[1]s/pid,local_socket_file=%[1]s/sock,nss_db_dir=%[1]s/nssdb", dir),
 	}})
@@ -93,7 +93,7 @@ func TestStockTLS(t *testing.T) {
 // the exported server certificate.
 func TestNodeTools(t *testing.T) {
 	exportCommands := func(heading string) string {
-		return lab.PageBlock(t, "guides/pacemaker.md", heading, "sh")
+		return lab.DocCodeBlock(t, "guides/pacemaker.md", heading, "sh")
 	}
 	dir := t.TempDir()
 	script := `mkdir -p etc/qnetd etc/qdevice/net
@@ -104,7 +104,7 @@ corosync-qdevice-net-certutil -r -n hacluster
 corosync-qnetd-certutil -s -c /etc/corosync/qdevice/net/nssdb/qdevice-net-node.crq -n hacluster
 corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.crt
 ` + exportCommands("## Keep the certificates of corosync-qnetd") + exportCommands("## Keep quorum when a witness fails")
-	lab.Write(t, dir, "export.sh", script)
+	lab.WriteFile(t, dir, "export.sh", script)
 	run(t, "cd "+dir+" && unshare -m --propagation private sh -e export.sh")
 
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -119,7 +119,7 @@ corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.
 	go func() {
 		_, _ = io.Copy(io.Discard, tls.Client(clientEnd, client.TLSConfig(roots, pair, func(string) {})))
 	}()
-	must.NoError(t, serverEnd.SetDeadline(time.Now().Add(lab.Bound)))
+	must.NoError(t, serverEnd.SetDeadline(time.Now().Add(lab.DefaultTimeout)))
 	server := tls.Server(serverEnd, serverConfig)
 	must.NoError(t, server.Handshake())
 	must.Equal(t, server.ConnectionState().PeerCertificates[0].Subject.CommonName, "hacluster")

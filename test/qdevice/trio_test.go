@@ -22,7 +22,7 @@ import (
 // trio is three witnessd processes on loopback, with clusters named c1, c2, …
 // of two nodes each, and TLS with client certificates.
 type trio struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	t   *testing.T
 	dir string
 	ca  *qnetdca.CA
@@ -33,7 +33,7 @@ func newTrio(t *testing.T, clusters int) *trio {
 	tr := &trio{t: t, dir: t.TempDir()}
 	tr.ca = newAuthority(t, tr.dir)
 	serve := fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %[1]s/ca/server.crt, key: %[1]s/ca/server.key, client_ca: %[1]s/ca/ca.crt}`, tr.dir)
-	tr.Trio = lab.Loopback(t).Witnesses(t, lab.Setup{Config: serve})
+	tr.WitnessCluster = lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: serve})
 	tr.declare(clusters)
 	return tr
 }

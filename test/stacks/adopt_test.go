@@ -24,11 +24,11 @@ func (s *stack) startAllClients(t *testing.T) []*client {
 // watchVirtualIP returns a function that fails the test if the host has been without the virtual IP
 // at any moment. It follows the kernel's events, because polling would miss a short gap.
 func (s *stack) watchVirtualIP(t *testing.T, m *member) (check func()) {
-	monitor := m.Spawn(t, lab.Command{Name: "addresses", Argv: []string{"ip", "-o", "monitor", "address"}})
+	monitor := m.MustStart(t, lab.Command{Name: "addresses", Argv: []string{"ip", "-o", "monitor", "address"}})
 	sync := func(marker string) {
-		lab.Wait(t, lab.Bound, "the address monitor", func(ctx context.Context) error {
-			_, err := m.Try(ctx, "ip", "address", "replace", marker, "dev", "lo")
-			return cmp.Or(err, lab.Has(monitor.Output(), marker))
+		lab.Wait(t, lab.DefaultTimeout, "the address monitor", func(ctx context.Context) error {
+			_, err := m.TryRun(ctx, "ip", "address", "replace", marker, "dev", "lo")
+			return cmp.Or(err, lab.CheckContains(monitor.Output(), marker))
 		})
 	}
 	sync("127.0.0.2/32")
@@ -71,9 +71,9 @@ func (s *stack) adoptUnderLoad(t *testing.T) {
 
 	// A program that still depended on etcd would react to this as it does when the keys expire.
 	s.etcd.Run(t, "env", "ETCDCTL_API=3", "etcdctl", "--endpoints", etcdIP+":2379", "del", "--prefix", "/")
-	lab.Wait(t, lab.Bound, "all clients to leave etcd", func(ctx context.Context) error {
-		out, err := s.etcd.Try(ctx, "ss", "-Htn", "state", "established", "not", "dst", etcdIP)
-		return cmp.Or(err, lab.Unless(out == "", out))
+	lab.Wait(t, lab.DefaultTimeout, "all clients to leave etcd", func(ctx context.Context) error {
+		out, err := s.etcd.TryRun(ctx, "ss", "-Htn", "state", "established", "not", "dst", etcdIP)
+		return cmp.Or(err, lab.ErrorUnless(out == "", out))
 	})
 	for _, c := range clients {
 		c.requireNoErrors(t, "the adoption")
@@ -104,7 +104,7 @@ func TestAdoptionFailures(t *testing.T) {
 	}
 	dropIn := func(t *testing.T, unit, setting string) {
 		path := "/etc/systemd/system/" + unit + ".service.d/test.conf"
-		lab.Write(t, primary.Root(), path, "[Service]\n"+setting+"\n")
+		lab.WriteFile(t, primary.RootDir(), path, "[Service]\n"+setting+"\n")
 		shell(t, primary.Host, "systemctl daemon-reload")
 		t.Cleanup(func() { s.undo(t, primary, "rm "+path+"; systemctl daemon-reload") })
 	}
@@ -117,13 +117,13 @@ func TestAdoptionFailures(t *testing.T) {
 	t.Run("all obstacles are reported at once", func(t *testing.T) {
 		dropIn(t, "patroni", "KillMode=mixed")
 		block(t, "")
-		watcher := primary.Spawn(t, lab.Command{
+		watcher := primary.MustStart(t, lab.Command{
 			Dir: "/", Argv: []string{"etcdctl", "--endpoints", etcdIP + ":2379", "watch", "/service/shop/leader"},
 		})
 		defer watcher.Kill()
-		sockets := func(ctx context.Context) (string, error) { return primary.Try(ctx, "ss", "-tp") }
-		lab.WaitText(t, lab.Bound, sockets, "etcdctl")
-		lab.Write(t, primary.Root(), "etc/systemd/system/templates.service",
+		sockets := func(ctx context.Context) (string, error) { return primary.TryRun(ctx, "ss", "-tp") }
+		lab.WaitText(t, lab.DefaultTimeout, sockets, "etcdctl")
+		lab.WriteFile(t, primary.RootDir(), "etc/systemd/system/templates.service",
 			"[Service]\nExecStart=/opt/confd -watch\n[Install]\nWantedBy=multi-user.target\n")
 		shell(t, primary.Host, "systemctl enable templates")
 		defer shell(t, primary.Host, "systemctl disable templates")

@@ -126,10 +126,10 @@ func (c *client) takeErrors() []error {
 func (c *client) waitForWrite(t *testing.T) {
 	t.Helper()
 	want := len(c.acknowledged()) + 2
-	lab.Wait(t, lab.Bound, "a write through "+c.name, func(context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "a write through "+c.name, func(context.Context) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return lab.Unless(len(c.writes) >= want, c.errors[max(0, len(c.errors)-1):])
+		return lab.ErrorUnless(len(c.writes) >= want, c.errors[max(0, len(c.errors)-1):])
 	})
 }
 

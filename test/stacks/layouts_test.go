@@ -250,7 +250,7 @@ func (s *stack) writeCertificates(t *testing.T) {
 cat server.pem server.key > both.pem`))
 	for _, m := range s.members {
 		for _, name := range []string{"ca.pem", "server.pem", "server.key", "both.pem"} {
-			lab.Write(t, m.Root(), "pg/cert/"+name, lab.Read(t, s.Lab.DataDir(), "cert", name))
+			lab.WriteFile(t, m.RootDir(), "pg/cert/"+name, lab.ReadFile(t, s.Lab.DataDir(), "cert", name))
 		}
 	}
 }

@@ -22,12 +22,12 @@ const (
 )
 
 // isFull is set by `make integration RUN=stacks`.
-var isFull = lab.Full()
+var isFull = lab.IsFullRun()
 
 // stack is a Patroni cluster of two members that runs on etcd, and three witnesses that do not know
 // it yet. The host proxy runs the applications' PgBouncer, which connects to the layout's entry.
 type stack struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	layout  *layout
 	etcd    *lab.Host
 	proxy   *lab.Host
@@ -43,16 +43,16 @@ type member struct {
 
 func newStack(t *testing.T, l *layout) *stack {
 	env := lab.Open(t)
-	s := &stack{Trio: env.Init(t, lab.Setup{}), layout: l}
-	s.etcd = env.AddRouted(t, "etcd", etcdIP)
-	s.etcd.Spawn(t, lab.Command{Argv: []string{
+	s := &stack{WitnessCluster: env.InitWitnesses(t, lab.WitnessOptions{}), layout: l}
+	s.etcd = env.AddRoutedHost(t, "etcd", etcdIP)
+	s.etcd.MustStart(t, lab.Command{Argv: []string{
 		"etcd", "--data-dir", "etcd", "--listen-client-urls", "http://" + etcdIP + ":2379",
 		"--advertise-client-urls", "http://" + etcdIP + ":2379",
 	}})
-	s.proxy = env.AddRouted(t, "proxy", proxyIP)
+	s.proxy = env.AddRoutedHost(t, "proxy", proxyIP)
 	for i := 1; i <= 2; i++ {
-		m := &member{Host: env.AddRouted(t, fmt.Sprint("db", i), fmt.Sprint("10.0.5.2", i)), name: fmt.Sprint("pg", i)}
-		bmcHost := env.AddRouted(t, fmt.Sprint("bmc", i), fmt.Sprint("10.0.7.2", i))
+		m := &member{Host: env.AddRoutedHost(t, fmt.Sprint("db", i), fmt.Sprint("10.0.5.2", i)), name: fmt.Sprint("pg", i)}
+		bmcHost := env.AddRoutedHost(t, fmt.Sprint("bmc", i), fmt.Sprint("10.0.7.2", i))
 		m.bmc = bmcHost.ServeBMC(t, m.Host, "-user", "fence", "-password", "secret")
 		s.members = append(s.members, m)
 	}
@@ -76,7 +76,7 @@ func (s *stack) expand(m *member, text string) string {
 	return strings.NewReplacer(
 		"{NAME}", m.name, "{IP}", m.IP(), "{HOST}", m.Name(), "{VIP}", virtualIP, "{ETCD}", etcdIP, "{PROXY}", proxyIP,
 		"{IP1}", s.members[0].IP(), "{IP2}", s.members[1].IP(),
-		"{ROOT1}", s.members[0].Root(), "{ROOT2}", s.members[1].Root(),
+		"{ROOT1}", s.members[0].RootDir(), "{ROOT2}", s.members[1].RootDir(),
 	).Replace(text)
 }
 
@@ -88,30 +88,30 @@ func (s *stack) install(t *testing.T) {
 		shell(t, h, "mkdir -p /var/log/journal && journalctl --flush")
 		t.Cleanup(func() { s.saveJournal(t, h) })
 		shell(t, h, "useradd --system --home-dir /var/lib/postgresql --create-home postgres")
-		lab.Write(t, h.Root(), "etc/hosts",
+		lab.WriteFile(t, h.RootDir(), "etc/hosts",
 			s.expand(nil, "127.0.0.1 localhost\n{IP1} db1.example.test\n{IP2} db2.example.test\n"))
-		lab.Write(t, h.Root(), "etc/systemd/system/pgbouncer@.service", pgbouncerUnit)
-		lab.Write(t, h.Root(), "etc/pgbouncer/users", pgbouncerUsers)
+		lab.WriteFile(t, h.RootDir(), "etc/systemd/system/pgbouncer@.service", pgbouncerUnit)
+		lab.WriteFile(t, h.RootDir(), "etc/pgbouncer/users", pgbouncerUsers)
 	}
 	s.writeCertificates(t)
 	for _, m := range s.members {
 		for path, text := range s.layout.files {
-			text = strings.ReplaceAll(text, "{BIN}", lab.PostgreSQL(t))
-			lab.Write(t, m.Root(), s.expand(m, path), s.expand(m, text))
+			text = strings.ReplaceAll(text, "{BIN}", lab.PostgresBinDir(t))
+			lab.WriteFile(t, m.RootDir(), s.expand(m, path), s.expand(m, text))
 		}
 		shell(t, m.Host, s.expand(m, s.layout.setup)+"\nsystemctl daemon-reload")
 	}
 	host, port, _ := strings.Cut(s.expand(nil, s.layout.entry), ":")
 	server := "host=" + host + " port=" + port + " dbname=" + s.layout.entryDatabase()
-	lab.Write(t, s.proxy.Root(), "etc/pgbouncer/1.ini", pgbouncerConfig("1", server, ""))
-	lab.Write(t, s.proxy.Root(), "etc/haproxy/haproxy.cfg", s.expand(nil, s.layout.haproxy))
+	lab.WriteFile(t, s.proxy.RootDir(), "etc/pgbouncer/1.ini", pgbouncerConfig("1", server, ""))
+	lab.WriteFile(t, s.proxy.RootDir(), "etc/haproxy/haproxy.cfg", s.expand(nil, s.layout.haproxy))
 }
 
 // saveJournal adds the journal of a host to the logs of the test. The host may be off.
 func (s *stack) saveJournal(t *testing.T, h *lab.Host) {
-	argv := []string{"journalctl", "--no-pager", "--output=short-precise", "--directory", h.Root() + "/var/log/journal"}
-	out, _ := s.Client.Try(context.WithoutCancel(t.Context()), argv...)
-	lab.Write(t, s.Lab.LogDir(), h.Name()+"-journal.log", out)
+	argv := []string{"journalctl", "--no-pager", "--output=short-precise", "--directory", h.RootDir() + "/var/log/journal"}
+	out, _ := s.Client.TryRun(context.WithoutCancel(t.Context()), argv...)
+	lab.WriteFile(t, s.Lab.LogDir(), h.Name()+"-journal.log", out)
 }
 
 func (s *stack) start(t *testing.T) {
@@ -147,7 +147,7 @@ func shell(t *testing.T, h *lab.Host, line string) string {
 }
 
 func psql(t *testing.T) string {
-	return lab.PostgreSQL(t) + "/psql -XAtq -v ON_ERROR_STOP=1 -h /var/lib/postgresql -U postgres"
+	return lab.PostgresBinDir(t) + "/psql -XAtq -v ON_ERROR_STOP=1 -h /var/lib/postgresql -U postgres"
 }
 
 // sql runs statements on a member as the superuser.
@@ -168,7 +168,7 @@ func (s *stack) rest(ctx context.Context, m *member, path, options string) (stri
 
 func (s *stack) waitREST(t *testing.T, m *member, path string, want ...string) {
 	t.Helper()
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return s.rest(ctx, m, path, "") }, want...)
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) { return s.rest(ctx, m, path, "") }, want...)
 }
 
 // setPaused does what `patronictl pause --wait` and `patronictl resume --wait` do.
@@ -176,9 +176,9 @@ func (s *stack) setPaused(t *testing.T, paused bool) {
 	t.Helper()
 	must.Get(s.rest(t.Context(), s.members[0], "/config", fmt.Sprintf(`-X PATCH -d '{"pause": %t}'`, paused)))(t)
 	for _, m := range s.members {
-		lab.Wait(t, lab.Bound, m.name+" to notice the pause", func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, m.name+" to notice the pause", func(ctx context.Context) error {
 			out, err := s.rest(ctx, m, "/health", "")
-			return cmp.Or(err, lab.Unless(strings.Contains(out, `"pause": true`) == paused, out))
+			return cmp.Or(err, lab.ErrorUnless(strings.Contains(out, `"pause": true`) == paused, out))
 		})
 	}
 }
@@ -188,13 +188,13 @@ func (s *stack) waitStreaming(t *testing.T, primary *member, syncState string) {
 	t.Helper()
 	const query = "SELECT '<' || sync_state || '>' FROM pg_stat_replication " +
 		"WHERE state = 'streaming' AND application_name IN ('pg1', 'pg2')"
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 		return tryShell(ctx, primary.Host, psql(t), query)
 	}, "<"+syncState+">")
 }
 
 func hasVirtualIP(ctx context.Context, m *member) (bool, error) {
-	out, err := m.Try(ctx, "ip", "-o", "address")
+	out, err := m.TryRun(ctx, "ip", "-o", "address")
 	return strings.Contains(out, " "+virtualIP+"/"), err
 }
 
@@ -202,15 +202,15 @@ func hasVirtualIP(ctx context.Context, m *member) (bool, error) {
 func (s *stack) waitRouted(t *testing.T, primary *member) {
 	t.Helper()
 	for _, m := range s.members {
-		lab.Wait(t, lab.Bound, "the virtual IP on "+primary.name, func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, "the virtual IP on "+primary.name, func(ctx context.Context) error {
 			has, err := hasVirtualIP(ctx, m)
-			return cmp.Or(err, lab.Unless(has == (m == primary), m.name))
+			return cmp.Or(err, lab.ErrorUnless(has == (m == primary), m.name))
 		})
 	}
 	for _, address := range s.addresses(9999) {
-		lab.Wait(t, lab.Bound, "HAProxy at "+address, func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, "HAProxy at "+address, func(ctx context.Context) error {
 			up, err := s.serversUp(ctx, address)
-			return cmp.Or(err, lab.Unless(up == primary.name, up))
+			return cmp.Or(err, lab.ErrorUnless(up == primary.name, up))
 		})
 	}
 }
@@ -261,7 +261,7 @@ func (s *stack) configure(t *testing.T) {
 	for _, arg := range s.layout.adoptSources {
 		args = append(args, s.expand(nil, arg))
 	}
-	out, code := s.Type(t, "secret\nsecret\n", args...)
+	out, code := s.CtlWithInput(t, "secret\nsecret\n", args...)
 	if code != 0 {
 		t.Fatalf("cluster adopt exited with %d:\n%s", code, out)
 	}
@@ -271,7 +271,7 @@ func (s *stack) configure(t *testing.T) {
 // runScript runs the adoption script on a member, and requires an exit code and some output.
 func (s *stack) runScript(t *testing.T, m *member, args string, code int, want ...string) {
 	t.Helper()
-	out, err := tryShell(t.Context(), m.Host, "python3 - "+args, lab.Read(t, s.Lab.DataDir(), "shop.py"))
+	out, err := tryShell(t.Context(), m.Host, "python3 - "+args, lab.ReadFile(t, s.Lab.DataDir(), "shop.py"))
 	t.Logf("%s# python3 - %s\n%s", m.Name(), args, out)
 	must.Equal(t, lab.ExitCode(err), code, "as the exit code")
 	must.Contain(t, out, want...)
@@ -295,12 +295,12 @@ func (s *stack) waitHealthy(t *testing.T, primary *member) {
 	t.Helper()
 	s.waitStreaming(t, primary, "sync")
 	s.waitREST(t, s.other(primary), "/sync")
-	lab.Wait(t, lab.Bound, primary.name+" as the primary at the witnesses", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, primary.name+" as the primary at the witnesses", func(ctx context.Context) error {
 		var body struct {
 			Cluster lab.ClusterStatus
 		}
 		err := s.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
-		return cmp.Or(err, lab.Unless(body.Cluster.IsServing() && body.Cluster.Holder == primary.name, body))
+		return cmp.Or(err, lab.ErrorUnless(body.Cluster.IsServing() && body.Cluster.Primary == primary.name, body))
 	})
 	s.waitRouted(t, primary)
 }

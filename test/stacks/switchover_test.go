@@ -25,7 +25,7 @@ const rtoTolerance = 500 * time.Millisecond
 
 // configureEndpoints follows docs/guides/measuring.md and docs/guides/connection-draining.md.
 func (s *stack) configureEndpoints(t *testing.T) {
-	role := lab.Example(t, "measuring/postgres.sql")
+	role := lab.ReadExample(t, "measuring/postgres.sql")
 	s.sql(t, s.primary, strings.ReplaceAll(role, "change me", "secret"))
 	s.Apply(t, fmt.Sprintf(`endpoints:
 - {name: proxy, driver: haproxy, cluster: shop, settings: {address: %q, backend: primary}}
@@ -58,13 +58,13 @@ func (s *stack) poolers() []string {
 func (s *stack) waitReadyForSwitchover(t *testing.T) string {
 	t.Helper()
 	s.waitHealthy(t, s.primary)
-	return s.WaitSays(t, lab.Bound, "", "switchover", "shop", "--dry-run")
+	return s.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", "shop", "--dry-run")
 }
 
 // switchOver runs the cluster's generated plan, and returns the RTO that it reports.
 func (s *stack) switchOver(t *testing.T) time.Duration {
 	t.Helper()
-	out, code := s.Type(t, "", "switchover", "shop", "--reason", "test", "--yes")
+	out, code := s.CtlWithInput(t, "", "switchover", "shop", "--reason", "test", "--yes")
 	if code != 0 {
 		t.Fatalf("the switchover exited with %d:\n%s", code, out)
 	}
@@ -76,20 +76,20 @@ func (s *stack) switchOver(t *testing.T) time.Duration {
 // reportedRTO waits until the latest execution has the given mode and has measured the RTO.
 func (s *stack) reportedRTO(t *testing.T, mode string) time.Duration {
 	t.Helper()
-	e := lab.Await(t, lab.Bound, "the measurement", func(ctx context.Context) (*api.Execution, error) {
+	e := lab.WaitValue(t, lab.DefaultTimeout, "the measurement", func(ctx context.Context) (*api.Execution, error) {
 		var list struct{ Executions []api.Execution }
 		if err := s.Get(ctx, "/v1/executions?limit=1&consistent=true", &list); err != nil || len(list.Executions) == 0 {
-			return nil, cmp.Or(err, lab.Unless(false, "no execution"))
+			return nil, cmp.Or(err, lab.ErrorUnless(false, "no execution"))
 		}
 		var body struct{ Execution *api.Execution }
 		if err := s.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=true", list.Executions[0].ID), &body); err != nil {
 			return nil, err
 		}
 		e := body.Execution
-		return e, lab.Unless(e.Mode == mode && e.Step("verify-shop").HasEnded(), e.Mode)
+		return e, lab.ErrorUnless(e.Mode == mode && e.Step("verify-shop").HasEnded(), e.Mode)
 	})
 	shown := s.Ctl(t, "execution", "show", fmt.Sprint(e.ID))
-	lab.Write(t, s.Lab.LogDir(), fmt.Sprintf("execution-%d.txt", e.ID), shown)
+	lab.WriteFile(t, s.Lab.LogDir(), fmt.Sprintf("execution-%d.txt", e.ID), shown)
 	measured := e.Step("verify-shop").Outcome.Measurement
 	hasFailed := slices.ContainsFunc(e.Steps, func(step *api.ExecutionStep) bool { return step.State == recovery.Failed })
 	if hasFailed || measured == nil || measured.Caveat != "" {
@@ -103,7 +103,7 @@ func (s *stack) requireNothingPaused(t *testing.T, poolers []string) {
 	t.Helper()
 	for _, address := range poolers {
 		console := "postgres://quorate:secret@" + address + "/pgbouncer"
-		databases := s.Client.Run(t, lab.PostgreSQL(t)+"/psql", "-XAx", "-c", "SHOW DATABASES", console)
+		databases := s.Client.Run(t, lab.PostgresBinDir(t)+"/psql", "-XAx", "-c", "SHOW DATABASES", console)
 		must.Contain(t, databases, "paused|0")
 		if strings.Contains(databases, "paused|1") {
 			t.Fatalf("the PgBouncer at %s is still paused:\n%s", address, databases)
@@ -151,8 +151,8 @@ func (s *stack) switchOverWithSessionPooling(t *testing.T) {
 	pooled := s.startClient(t, "{PROXY}:6432", "shop")
 	must.Contain(t, s.waitReadyForSwitchover(t), "2 clients in session pooling mode will have to reconnect")
 	reported := s.switchOver(t)
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
-		return s.Try(ctx, "switchover", "shop", "--dry-run")
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
+		return s.TryCtl(ctx, "switchover", "shop", "--dry-run")
 	}, "downtime of previous primary changes: "+textutil.FormatAge(reported))
 	pooled.requireNoErrors(t, "the switchover")
 	for _, c := range sessions {

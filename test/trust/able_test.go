@@ -45,18 +45,18 @@ func TestAliveIsNotAble(t *testing.T) {
 
 	// Another address: its machine has moved, and its own configuration says so. That mends itself.
 	a.w3.Kill()
-	a.w3.Host = a.Lab.Add(t, "moved", 33)
+	a.w3.Host = a.Lab.AddHost(t, "moved", 33)
 	a.Start(a.t, a.w3)
-	a.WaitSays(t, lab.Bound, a.w3.Addr(lab.PeerPort), "witness", "list") // the others follow
+	a.WaitCtlOutput(t, lab.DefaultTimeout, a.w3.Addr(lab.PeerPort), "witness", "list") // the others follow
 	a.status("protected")
 
 	// A full disk: small, so that it is full soon.
 	a.w3.Kill()
 	data := filepath.Join(a.w3.Dir, "data")
-	lab.SmallDisk(t, data)
+	lab.MountSmallDisk(t, data)
 	a.Start(a.t, a.w3)
 	a.status("protected")
-	lab.Fill(t, filepath.Join(data, "fill"))
+	lab.FillDisk(t, filepath.Join(data, "fill"))
 	a.says("w3", health.ImpairedDiskFull)
 	value := strings.Repeat("x", 1<<20)
 	a.eventually("its log has no room left", func() error {
@@ -64,7 +64,7 @@ func TestAliveIsNotAble(t *testing.T) {
 		refused := slices.ContainsFunc(strings.Split(a.w3.Output(), "\n"), func(line string) bool {
 			return strings.Contains(line, "no space left") && !strings.Contains(line, "archive")
 		})
-		return cmp.Or(a.put("k", value), lab.Unless(refused, "it has"))
+		return cmp.Or(a.put("k", value), lab.ErrorUnless(refused, "it has"))
 	})
 	a.says("w3", health.ImpairedDiskFull)
 	a.w2.Kill()
@@ -73,7 +73,7 @@ func TestAliveIsNotAble(t *testing.T) {
 	}
 	must.NoError(t, os.Remove(filepath.Join(data, "fill")))
 	a.Start(a.t, a.w2)
-	if a.w3.Ended() {
+	if a.w3.Exited() {
 		a.Start(a.t, a.w3)
 	}
 	a.status("protected")

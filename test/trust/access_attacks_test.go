@@ -247,7 +247,7 @@ func (r *accessRig) revocation(t *testing.T) {
 	}()
 	select {
 	case <-ended:
-	case <-time.After(lab.Bound):
+	case <-time.After(lab.DefaultTimeout):
 		t.Error("the stream goes on")
 	}
 	for i := range r.http {
@@ -281,11 +281,11 @@ func (r *accessRig) bodies(t *testing.T) {
 	}
 	r.admin.want(200, "", "GET", "/v1/status", "")
 	for _, c := range slow {
-		if _, err := io.ReadAll(c); err != nil && time.Since(began) > lab.Bound {
+		if _, err := io.ReadAll(c); err != nil && time.Since(began) > lab.DefaultTimeout {
 			t.Fatalf("a slow client is kept: %v", err)
 		}
 	}
-	if took := time.Since(began); took > lab.Bound {
+	if took := time.Since(began); took > lab.DefaultTimeout {
 		t.Errorf("slow clients are kept for %s", took)
 	}
 }

@@ -29,7 +29,7 @@ import (
 // accessRig is three witnessd on loopback addresses of their own, with TLS on all
 // ports and the certificate of the first admin, or with all ports in clear.
 type accessRig struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	t     *testing.T
 	clear bool
 	ca    *pki.CA
@@ -47,8 +47,8 @@ func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 		cert := must.Get(ca.SignWitness(n.Name, []string{n.Host.IP()}, key.Public(), time.Hour, time.Now()))(t)
 		must.NoError(t, pki.WriteIdentity(pki.NodeFiles(filepath.Join(n.Dir, "identity")), ca.Cert, cert, key))
 	}
-	config := "cluster: lab\ntiming: {heartbeat: 500ms}\n" + lab.ServeEtcd + strings.Join(more, "\n")
-	r := &accessRig{Trio: lab.Loopback(t).Witnesses(t, lab.Setup{Config: config, TLS: !clear, Prepare: identify}), t: t, clear: clear, ca: ca}
+	config := "cluster: lab\ntiming: {heartbeat: 500ms}\n" + lab.EtcdConfig + strings.Join(more, "\n")
+	r := &accessRig{WitnessCluster: lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: config, TLS: !clear, Prepare: identify}), t: t, clear: clear, ca: ca}
 	r.http, r.etcd = r.Addrs(lab.HTTPPort), r.Addrs(lab.EtcdPort)
 	name := ""
 	if r.admin = r.caller(); !clear {
@@ -69,7 +69,7 @@ func newAccessRig(t *testing.T, clear bool, more ...string) *accessRig {
 
 func (r *accessRig) eventually(what string, check func() error) {
 	r.t.Helper()
-	lab.Wait(r.t, lab.Bound, what, func(context.Context) error { return check() })
+	lab.Wait(r.t, lab.DefaultTimeout, what, func(context.Context) error { return check() })
 }
 
 // caller is somebody who asks the first witness, or another one.
@@ -137,7 +137,7 @@ func (c *caller) at(i int) *caller {
 
 func (c *caller) call(method, path, body string, out any) (int, string) {
 	c.r.t.Helper()
-	code, text, err := lab.API{Client: c.client, Token: c.token}.Call(c.r.t.Context(), method, c.r.url(c.server)+path, body, out)
+	code, text, err := lab.APIClient{Client: c.client, Token: c.token}.Call(c.r.t.Context(), method, c.r.url(c.server)+path, body, out)
 	if code == 0 {
 		return 0, err.Error()
 	}
@@ -151,7 +151,7 @@ func (c *caller) call(method, path, body string, out any) (int, string) {
 func (c *caller) answers(status int, method, path, body string, out any) error {
 	c.r.t.Helper()
 	code, text := c.call(method, path, body, out)
-	return lab.Unless(code == status, fmt.Sprint(code, " ", text))
+	return lab.ErrorUnless(code == status, fmt.Sprint(code, " ", text))
 }
 
 // want calls and expects a status and, in an error, a rule.

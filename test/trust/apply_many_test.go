@@ -34,7 +34,7 @@ func TestApplyMany(t *testing.T) {
 	run := func(at int, in, want string, args ...string) {
 		t.Helper()
 		began := time.Now()
-		r.Expect(t, 0, want, in, append(args, "--server", r.Nodes[at].URL())...)
+		r.ExpectCtl(t, 0, want, in, append(args, "--server", r.Nodes[at].URL())...)
 		t.Logf("%v of %d bytes: %s", args, len(in), time.Since(began))
 	}
 	term := func(at int) uint64 { // when that witness has applied everything

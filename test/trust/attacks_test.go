@@ -112,7 +112,7 @@ func (a *attacker) peerPort() {
 
 // call asks the API of w1 from the machine of the attacker.
 func (a *attacker) call(cfg *tls.Config, method, path, body string) (status int, text string, err error) {
-	return a.stranger.API(bound, cfg).Call(a.t.Context(), method, "https://10.0.1.11:8080"+path, body, nil)
+	return a.stranger.APIClient(bound, cfg).Call(a.t.Context(), method, "https://10.0.1.11:8080"+path, body, nil)
 }
 
 // api tries to be somebody for the API.
@@ -261,7 +261,7 @@ func (a *attacker) seen(before uint64) {
 		if refused > 200 {
 			a.t.Errorf("%d events of refusals: they are not taken together", refused)
 		}
-		return lab.Has(all, "peer: unknown CA", "peer: expired certificate", "peer: not a witness", "peer: no TLS", "gossip: ", "http: unknown CA", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
+		return lab.CheckContains(all, "peer: unknown CA", "peer: expired certificate", "peer: not a witness", "peer: no TLS", "gossip: ", "http: unknown CA", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
 	})
 	if status, body, err := a.call(a.client("admin"), "GET", "/metrics", ""); err != nil || !strings.Contains(body, `quorate_connections_rejected_total{port="peer",reason="unknown CA"}`) {
 		a.t.Errorf("no metric of refused connections: status %d, %v", status, err)

@@ -38,7 +38,7 @@ type rsyslog struct {
 
 func (a *auditTrio) rsyslog() *rsyslog {
 	a.t.Helper()
-	host := a.Lab.Add(a.t, "collector", 9)
+	host := a.Lab.AddHost(a.t, "collector", 9)
 	ip := host.IP()
 	r := &rsyslog{a: a, host: host, addr: net.JoinHostPort(ip, "6514"), file: filepath.Join(a.dir, "received.log")}
 	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(a.t)
@@ -49,9 +49,9 @@ func (a *auditTrio) rsyslog() *rsyslog {
 	der := must.Get(x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key))(a.t)
 	raw := must.Get(x509.MarshalPKCS8PrivateKey(key))(a.t)
 	r.pem = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
-	cert := lab.Write(a.t, a.dir, "collector.pem", r.pem)
-	private := lab.Write(a.t, a.dir, "collector.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})))
-	r.conf = lab.Write(a.t, a.dir, "rsyslog.conf", fmt.Sprintf(`
+	cert := lab.WriteFile(a.t, a.dir, "collector.pem", r.pem)
+	private := lab.WriteFile(a.t, a.dir, "collector.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})))
+	r.conf = lab.WriteFile(a.t, a.dir, "rsyslog.conf", fmt.Sprintf(`
 global(workDirectory=%q defaultNetstreamDriverCAFile=%q defaultNetstreamDriverCertFile=%q defaultNetstreamDriverKeyFile=%q)
 module(load="imtcp" StreamDriver.Name="gtls" StreamDriver.Mode="1" StreamDriver.AuthMode="anon")
 input(type="imtcp" address=%q port="6514")
@@ -64,8 +64,8 @@ action(type="omfile" file=%q template="raw")
 
 func (r *rsyslog) start() {
 	r.a.t.Helper()
-	r.Process = r.host.Spawn(r.a.t, lab.Command{Argv: []string{"rsyslogd", "-n", "-f", r.conf, "-iNONE"}})
-	r.host.WaitPort(r.a.t, lab.Bound, r.addr)
+	r.Process = r.host.MustStart(r.a.t, lab.Command{Argv: []string{"rsyslogd", "-n", "-f", r.conf, "-iNONE"}})
+	r.host.WaitPort(r.a.t, lab.DefaultTimeout, r.addr)
 }
 
 var received = regexp.MustCompile(`^<(\d+)>1 \S+ w\d quorate - \S+ \[quorate@32473 seq="(\d+)"`)

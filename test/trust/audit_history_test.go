@@ -92,7 +92,7 @@ func (p *playedPatroni) stepDown(member string) {
 
 func (a *auditTrio) declare(more string) {
 	a.t.Helper()
-	a.Ctl(a.t, "apply", "-f", lab.Write(a.t, a.dir, "demo.yaml", auditDeclared+more), "--by", "anna")
+	a.Ctl(a.t, "apply", "-f", lab.WriteFile(a.t, a.dir, "demo.yaml", auditDeclared+more), "--by", "anna")
 }
 
 // audit returns what one witness says of its archive.
@@ -116,7 +116,7 @@ func (a *auditTrio) archived(n *lab.Node) {
 func (a *auditTrio) export(n *lab.Node) string {
 	a.t.Helper()
 	a.archived(n)
-	return lab.Write(a.t, a.dir, n.Name+"-history.jsonl", a.Ctl(a.t, "audit", "export", "--server", n.URL()))
+	return lab.WriteFile(a.t, a.dir, n.Name+"-history.jsonl", a.Ctl(a.t, "audit", "export", "--server", n.URL()))
 }
 
 // TestAuditTrail takes three real witnesses through decisions and refusals, kills one
@@ -127,8 +127,8 @@ func TestAuditTrail(t *testing.T) {
 	a.declare("")
 	p := a.patroni()
 	p.lead("pg1")
-	a.Expect(t, 2, "", "", "fence", "off", "db1", "--by", "bob", "--reason", "I want to", "--yes") // the holder
-	if out, code := a.Type(a.t, "", "fence", "off", "nowhere", "--by", "bob", "--reason", "a typo", "--yes"); code == 0 {
+	a.ExpectCtl(t, 2, "", "", "fence", "off", "db1", "--by", "bob", "--reason", "I want to", "--yes") // the holder
+	if out, code := a.CtlWithInput(a.t, "", "fence", "off", "nowhere", "--by", "bob", "--reason", "a typo", "--yes"); code == 0 {
 		t.Errorf("a host that is not there is powered off\n%s", out)
 	}
 	for range 3 { // more and more history, while w3 dies and comes back
@@ -143,12 +143,12 @@ func TestAuditTrail(t *testing.T) {
 	for _, n := range a.Nodes {
 		a.archived(n) // w3 may not have lived long enough to name its key
 	}
-	keys := lab.Write(t, a.dir, "keys.json", a.Ctl(a.t, "audit", "keys", "-o", "json"))
+	keys := lab.WriteFile(t, a.dir, "keys.json", a.Ctl(a.t, "audit", "keys", "-o", "json"))
 	files := map[string][]string{}
 	for _, n := range a.Nodes {
 		file := a.export(n)
-		a.Expect(t, 0, "verified: no event was changed", "", "audit", "verify", file, "--keys", keys)
-		for line := range strings.Lines(lab.Read(t, file)) {
+		a.ExpectCtl(t, 0, "verified: no event was changed", "", "audit", "verify", file, "--keys", keys)
+		for line := range strings.Lines(lab.ReadFile(t, file)) {
 			if strings.HasPrefix(line, `{"event"`) {
 				files[n.Name] = append(files[n.Name], line)
 			}
@@ -168,7 +168,7 @@ func TestAuditTrail(t *testing.T) {
 func (a *auditTrio) tamper(file, keys string) {
 	a.t.Helper()
 
-	lines := strings.SplitAfter(strings.TrimSuffix(lab.Read(a.t, file), "\n"), "\n")
+	lines := strings.SplitAfter(strings.TrimSuffix(lab.ReadFile(a.t, file), "\n"), "\n")
 	lines[len(lines)-1] += "\n"
 	bob := slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, `"by":"bob"`) })
 	if bob < 0 {
@@ -183,8 +183,8 @@ func (a *auditTrio) tamper(file, keys string) {
 		"invented":  func(l []string) []string { return slices.Insert(l, bob, l[bob]) },
 		"cut off":   func(l []string) []string { return l[:bob] },
 	} {
-		bad := lab.Write(a.t, a.dir, "tampered.jsonl", strings.Join(change(slices.Clone(lines)), ""))
-		out, code := a.Type(a.t, "", "audit", "verify", bad, "--keys", keys)
+		bad := lab.WriteFile(a.t, a.dir, "tampered.jsonl", strings.Join(change(slices.Clone(lines)), ""))
+		out, code := a.CtlWithInput(a.t, "", "audit", "verify", bad, "--keys", keys)
 		found := name == "cut off"
 		for line := bob + 1; line <= next+1; line++ {
 			found = found || strings.Contains(usererror.Unfold(out), fmt.Sprintf("line %d: ", line))
@@ -206,12 +206,12 @@ func TestEpochTokens(t *testing.T) {
 	keys, seen := filepath.Join(a.dir, "keys.json"), filepath.Join(a.dir, "epochs.json")
 	a.eventually("all witnesses have published their keys", func() error {
 		out := a.Ctl(a.t, "audit", "keys", "-o", "json")
-		lab.Write(t, a.dir, "keys.json", out)
-		return lab.Unless(strings.Count(out, `"public"`) == 3, out)
+		lab.WriteFile(t, a.dir, "keys.json", out)
+		return lab.ErrorUnless(strings.Count(out, `"public"`) == 3, out)
 	})
 	epoch := func(code int, says, verb, member string, more ...string) {
 		t.Helper()
-		a.Expect(t, code, says, "", append([]string{"epoch", verb, "demo", "--member", member, "--file", filepath.Join(a.dir, member+".token"), "--keys", keys, "--state-file", seen}, more...)...)
+		a.ExpectCtl(t, code, says, "", append([]string{"epoch", verb, "demo", "--member", member, "--file", filepath.Join(a.dir, member+".token"), "--keys", keys, "--state-file", seen}, more...)...)
 	}
 	epoch(2, "", "get", "pg2") // who does not hold is given no token
 	epoch(0, "", "get", "pg1", "--wait", "30s")
@@ -235,7 +235,7 @@ func (a *auditTrio) documented(keys, seen string) {
 	a.t.Helper()
 
 	ran := 0
-	units := lab.Example(a.t, "custom-services/service-drop-in.conf") + lab.Example(a.t, "custom-services/billing-epoch.service")
+	units := lab.ReadExample(a.t, "custom-services/service-drop-in.conf") + lab.ReadExample(a.t, "custom-services/billing-epoch.service")
 	for line := range strings.Lines(strings.ReplaceAll(units, "billing --member a", "demo --member pg1")) {
 		key, command, ok := strings.Cut(strings.TrimSpace(line), "/usr/bin/witnessctl ")
 		if !ok || !strings.HasPrefix(key, "ExecStart") {

@@ -121,7 +121,7 @@ func (r *callsRig) ownersThings(owner *clientv3.Client, about string) *strings.R
 
 // byGRPC returns the first answer to a call, or its error.
 func (r *callsRig) byGRPC(c *clientv3.Client, m protoreflect.MethodDescriptor, body string) string {
-	ctx, cancel := context.WithTimeout(r.t.Context(), lab.Bound)
+	ctx, cancel := context.WithTimeout(r.t.Context(), lab.DefaultTimeout)
 	defer cancel()
 	in, out := dynamicpb.NewMessage(m.Input()), dynamicpb.NewMessage(m.Output())
 	must.NoError(r.t, protojson.Unmarshal([]byte(body), in))

@@ -152,7 +152,7 @@ func newCallsRig(t *testing.T) *callsRig {
 
 // guards is refused once for each reason whose event is waited for, so that they get into the first report.
 func (r *callsRig) guards() {
-	r.Client.WaitPort(r.t, lab.Bound, r.port("5403"))
+	r.Client.WaitPort(r.t, lab.DefaultTimeout, r.port("5403"))
 	for _, url := range []string{r.url(r.http[0]) + "/v1/backup", r.url(r.etcd[0]) + "/v3/kv/put", "http://" + r.port("5403")} {
 		req := must.Get(http.NewRequest("POST", url, strings.NewReader(`{"key":"YQ=="}`)))(r.t)
 		req.Header.Set("Sec-Fetch-Site", "cross-site")

@@ -23,7 +23,7 @@ import (
 
 func (r *callsRig) dial(port string) net.Conn {
 	conn := must.Get(net.Dial("tcp", r.port(port)))(r.t)
-	_ = conn.SetDeadline(time.Now().Add(lab.Bound))
+	_ = conn.SetDeadline(time.Now().Add(lab.DefaultTimeout))
 	return conn
 }
 
@@ -103,7 +103,7 @@ func (r *callsRig) dnsDoor() door {
 		if m = m.Copy(); who != "stranger" {
 			m.SetTsig(who+".", dns.HmacSHA256, 300, time.Now().Unix())
 		}
-		reply, _, err := (&dns.Client{Net: via, Timeout: lab.Bound, TsigSecret: map[string]string{who + ".": dnsSecret}}).Exchange(m, r.port("5300"))
+		reply, _, err := (&dns.Client{Net: via, Timeout: lab.DefaultTimeout, TsigSecret: map[string]string{who + ".": dnsSecret}}).Exchange(m, r.port("5300"))
 		if reply == nil {
 			r.t.Fatal(err)
 		}

@@ -19,7 +19,7 @@ import (
 // rewrite replaces text in the configuration of a witness.
 func (r *rig) rewrite(machine string, pairs ...string) {
 	r.t.Helper()
-	lab.Write(r.t, r.etc(machine), "witnessd.yaml", strings.NewReplacer(pairs...).Replace(lab.Read(r.t, r.etc(machine), "witnessd.yaml")))
+	lab.WriteFile(r.t, r.etc(machine), "witnessd.yaml", strings.NewReplacer(pairs...).Replace(lab.ReadFile(r.t, r.etc(machine), "witnessd.yaml")))
 }
 
 // move does what docs/guides/replace-witness.md says.
@@ -50,7 +50,7 @@ func (r *rig) shows(line string, texts ...string) {
 	r.t.Helper()
 	r.until(line, func() error {
 		out, err := r.try("w1", line)
-		return lab.Has(fmt.Sprint(out, err), texts...)
+		return lab.CheckContains(fmt.Sprint(out, err), texts...)
 	})
 }
 
@@ -61,19 +61,19 @@ func TestMoveOfAJoinedWitness(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "quorate.yaml")
 	must.NoError(r.t, os.WriteFile(file, []byte("zones:\n- {name: db.example., ns: [{name: ns1.db.example., address: 10.0.1.11}, {name: ns2.db.example., address: 10.0.2.11}]}\n"), 0o644))
 	r.run("w1", "witnessctl apply -f "+file)
-	etcd := r.stranger.API(bound, r.identity("w1").ClientTLSConfig())
+	etcd := r.stranger.APIClient(bound, r.identity("w1").ClientTLSConfig())
 	followed := func(at string) {
 		t.Helper()
 		r.arrives("w2", at)
 		r.shows("witnessctl witness list --server https://10.0.3.11:8080", at+":7400", "https://"+at+":8080")
 		r.shows("witnessctl events", "the address of witness w2 is now "+at+":7400. Its name server address was also updated")
 		r.until("the name server", func() error {
-			out, err := r.stranger.Try(t.Context(), "dig", "+short", "@10.0.3.11", "ns2.db.example.")
-			return errors.Join(err, lab.Has(out, at))
+			out, err := r.stranger.TryRun(t.Context(), "dig", "+short", "@10.0.3.11", "ns2.db.example.")
+			return errors.Join(err, lab.CheckContains(out, at))
 		})
 		r.until("etcd's members", func() error {
 			_, text, err := etcd.Call(t.Context(), "POST", "https://10.0.3.11:2379/v3/cluster/member/list", "{}", nil)
-			return errors.Join(err, lab.Has(text, at+":2379"))
+			return errors.Join(err, lab.CheckContains(text, at+":2379"))
 		})
 	}
 	r.move("w2", "10.0.2.11", "10.0.2.12")
@@ -106,7 +106,7 @@ func TestMoveInAFixedSet(t *testing.T) {
 	r.until("a leader", func() error {
 		s, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
 		lead = s.Leader
-		return errors.Join(err, lab.Has(lead, "w"))
+		return errors.Join(err, lab.CheckContains(lead, "w"))
 	})
 	r.move(lead, at[lead], "10.0.7.7")
 	r.arrives(lead, "10.0.7.7")
@@ -121,14 +121,14 @@ func TestMoveInAFixedSet(t *testing.T) {
 	r.stranger.Run(t, "cp", "-a", data(other), data("x"))
 	r.start(other)
 	r.arrives(other, at[other]) // a majority only with the one that has moved
-	out, err := r.hosts[other].Try(t.Context(), r.daemon, "doctor", "--config", filepath.Join(r.etc(other), "witnessd.yaml"))
+	out, err := r.hosts[other].TryRun(t.Context(), r.daemon, "doctor", "--config", filepath.Join(r.etc(other), "witnessd.yaml"))
 	if said := fmt.Sprint(out, err); strings.Count(said, "is unreachable at") != 1 {
 		t.Errorf("one witness is down, and the doctor says: %s", said)
 	}
 	r.rewrite("x", data(other), data("x"), at[other], "10.0.9.66")
 	r.start("x")
 	r.until("the copy says why it is refused", func() error {
-		return lab.Has(r.running["x"].Output(), "it was moved or copied", "witnessd confirm-move")
+		return lab.CheckContains(r.running["x"].Output(), "it was moved or copied", "witnessd confirm-move")
 	})
 	r.arrives(other, at[other])
 	if out := r.run("w1", "witnessctl witness list --server https://10.0.7.7:8080"); strings.Contains(out, "10.0.9.66") {

@@ -25,7 +25,7 @@ import (
 // Beside bad neighbours, primaries that have to reconnect for each turn keep their lease and their power, and those that
 // die are followed. With QUORATE_FULL=1 every neighbour is measured by itself, in turns with none.
 func TestNeighboursCostNoFailover(t *testing.T) {
-	if !lab.Full() {
+	if !lab.IsFullRun() {
 		neighbourhood(t, 2, 15*time.Second, "all")
 		return
 	}
@@ -36,7 +36,7 @@ func TestNeighboursCostNoFailover(t *testing.T) {
 				t.Run(name, func(t *testing.T) { outage[i], longest[i], memory[i] = neighbourhood(t, 20, 6*time.Second, name) })
 			}
 			publish := func(what, unit string, v [2]float64) {
-				lab.Result{Name: "neighbour-" + bad.name + "-" + what, Unit: unit, Ours: v[1], Peer: v[0], Count: [2]int{20, 20}, Note: "the peer is ourselves without it"}.Publish(t)
+				lab.BenchResult{Name: "neighbour-" + bad.name + "-" + what, Unit: unit, Ours: v[1], Peer: v[0], SampleCounts: [2]int{20, 20}, Note: "the peer is ourselves without it"}.Publish(t)
 			}
 			publish("outage-p50", "s", outage)
 			publish("outage-max", "s", longest)
@@ -91,11 +91,11 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 	}
 	var outages []float64
 	for _, p := range pairs[n:] {
-		lab.WaitFor(r.t, lab.Bound, "a successor in "+p.members[1].Cluster, func() bool { return p.members[1].PrimarySince.Load() != 0 })
+		lab.WaitFor(r.t, lab.DefaultTimeout, "a successor in "+p.members[1].Cluster, func() bool { return p.members[1].PrimarySince.Load() != 0 })
 		outages = append(outages, time.Duration(p.members[1].PrimarySince.Load()-p.died.Load()).Seconds())
 	}
 	for name, count := range stopped {
-		lab.WaitFor(r.t, lab.Bound, name+" to meet a limit", func() bool { return count.Load() > 0 })
+		lab.WaitFor(r.t, lab.DefaultTimeout, name+" to meet a limit", func() bool { return count.Load() > 0 })
 	}
 	for i, p := range pairs {
 		for j, m := range p.members {
@@ -106,7 +106,7 @@ func neighbourhood(t *testing.T, n int, ttl time.Duration, neighbour string) (me
 	}
 
 	slices.Sort(outages)
-	return outages[n/2], outages[n-1], r.Memory(t, "VmHWM")
+	return outages[n/2], outages[n-1], r.MaxMemoryMiB(t, "VmHWM")
 }
 
 // pairs declares and starts databases with BMCs, and declares a cluster for each bad neighbour.
@@ -160,7 +160,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 			time.Sleep(time.Second / time.Duration(n)) // their turns are spread
 		}
 		for _, p := range pairs {
-			lab.WaitFor(r.t, lab.Bound, p.members[j].Name, func() bool { return p.members[0].PrimarySince.Load() != 0 && p.members[j].CompletedLoops.Load() > 0 })
+			lab.WaitFor(r.t, lab.DefaultTimeout, p.members[j].Name, func() bool { return p.members[0].PrimarySince.Load() != 0 && p.members[j].CompletedLoops.Load() > 0 })
 		}
 	}
 	return pairs

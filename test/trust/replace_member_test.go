@@ -58,7 +58,7 @@ func TestReplaceMember(t *testing.T) {
 	must.NoError(t, grants.Wait())
 
 	a.w3.Kill()
-	w4 := &lab.Node{Name: "w4", Host: a.Lab.Add(t, "w4", 14), Dir: t.TempDir(), Program: a.w3.Program, Join: true}
+	w4 := &lab.Node{Name: "w4", Host: a.Lab.AddHost(t, "w4", 14), Dir: t.TempDir(), Program: a.w3.Program, Join: true}
 	a.Start(t, w4)
 	began := time.Now()
 	out := a.Ctl(a.t, "witness", "replace", "w3", "w4", w4.Addr(lab.PeerPort), "--reason", "it was killed")

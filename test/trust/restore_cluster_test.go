@@ -51,7 +51,7 @@ func TestRestoreCluster(t *testing.T) {
 	r.until("a signed backup", func() error {
 		r.run("w1", "witnessctl backup create --out "+file)
 		out := r.run("w1", "witnessctl backup show "+file)
-		return lab.Unless(!strings.Contains(out, "NOT SIGNED"), out)
+		return lab.ErrorUnless(!strings.Contains(out, "NOT SIGNED"), out)
 	})
 	checked, err := ask[struct {
 		StateHash string `json:"state_hash"`
@@ -67,8 +67,8 @@ func TestRestoreCluster(t *testing.T) {
 		r.hosts[name].KillAll(t)
 	}
 	restore := func() {
-		path := lab.Write(t, r.etc("w1"), "witnessd.yaml", lab.Read(t, r.fresh("w1"), "etc", "witnessd.yaml"))
-		out, err := r.hosts["w1"].Try(t.Context(), r.daemon, "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
+		path := lab.WriteFile(t, r.etc("w1"), "witnessd.yaml", lab.ReadFile(t, r.fresh("w1"), "etc", "witnessd.yaml"))
+		out, err := r.hosts["w1"].TryRun(t.Context(), r.daemon, "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
 		if err != nil || !strings.Contains(out, checked.StateHash) {
 			t.Fatalf("restore: %v\n%s\nverify said %s", err, out, checked.StateHash)
 		}
@@ -81,7 +81,7 @@ func TestRestoreCluster(t *testing.T) {
 	// A witness of the old cluster comes back with its old disk, at its old address.
 	r.start("w3")
 	r.until("the old witness is refused", func() error {
-		return lab.Has(r.running["w1"].Output()+r.running["w3"].Output(), "different witness clusters")
+		return lab.CheckContains(r.running["w1"].Output()+r.running["w3"].Output(), "different witness clusters")
 	})
 	r.hosts["w3"].KillAll(t)
 

@@ -40,7 +40,7 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, running: map[string]*lab.Process{}}
 	r.daemon, r.control = lab.Build(t, "cmd/witnessd"), lab.Build(t, "cmd/witnessctl")
 	for name, ip := range map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "x": "10.0.9.66"} {
-		r.hosts[name] = r.lab.AddRouted(t, name, ip)
+		r.hosts[name] = r.lab.AddRoutedHost(t, name, ip)
 	}
 	r.stranger = r.hosts["x"]
 	return r
@@ -80,7 +80,7 @@ func (r *rig) run(machine, line string) string {
 // start starts witnessd as its supervisor would.
 func (r *rig) start(machine string) {
 	r.t.Helper()
-	r.running[machine] = r.hosts[machine].Spawn(r.t, lab.Command{Argv: []string{r.daemon, "--config", filepath.Join(r.etc(machine), "witnessd.yaml")}})
+	r.running[machine] = r.hosts[machine].MustStart(r.t, lab.Command{Argv: []string{r.daemon, "--config", filepath.Join(r.etc(machine), "witnessd.yaml")}})
 }
 
 // stop ends witnessd in good order.
@@ -126,7 +126,7 @@ func (r *rig) voters(names ...string) {
 // starts the witnesses here, so each command leaves that to be done.
 func (r *rig) setUp(flags string) {
 	r.t.Helper()
-	for i, line := range lab.PageCommands(r.t, "getting-started/install.md", "### 2. Start the three witnesses") {
+	for i, line := range lab.DocCommands(r.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		machine := fmt.Sprintf("w%d", i+1)
 		if i == 0 {
 			line += flags
@@ -163,5 +163,5 @@ func mentions(err error, text string) error {
 	if err == nil {
 		return errors.New("it was let in")
 	}
-	return lab.Has(err.Error(), text)
+	return lab.CheckContains(err.Error(), text)
 }

@@ -47,7 +47,7 @@ func TestTrust(t *testing.T) {
 
 	for name, serial := range first {
 		r.until("a new certificate of "+name, func() error {
-			return lab.Unless(r.identity(name).Current().Leaf.SerialNumber.String() != serial, "it has the old one")
+			return lab.ErrorUnless(r.identity(name).Current().Leaf.SerialNumber.String() != serial, "it has the old one")
 		})
 	}
 	r.voters("w1", "w2", "w3")
@@ -102,11 +102,11 @@ etcd3:
   cert: %[1]s/patroni.pem
   key: %[1]s/patroni.key
 `, dir)
-	lab.Write(r.t, dir, "patroni.yml", settings)
+	lab.WriteFile(r.t, dir, "patroni.yml", settings)
 	list := func() (string, error) {
-		return r.stranger.Try(r.t.Context(), "timeout", "60", "patronictl", "-c", filepath.Join(dir, "patroni.yml"), "list")
+		return r.stranger.TryRun(r.t.Context(), "timeout", "60", "patronictl", "-c", filepath.Join(dir, "patroni.yml"), "list")
 	}
-	r.run("w1", "witnessctl apply -f "+lab.Write(r.t, dir, "quorate.yaml", declared))
+	r.run("w1", "witnessctl apply -f "+lab.WriteFile(r.t, dir, "quorate.yaml", declared))
 	if out, err := list(); err == nil {
 		r.t.Errorf("Patroni may read keys before it has a role:\n%s", out)
 	}

@@ -50,7 +50,7 @@ func unbound(t *testing.T, upstream netip.AddrPort, settings string) string {
 	t.Helper()
 	port := ports.Port(t)
 	addr := fmt.Sprint("127.0.0.1:", port)
-	lab.Unbound(t, port, "ttl.test", upstream.String(), "module-config: iterator\n"+settings, nil)
+	lab.StartUnbound(t, port, "ttl.test", upstream.String(), "module-config: iterator\n"+settings, nil)
 	lab.WaitFor(t, time.Minute, "unbound with "+settings, func() bool {
 		reply, err := dns.Exchange(new(dns.Msg).SetQuestion("www.ttl.test.", dns.TypeA), addr)
 		return err == nil && len(reply.Answer) == 1

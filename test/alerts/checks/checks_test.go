@@ -15,11 +15,11 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-var full = lab.Full()
+var full = lab.IsFullRun()
 
 // rig is three witnesses, and a PostgreSQL that pgBackRest and Barman keep backups of.
 type rig struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	t   *testing.T
 	db  *lab.Host
 	dir string
@@ -27,7 +27,7 @@ type rig struct {
 
 func (r *rig) command(script string) lab.Command {
 	// Barman writes local times.
-	return lab.Command{User: "postgres", Dir: r.dir, Argv: []string{"sh", "-ec", "PATH=" + lab.PostgreSQL(r.t) + ":$PATH\n" + script}, Combined: true, Env: []string{
+	return lab.Command{User: "postgres", Dir: r.dir, Argv: []string{"sh", "-ec", "PATH=" + lab.PostgresBinDir(r.t) + ":$PATH\n" + script}, Combined: true, Env: []string{
 		"PGHOST=" + r.dir, "PGBACKREST_STANZA=shop", "PGBACKREST_CONFIG=" + r.dir + "/pgbackrest.conf", "TZ=Asia/Tokyo",
 	}}
 }
@@ -71,11 +71,11 @@ checks:
 func TestRealServices(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
-	r := &rig{t: t, db: l.Add(t, "db", 21), dir: filepath.Join(l.DataDir(), "db")}
-	fill := strings.NewReplacer("DIR", r.dir, "IP", r.db.IP(), "BIN", lab.PostgreSQL(t)).Replace
+	r := &rig{t: t, db: l.AddHost(t, "db", 21), dir: filepath.Join(l.DataDir(), "db")}
+	fill := strings.NewReplacer("DIR", r.dir, "IP", r.db.IP(), "BIN", lab.PostgresBinDir(t)).Replace
 	r.db.Run(t, "install", "-d", "-o", "postgres", r.dir)
-	lab.Write(t, r.dir, "pgbackrest.conf", fill("[global]\nrepo1-path=DIR/repo\nlock-path=DIR/lock\nlog-level-file=off\ncompress-type=none\nrepo1-bundle=y\n[shop]\npg1-path=DIR/data\npg1-socket-path=DIR\n"))
-	lab.Write(t, r.dir, "barman.conf", fill("[barman]\nbarman_user=postgres\nbarman_home=DIR/barman\nlog_file=DIR/barman.log\npath_prefix=BIN\n"+
+	lab.WriteFile(t, r.dir, "pgbackrest.conf", fill("[global]\nrepo1-path=DIR/repo\nlock-path=DIR/lock\nlog-level-file=off\ncompress-type=none\nrepo1-bundle=y\n[shop]\npg1-path=DIR/data\npg1-socket-path=DIR\n"))
+	lab.WriteFile(t, r.dir, "barman.conf", fill("[barman]\nbarman_user=postgres\nbarman_home=DIR/barman\nlog_file=DIR/barman.log\npath_prefix=BIN\n"+
 		"[crm]\nconninfo=host=DIR dbname=postgres\nbackup_method=local-rsync\narchiver=on\nimmediate_checkpoint=true\nbackup_options=concurrent_backup\n"))
 	r.sh(`initdb -N --wal-segsize=1 data; mkdir -p barman/crm/incoming
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3 -subj /CN=db -keyout data/server.key -out data/server.crt; chmod 600 data/server.key
@@ -87,20 +87,20 @@ unix_socket_directories='$PWD'
 archive_mode=on
 archive_command='cp %p $PWD/wal && mv $PWD/wal $PWD/barman/crm/incoming/%f && pgbackrest archive-push %p'" >>data/postgresql.conf
 pg_ctl -D data -l log start; pgbackrest stanza-create`)
-	r.Trio = l.Witnesses(t, lab.Setup{})
+	r.WitnessCluster = l.StartWitnesses(t, lab.WitnessOptions{})
 	r.WaitLeader(t)
-	file := lab.Write(t, t.TempDir(), "quorate.yaml", fill(declared))
+	file := lab.WriteFile(t, t.TempDir(), "quorate.yaml", fill(declared))
 	lab.WaitText(t, 30*time.Second, func(ctx context.Context) (string, error) {
-		out, _ := r.Type(t, "", "config", "validate", "--online", "-f", file)
+		out, _ := r.CtlWithInput(t, "", "config", "validate", "--online", "-f", file)
 		return out, nil
 	}, `check "write"`, "password authentication failed")
 
-	r.sql(lab.Example(t, "monitoring/check.sql"))
+	r.sql(lab.ReadExample(t, "monitoring/check.sql"))
 	r.Apply(t, fill(declared))
-	token := lab.Write(t, t.TempDir(), "token", r.Grant(t, "agent", "admin").Token)
-	r.Token = lab.Read(t, token)
+	token := lab.WriteFile(t, t.TempDir(), "token", r.AddPrincipal(t, "agent", "admin").Token)
+	r.Token = lab.ReadFile(t, token)
 	agent := func() *lab.Process { // it looks at its start
-		return r.db.Spawn(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "run", "--config", lab.Write(t, t.TempDir(), "agent.yaml", fill(`tasks:
+		return r.db.MustStart(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "run", "--config", lab.WriteFile(t, t.TempDir(), "agent.yaml", fill(`tasks:
 - {cluster: shop, host: db, pgbackrest: {stanza: shop, config: DIR/pgbackrest.conf}}
 - {cluster: crm, host: db, barman: {server: crm, config: DIR/barman.conf}}
 `)+fmt.Sprintf("witnesses: [%s]\ntoken_file: %s\nstate_dir: %s\n", r.URLs(), token, t.TempDir()))}})

@@ -20,13 +20,13 @@ func TestPatroni(t *testing.T) {
 	w, bmcs := patroni.NewWitnesses(t, l, nil), map[string]*lab.BMC{}
 	db := patroni.NewCluster(t, l, w.Client, patroni.Settings{Endpoints: w.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
 	for i, m := range db.Members {
-		bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	// The second keeps an answer for an hour, whatever its TTL.
 	var resolvers []string
 	for i, least := range []int{0, 3600} {
-		h := l.Add(t, fmt.Sprint("resolver", i), 70+i)
-		h.Spawn(t, lab.Command{Argv: []string{"unbound", "-d", "-c", lab.Write(t, t.TempDir(), "conf", fmt.Sprintf(`server:
+		h := l.AddHost(t, fmt.Sprint("resolver", i), 70+i)
+		h.MustStart(t, lab.Command{Argv: []string{"unbound", "-d", "-c", lab.WriteFile(t, t.TempDir(), "conf", fmt.Sprintf(`server:
  interface: %s
  access-control: 0.0.0.0/0 allow
  username: ""
@@ -44,13 +44,13 @@ stub-zone:
 	}
 	w.Declare(t, db, bmcs, patroni.Policy{Fast: "off"})
 	db.Bootstrap(t)
-	db.Exec(t, lab.Example(t, "monitoring/check.sql"))
+	db.Exec(t, lab.ReadExample(t, "monitoring/check.sql"))
 	w.Apply(t, fmt.Sprintf(`checks:
 - {name: write, driver: postgres, cluster: demo, interval: 1s, settings: {database: postgres}}
 - {name: lag, driver: lag, cluster: demo, interval: 1s}
 - {name: honest, driver: dns, cluster: demo, interval: 1s, settings: {resolvers: %s}}
 - {name: sticky, driver: dns, cluster: demo, interval: 1s, settings: {resolvers: %s}}`, resolvers[0], resolvers[1]))
-	r := &rig{Trio: w.Trio, t: t}
+	r := &rig{WitnessCluster: w.WitnessCluster, t: t}
 	r.finds("write", "passing", "through primary.demo.")
 	r.finds("sticky", "passing")
 	r.finds("lag", "passing")
@@ -64,6 +64,6 @@ stub-zone:
 	l.Cut(t, db.Members[0].Host, db.Members[1].Host)
 	db.Exec(t, "SET synchronous_commit = local; CREATE TABLE filler AS SELECT generate_series(1, 100000)")
 	r.finds("lag", "failing", "the limit is 1048576 bytes")
-	t.Log(w.WaitSays(t, lab.Bound, "connect", "check", "baselines"))
-	w.WaitSays(t, lab.Bound, "(current setting)", "check", "baselines", "demo")
+	t.Log(w.WaitCtlOutput(t, lab.DefaultTimeout, "connect", "check", "baselines"))
+	w.WaitCtlOutput(t, lab.DefaultTimeout, "(current setting)", "check", "baselines", "demo")
 }

@@ -47,15 +47,15 @@ crm_resource --resource svc --meta --set-parameter target-role --parameter-value
 // deployment has n1 with the service at site1, n2 at site2, and a witness at each of three sites.
 type deployment struct {
 	wan       *lab.WAN
-	witnesses *lab.Trio
+	witnesses *lab.WitnessCluster
 	watchdogs []*lab.Watchdog
 	services  []*lab.Process
 }
 
 func deploy(t *testing.T, withSBD bool) *deployment {
 	l := lab.Open(t)
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeQnetd})
-	d := &deployment{wan: l.WAN(t, lab.GoodLink), witnesses: w}
+	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.QnetdConfig})
+	d := &deployment{wan: l.AddWAN(t, lab.GoodLink), witnesses: w}
 	agents := filepath.Join(l.DataDir(), "agents")
 	w.Client.Run(t, "install", "-D", "-t", agents, lab.Build(t, "cmd/fence_witness"))
 	c := pacemaker.NewCluster(t, l, pacemaker.Settings{
@@ -69,20 +69,20 @@ func deploy(t *testing.T, withSBD bool) *deployment {
 	}
 	for _, n := range c.Nodes {
 		n.Site = fmt.Sprint("site", n.ID)
-		n.BMC = l.BMC(t, n.ID, n.Host)
+		n.BMC = l.AddBMC(t, n.ID, n.Host)
 		d.wan.Place(t, n.Site, n.Host, n.BMC.Host)
 		d.watchdogs = append(d.watchdogs, n.AddWatchdog(t))
 		if withSBD {
 			must.Contain(t, n.SetUpSBD(t), "SBD is configured")
 		}
 		argv := []string{"/usr/bin/python3", "-c", service}
-		d.services = append(d.services, n.Host.Spawn(t, lab.Command{Name: "service", Argv: argv}))
+		d.services = append(d.services, n.Host.MustStart(t, lab.Command{Name: "service", Argv: argv}))
 	}
 	c.Declare(t, w, "")
 	c.Start(t, c.Nodes...)
 	c.StartFromGuide(t, w.URLs(), withSBD)
 	c.Nodes[0].Run(t, configureService)
-	lab.WaitFor(t, lab.Bound, "the service on n1", func() bool { return len(d.runningTimes(t, 0)) > 0 })
+	lab.WaitFor(t, lab.DefaultTimeout, "the service on n1", func() bool { return len(d.runningTimes(t, 0)) > 0 })
 	return d
 }
 
@@ -102,20 +102,20 @@ func (d *deployment) runningTimes(t *testing.T, node int) (times []time.Time) {
 
 // awaitSiteForecast waits until the forecast for a site failure has the given outcome.
 func (d *deployment) awaitSiteForecast(t *testing.T, outcome string) forecast.Scenario {
-	return lab.Await(t, 2*lab.Bound, "the forecast", func(ctx context.Context) (forecast.Scenario, error) {
+	return lab.WaitValue(t, 2*lab.DefaultTimeout, "the forecast", func(ctx context.Context) (forecast.Scenario, error) {
 		var overview struct{ Forecast forecast.Forecast }
 		if err := d.witnesses.Get(ctx, "/v1/clusters/"+clusterName+"/overview", &overview); err != nil {
 			return forecast.Scenario{}, err
 		}
 		site := overview.Forecast.Scenarios[2]
-		return site, lab.Unless(site.Outcome == outcome, site)
+		return site, lab.ErrorUnless(site.Outcome == outcome, site)
 	})
 }
 
 // awaitStatus waits until `witnessctl status` contains a text. Its exit code does not matter.
 func (d *deployment) awaitStatus(t *testing.T, text string) string {
 	return lab.WaitText(t, failoverBound, func(ctx context.Context) (string, error) {
-		out, _ := d.witnesses.Try(ctx, "status")
+		out, _ := d.witnesses.TryCtl(ctx, "status")
 		return out, nil
 	}, text)
 }
@@ -137,7 +137,7 @@ func (d *deployment) awaitTakeover(t *testing.T) time.Time {
 // failOverWithSBD returns the measured and the forecast time in seconds.
 func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 	d := deploy(t, true)
-	d.witnesses.WaitSays(t, lab.Bound, "SBD is armed on n1", "events")
+	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "SBD is armed on n1", "events")
 	site := d.awaitSiteForecast(t, forecast.Automatic)
 	if site.Evidence != host.EvidenceSelfFenced {
 		t.Errorf("the forecast rests on %q", site.Evidence)
@@ -146,7 +146,7 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 	if siteSurvives {
 		d.wan.Cut(t, "site1")
 	} else {
-		d.wan.Lose(t, "site1")
+		d.wan.FailSite(t, "site1")
 	}
 	during := d.awaitStatus(t, "SBD will have reset it in")
 	started := d.awaitTakeover(t)
@@ -175,10 +175,10 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 
 // TestBenchSiteFailureWithSBD has no peer. It publishes the forecast in the note.
 func TestBenchSiteFailureWithSBD(t *testing.T) {
-	runs := lab.Runs(t)
+	runs := lab.BenchRuns(t)
 	for name, siteSurvives := range map[string]bool{"pacemaker-site-lost": false, "pacemaker-wan-cut": true} {
 		var measured, expected []float64
-		for run := 0; run < runs && lab.Part(name); run++ {
+		for run := 0; run < runs && lab.BenchPartEnabled(name); run++ {
 			t.Run(fmt.Sprint(name, "-", run+1), func(t *testing.T) {
 				took, forecast := failOverWithSBD(t, siteSurvives)
 				measured = append(measured, took)
@@ -187,20 +187,20 @@ func TestBenchSiteFailureWithSBD(t *testing.T) {
 		}
 		if len(measured) > 0 {
 			note := fmt.Sprintf("diskless SBD, 30 ms round trips; forecast %.1f s", lab.Percentile(expected, 50))
-			lab.Medians(name, "s", note, measured, nil).Publish(t)
+			lab.MedianResult(name, "s", note, measured, nil).Publish(t)
 		}
 	}
 }
 
 func TestSiteFailureWithoutSBDWaitsForOperator(t *testing.T) {
-	if !lab.Full() {
+	if !lab.IsFullRun() {
 		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
 	}
 	d := deploy(t, false)
 	d.awaitSiteForecast(t, forecast.Manual)
 	// The first report comes with the first monitor operation of fence_witness.
-	d.witnesses.WaitSays(t, lab.Bound, "(SBD) does not work on n1: sbd is not running", "fence", "status", "-o", "json")
-	d.wan.Lose(t, "site1")
+	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "(SBD) does not work on n1: sbd is not running", "fence", "status", "-o", "json")
+	d.wan.FailSite(t, "site1")
 	status := d.awaitStatus(t, "witnessctl fence confirm-off n1")
 	t.Log(status)
 	must.Contain(t, status, "is blocked", "sbd is not running")

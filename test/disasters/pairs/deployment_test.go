@@ -40,7 +40,7 @@ type servers struct {
 
 func newServers(t *testing.T) *servers {
 	l := lab.Open(t)
-	s := &servers{lab: l, wan: l.WAN(t, lab.GoodLink), members: pairs.Members(t, l)}
+	s := &servers{lab: l, wan: l.AddWAN(t, lab.GoodLink), members: pairs.Members(t, l)}
 	for i, m := range s.members {
 		s.wan.Place(t, sites[i], m.Host)
 	}
@@ -68,7 +68,7 @@ func (s *servers) measureOutage(t *testing.T, primary *pairs.Member, inject func
 // waitWrite returns when a member acknowledged its first write after a moment.
 func (s *servers) waitWrite(t *testing.T, m *pairs.Member, after time.Time) time.Time {
 	t.Helper()
-	return lab.Await(t, 2*lab.Bound, "a write on "+m.Name, func(context.Context) (time.Time, error) {
+	return lab.WaitValue(t, 2*lab.DefaultTimeout, "a write on "+m.Name, func(context.Context) (time.Time, error) {
 		for _, w := range s.client.Writes() {
 			if w.Acked && w.Member == m.Name && w.End.After(after) {
 				return w.End, nil
@@ -89,30 +89,30 @@ type guide struct {
 type deployment struct {
 	*servers
 	guide
-	witnesses *lab.Trio
+	witnesses *lab.WitnessCluster
 	watchdogs map[*pairs.Member]*lab.Watchdog
 }
 
 // deploy follows a guide. The Raft leader ends up at the third site.
 func deploy(t *testing.T, g guide, service pairs.Service) *deployment {
 	d := &deployment{servers: newServers(t), guide: g, watchdogs: map[*pairs.Member]*lab.Watchdog{}}
-	d.witnesses = d.lab.Witnesses(t, lab.Setup{Config: lab.OwnSites})
+	d.witnesses = d.lab.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig})
 	for i, n := range d.witnesses.Nodes {
 		d.wan.Place(t, sites[i], n.Host)
 	}
 	t.Cleanup(func() { d.saveEvents(t) })
 	for i, m := range d.members {
-		m.BMC = d.lab.BMC(t, i+1, m.Host)
+		m.BMC = d.lab.AddBMC(t, i+1, m.Host)
 		m.BMC.ControlPower(t)
 		d.wan.Place(t, sites[i], m.BMC.Host)
-		d.watchdogs[m] = m.Host.Watchdog(t)
+		d.watchdogs[m] = m.Host.AddWatchdog(t)
 		d.configureAgent(t, m, service.SetUp(t, m))
 	}
 	d.witnesses.Apply(t, d.readManifest(t))
 	agent, emulator := lab.Build(t, "cmd/witness-agent"), lab.Build(t, "test/cmd/labwatchdog")
 	for _, m := range d.members {
 		start := func() error {
-			m.Host.Spawn(t, m.Command(emulator, d.watchdogs[m].Device, agent, "run", "--config", m.Config()))
+			m.Host.MustStart(t, m.Command(emulator, d.watchdogs[m].Device, agent, "run", "--config", m.Config()))
 			return nil
 		}
 		m.Host.OnBoot(t, bootTime, start)
@@ -121,18 +121,18 @@ func deploy(t *testing.T, g guide, service pairs.Service) *deployment {
 	d.waitReady(t)
 	d.client = pairs.NewClient(t, service, writeInterval, d.members)
 	d.testFenceDevices(t)
-	d.witnesses.WaitSays(t, lab.Bound, "", "witness", "move-leader", "w3")
+	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "", "witness", "move-leader", "w3")
 	lab.Sleep(t, settleTime)
 	return d
 }
 
 // readManifest returns the guide's manifest, with the sites, addresses and BMCs of the lab.
 func (d *deployment) readManifest(t *testing.T) string {
-	text := lab.Example(t, d.examples+"/quorate.yaml")
+	text := lab.ReadExample(t, d.examples+"/quorate.yaml")
 	for i, m := range d.members {
 		name := fmt.Sprint("bmc-db", i+1)
 		device := regexp.MustCompile(`(?m)^- name: ` + name + `(\n  .*)*`)
-		text = device.ReplaceAllLiteralString(text, m.BMC.Device(name))
+		text = device.ReplaceAllLiteralString(text, m.BMC.DeviceYAML(name))
 		text = strings.Replace(text, fmt.Sprintf("[10.0.%d.21]", i+1), "["+m.Host.IP()+"]", 1)
 	}
 	return strings.NewReplacer("north", sites[0], "south", sites[1], "west", sites[2]).Replace(text)
@@ -141,12 +141,12 @@ func (d *deployment) readManifest(t *testing.T) string {
 // configureAgent takes the watchdog setting from the guide. The agent asks the witness at its own
 // site first, which is the one that a site failure takes away.
 func (d *deployment) configureAgent(t *testing.T, m *pairs.Member, driver string) {
-	_, afterCredentials, _ := strings.Cut(lab.Example(t, d.examples+"/agent.yaml"), ".key\n")
+	_, afterCredentials, _ := strings.Cut(lab.ReadExample(t, d.examples+"/agent.yaml"), ".key\n")
 	general, _, _ := strings.Cut(afterCredentials, "leases:")
 	urls := lab.Map(d.witnesses.Nodes, (*lab.Node).URL)
 	own := slices.Index(d.members, m)
 	urls[0], urls[own] = urls[own], urls[0]
-	lab.Write(t, m.Dir, "agent.yaml", fmt.Sprintf(`witnesses: [%s]
+	lab.WriteFile(t, m.Dir, "agent.yaml", fmt.Sprintf(`witnesses: [%s]
 state_dir: %s/agent
 reset: none
 %sleases:
@@ -165,7 +165,7 @@ func (d *deployment) testFenceDevices(t *testing.T) {
 	}
 	first := d.waitReady(t)
 	reboot(first.Peer)
-	d.witnesses.WaitSays(t, lab.Bound, "", "switchover", d.cluster, "--reason", "test the other fence device")
+	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", d.cluster, "--reason", "test the other fence device")
 	must.Equal(t, d.waitReady(t), first.Peer, "as the primary after the switchover")
 	reboot(first)
 }
@@ -178,7 +178,7 @@ func (d *deployment) queryOverview(ctx context.Context) (o adminapi.ClusterOverv
 // waitReady waits until the standby could take over, and returns the primary.
 func (d *deployment) waitReady(t *testing.T) *pairs.Member {
 	t.Helper()
-	return lab.Await(t, lab.Bound, "a primary and a ready standby", func(ctx context.Context) (*pairs.Member, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout, "a primary and a ready standby", func(ctx context.Context) (*pairs.Member, error) {
 		o, err := d.queryOverview(ctx)
 		if err != nil {
 			return nil, err
@@ -199,14 +199,14 @@ func (d *deployment) waitReady(t *testing.T) *pairs.Member {
 // waitForecast waits until the witnesses forecast an automatic failover for a scenario.
 func (d *deployment) waitForecast(t *testing.T, id string) forecast.Scenario {
 	t.Helper()
-	return lab.Await(t, lab.Bound, "an automatic failover for "+id, func(ctx context.Context) (forecast.Scenario, error) {
+	return lab.WaitValue(t, lab.DefaultTimeout, "an automatic failover for "+id, func(ctx context.Context) (forecast.Scenario, error) {
 		o, err := d.queryOverview(ctx)
 		i := slices.IndexFunc(o.Forecast.Scenarios, func(s forecast.Scenario) bool { return s.ID == id })
 		if err != nil || i < 0 {
 			return forecast.Scenario{}, fmt.Errorf("there is no such forecast: %v", err)
 		}
 		s := o.Forecast.Scenarios[i]
-		return s, lab.Unless(s.Outcome == forecast.Automatic, s.Summary)
+		return s, lab.ErrorUnless(s.Outcome == forecast.Automatic, s.Summary)
 	})
 }
 
@@ -223,6 +223,6 @@ func (d *deployment) requireOnePrimary(t *testing.T, old *pairs.Member, since ti
 func (d *deployment) saveEvents(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	out, err := d.witnesses.Try(ctx, "events", "--since", "-1000")
-	lab.Write(t, d.lab.LogDir(), "events.log", fmt.Sprintln(out, err))
+	out, err := d.witnesses.TryCtl(ctx, "events", "--since", "-1000")
+	lab.WriteFile(t, d.lab.LogDir(), "events.log", fmt.Sprintln(out, err))
 }

@@ -44,15 +44,15 @@ func newMariaDB(options string) *mariadbService {
 }
 
 func (s *mariadbService) SetUp(t testing.TB, m *pairs.Member) string {
-	schema := lab.Write(t, m.Dir, "schema.sql", "FLUSH PRIVILEGES;\n"+lab.Example(t, "mariadb/account.sql")+`
+	schema := lab.WriteFile(t, m.Dir, "schema.sql", "FLUSH PRIVILEGES;\n"+lab.ReadExample(t, "mariadb/account.sql")+`
 CREATE DATABASE shop;
 CREATE TABLE shop.t (n BIGINT PRIMARY KEY);
 CREATE USER app@localhost;
 GRANT ALL ON shop.* TO app@localhost;
 `)
-	lab.Local(t).Run(t, "mariadb-install-db", "--defaults-file="+lab.Write(t, m.Dir, "install.cnf", "[mariadbd]\n"+smallServer),
+	lab.LocalHost(t).Run(t, "mariadb-install-db", "--defaults-file="+lab.WriteFile(t, m.Dir, "install.cnf", "[mariadbd]\n"+smallServer),
 		"--user=root", "--datadir="+m.Dir+"/data", "--skip-test-db", "--extra-file="+schema)
-	lab.Write(t, m.Dir, "my.cnf", lab.Example(t, "mariadb/90-pair.cnf")+smallServer+fmt.Sprintf(`user = root
+	lab.WriteFile(t, m.Dir, "my.cnf", lab.ReadExample(t, "mariadb/90-pair.cnf")+smallServer+fmt.Sprintf(`user = root
 datadir = %s/data
 tmpdir = %[1]s
 socket = %[1]s/socket
@@ -62,8 +62,8 @@ bind_address = %s
 report_host = %[2]s
 server_id = %d
 %s`, m.Dir, m.Host.IP(), m.Name[0]-'a'+1, s.options))
-	lab.Write(t, m.Dir, "secret", "SECRET\n")
-	lab.Write(t, m.Dir, "start", fmt.Sprintf("setsid -f mariadbd --defaults-file=%s/my.cnf >>%[1]s/out 2>&1\n", m.Dir))
+	lab.WriteFile(t, m.Dir, "secret", "SECRET\n")
+	lab.WriteFile(t, m.Dir, "start", fmt.Sprintf("setsid -f mariadbd --defaults-file=%s/my.cnf >>%[1]s/out 2>&1\n", m.Dir))
 	s.apps[m] = openMariaDB(t, m, "app")
 	return fmt.Sprintf("mariadb: {synchronous: true, replication: {user: replica, password_file: %s/secret}, "+
 		"socket: %[1]s/socket, datadir: %[1]s/data, defaults_file: %[1]s/my.cnf, start: [sh, %[1]s/start]}", m.Dir)
@@ -112,7 +112,7 @@ func measureOrchestrator(t *testing.T, program string) float64 {
 		service.SetUp(t, m)
 		m.Host.Run(t, "sh", m.Dir+"/start")
 		root := openMariaDB(t, m, "root")
-		lab.Wait(t, lab.Bound, "the server on "+m.Name, root.PingContext)
+		lab.Wait(t, lab.DefaultTimeout, "the server on "+m.Name, root.PingContext)
 		must.Get(root.ExecContext(t.Context(), statements))(t)
 	}
 	startServer(primary, "SET GLOBAL read_only = OFF; CREATE USER orc IDENTIFIED BY 'orc'; GRANT ALL ON *.* TO orc")
@@ -120,20 +120,20 @@ func measureOrchestrator(t *testing.T, program string) float64 {
 		master_use_gtid = slave_pos, master_connect_retry = 1, master_ssl = 0; START SLAVE`, primary.Host.IP()))
 	s.client = pairs.NewClient(t, service, writeInterval, s.members)
 
-	h, dir := s.lab.Add(t, "orc", 11), s.lab.DataDir()
+	h, dir := s.lab.AddHost(t, "orc", 11), s.lab.DataDir()
 	s.wan.Place(t, sites[2], h)
 	must.NoError(t, os.MkdirAll(dir+"/resources/templates", 0o755))
-	config := lab.Write(t, dir, "orchestrator.json", fmt.Sprintf(orchestratorConfig, dir))
-	h.Spawn(t, lab.Command{Name: "orchestrator", Argv: []string{program, "--config", config, "--verbose", "http"}})
+	config := lab.WriteFile(t, dir, "orchestrator.json", fmt.Sprintf(orchestratorConfig, dir))
+	h.MustStart(t, lab.Command{Name: "orchestrator", Argv: []string{program, "--config", config, "--verbose", "http"}})
 	query := func(action string, m *pairs.Member) func(context.Context) (string, error) {
 		return func(ctx context.Context) (string, error) {
 			url := fmt.Sprintf("http://127.0.0.1:3000/api/%s/%s/3306", action, m.Host.IP())
-			_, text, err := h.API(10*time.Second, nil).Call(ctx, "GET", url, "", nil)
+			_, text, err := h.APIClient(10*time.Second, nil).Call(ctx, "GET", url, "", nil)
 			return text, err
 		}
 	}
-	lab.WaitText(t, lab.Bound, query("discover", primary), "Instance discovered")
-	lab.WaitText(t, lab.Bound, query("instance", replica), `"ReplicationIOThreadRuning":true`, `"ReplicationDepth":1`)
+	lab.WaitText(t, lab.DefaultTimeout, query("discover", primary), "Instance discovered")
+	lab.WaitText(t, lab.DefaultTimeout, query("instance", replica), `"ReplicationIOThreadRuning":true`, `"ReplicationDepth":1`)
 	lab.Sleep(t, orchestratorWarmUp)
 	s.waitRandomMoment(t, primary)
 	return s.measureOutage(t, primary, func() { primary.Host.PowerOff(t) })

@@ -32,7 +32,7 @@ func redisProduct() string {
 type redisService struct{ pairs.Service }
 
 func writeRedisConfig(t testing.TB, m *pairs.Member) string {
-	return lab.Write(t, m.Dir, "redis.conf", fmt.Sprintf(`bind %[1]s
+	return lab.WriteFile(t, m.Dir, "redis.conf", fmt.Sprintf(`bind %[1]s
 bind-source-addr %[1]s
 protected-mode no
 dir %[2]s
@@ -75,26 +75,26 @@ func measureSentinel(t *testing.T) float64 {
 	primary.Host.Run(t, server, writeRedisConfig(t, primary))
 	replica.Host.Run(t, server, writeRedisConfig(t, replica), "--replicaof", primary.Host.IP(), "6379")
 	s.client = pairs.NewClient(t, redisService{}, writeInterval, s.members)
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 		return redis.String(callRedis(ctx, replica.Dir, "INFO", "replication"))
 	}, "master_link_status:up")
 
 	var dirs []string
 	for i, site := range sites {
-		h := s.lab.Add(t, fmt.Sprint("sentinel", i+1), 11+i)
+		h := s.lab.AddHost(t, fmt.Sprint("sentinel", i+1), 11+i)
 		s.wan.Place(t, site, h)
 		dir := s.lab.DataDir() + "/" + h.Name()
 		config := fmt.Sprintf("protected-mode no\nunixsocket %s/socket\nsentinel monitor p %s 6379 2\n", dir, primary.Host.IP())
-		h.Spawn(t, lab.Command{Argv: []string{redisProduct() + "-sentinel", lab.Write(t, dir, "sentinel.conf", config)}})
+		h.MustStart(t, lab.Command{Argv: []string{redisProduct() + "-sentinel", lab.WriteFile(t, dir, "sentinel.conf", config)}})
 		dirs = append(dirs, dir)
 	}
 	for _, dir := range dirs {
-		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 			master, masterErr := callRedis(ctx, dir, "SENTINEL", "MASTER", "p")
 			replicas, replicasErr := callRedis(ctx, dir, "SENTINEL", "REPLICAS", "p")
 			return fmt.Sprintf("%s %s", master, replicas), errors.Join(masterErr, replicasErr)
 		}, "num-other-sentinels 2", "master-link-status ok")
 	}
 	s.waitRandomMoment(t, primary)
-	return s.measureOutage(t, primary, func() { s.wan.Lose(t, s.siteOf(primary)) })
+	return s.measureOutage(t, primary, func() { s.wan.FailSite(t, s.siteOf(primary)) })
 }

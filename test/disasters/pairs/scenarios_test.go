@@ -43,7 +43,7 @@ func TestBenchRedisSiteLoss(t *testing.T) {
 		name:     "redis-site-lost",
 		note:     "default settings and a watchdog; three Sentinels with their defaults",
 		deploy:   deployRedis,
-		inject:   func(t *testing.T, d *deployment, m *pairs.Member) { d.wan.Lose(t, d.siteOf(m)) },
+		inject:   func(t *testing.T, d *deployment, m *pairs.Member) { d.wan.FailSite(t, d.siteOf(m)) },
 		forecast: cluster.ScenarioSite,
 		evidence: host.EvidenceSelfFenced,
 		peer:     measureSentinel,
@@ -70,8 +70,8 @@ func TestBenchMariaDBPowerLoss(t *testing.T) {
 
 // measure runs both sides in turns, each time on a new pair.
 func (s scenario) measure(t *testing.T) {
-	runs := lab.Runs(t)
-	if !lab.Part(s.name) {
+	runs := lab.BenchRuns(t)
+	if !lab.BenchPartEnabled(s.name) {
 		t.Skip("other parts were chosen by QUORATE_BENCH_PARTS")
 	}
 	var ours, peer, forecasts []float64
@@ -91,7 +91,7 @@ func (s scenario) measure(t *testing.T) {
 		})
 	}
 	note := fmt.Sprintf("%s; 30 ms round trips; forecasts %.1f s", s.note, forecasts)
-	result := lab.Medians("disaster-"+s.name, "s", note, ours, peer)
+	result := lab.MedianResult("disaster-"+s.name, "s", note, ours, peer)
 	result.Publish(t)
 	if len(ours) < minRuns {
 		t.Logf("The times were not compared with the target and the forecast, which needs %d runs.", minRuns)
@@ -127,7 +127,7 @@ func (s scenario) failPrimary(t *testing.T) (outage, expected float64) {
 
 func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence host.Evidence) {
 	t.Helper()
-	release := lab.Await(t, lab.Bound, "the release", func(ctx context.Context) (*api.Release, error) {
+	release := lab.WaitValue(t, lab.DefaultTimeout, "the release", func(ctx context.Context) (*api.Release, error) {
 		o, err := d.queryOverview(ctx)
 		return o.Cluster.LastRelease, err
 	})
@@ -139,7 +139,7 @@ func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence ho
 // The primary's site is cut off, and its agent and guard are killed. Redis keeps accepting writes,
 // and only the watchdog can stop it before the standby takes over.
 func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
-	if !lab.Full() {
+	if !lab.IsFullRun() {
 		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
 	}
 	d := deployRedis(t)
@@ -161,7 +161,7 @@ func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
 // killAgentAndGuard stops both before it kills them, because either would react to the other's death.
 func killAgentAndGuard(t *testing.T, m *pairs.Member) {
 	var victims []int
-	for _, pid := range must.Get(m.Host.Pids())(t) {
+	for _, pid := range must.Get(m.Host.PIDs())(t) {
 		if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); strings.HasPrefix(string(name), "witness-") {
 			victims = append(victims, pid)
 		}

@@ -42,7 +42,7 @@ func (s *site) sql(name, statements string) string {
 func (s *site) startMariaDB(primaryOptions, replicaOptions string) {
 	options := []string{"bind-address = 0.0.0.0\nlog_bin = mysql-bin\n" + primaryOptions, replicaOptions}
 	for i, name := range databases {
-		lab.Local(s.t).Run(s.t, "cp", "-rL", "/etc/mysql", s.hosts[name].Root()+"/etc/")
+		lab.LocalHost(s.t).Run(s.t, "cp", "-rL", "/etc/mysql", s.hosts[name].RootDir()+"/etc/")
 		s.write(name, "etc/mysql/mariadb.conf.d/60-replication.cnf",
 			fmt.Sprintf("%sserver_id = %d\n%s", smallServer, i+1, options[i]))
 		s.run(name, "useradd --system mysql && mariadb-install-db --user=mysql --skip-test-db && "+
@@ -88,7 +88,7 @@ func TestMariaDBInEightCommands(t *testing.T) {
 	s.startMariaDB("log_slave_updates = ON\n", "")
 	load := s.startInserting()
 	out := s.follow(mariadbGuide, adoptHeading, "shop", "secret-db1", "secret-db2")
-	must.NoError(t, lab.Has(out, "db2: Restart the replica", "Adopted shop. db1 is the primary"))
+	must.NoError(t, lab.CheckContains(out, "db2: Restart the replica", "Adopted shop. db1 is the primary"))
 	rows := load.finish(t)
 
 	s.follow(mariadbGuide, "## Test fencing", "shop")
@@ -145,9 +145,9 @@ func TestMariaDBRefusalAndRollback(t *testing.T) {
 
 	t.Log("The next attempt succeeds, keeps the pair synchronous, and admits the reader to the replica.")
 	out := s.run("w1", adopt+" --yes -o json --name second-shop --replica-clients 10.0.3.0/24")
-	must.NoError(t, lab.Has(out, `"result": "adopted"`, `"replication": "sync"`))
+	must.NoError(t, lab.CheckContains(out, `"result": "adopted"`, `"replication": "sync"`))
 	must.NoError(t, reader.PingContext(t.Context()))
-	must.NoError(t, lab.Has(s.run("db2", "nft list ruleset"), "reject with tcp reset"))
+	must.NoError(t, lab.CheckContains(s.run("db2", "nft list ruleset"), "reject with tcp reset"))
 	load.finish(t)
 }
 

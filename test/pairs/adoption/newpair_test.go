@@ -13,10 +13,10 @@ import (
 // TestNewRedisPairOnStockPackages follows docs/guides/redis.md, in the variant without BMCs.
 func TestNewRedisPairOnStockPackages(t *testing.T) {
 	s := newSite(t)
-	example := func(name string) string { return product(lab.Example(t, "redis/"+name)) }
+	example := func(name string) string { return product(lab.ReadExample(t, "redis/"+name)) }
 	bmcs := regexp.MustCompile(`(?m)^devices:\n([- ].*\n)*|^  fence: .*\n`)
 	s.write("w1", "root/cache.yaml", bmcs.ReplaceAllString(example("quorate.yaml"), "")+"  fencing: self\n")
-	for _, line := range lab.PageCommands(t, redisGuide, "### 3. Configure the cluster") {
+	for _, line := range lab.DocCommands(t, redisGuide, "### 3. Configure the cluster") {
 		if strings.HasPrefix(line, "witnessctl ") { // The test copies the files itself, because the hosts have no SFTP.
 			s.run("w1", line)
 		}
@@ -34,7 +34,7 @@ func TestNewRedisPairOnStockPackages(t *testing.T) {
 		s.write(name, "root/options", example("redis.conf"))
 		s.run(name, product("cat options >>/etc/redis/redis.conf"))
 		s.write(name, product("etc/systemd/system/redis-server.service.d/quorate.conf"), example("systemd-drop-in.conf"))
-		s.run(name, "set -e\n"+product(lab.PageBlock(t, redisGuide, "### 2. Make Redis start as a replica", "sh")))
+		s.run(name, "set -e\n"+product(lab.DocCodeBlock(t, redisGuide, "### 2. Make Redis start as a replica", "sh")))
 
 		forMember := strings.NewReplacer("cache-a.", "cache-"+member+".", "member: a", "member: "+member)
 		// The hosts are containers, which the agent cannot reset with sysrq.

@@ -34,7 +34,7 @@ func redisCLI(password string) string {
 
 // installRedis gives a host the stock configuration files and the directories of the package.
 func (s *site) installRedis(name string) {
-	lab.Local(s.t).Run(s.t, "cp", "-r", product("/etc/redis"), s.hosts[name].Root()+"/etc/")
+	lab.LocalHost(s.t).Run(s.t, "cp", "-r", product("/etc/redis"), s.hosts[name].RootDir()+"/etc/")
 	s.run(name, product("useradd --system redis && mkdir -p /var/lib/redis /var/log/redis && "+
 		"chown -R redis: /etc/redis /var/lib/redis /var/log/redis"))
 }
@@ -71,7 +71,7 @@ func (s *site) awaitSentinels() {
 // dialRedis connects an application on w3 to a server.
 func (s *site) dialRedis(ctx context.Context, name, password string) (redis.Conn, error) {
 	return redis.DialContext(ctx, "tcp", addresses[name]+":6379", redis.DialPassword(password),
-		redis.DialContextFunc(s.hosts["w3"].DialContext), redis.DialReadTimeout(lab.Bound))
+		redis.DialContextFunc(s.hosts["w3"].DialContext), redis.DialReadTimeout(lab.DefaultTimeout))
 }
 
 func (s *site) startAdding(password string) *writer {
@@ -89,7 +89,7 @@ func (s *site) requireRedisFailover(member, password string, rows int64) {
 	s.t.Helper()
 	s.await("db2", redisCLI(password)+" scard rows", fmt.Sprintf(`(?m)^%d$`, rows))
 	s.hosts["db1"].Panic(s.t)
-	count := lab.Await(s.t, bound, "a write on db2", func(ctx context.Context) (int64, error) {
+	count := lab.WaitValue(s.t, bound, "a write on db2", func(ctx context.Context) (int64, error) {
 		conn, err := s.dialRedis(ctx, "db2", password)
 		if err != nil {
 			return 0, err
@@ -116,11 +116,11 @@ func TestRedisWithSentinelInEightCommands(t *testing.T) {
 	s.fails(s.command(redisGuide, adoptHeading), 1, "Clients that ask Sentinel", "confirm them with --yes")
 	s.awaitSentinels()
 	out := s.follow(redisGuide, adoptHeading, "cache")
-	must.NoError(t, lab.Has(out,
+	must.NoError(t, lab.CheckContains(out,
 		"Remove mymaster from the Sentinels at 10.0.1.21:26379, 10.0.2.21:26379, 10.0.3.11:26379",
 		"db2: Set protected-mode to no", "Adopted cache. db1 is the primary"))
 	for _, name := range sentinelHosts {
-		must.NoError(t, lab.Has(s.run(name, product("redis-cli -p 26379 info sentinel")), "sentinel_masters:0"))
+		must.NoError(t, lab.CheckContains(s.run(name, product("redis-cli -p 26379 info sentinel")), "sentinel_masters:0"))
 	}
 	s.requireProtected(redisGuide, "cache")
 	s.requireRedisFailover("db2", "", load.finish(t))

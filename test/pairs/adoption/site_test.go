@@ -64,10 +64,10 @@ func newSite(t *testing.T, mounts ...string) *site {
 	programs := t.TempDir()
 	s.mounts = append(mounts, programs+":/usr/local/bin")
 	for _, program := range []string{"cmd/witnessd", "cmd/witnessctl", "cmd/witness-agent", "test/cmd/labwatchdog"} {
-		lab.Local(t).Run(t, "cp", lab.Build(t, program), programs)
+		lab.LocalHost(t).Run(t, "cp", lab.Build(t, program), programs)
 	}
 	for name, ip := range addresses {
-		s.hosts[name] = s.lab.AddRouted(t, name, ip)
+		s.hosts[name] = s.lab.AddRoutedHost(t, name, ip)
 		s.boot(name)
 	}
 	t.Cleanup(s.saveLogs)
@@ -83,7 +83,9 @@ func newSite(t *testing.T, mounts ...string) *site {
 
 func (s *site) boot(name string) { s.hosts[name].BootSystemd(s.t, s.mounts...) }
 
-func (s *site) write(name, path, text string) { lab.Write(s.t, s.hosts[name].Root(), path, text) }
+func (s *site) write(name, path, text string) {
+	lab.WriteFile(s.t, s.hosts[name].RootDir(), path, text)
+}
 
 func (s *site) installSSH(name string) {
 	s.run("w1", fmt.Sprintf("echo %s %s >>/etc/hosts", addresses[name], name))
@@ -97,9 +99,9 @@ func (s *site) installSSH(name string) {
 // installAgent installs the agent's unit, and gives the host a hardware watchdog.
 func (s *site) installAgent(name string) {
 	h := s.hosts[name]
-	unit := lab.Read(s.t, lab.Top(s.t), "image/package/witness-agent.service")
+	unit := lab.ReadFile(s.t, lab.ModuleRoot(s.t), "image/package/witness-agent.service")
 	s.write(name, "etc/systemd/system/witness-agent.service", strings.ReplaceAll(unit, "/usr/sbin/", "/usr/local/bin/"))
-	must.NoError(s.t, os.Link(h.Watchdog(s.t).Device, filepath.Join(h.Root(), "var/lib/watchdog")))
+	must.NoError(s.t, os.Link(h.AddWatchdog(s.t).Device, filepath.Join(h.RootDir(), "var/lib/watchdog")))
 	s.write(name, "etc/systemd/system/labwatchdog.service", watchdogUnit)
 	s.run(name, "systemctl daemon-reload && systemctl enable --now labwatchdog")
 }
@@ -108,7 +110,7 @@ var joinToken = regexp.MustCompile(`witnessctl join (\S+) --name`)
 
 func (s *site) installWitnesses() {
 	var tokens [][]string
-	for i, line := range lab.PageCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
+	for i, line := range lab.DocCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		if i > 0 {
 			line = strings.Replace(line, "TOKEN", tokens[i-1][1], 1)
 		}
@@ -122,7 +124,7 @@ func (s *site) addBMCs() map[string]*lab.BMC {
 	bmcs := map[string]*lab.BMC{}
 	for i, name := range databases {
 		h := s.hosts[name]
-		bmcHost := s.lab.AddRouted(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
+		bmcHost := s.lab.AddRoutedHost(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
 		bmcs[name] = bmcHost.ServeBMC(s.t, h, "-user", "fence", "-password", "secret-"+name)
 		bmcs[name].ControlPower(s.t)
 		h.OnBoot(s.t, time.Second, func() error {
@@ -154,7 +156,7 @@ func (s *site) run(name, line string) string {
 // command returns the only command below a heading of a guide.
 func (s *site) command(guide, heading string) string {
 	s.t.Helper()
-	lines := lab.PageCommands(s.t, guide, heading)
+	lines := lab.DocCommands(s.t, guide, heading)
 	must.Equal(s.t, len(lines), 1, "commands below "+heading)
 	return lines[0]
 }
@@ -176,7 +178,7 @@ func (s *site) fails(line string, code int, texts ...string) string {
 	out, err := s.try("w1", line+" 2>&1")
 	s.t.Logf("w1# %s\n%s", line, out)
 	must.Equal(s.t, lab.ExitCode(err), code, "as the exit code")
-	must.NoError(s.t, lab.Has(out, texts...))
+	must.NoError(s.t, lab.CheckContains(out, texts...))
 	return out
 }
 
@@ -219,10 +221,10 @@ func (s *site) snapshot(probe string) string {
 func (s *site) saveLogs() {
 	for _, name := range databases {
 		out, err := s.try(name, "journalctl --no-pager")
-		lab.Write(s.t, s.lab.LogDir(), name+"-journal.log", fmt.Sprintln(out, err))
+		lab.WriteFile(s.t, s.lab.LogDir(), name+"-journal.log", fmt.Sprintln(out, err))
 	}
 	out, err := s.try("w1", "witnessctl status; witnessctl events --since -200")
-	lab.Write(s.t, s.lab.LogDir(), "events.log", fmt.Sprintln(out, err))
+	lab.WriteFile(s.t, s.lab.LogDir(), "events.log", fmt.Sprintln(out, err))
 }
 
 // writer writes numbered rows to one server on one connection. It stops at its first failure.

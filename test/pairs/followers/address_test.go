@@ -41,7 +41,7 @@ func TestOneAddress(t *testing.T) {
 		},
 		"pair cut, then switchover": func(t *testing.T, r *rig) {
 			r.Lab.Cut(t, r.a.Host, r.b.Host)
-			go r.Try(t.Context(), "switchover", "shop", "--by", "anna", "--reason", "a drill") // the addresses are watched meanwhile
+			go r.TryCtl(t.Context(), "switchover", "shop", "--by", "anna", "--reason", "a drill") // the addresses are watched meanwhile
 		},
 	} {
 		t.Run(fault, func(t *testing.T) {
@@ -52,13 +52,15 @@ func TestOneAddress(t *testing.T) {
 				return strings.ReplaceAll(example(t, "keepalived.conf"), vip, tracked) + plainVRRP(m, plain)
 			})
 			addresses := func(m *member) func(context.Context) (string, error) {
-				return func(ctx context.Context) (string, error) { return m.Try(ctx, "ip", "-br", "address", "show", "eth0") }
+				return func(ctx context.Context) (string, error) {
+					return m.TryRun(ctx, "ip", "-br", "address", "show", "eth0")
+				}
 			}
-			lab.WaitText(t, lab.Bound, addresses(r.a), vip, plain, tracked)
+			lab.WaitText(t, lab.DefaultTimeout, addresses(r.a), vip, plain, tracked)
 			began := time.Now()
 			bring(t, r)
 			left, came := map[string]time.Duration{}, map[string]time.Duration{}
-			lab.WaitFor(t, lab.Bound, "b to have all addresses", func() bool {
+			lab.WaitFor(t, lab.DefaultTimeout, "b to have all addresses", func() bool {
 				// b first: a never takes an address again, so what it has later it had then.
 				atB, atA := must.Get(addresses(r.b)(t.Context()))(t), must.Get(addresses(r.a)(t.Context()))(t)
 				for _, ip := range []string{vip, plain, tracked} {

@@ -28,26 +28,26 @@ const (
 
 // postgres starts a server at 5433 on each member; b's is reached at 5434, too.
 func (r *rig) postgres(t *testing.T) {
-	bin, data := lab.PostgreSQL(t), r.Lab.DataDir()+"/pg"
+	bin, data := lab.PostgresBinDir(t), r.Lab.DataDir()+"/pg"
 	r.Client.Run(t, "sh", "-ec", `install -d -o postgres $1; cd $1; runuser -u postgres -- $0/initdb -N -A trust -D .; echo host all all 0.0.0.0/0 trust >>pg_hba.conf`, bin, data)
 	r.b.Run(t, "nft", "add table ip n; add chain ip n in { type nat hook prerouting priority -100; }; add rule ip n in tcp dport 5434 dnat to :5433")
 	for _, m := range []*member{r.a, r.b} {
 		m.Run(t, "cp", "-a", data, "/run")
-		m.Spawn(t, lab.Command{Name: "postgres", User: "postgres", Argv: []string{
+		m.MustStart(t, lab.Command{Name: "postgres", User: "postgres", Argv: []string{
 			bin + "/postgres", "-D", "/run/pg", "-p", "5433", "-k", "/run", "-h", "0.0.0.0", "-F", "-c", "cluster_name=" + m.Name(),
 		}})
-		lab.Await(t, lab.Bound, "PostgreSQL", func(ctx context.Context) (string, error) {
-			return m.Try(ctx, bin+"/psql", "-h", "/run", "-p", "5433", "-U", "postgres", "-c", users)
+		lab.WaitValue(t, lab.DefaultTimeout, "PostgreSQL", func(ctx context.Context) (string, error) {
+			return m.TryRun(ctx, bin+"/psql", "-h", "/run", "-p", "5433", "-U", "postgres", "-c", users)
 		})
 	}
 }
 
 // machine makes a host with an unbound of its own, at an address that is not the loopback's.
 func (r *rig) machine(t *testing.T, name, ip, settings string) *lab.Host {
-	h := r.Lab.AddRouted(t, name, ip)
+	h := r.Lab.AddRoutedHost(t, name, ip)
 	h.Boot(t, "mount -t tmpfs run /run; mount -t tmpfs cache /var/cache; mkdir /run/nscd /var/cache/nscd\nmount --bind "+
-		lab.Write(t, r.Lab.DataDir(), name+".resolv", "nameserver "+ip+"\n")+" /etc/resolv.conf")
-	h.Spawn(t, lab.Command{Argv: []string{"unbound", "-d", "-c", lab.Write(t, r.Lab.DataDir(), name+".unbound", fmt.Sprintf(`
+		lab.WriteFile(t, r.Lab.DataDir(), name+".resolv", "nameserver "+ip+"\n")+" /etc/resolv.conf")
+	h.MustStart(t, lab.Command{Argv: []string{"unbound", "-d", "-c", lab.WriteFile(t, r.Lab.DataDir(), name+".unbound", fmt.Sprintf(`
 server: interface: %s username: "" chroot: "" pidfile: "" use-syslog: no access-control: 10.0.0.0/8 allow module-config: iterator
 %s
 stub-zone: name: %s stub-addr: 10.0.1.11 stub-addr: 10.0.2.11 stub-addr: 10.0.3.11
@@ -57,14 +57,14 @@ stub-zone: name: %s stub-addr: 10.0.1.11 stub-addr: 10.0.2.11 stub-addr: 10.0.3.
 
 // resolves waits until a host finds the first holder.
 func resolves(t *testing.T, h *lab.Host) {
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return h.Try(ctx, "getent", "ahosts", name) }, ipA)
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) { return h.TryRun(ctx, "getent", "ahosts", name) }, ipA)
 }
 
 // followers starts all that stand between clients and the members, and the agents.
 func (r *rig) followers(t *testing.T) (all []follower) {
 	// Beside the address of the page: one that is moved without a word to the neighbours, and two of keepalived.
 	const silent, plain, tracked = "10.0.1.101", "10.0.1.102", "10.0.1.103"
-	page, psql := hooks(t), lab.PostgreSQL(t)+"/psql -h /run -p 5433 -U postgres "
+	page, psql := hooks(t), lab.PostgresBinDir(t)+"/psql -h /run -p 5433 -U postgres "
 	quiet, _, _ := strings.Cut(page.Promoted, "&&")
 	r.start(t, fmt.Sprintf("hooks: {promoted: %q, demoted: %q}",
 		strings.Join([]string{psql + promote, strings.ReplaceAll(quiet, vip, silent), page.Promoted}, "; "),
@@ -77,7 +77,7 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 	for _, h := range []*lab.Host{app, cached, floor} {
 		resolves(t, h)
 	}
-	cached.Spawn(t, lab.Command{Argv: []string{"nscd", "-F"}})
+	cached.MustStart(t, lab.Command{Argv: []string{"nscd", "-F"}})
 	r.agentCheck(t, app)
 	port := 6000
 	proxy := func(name, user, follows string) {
@@ -97,22 +97,22 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 	haproxy("by SRV", "new open", bySRV)
 	// Each check is a handshake of TLS that has to end within inter, also on a busy machine.
 	haproxy("by role checks, inter 3s", "new", strings.NewReplacer("inter 1s", "inter 3s", "demo", "shop", "pg1", "a", "pg2", "b", "10.0.1.21:5432", ipA+":5433", "10.0.2.21:5432", ipB+":5434").
-		Replace(lab.PageBlock(t, "reference/api-examples.md", "## HAProxy", "haproxy")))
+		Replace(lab.DocCodeBlock(t, "reference/api-examples.md", "## HAProxy", "haproxy")))
 	haproxy("by agent-check", "new open", example(t, "haproxy.cfg"))
 
-	auth := lab.Write(t, r.Lab.DataDir(), "users", `"app" ""`+"\n"+`"closed" ""`+"\n")
+	auth := lab.WriteFile(t, r.Lab.DataDir(), "users", `"app" ""`+"\n"+`"closed" ""`+"\n")
 	pgbouncer := func(title, user, follows, settings string) {
 		port++
-		config := lab.Write(t, r.Lab.DataDir(), fmt.Sprint("pgbouncer", port), fmt.Sprintf("[databases]\npostgres = host=%s port=5433\n[pgbouncer]\n"+
+		config := lab.WriteFile(t, r.Lab.DataDir(), fmt.Sprint("pgbouncer", port), fmt.Sprintf("[databases]\npostgres = host=%s port=5433\n[pgbouncer]\n"+
 			"listen_addr = 127.0.0.1\nlisten_port = %d\nauth_type = trust\nauth_file = %s\nunix_socket_dir =\nlog_connections = 0\nlog_disconnections = 0\n%s", name, port, auth, settings))
 		app.Run(t, "chmod", "a+r", auth, config)
-		app.Spawn(t, lab.Command{Name: fmt.Sprint("pgbouncer", port), User: "postgres", Argv: []string{"pgbouncer", config}})
+		app.MustStart(t, lab.Command{Name: fmt.Sprint("pgbouncer", port), User: "postgres", Argv: []string{"pgbouncer", config}})
 		proxy("PgBouncer, "+title, user, follows)
 	}
 	pgbouncer("as shipped", "app", "", "")
 	pgbouncer("dns_max_ttl = 1", "app", "", "dns_max_ttl = 1\n")
 	pgbouncer("as shipped, sessions closed", "closed", "", "")
-	pgbouncer("as on the page", "app", "new open", lab.PageBlock(t, "guides/client-routing.md", "## PgBouncer", "ini"))
+	pgbouncer("as on the page", "app", "new open", lab.DocCodeBlock(t, "guides/client-routing.md", "## PgBouncer", "ini"))
 
 	direct := func(title string, on *lab.Host, hosts, user, follows string) {
 		all = append(all, follower{title, on, "host=" + hosts + " port=5433 user=" + user, follows})

@@ -32,7 +32,7 @@ position | follow) exit 3 ;;
 esac`
 
 type rig struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	a, b *member
 }
 
@@ -44,11 +44,11 @@ type member struct {
 // open declares the lease shop, with these further keys. b serves at another port than a, as only SRV can tell.
 func open(t *testing.T, keys string) *rig {
 	l := lab.Open(t)
-	r := &rig{Trio: l.Init(t, lab.Setup{})}
+	r := &rig{WitnessCluster: l.InitWitnesses(t, lab.WitnessOptions{})}
 	r.Client.Run(t, "install", "-D", "-t", l.DataDir()+"/sbin", lab.Build(t, "cmd/witness-agent"))
 	add := func(name, ip string) *member {
-		m := &member{Host: l.AddRouted(t, name, ip), dir: filepath.Join(l.DataDir(), name)}
-		lab.Write(t, m.dir, "role", role)
+		m := &member{Host: l.AddRoutedHost(t, name, ip), dir: filepath.Join(l.DataDir(), name)}
+		lab.WriteFile(t, m.dir, "role", role)
 		// The programs of the page find the agent and its state where a package has them.
 		m.Boot(t, "mount -t tmpfs run /run; mount -t tmpfs lib /var/lib; mount -t overlay overlay -o lowerdir="+l.DataDir()+"/sbin:/usr/sbin /usr/sbin")
 		return m
@@ -67,10 +67,10 @@ clusters:
 // start starts both agents, with more lines for their lease, and waits until a holds it and b could.
 func (r *rig) start(t *testing.T, more string) {
 	for _, m := range []*member{r.a, r.b} {
-		config := lab.Write(t, m.dir, "agent.yaml", fmt.Sprintf(
+		config := lab.WriteFile(t, m.dir, "agent.yaml", fmt.Sprintf(
 			"witnesses: [%s]\nca: %s\ncert: %s\nkey: %s\nreset: none\nstop_timeout: 10s\nleases:\n- name: shop\n  member: %s\n  script: {command: [/bin/sh, %s/role]}\n  %s\n",
 			r.URLs(), r.Admin.CA, r.Admin.Cert, r.Admin.Key, m.Name(), m.dir, strings.ReplaceAll(more, "\n", "\n  ")))
-		m.Spawn(t, lab.Command{Argv: []string{"witness-agent", "run", "--config", config}})
+		m.MustStart(t, lab.Command{Argv: []string{"witness-agent", "run", "--config", config}})
 		r.waitRole(t, "primary/a")
 	}
 	r.waitReady(t, r.b)
@@ -78,12 +78,12 @@ func (r *rig) start(t *testing.T, more string) {
 
 func (r *rig) waitRole(t *testing.T, role string) {
 	t.Helper()
-	lab.Wait(t, lab.Bound, role, func(ctx context.Context) error { return r.Get(ctx, "/v1/clusters/shop/role/"+role, nil) })
+	lab.Wait(t, lab.DefaultTimeout, role, func(ctx context.Context) error { return r.Get(ctx, "/v1/clusters/shop/role/"+role, nil) })
 }
 
 func (r *rig) waitReady(t *testing.T, m *member) {
 	t.Helper()
-	pairs.WaitReady(t, r.Trio, "shop", m.Name())
+	pairs.WaitReady(t, r.WitnessCluster, "shop", m.Name())
 }
 
 func (r *rig) switchTo(t *testing.T, m *member) {
@@ -95,7 +95,7 @@ func (r *rig) switchTo(t *testing.T, m *member) {
 
 // example returns a file that the guide shows.
 func example(t *testing.T, file string) string {
-	return lab.Example(t, "client-routing/"+file)
+	return lab.ReadExample(t, "client-routing/"+file)
 }
 
 // hooksSection returns the hooks of the guide's agent.yaml.
@@ -109,7 +109,7 @@ func (r *rig) agentCheck(t *testing.T, h *lab.Host) *lab.Process {
 	options := strings.NewReplacer("OPTIONS=", "", `"`, "", "/etc/quorate/ca.pem", r.Admin.CA).
 		Replace(example(t, "haproxy-agent-check"))
 	argv := append([]string{lab.Build(t, "cmd/witness-agent"), "agent-check"}, strings.Fields(options)...)
-	return h.Spawn(t, lab.Command{Name: "agent-check", Argv: argv})
+	return h.MustStart(t, lab.Command{Name: "agent-check", Argv: argv})
 }
 
 // haproxy runs one with some sections, which listen at another port than they say.
@@ -117,14 +117,14 @@ func (r *rig) haproxy(t *testing.T, h *lab.Host, port int, sections string) *lab
 	bind := fmt.Sprint("bind :", port)
 	sections = strings.NewReplacer("bind :5432", bind, "bind :3306", bind, "/etc/haproxy/ca.pem", r.Admin.CA,
 		"10.0.1.21:3306", ipA+":5433", "10.0.2.21:3306", ipB+":5434").Replace(sections)
-	config := lab.Write(t, r.Lab.DataDir(), fmt.Sprint("haproxy", port), "global\n  maxconn 100\n  nbthread 1\ndefaults\n  mode tcp\n  timeout connect 3s\n  timeout client 1h\n  timeout server 1h\n"+sections)
-	return h.Spawn(t, lab.Command{Name: fmt.Sprint("haproxy", port), Argv: []string{"haproxy", "-db", "-f", config}})
+	config := lab.WriteFile(t, r.Lab.DataDir(), fmt.Sprint("haproxy", port), "global\n  maxconn 100\n  nbthread 1\ndefaults\n  mode tcp\n  timeout connect 3s\n  timeout client 1h\n  timeout server 1h\n"+sections)
+	return h.MustStart(t, lab.Command{Name: fmt.Sprint("haproxy", port), Argv: []string{"haproxy", "-db", "-f", config}})
 }
 
 // keepalived runs one on each member.
 func (r *rig) keepalived(t *testing.T, config func(m *member) string) {
 	for _, m := range []*member{r.a, r.b} {
-		m.Spawn(t, lab.Command{Argv: []string{"keepalived", "-nlP", "-f", lab.Write(t, m.dir, "keepalived.conf", config(m))}})
+		m.MustStart(t, lab.Command{Argv: []string{"keepalived", "-nlP", "-f", lab.WriteFile(t, m.dir, "keepalived.conf", config(m))}})
 	}
 }
 

@@ -63,15 +63,15 @@ func TestWhoStays(t *testing.T) {
 	}
 	var probes []*lab.Process
 	for h, list := range dsns {
-		probes = append(probes, h.Spawn(t, lab.Command{Name: "clients", Argv: append([]string{"/usr/bin/python3", "-c", probe}, list...)}))
+		probes = append(probes, h.MustStart(t, lab.Command{Name: "clients", Argv: append([]string{"/usr/bin/python3", "-c", probe}, list...)}))
 	}
 	waitAll := func(what string, is func(f follower, kind string, s seen) bool) {
 		t.Helper()
-		must.NoError(t, lab.UntilEvery(t.Context(), lab.Bound, time.Second, what, func(context.Context) (err error) {
+		must.NoError(t, lab.PollEvery(t.Context(), lab.DefaultTimeout, time.Second, what, func(context.Context) (err error) {
 			all := readProbes(probes)
 			for i, f := range followers {
 				for _, kind := range []string{"new", "open"} {
-					err = errors.Join(err, lab.Unless(is(f, kind, all[client{i, kind}]), f.name+": "+kind))
+					err = errors.Join(err, lab.ErrorUnless(is(f, kind, all[client{i, kind}]), f.name+": "+kind))
 				}
 			}
 			return err
@@ -79,7 +79,7 @@ func TestWhoStays(t *testing.T) {
 	}
 	waitAll("all to be at a", func(_ follower, _ string, s seen) bool { return s.lastA > 0 })
 	r.switchTo(t, r.b)
-	changed := must.Get(strconv.ParseFloat(strings.TrimSpace(lab.Read(t, r.b.dir, "primary")), 64))(t)
+	changed := must.Get(strconv.ParseFloat(strings.TrimSpace(lab.ReadFile(t, r.b.dir, "primary")), 64))(t)
 	waitAll("those that follow to be at b", func(f follower, kind string, s seen) bool { return !strings.Contains(f.follows, kind) || s.firstB > 0 })
 	r.findStayers(t, followers)
 	if pairs.Full() {
@@ -123,13 +123,13 @@ func (r *rig) findStayers(t *testing.T, followers []follower) {
 		{on: "a", args: name + " --local", code: 1, says: []string{"  10.0.9.1:", "  10.0.9.3:"}},
 	}
 	for i, c := range cases {
-		cases[i].p = hosts[c.on].Spawn(t, lab.Command{
-			Env: []string{"QUORATE_CONFIG=" + r.Admin.Dir + "/client.yaml"}, Argv: strings.Fields(r.Control + " dns test " + c.args),
+		cases[i].p = hosts[c.on].MustStart(t, lab.Command{
+			Env: []string{"QUORATE_CONFIG=" + r.Admin.Dir + "/client.yaml"}, Argv: strings.Fields(r.CtlPath + " dns test " + c.args),
 		})
 	}
 	for _, c := range cases {
-		lab.WaitFor(t, lab.Bound, "dns test on "+c.on, c.p.Ended)
-		if err := lab.Has(c.p.Output(), c.says...); err != nil || (c.p.Err() != nil) != (c.code != 0) {
+		lab.WaitFor(t, lab.DefaultTimeout, "dns test on "+c.on, c.p.Exited)
+		if err := lab.CheckContains(c.p.Output(), c.says...); err != nil || (c.p.Err() != nil) != (c.code != 0) {
 			t.Errorf("dns test on %s ends with %v: %v", c.on, c.p.Err(), err)
 		}
 		t.Logf("dns test on %s:\n%s", c.on, c.p.Output())

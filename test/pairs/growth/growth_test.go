@@ -28,10 +28,10 @@ const shards = 100 // on each pair of hosts
 // TestManyLeases has pairs whose positions move all the time, with the default ttl, TLS and the agent's own client.
 func TestManyLeases(t *testing.T) {
 	leases, span := 2*shards, 5*time.Second
-	if lab.Full() {
+	if lab.IsFullRun() {
 		leases, span = 10_000, time.Minute
 	}
-	trio := lab.Open(t).Init(t, lab.Setup{Config: "access: {rate_limit: 10000}"}) // all come from one address
+	trio := lab.Open(t).InitWitnesses(t, lab.WitnessOptions{Config: "access: {rate_limit: 10000}"}) // all come from one address
 	config := leaseclient.Config{Witnesses: lab.Map(trio.Nodes, (*lab.Node).URL), Dial: trio.Client.DialContext}
 	config.CA, config.Cert, config.Key = trio.Admin.CA, trio.Admin.Cert, trio.Admin.Key
 	declare(t, trio, leases)
@@ -49,28 +49,28 @@ func TestManyLeases(t *testing.T) {
 			}
 		}
 		lab.Wait(t, time.Minute, "all have their role", func(context.Context) error {
-			return lab.Unless(c.settled.Load() == int64(2*shards*(pair+1)), c.settled.Load())
+			return lab.ErrorUnless(c.settled.Load() == int64(2*shards*(pair+1)), c.settled.Load())
 		})
 	}
 	spent := func() (sum float64) {
 		for _, n := range trio.Nodes {
-			sum += n.Processor(t)
+			sum += n.CPUSeconds(t)
 		}
 		return sum
 	}
 	began, before, calls := time.Now(), spent(), c.calls.Load()
 	lab.Sleep(t, span)
 	took := time.Since(began).Seconds()
-	lab.Result{
+	lab.BenchResult{
 		Name: fmt.Sprint("leases-", leases), Unit: "cores", Ours: (spent() - before) / took, Peer: 1,
-		Note: fmt.Sprintf("three witnesses together against one core; %.0f renewals a second; %.0f MB", float64(c.calls.Load()-calls)/took, trio.Memory(t, "VmRSS")),
+		Note: fmt.Sprintf("three witnesses together against one core; %.0f renewals a second; %.0f MB", float64(c.calls.Load()-calls)/took, trio.MaxMemoryMiB(t, "VmRSS")),
 	}.Publish(t)
 	if n := c.ended.Load(); n > 0 {
 		t.Errorf("%d sessions have ended", n)
 	}
 }
 
-func declare(t *testing.T, trio *lab.Trio, leases int) {
+func declare(t *testing.T, trio *lab.WitnessCluster, leases int) {
 	var cfg witness.Config
 	for i := range leases {
 		spec := cluster.ClusterSpec{Name: fmt.Sprint("l", i), Kind: lease.Name, Fencing: cluster.FencingSelf}

@@ -20,7 +20,7 @@ const every = 10 * time.Millisecond
 // TestBenchOutage measures how long no write is acknowledged after the primary's host has fallen silent, each time on a new
 // asynchronous pair. The sides take turns.
 func TestBenchOutage(t *testing.T) {
-	runs, program := lab.Runs(t), os.Getenv("QUORATE_ORCHESTRATOR")
+	runs, program := lab.BenchRuns(t), os.Getenv("QUORATE_ORCHESTRATOR")
 	if program == "" {
 		t.Skip("nothing to compare with: Debian has no orchestrator. Build github.com/openark/orchestrator, and name the program in QUORATE_ORCHESTRATOR")
 	}
@@ -54,7 +54,7 @@ func TestBenchOutage(t *testing.T) {
 		{"ttl2-off", "advised", "ttl 2s, and the BMC says Off before it is told; " + advised},
 		{"ttl2-off-guard", "advised", "the same with self_fencing: software; " + advised},
 	} {
-		lab.Medians("mariadb/power-loss/"+r[0]+"/"+r[1], "s", r[2], took[r[0]], took[r[1]]).Publish(t)
+		lab.MedianResult("mariadb/power-loss/"+r[0]+"/"+r[1], "s", r[2], took[r[0]], took[r[1]]).Publish(t)
 	}
 }
 
@@ -63,7 +63,7 @@ func outage(t *testing.T, c *pairs.Client, fault func() (victim *pairs.Member)) 
 	lab.Sleep(t, rand.N(5*time.Second))
 	victim := fault()
 	began := time.Now()
-	lab.Wait(t, lab.Bound, "writes", func(context.Context) error { return c.AckedSince(began, victim.Peer.Name) })
+	lab.Wait(t, lab.DefaultTimeout, "writes", func(context.Context) error { return c.AckedSince(began, victim.Peer.Name) })
 	return c.Outage(began)
 }
 
@@ -72,7 +72,7 @@ func ours(t *testing.T, ttl time.Duration, lease string, off bool) time.Duration
 	return outage(t, p.Client, func() *pairs.Member {
 		holder := p.Heal(t)
 		if p.PowerLoss(t, holder); off {
-			holder.BMC.Press(t, "Off")
+			holder.BMC.SetPower(t, "Off")
 		}
 		return holder
 	})
@@ -92,21 +92,21 @@ func orchestrator(t *testing.T, program string, poll, netTimeout int) time.Durat
 	}
 	s.root(t, a, "SET GLOBAL read_only = OFF; CREATE USER orc IDENTIFIED BY 'orc'; GRANT ALL ON *.* TO orc")
 	s.replicate(t, b)
-	client, h := pairs.NewClient(t, s, every, both), l.Add(t, "orc", 11)
-	config := lab.Write(t, l.DataDir(), "orchestrator.json", fmt.Sprintf(`{"ListenAddress": ":3000", "BackendDB": "sqlite", "SQLite3DataFile": "%s/orc.db",
+	client, h := pairs.NewClient(t, s, every, both), l.AddHost(t, "orc", 11)
+	config := lab.WriteFile(t, l.DataDir(), "orchestrator.json", fmt.Sprintf(`{"ListenAddress": ":3000", "BackendDB": "sqlite", "SQLite3DataFile": "%s/orc.db",
 		"MySQLTopologyUser": "orc", "MySQLTopologyPassword": "orc", "MySQLTopologyUseMixedTLS": false, "MySQLConnectTimeoutSeconds": 1,
 		"DiscoverByShowSlaveHosts": true, "HostnameResolveMethod": "none", "MySQLHostnameResolveMethod": "@@report_host", "InstancePollSeconds": %d,
 		"RecoverMasterClusterFilters": ["*"], "ApplyMySQLPromotionAfterMasterFailover": true}`, l.DataDir(), poll))
 	must.NoError(t, os.MkdirAll(l.DataDir()+"/resources/templates", 0o755))
-	h.Spawn(t, lab.Command{Name: "orchestrator", Argv: []string{program, "--config", config, "--verbose", "http"}})
+	h.MustStart(t, lab.Command{Name: "orchestrator", Argv: []string{program, "--config", config, "--verbose", "http"}})
 	ask := func(path string) func(context.Context) (string, error) {
 		return func(ctx context.Context) (string, error) {
-			_, text, err := h.API(10*time.Second, nil).Call(ctx, "GET", "http://127.0.0.1:3000/api/"+path, "", nil)
+			_, text, err := h.APIClient(10*time.Second, nil).Call(ctx, "GET", "http://127.0.0.1:3000/api/"+path, "", nil)
 			return text, err
 		}
 	}
-	lab.WaitText(t, lab.Bound, ask("discover/"+a.Host.IP()+"/3306"), "Instance discovered")
-	lab.WaitText(t, lab.Bound, ask("instance/"+b.Host.IP()+"/3306"), `"ReplicationIOThreadRuning":true`, `"ReplicationDepth":1`)
+	lab.WaitText(t, lab.DefaultTimeout, ask("discover/"+a.Host.IP()+"/3306"), "Instance discovered")
+	lab.WaitText(t, lab.DefaultTimeout, ask("instance/"+b.Host.IP()+"/3306"), `"ReplicationIOThreadRuning":true`, `"ReplicationDepth":1`)
 	lab.Sleep(t, time.Duration(3*poll+2)*time.Second) // for three of its periods after its start it recovers nothing
 	return outage(t, client, func() *pairs.Member {
 		l.Isolate(t, a.Host)

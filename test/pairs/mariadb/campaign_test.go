@@ -55,7 +55,7 @@ func exact(t *testing.T) func(pairs.Loss) error {
 		}
 		slices.Sort(named)
 		unnamed := slices.DeleteFunc(slices.Clone(l.Acked), func(row int64) bool { return slices.Contains(named, row) })
-		return lab.Unless(slices.Equal(named, slices.Sorted(slices.Values(l.Kept))) && (count-len(named))%gap == 0 && len(unnamed) == 0,
+		return lab.ErrorUnless(slices.Equal(named, slices.Sorted(slices.Values(l.Kept))) && (count-len(named))%gap == 0 && len(unnamed) == 0,
 			fmt.Sprint(count, " GTIDs with the rows ", named))
 	}
 }

@@ -49,7 +49,7 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 	a.promote(1)
 	b.config.Socket = a.config.Socket // with a datadir that is not its own
 	b.forget()
-	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "holds no lock", "Set `datadir`"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(b.Stop(t.Context())), "holds no lock", "Set `datadir`"))
 	b.config.Socket, b.config.DataDir = b.Dir+"/s", "/not/mounted" // which is no reason to reset the machine
 	b.forget()
 	b.do(b.Stop)
@@ -58,11 +58,11 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 	if _, err := a.Status(briefly(t)); err == nil || a.Demote(briefly(t)) == nil {
 		t.Error("a frozen server answers")
 	}
-	bystander := a.Host.Spawn(t, lab.Command{Argv: []string{"sleep", "3600"}})
-	lab.Write(t, a.Dir, "pid", fmt.Sprintln(bystander.PID))
+	bystander := a.Host.MustStart(t, lab.Command{Argv: []string{"sleep", "3600"}})
+	lab.WriteFile(t, a.Dir, "pid", fmt.Sprintln(bystander.PID))
 	a.do(a.Stop)
-	if st := a.status(); st.Role != driver.RoleStopped || bystander.Ended() {
-		t.Errorf("%+v; the process of the pid file has ended: %t", st, bystander.Ended())
+	if st := a.status(); st.Role != driver.RoleStopped || bystander.Exited() {
+		t.Errorf("%+v; the process of the pid file has ended: %t", st, bystander.Exited())
 	}
 	a.do(a.Start)
 	a.becomes("Role:replica")
@@ -92,17 +92,17 @@ func TestLogsExpireWithoutAReplica(t *testing.T) {
 	b.do(b.Stop)
 	a.sql("SET GLOBAL binlog_expire_logs_seconds = 1")
 	row := int64(1)
-	lab.Wait(t, lab.Bound, "the first two logs to expire", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "the first two logs to expire", func(ctx context.Context) error {
 		row++
 		a.write(row)
 		a.tend()
 		a.sql("FLUSH BINARY LOGS")
-		index := lab.Read(t, a.Dir, "data/binlog.index")
-		return lab.Unless(lab.Has(index, "binlog.000002") != nil, index)
+		index := lab.ReadFile(t, a.Dir, "data/binlog.index")
+		return lab.ErrorUnless(lab.CheckContains(index, "binlog.000002") != nil, index)
 	})
 	b.do(b.Start)
 	_, err := b.Follow(t.Context(), driver.Holder{Epoch: 1, Address: a.Host.IP()})
-	must.NoError(t, lab.Has(fmt.Sprint(err), "The primary refuses to replicate to this member", "rebuild it"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "The primary refuses to replicate to this member", "rebuild it"))
 	b.becomes("rebuild it")
 }
 
@@ -122,7 +122,7 @@ func TestUnsafeSettingsAreNamed(t *testing.T) {
 	a.forget()
 	a.becomes("Unfit: Warnings:", "Add read_only=ON to its option file")
 	a.do(a.Stop)
-	must.NoError(t, lab.Has(fmt.Sprint(a.Start(t.Context())), "not started", "read_only=ON"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(a.Start(t.Context())), "not started", "read_only=ON"))
 }
 
 // The table of the laboratory is from before the binary log.
@@ -136,7 +136,7 @@ func TestEmptyCopyIsNoTrueOne(t *testing.T) {
 	}
 	h := a.promote(1)
 	_, err := b.Follow(t.Context(), h)
-	must.NoError(t, lab.Has(fmt.Sprint(err), "This member has no GTID", "rebuild it"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "This member has no GTID", "rebuild it"))
 	b.do(b.Stop)
 	b.s.Rebuild(t, b.Member, a.Member)
 	b.do(b.Start)
@@ -164,13 +164,13 @@ func TestReplicationByTLS(t *testing.T) {
 	b.config.Replication.CA, h.Epoch = a.Dir+"/stranger.ca", 2
 	b.forget()
 	_, err := b.Follow(t.Context(), h)
-	must.NoError(t, lab.Has(fmt.Sprint(err), "unknown authority"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "unknown authority"))
 }
 
 // useCertificates gives both servers a certificate from pair.ca, and also creates an unrelated stranger.ca.
 func useCertificates(a, b *node) {
 	t := a.t
-	lab.Local(t).Run(t, "sh", "-ec", `cd "$0"; for n in stranger pair; do
+	lab.LocalHost(t).Run(t, "sh", "-ec", `cd "$0"; for n in stranger pair; do
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$n -keyout $n-ca.key -out $n.ca; done
 		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -keyout db.key -out db.crt -CA pair.ca -CAkey pair-ca.key \
 		-addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:$1,IP:$2"`, a.Dir, a.Host.IP(), b.Host.IP())

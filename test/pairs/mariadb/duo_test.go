@@ -40,7 +40,7 @@ func two(t *testing.T, options, keys string) (a, b *node) {
 // twoServers sets up two servers, and starts neither.
 func twoServers(t *testing.T, options, keys string) (a, b *node) {
 	s := &service{options: options, driver: keys}
-	both := lab.Map(pairs.Members(t, lab.Loopback(t)), func(m *pairs.Member) *node {
+	both := lab.Map(pairs.Members(t, lab.OpenLoopback(t)), func(m *pairs.Member) *node {
 		var entry struct{ MariaDB mariadb.Config }
 		s.options = options + "\nreport_host = " + m.Host.IP() // on loopback all connections come from one address
 		must.NoError(t, yaml.Unmarshal([]byte(s.SetUp(t, m)), &entry))
@@ -87,7 +87,7 @@ func (n *node) removeFirewall() {
 
 func (n *node) do(step func(context.Context) error) {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(n.t.Context(), lab.Bound)
+	ctx, cancel := context.WithTimeout(n.t.Context(), lab.DefaultTimeout)
 	defer cancel()
 	must.NoError(n.t, step(ctx))
 }
@@ -108,7 +108,7 @@ func (n *node) logged() string {
 // becomes waits for a status that has all these words.
 func (n *node) becomes(want ...string) {
 	n.t.Helper()
-	lab.WaitText(n.t, lab.Bound/4, func(ctx context.Context) (string, error) {
+	lab.WaitText(n.t, lab.DefaultTimeout/4, func(ctx context.Context) (string, error) {
 		st, err := n.Status(ctx)
 		return fmt.Sprintf("%+v", st), err
 	}, want...)
@@ -156,9 +156,9 @@ func (n *node) send(rows ...int64) <-chan error {
 
 func (n *node) has(want ...int64) {
 	n.t.Helper()
-	lab.Wait(n.t, lab.Bound/4, fmt.Sprint(n.Name, " to have ", want), func(ctx context.Context) error {
+	lab.Wait(n.t, lab.DefaultTimeout/4, fmt.Sprint(n.Name, " to have ", want), func(ctx context.Context) error {
 		rows, err := n.s.Rows(ctx, n.Member)
-		return lab.Unless(err == nil && slices.Equal(rows, want), fmt.Sprint(rows, err))
+		return lab.ErrorUnless(err == nil && slices.Equal(rows, want), fmt.Sprint(rows, err))
 	})
 }
 
@@ -170,10 +170,10 @@ func (n *node) sql(text string) {
 // says waits for a question to have this answer.
 func (n *node) says(question, want string) {
 	n.t.Helper()
-	lab.Wait(n.t, lab.Bound/4, question+" = "+want, func(ctx context.Context) error {
+	lab.Wait(n.t, lab.DefaultTimeout/4, question+" = "+want, func(ctx context.Context) error {
 		var got string
 		err := n.s.as("root", n.Member).QueryRowContext(ctx, question).Scan(&got)
-		return lab.Unless(err == nil && got == want, fmt.Sprint(got, err))
+		return lab.ErrorUnless(err == nil && got == want, fmt.Sprint(got, err))
 	})
 }
 
@@ -193,7 +193,7 @@ func (n *node) hold(user, text string) (next func(text string) error) {
 func (n *node) signal(s syscall.Signal) {
 	pid := n.s.PID(n.Member)
 	must.NoError(n.t, syscall.Kill(pid, s))
-	lab.WaitFor(n.t, lab.Bound, "the server to stop", func() bool {
-		return s != syscall.SIGSTOP || strings.Trim(lab.Local(n.t).Run(n.t, "ps", "-L", "-o", "state=", "-p", fmt.Sprint(pid)), "T\n") == ""
+	lab.WaitFor(n.t, lab.DefaultTimeout, "the server to stop", func() bool {
+		return s != syscall.SIGSTOP || strings.Trim(lab.LocalHost(n.t).Run(n.t, "ps", "-L", "-o", "state=", "-p", fmt.Sprint(pid)), "T\n") == ""
 	})
 }

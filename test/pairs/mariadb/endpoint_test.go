@@ -21,7 +21,7 @@ import (
 
 // prepareEndpoint runs the SQL of docs/guides/measuring.md, and returns a function that reads a counter.
 func prepareEndpoint(t *testing.T, s *service, primary *pairs.Member) func(context.Context, *pairs.Member, string) (int64, error) {
-	must.Get(s.as("root", primary).Exec(lab.Example(t, "measuring/mariadb.sql")))(t)
+	must.Get(s.as("root", primary).Exec(lab.ReadExample(t, "measuring/mariadb.sql")))(t)
 	return func(ctx context.Context, m *pairs.Member, name string) (n int64, err error) {
 		const query = "SELECT COALESCE(MAX(n), 0) FROM quorate.marker WHERE witness = ?"
 		err = s.as("root", m).QueryRowContext(ctx, query, name).Scan(&n)
@@ -39,12 +39,12 @@ func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
 // TestEndpointLogin uses one server without an agent.
 func TestEndpointLogin(t *testing.T) {
 	t.Parallel()
-	m := pairs.Members(t, lab.Loopback(t))[0]
+	m := pairs.Members(t, lab.OpenLoopback(t))[0]
 	ca, otherCA := pairs.Certificate(t, m.Dir, "db"), pairs.Certificate(t, m.Dir, "other")
 	s := &service{options: fmt.Sprintf("ssl_cert = %s/db.pem\nssl_key = %[1]s/db.key", m.Dir)}
 	s.SetUp(t, m)
-	m.Host.Spawn(t, lab.Command{Argv: []string{"mariadbd", "--defaults-file=" + m.Dir + "/my.cnf"}})
-	lab.Wait(t, lab.Bound, "the server to start", s.as("root", m).PingContext)
+	m.Host.MustStart(t, lab.Command{Argv: []string{"mariadbd", "--defaults-file=" + m.Dir + "/my.cnf"}})
+	lab.Wait(t, lab.DefaultTimeout, "the server to start", s.as("root", m).PingContext)
 	marker := prepareEndpoint(t, s, m)
 
 	const admin = "CREATE USER admin IDENTIFIED BY 'change me'; GRANT ALL ON *.* TO admin"

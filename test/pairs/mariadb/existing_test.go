@@ -61,8 +61,8 @@ func TestExistingTLSIsKept(t *testing.T) {
 	b.has(1)
 	usesTLS := func(n *node, want ...string) {
 		t.Helper()
-		status := lab.Local(t).Run(t, "mariadb", "--no-defaults", "-S", n.config.Socket, "-Ee", "SHOW SLAVE STATUS")
-		must.NoError(t, lab.Has(status, append(want, "Master_SSL_Allowed: Yes", "Slave_IO_Running: Yes")...))
+		status := lab.LocalHost(t).Run(t, "mariadb", "--no-defaults", "-S", n.config.Socket, "-Ee", "SHOW SLAVE STATUS")
+		must.NoError(t, lab.CheckContains(status, append(want, "Master_SSL_Allowed: Yes", "Slave_IO_Running: Yes")...))
 	}
 	verified := []string{"Master_SSL_Verify_Server_Cert: Yes", "pair.ca"}
 	b.follows(h)
@@ -80,7 +80,7 @@ func TestExistingTLSIsKept(t *testing.T) {
 func TestGaleraIsNamedAndNotStarted(t *testing.T) {
 	a, _ := two(t, "wsrep_on = ON", "")
 	err := a.Start(t.Context())
-	must.NoError(t, lab.Has(fmt.Sprint(err), "Galera", "not supported", "Nothing was changed"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "Galera", "not supported", "Nothing was changed"))
 	if st := a.status(); st.Role != driver.RoleStopped {
 		t.Errorf("%+v", st)
 	}
@@ -94,22 +94,22 @@ func TestOracleMySQLIsNamedAndLeftRunning(t *testing.T) {
 	}
 	a, _ := two(t, "", "")
 	must.NoError(t, os.RemoveAll(a.config.DataDir))
-	options := "--defaults-file=" + lab.Write(t, a.Dir, "my.cnf", fmt.Sprintf("[mysqld]\nuser = root\ndatadir = %s\n"+
+	options := "--defaults-file=" + lab.WriteFile(t, a.Dir, "my.cnf", fmt.Sprintf("[mysqld]\nuser = root\ndatadir = %s\n"+
 		"socket = %s\nskip_networking\nmysqlx = OFF\nperformance_schema = OFF\ninnodb_use_native_aio = OFF\n",
 		a.config.DataDir, a.config.Socket))
-	lab.Local(t).Run(t, mysqld, options, "--initialize-insecure")
-	must.NoError(t, lab.Has(fmt.Sprint(a.Start(t.Context())), "Oracle MySQL", "not supported"))
+	lab.LocalHost(t).Run(t, mysqld, options, "--initialize-insecure")
+	must.NoError(t, lab.CheckContains(fmt.Sprint(a.Start(t.Context())), "Oracle MySQL", "not supported"))
 
-	server := a.Host.Spawn(t, lab.Command{Argv: []string{mysqld, options}})
+	server := a.Host.MustStart(t, lab.Command{Argv: []string{mysqld, options}})
 	defer server.Kill()
-	lab.WaitFor(t, lab.Bound, "the server to be identified", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "the server to be identified", func() bool {
 		_, err := a.Status(t.Context())
 		return errors.Is(err, driver.ErrRefused)
 	})
 	for _, err := range []error{a.Promote(t.Context(), driver.Holder{}), a.Demote(t.Context()), a.Stop(t.Context())} {
-		must.NoError(t, lab.Has(fmt.Sprint(err), "Oracle MySQL", "not supported"))
+		must.NoError(t, lab.CheckContains(fmt.Sprint(err), "Oracle MySQL", "not supported"))
 	}
-	if server.Ended() {
+	if server.Exited() {
 		t.Error("the server was stopped")
 	}
 }

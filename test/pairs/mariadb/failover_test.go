@@ -39,7 +39,7 @@ func TestPromotionAppliesWhatWasReceived(t *testing.T) {
 	if err := b.Promote(briefly(t), driver.Holder{}); err == nil {
 		t.Fatal("it was promoted before it had applied all")
 	}
-	if st := b.status(); st.Role != driver.RoleReplica || st.IneligibleReason != "" || lab.Has(st.Position.String(), acknowledged) != nil {
+	if st := b.status(); st.Role != driver.RoleReplica || st.IneligibleReason != "" || lab.CheckContains(st.Position.String(), acknowledged) != nil {
 		t.Fatalf("%+v, and %v was acknowledged", st, acknowledged)
 	}
 	must.NoError(t, locked("UNLOCK TABLES"))
@@ -198,7 +198,7 @@ func TestForkIsNamedAndRebuilt(t *testing.T) {
 		t.Errorf("forks compare: %v, %v", mine, theirs)
 	}
 	lost, err := b.Follow(t.Context(), h)
-	must.NoError(t, lab.Has(fmt.Sprint(lost, err), "transactions 0-2-1154 to 0-2-1156 ", "rebuild it"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(lost, err), "transactions 0-2-1154 to 0-2-1156 ", "rebuild it"))
 	if rows := lostRows(t, lost); !slices.Equal(rows, []int64{70, 71, 72}) {
 		t.Errorf("%q is %v", lost, rows)
 	}
@@ -224,7 +224,7 @@ func lostRows(t testing.TB, lost string) []int64 {
 	if found == nil {
 		t.Fatalf("no command in %q", lost)
 	}
-	return lab.Map(inserted.FindAllStringSubmatch(lab.Local(t).Run(t, "sh", "-c", found[1]), -1), func(m []string) int64 {
+	return lab.Map(inserted.FindAllStringSubmatch(lab.LocalHost(t).Run(t, "sh", "-c", found[1]), -1), func(m []string) int64 {
 		return must.Get(strconv.ParseInt(m[1], 10, 64))(t)
 	})
 }

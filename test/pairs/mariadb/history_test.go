@@ -86,7 +86,7 @@ func TestUnloggedWritesAreDetectedOnAnIdleServer(t *testing.T) {
 	// The driver compares the tables of an idle server, so it may need more than one write to notice.
 	writeUntil := func(n *node, detected condition) {
 		row := 100
-		lab.Wait(t, lab.Bound/2, "an unlogged write to be noticed", func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout/2, "an unlogged write to be noticed", func(ctx context.Context) error {
 			row++
 			n.sql(fmt.Sprintf("SET STATEMENT sql_log_bin = 0 FOR INSERT INTO t VALUES (%d)", row))
 			return n.check(ctx, []condition{detected})

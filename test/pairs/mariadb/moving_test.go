@@ -35,7 +35,7 @@ func TestRunningPairMovesIn(t *testing.T) {
 	}
 	p.Witnesses.Ctl(t, "switchover", pairs.Lease, "--by", "anna", "--reason", "a drill")
 	moved := time.Now()
-	lab.Wait(t, lab.Bound, "b to write", func(context.Context) error { return p.Client.AckedSince(moved, "b") })
+	lab.Wait(t, lab.DefaultTimeout, "b to write", func(context.Context) error { return p.Client.AckedSince(moved, "b") })
 	p.Heal(t)
 	writes, rows := p.Client.Writes(), must.Get(s.Rows(t.Context(), b))(t)
 	for _, w := range writes {
@@ -51,7 +51,7 @@ func TestRunningPairMovesIn(t *testing.T) {
 // start, root and replicate are what people do who have no agent.
 func (s *service) start(t testing.TB, m *pairs.Member) {
 	m.Host.Run(t, "sh", m.Dir+"/start")
-	lab.Wait(t, lab.Bound, "the server", s.as("root", m).PingContext)
+	lab.Wait(t, lab.DefaultTimeout, "the server", s.as("root", m).PingContext)
 }
 
 func (s *service) root(t testing.TB, m *pairs.Member, text string) {

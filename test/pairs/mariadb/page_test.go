@@ -20,8 +20,8 @@ func TestThePage(t *testing.T) {
 		t.Skip("two machines are too much for the sample: make integration RUN=pairs")
 	}
 	l := lab.Open(t)
-	tr, agent := l.Witnesses(t, lab.Setup{}), lab.Build(t, "cmd/witness-agent")
-	a, b := l.Add(t, "a", 21), l.Add(t, "b", 22)
+	tr, agent := l.StartWitnesses(t, lab.WitnessOptions{}), lab.Build(t, "cmd/witness-agent")
+	a, b := l.AddHost(t, "a", 21), l.AddHost(t, "b", 22)
 	sh := func(h *lab.Host, script string, args ...string) {
 		t.Helper()
 		must.Get(h.Exec(t.Context(), lab.Command{Dir: "/", Argv: append([]string{"bash", "-euo", "pipefail", "-c", script}, args...)}))(t)
@@ -29,39 +29,39 @@ func TestThePage(t *testing.T) {
 	tr.Apply(t, fmt.Sprintf(`hosts: [{name: a, addresses: [%s]}, {name: b, addresses: [%s]}]
 clusters: [{name: shop, kind: lease, fencing: self, self_fencing: software, members: [{name: a, host: a, port: 3306}, {name: b, host: b, port: 3306}]}]`, a.IP(), b.IP()))
 	// These witnesses use no TLS, so the test omits the credentials.
-	_, agentSettings, _ := strings.Cut(lab.Example(t, "mariadb/agent.yaml"), ".key\n")
+	_, agentSettings, _ := strings.Cut(lab.ReadExample(t, "mariadb/agent.yaml"), ".key\n")
 	for i, h := range []*lab.Host{a, b} {
 		h.BootSystemd(t, filepath.Dir(agent)+":/opt", "/etc/mysql:/srv")
 		// These commands do the work of the package's installation script.
 		sh(h, `useradd -r -U mysql; install -d -o mysql /run/mysqld; cp -rL /srv /etc/mysql`)
 		sh(h, `mariadb-install-db --user=mysql --skip-test-db`)
-		lab.Write(t, h.Root(), "etc/mysql/mariadb.conf.d/90-pair.cnf",
-			strings.Replace(lab.Example(t, "mariadb/90-pair.cnf"), "server_id = 1", fmt.Sprint("server_id = ", i+1), 1)+small)
-		lab.Write(t, h.Root(), "etc/quorate/replica.password", "SECRET\n")
-		lab.Write(t, h.Root(), "etc/quorate/agent.yaml", "witnesses: ["+tr.URLs()+"]\nreset: none\n"+
+		lab.WriteFile(t, h.RootDir(), "etc/mysql/mariadb.conf.d/90-pair.cnf",
+			strings.Replace(lab.ReadExample(t, "mariadb/90-pair.cnf"), "server_id = 1", fmt.Sprint("server_id = ", i+1), 1)+small)
+		lab.WriteFile(t, h.RootDir(), "etc/quorate/replica.password", "SECRET\n")
+		lab.WriteFile(t, h.RootDir(), "etc/quorate/agent.yaml", "witnesses: ["+tr.URLs()+"]\nreset: none\n"+
 			strings.NewReplacer("member: a", "member: "+h.Name(), "watchdog: /dev/watchdog0\n", ""). // a container has none
 															Replace(agentSettings))
-		lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service", "[Service]\nExecStart=/opt/witness-agent run\n")
+		lab.WriteFile(t, h.RootDir(), "etc/systemd/system/witness-agent.service", "[Service]\nExecStart=/opt/witness-agent run\n")
 		sh(h, `systemctl restart mariadb || { journalctl --no-pager -n 30 -u mariadb >&2; exit 1; }`)
-		sh(h, `mariadb -e "$0"; systemctl start witness-agent`, lab.Example(t, "mariadb/account.sql"))
+		sh(h, `mariadb -e "$0"; systemctl start witness-agent`, lab.ReadExample(t, "mariadb/account.sql"))
 	}
 	whole := func() (holder, other *lab.Host) {
 		t.Helper()
-		lab.Wait(t, lab.Bound, "a holder, and a member that can take over", func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, "a holder, and a member that can take over", func(ctx context.Context) error {
 			var body struct{ Cluster pairs.View }
 			err := tr.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
 			v := body.Cluster
 			holder, other = a, b
-			if v.Holder == "b" {
+			if v.Primary == "b" {
 				holder, other = b, a
 			}
-			return lab.Unless(err == nil && v.Holder != "" && v.Members[0].Ready && v.Members[1].Ready, fmt.Sprint(v, err))
+			return lab.ErrorUnless(err == nil && v.Primary != "" && v.Members[0].Ready && v.Members[1].Ready, fmt.Sprint(v, err))
 		})
 		return holder, other
 	}
 	says := func(h *lab.Host, question, want string) {
 		t.Helper()
-		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 			return h.Exec(ctx, lab.Command{Dir: "/", Argv: []string{"mariadb", "-NBe", question}})
 		}, want)
 	}
@@ -73,9 +73,9 @@ clusters: [{name: shop, kind: lease, fencing: self, self_fencing: software, memb
 
 	// The rebuild, with a file where the page has ssh.
 	sh(second, "mariadb-backup --backup --user=root --stream=xbstream >/root/backup")
-	lab.Local(t).Run(t, "mv", second.Root()+"/root/backup", first.Root()+"/root/backup")
+	lab.LocalHost(t).Run(t, "mv", second.RootDir()+"/root/backup", first.RootDir()+"/root/backup")
 	const fetch = "ssh root@db2 mariadb-backup --backup --user=root --stream=xbstream"
-	sh(first, strings.Replace(lab.PageBlock(t, page, "## Rebuild a replica", "sh"), fetch, "cat /root/backup", 1))
+	sh(first, strings.Replace(lab.DocCodeBlock(t, page, "## Rebuild a replica", "sh"), fetch, "cat /root/backup", 1))
 	sh(second, `mariadb -e "INSERT INTO shop.t VALUES (43)"`)
 	says(first, "SELECT GROUP_CONCAT(n) FROM shop.t", "41,42,43")
 	whole()

@@ -46,9 +46,9 @@ func TestMain(m *testing.M) {
 func emptyData(t testing.TB) string {
 	empty.Do(func() {
 		empty.dir = must.Get(os.MkdirTemp("", "quorate-mariadb"))(t)
-		more := lab.Write(t, empty.dir, "more.sql", "FLUSH PRIVILEGES;\n"+lab.Example(t, "mariadb/account.sql")+
+		more := lab.WriteFile(t, empty.dir, "more.sql", "FLUSH PRIVILEGES;\n"+lab.ReadExample(t, "mariadb/account.sql")+
 			"CREATE DATABASE shop;\nCREATE TABLE shop.t (n BIGINT PRIMARY KEY);\nCREATE USER app@localhost;\nGRANT ALL ON shop.* TO app@localhost;\n")
-		lab.Local(t).Run(t, "mariadb-install-db", "--defaults-file="+lab.Write(t, empty.dir, "my.cnf", "[mariadbd]\n"+small),
+		lab.LocalHost(t).Run(t, "mariadb-install-db", "--defaults-file="+lab.WriteFile(t, empty.dir, "my.cnf", "[mariadbd]\n"+small),
 			"--user=root", "--datadir="+empty.dir+"/data", "--skip-test-db", "--extra-file="+more)
 	})
 	return empty.dir + "/data"
@@ -62,7 +62,7 @@ type service struct {
 }
 
 func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
-	lab.Local(t).Run(t, "cp", "-r", emptyData(t), m.Dir+"/data")
+	lab.LocalHost(t).Run(t, "cp", "-r", emptyData(t), m.Dir+"/data")
 	s.configure(t, m, "")
 	t.Cleanup(func() { s.as("root", m).Close(); s.as("app", m).Close() })
 	return fmt.Sprintf(`mariadb: {socket: %s/s, datadir: %[1]s/data, defaults_file: %[1]s/my.cnf, start: [sh, %[1]s/start], replication: {user: replica, password_file: %[1]s/secret}, %s}`,
@@ -70,9 +70,9 @@ func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
 }
 
 func (s *service) configure(t testing.TB, m *pairs.Member, more string) {
-	lab.Write(t, m.Dir, "secret", "SECRET\n")
-	lab.Write(t, m.Dir, "start", fmt.Sprintf("setsid -f timeout -s KILL 2h mariadbd --defaults-file=%s/my.cnf >>%[1]s/out 2>&1\n", m.Dir))
-	lab.Write(t, m.Dir, "my.cnf", lab.Example(t, "mariadb/90-pair.cnf")+small+fmt.Sprintf(
+	lab.WriteFile(t, m.Dir, "secret", "SECRET\n")
+	lab.WriteFile(t, m.Dir, "start", fmt.Sprintf("setsid -f timeout -s KILL 2h mariadbd --defaults-file=%s/my.cnf >>%[1]s/out 2>&1\n", m.Dir))
+	lab.WriteFile(t, m.Dir, "my.cnf", lab.ReadExample(t, "mariadb/90-pair.cnf")+small+fmt.Sprintf(
 		"user = root\ndatadir = %s/data\ntmpdir = %[1]s\nsocket = %[1]s/s\npid_file = %[1]s/pid\nlog_error = %[1]s/log\nbind_address = %s\nserver_id = %d\n%s\n%s\n",
 		m.Dir, m.Host.IP(), m.Name[0]-'a'+1, s.options, more))
 	t.Cleanup(func() {
@@ -127,7 +127,7 @@ func (s *service) Forked(why string) bool { return strings.Contains(why, "rebuil
 
 // Rebuild is that of the page, without ssh. The old binary logs are kept aside.
 func (s *service) Rebuild(t testing.TB, m, holder *pairs.Member) {
-	lab.Local(t).Run(t, "bash", "-euo", "pipefail", "-c", `cd "$0"; rm -rf forked; mv data forked; mkdir data
+	lab.LocalHost(t).Run(t, "bash", "-euo", "pipefail", "-c", `cd "$0"; rm -rf forked; mv data forked; mkdir data
 		mariadb-backup --defaults-file="$1/my.cnf" --backup --skip-ssl --user=root --socket="$1/s" --stream=xbstream --target-dir="$1" | mbstream -x -C data
 		mariadb-backup --no-defaults --prepare --target-dir=data`, m.Dir, holder.Dir)
 }

@@ -93,7 +93,7 @@ func TestReplicaClientsCanRead(t *testing.T) {
 	var rows int
 	must.NoError(t, b.overTCP("web").QueryRow("SELECT COUNT(*) FROM t").Scan(&rows))
 	_, err := b.overTCP("web").Exec("INSERT INTO t VALUES (2)")
-	must.NoError(t, lab.Has(fmt.Sprint(rows, " ", err), "1 Error 1290"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(rows, " ", err), "1 Error 1290"))
 }
 
 func TestRefusingServerIsAlive(t *testing.T) {
@@ -111,7 +111,7 @@ func TestRefusingServerIsAlive(t *testing.T) {
 	for range 30 {
 		conn, err := a.s.as("root", a.Member).Conn(t.Context())
 		if err != nil {
-			must.NoError(t, lab.Has(err.Error(), "Too many connections"))
+			must.NoError(t, lab.CheckContains(err.Error(), "Too many connections"))
 			break
 		}
 		sessions = append(sessions, conn)
@@ -122,7 +122,7 @@ func TestRefusingServerIsAlive(t *testing.T) {
 		t.Helper()
 		a.forget()
 		_, err := a.Status(t.Context())
-		if !errors.Is(err, driver.ErrRefused) || lab.Has(err.Error(), words) != nil {
+		if !errors.Is(err, driver.ErrRefused) || lab.CheckContains(err.Error(), words) != nil {
 			t.Fatalf("got %v, want a refusal with %q", err, words)
 		}
 		a.Synchronous = connected
@@ -138,7 +138,7 @@ func TestRefusingServerIsAlive(t *testing.T) {
 	}
 	a.do(a.Demote)
 	a.restart()
-	a.config.PasswordFile = lab.Write(t, a.Dir, "root.password", "changed\n")
+	a.config.PasswordFile = lab.WriteFile(t, a.Dir, "root.password", "changed\n")
 	a.forget()
 	if a.status().Instance == instance {
 		t.Error("the instance is the same after a restart")
@@ -215,7 +215,7 @@ func TestLinkErrorQuotesTheServer(t *testing.T) {
 	a, b := duo(t, "", "")
 	a.sql("SET STATEMENT sql_log_bin = 0 FOR ALTER USER replica@'%' IDENTIFIED BY 'changed'; KILL USER replica")
 	b.reports(func(st driver.Status) bool {
-		return st.Source == "" && lab.Has(st.LinkError, "Access denied for user 'replica'") == nil
+		return st.Source == "" && lab.CheckContains(st.LinkError, "Access denied for user 'replica'") == nil
 	})
 	b.cannotFollow(a.holder(1), "Access denied")
 }
@@ -281,15 +281,15 @@ func TestWarningsDoNotBlockFailover(t *testing.T) {
 	p := pairs.Open(t, pairs.Options{Service: s, Port: 3306, TTL: 10 * time.Second, TrueTime: true})
 	first := p.Heal(t)
 	s.root(t, first, "CREATE TABLE a_memory_table_with_a_long_name (n INT) ENGINE = MEMORY")
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
-		return p.Witnesses.Try(ctx, "cluster", "show", pairs.Lease)
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
+		return p.Witnesses.TryCtl(ctx, "cluster", "show", pairs.Lease)
 	}, "a_memory_table_with_a_long_name", "gtid_strict_mode", "sync_binlog")
 	if p.Heal(t) != first {
 		t.Fatal("a warning has moved the primary")
 	}
 	crashed := time.Now()
 	first.Signal(t, syscall.SIGKILL, s.PID(first))
-	lab.Wait(t, lab.Bound, "a failover", func(context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "a failover", func(context.Context) error {
 		return p.Client.AckedSince(crashed, first.Peer.Name)
 	})
 }

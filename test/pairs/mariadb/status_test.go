@@ -23,19 +23,21 @@ func notInSync(st driver.Status) bool  { return st.Sync != driver.InSync }
 func noWarnings(st driver.Status) bool { return len(st.Warnings) == 0 }
 
 func unfit(words ...string) condition {
-	return func(st driver.Status) bool { return lab.Has(st.IneligibleReason, words...) == nil }
+	return func(st driver.Status) bool { return lab.CheckContains(st.IneligibleReason, words...) == nil }
 }
 
 func warns(words ...string) condition {
-	return func(st driver.Status) bool { return lab.Has(strings.Join(st.Warnings, "\n"), words...) == nil }
+	return func(st driver.Status) bool {
+		return lab.CheckContains(strings.Join(st.Warnings, "\n"), words...) == nil
+	}
 }
 
 func unreplicated(words ...string) condition {
-	return func(st driver.Status) bool { return lab.Has(st.Unreplicated, words...) == nil }
+	return func(st driver.Status) bool { return lab.CheckContains(st.Unreplicated, words...) == nil }
 }
 
 func noFailover(words ...string) condition {
-	return func(st driver.Status) bool { return lab.Has(st.NoFailover, words...) == nil }
+	return func(st driver.Status) bool { return lab.CheckContains(st.NoFailover, words...) == nil }
 }
 
 // check does what the agent does once a second, and returns an error unless all conditions hold.
@@ -58,7 +60,7 @@ func (n *node) check(ctx context.Context, conditions []condition) error {
 // reports waits until the status meets all conditions.
 func (n *node) reports(conditions ...condition) {
 	n.t.Helper()
-	lab.Wait(n.t, lab.Bound/2, "the status of "+n.Name, func(ctx context.Context) error {
+	lab.Wait(n.t, lab.DefaultTimeout/2, "the status of "+n.Name, func(ctx context.Context) error {
 		return n.check(ctx, conditions)
 	})
 }
@@ -98,7 +100,7 @@ func (n *node) rebuild(primary *node) {
 func (n *node) cannotFollow(h driver.Holder, words ...string) {
 	n.t.Helper()
 	_, err := n.Follow(n.t.Context(), h)
-	if problem := lab.Has(fmt.Sprint(err), words...); problem != nil {
+	if problem := lab.CheckContains(fmt.Sprint(err), words...); problem != nil {
 		n.t.Fatal(problem)
 	}
 }

@@ -30,7 +30,7 @@ CREATE DEFINER = root@localhost PROCEDURE IF NOT EXISTS shop.put(n BIGINT) ` +
 	"EXECUTE IMMEDIATE CONCAT('INSERT INTO t VALUES (', n, ')');\n"
 
 func (s administered) SetUp(t testing.TB, m *pairs.Member) string {
-	s.options = "init_file = " + lab.Write(t, m.Dir, "client.sql", clientAccount)
+	s.options = "init_file = " + lab.WriteFile(t, m.Dir, "client.sql", clientAccount)
 	config := must.Get(mysql.ParseDSN("client@tcp(" + m.Host.IP() + ":3306)/shop"))(t)
 	config.DialFunc = m.Host.DialContext
 	client := sql.OpenDB(must.Get(mysql.NewConnector(config))(t))
@@ -91,7 +91,7 @@ func dump(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
 	}
 	args := strings.Fields(methods[dice.IntN(len(methods))] + " --all-databases --routines --events --gtid")
 	t.Log("mariadb-dump on", m.Name, args)
-	must.NoError(t, lab.Has(runTool(t, m, "mariadb-dump", args...), "INSERT INTO `t`", "Dump completed"))
+	must.NoError(t, lab.CheckContains(runTool(t, m, "mariadb-dump", args...), "INSERT INTO `t`", "Dump completed"))
 }
 
 func backUp(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
@@ -116,7 +116,7 @@ func (s administered) lockForSnapshot(t testing.TB, p *pairs.Pair, primary *pair
 func (s administered) importDump(t testing.TB, p *pairs.Pair, primary *pairs.Member, _ *rand.Rand) {
 	s.root(t, primary, `CREATE DATABASE IF NOT EXISTS archive;
 		CREATE TABLE IF NOT EXISTS archive.orders (PRIMARY KEY (id)) SELECT seq AS id, MD5(seq) AS note FROM seq_1_to_20000`)
-	file := lab.Write(t, p.Lab.DataDir(), "archive.sql", runTool(t, primary, "mariadb-dump", "--databases", "archive"))
+	file := lab.WriteFile(t, p.Lab.DataDir(), "archive.sql", runTool(t, primary, "mariadb-dump", "--databases", "archive"))
 	runTool(t, primary, "mariadb", "--execute=source "+file)
 }
 
@@ -130,8 +130,8 @@ func (s administered) changeGrants(t testing.TB, _ *pairs.Pair, primary *pairs.M
 func (s administered) changePassword(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
 	password := fmt.Sprint("p", dice.Int())
 	s.root(t, primary, "ALTER USER replica@'%' IDENTIFIED BY '"+password+"'")
-	lab.Write(t, primary.Dir, "secret", password+"\n")
-	lab.Write(t, primary.Peer.Dir, "secret", password+"\n")
+	lab.WriteFile(t, primary.Dir, "secret", password+"\n")
+	lab.WriteFile(t, primary.Peer.Dir, "secret", password+"\n")
 }
 
 // changeSettings includes values that the agent warns about.

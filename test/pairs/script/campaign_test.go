@@ -29,7 +29,7 @@ func TestCampaign(t *testing.T) {
 type head struct{}
 
 func (head) SetUp(t testing.TB, m *pairs.Member) string {
-	lab.Write(t, m.Dir, "../disk", "")
+	lab.WriteFile(t, m.Dir, "../disk", "")
 	return fmt.Sprintf("script: {command: [%s, %s]}", must.Get(filepath.Abs("testdata/head.sh"))(t), m.Dir)
 }
 
@@ -45,7 +45,7 @@ func (head) Write(ctx context.Context, m *pairs.Member, row int64) error {
 	if string(answer) == "closed\n" {
 		return pairs.ErrRefused
 	}
-	return lab.Unless(string(answer) == "open\n", "no answer")
+	return lab.ErrorUnless(string(answer) == "open\n", "no answer")
 }
 
 // Rows requires a running server, as it does for a database. The witnesses may still list a member

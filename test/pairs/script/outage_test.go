@@ -17,12 +17,12 @@ func TestAReleaseOutlivesItsAgent(t *testing.T) {
 	t.Parallel()
 	g := openGuarded(t, "10s", "command", "service", "container")
 	a := g.hosts["a"]
-	command := a.Spawn(t, g.exec("command", "a", "--state-dir", g.dir("command"), "sh", "-c", "echo runs; exec sleep 600"))
+	command := a.MustStart(t, g.exec("command", "a", "--state-dir", g.dir("command"), "sh", "-c", "echo runs; exec sleep 600"))
 	asPID1 := g.exec("container", "a", "--state-dir", g.dir("container"), "sh", "-c", "echo runs; exec sleep 600")
 	asPID1.Argv = append([]string{"unshare", "--pid", "--fork", "--mount-proc", "--kill-child"}, asPID1.Argv...)
-	container := a.Spawn(t, asPID1)
-	service := a.Spawn(t, g.run(t, "service", "a", ""))
-	lab.WaitFor(t, lab.Bound, "all to run", func() bool {
+	container := a.MustStart(t, asPID1)
+	service := a.MustStart(t, g.run(t, "service", "a", ""))
+	lab.WaitFor(t, lab.DefaultTimeout, "all to run", func() bool {
 		return strings.Contains(command.Output(), "runs") && strings.Contains(container.Output(), "runs") && g.writes("service", "a")
 	})
 
@@ -30,7 +30,7 @@ func TestAReleaseOutlivesItsAgent(t *testing.T) {
 	service.Signal(syscall.SIGTERM)
 	ends(t, command, 124)
 	ends(t, service, 0)
-	lab.WaitFor(t, lab.Bound, "the command in the container to stop", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "the command in the container to stop", func() bool {
 		return strings.Contains(container.Output(), "keeps running until the witnesses confirm the lease release")
 	})
 	g.Start(t, g.Nodes...)
@@ -41,7 +41,7 @@ func TestAReleaseOutlivesItsAgent(t *testing.T) {
 		expired = "has ended (it stepped down after a failure: the lease could not be renewed in time"
 	)
 	for name, cause := range map[string]string{"command": expired, "service": clean, "container": expired} {
-		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 			events, err := g.events(ctx, name, "released")
 			if len(events) == 0 {
 				return "", err

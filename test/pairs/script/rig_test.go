@@ -19,14 +19,14 @@ import (
 
 // guarded is two hosts without any fence device, whose leases count on guards and time alone.
 type guarded struct {
-	*lab.Trio
+	*lab.WitnessCluster
 	hosts map[string]*lab.Host // by member
 	agent string
 }
 
 func openGuarded(t *testing.T, ttl string, leases ...string) *guarded {
 	l := lab.Open(t)
-	g := &guarded{l.Witnesses(t, lab.Setup{}), map[string]*lab.Host{"a": l.Add(t, "h1", 21), "b": l.Add(t, "h2", 22)}, lab.Build(t, "cmd/witness-agent")}
+	g := &guarded{l.StartWitnesses(t, lab.WitnessOptions{}), map[string]*lab.Host{"a": l.AddHost(t, "h1", 21), "b": l.AddHost(t, "h2", 22)}, lab.Build(t, "cmd/witness-agent")}
 	g.Apply(t, selfFenced(g.hosts["a"], g.hosts["b"], ttl, leases...))
 	return g
 }
@@ -45,7 +45,7 @@ func locker(t *testing.T) string { return must.Get(filepath.Abs("testdata/locker
 
 // run is the agent of a member for locker.sh, with more settings of its lease.
 func (g *guarded) run(t *testing.T, lease, member, more string) lab.Command {
-	config := lab.Write(t, g.dir(lease), member+".yaml", fmt.Sprintf(
+	config := lab.WriteFile(t, g.dir(lease), member+".yaml", fmt.Sprintf(
 		"witnesses: [%s]\nstate_dir: %s/%s\nreset: none\nleases: [{name: %s, member: %[3]s, script: {command: [%[5]s, %[2]s]}, %[6]s}]\n",
 		g.URLs(), g.dir(lease), member, lease, locker(t), more))
 	return lab.Command{Name: lease, Argv: []string{g.agent, "run", "--config", config}}
@@ -88,7 +88,7 @@ func child(parent int, name string) int {
 
 // cgroup makes one for the test: with a controller of version 1 if the machine has that, else of version 2. It tells which.
 func cgroup(t *testing.T, controller string) (dir string, v1 bool) {
-	for line := range strings.Lines(lab.Read(t, "/proc/mounts")) {
+	for line := range strings.Lines(lab.ReadFile(t, "/proc/mounts")) {
 		if f := strings.Fields(line); f[2] == "cgroup" && strings.Contains(f[3]+",", ","+controller+",") {
 			dir, v1 = f[1], true
 		} else if f[2] == "cgroup2" && !v1 {
@@ -100,8 +100,8 @@ func cgroup(t *testing.T, controller string) (dir string, v1 bool) {
 		_ = os.WriteFile(dir+"/freezer.state", []byte("THAWED"), 0)
 		_ = os.WriteFile(dir+"/cpu.cfs_quota_us", []byte("-1"), 0)
 		_ = os.WriteFile(dir+"/cpu.max", []byte("max"), 0)
-		must.NoError(t, lab.Until(context.Background(), lab.Bound, "an empty cgroup", func(context.Context) error {
-			for _, word := range strings.Fields(lab.Read(t, dir, "cgroup.procs")) {
+		must.NoError(t, lab.Poll(context.Background(), lab.DefaultTimeout, "an empty cgroup", func(context.Context) error {
+			for _, word := range strings.Fields(lab.ReadFile(t, dir, "cgroup.procs")) {
 				_ = syscall.Kill(must.Get(strconv.Atoi(word))(t), syscall.SIGKILL)
 			}
 			return os.Remove(dir)

@@ -59,7 +59,7 @@ func (v victim) starve() {
 	for _, thread := range must.Get(os.ReadDir(fmt.Sprintf("/proc/%d/task", v.agent)))(v.T) { // as where real time is not allowed
 		_ = unix.SchedSetAttr(must.Get(strconv.Atoi(thread.Name()))(v.T), &unix.SchedAttr{Policy: unix.SCHED_NORMAL}, 0)
 	}
-	loop := v.host.Spawn(v.T, lab.Command{Argv: []string{"sh", "-c", "while :; do :; done"}})
+	loop := v.host.MustStart(v.T, lab.Command{Argv: []string{"sh", "-c", "while :; do :; done"}})
 	set(v.T, dir, "cgroup.procs", loop.PID, v.agent)
 }
 
@@ -154,21 +154,21 @@ func TestStoppedAgent(t *testing.T) {
 func (g *guarded) stop(t *testing.T, lease string, w way) (margin time.Duration, void bool) {
 	second, agents := "witness-guard", map[string]*lab.Process{}
 	if strings.HasSuffix(w.name, "in-promote") {
-		lab.Write(t, g.dir(lease), "slow", "")
+		lab.WriteFile(t, g.dir(lease), "slow", "")
 	}
 	start := func(member string) {
-		if agents[member] != nil && !agents[member].Ended() {
+		if agents[member] != nil && !agents[member].Exited() {
 			return
 		}
 		c := g.run(t, lease, member, "")
 		if strings.HasPrefix(w.name, "exec") {
 			second, c = "witness-keeper", g.exec(lease, member, "--wait", fmt.Sprint("--no-namespace=", strings.Contains(w.name, "plain")), locker(t), g.dir(lease), "command")
 		}
-		agents[member] = g.hosts[member].Spawn(t, c)
+		agents[member] = g.hosts[member].MustStart(t, c)
 		t.Cleanup(agents[member].Kill)
 	}
 	holder, other := "a", "b"
-	lab.WaitFor(t, lab.Bound, "a holder", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "a holder", func() bool {
 		start(holder)
 		holder, other = other, holder
 		return g.writes(lease, holder)
@@ -182,7 +182,7 @@ func (g *guarded) stop(t *testing.T, lease string, w way) (margin time.Duration,
 	w.bring(v)
 	last, down, asked := began, false, began
 	var next api.Event
-	must.NoError(t, lab.UntilEvery(t.Context(), lab.Bound, 10*time.Millisecond, "the next grant", func(ctx context.Context) error {
+	must.NoError(t, lab.PollEvery(t.Context(), lab.DefaultTimeout, 10*time.Millisecond, "the next grant", func(ctx context.Context) error {
 		now := time.Now()
 		if down = down || !g.writes(lease, holder); !down {
 			last = now

@@ -64,12 +64,12 @@ var cuts = []struct {
 		c.refused(standby)
 	}},
 	{"nobody can ask for a while", func(c *campaign, h, standby *guest) {
-		c.lab.Split(c.t, []*lab.Host{h.Host, standby.Host}, c.witnesses.Hosts())
+		c.lab.Partition(c.t, []*lab.Host{h.Host, standby.Host}, c.witnesses.Hosts())
 		c.lab.Cut(c.t, h.Host, standby.Host)
 		began := time.Now()
 		until(c.t, "DRBD to freeze", func(ctx context.Context) error {
 			out, _ := h.try(ctx, "cat /proc/drbd")
-			return lab.Unless(h.isOff() || strings.Contains(out, "/Unknown"), out)
+			return lab.ErrorUnless(h.isOff() || strings.Contains(out, "/Unknown"), out)
 		})
 		c.wroteNothing(h, began)
 		for _, w := range c.witnesses.Hosts() {
@@ -84,7 +84,7 @@ var cuts = []struct {
 		began := time.Now()
 		until(c.t, "the lease to die", func(ctx context.Context) error {
 			v, err := c.view(ctx)
-			return errors.Join(err, lab.Unless(v.PendingFence != nil || v.Holder != h.Name(), v))
+			return errors.Join(err, lab.ErrorUnless(v.PendingFence != nil || v.Holder != h.Name(), v))
 		})
 		c.refused(standby)
 		c.wroteNothing(standby, began)
@@ -93,7 +93,7 @@ var cuts = []struct {
 		c.lab.Cut(c.t, h.Host, standby.Host)
 		c.writes(h)
 		began := time.Now()
-		c.lab.Split(c.t, []*lab.Host{h.Host}, c.witnesses.Hosts())
+		c.lab.Partition(c.t, []*lab.Host{h.Host}, c.witnesses.Hosts())
 		c.gone(h)
 		for _, w := range c.witnesses.Hosts() {
 			c.lab.Heal(c.t, w)
@@ -206,7 +206,7 @@ func (c *campaign) gone(g *guest) {
 	c.t.Helper()
 	until(c.t, g.Name()+" to be no Primary", func(ctx context.Context) error {
 		out, _ := g.try(ctx, "cat /proc/drbd")
-		return lab.Unless(g.isOff() || strings.Contains(out, "ro:Secondary"), out)
+		return lab.ErrorUnless(g.isOff() || strings.Contains(out, "ro:Secondary"), out)
 	})
 }
 

@@ -13,12 +13,12 @@ import (
 func TestDRBD9(t *testing.T) {
 	root := debian(t) + "/root"
 	dump := func(version, file string) (string, error) {
-		return lab.Local(t).Exec(t.Context(), lab.Command{
+		return lab.LocalHost(t).Exec(t.Context(), lab.Command{
 			Argv:  []string{"unshare", "--uts", "chroot", root, "sh", "-ec", "/bin/busybox hostname a; cat >/tmp/$0; DRBD_DRIVER_VERSION_OVERRIDE=$0 drbdadm -c /tmp/$0 dump r0", version},
-			Stdin: lab.Read(t, examples, file),
+			Stdin: lab.ReadFile(t, examples, file),
 		})
 	}
-	must.NoError(t, lab.Has(must.Get(dump("9.2.0", "drbd-9.res"))(t), " resource-and-stonith;", "drbd fence-peer", "drbd unfence-peer", "auto-promote"))
+	must.NoError(t, lab.CheckContains(must.Get(dump("9.2.0", "drbd-9.res"))(t), " resource-and-stonith;", "drbd fence-peer", "drbd unfence-peer", "auto-promote"))
 	if out, err := dump("8.4.11", "drbd-9.res"); err == nil {
 		t.Errorf("drbdadm takes it for 8.4, too, so it checks nothing: %s", out)
 	}

@@ -44,7 +44,7 @@ func TestGuard(t *testing.T) {
 	} {
 		t.Run(strings.NewReplacer(",", "", " ", "-").Replace(c.name), func(t *testing.T) {
 			p := newPair(t, "", "ttl: 10s, fencing: self, self_fencing: "+c.guard)
-			a, b := p.heads[0], p.witnesses.Client.API(2*time.Second, nil)
+			a, b := p.heads[0], p.witnesses.Client.APIClient(2*time.Second, nil)
 			a.files["/etc/service"] = stubborn
 			a.files["/etc/quorate/agent.yaml"] = fmt.Sprintf("%switnesses: [%s]\nleases: [{name: store, member: a, script: {command: [/etc/service]}}]\n", c.config, p.witnesses.URLs())
 			a.files["/etc/rc"] = "modprobe i6300esb; echo 7 >/proc/sys/kernel/printk\n" + startAgent
@@ -52,11 +52,11 @@ func TestGuard(t *testing.T) {
 			p.serving(a)
 			acquire := func(ctx context.Context) error {
 				var answer api.LeaseResponse
-				err := b.OK(ctx, "POST", p.witnesses.Nodes[0].URL()+"/v1/leases/store/acquire", `{"member": "b", "session": "0123456789", "report": {"ready": true, "self_fencing": "watchdog"}}`, &answer)
+				err := b.CallOK(ctx, "POST", p.witnesses.Nodes[0].URL()+"/v1/leases/store/acquire", `{"member": "b", "session": "0123456789", "report": {"ready": true, "self_fencing": "watchdog"}}`, &answer)
 				if err != nil {
 					return err
 				}
-				return lab.Unless(answer.HoldsLease, answer.Reason)
+				return lab.ErrorUnless(answer.HoldsLease, answer.Reason)
 			}
 			if acquire(t.Context()) == nil || a.isOff() {
 				t.Fatal("the holder has not lasted until the fault")
@@ -69,7 +69,7 @@ func TestGuard(t *testing.T) {
 			} else {
 				a.sh(c.fault)
 			}
-			must.NoError(t, lab.UntilEvery(t.Context(), bound, 50*time.Millisecond, "the grant", acquire))
+			must.NoError(t, lab.PollEvery(t.Context(), bound, 50*time.Millisecond, "the grant", acquire))
 			granted := time.Now()
 			if !a.isOff() {
 				t.Fatal("another member holds the lease, and the machine of the old holder runs")

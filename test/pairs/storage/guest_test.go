@@ -29,7 +29,7 @@ const (
 	gently = 500 * time.Millisecond
 )
 
-var full = lab.Full()
+var full = lab.IsFullRun()
 
 // guest is a virtual machine that has taken the place of a lab's host: it is cut off and powered off as that is. A reset ends
 // QEMU, so that nobody can miss it.
@@ -44,14 +44,14 @@ type guest struct {
 
 // debian returns the folder that guest.sh has filled.
 func debian(t *testing.T) string {
-	top, here := lab.Top(t), lab.Local(t)
+	top, here := lab.ModuleRoot(t), lab.LocalHost(t)
 	must.NoError(t, os.MkdirAll(top+"/out", 0o755))
 	here.Run(t, "flock", top+"/out/guest.lock", "sh", "-ec", `cd "$0"; image/debian.sh amd64 out/guest-kernel; test/pairs/storage/guest.sh out/guest-kernel out/guest`, top)
 	return top + "/out/guest"
 }
 
 func newGuest(t *testing.T, l *lab.Lab, name string, n int) *guest {
-	g := &guest{Host: l.Add(t, name, 50+n), t: t, n: n, dir: filepath.Join(l.DataDir(), name), files: map[string]string{"/etc/rc": ""}}
+	g := &guest{Host: l.AddHost(t, name, 50+n), t: t, n: n, dir: filepath.Join(l.DataDir(), name), files: map[string]string{"/etc/rc": ""}}
 	g.Run(t, "sh", "-ec", `mkdir "$0"; cd "$0"; ln -s "$1" debian
 		truncate -s 128M data; mke2fs -q -t ext4 state 4M
 		ip address flush dev eth0; ip link add switch type bridge; ip tuntap add card mode tap; ip tuntap add shell mode tap
@@ -84,7 +84,7 @@ func (g *guest) initramfs() []byte {
 // powerOn starts it, and does not wait. Linux shares the processors among sessions, so each machine gets one.
 func (g *guest) powerOn() {
 	must.Write(g.t, g.dir+"/initramfs", g.initramfs())
-	g.qemu = g.Spawn(g.t, lab.Command{Name: "console", Dir: g.dir, Argv: append(strings.Fields(fmt.Sprintf(`setsid -w qemu-system-x86_64
+	g.qemu = g.MustStart(g.t, lab.Command{Name: "console", Dir: g.dir, Argv: append(strings.Fields(fmt.Sprintf(`setsid -w qemu-system-x86_64
 		-nodefaults -display none -serial stdio -no-reboot -m 320 -kernel debian/vmlinux -initrd initramfs -device i6300esb
 		-drive if=virtio,format=raw,readonly=on,file=debian/disk
 		-drive if=virtio,format=raw,cache=unsafe,file=data -drive if=virtio,format=raw,cache=unsafe,file=state
@@ -94,7 +94,7 @@ func (g *guest) powerOn() {
 		fmt.Sprintf("console=ttyS0 quiet norandmaps mitigations=off cryptomgr.notests no_timer_check tsc=reliable ipv6.disable=1 name=%s address=%s n=%d", g.Name(), g.IP(), g.n))})
 }
 
-func (g *guest) isOff() bool { return g.qemu.Ended() }
+func (g *guest) isOff() bool { return g.qemu.Exited() }
 
 // try runs a script there until a command of it fails, and returns what it has printed.
 func (g *guest) try(ctx context.Context, script string) (string, error) {
@@ -140,13 +140,13 @@ func (g *guest) wait(script string, want ...string) {
 		if err != nil {
 			return err
 		}
-		return lab.Has(out, want...)
+		return lab.CheckContains(out, want...)
 	})
 }
 
 func until(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
-	must.NoError(t, lab.UntilEvery(t.Context(), bound, gently, what, check))
+	must.NoError(t, lab.PollEvery(t.Context(), bound, gently, what, check))
 }
 
 func agent(t *testing.T) string { return lab.Build(t, "cmd/witness-agent") }

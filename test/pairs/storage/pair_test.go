@@ -21,7 +21,7 @@ const startAgent = "setsid witness-agent run >/dev/console 2>&1 &\n"
 type pair struct {
 	t         *testing.T
 	lab       *lab.Lab
-	witnesses *lab.Trio
+	witnesses *lab.WitnessCluster
 	heads     []*guest
 	bmc       map[*guest]*lab.BMC
 }
@@ -29,13 +29,13 @@ type pair struct {
 // newPair declares the lease with more of its settings. The heads are off, and their agents will run the script with that file.
 func newPair(t *testing.T, settings, policy string) *pair {
 	l := lab.Open(t)
-	p := &pair{t: t, lab: l, witnesses: l.Witnesses(t, lab.Setup{Config: lab.OwnSites}), bmc: map[*guest]*lab.BMC{}}
+	p := &pair{t: t, lab: l, witnesses: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig}), bmc: map[*guest]*lab.BMC{}}
 	hosts, devices := "", ""
 	for i, name := range []string{"a", "b"} {
 		g := newGuest(t, l, name, i+1)
-		p.heads, p.bmc[g] = append(p.heads, g), l.BMC(t, i+1, g.Host)
+		p.heads, p.bmc[g] = append(p.heads, g), l.AddBMC(t, i+1, g.Host)
 		hosts += fmt.Sprintf("- {name: %s, site: site%d, addresses: [%s], fence: [{level: 1, device: bmc%[2]d}]}\n", name, i+1, g.IP())
-		devices += p.bmc[g].Device(fmt.Sprint("bmc", i+1)) + "\n"
+		devices += p.bmc[g].DeviceYAML(fmt.Sprint("bmc", i+1)) + "\n"
 		g.files["/etc/quorate/agent.yaml"] = fmt.Sprintf("witnesses: [%s]\nleases:\n- {name: store, member: %s, script: {command: [%s/head, %s]}}\n", p.witnesses.URLs(), name, shipped, settings)
 	}
 	// A campaign powers a host off more often than the witnesses would allow by default.
@@ -131,16 +131,16 @@ func (p *pair) heal() (holder *guest, epoch uint64) {
 		for i, m := range v.Members {
 			g, bmc := p.heads[i], p.bmc[p.heads[i]]
 			if m.Fenced {
-				_, _ = p.witnesses.Try(ctx, "fence", "on", g.Name(), "--by", "anna", "--reason", "repaired") // or at the next turn
+				_, _ = p.witnesses.TryCtl(ctx, "fence", "on", g.Name(), "--by", "anna", "--reason", "repaired") // or at the next turn
 			} else if bmc.Power(p.t) == "Off" {
-				bmc.Press(p.t, "On")
+				bmc.SetPower(p.t, "On")
 			} else if g.isOff() {
 				g.powerOn()
 			}
-			err = errors.Join(err, lab.Unless(m.Ready && !g.isOff(), v))
+			err = errors.Join(err, lab.ErrorUnless(m.Ready && !g.isOff(), v))
 		}
 		holder, epoch = p.head(v.Holder), v.Epoch
-		return errors.Join(err, lab.Unless(holder != nil && v.PendingFence == nil, v), p.witnesses.Get(ctx, "/v1/clusters/store/role/primary/"+v.Holder, nil))
+		return errors.Join(err, lab.ErrorUnless(holder != nil && v.PendingFence == nil, v), p.witnesses.Get(ctx, "/v1/clusters/store/role/primary/"+v.Holder, nil))
 	})
 	return holder, epoch
 }

@@ -48,7 +48,7 @@ func TestSharedDisk(t *testing.T) {
 		t.Fatalf("epoch %d before any fault", epoch)
 	}
 	old.sh("echo one >/tank/file; sync /tank/file")
-	must.NoError(t, lab.Has(next.sh(keys), "1 registered", " 0x1\n"))
+	must.NoError(t, lab.CheckContains(next.sh(keys), "1 registered", " 0x1\n"))
 	refuses(next, write, "Invalid exchange")
 	refuses(next, "QUORATE_EPOCH=1 "+head+"promote", "does not hold")
 	refuses(next, "zpool list tank", "no such pool")
@@ -56,7 +56,7 @@ func TestSharedDisk(t *testing.T) {
 	// The holder keeps the pool imported beyond its lease, since nothing runs there that would tell it.
 	old.sh(freeze)
 	p.serving(next)
-	must.NoError(t, lab.Has(next.sh("cat /tank/file; echo two >>/tank/file; sync /tank/file; "+keys), "one\n", "1 registered", " 0x2\n"))
+	must.NoError(t, lab.CheckContains(next.sh("cat /tank/file; echo two >>/tank/file; sync /tank/file; "+keys), "one\n", "1 registered", " 0x2\n"))
 	old.wait(keys, " 0x2\n")
 	refuses(old, write, "Invalid exchange")
 	refuses(old, "QUORATE_EPOCH=1 "+head+"promote", "does not hold")

@@ -49,10 +49,10 @@ func TestResourceAgent(t *testing.T) {
 	}
 	r, n := open(t, variant{sites: []int{1}, self: true})
 	n.sh(t, "crm_resource --resource shop --meta --set-parameter target-role --parameter-value Stopped; crm_resource --wait")
-	lab.Wait(t, lab.Bound, "a cluster without a primary", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "a cluster without a primary", func(ctx context.Context) error {
 		var body struct{ Cluster lab.ClusterStatus }
 		err := r.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
-		return cmp.Or(err, lab.Unless(body.Cluster.Holder == "", body))
+		return cmp.Or(err, lab.ErrorUnless(body.Cluster.Primary == "", body))
 	})
 	n.waitSays(t, "ocf-tester -n tested -o lease=shop -o state_dir=/run/agent /usr/lib/ocf/resource.d/quorate/lease", "passed all tests")
 	n.waitSays(t, "crm_resource --validate --class ocf --provider quorate --agent lease 2>&1; true", "returned 6", "Set it to the name of the lease")
@@ -96,7 +96,7 @@ func TestPairCases(t *testing.T) {
 		"split with stonith": {variant{stonith: true}, func(t *testing.T, r *rig, first, second *node) {
 			cut := time.Now()
 			r.Lab.Cut(t, first.Host, second.Host)
-			second.BMC.WaitOff(t, lab.Bound, cut)
+			second.BMC.WaitOff(t, lab.DefaultTimeout, cut)
 			r.waitRuns(t, first)
 		}},
 		"power loss with stonith": {variant{stonith: true}, func(t *testing.T, r *rig, first, second *node) {

@@ -38,7 +38,7 @@ func TestSites(t *testing.T) {
 	moveTo(north[1])
 	moveTo(north[0])
 	outside := append(r.Hosts(), south.Host)
-	holder = r.step(t, "the north is cut off", func() { r.Lab.Split(t, []*lab.Host{north[0].Host, north[1].Host}, outside) }, south)
+	holder = r.step(t, "the north is cut off", func() { r.Lab.Partition(t, []*lab.Host{north[0].Host, north[1].Host}, outside) }, south)
 	north[1].waitTicket(t, "false")
 	r.Lab.Heal(t, north[0].Host)
 	r.Lab.Heal(t, north[1].Host)
@@ -46,7 +46,7 @@ func TestSites(t *testing.T) {
 	// The case that a ticket alone gets wrong: its holder dies, and leaves it granted to a node that no witness can reach.
 	north[0].sh(t, "crm_resource --cleanup")
 	moveTo(north[0])
-	r.Lab.Split(t, []*lab.Host{north[1].Host}, outside)
+	r.Lab.Partition(t, []*lab.Host{north[1].Host}, outside)
 	r.step(t, "power loss", func() { r.powerLoss(t, north[0]) }, south)
 	north[1].waitTicket(t, "true")
 	r.Lab.Heal(t, north[1].Host)
@@ -56,5 +56,5 @@ func TestSites(t *testing.T) {
 	r.step(t, "the service fails for good", func() {
 		south.sh(t, "touch /run/broken; crm_resource --restart --resource svc --timeout 20s || true")
 	}, north[1])
-	r.WaitSays(t, lab.Bound, "svc has failed on this node", "cluster", "show", "shop")
+	r.WaitCtlOutput(t, lab.DefaultTimeout, "svc has failed on this node", "cluster", "show", "shop")
 }

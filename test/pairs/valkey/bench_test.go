@@ -22,8 +22,8 @@ const every = 20 * time.Millisecond
 // TestBenchSentinel measures the write outage after a silent power loss of the primary: the same servers and the same client,
 // which writes to both hosts, so that neither side's way to find the primary counts. Each run has a new pair.
 func TestBenchSentinel(t *testing.T) {
-	runs := lab.Runs(t)
-	if !lab.Part("sentinel") {
+	runs := lab.BenchRuns(t)
+	if !lab.BenchPartEnabled("sentinel") {
 		t.Skip("other parts of `make bench` were chosen")
 	}
 	// A lease ends 2/3 to 1 ttl after the loss; Sentinel counts from its first ping without an answer, 0 to 1 s after it.
@@ -39,12 +39,12 @@ func TestBenchSentinel(t *testing.T) {
 			t.Run(fmt.Sprint(round, "-", i), func(t *testing.T) { seconds[i] = append(seconds[i], sides[i](t).Seconds()) })
 		}
 	}
-	version := strings.Join(strings.Fields(lab.Local(t).Run(t, product()+"-server", "--version"))[:3], " ")
-	lab.Medians("sentinel-defaults", "s", version+"; ttl 10 s, down-after 30 s", seconds[0], seconds[1]).Publish(t)
-	lab.Medians("sentinel-same-setting", "s", version+"; ttl 4 s, down-after 4 s", seconds[2], seconds[3]).Publish(t)
-	lab.Medians("sentinel-same-detection", "s", version+"; ttl 4 s, down-after 2.8 s", seconds[2], seconds[4]).Publish(t)
-	lab.Medians("sentinel-found-off", "s", version+"; defaults, the BMC says off already", seconds[5], seconds[1]).Publish(t)
-	lab.Medians("sentinel-found-off-guard", "s", version+"; the same with self_fencing: software", seconds[6], seconds[1]).Publish(t)
+	version := strings.Join(strings.Fields(lab.LocalHost(t).Run(t, product()+"-server", "--version"))[:3], " ")
+	lab.MedianResult("sentinel-defaults", "s", version+"; ttl 10 s, down-after 30 s", seconds[0], seconds[1]).Publish(t)
+	lab.MedianResult("sentinel-same-setting", "s", version+"; ttl 4 s, down-after 4 s", seconds[2], seconds[3]).Publish(t)
+	lab.MedianResult("sentinel-same-detection", "s", version+"; ttl 4 s, down-after 2.8 s", seconds[2], seconds[4]).Publish(t)
+	lab.MedianResult("sentinel-found-off", "s", version+"; defaults, the BMC says off already", seconds[5], seconds[1]).Publish(t)
+	lab.MedianResult("sentinel-found-off-guard", "s", version+"; the same with self_fencing: software", seconds[6], seconds[1]).Publish(t)
 }
 
 // outage takes the power at any moment of both sides' loops.
@@ -52,7 +52,7 @@ func outage(t *testing.T, c *pairs.Client, primary *pairs.Member, loop time.Dura
 	lab.Sleep(t, rand.N(loop))
 	began := time.Now()
 	lose()
-	lab.Wait(t, 4*lab.Bound, "writes at the other host", func(context.Context) error { return c.AckedSince(began, primary.Peer.Name) })
+	lab.Wait(t, 4*lab.DefaultTimeout, "writes at the other host", func(context.Context) error { return c.AckedSince(began, primary.Peer.Name) })
 	return c.Outage(began)
 }
 
@@ -62,7 +62,7 @@ func ours(ttl int, lease string, foundOff bool) func(*testing.T) time.Duration {
 		holder := p.Heal(t)
 		return outage(t, p.Client, holder, p.TTL/3, func() {
 			if p.PowerLoss(t, holder); foundOff {
-				holder.BMC.Press(t, "Off")
+				holder.BMC.SetPower(t, "Off")
 			}
 		})
 	}
@@ -76,22 +76,22 @@ func sentinel(downAfter int) func(*testing.T) time.Duration {
 		a.Host.Run(t, configure(t, a.Dir, a.Host.IP(), "")...)
 		b.Host.Run(t, configure(t, b.Dir, b.Host.IP(), fmt.Sprint("replicaof ", a.Host.IP(), " ", port))...)
 		client := pairs.NewClient(t, &service{}, every, both)
-		lab.Wait(t, lab.Bound, "the replica", func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, "the replica", func(ctx context.Context) error {
 			rows, err := (&service{}).Rows(ctx, b)
-			return cmp.Or(err, lab.Unless(len(rows) > 0, "no rows"))
+			return cmp.Or(err, lab.ErrorUnless(len(rows) > 0, "no rows"))
 		})
 		var dirs []string
 		for i := range 3 {
 			dir := fmt.Sprint(l.DataDir(), "/s", i)
-			conf := lab.Write(t, dir, "conf", fmt.Sprintf("protected-mode no\nunixsocket %s/s\nsentinel monitor p %s %d 2\nsentinel down-after-milliseconds p %d\n", dir, a.Host.IP(), port, downAfter))
-			l.Add(t, fmt.Sprint("s", i), 11+i).Spawn(t, lab.Command{Argv: []string{product() + "-sentinel", conf}})
+			conf := lab.WriteFile(t, dir, "conf", fmt.Sprintf("protected-mode no\nunixsocket %s/s\nsentinel monitor p %s %d 2\nsentinel down-after-milliseconds p %d\n", dir, a.Host.IP(), port, downAfter))
+			l.AddHost(t, fmt.Sprint("s", i), 11+i).MustStart(t, lab.Command{Argv: []string{product() + "-sentinel", conf}})
 			dirs = append(dirs, dir)
 		}
 		for _, dir := range dirs {
-			lab.Wait(t, lab.Bound, "the Sentinels to know all", func(ctx context.Context) error {
+			lab.Wait(t, lab.DefaultTimeout, "the Sentinels to know all", func(ctx context.Context) error {
 				seen, err := redis.StringMap(ask(ctx, dir, "SENTINEL", "MASTER", "p"))
 				replicas, _ := ask(ctx, dir, "SENTINEL", "REPLICAS", "p") // none is not enough
-				return cmp.Or(err, lab.Unless(seen["num-other-sentinels"] == "2", seen), lab.Has(fmt.Sprintf("%s", replicas), "master-link-status ok"))
+				return cmp.Or(err, lab.ErrorUnless(seen["num-other-sentinels"] == "2", seen), lab.CheckContains(fmt.Sprintf("%s", replicas), "master-link-status ok"))
 			})
 		}
 		return outage(t, client, a, time.Second, func() {

@@ -32,7 +32,7 @@ func TestCutOffPrimaryTellsItsLoss(t *testing.T) {
 	})
 	holder, began := p.Heal(t), time.Now()
 	p.Lab.Isolate(t, holder.Host)
-	lab.Wait(t, lab.Bound, "the failover", func(context.Context) error { return p.Client.AckedSince(began, holder.Peer.Name) })
+	lab.Wait(t, lab.DefaultTimeout, "the failover", func(context.Context) error { return p.Client.AckedSince(began, holder.Peer.Name) })
 	loss := p.Check(t)
 	t.Logf("%d rows: %q", len(loss.Acked), loss.Printed)
 	if len(loss.Acked) > 0 && s.exact(t, pairs.Loss{Acked: loss.Acked[1:], Printed: loss.Printed}) == nil {

@@ -24,15 +24,15 @@ func TestServerRestartsAfterAFullDisk(t *testing.T) {
 
 func restartAfterAFullDisk(t *testing.T, isChecked bool) {
 	data := t.TempDir()
-	lab.SmallDisk(t, data)
-	a := newNode(t, lab.Loopback(t), 1, "appendonly yes\ndir "+data, valkey.Config{})
+	lab.MountSmallDisk(t, data)
+	a := newNode(t, lab.OpenLoopback(t), 1, "appendonly yes\ndir "+data, valkey.Config{})
 	must.NoError(t, a.Start(t.Context()))
 	a.promote(1)
 	a.do("BGREWRITEAOF") // The server corrupts only a file that it has opened for a rewrite.
 	a.waitForInfo("aof_rewrite_in_progress", "0")
 	a.do("SET", "first", "v")
 
-	lab.Fill(t, data+"/filler")
+	lab.FillDisk(t, data+"/filler")
 	a.do("SET", "second", strings.Repeat("v", 9000))
 	a.waitForInfo("aof_last_write_status", "err")
 	if isChecked {
@@ -45,7 +45,7 @@ func restartAfterAFullDisk(t *testing.T, isChecked bool) {
 
 	a.signal(syscall.SIGTERM)
 	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
-	ctx, cancel := context.WithTimeout(t.Context(), lab.Bound/4)
+	ctx, cancel := context.WithTimeout(t.Context(), lab.DefaultTimeout/4)
 	defer cancel()
 	must.NoError(t, a.Start(ctx))
 	a.status(fit)
@@ -56,14 +56,14 @@ func restartAfterAFullDisk(t *testing.T, isChecked bool) {
 
 // A replica exits if it cannot write a command, and the file may then be too damaged for a restart.
 func TestServerWithAFullDiskDoesNotStartToReplicate(t *testing.T) {
-	data, l := t.TempDir(), lab.Loopback(t)
-	lab.SmallDisk(t, data)
+	data, l := t.TempDir(), lab.OpenLoopback(t)
+	lab.MountSmallDisk(t, data)
 	a, b := newNode(t, l, 1, "", valkey.Config{}), newNode(t, l, 2, "appendonly yes\ndir "+data, valkey.Config{})
 	join(a, b, port)
 	must.NoError(t, errors.Join(a.Start(t.Context()), b.Start(t.Context())))
 	holder := a.promote(1)
-	spare := lab.Write(t, data, "spare", "one page")
-	lab.Fill(t, data+"/filler")
+	spare := lab.WriteFile(t, data, "spare", "one page")
+	lab.FillDisk(t, data+"/filler")
 	must.NoError(t, os.Remove(spare))
 	if _, err := b.Follow(t.Context(), holder); err == nil || !strings.Contains(err.Error(), "disk") {
 		t.Errorf("Follow returns %v", err)
@@ -74,14 +74,14 @@ func TestServerWithAFullDiskDoesNotStartToReplicate(t *testing.T) {
 
 func TestStartQuotesWhyTheDataCannotBeLoaded(t *testing.T) {
 	const slow = "appendonly yes\nkey-load-delay 100"
-	a := newNode(t, lab.Loopback(t), 1, slow, valkey.Config{})
+	a := newNode(t, lab.OpenLoopback(t), 1, slow, valkey.Config{})
 	must.NoError(t, a.Start(t.Context()))
 	a.promote(1)
 	a.signal(syscall.SIGTERM)
 	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 	const file = "appendonlydir/appendonly.aof.1.incr.aof"
-	lab.Write(t, a.dir, file, strings.Repeat("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", 5000)+"not a command\r\n")
+	lab.WriteFile(t, a.dir, file, strings.Repeat("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", 5000)+"not a command\r\n")
 	_ = a.Start(t.Context()) // The first attempt returns while the server is still loading.
 	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
-	must.NoError(t, lab.Has(fmt.Sprint(a.Start(t.Context())), "Bad file format"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(a.Start(t.Context())), "Bad file format"))
 }

@@ -37,7 +37,7 @@ type node struct {
 func newNode(t *testing.T, l *lab.Lab, i int, settings string, c valkey.Config) *node {
 	dir := must.Get(os.MkdirTemp("", "valkey"))(t) // The path of a socket must be short.
 	n := &node{t: t, config: c, name: fmt.Sprint("n", i), dir: dir}
-	n.ip = l.Add(t, n.name, i).IP()
+	n.ip = l.AddHost(t, n.name, i).IP()
 	n.config.Socket = dir + "/s"
 	n.config.StartCommand = append(configure(t, dir, n.ip, settings), parked...)
 	n.restartAgent()
@@ -74,7 +74,7 @@ func join(a, b *node, port uint16) {
 
 // nodes returns two running members, both parked.
 func nodes(t *testing.T, settings string, c valkey.Config) (a, b *node) {
-	l := lab.Loopback(t)
+	l := lab.OpenLoopback(t)
 	a, b = newNode(t, l, 1, settings, c), newNode(t, l, 2, settings, c)
 	join(a, b, port)
 	must.NoError(t, cmp.Or(a.Start(t.Context()), b.Start(t.Context())))
@@ -83,7 +83,7 @@ func nodes(t *testing.T, settings string, c valkey.Config) (a, b *node) {
 
 // outsider returns a running server that is not a member.
 func outsider(t *testing.T, settings string) *node {
-	n := newNode(t, lab.Loopback(t), 3, settings, valkey.Config{})
+	n := newNode(t, lab.OpenLoopback(t), 3, settings, valkey.Config{})
 	must.NoError(t, n.Start(t.Context()))
 	return n
 }
@@ -104,9 +104,9 @@ func (n *node) do(name string, args ...any) any {
 
 func (n *node) status(want func(driver.Status) bool) driver.Status {
 	n.t.Helper()
-	return lab.Await(n.t, lab.Bound, "the status of "+n.name, func(ctx context.Context) (driver.Status, error) {
+	return lab.WaitValue(n.t, lab.DefaultTimeout, "the status of "+n.name, func(ctx context.Context) (driver.Status, error) {
 		s, err := n.Status(ctx)
-		return s, cmp.Or(err, n.Driver.(driver.Reconciler).Reconcile(ctx), lab.Unless(want(s), s))
+		return s, cmp.Or(err, n.Driver.(driver.Reconciler).Reconcile(ctx), lab.ErrorUnless(want(s), s))
 	})
 }
 
@@ -123,7 +123,7 @@ func (n *node) promote(epoch uint64) driver.Holder {
 
 func (n *node) follow(h driver.Holder) string {
 	n.status(fit)
-	lost := lab.Await(n.t, lab.Bound, n.name+" to follow", func(ctx context.Context) (string, error) { return n.Follow(ctx, h) }) // as the agent tries again
+	lost := lab.WaitValue(n.t, lab.DefaultTimeout, n.name+" to follow", func(ctx context.Context) (string, error) { return n.Follow(ctx, h) }) // as the agent tries again
 	n.status(func(s driver.Status) bool { return s.Source == h.Address })
 	return lost
 }
@@ -131,15 +131,15 @@ func (n *node) follow(h driver.Holder) string {
 // waitFor waits until it has all that the other has.
 func (n *node) waitFor(other *node) {
 	n.t.Helper()
-	lab.Wait(n.t, lab.Bound, n.name+" to catch up", func(ctx context.Context) error {
+	lab.Wait(n.t, lab.DefaultTimeout, n.name+" to catch up", func(ctx context.Context) error {
 		other.status(fit) // a primary may write its mark
 		theirs, own := other.status(fit).Position, n.status(fit).Position
-		return lab.Unless(own.Covers(theirs), fmt.Sprint(own, " and ", theirs))
+		return lab.ErrorUnless(own.Covers(theirs), fmt.Sprint(own, " and ", theirs))
 	})
 }
 
 func (n *node) signal(s syscall.Signal) {
-	must.NoError(n.t, lab.Unless(pidOf(n.dir) > 0, "it has no pidfile"))
+	must.NoError(n.t, lab.ErrorUnless(pidOf(n.dir) > 0, "it has no pidfile"))
 	must.NoError(n.t, syscall.Kill(pidOf(n.dir), s))
 }
 
@@ -170,7 +170,7 @@ func TestEmptyPrimaryLeavesItsReplicaAlone(t *testing.T) {
 	a.crash()
 	must.NoError(t, a.Start(t.Context()))
 	b.linkError("NOMASTERLINK")
-	lab.WaitFor(t, lab.Bound, "the replica to be turned away", func() bool { return strings.Contains(lab.Read(t, b.dir, "log"), "NOMASTERLINK") })
+	lab.WaitFor(t, lab.DefaultTimeout, "the replica to be turned away", func() bool { return strings.Contains(lab.ReadFile(t, b.dir, "log"), "NOMASTERLINK") })
 	if empty, full := a.status(fit).Position, b.status(fit).Position; b.do("GET", "k") == nil || empty.Covers(full) || !full.Covers(empty) {
 		t.Errorf("the empty one has %s, the replica %s", empty, full)
 	}
@@ -181,11 +181,11 @@ func TestServerThatStartsAsAPrimary(t *testing.T) {
 	a.promote(1)
 	a.crash()
 	a.config.StartCommand = a.config.StartCommand[:2]
-	lab.Local(t).Run(t, a.config.StartCommand...) // as by Restart=always
+	lab.LocalHost(t).Run(t, a.config.StartCommand...) // as by Restart=always
 	a.status(func(s driver.Status) bool { return strings.Contains(s.IneligibleReason, "restarted as a primary") })
 	a.status(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
 	a.crash()
-	must.NoError(t, lab.Has(fmt.Sprint(must.Get(valkey.New(a.config))(t).Start(t.Context())), "configured to start as a primary"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(must.Get(valkey.New(a.config))(t).Start(t.Context())), "configured to start as a primary"))
 	a.status(func(s driver.Status) bool { return s.Role == driver.RoleStopped })
 }
 
@@ -199,7 +199,7 @@ func TestLoss(t *testing.T) {
 			a, b := pair(t, "repl-ping-replica-period 3600\n"+c.settings)
 			a.do("SET", "k", "w")
 			a.do("WAIT", 1, 0)
-			lab.WaitFor(t, lab.Bound, "the same offset", func() bool { return offset(a) == offset(b) })
+			lab.WaitFor(t, lab.DefaultTimeout, "the same offset", func() bool { return offset(a) == offset(b) })
 			cut := offset(b)
 			b.do("REPLICAOF", "127.0.0.1", 0)
 			a.do("SET", "lost", "vv")
@@ -208,7 +208,7 @@ func TestLoss(t *testing.T) {
 			case "running":
 				must.NoError(t, a.Demote(t.Context()))
 			case "snapshot":
-				lab.Await(t, lab.Bound, "a save", func(ctx context.Context) (any, error) { return ask(ctx, a.dir, "SAVE") })
+				lab.WaitValue(t, lab.DefaultTimeout, "a save", func(ctx context.Context) (any, error) { return ask(ctx, a.dir, "SAVE") })
 				fallthrough
 			default:
 				a.crash()
@@ -217,8 +217,8 @@ func TestLoss(t *testing.T) {
 			if after := a.status(fit).Position; !after.Covers(before) || b.status(fit).Position.Covers(after) {
 				t.Errorf("it had %s, and has %s", before, after)
 			}
-			must.NoError(t, lab.Has(a.follow(b.promote(2)), "after offset "+cut+" ", c.says, "lost-before-epoch-2.rdb"))
-			if a.do("GET", "lost") != nil || !strings.Contains(lab.Read(t, a.dir, "lost-before-epoch-2.rdb"), "lost") {
+			must.NoError(t, lab.CheckContains(a.follow(b.promote(2)), "after offset "+cut+" ", c.says, "lost-before-epoch-2.rdb"))
+			if a.do("GET", "lost") != nil || !strings.Contains(lab.ReadFile(t, a.dir, "lost-before-epoch-2.rdb"), "lost") {
 				t.Error("the lost key is still in the server, or not in the file")
 			}
 		})
@@ -272,15 +272,15 @@ func TestHungServerWithoutItsSocketStops(t *testing.T) {
 		_ = os.Remove(a.config.Socket) // gone the second time
 	}
 	must.NoError(t, must.Get(valkey.New(a.config))(t).Stop(t.Context()))
-	if lab.Local(t).Reach(t.Context(), fmt.Sprint(a.ip, ":", port)) == nil {
+	if lab.LocalHost(t).CheckReachable(t.Context(), fmt.Sprint(a.ip, ":", port)) == nil {
 		t.Error("it still listens")
 	}
 }
 
 // TestUserOfThePage shows that the rights which docs/guides/database-pairs.md gives the agent are enough.
 func TestUserOfThePage(t *testing.T) {
-	settings := lab.Example(t, "redis/acl.conf")
-	a, b := nodes(t, settings, valkey.Config{User: "quorate", PasswordFile: lab.Write(t, t.TempDir(), "password", "SECRET\n"), Synchronous: true})
+	settings := lab.ReadExample(t, "redis/acl.conf")
+	a, b := nodes(t, settings, valkey.Config{User: "quorate", PasswordFile: lab.WriteFile(t, t.TempDir(), "password", "SECRET\n"), Synchronous: true})
 	b.follow(a.promote(1))
 	must.NoError(t, a.Demote(t.Context()))
 	a.follow(b.promote(2))

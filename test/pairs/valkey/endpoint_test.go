@@ -22,7 +22,7 @@ import (
 )
 
 func endpointUser(t *testing.T) string {
-	return lab.PageBlock(t, "guides/measuring.md", "## Redis and Valkey", "text")
+	return lab.DocCodeBlock(t, "guides/measuring.md", "## Redis and Valkey", "text")
 }
 
 func readMarker(ctx context.Context, m *pairs.Member, name string) (int64, error) {
@@ -42,11 +42,11 @@ func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
 // TestEndpointLogin uses one server without an agent.
 func TestEndpointLogin(t *testing.T) {
 	t.Parallel()
-	m := pairs.Members(t, lab.Loopback(t))[0]
+	m := pairs.Members(t, lab.OpenLoopback(t))[0]
 	ca, otherCA := pairs.Certificate(t, m.Dir, "db"), pairs.Certificate(t, m.Dir, "other")
-	m.Host.Spawn(t, lab.Command{Argv: configure(t, m.Dir, m.Host.IP(), endpointUser(t)+fmt.Sprintf(
+	m.Host.MustStart(t, lab.Command{Argv: configure(t, m.Dir, m.Host.IP(), endpointUser(t)+fmt.Sprintf(
 		"daemonize no\ntls-port 6380\ntls-auth-clients no\ntls-cert-file %s/db.pem\ntls-key-file %[1]s/db.key", m.Dir))})
-	lab.Await(t, lab.Bound, "the server to start", func(ctx context.Context) (any, error) { return ask(ctx, m.Dir, "PING") })
+	lab.WaitValue(t, lab.DefaultTimeout, "the server to start", func(ctx context.Context) (any, error) { return ask(ctx, m.Dir, "PING") })
 
 	var commits int64
 	for _, c := range []struct {

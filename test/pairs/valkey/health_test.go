@@ -63,7 +63,7 @@ func TestMaxClients(t *testing.T) {
 }
 
 func TestAgentReconnects(t *testing.T) {
-	password := lab.Write(t, t.TempDir(), "password", "one\n")
+	password := lab.WriteFile(t, t.TempDir(), "password", "one\n")
 	a, _ := nodes(t, "user agent on >one ~* +@all", valkey.Config{User: "agent", PasswordFile: password})
 	a.promote(1)
 	a.do("CLIENT", "KILL", "TYPE", "normal")
@@ -152,7 +152,7 @@ func TestFullDiskMakesEitherRoleUnfit(t *testing.T) {
 			disk := t.TempDir()
 			must.NoError(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=1m"))
 			t.Cleanup(func() { must.NoError(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
-			a := newNode(t, lab.Loopback(t), 1, "appendonly yes\ndir "+disk, valkey.Config{})
+			a := newNode(t, lab.OpenLoopback(t), 1, "appendonly yes\ndir "+disk, valkey.Config{})
 			must.NoError(t, a.Start(t.Context()))
 			a.status(fit)
 			if role == driver.RolePrimary {
@@ -179,7 +179,7 @@ func TestQuestionableSettingsAreWarnings(t *testing.T) {
 			a, _ := pair(t, "")
 			a.do("CONFIG", settings...)
 			a.warns(want)
-			must.NoError(t, lab.Has(must.Get(a.Status(t.Context()))(t).WritesBlocked, want))
+			must.NoError(t, lab.CheckContains(must.Get(a.Status(t.Context()))(t).WritesBlocked, want))
 		})
 	}
 }
@@ -187,7 +187,7 @@ func TestQuestionableSettingsAreWarnings(t *testing.T) {
 func TestPriorityZero(t *testing.T) {
 	_, b := pair(t, "")
 	b.do("CONFIG", "SET", "replica-priority", 0)
-	must.NoError(t, lab.Has(b.status(fit).NoFailover, "replica-priority 0"))
+	must.NoError(t, lab.CheckContains(b.status(fit).NoFailover, "replica-priority 0"))
 }
 
 func TestFailedPromotionSaysWhetherTheServerWasOpened(t *testing.T) {
@@ -228,12 +228,12 @@ func TestRenamedCommands(t *testing.T) {
 		all += line
 		renamed[name] = "MY" + name
 		t.Run(name, func(t *testing.T) {
-			a := newNode(t, lab.Loopback(t), 1, line, valkey.Config{})
+			a := newNode(t, lab.OpenLoopback(t), 1, line, valkey.Config{})
 			err := a.Start(t.Context())
 			want := "the command " + name + " is renamed"
 			switch name {
 			case "INFO":
-				must.NoError(t, lab.Has(fmt.Sprint(err), want))
+				must.NoError(t, lab.CheckContains(fmt.Sprint(err), want))
 				a.fails(driver.ErrRefused, want)
 			case "SHUTDOWN", "BGSAVE":
 				a.warns(want)
@@ -267,11 +267,11 @@ func TestUnsupportedServersAreLeftAlone(t *testing.T) {
 		"Sentinel":     {"--sentinel"},
 	} {
 		t.Run(want, func(t *testing.T) {
-			a := newNode(t, lab.Loopback(t), 1, "", valkey.Config{})
-			lab.Local(t).Run(t, append(a.config.StartCommand[:2:2], option...)...)
+			a := newNode(t, lab.OpenLoopback(t), 1, "", valkey.Config{})
+			lab.LocalHost(t).Run(t, append(a.config.StartCommand[:2:2], option...)...)
 			a.fails(driver.ErrRefused, want)
-			must.NoError(t, lab.Has(fmt.Sprint(a.Promote(t.Context(), a.holder())), want))
-			must.NoError(t, lab.Has(fmt.Sprint(a.Demote(t.Context())), want))
+			must.NoError(t, lab.CheckContains(fmt.Sprint(a.Promote(t.Context(), a.holder())), want))
+			must.NoError(t, lab.CheckContains(fmt.Sprint(a.Demote(t.Context())), want))
 		})
 	}
 }
@@ -296,12 +296,12 @@ func TestProtectedModeIsUnfit(t *testing.T) {
 	for _, m := range p.Members {
 		m.StartAgent(t)
 	}
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 		view, err := p.View(ctx)
 		return fmt.Sprint(view), err
 	}, "protected mode")
 	for _, m := range p.Members {
-		lab.Await(t, lab.Bound, "the server of "+m.Name, func(ctx context.Context) (any, error) {
+		lab.WaitValue(t, lab.DefaultTimeout, "the server of "+m.Name, func(ctx context.Context) (any, error) {
 			return ask(ctx, m.Dir, "CONFIG", "SET", "protected-mode", "no")
 		})
 	}

@@ -88,11 +88,11 @@ func (n *node) warns(text string) driver.Status {
 // fails waits until Status returns an error of a kind that contains a text.
 func (n *node) fails(kind error, text string) {
 	n.t.Helper()
-	lab.Wait(n.t, lab.Bound, fmt.Sprintf("%s to fail with %q", n.name, text), func(ctx context.Context) error {
+	lab.Wait(n.t, lab.DefaultTimeout, fmt.Sprintf("%s to fail with %q", n.name, text), func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 		defer cancel()
 		_, err := n.Status(ctx)
-		return lab.Unless(errors.Is(err, kind) && strings.Contains(err.Error(), text), fmt.Sprint(err))
+		return lab.ErrorUnless(errors.Is(err, kind) && strings.Contains(err.Error(), text), fmt.Sprint(err))
 	})
 }
 
@@ -110,13 +110,13 @@ func (n *node) info(name string) string {
 
 func (n *node) waitForInfo(name, want string) {
 	n.t.Helper()
-	lab.WaitFor(n.t, lab.Bound, name+":"+want, func() bool { return n.info(name) == want })
+	lab.WaitFor(n.t, lab.DefaultTimeout, name+":"+want, func() bool { return n.info(name) == want })
 }
 
 // exhaustConnections opens connections until the server rejects one.
 func (n *node) exhaustConnections() {
 	for range 100 {
-		conn := redis.NewConn(must.Get(net.Dial("tcp", fmt.Sprint(n.ip, ":", port)))(n.t), lab.Bound, lab.Bound)
+		conn := redis.NewConn(must.Get(net.Dial("tcp", fmt.Sprint(n.ip, ":", port)))(n.t), lab.DefaultTimeout, lab.DefaultTimeout)
 		n.t.Cleanup(func() { _ = conn.Close() })
 		if _, err := conn.Do("PING"); err != nil {
 			return

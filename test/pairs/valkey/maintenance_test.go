@@ -28,24 +28,24 @@ func TestRestartDuringMaintenance(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := pairs.Open(t, pairs.Options{Service: s, Port: port, TTL: 10 * time.Second, TrueTime: true})
 			primary := p.Heal(t)
-			must.Get(p.Witnesses.Try(t.Context(), "cluster", "pause", pairs.Lease, "--reason", "upgrade"))(t)
+			must.Get(p.Witnesses.TryCtl(t.Context(), "cluster", "pause", pairs.Lease, "--reason", "upgrade"))(t)
 			time.Sleep(p.TTL / 2) // The agents learn of it with their next report.
 			for _, m := range []*pairs.Member{primary.Peer, primary} {
 				pid := s.PID(m)
 				m.Signal(t, syscall.SIGTERM, pid)
-				lab.WaitFor(t, lab.Bound, "the server to exit", func() bool {
-					return !slices.Contains(must.Get(m.Host.Pids())(t), pid)
+				lab.WaitFor(t, lab.DefaultTimeout, "the server to exit", func() bool {
+					return !slices.Contains(must.Get(m.Host.PIDs())(t), pid)
 				})
 				time.Sleep(p.TTL / 2)
 				must.Equal(t, s.PID(m), 0, "as the process of a server that must stay stopped")
 				m.Host.Run(t, append(configure(t, m.Dir, m.Host.IP(), s.settings), parked...)...)
 				started := time.Now()
-				lab.Wait(t, lab.Bound, "a write on "+primary.Name, func(context.Context) error {
+				lab.Wait(t, lab.DefaultTimeout, "a write on "+primary.Name, func(context.Context) error {
 					return p.Client.AckedSince(started, primary.Name)
 				})
 				must.Equal(t, p.Heal(t).Name, primary.Name, "as the primary")
 			}
-			must.Get(p.Witnesses.Try(t.Context(), "cluster", "resume", pairs.Lease, "--reason", "upgraded"))(t)
+			must.Get(p.Witnesses.TryCtl(t.Context(), "cluster", "resume", pairs.Lease, "--reason", "upgraded"))(t)
 			if loss := p.Check(t); len(loss.Printed) > 0 {
 				t.Errorf("no write was lost, but the witnesses report %q", loss.Printed)
 			}
@@ -61,15 +61,15 @@ func TestBothHostsLosePower(t *testing.T) {
 	primary := p.Heal(t)
 	p.Witnesses.Ctl(t, "cluster", "pause", pairs.Lease, "--reason", "the replica must not take over")
 	p.PowerLoss(t, primary)
-	lab.Wait(t, lab.Bound, "the lease to end", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "the lease to end", func(ctx context.Context) error {
 		view, err := p.View(ctx)
-		return cmp.Or(err, lab.Unless(view.Holder == "", view))
+		return cmp.Or(err, lab.ErrorUnless(view.Primary == "", view))
 	})
 	p.PowerLoss(t, primary.Peer)
-	lab.Wait(t, lab.Bound, "the session of the replica to end", func(ctx context.Context) error {
-		_, err := p.Witnesses.Try(ctx, "cluster", "resume", pairs.Lease, "--timeout", "0s", "--reason", "both are down")
+	lab.Wait(t, lab.DefaultTimeout, "the session of the replica to end", func(ctx context.Context) error {
+		_, err := p.Witnesses.TryCtl(ctx, "cluster", "resume", pairs.Lease, "--timeout", "0s", "--reason", "both are down")
 		view, _ := p.View(ctx)
-		return cmp.Or(err, lab.Unless(len(view.Members) > 0 && !view.Members[0].Ready && !view.Members[1].Ready, view))
+		return cmp.Or(err, lab.ErrorUnless(len(view.Members) > 0 && !view.Members[0].Ready && !view.Members[1].Ready, view))
 	})
 	must.Equal(t, p.Heal(t).Name, primary.Name, "as the primary")
 	if loss := p.Check(t); len(loss.Printed) > 0 {

@@ -62,7 +62,7 @@ func TestMemberWithOtherAddressesCounts(t *testing.T) {
 func TestBackupKeepsReplicationSynchronous(t *testing.T) {
 	a, _ := synchronousPair(t, "")
 	a.do("CONFIG", "SET", "repl-diskless-sync-delay", 3600) // This keeps the backup connected.
-	lab.Local(t).Spawn(t, lab.Command{Argv: []string{product() + "-cli", "-h", a.ip, "--rdb", a.dir + "/backup.rdb"}})
+	lab.LocalHost(t).MustStart(t, lab.Command{Argv: []string{product() + "-cli", "-h", a.ip, "--rdb", a.dir + "/backup.rdb"}})
 	a.waitForInfo("connected_slaves", "2")
 	if s := a.check(); s.Sync != driver.InSync || len(s.Warnings) > 0 {
 		t.Errorf("during a backup: %+v", s)
@@ -124,8 +124,8 @@ func TestDivergedReplicaIsCopiedAgain(t *testing.T) {
 			if s := b.check(); s.Source != "" || s.NoFailover == "" {
 				t.Errorf("the replica counts as a complete copy: %+v", s)
 			}
-			must.NoError(t, lab.Has(b.follow(a.holder()), "lost-before-epoch-1.rdb"))
-			must.NoError(t, lab.Has(lab.Read(t, b.dir, "lost-before-epoch-1.rdb"), "direct"))
+			must.NoError(t, lab.CheckContains(b.follow(a.holder()), "lost-before-epoch-1.rdb"))
+			must.NoError(t, lab.CheckContains(lab.ReadFile(t, b.dir, "lost-before-epoch-1.rdb"), "direct"))
 			if s, value := b.check(), fmt.Sprintf("%s", b.do("GET", "k")); s.NoFailover != "" || value != "v" {
 				t.Errorf("after the repair, k is %q: %+v", value, s)
 			}
@@ -137,7 +137,7 @@ func TestDivergedReplicaIsCopiedAgain(t *testing.T) {
 }
 
 func TestReplicaThatFailsACommandIsNoCandidate(t *testing.T) {
-	l := lab.Loopback(t)
+	l := lab.OpenLoopback(t)
 	a, b := newNode(t, l, 1, "", valkey.Config{}), newNode(t, l, 2, `rename-command UNLINK ""`, valkey.Config{})
 	join(a, b, port)
 	must.NoError(t, cmp.Or(a.Start(t.Context()), b.Start(t.Context())))
@@ -200,7 +200,7 @@ func TestWaitingForAFullCopyIsNoLinkError(t *testing.T) {
 	a.do("CONFIG", "SET", "repl-diskless-sync", "yes", "repl-diskless-sync-delay", "3")
 	primary := a.promote(1)
 	b.status(fit)
-	lab.Await(t, lab.Bound, "b to follow", func(ctx context.Context) (string, error) { return b.Follow(ctx, primary) })
+	lab.WaitValue(t, lab.DefaultTimeout, "b to follow", func(ctx context.Context) (string, error) { return b.Follow(ctx, primary) })
 	b.status(func(s driver.Status) bool {
 		if strings.Contains(s.LinkError, "PSYNC") {
 			t.Errorf("the link error is %q", s.LinkError)
@@ -288,7 +288,7 @@ func TestPositionSurvivesACleanRestart(t *testing.T) {
 func TestTLSReplication(t *testing.T) {
 	const tlsPort = port + 100
 	dir := t.TempDir()
-	lab.Local(t).Run(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+	lab.LocalHost(t).Run(t, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
 		"-keyout", dir+"/key", "-out", dir+"/cert", "-subj", "/CN=redis", "-days", "2")
 	tls := fmt.Sprintf("tls-port %d\ntls-cert-file %s/cert\ntls-key-file %[2]s/key\ntls-ca-cert-file %[2]s/cert\n", tlsPort, dir)
 	for name, c := range map[string]struct {

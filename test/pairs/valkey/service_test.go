@@ -34,7 +34,7 @@ func product() string {
 
 // configure writes a server's configuration, and returns the command that starts it.
 func configure(t testing.TB, dir, ip, more string) []string {
-	return []string{product() + "-server", lab.Write(t, dir, "server.conf", fmt.Sprintf(`bind %[1]s
+	return []string{product() + "-server", lab.WriteFile(t, dir, "server.conf", fmt.Sprintf(`bind %[1]s
 bind-source-addr %[1]s
 port %[2]d
 protected-mode no
@@ -94,11 +94,11 @@ func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
 	start := append(configure(t, m.Dir, m.Host.IP(), s.settings), parked...)
 	// Under libfaketime the C library gives out the memory (pairs.Member), and Valkey would hand it back to jemalloc.
 	shim := filepath.Join(m.Dir, "free.so")
-	m.Host.Run(t, "tcc", "-shared", "-nostdlib", "-o", shim, lab.Write(t, m.Dir, "free.c", "void free(void *); void sdallocx(void *p) { free(p); }"))
-	start = append([]string{"sh", lab.Write(t, m.Dir, "start", `LD_PRELOAD=${LD_PRELOAD:+$LD_PRELOAD `+shim+`} exec "$@"`)}, start...)
+	m.Host.Run(t, "tcc", "-shared", "-nostdlib", "-o", shim, lab.WriteFile(t, m.Dir, "free.c", "void free(void *); void sdallocx(void *p) { free(p); }"))
+	start = append([]string{"sh", lab.WriteFile(t, m.Dir, "start", `LD_PRELOAD=${LD_PRELOAD:+$LD_PRELOAD `+shim+`} exec "$@"`)}, start...)
 	t.Cleanup(func() { // before the lab goes
 		log, _ := os.ReadFile(filepath.Join(m.Dir, "log"))
-		lab.Write(t, filepath.Dir(m.Agent.Log), m.Host.Name()+"-server.log", string(log))
+		lab.WriteFile(t, filepath.Dir(m.Agent.LogPath), m.Host.Name()+"-server.log", string(log))
 	})
 	return fmt.Sprintf(`valkey: {socket: %s/s, synchronous: %t, start: ["%s"]}`, m.Dir, s.synchronous, strings.Join(start, `", "`))
 }
@@ -124,7 +124,7 @@ func (s *service) Write(ctx context.Context, m *pairs.Member, row int64) error {
 		return err
 	}
 	copies, err := redis.Int(redis.DoContext(conn, ctx, "WAIT", 1, 1000))
-	return cmp.Or(err, lab.Unless(copies > 0, "no replica has it"))
+	return cmp.Or(err, lab.ErrorUnless(copies > 0, "no replica has it"))
 }
 
 func (s *service) Rows(ctx context.Context, m *pairs.Member) ([]int64, error) {
@@ -179,9 +179,9 @@ func rowsOf(t testing.TB, file string) []int64 {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	p := lab.Local(t).Spawn(t, lab.Command{Argv: []string{
+	p := lab.LocalHost(t).MustStart(t, lab.Command{Argv: []string{
 		product() + "-server", "--port", "0", "--unixsocket", dir + "/s", "--save", "", "--dir", filepath.Dir(file), "--dbfilename", filepath.Base(file),
 	}})
 	defer p.Kill()
-	return lab.Await(t, lab.Bound, "the kept rows", func(ctx context.Context) ([]int64, error) { return redis.Int64s(ask(ctx, dir, "SMEMBERS", "rows")) })
+	return lab.WaitValue(t, lab.DefaultTimeout, "the kept rows", func(ctx context.Context) ([]int64, error) { return redis.Int64s(ask(ctx, dir, "SMEMBERS", "rows")) })
 }

@@ -26,7 +26,7 @@ func administer(settings string, synchronous bool) administered {
 }
 
 func (s administered) SetUp(t testing.TB, m *pairs.Member) string {
-	login := "{user: quorate, password_file: " + lab.Write(t, m.Dir, "secret", "SECRET\n") + ", "
+	login := "{user: quorate, password_file: " + lab.WriteFile(t, m.Dir, "secret", "SECRET\n") + ", "
 	return strings.Replace(s.service.SetUp(t, m), "{", login, 1)
 }
 
@@ -35,7 +35,7 @@ func (s administered) PID(m *pairs.Member) int {
 	if pid := s.service.PID(m); pid != 0 {
 		return pid
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lab.Bound/4)
+	ctx, cancel := context.WithTimeout(context.Background(), lab.DefaultTimeout/4)
 	defer cancel()
 	info, _ := redis.String(ask(ctx, m.Dir, "INFO", "server")) // A stopped server has the PID 0.
 	return number(field(info, "process_id"))
@@ -77,7 +77,7 @@ func inBackground(command string, finished ...string) func(testing.TB, *pairs.Pa
 	return func(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
 		m := primary.Pick(dice)
 		await := func(texts ...string) {
-			lab.WaitText(t, lab.Bound, func(context.Context) (string, error) { return cli(t, m, "INFO"), nil }, texts...)
+			lab.WaitText(t, lab.DefaultTimeout, func(context.Context) (string, error) { return cli(t, m, "INFO"), nil }, texts...)
 		}
 		await("rdb_bgsave_in_progress:0", "aof_rewrite_in_progress:0")
 		cli(t, m, strings.Fields(command)...)
@@ -100,7 +100,7 @@ func importKeys(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.R
 		fmt.Fprintf(&commands, "SET order:%d %d\r\n", i, dice.Int())
 	}
 	pipe := lab.Command{Argv: []string{product() + "-cli", "-s", primary.Dir + "/s", "--pipe"}, Stdin: commands.String()}
-	must.NoError(t, lab.Has(must.Get(primary.Host.Exec(t.Context(), pipe))(t), "errors: 0, replies: 20002"))
+	must.NoError(t, lab.CheckContains(must.Get(primary.Host.Exec(t.Context(), pipe))(t), "errors: 0, replies: 20002"))
 }
 
 func changeGrants(t testing.TB, p *pairs.Pair, _ *pairs.Member, dice *rand.Rand) {
@@ -113,13 +113,13 @@ func changeGrants(t testing.TB, p *pairs.Pair, _ *pairs.Member, dice *rand.Rand)
 
 // changePassword follows the steps in docs/guides/database-pairs.md.
 func changePassword(t testing.TB, p *pairs.Pair, _ *pairs.Member, dice *rand.Rand) {
-	old, next := strings.TrimSpace(lab.Read(t, p.Members[0].Dir, "secret")), fmt.Sprint("p", dice.Int())
+	old, next := strings.TrimSpace(lab.ReadFile(t, p.Members[0].Dir, "secret")), fmt.Sprint("p", dice.Int())
 	for _, m := range p.Members {
 		cli(t, m, "ACL", "SETUSER", "quorate", ">"+next)
 	}
 	for _, m := range p.Members {
 		cli(t, m, "CONFIG", "SET", "masterauth", next)
-		lab.Write(t, m.Dir, "secret", next+"\n")
+		lab.WriteFile(t, m.Dir, "secret", next+"\n")
 	}
 	for _, m := range p.Members {
 		cli(t, m, "ACL", "SETUSER", "quorate", "<"+old)

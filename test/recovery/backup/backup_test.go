@@ -27,9 +27,9 @@ type site struct {
 
 func open(t *testing.T) *site {
 	l := lab.Open(t)
-	s := &site{t: t, host: l.Add(t, "db", 21), dir: filepath.Join(l.DataDir(), "db")}
+	s := &site{t: t, host: l.AddHost(t, "db", 21), dir: filepath.Join(l.DataDir(), "db")}
 	s.host.Run(t, "install", "-d", "-o", "postgres", s.dir)
-	s.Config = &pgbackrest.Config{Stanza: "shop", ScratchDir: l.DataDir(), ConfigFile: lab.Write(t, s.dir, "pgbackrest.conf", strings.ReplaceAll(`[global]
+	s.Config = &pgbackrest.Config{Stanza: "shop", ScratchDir: l.DataDir(), ConfigFile: lab.WriteFile(t, s.dir, "pgbackrest.conf", strings.ReplaceAll(`[global]
 repo1-path=DIR/repo
 lock-path=DIR/lock
 log-level-file=off
@@ -60,7 +60,7 @@ psql -c "create tablespace space location '$PWD/space'" -c 'create table t (n in
 
 func (s *site) sh(script string) string {
 	s.t.Helper()
-	return must.Get(s.host.Exec(s.t.Context(), lab.Command{User: "postgres", Dir: s.dir, Argv: []string{"sh", "-ec", "PATH=" + lab.PostgreSQL(s.t) + ":$PATH\n" + script}, Env: []string{
+	return must.Get(s.host.Exec(s.t.Context(), lab.Command{User: "postgres", Dir: s.dir, Argv: []string{"sh", "-ec", "PATH=" + lab.PostgresBinDir(s.t) + ":$PATH\n" + script}, Env: []string{
 		"PGHOST=" + s.dir, "PGBACKREST_STANZA=shop", "PGBACKREST_CONFIG=" + s.ConfigFile,
 	}}))(s.t)
 }
@@ -68,7 +68,7 @@ func (s *site) sh(script string) string {
 // write adds a row in a segment of its own, and waits until PostgreSQL takes that for archived.
 func (s *site) write() {
 	s.sh(`psql -c 'insert into t values (1)' -c 'select pg_switch_wal()'`)
-	lab.WaitFor(s.t, lab.Bound, "the archiver", func() bool { return !strings.Contains(s.sh("ls wal/archive_status"), ".ready") })
+	lab.WaitFor(s.t, lab.DefaultTimeout, "the archiver", func() bool { return !strings.Contains(s.sh("ls wal/archive_status"), ".ready") })
 }
 
 // does runs a job, which has to end so and say that.
@@ -76,7 +76,7 @@ func (s *site) does(job func(context.Context, api.Task) (api.TaskOutcome, error)
 	s.t.Helper()
 	out, err := job(s.t.Context(), api.Task{})
 	text := fmt.Sprint(out.Text, out.Findings, err)
-	if s.t.Log(text); ok != (err == nil) || lab.Has(text, says...) != nil {
+	if s.t.Log(text); ok != (err == nil) || lab.CheckContains(text, says...) != nil {
 		s.t.Fatalf("want success %t with %q", ok, says)
 	}
 	must.NoError(s.t, s.CleanUp(s.t.Context()))
@@ -133,7 +133,7 @@ func TestWhatComesAfterTheBackup(t *testing.T) {
 
 	s.does(s.Backup, true)
 	s.CheckQuery = "select ('row ' || n)::int = 1 from t"
-	if _, err := s.Restore(t.Context(), api.Task{}); lab.Has(fmt.Sprint(err), "failed the check_query") != nil || strings.Contains(err.Error(), "row 1") {
+	if _, err := s.Restore(t.Context(), api.Task{}); lab.CheckContains(fmt.Sprint(err), "failed the check_query") != nil || strings.Contains(err.Error(), "row 1") {
 		t.Errorf("want a failure that quotes no row: %v", err)
 	}
 	must.NoError(t, s.CleanUp(t.Context()))
@@ -166,7 +166,7 @@ func TestBackupWithoutEffect(t *testing.T) {
 	// The job runs pgbackrest through setpriv, which resets PATH, so the wrapper replaces setpriv.
 	dir := t.TempDir()
 	const wrapper = "#!/bin/sh\ncase \"$*\" in *' backup '*) exit 0;; esac\nexec /usr/bin/setpriv \"$@\"\n"
-	must.NoError(t, os.Chmod(lab.Write(t, dir, "setpriv", wrapper), 0o755))
+	must.NoError(t, os.Chmod(lab.WriteFile(t, dir, "setpriv", wrapper), 0o755))
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	s.does(s.Backup, false, "no backup was taken")
 }

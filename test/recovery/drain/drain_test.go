@@ -19,7 +19,7 @@ import (
 
 const check, begin, end = "", recovery.DrainBegin, recovery.DrainEnd
 
-var full = lab.Full()
+var full = lab.IsFullRun()
 
 func (r *rig) balancer(t *testing.T, port int, backend string) recovery.Driver {
 	return must.Get(haproxy.Open(r.Client.DialContext, map[string]string{"address": r.at(port), "backend": backend}))(t)
@@ -39,13 +39,13 @@ func (r *rig) pooler(t *testing.T, database string, more ...string) recovery.Dri
 func (r *rig) order(t *testing.T, to *patroni.Member) {
 	t.Helper()
 	r.WaitView(t, "full protection", protected)
-	lab.Wait(t, lab.Bound, "a switchover to "+to.Name, func(ctx context.Context) error {
-		status, text, err := r.Client.API(lab.Bound, nil).Call(ctx, "POST", r.Nodes[0].URL()+"/v1/clusters/demo/switchover", `{"to":"`+to.Name+`","by":"alice","reason":"test","wait":"60s"}`, nil)
-		return cmp.Or(err, lab.Unless(status/100 == 2, text))
+	lab.Wait(t, lab.DefaultTimeout, "a switchover to "+to.Name, func(ctx context.Context) error {
+		status, text, err := r.Client.APIClient(lab.DefaultTimeout, nil).Call(ctx, "POST", r.Nodes[0].URL()+"/v1/clusters/demo/switchover", `{"to":"`+to.Name+`","by":"alice","reason":"test","wait":"60s"}`, nil)
+		return cmp.Or(err, lab.ErrorUnless(status/100 == 2, text))
 	})
-	lab.Wait(t, lab.Bound, "writes on "+to.Name, func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "writes on "+to.Name, func(ctx context.Context) error {
 		status, text, _ := r.cluster.Get(ctx, to, "/primary", nil)
-		return lab.Unless(status == 200, text)
+		return lab.ErrorUnless(status == 200, text)
 	})
 }
 
@@ -71,7 +71,7 @@ func TestDrains(t *testing.T) {
 		do(t, r.balancer(t, 9999, "pooled"), w, false, "sessions from before an HAProxy reload")
 		w.Poolers = []string{first.Host.IP() + ":6432"}
 		do(t, r.balancer(t, 9999, "pooled"), w, true, "is ready to redirect clients")
-		w.Remaining = lab.Bound / 60 // This error is retried until the step's time is over.
+		w.Remaining = lab.DefaultTimeout / 60 // This error is retried until the step's time is over.
 		do(t, r.balancer(t, 9999, "port"), w, false, "must pass only on the primary")
 		do(t, r.balancer(t, 9999, "unreachable"), w, false, "health check fails to connect")
 	})
@@ -96,7 +96,7 @@ func TestDrains(t *testing.T) {
 		ctx, depose := context.WithCancel(t.Context())
 		outcome := make(chan recovery.Outcome, 1)
 		go func() { outcome <- pooler.RunStep(ctx, r.work(begin, first)) }()
-		lab.WaitFor(t, lab.Bound, "the pause", func() bool { return r.paused(t, "behind") })
+		lab.WaitFor(t, lab.DefaultTimeout, "the pause", func() bool { return r.paused(t, "behind") })
 		depose()
 		if got := <-outcome; got.OK || r.paused(t, "behind") || r.paused(t, "named") {
 			t.Fatalf("clients are held after %+v", got)
@@ -182,14 +182,14 @@ func (r *rig) byPlans(t *testing.T, holder, other *patroni.Member) {
 
 // followedThrough waits until a database of PgBouncer that no drain has led does lead to a member.
 func (r *rig) followedThrough(t *testing.T, database string, m *patroni.Member) {
-	lab.Wait(t, lab.Bound, database+" at "+m.Name, func(ctx context.Context) error { return r.writes(ctx, poolPort, database, m) })
+	lab.Wait(t, lab.DefaultTimeout, database+" at "+m.Name, func(ctx context.Context) error { return r.writes(ctx, poolPort, database, m) })
 }
 
 func protected(v patroni.ClusterView) bool { return v.SurvivesHostFailure() }
 
 // console speaks to PgBouncer by another client than the driver's.
 func (r *rig) console(t *testing.T, order string) string {
-	return r.Client.Run(t, lab.PostgreSQL(t)+"/psql", "-Axc", order, "postgres://quorate:hush@"+r.at(poolPort)+"/pgbouncer")
+	return r.Client.Run(t, lab.PostgresBinDir(t)+"/psql", "-Axc", order, "postgres://quorate:hush@"+r.at(poolPort)+"/pgbouncer")
 }
 
 func (r *rig) paused(t *testing.T, database string) bool {

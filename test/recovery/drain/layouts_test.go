@@ -49,9 +49,9 @@ func (r *rig) startPooler(t *testing.T, h *lab.Host, name string, port int, data
 	dir := r.dir + "/" + name
 	h.Run(t, "install", "-d", "-o", "postgres", dir)
 	settings := fmt.Sprintf("listen_addr = %s\nlisten_port = %d\nunix_socket_dir = %s\nauth_file = DIR/users\n", h.IP(), port, dir)
-	text := "[databases]\n" + databases + "\n[pgbouncer]\n" + settings + lab.PageBlock(t, "guides/connection-draining.md", "### 1. Prepare PgBouncer", "ini") + more
-	h.Spawn(t, lab.Command{Name: name, User: "postgres", Argv: []string{"pgbouncer", r.file(t, name+".ini", text)}})
-	lab.Await(t, lab.Bound, name, func(ctx context.Context) (string, error) {
+	text := "[databases]\n" + databases + "\n[pgbouncer]\n" + settings + lab.DocCodeBlock(t, "guides/connection-draining.md", "### 1. Prepare PgBouncer", "ini") + more
+	h.MustStart(t, lab.Command{Name: name, User: "postgres", Argv: []string{"pgbouncer", r.file(t, name+".ini", text)}})
+	lab.WaitValue(t, lab.DefaultTimeout, name, func(ctx context.Context) (string, error) {
 		return h.Exec(ctx, lab.Command{Argv: []string{"test", "-S", fmt.Sprint(dir, "/.s.PGSQL.", port)}})
 	})
 	return dir
@@ -82,7 +82,7 @@ func TestLayouts(t *testing.T) {
 		addresses = append(addresses, fmt.Sprint(m.Host.IP(), ":", poolPort))
 	}
 	local := r.pooler(t, "postgres", "address="+strings.Join(addresses, ","))
-	r.app.Spawn(t, lab.Command{Name: "haproxy-master", Argv: []string{
+	r.app.MustStart(t, lab.Command{Name: "haproxy-master", Argv: []string{
 		"haproxy", "-W", "-db", "-S", r.at(masterPort), "-f", r.file(t, "members.cfg", memberHAProxyFile),
 	}})
 	reloaded := r.balancer(t, masterPort, "members")
@@ -97,7 +97,7 @@ func TestLayouts(t *testing.T) {
 	idle(poolPort, "session")
 	ofOldWorker := idle(memberPort, "postgres")
 	_, _ = r.runtime(t.Context(), masterPort, "reload") // The reload may end the connection.
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return r.runtime(ctx, masterPort, "show proc") }, "old workers")
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) { return r.runtime(ctx, masterPort, "show proc") }, "old workers")
 	direct := must.Get(r.connectTo(t.Context(), addresses[0], "postgres"))(t)
 	defer direct.Close(t.Context())
 
@@ -132,7 +132,7 @@ func TestLayouts(t *testing.T) {
 	stop(second) // Every client gets through, so no process is left paused.
 	must.NoError(t, r.writes(t.Context(), memberPort, "postgres", second))
 	must.NoError(t, r.writes(t.Context(), poolPort, "session", second))
-	must.NoError(t, lab.Has(r.console(t, "SHOW CONFIG"), "key|server_login_retry\nvalue|15\n"))
+	must.NoError(t, lab.CheckContains(r.console(t, "SHOW CONFIG"), "key|server_login_retry\nvalue|15\n"))
 }
 
 // runtime sends a command to HAProxy without the driver.
@@ -183,7 +183,7 @@ func (r *rig) drainsWithoutEffect(t *testing.T, primary, replica *patroni.Member
 	}
 	brief := func(action string, holder *patroni.Member) recovery.StepInput {
 		w := r.work(action, holder)
-		w.Remaining = lab.Bound / 30
+		w.Remaining = lab.DefaultTimeout / 30
 		return w
 	}
 	do(t, pooler(`PAUSE "behind"`), brief(begin, primary), false, "are not listed as paused")

@@ -107,11 +107,11 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	l := lab.Open(t)
-	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), app: l.Add(t, "app", 70), dir: l.DataDir()}
+	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), app: l.AddHost(t, "app", 70), dir: l.DataDir()}
 	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2})
 	r.bmcs = map[string]*lab.BMC{}
 	for i, m := range r.cluster.Members {
-		r.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		r.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off"})
 	r.cluster.Bootstrap(t)
@@ -119,9 +119,9 @@ func newRig(t *testing.T) *rig {
 
 	r.app.Boot(t, "mount --bind "+r.file(t, "resolv.conf", "nameserver WITNESS\n")+" /etc/resolv.conf")
 	r.file(t, "users", `"postgres" "hush"`+"\n"+`"quorate" "hush"`+"\n"+`"viewer" "hush"`+"\n")
-	r.app.Spawn(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "agent-check", "--witness", r.URLs()}})
-	r.app.Spawn(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", r.file(t, "haproxy.cfg", haproxyFile)}})
-	r.app.Spawn(t, lab.Command{User: "postgres", Argv: []string{"pgbouncer", r.file(t, "pgbouncer.ini", pgbouncerFile+lab.PageBlock(t, "guides/connection-draining.md", "### 1. Prepare PgBouncer", "ini"))}})
+	r.app.MustStart(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "agent-check", "--witness", r.URLs()}})
+	r.app.MustStart(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", r.file(t, "haproxy.cfg", haproxyFile)}})
+	r.app.MustStart(t, lab.Command{User: "postgres", Argv: []string{"pgbouncer", r.file(t, "pgbouncer.ini", pgbouncerFile+lab.DocCodeBlock(t, "guides/connection-draining.md", "### 1. Prepare PgBouncer", "ini"))}})
 	r.followed(t, r.cluster.Members[0], slowPort, quickPort, agentPort, namePort)
 	return r
 }
@@ -130,7 +130,7 @@ func newRig(t *testing.T) *rig {
 func (r *rig) file(t *testing.T, name, text string) string {
 	values := strings.NewReplacer("APP", r.app.IP(), "WITNESS", r.Nodes[0].Host.IP(),
 		"DB1", r.cluster.IPs()[0], "DB2", r.cluster.IPs()[1], "DIR", r.dir)
-	path := lab.Write(t, r.dir, name, values.Replace(text))
+	path := lab.WriteFile(t, r.dir, name, values.Replace(text))
 	r.app.Run(t, "chmod", "a+r", path)
 	return path
 }
@@ -163,14 +163,14 @@ func (r *rig) writes(ctx context.Context, port int, database string, m *patroni.
 	defer conn.Close(ctx)
 	var where string
 	err = conn.QueryRow(ctx, insert).Scan(&where)
-	return errors.Join(err, lab.Unless(where == m.Host.IP(), where))
+	return errors.Join(err, lab.ErrorUnless(where == m.Host.IP(), where))
 }
 
 // followed waits until some ports of HAProxy lead to a member, and to no other.
 func (r *rig) followed(t *testing.T, m *patroni.Member, ports ...int) {
 	t.Helper()
 	for _, port := range ports {
-		lab.Wait(t, lab.Bound, fmt.Sprint(m.Name, " behind port ", port), func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, fmt.Sprint(m.Name, " behind port ", port), func(ctx context.Context) error {
 			return errors.Join(r.writes(ctx, port, "postgres", m), r.writes(ctx, port, "postgres", m))
 		})
 	}
@@ -185,7 +185,7 @@ func (r *rig) clients(t *testing.T, databases ...string) (stop func(last *patron
 func (r *rig) clientsAt(t *testing.T, port int, databases ...string) (stop func(last *patroni.Member)) {
 	var group sync.WaitGroup
 	var until atomic.Pointer[patroni.Member]
-	ctx, cancel := context.WithTimeout(t.Context(), 2*lab.Bound)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*lab.DefaultTimeout)
 	t.Cleanup(func() { cancel(); group.Wait() })
 	for _, database := range databases {
 		conn := must.Get(r.connect(ctx, port, database))(t)

@@ -78,7 +78,7 @@ func (r *rig) receiverDropsRequests(t *testing.T) {
 // An approval step has no endpoint. The nearest case is an approval that does not count.
 func (r *rig) authorApproves(t *testing.T) {
 	execution := r.start(t, "kind: approve, message: continue, approvers: [approver], timeout: 4s")
-	out, code := r.Type(t, "", "execution", "approve", execution, "--reason", "test")
+	out, code := r.CtlWithInput(t, "", "execution", "approve", execution, "--reason", "test")
 	must.Equal(t, code != 0, true, out)
 	r.requireEnd(t, execution, recovery.Failed, "0 of 1")
 }
@@ -106,10 +106,10 @@ func (r *rig) secondaryIgnoresNotify(t *testing.T) {
 
 	dir := t.TempDir()
 	config := strings.NewReplacer("DIR", dir, "WITNESS", r.Nodes[0].Host.IP()).Replace(nsdConfig)
-	r.app.Spawn(t, lab.Command{Argv: []string{"nsd", "-d", "-c", lab.Write(t, dir, "nsd.conf", config)}})
+	r.app.MustStart(t, lab.Command{Argv: []string{"nsd", "-d", "-c", lab.WriteFile(t, dir, "nsd.conf", config)}})
 	waitForUsualTTL := func() {
-		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
-			out, err := r.Client.Try(ctx, "dig", "+noall", "+answer", "@"+appIP, "primary.demo.db.test")
+		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
+			out, err := r.Client.TryRun(ctx, "dig", "+noall", "+answer", "@"+appIP, "primary.demo.db.test")
 			return strings.Join(strings.Fields(out), " "), err
 		}, " 3 IN A ")
 	}
@@ -153,8 +153,8 @@ func (r *rig) serversAreReadOnly(t *testing.T) {
 
 // Patroni takes the leader key, but PostgreSQL stays a standby.
 func (r *rig) promotionIsIgnored(t *testing.T) {
-	r.WaitSays(t, lab.Bound, "", "switchover", "demo", "--dry-run")
-	lab.Write(t, r.Lab.DataDir(), ignorePromoteFile, "")
+	r.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", "demo", "--dry-run")
+	lab.WriteFile(t, r.Lab.DataDir(), ignorePromoteFile, "")
 	r.requireFailure(t, "kind: switchover, cluster: demo, timeout: 20s", "pg2 does not accept writes")
 	must.Equal(t, r.sql(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
 }

@@ -32,20 +32,20 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	l := lab.Open(t)
 	const dns = `dns: {listen: "$IP:53", transfer: {allow: [10.77.0.0/24], notify: [{address: "` + appIP + `:53"}]}}`
-	r := &rig{app: l.Add(t, "app", 70), bmcs: map[string]*lab.BMC{}}
-	r.Witnesses = &patroni.Witnesses{Trio: l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + dns})}
+	r := &rig{app: l.AddHost(t, "app", 70), bmcs: map[string]*lab.BMC{}}
+	r.Witnesses = &patroni.Witnesses{WitnessCluster: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.EtcdConfig + dns})}
 	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
 	r.primary = r.cluster.Members[0]
 	r.standby = r.cluster.Members[1]
 	for i, m := range r.cluster.Members {
-		r.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		r.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	r.wrapPgCtl(t, r.standby)
 	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off", Cluster: "primary_dns_policy: {ttl: 3, degraded_ttl: 1}"})
 	r.cluster.Bootstrap(t)
-	r.cluster.Exec(t, lab.Example(t, "measuring/postgres.sql"))
+	r.cluster.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
 	r.Apply(t, "endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres, timeout: 1s}}]")
-	r.WaitSays(t, lab.Bound, "", "switchover", "demo", "--dry-run")
+	r.WaitCtlOutput(t, lab.DefaultTimeout, "", "switchover", "demo", "--dry-run")
 	return r
 }
 
@@ -54,12 +54,12 @@ const ignorePromoteFile = "ignore-promote"
 
 // wrapPgCtl gives a member a pg_ctl that obeys ignorePromoteFile.
 func (r *rig) wrapPgCtl(t *testing.T, m *patroni.Member) {
-	stock, dir := lab.PostgreSQL(t), filepath.Join(r.Lab.DataDir(), "bin")
+	stock, dir := lab.PostgresBinDir(t), filepath.Join(r.Lab.DataDir(), "bin")
 	r.Client.Run(t, "sh", "-ec", fmt.Sprintf("mkdir %[1]s; ln -s %[2]s/* %[1]s; rm %[1]s/pg_ctl", dir, stock))
 	const script = "#!/bin/sh\n[ \"$1\" = promote ] && [ -e %s/%s ] || exec %s/pg_ctl \"$@\"\n"
-	path := lab.Write(t, dir, "pg_ctl", fmt.Sprintf(script, r.Lab.DataDir(), ignorePromoteFile, stock))
+	path := lab.WriteFile(t, dir, "pg_ctl", fmt.Sprintf(script, r.Lab.DataDir(), ignorePromoteFile, stock))
 	must.NoError(t, os.Chmod(path, 0o755))
-	config := strings.ReplaceAll(lab.Read(t, m.ConfigFile()), stock, dir)
+	config := strings.ReplaceAll(lab.ReadFile(t, m.ConfigFile()), stock, dir)
 	must.NoError(t, os.WriteFile(m.ConfigFile(), []byte(config), 0o600))
 }
 
@@ -77,11 +77,11 @@ func (r *rig) start(t *testing.T, step string, flags ...string) (execution strin
 func (r *rig) requireEnd(t *testing.T, execution, state, text string) {
 	t.Helper()
 	var body struct{ Execution api.Execution }
-	lab.Wait(t, lab.Bound, "the end of the execution", func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "the end of the execution", func(ctx context.Context) error {
 		if err := r.Get(ctx, "/v1/executions/"+execution+"?consistent=true", &body); err != nil {
 			return err
 		}
-		return lab.Unless(!body.Execution.IsOpen(), body.Execution.State)
+		return lab.ErrorUnless(!body.Execution.IsOpen(), body.Execution.State)
 	})
 	step := body.Execution.Step("step")
 	t.Logf("%s: %s: %s", step.Kind, step.State, step.Outcome.Text)
@@ -104,13 +104,13 @@ func (r *rig) requireFailure(t *testing.T, step, text string, flags ...string) {
 func (r *rig) requireFailedCheck(t *testing.T, text string) {
 	t.Helper()
 	const refusedByRule = 2
-	r.Expect(t, refusedByRule, text, "", "switchover", "demo", "--reason", "test", "--yes")
+	r.ExpectCtl(t, refusedByRule, text, "", "switchover", "demo", "--reason", "test", "--yes")
 }
 
 // sql runs statements on a member as the superuser.
 func (r *rig) sql(t *testing.T, m *patroni.Member, statements ...string) string {
 	t.Helper()
-	argv := []string{lab.PostgreSQL(t) + "/psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-h", m.SocketDir(), "-U", "postgres"}
+	argv := []string{lab.PostgresBinDir(t) + "/psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-h", m.SocketDir(), "-U", "postgres"}
 	for _, statement := range statements {
 		argv = append(argv, "-c", statement)
 	}

@@ -47,14 +47,14 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 	p := &pair{Witnesses: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
 	p.cluster = patroni.NewCluster(t, l, p.Client, patroni.Settings{Endpoints: p.Addrs(lab.EtcdPort), Size: 2})
 	for i, m := range p.cluster.Members {
-		p.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+		p.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	endpoint := strings.Replace(lab.PageBlock(t, "guides/measuring.md", "### 2. Add the endpoint", "yaml"), ", password: change me", "", 1) // these servers ask for none
+	endpoint := strings.Replace(lab.DocCodeBlock(t, "guides/measuring.md", "### 2. Add the endpoint", "yaml"), ", password: change me", "", 1) // these servers ask for none
 	p.Declare(t, p.cluster, p.bmcs, patroni.Policy{Fast: "off", Cluster: "fence_limit: 50", More: endpoint})
 	p.cluster.Bootstrap(t)
-	p.cluster.Exec(t, lab.Example(t, "measuring/postgres.sql")+ledger)
+	p.cluster.Exec(t, lab.ReadExample(t, "measuring/postgres.sql")+ledger)
 
-	runs, exact := textutil.Either(lab.Full(), 20, 1), 0
+	runs, exact := textutil.Either(lab.IsFullRun(), 20, 1), 0
 	for i := range runs {
 		if p.lose(t, []string{planCutsPower, automatic, planFollows}[i%3], 1+i%4, i < runs-1) {
 			exact++
@@ -66,7 +66,7 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 // lose is one run, with a replica that is behind by about some seconds.
 func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bool) {
 	before := p.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.SurvivesHostFailure() })
-	old := p.cluster.Member(t, before.Holder)
+	old := p.cluster.Member(t, before.Primary)
 	next := p.cluster.Replica(old)
 	p.writes(t, next, 2) // each witness has been confirmed in this epoch
 	p.Lab.Cut(t, old.Host, next.Host)
@@ -74,7 +74,7 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 	p.writes(t, old, behind+1)
 	if way != planCutsPower {
 		old.Host.KillAll(t)
-		p.bmcs[old.Name].Press(t, "Off")
+		p.bmcs[old.Name].SetPower(t, "Off")
 	}
 	if way != automatic {
 		p.Ctl(t, "plan", "run", "demo", "--failover", "--yes", "--wait=false", "--by", "alice", "--reason", "the site is lost")
@@ -116,7 +116,7 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 			t.Fatalf("rejoin: %+v", step.Outcome)
 		}
 		p.cluster.WaitHealthy(t)
-		lab.WaitFor(t, lab.Bound, "the end of the execution", func() bool { e, err := p.execution(t.Context(), before.Epoch); return err == nil && !e.IsOpen() })
+		lab.WaitFor(t, lab.DefaultTimeout, "the end of the execution", func() bool { e, err := p.execution(t.Context(), before.Epoch); return err == nil && !e.IsOpen() })
 	}
 	return printed == fmt.Sprint(missing)
 }
@@ -136,23 +136,23 @@ func psql(ctx context.Context, on *lab.Host, socket, sql string) (string, error)
 
 // writes waits until a member has so many more writes of each of the three witnesses.
 func (p *pair) writes(t *testing.T, m *patroni.Member, more int) {
-	sql := lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+	sql := lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 		return psql(ctx, m.Host, m.SocketDir(), fmt.Sprintf(`SELECT format('SELECT count(*) FROM quorate.marker WHERE n >= (%%L::json->>witness)::int + %d',
 			json_object_agg(witness, n)) FROM quorate.marker HAVING count(*) = 3`, more))
 	}, "SELECT")
-	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return psql(ctx, m.Host, m.SocketDir(), sql) }, "3")
+	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) { return psql(ctx, m.Host, m.SocketDir(), sql) }, "3")
 }
 
 // execution returns the one that began in an epoch.
 func (p *pair) execution(ctx context.Context, epoch uint64) (*api.Execution, error) {
 	var newest struct{ Executions [1]api.Execution }
 	e, err := &newest.Executions[0], p.Get(ctx, "/v1/executions?limit=1", &newest)
-	return e, cmp.Or(err, lab.Unless(len(e.Targets) > 0 && e.Targets[0].Epoch == epoch, e.Targets))
+	return e, cmp.Or(err, lab.ErrorUnless(len(e.Targets) > 0 && e.Targets[0].Epoch == epoch, e.Targets))
 }
 
 // step waits for the end of the one that has a check.
 func (p *pair) step(t *testing.T, epoch uint64, check string) (execution uint64, _ *api.ExecutionStep) {
-	step := lab.Await(t, lab.Bound, "verify "+check, func(ctx context.Context) (*api.ExecutionStep, error) {
+	step := lab.WaitValue(t, lab.DefaultTimeout, "verify "+check, func(ctx context.Context) (*api.ExecutionStep, error) {
 		e, err := p.execution(ctx, epoch)
 		i := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return slices.Contains(s.Checks, check) && s.HasEnded() })
 		if execution = e.ID; err != nil || i < 0 {
@@ -171,13 +171,13 @@ func data(m *patroni.Member) string { return filepath.Join(m.SocketDir(), "../da
 // commits runs the command that was printed for listing what has diverged. It always ends with an error: the end of the WAL.
 func (p *pair) commits(t *testing.T, old *patroni.Member, said string) int {
 	argv := strings.Fields(strings.Replace(find(t, said, "`(pg_waldump [^`]+)`"), "DATA", data(old), 1))
-	argv[0] = filepath.Join(lab.PostgreSQL(t), argv[0])
+	argv[0] = filepath.Join(lab.PostgresBinDir(t), argv[0])
 	return strings.Count(p.Client.Run(t, append([]string{"sh", "-c", `"$@" || true`, "sh"}, argv...)...), "desc: COMMIT")
 }
 
 // missing returns the rows of the ledger that a copy of the old primary has, and the new one has not.
 func (p *pair) missing(t *testing.T, old, next *patroni.Member) []string {
-	dir, ctl := filepath.Join(old.SocketDir(), "../copy"), lab.PostgreSQL(t)+"/pg_ctl -w -t 120 -D copy "
+	dir, ctl := filepath.Join(old.SocketDir(), "../copy"), lab.PostgresBinDir(t)+"/pg_ctl -w -t 120 -D copy "
 	run := func(script string) {
 		must.Get(p.Client.Exec(t.Context(), lab.Command{User: "postgres", Dir: filepath.Dir(dir), Argv: []string{"sh", "-ec", script}}))(t)
 	}

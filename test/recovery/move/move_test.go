@@ -35,7 +35,7 @@ func TestThereAndBack(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	var steps []string
-	for _, m := range regexp.MustCompile(`id: ([a-z-]+)`).FindAllStringSubmatch(lab.Read(t, "testdata/site.yaml"), -1) {
+	for _, m := range regexp.MustCompile(`id: ([a-z-]+)`).FindAllStringSubmatch(lab.ReadFile(t, "testdata/site.yaml"), -1) {
 		steps = append(steps, m[1])
 	}
 	if full {
@@ -63,7 +63,7 @@ func (r *rig) round(t *testing.T, step string) {
 	served := func() { // so no drain is open
 		now := time.Now()
 		for name, all := range acked {
-			lab.WaitFor(t, lab.Bound, "an answer of "+name, func() bool { a := all(); return len(a) > 0 && a[len(a)-1].At.After(now) })
+			lab.WaitFor(t, lab.DefaultTimeout, "an answer of "+name, func() bool { a := all(); return len(a) > 0 && a[len(a)-1].At.After(now) })
 		}
 	}
 	served()
@@ -73,24 +73,24 @@ func (r *rig) round(t *testing.T, step string) {
 	began, killed := r.watch(t, leader, step)
 	printed := make(chan string, 1)
 	go func() {
-		out, _ := r.anna.Type(t, "", practice("--yes")...)
+		out, _ := r.anna.CtlWithInput(t, "", practice("--yes")...)
 		printed <- out
 	}()
 	var id uint64
 	select {
 	case id = <-began:
-	case <-time.After(lab.Bound):
+	case <-time.After(lab.DefaultTimeout):
 		t.Fatal("it has not begun:\n" + <-printed)
 	}
 	approved := make(chan struct{})
 	go func() { // bob tries until a leader takes his word
 		defer close(approved)
-		_ = lab.Until(t.Context(), 2*lab.Bound, "the gate", func(ctx context.Context) error {
+		_ = lab.Poll(t.Context(), 2*lab.DefaultTimeout, "the gate", func(ctx context.Context) error {
 			e, err := look(ctx, r.anna, id)
-			if err == nil && e.Step("gate").State == recovery.Running && (step != "gate" || victim.Ended()) {
-				_, err = r.bob.Try(ctx, "execution", "approve", fmt.Sprint(id), "--reason", "all is well in the south", "--wait=false")
+			if err == nil && e.Step("gate").State == recovery.Running && (step != "gate" || victim.Exited()) {
+				_, err = r.bob.TryCtl(ctx, "execution", "approve", fmt.Sprint(id), "--reason", "all is well in the south", "--wait=false")
 			}
-			return lab.Unless(e != nil && e.Step("gate").HasEnded(), err)
+			return lab.ErrorUnless(e != nil && e.Step("gate").HasEnded(), err)
 		})
 	}()
 	if step != "calm" {
@@ -105,7 +105,7 @@ func (r *rig) round(t *testing.T, step string) {
 	e := execution(t, r.anna, id, "its end", ended)
 	<-approved
 	out := <-printed + r.anna.Ctl(t, "execution", "show", fmt.Sprint(id)) // the first has left at the gate
-	lab.Write(t, r.anna.Lab.LogDir(), fmt.Sprintf("execution-%d-%s.txt", id, step), out)
+	lab.WriteFile(t, r.anna.Lab.LogDir(), fmt.Sprintf("execution-%d-%s.txt", id, step), out)
 	served()
 	for _, stop := range stops {
 		stop()
@@ -113,7 +113,7 @@ func (r *rig) round(t *testing.T, step string) {
 	t.Logf("execution %d is %s after %s. %s %s", id, e.State, e.Ended.Sub(e.Started).Round(100*time.Millisecond), e.Reason, e.NextStep)
 
 	for i, w := range writers {
-		if lost := lab.Await(t, lab.Bound, "the rows", w.Lost); len(lost) > 0 {
+		if lost := lab.WaitValue(t, lab.DefaultTimeout, "the rows", w.Lost); len(lost) > 0 {
 			t.Errorf("%s has lost the acknowledged rows %v", r.databases[i].name, lost)
 		}
 	}
@@ -159,18 +159,18 @@ func (r *rig) round(t *testing.T, step string) {
 
 // settled waits until all is in the north and well, and returns the epochs.
 func (r *rig) settled(t *testing.T) map[string]uint64 {
-	r.anna.WaitCurrent(t)
+	r.anna.WaitUpToDate(t)
 	r.waitOn(t, "n1")
 	epochs := map[string]uint64{}
 	for _, d := range r.databases {
 		d.WaitHealthy(t)
-		lab.Wait(t, lab.Bound, d.name+" in the north", func(ctx context.Context) error {
+		lab.Wait(t, lab.DefaultTimeout, d.name+" in the north", func(ctx context.Context) error {
 			c, err := r.cluster(ctx, d.name)
 			epochs[d.name] = c.Epoch
-			return lab.Unless(c.Holder == d.Members[0].Name, []any{c, err})
+			return lab.ErrorUnless(c.Holder == d.Members[0].Name, []any{c, err})
 		})
 	}
-	r.anna.WaitSays(t, lab.Bound, "", practice("--dry-run")...)
+	r.anna.WaitCtlOutput(t, lab.DefaultTimeout, "", practice("--dry-run")...)
 	return epochs
 }
 
@@ -190,7 +190,7 @@ func (r *rig) cluster(ctx context.Context, name string) (clusterView, error) {
 func (r *rig) watch(t *testing.T, leader *lab.Node, step string) (began chan uint64, killed chan string) {
 	req := must.Get(http.NewRequestWithContext(t.Context(), "GET", leader.URL()+"/v1/events/stream", nil))(t)
 	req.Header.Set("Authorization", "Bearer "+r.anna.Token)
-	stream := must.Get(r.anna.Client.API(0, nil).Client.Do(req))(t)
+	stream := must.Get(r.anna.Client.APIClient(0, nil).Client.Do(req))(t)
 	began, killed = make(chan uint64, 1), make(chan string, 1)
 	go func() {
 		defer close(killed)
@@ -227,7 +227,7 @@ func (r *rig) assertOnce(t *testing.T, e *api.Execution, epochs map[string]uint6
 		}
 	}
 	for _, d := range r.databases {
-		c := lab.Await(t, lab.Bound, d.name, func(ctx context.Context) (clusterView, error) { return r.cluster(ctx, d.name) })
+		c := lab.WaitValue(t, lab.DefaultTimeout, d.name, func(ctx context.Context) (clusterView, error) { return r.cluster(ctx, d.name) })
 		count("new epochs of "+d.name, int(c.Epoch-epochs[d.name]), "move-"+d.name, "back-move-"+d.name)
 	}
 	count("starts of the web service", len(r.lines("starts"))-starts, "move-web", "back-move-web")

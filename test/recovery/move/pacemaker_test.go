@@ -19,7 +19,7 @@ import (
 // TestPacemaker moves a group and a promotable clone by the cluster's generated plan, and asks for what Pacemaker would not do.
 func TestPacemaker(t *testing.T) {
 	t.Parallel()
-	w := lab.Open(t).Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeQnetd})
+	w := lab.Open(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.QnetdConfig})
 	p := newPair(t, w)
 	w.Apply(t, p.declared("").String()+`endpoints: [{name: web-tcp, driver: tcp, cluster: labcluster, settings: {address: "`+floating+`:80"}}]
 plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, cluster: labcluster, checks: [agent], timeout: 2s}]}]`)
@@ -31,7 +31,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 	const completed = ": completed after "
 	run := func(says string, args ...string) string {
 		t.Helper()
-		out, code := w.Type(t, "", append([]string{"plan", "run", "--reason", "practice", "--yes"}, args...)...)
+		out, code := w.CtlWithInput(t, "", append([]string{"plan", "run", "--reason", "practice", "--yes"}, args...)...)
 		if !strings.Contains(out, says) || strings.Contains(p.constraints(t), "quorate") {
 			t.Fatalf("want %q and no constraint:\n%s%s", says, out, p.constraints(t))
 		}
@@ -76,7 +76,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 
 	starts = len(p.lines("starts"))
 	id := begin(t, w, web, "--to", "n1")
-	lab.WaitFor(t, lab.Bound, "the start on n1", func() bool { return len(p.lines("starts")) > starts })
+	lab.WaitFor(t, lab.DefaultTimeout, "the start on n1", func() bool { return len(p.lines("starts")) > starts })
 	p.agents[0].Kill()
 	n1.Run(t, "rm /run/web.slow")
 	p.waitOn(t, "n1")
@@ -99,7 +99,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 }
 
 // begin starts an execution, and returns its id.
-func begin(t *testing.T, w *lab.Trio, args ...string) uint64 {
+func begin(t *testing.T, w *lab.WitnessCluster, args ...string) uint64 {
 	t.Helper()
 	var body struct{ Execution api.Execution }
 	must.NoError(t, json.Unmarshal([]byte(w.Ctl(t, append([]string{"plan", "run", "--reason", "practice", "--yes", "--wait=false", "-o", "json"}, args...)...)), &body))

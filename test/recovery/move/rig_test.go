@@ -22,7 +22,7 @@ import (
 const every = 40 * time.Millisecond
 
 var (
-	full  = lab.Full()
+	full  = lab.IsFullRun()
 	sites = []string{"site1", "site2", "site3"}
 )
 
@@ -31,7 +31,7 @@ type manifest struct{ hosts, devices, clusters string }
 
 func (m *manifest) host(h *lab.Host, site string, bmc *lab.BMC) {
 	m.hosts += fmt.Sprintf("- {name: %s, site: %s, addresses: [%s], fence: [{level: 1, device: bmc-%[1]s}]}\n", h.Name(), site, h.IP())
-	m.devices += bmc.Device("bmc-"+h.Name()) + "\n"
+	m.devices += bmc.DeviceYAML("bmc-"+h.Name()) + "\n"
 }
 
 func (m manifest) String() string {
@@ -47,7 +47,7 @@ type database struct {
 // rig is two sites with all that runs there. anna asks, and bob approves.
 type rig struct {
 	*pair
-	anna, bob *lab.Trio
+	anna, bob *lab.WitnessCluster
 	front     *lab.Host // PgBouncer, HAProxy and the webhook
 	databases []database
 	spare     *lab.BMC // of a member of billing that does not run
@@ -59,16 +59,16 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	l := lab.Open(t)
-	w := patroni.NewWitnesses(t, l, nil).Trio
-	r := &rig{pair: newPair(t, w), anna: w, front: l.Add(t, "front", 60), called: map[string]int{}}
-	m, spare := r.declared("shop"), l.Add(t, "spare", 29)
-	r.spare = l.BMC(t, 9, spare)
+	w := patroni.NewWitnesses(t, l, nil).WitnessCluster
+	r := &rig{pair: newPair(t, w), anna: w, front: l.AddHost(t, "front", 60), called: map[string]int{}}
+	m, spare := r.declared("shop"), l.AddHost(t, "spare", 29)
+	r.spare = l.AddBMC(t, 9, spare)
 	m.host(spare, sites[2], r.spare)
 	for i, d := range []database{{name: "shop", port: "6432"}, {name: "billing", port: "5432"}} {
 		d.Cluster = patroni.NewCluster(t, l, w.Client, patroni.Settings{Endpoints: w.Addrs(lab.EtcdPort), Scope: d.name, Size: 2, After: 2 + 2*i, Loop: 2})
 		members := []string{"{name: pg9, host: spare}"}[:i]
 		for j, member := range d.Members {
-			m.host(member.Host, sites[j], l.BMC(t, 3+2*i+j, member.Host))
+			m.host(member.Host, sites[j], l.AddBMC(t, 3+2*i+j, member.Host))
 			members = append(members, fmt.Sprintf("{name: %s, host: %s}", member.Name, member.Host.Name()))
 		}
 		m.clusters += fmt.Sprintf("- {name: %s, kind: patroni, namespace: service, scope: %[1]s, zone: db.test, fencing: required, members: [%s]}\n", d.name, strings.Join(members, ", "))
@@ -79,7 +79,7 @@ func newRig(t *testing.T) *rig {
 	for _, d := range r.databases {
 		all.Go(func() {
 			d.Bootstrap(t)
-			d.Exec(t, lab.Example(t, "measuring/postgres.sql"))
+			d.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
 		})
 	}
 	func() { defer all.Wait(); r.start(t) }()
@@ -88,12 +88,12 @@ func newRig(t *testing.T) *rig {
 	}
 	r.startFront(t)
 	r.switched = len(r.spare.Events())
-	w.Grant(t, "anna", "admin")
-	r.bob = w.Grant(t, "bob", "approver")
-	token := w.Grant(t, "web", "cluster:"+web).Token
+	w.AddPrincipal(t, "anna", "admin")
+	r.bob = w.AddPrincipal(t, "bob", "approver")
+	token := w.AddPrincipal(t, "web", "cluster:"+web).Token
 	r.agent(t, 0, token, "web")
 	r.agent(t, 1, token, "web")
-	w.Apply(t, strings.ReplaceAll(lab.Read(t, "testdata/site.yaml"), "FRONT", r.front.IP()))
+	w.Apply(t, strings.ReplaceAll(lab.ReadFile(t, "testdata/site.yaml"), "FRONT", r.front.IP()))
 	return r
 }
 
@@ -102,7 +102,7 @@ func (r *rig) startFront(t *testing.T) {
 	for _, h := range r.anna.Hosts() {
 		resolvers += "nameserver " + h.IP() + "\n"
 	}
-	r.front.Spawn(t, lab.Command{User: "postgres", Argv: []string{"/usr/sbin/pgbouncer", lab.Write(t, dir, "pgbouncer.ini", fmt.Sprintf(`[databases]
+	r.front.MustStart(t, lab.Command{User: "postgres", Argv: []string{"/usr/sbin/pgbouncer", lab.WriteFile(t, dir, "pgbouncer.ini", fmt.Sprintf(`[databases]
 postgres = host=primary.shop.db.test
 [pgbouncer]
 listen_addr = *
@@ -116,12 +116,12 @@ dns_nxdomain_ttl = 1
 server_login_retry = 1
 resolv_conf = %s
 ignore_startup_parameters = statement_timeout
-`, lab.Write(t, dir, "users", `"postgres" ""`+"\n"+`"quorate" ""`+"\n"), lab.Write(t, dir, "resolv.conf", resolvers)))}})
+`, lab.WriteFile(t, dir, "users", `"postgres" ""`+"\n"+`"quorate" ""`+"\n"), lab.WriteFile(t, dir, "resolv.conf", resolvers)))}})
 	servers := ""
 	for _, m := range r.databases[1].Members {
 		servers += fmt.Sprintf("  server %s %s:5432 check port 8008 inter 1s fall 2 rise 1 on-marked-down shutdown-sessions\n", m.Name, m.Host.IP())
 	}
-	r.front.Spawn(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", lab.Write(t, dir, "haproxy.cfg", `global
+	r.front.MustStart(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", lab.WriteFile(t, dir, "haproxy.cfg", `global
   maxconn 100
   stats socket ipv4@*:9999 level admin
 listen billing
@@ -146,18 +146,18 @@ listen billing
 }
 
 // execution returns one as a quorum knows it, when it is as wanted.
-func execution(t *testing.T, w *lab.Trio, id uint64, what string, want func(*api.Execution) bool) *api.Execution {
+func execution(t *testing.T, w *lab.WitnessCluster, id uint64, what string, want func(*api.Execution) bool) *api.Execution {
 	t.Helper()
-	return lab.Await(t, 3*lab.Bound, what, func(ctx context.Context) (*api.Execution, error) {
+	return lab.WaitValue(t, 3*lab.DefaultTimeout, what, func(ctx context.Context) (*api.Execution, error) {
 		e, err := look(ctx, w, id)
 		if err != nil {
 			return nil, err
 		}
-		return e, lab.Unless(want(e), e.State)
+		return e, lab.ErrorUnless(want(e), e.State)
 	})
 }
 
-func look(ctx context.Context, w *lab.Trio, id uint64) (*api.Execution, error) {
+func look(ctx context.Context, w *lab.WitnessCluster, id uint64) (*api.Execution, error) {
 	var body struct{ Execution *api.Execution }
 	err := w.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=true", id), &body)
 	return body.Execution, err

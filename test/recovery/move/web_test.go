@@ -28,18 +28,18 @@ const (
 // pair is two nodes with Pacemaker, n1 in the north and n2 in the south, and a service on a floating address.
 type pair struct {
 	*pacemaker.Cluster
-	w      *lab.Trio
+	w      *lab.WitnessCluster
 	dir    string
 	agents [2]*lab.Process
 }
 
-func newPair(t *testing.T, w *lab.Trio) *pair {
+func newPair(t *testing.T, w *lab.WitnessCluster) *pair {
 	p := &pair{w: w, dir: filepath.Join(w.Lab.DataDir(), "web")}
 	w.Client.Run(t, "install", "-D", "-t", p.dir+"/sbin", lab.Build(t, "cmd/fence_witness"))
-	w.Client.Run(t, "install", "-D", "-t", p.dir+"/ocf/lab", lab.Top(t)+"/test/recovery/move/testdata/Web")
+	w.Client.Run(t, "install", "-D", "-t", p.dir+"/ocf/lab", lab.ModuleRoot(t)+"/test/recovery/move/testdata/Web")
 	p.Cluster = pacemaker.NewCluster(t, w.Lab, pacemaker.Settings{Nodes: 2, Addresses: lab.Map(w.Hosts(), (*lab.Host).IP), Agents: p.dir + "/sbin"})
 	for _, n := range p.Nodes {
-		n.BMC = w.Lab.BMC(t, n.ID, n.Host)
+		n.BMC = w.Lab.AddBMC(t, n.ID, n.Host)
 		n.Run(t, "mount -t overlay overlay -o lowerdir="+p.dir+"/ocf:/usr/lib/ocf/resource.d /usr/lib/ocf/resource.d")
 	}
 	return p
@@ -70,7 +70,7 @@ cibadmin -M -c -X '<configuration><resources><group id="web">
 
 func (p *pair) waitOn(t *testing.T, node string) {
 	t.Helper()
-	lab.WaitText(t, lab.Bound, p.ask, node)
+	lab.WaitText(t, lab.DefaultTimeout, p.ask, node)
 }
 
 // ask returns the node that serves.
@@ -108,7 +108,7 @@ func (p *pair) client(t *testing.T) (acked func() []probe.Ack, stop func()) {
 func (p *pair) agent(t *testing.T, i int, token, resources string) {
 	n := p.Nodes[i]
 	dir := filepath.Join(p.dir, n.Name)
-	config := lab.Write(t, dir, "agent.yaml", fmt.Sprintf(`witnesses: [%s]
+	config := lab.WriteFile(t, dir, "agent.yaml", fmt.Sprintf(`witnesses: [%s]
 token_file: %s
 state_dir: %s
 tasks:
@@ -116,8 +116,8 @@ tasks:
   pacemaker: {resources: [%s]}
   commands:
     warm: [/bin/sh, -c, 'echo $QUORATE_KEY >>%s/warmed; sleep 0.5']
-`, p.w.URLs(), lab.Write(t, dir, "token", token), dir, resources, p.dir))
-	p.agents[i] = n.Host.Spawn(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "run", "--config", config}})
+`, p.w.URLs(), lab.WriteFile(t, dir, "token", token), dir, resources, p.dir))
+	p.agents[i] = n.Host.MustStart(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "run", "--config", config}})
 }
 
 // lines returns those of a file that the nodes write.

@@ -41,7 +41,7 @@ func (s *server) sh(script string) string {
 }
 
 func (s *server) try(ctx context.Context, script, stdin string) (string, error) {
-	env := []string{"PATH=" + lab.PostgreSQL(s.t) + ":/usr/bin:/bin", "PGDATA=" + s.dir + "/data", "PGHOST=" + s.dir, "PGTZ=UTC"}
+	env := []string{"PATH=" + lab.PostgresBinDir(s.t) + ":/usr/bin:/bin", "PGDATA=" + s.dir + "/data", "PGHOST=" + s.dir, "PGTZ=UTC"}
 	return s.Exec(ctx, lab.Command{User: "postgres", Dir: s.dir, Env: env, Stdin: stdin, Argv: []string{"/bin/bash", "-ec", script}})
 }
 
@@ -55,7 +55,7 @@ func (s *server) sql(text string) string {
 // until waits for a condition in SQL.
 func (s *server) until(condition string) {
 	s.t.Helper()
-	lab.WaitText(s.t, lab.Bound, func(ctx context.Context) (string, error) { return s.try(ctx, psql, "SELECT 'is ' || ("+condition+")") }, "is true")
+	lab.WaitText(s.t, lab.DefaultTimeout, func(ctx context.Context) (string, error) { return s.try(ctx, psql, "SELECT 'is ' || ("+condition+")") }, "is true")
 }
 
 // set changes a setting, and waits until a new session has it.
@@ -94,11 +94,11 @@ func (g *group) State() *witness.State { return g.state.Load() }
 func newGroup(t *testing.T, size int, settings map[string]string) *group {
 	t.Parallel()
 	g := &group{Node: memlog.New(), t: t, lab: lab.Open(t)}
-	g.client = g.lab.Add(t, "w1", 11)
+	g.client = g.lab.AddHost(t, "w1", 11)
 	cfg := witness.Config{Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: patroni.Name, Fencing: cluster.FencingNone}}}
 	for i := range size {
 		name := fmt.Sprint("pg", i+1)
-		s := &server{g.lab.Add(t, name, 21+i), t, name, filepath.Join(g.lab.DataDir(), name)}
+		s := &server{g.lab.AddHost(t, name, 21+i), t, name, filepath.Join(g.lab.DataDir(), name)}
 		s.Run(t, "install", "-d", "-o", "postgres", s.dir)
 		if g.servers = append(g.servers, s); i > 0 {
 			s.sh("pg_basebackup -N -c fast -D data -h " + g.servers[0].dir)
@@ -109,7 +109,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 					'wal_retrieve_retry_interval = 200ms' 'dynamic_shared_memory_type = mmap' 'wal_log_hints = on' >>data/postgresql.conf
 				printf '%s\n' 'host all quorate all scram-sha-256' 'host all,replication postgres all trust' >>data/pg_hba.conf`)
 			s.start()
-			s.sql(lab.Example(t, "measuring/postgres.sql") +
+			s.sql(lab.ReadExample(t, "measuring/postgres.sql") +
 				"CREATE TABLE orders AS SELECT n, now() AS at FROM generate_series(1, 100) n; GRANT SELECT ON orders TO quorate_reader")
 		}
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{s.IP()}})
@@ -120,7 +120,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 	g.publish()
 	g.driver = must.Get(g.driverWith(settings))(t)
 	must.Run(t, func(ctx context.Context) error { g.driver.Run(ctx); return nil })
-	lab.WaitFor(t, lab.Bound, "all standbys in step", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "all standbys in step", func() bool {
 		all := g.driver.StandbyLags()
 		for _, s := range all {
 			if !s.Measured || s.IneligibleReason != "" {
@@ -169,12 +169,12 @@ func (g *group) promote(kind string, s *server) {
 func (g *group) do(spec recovery.StepSpec, rule string, says ...string) recovery.Outcome {
 	g.t.Helper()
 	began, limit := g.now(), time.Second
-	o := lab.Await(g.t, lab.Bound, "the outcome "+cmp.Or(rule, "ok"), func(ctx context.Context) (recovery.Outcome, error) {
+	o := lab.WaitValue(g.t, lab.DefaultTimeout, "the outcome "+cmp.Or(rule, "ok"), func(ctx context.Context) (recovery.Outcome, error) {
 		limit *= 2
 		ctx, cancel := context.WithTimeout(ctx, map[bool]time.Duration{true: limit, false: time.Minute}[rule == "rejoin.verified"])
 		defer cancel()
 		o := g.driver.RunStep(ctx, recovery.StepInput{Execution: 1, Mode: cmp.Or(g.run.Mode, recovery.ModePlanned), Step: spec, Remaining: time.Minute, Target: recovery.MemberLocation{Member: spec.To}})
-		return o, cmp.Or(lab.Unless(o.Rule == rule && o.OK == (rule == ""), o), lab.Has(fmt.Sprint(o.Text, o.Findings), says...))
+		return o, cmp.Or(lab.ErrorUnless(o.Rule == rule && o.OK == (rule == ""), o), lab.CheckContains(fmt.Sprint(o.Text, o.Findings), says...))
 	})
 	g.t.Logf("%s: %s", spec.Kind, o.Text)
 	g.step(spec, began, 0, o)

@@ -156,9 +156,9 @@ func TestFailoverSlots(t *testing.T) {
 	b.set("primary_slot_name", "pg2")
 	b.set("sync_replication_slots", "on")
 	g.check("pg2", "standby.slots", "feed is still temporary")
-	lab.Wait(t, lab.Bound, "a slot that lasts", func(context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, "a slot that lasts", func(context.Context) error {
 		a.sql("SELECT pg_log_standby_snapshot(); SELECT count(*) FROM pg_logical_slot_get_changes('feed', NULL, NULL)")
-		return lab.Has(b.sql("SELECT temporary FROM pg_replication_slots"), "f")
+		return lab.CheckContains(b.sql("SELECT temporary FROM pg_replication_slots"), "f")
 	})
 	g.check("pg2", "")
 	a.sh("pg_ctl -w -t 120 stop")
@@ -186,7 +186,7 @@ func TestLoginAndRights(t *testing.T) {
 			all[settings[i]] = settings[i+1]
 		}
 		d := must.Get(g.driverWith(all))(t)
-		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 			return fmt.Sprintf("%+v", d.RunStep(ctx, recovery.StepInput{Remaining: time.Millisecond, Step: recovery.StepSpec{Kind: recovery.StepVerify, Checks: []string{"timeline"}}})), nil
 		}, says)
 	}

@@ -73,7 +73,7 @@ func (m *machine) hook(command string, limit time.Duration) uint64 {
 
 func (m *machine) ends(id uint64, state, says string) {
 	m.Helper()
-	lab.WaitFor(m, lab.Bound, "the end of the step", func() bool { return m.log.State().Execution(id).Steps[0].HasEnded() })
+	lab.WaitFor(m, lab.DefaultTimeout, "the end of the step", func() bool { return m.log.State().Execution(id).Steps[0].HasEnded() })
 	if s := m.log.State().Execution(id).Steps[0]; s.State != state || !strings.Contains(s.Outcome.Text, says) || strings.Contains(s.Outcome.Text, "hunter2") {
 		m.Errorf("it is %s: %s; want %s: %s", s.State, s.Outcome.Text, state, says)
 	}
@@ -85,7 +85,7 @@ func (m *machine) ran() []string {
 }
 
 func (m *machine) waitBegun() {
-	lab.WaitFor(m, lab.Bound, "the command", func() bool { return len(m.ran()) > 0 })
+	lab.WaitFor(m, lab.DefaultTimeout, "the command", func() bool { return len(m.ran()) > 0 })
 }
 
 // waitKilled waits until the one run of the command is gone.
@@ -94,7 +94,7 @@ func (m *machine) waitKilled() {
 	if len(m.ran()) != 1 {
 		m.Fatalf("runs: %v", m.ran())
 	}
-	lab.WaitFor(m, lab.Bound, "the end of the command", func() bool { return birth(must.Get(strconv.Atoi(m.ran()[0]))(m)) == "" })
+	lab.WaitFor(m, lab.DefaultTimeout, "the end of the command", func() bool { return birth(must.Get(strconv.Atoi(m.ran()[0]))(m)) == "" })
 }
 
 func TestCommands(t *testing.T) {
@@ -186,7 +186,7 @@ func TestOutcomesOfOthers(t *testing.T) {
 		{"web", `"host":"n1"`, `"accepted":true`},
 		{"web", `"host":"n1"`, `"accepted":false`},
 	} {
-		_, text, err := lab.API{Client: http.DefaultClient}.Call(t.Context(), "POST", fmt.Sprintf("%s/v1/clusters/%s/tasks/%d/s", m.url, c[0], id), `{"ok":true,"text":"x",`+c[1]+"}", nil)
+		_, text, err := lab.APIClient{Client: http.DefaultClient}.Call(t.Context(), "POST", fmt.Sprintf("%s/v1/clusters/%s/tasks/%d/s", m.url, c[0], id), `{"ok":true,"text":"x",`+c[1]+"}", nil)
 		if !strings.Contains(strings.ReplaceAll(text, ": ", ":"), c[2]) {
 			t.Errorf("%v: %s %v", c, text, err)
 		}
@@ -198,5 +198,5 @@ func TestAllFaultsAtOnce(t *testing.T) {
 		Cluster: "web", Commands: map[string][]string{"a b": {"ls"}}, Pacemaker: &pacemaker.Config{Resources: []string{`a"`}},
 		PgBackRest: &pgbackrest.Config{ScratchDir: "/a b", Settings: map[string]string{"archive_mode": "on"}},
 	}})
-	must.NoError(t, lab.Has(fmt.Sprint(err), "task 1: cluster:", "at least one of the keys `commands`", `"a b" is not a valid name`, "absolute path of a program", "valid resource ID", "stanza:", "scratch_dir:", `"archive_mode"`))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "task 1: cluster:", "at least one of the keys `commands`", `"a b" is not a valid name`, "absolute path of a program", "valid resource ID", "stanza:", "scratch_dir:", `"archive_mode"`))
 }

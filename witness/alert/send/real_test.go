@@ -32,7 +32,7 @@ func serve(t *testing.T, address string, argv ...string) {
 	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
 	must.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
-	lab.Wait(t, lab.Bound, argv[0], func(ctx context.Context) error {
+	lab.Wait(t, lab.DefaultTimeout, argv[0], func(ctx context.Context) error {
 		conn, err := loopback(ctx, "tcp", address)
 		if err == nil {
 			_ = conn.Close()
@@ -42,7 +42,7 @@ func serve(t *testing.T, address string, argv ...string) {
 }
 
 func full(t *testing.T) {
-	if !lab.Full() {
+	if !lab.IsFullRun() {
 		t.Skip("only with QUORATE_FULL=1")
 	}
 }
@@ -88,7 +88,7 @@ receivers: [{name: pager, webhook_configs: [{url: "`+pager.URL+`"}]}]`)
 // paged waits for some pages in any order, and fails if there is another by two seconds later.
 func (m *manager) paged(want ...string) {
 	m.t.Helper()
-	lab.WaitText(m.t, lab.Bound, func(context.Context) (string, error) {
+	lab.WaitText(m.t, lab.DefaultTimeout, func(context.Context) (string, error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		return fmt.Sprint(m.pages), nil

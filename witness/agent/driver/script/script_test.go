@@ -66,11 +66,11 @@ func TestALateVerbIsKilledWithItsChildren(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- open(t, "promote) sleep 600 & echo $! >"+file+"; wait").Promote(ctx, driver.Holder{}) }()
-	pid := lab.WaitText(t, lab.Bound, func(context.Context) (string, error) { raw, err := os.ReadFile(file); return string(raw), err }, "\n")
+	pid := lab.WaitText(t, lab.DefaultTimeout, func(context.Context) (string, error) { raw, err := os.ReadFile(file); return string(raw), err }, "\n")
 	if cancel(); <-ended == nil {
 		t.Error("it counts as done")
 	}
-	lab.WaitFor(t, lab.Bound, "the end of its child", func() bool {
+	lab.WaitFor(t, lab.DefaultTimeout, "the end of its child", func() bool {
 		raw, _ := os.ReadFile("/proc/" + strings.TrimSpace(pid) + "/cmdline")
 		return len(raw) == 0
 	})
