@@ -31,12 +31,12 @@ type witnesses struct {
 
 // newWitnesses returns witnesses with the hosts h1 to h3. Every power action ends with the given outcome.
 func newWitnesses(t *testing.T, outcome cluster.Outcome) *witnesses {
-	w := &witnesses{Backend: memapi.Trio(8080)}
+	w := &witnesses{Backend: memapi.NewThreeWitnesses(8080)}
 	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	w.Patroni(t, cluster.FastFailoverOff)
 	w.handler = httpapi.New(httpapi.Options{Backend: w.Backend})
-	t.Cleanup(w.Beside(func() {
-		w.Settle(t, func(a *cluster.Action) cluster.ActionResult {
+	t.Cleanup(w.RunOnChange(func() {
+		w.RunLeaderUntilIdle(t, func(a *cluster.Action) cluster.ActionResult {
 			w.powerOffs.Add(1)
 			return cluster.ActionResult{Action: a.ID, Executor: "w1", Outcome: outcome, EvidenceKind: host.EvidenceObservedOff}
 		})

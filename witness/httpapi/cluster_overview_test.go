@@ -98,7 +98,7 @@ func TestFollowerAndLeaderGiveTheSameForecast(t *testing.T) {
 		return want[adminapi.ClusterOverview](w.demo, http.StatusOK, "GET", "/v1/clusters/cache/overview", "", "Who", "admin").Forecast.Seconds
 	}
 	onLeader := forecast()
-	w.mem.Describe(func(n *httpapi.NodeInfo) { n.Role, n.Leader = "follower", "w2" })
+	w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Role, n.Leader = "follower", "w2" })
 	w.serve(httpapi.Options{Backend: follower{w.mem}})
 	must.Equal(t, forecast(), onLeader)
 }

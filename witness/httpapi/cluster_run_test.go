@@ -32,7 +32,7 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 
 	d.mem.Advance(cluster.FenceBackoff(1))
 	d.settle(cluster.OutcomeConfirmed, host.EvidenceObservedOff, "off")
-	d.mem.Grant(t, "pg2", 2)
+	d.mem.Promote(t, "pg2", 2)
 	d.apply(cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, By: "ann", Reason: "later"})
 	run := d.run(id).Transition
 	must.Equal(t, slices.Contains(run.Rules, api.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "eligible=pg2,pg3 ineligible=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
@@ -52,7 +52,7 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 		giveUp := kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/leader")})
 		giveUp.Compare = []kv.Compare{{Key: []byte("/service/demo/leader"), Target: kv.CompareValue, Value: []byte(d.mem.Demo().Primary)}}
 		d.apply(cluster.Txn{Req: giveUp})
-		d.mem.Grant(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
+		d.mem.Promote(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
 		must.Equal(t, len(d.run(id).Transition.Rules) > 0, i < 9, i)
 	}
 	runs, all := want[api.TransitionList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Transitions, d.mem.Demo().Transitions

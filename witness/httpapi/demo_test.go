@@ -37,8 +37,8 @@ type stage struct{ *memapi.Backend }
 
 func newDemo(t *testing.T) *demo {
 	t.Helper()
-	d := &demo{t: t, mem: memapi.Trio(7001), ctx: context.Background()}
-	d.mem.Declare(t, "testdata/demo.yaml")
+	d := &demo{t: t, mem: memapi.NewThreeWitnesses(7001), ctx: context.Background()}
+	d.mem.BootstrapFromFile(t, "testdata/demo.yaml")
 	d.mem.StartDemo(t, 50000, 100)
 	d.serve(httpapi.Options{
 		ConfigChecks: manifest.Checks{Drivers: map[string]bool{"redfish": true}, Settings: func(cfg *witness.Config) (faults []host.ValidationError) {
@@ -74,7 +74,7 @@ func (d *demo) apply(cmds ...entry.Command) {
 
 // settle lets the leader work; every fence ends as told.
 func (d *demo) settle(outcome cluster.Outcome, grade host.Evidence, reason string) {
-	d.mem.Settle(d.t, func(act *cluster.Action) cluster.ActionResult {
+	d.mem.RunLeaderUntilIdle(d.t, func(act *cluster.Action) cluster.ActionResult {
 		d.mem.Advance(1500 * time.Millisecond)
 		return cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: outcome, EvidenceKind: grade, Reason: reason}
 	})

@@ -52,13 +52,13 @@ type sharedAPI struct {
 }
 
 func newSharedAPI() sharedAPI {
-	s := &stage{memapi.Trio(7001)}
+	s := &stage{memapi.NewThreeWitnesses(7001)}
 	return sharedAPI{httpapi.New(httpapi.Options{Backend: s, Authenticator: tokenHolder{&doorman{}}}), s}
 }
 
 func (a sharedAPI) newWorld(t *testing.T, edit func(*witness.Config)) *sharedWorld {
 	t.Helper()
-	w := &sharedWorld{demo: &demo{t: t, mem: memapi.Trio(7001), api: a.api, ctx: context.Background()}}
+	w := &sharedWorld{demo: &demo{t: t, mem: memapi.NewThreeWitnesses(7001), api: a.api, ctx: context.Background()}}
 	a.stage.Backend = w.mem
 	w.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	w.addUser("admin", "admin")
@@ -215,7 +215,7 @@ func (w *sharedWorld) post(user, path, body string) (status int, answer string) 
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	before := w.mem.State().Index
-	stop := w.mem.Beside(func() {
+	stop := w.mem.RunOnChange(func() {
 		if w.mem.State().Index != before {
 			cancel()
 		}

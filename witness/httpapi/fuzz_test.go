@@ -37,7 +37,7 @@ func FuzzRequests(f *testing.F) {
 	} {
 		f.Add(r[0], r[1], r[2], "GET", "/v1/status", "")
 	}
-	play := &stage{memapi.Trio(7001)}
+	play := &stage{memapi.NewThreeWitnesses(7001)}
 	api := httpapi.New(httpapi.Options{Backend: play, ZoneFile: func(string) (string, error) { return "", nil }})
 	f.Fuzz(func(t *testing.T, method, path, body, method2, path2, body2 string) {
 		play.Backend = newDemo(t).mem

@@ -64,7 +64,7 @@ func TestSecretsStayInside(t *testing.T) {
 
 func TestHeadersTellTheAge(t *testing.T) {
 	d := newDemo(t)
-	d.mem.Describe(func(n *httpapi.NodeInfo) { n.ContactAge = 1500 * time.Millisecond })
+	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.ContactAge = 1500 * time.Millisecond })
 	for _, path := range []string{"/v1/status", "/healthz", "/v1/nowhere", "/v1/dns/db.example.org"} {
 		res, _ := d.call("GET", path, "")
 		if res.Header.Get("Quorate-Node") != "w1" || res.Header.Get("Quorate-Age") != "1.500" || res.Header.Get("Quorate-Index") == "" {
@@ -76,7 +76,7 @@ func TestHeadersTellTheAge(t *testing.T) {
 func TestProtectionLadder(t *testing.T) {
 	d := newDemo(t)
 	for alive, want := range []health.Status{health.Down, health.Down, health.Unprotected, health.Protected} {
-		d.mem.Describe(func(n *httpapi.NodeInfo) {
+		d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 			for i := range n.Witnesses {
 				n.Witnesses[i].Alive = i < alive
 			}
@@ -86,7 +86,7 @@ func TestProtectionLadder(t *testing.T) {
 			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.WitnessHealth.Status, got.WitnessHealth.Reason, want)
 		}
 	}
-	d.mem.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
+	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
 	if got := call[adminapi.StatusBody](d, "/v1/status"); got.WitnessHealth.Status != health.Down || !got.ReadOnly {
 		t.Errorf("without quorum: %+v", got)
 	}
@@ -113,10 +113,10 @@ func TestRole(t *testing.T) {
 	check(http.StatusBadRequest, "king", "replica?lag=-1", "primary?max_age=soon", "primary?membre=pg1")
 
 	// Cut off, it says what it last knew: a healthy primary is not taken down.
-	d.mem.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, time.Minute })
+	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, time.Minute })
 	check(yes, "primary/pg1", "primary/pg1?max_age=2m")
 	check(no, "primary/pg1?max_age=30s")
-	d.mem.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = true, 0 })
+	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = true, 0 })
 
 	d.loseHolder()
 	check(no, "primary", "primary/pg1") // its lease is dead
@@ -134,7 +134,7 @@ func TestHealth(t *testing.T) {
 	has(t, d.expect(http.StatusOK, "GET", "/healthz", ""), "ok")
 	has(t, d.expect(http.StatusOK, "GET", "/readyz", ""), "ready: leader")
 	has(t, d.expect(http.StatusOK, "GET", "/metrics", ""), "quorate_state_index")
-	d.mem.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, 12*time.Second })
+	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, 12*time.Second })
 	has(t, d.expect(http.StatusOK, "GET", "/healthz", ""), "ok")
 	has(t, d.expect(http.StatusServiceUnavailable, "GET", "/readyz", ""), "no quorum for 12s")
 }

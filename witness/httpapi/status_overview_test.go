@@ -111,7 +111,7 @@ func TestOverviewRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		look := func(rtt time.Duration) (tag, body string) {
-			d.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[2].RoundTrips = map[string]time.Duration{"w1": rtt} })
+			d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[2].RoundTrips = map[string]time.Duration{"w1": rtt} })
 			d.mem.Put(t, "status", fmt.Sprintf(`{"optime":%d}`, 50000+rtt/1000), 0)
 			time.Sleep(time.Second)
 			res, body := d.call("GET", "/v1/overview", "")
@@ -130,7 +130,7 @@ func TestOverviewRests(t *testing.T) {
 // BenchmarkOverview asks for that of 1,000 Patroni clusters with the table of conditions, as a witness has it. No fence device was looked at,
 // so all are troubled. A survey is made twice a second, or after an event; all other answers share it.
 func BenchmarkOverview(b *testing.B) {
-	mem, cfg := memapi.Trio(7001), witness.Config{Tiers: []witness.Tier{{Name: "gold"}}}
+	mem, cfg := memapi.NewThreeWitnesses(7001), witness.Config{Tiers: []witness.Tier{{Name: "gold"}}}
 	var keys []entry.Command
 	for i := range 1000 {
 		spec := cluster.ClusterSpec{Name: fmt.Sprint("c", i), Kind: "patroni", Fencing: cluster.FencingRequired, Tier: []string{"", "gold"}[i%2]}

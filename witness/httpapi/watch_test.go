@@ -73,7 +73,7 @@ func TestWaitDuringAnOutage(t *testing.T) {
 	for _, path := range []string{"/v1/status", "/v1/clusters", "/v1/clusters/demo/explain", "/v1/clusters/demo/role/primary"} {
 		cutOff(d)
 		before, _ := d.call("GET", path, "")
-		d.mem.Describe(func(n *httpapi.NodeInfo) { n.ContactAge += time.Minute })
+		d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.ContactAge += time.Minute })
 		if after, _ := d.call("GET", path, ""); before.Header.Get("ETag") == "" || before.Header.Get("ETag") != after.Header.Get("ETag") {
 			t.Errorf("%s: %v, then %v", path, before.Header, after.Header)
 		}

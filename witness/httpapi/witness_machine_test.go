@@ -49,7 +49,7 @@ func TestSettingsNeedTheOthers(t *testing.T) {
 		d, door := guarded(t)
 		d.serve(httpapi.Options{Authenticator: door, Appliance: &box{}})
 		post := func(heard int, path, body string) (bool, string) {
-			d.mem.Describe(func(n *httpapi.NodeInfo) {
+			d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", HasQuorum: heard > 0, Witnesses: []adminapi.WitnessInfo{
 					{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: heard > 0}, {Name: "w3", Peer: "10.0.0.3:7400", Voter: true, Alive: heard > 1},
 				}}

@@ -159,7 +159,7 @@ func TestErrors(t *testing.T) {
 }
 
 func cutOff(d *demo) {
-	d.mem.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, 42*time.Second })
+	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum, n.ContactAge = false, 42*time.Second })
 }
 
 func TestReadOnlyTellsTheAge(t *testing.T) {

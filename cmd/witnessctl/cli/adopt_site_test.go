@@ -17,7 +17,7 @@ import (
 func newAdoptWalker(t *testing.T) *walker {
 	w := newWalker(t)
 	w.found()
-	w.mem.Describe(func(n *httpapi.NodeInfo) {
+	w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 		for i := range n.Witnesses {
 			n.Witnesses[i].API = fmt.Sprintf("https://10.1.0.%d:8080", i+1)
 		}

@@ -70,7 +70,7 @@ func TestFailoverAsksForTheName(t *testing.T) {
 			if c.meanwhile != "" {
 				t.Log(tr.command(c.meanwhile))
 			}
-			t.Cleanup(tr.mem.Beside(tr.work))
+			t.Cleanup(tr.mem.RunOnChange(tr.work))
 			tr.promoteWhenReleased()
 			must.Get(io.WriteString(keys, c.typed))(t)
 			must.Equal(t, <-got, c.code, out.String())
@@ -86,7 +86,7 @@ func TestFenceOffAsksForTheName(t *testing.T) {
 			keys, tty := pty(t)
 			out := new(watcher)
 			got := make(chan int, 1)
-			t.Cleanup(tr.mem.Beside(tr.work))
+			t.Cleanup(tr.mem.RunOnChange(tr.work))
 			go func() {
 				got <- Run(t.Context(), []string{"fence", "off", "db3", "--by", "anna", "--reason", "smoke", "--server", tr.urls["UP"]}, tty, out, out)
 			}()

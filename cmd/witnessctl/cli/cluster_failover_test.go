@@ -18,7 +18,7 @@ const forcedFailover = "failover demo --force --yes --reason test"
 
 // promoteWhenReleased lets pg2 take the leader key as soon as it is free, as Patroni would.
 func (tr *trio) promoteWhenReleased() {
-	tr.t.Cleanup(tr.mem.Beside(func() {
+	tr.t.Cleanup(tr.mem.RunOnChange(func() {
 		if tr.mem.State().Cluster("demo").Primary == "" {
 			tr.event("pg2 takes over")
 			tr.mem.Put(tr.t, "members/pg2", `{"role":"master","state":"running","xlog_location":5000000}`, 2)
@@ -174,7 +174,7 @@ func TestFailoverWithAnUntestedDeviceWaitsForTheLease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWalker(t)
-			t.Cleanup(w.mem.Beside(w.work))
+			t.Cleanup(w.mem.RunOnChange(w.work))
 			w.promoteWhenReleased()
 			out := new(watcher)
 			code := make(chan int, 1)
@@ -224,7 +224,7 @@ func TestFailoverOfASuspectPrimaryNeedsNoForce(t *testing.T) {
 func TestTheLeaderKeyAloneIsNoSuccess(t *testing.T) {
 	tr := newTrio(t)
 	tr.markDeviceTested()
-	t.Cleanup(tr.mem.Beside(func() {
+	t.Cleanup(tr.mem.RunOnChange(func() {
 		if tr.mem.State().Cluster("demo").Primary == "" {
 			tr.event("pg2 takes over")
 		}

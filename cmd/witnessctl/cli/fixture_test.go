@@ -62,8 +62,8 @@ func (receivers) Probe(_ context.Context, r *alert.Receiver) (faults, doubts []s
 
 func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	t.Helper()
-	tr := &trio{t: t, patroni: true, mem: memapi.Trio(7400)}
-	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[0].API = "http://10.1.0.1:8080" })
+	tr := &trio{t: t, patroni: true, mem: memapi.NewThreeWitnesses(7400)}
+	tr.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
 		Backend: tr.mem, ConfigChecks: drivers.ManifestChecks(drivers.ValidateOffline), Membership: members{}, Checker: checker{}, Baselines: baselines, Receivers: receivers{},
 		TestHostFencing: func(_ context.Context, host string) (api.FenceTest, error) {
@@ -109,7 +109,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	alone := httptest.NewServer(httpapi.New(opts))
 	t.Cleanup(func() { up.Close(); alone.Close() })
 	tr.urls = map[string]string{"UP": up.URL, "ALONE": alone.URL, "DOWN": "http://" + ports.Addr(t)}
-	tr.mem.Declare(t, "testdata/demo.yaml")
+	tr.mem.BootstrapFromFile(t, "testdata/demo.yaml")
 	tr.mem.StartDemo(t, 5000000, 40000)
 	t.Setenv("QUORATE_SERVER", up.URL)
 	return tr
@@ -227,7 +227,7 @@ func (tr *trio) work() {
 	if tr.asleep {
 		return
 	}
-	tr.mem.Settle(tr.t, func(act *cluster.Action) cluster.ActionResult {
+	tr.mem.RunLeaderUntilIdle(tr.t, func(act *cluster.Action) cluster.ActionResult {
 		tr.mem.Advance(1500 * time.Millisecond)
 		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff, Reason: "the BMC says so, twice"}
 		if act.Kind == cluster.ActionFenceOn {
@@ -254,7 +254,7 @@ func (tr *trio) work() {
 			Compare: []kv.Compare{{Key: leader, Target: kv.CompareValue, Result: kv.Equal, Value: []byte(order.Leader)}},
 			Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: leader}}},
 		}})
-		tr.mem.Grant(tr.t, order.Member, tr.lease(order.Member))
+		tr.mem.Promote(tr.t, order.Member, tr.lease(order.Member))
 		for name, role := range map[string]string{order.Member: "primary", order.Leader: "replica"} {
 			m := tr.mem.State().Cluster("demo").MemberNamed(name)
 			tr.apply(memlog.Put("members/"+name, fmt.Sprintf(`{"role":%q,"state":"running","xlog_location":%d}`, role, m.Position), m.Lease))

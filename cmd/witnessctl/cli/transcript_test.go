@@ -99,7 +99,7 @@ func (tr *trio) command(line string) string {
 	var stdout, stderr, out bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	stop := tr.mem.Beside(tr.work)
+	stop := tr.mem.RunOnChange(tr.work)
 	code := Run(ctx, args, strings.NewReader(strings.ReplaceAll(input, `\n`, "\n")), &stdout, &stderr)
 	stop()
 	checkFirstLines(tr.t, args, stdout.String(), stderr.String())
@@ -174,11 +174,11 @@ func (tr *trio) event(what string) {
 	case "pg1 dies":
 		tr.apply(cluster.LeaseExpire{IDs: []int64{1}, Term: 3})
 	case "pg2 takes over":
-		tr.mem.Grant(tr.t, "pg2", 2)
+		tr.mem.Promote(tr.t, "pg2", 2)
 	case "a minute passes":
 		tr.mem.Advance(time.Minute)
 	case "w2 and w3 die":
-		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive, n.Witnesses[2].Alive = false, false })
+		tr.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive, n.Witnesses[2].Alive = false, false })
 	case "policy two-person":
 		tr.mem.Configure(tr.t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
 	case "w1 loses bmc1":
@@ -209,7 +209,7 @@ func (tr *trio) event(what string) {
 		}})
 		tr.apply(alert.Delivered{Alert: tr.mem.State().Index, Notification: 1, Receiver: "pager", Via: "w1"})
 	case "w2 dies":
-		tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
+		tr.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
 	default:
 		tr.t.Fatalf("no such event: %q", what)
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestVersion(t *testing.T) {
 	tr := newTrio(t)
-	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Version, n.Witnesses[2].Version = "0.0.8", "0.0.9" })
+	tr.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Version, n.Witnesses[2].Version = "0.0.8", "0.0.9" })
 	tr.event("w2 dies")
 	var got versionReport
 	must.NoError(t, json.Unmarshal([]byte(tr.command("version -o json")), &got))

@@ -220,7 +220,7 @@ func (w *walker) patroniTurns() {
 	for _, name := range members3 {
 		if m := s.Cluster("demo").MemberNamed(name); m != nil && m.Healthy() && !s.Host(m.Host).Fenced {
 
-			w.mem.Grant(w.t, name, m.Lease)
+			w.mem.Promote(w.t, name, m.Lease)
 			return
 		}
 	}
@@ -298,7 +298,7 @@ func (w *walker) warn() {
 
 // membership does to the members what the command that was typed orders.
 func (w *walker) membership(args []string) {
-	w.mem.Describe(func(n *httpapi.NodeInfo) {
+	w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 		switch args[1] {
 		case "remove":
 			n.Witnesses = slices.DeleteFunc(n.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == args[2] })
@@ -346,12 +346,12 @@ func (w *walker) fails(what string) bool {
 	case "n1 connects":
 		w.connects("n1")
 	case "w4 is removed, and stays":
-		w.mem.Describe(func(n *httpapi.NodeInfo) {
+		w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 			n.Witnesses = append(n.Witnesses, adminapi.WitnessInfo{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
 		})
 		w.apply(member.RecordChange{Op: member.OpRemove, Name: "w4", By: "anna", Reason: "it is old"})
 	case "w3 has no vote":
-		w.mem.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[2].Voter = false })
+		w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[2].Voter = false })
 	case "w3 is older":
 		w.reports.of("w3").Version = "0.1.0"
 	case "the disk of w2 fills":
@@ -368,7 +368,7 @@ func (w *walker) onWitness(host, command string) bool {
 	switch command {
 	case "systemctl restart witnessd":
 		w.reports.of(host).Version = "0.2.0" // whoever was told to install it has
-		w.mem.Describe(func(n *httpapi.NodeInfo) {
+		w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 			for i := range n.Witnesses {
 				n.Witnesses[i].Alive = n.Witnesses[i].Alive || n.Witnesses[i].Name == host
 			}

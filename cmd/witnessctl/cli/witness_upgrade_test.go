@@ -53,7 +53,7 @@ func (m *fleetMachine) Install(context.Context, string) (string, error) {
 	if m.away > 0 || !bytes.Equal(m.file, m.raw) {
 		return "", &entry.Error{Code: entry.CodeRefused, Msg: "not whole, or while another one is away"}
 	}
-	m.Describe(func(n *httpapi.NodeInfo) {
+	m.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 		n.Witnesses[m.i].Version = "v0.3.0"
 		m.installed = append(m.installed, n.Witnesses[m.i].Name)
 	})
@@ -62,7 +62,7 @@ func (m *fleetMachine) Install(context.Context, string) (string, error) {
 
 func (f *fleet) elect(looks int) {
 	f.away = looks
-	f.Describe(func(n *httpapi.NodeInfo) {
+	f.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 		if n.Leader, n.HasQuorum, n.Witnesses[1].Alive = "", looks == 0, looks == 0; looks == 0 {
 			n.Leader = "w2"
 		}
@@ -96,7 +96,7 @@ func newFleet(t *testing.T, at int, lost bool) *fleet {
 		}))
 		t.Cleanup(server.Close)
 		f.servers = append(f.servers, server.URL)
-		f.Describe(func(n *httpapi.NodeInfo) {
+		f.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 			n.Witnesses = append(n.Witnesses, adminapi.WitnessInfo{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
 		})
 	}
@@ -119,7 +119,7 @@ func TestUpgradeThroughAnElection(t *testing.T) {
 // TestUpgradeAgain: the run before was ended while w2 started its new version.
 func TestUpgradeAgain(t *testing.T) {
 	f := newFleet(t, 0, false)
-	f.Describe(func(n *httpapi.NodeInfo) { n.Witnesses[1].Version = "v0.3.0" })
+	f.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Version = "v0.3.0" })
 	f.elect(1000)
 	f.patience = 0
 	for _, names := range [][]string{nil, {"w2"}} {

@@ -2,7 +2,7 @@
 // memlog with stopped clocks, on a witness that describes itself and the others as the test says. It
 // starts no server and no leader.
 //
-// Start at [New]; [Backend.Settle] stands in for the leader.
+// Start at [New]; [Backend.RunLeaderUntilIdle] stands in for the leader.
 package memapi
 
 import (
@@ -46,8 +46,8 @@ func New(info httpapi.NodeInfo) *Backend {
 	return b
 }
 
-// Trio is w1, which leads three witnesses with this peer port.
-func Trio(port int) *Backend {
+// NewThreeWitnesses is w1, which leads three witnesses with this peer port.
+func NewThreeWitnesses(port int) *Backend {
 	info := httpapi.NodeInfo{Name: "w1", Site: "north", Version: "0.1.0", Role: "leader", Leader: "w1", Term: 3, HasQuorum: true}
 	for i := 1; i <= 3; i++ {
 		info.Witnesses = append(info.Witnesses, adminapi.WitnessInfo{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
@@ -64,8 +64,8 @@ func (b *Backend) NodeInfo() httpapi.NodeInfo {
 	return n
 }
 
-// Describe changes that.
-func (b *Backend) Describe(edit func(*httpapi.NodeInfo)) {
+// UpdateNodeInfo changes that.
+func (b *Backend) UpdateNodeInfo(edit func(*httpapi.NodeInfo)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	edit(&b.info)
@@ -125,8 +125,8 @@ func (b *Backend) Do(t testing.TB, cmds ...entry.Command) {
 	}
 }
 
-// Settle decides as a leader does, and lets execute carry out each pending action, until nothing is left to do now.
-func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.ActionResult) {
+// RunLeaderUntilIdle decides as a leader does, and lets execute carry out each pending action, until nothing is left to do now.
+func (b *Backend) RunLeaderUntilIdle(t testing.TB, execute func(*cluster.Action) cluster.ActionResult) {
 	t.Helper()
 	for !t.Failed() {
 		for _, verdict := range witness.DecidePools(b.View()) {
@@ -155,8 +155,8 @@ func (b *Backend) Settle(t testing.TB, execute func(*cluster.Action) cluster.Act
 	}
 }
 
-// Beside calls work now and after every change of the log, until stop returns.
-func (b *Backend) Beside(work func()) (stop func()) {
+// RunOnChange calls work now and after every change of the log, until stop returns.
+func (b *Backend) RunOnChange(work func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -173,8 +173,8 @@ func (b *Backend) Beside(work func()) (stop func()) {
 	return func() { cancel(); running.Wait() }
 }
 
-// Declare begins the log with the configuration in a file.
-func (b *Backend) Declare(t testing.TB, file string) {
+// BootstrapFromFile begins the log with the configuration in a file.
+func (b *Backend) BootstrapFromFile(t testing.TB, file string) {
 	t.Helper()
 	cfg, faults := manifest.Load(file, must.Read(t, file), nil)
 	if cfg == nil {
@@ -209,7 +209,7 @@ func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 		}
 		b.Put(t, fmt.Sprint("members/pg", i+1), fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%d,"timeline":1,"version":"3.0.2"}`, role, state, position-i*lag), i+1)
 		if i == 0 {
-			b.Grant(t, "pg1", 1)
+			b.Promote(t, "pg1", 1)
 			b.Put(t, "status", fmt.Sprintf(`{"optime":%d}`, position), 0)
 		}
 	}
@@ -237,8 +237,8 @@ func (b *Backend) Delete(t testing.TB, key string) {
 	b.Do(t, cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(prefix + key)})})
 }
 
-// Grant lets a member take the leader key, as Patroni does.
-func (b *Backend) Grant(t testing.TB, member string, lease int64) {
+// Promote lets a member take the leader key, as Patroni does.
+func (b *Backend) Promote(t testing.TB, member string, lease int64) {
 	t.Helper()
 	key := []byte(prefix + "leader")
 	b.Do(t, cluster.Txn{Req: kv.TxnRequest{

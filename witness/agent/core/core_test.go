@@ -30,7 +30,7 @@ var (
 // play begins with two stopped databases, and no agent.
 func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), Backend: memapi.Trio(7400), now: time.Hour, acked: api.Position{}}
+		w := &world{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), Backend: memapi.NewThreeWitnesses(7400), now: time.Hour, acked: api.Position{}}
 		cfg := witness.Config{Sites: []host.Site{{Name: "s"}}}
 		spec := cluster.ClusterSpec{
 			Name:      "db",
@@ -58,7 +58,7 @@ func (w *world) pass(d time.Duration) {
 		synctest.Wait()
 		w.Advance(tick)
 		w.ExpireDue()
-		w.Settle(w.T, nil)
+		w.RunLeaderUntilIdle(w.T, nil)
 		for range 2 {
 			for _, m := range w.machines {
 				w.step(m)

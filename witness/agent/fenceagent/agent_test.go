@@ -45,10 +45,10 @@ func newFixtureOf(t *testing.T, config string) *fixture {
 		Name: "w1", Role: "leader", Leader: "w1", Term: 3, HasQuorum: true,
 		Witnesses: []adminapi.WitnessInfo{{Name: "w1", Alive: true, Voter: true}},
 	})}
-	w.mem.Declare(t, config)
+	w.mem.BootstrapFromFile(t, config)
 	w.server = httptest.NewServer(httpapi.New(httpapi.Options{Backend: w.mem}))
 	t.Cleanup(w.server.Close)
-	t.Cleanup(w.mem.Beside(w.work))
+	t.Cleanup(w.mem.RunOnChange(w.work))
 	return w
 }
 
@@ -57,7 +57,7 @@ func (w *fixture) work() {
 	if w.asleep.Load() {
 		return
 	}
-	w.mem.Settle(w.t, func(act *cluster.Action) cluster.ActionResult {
+	w.mem.RunLeaderUntilIdle(w.t, func(act *cluster.Action) cluster.ActionResult {
 		f := cluster.ActionResult{Action: act.ID, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff, Reason: "the BMC says so, twice"}
 		switch {
 		case w.silent.Add(-1) >= 0:
@@ -197,7 +197,7 @@ func TestPersonSaysNo(t *testing.T) {
 	cfg.Clusters = slices.Clone(cfg.Clusters)
 	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
 	w.mem.Do(t, witness.Configure{Config: cfg, By: "anna"})
-	t.Cleanup(w.mem.Beside(func() {
+	t.Cleanup(w.mem.RunOnChange(func() {
 		for id, r := range w.mem.State().Requests() {
 			if r.Status == cluster.StatusAwaitingApproval {
 				w.mem.Do(t, cluster.Approve{Request: id, By: "bert", Reason: "it is healthy", Deny: true})

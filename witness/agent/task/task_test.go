@@ -36,8 +36,8 @@ type machine struct {
 }
 
 func newMachine(t *testing.T) *machine {
-	m := &machine{T: t, log: memapi.Trio(7400), dir: t.TempDir()}
-	m.log.Declare(t, must.Write(t, m.dir+"/quorate.yaml", `hosts: [{name: n1, addresses: [10.0.0.1]}, {name: n2, addresses: [10.0.0.2]}, {name: n3, addresses: [10.0.0.3]}, {name: n4, addresses: [10.0.0.4]}]
+	m := &machine{T: t, log: memapi.NewThreeWitnesses(7400), dir: t.TempDir()}
+	m.log.BootstrapFromFile(t, must.Write(t, m.dir+"/quorate.yaml", `hosts: [{name: n1, addresses: [10.0.0.1]}, {name: n2, addresses: [10.0.0.2]}, {name: n3, addresses: [10.0.0.3]}, {name: n4, addresses: [10.0.0.4]}]
 clusters:
 - {name: web, kind: corosync, members: [{name: a, host: n1, node_id: 1}, {name: b, host: n2, node_id: 2}]}
 - {name: other, kind: corosync, members: [{name: a, host: n3, node_id: 1}, {name: b, host: n4, node_id: 2}]}`))
@@ -142,12 +142,12 @@ func TestNeverTwice(t *testing.T) {
 			m := newMachine(t)
 			stop, id := m.start(script), m.hook("job", time.Hour)
 			m.waitBegun()
-			m.log.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
+			m.log.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
 			if must.Write(t, m.dir+"/go", ""); want[0] == recovery.Done {
 				m.waitKilled()
 			}
 			stop()
-			m.log.Describe(func(n *httpapi.NodeInfo) { n.HasQuorum = true })
+			m.log.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = true })
 			m.start(script)
 			m.ends(id, want[0], want[1])
 			m.waitKilled()
