@@ -36,8 +36,8 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		drill.Skip{},
 		drill.AddNote{},
 	} {
-		l := memlog.TwoSites(t)
-		l.Must(l.Principal("ann", access.KindUser, "operator"), l.Principal("bob", access.KindUser, "operator"))
+		l := memlog.NewTwoSites(t)
+		l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"), l.SetPrincipalCommand("bob", access.KindUser, "operator"))
 		overQuota := func(principal string, cmd entry.Command) bool {
 			err := l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: principal}, Cmd: cmd}).Err
 			return err != nil && err.Rule == witness.RuleQuota
@@ -49,14 +49,14 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		must.Equal(t, overQuota("ann", cmd), true, cmd)
 		must.Equal(t, l.State().LastEventSeq(), events, cmd)
 		must.Equal(t, overQuota("root", cmd) || overQuota("bob", cmd) || overQuota("ann", switchover("pay")), false, cmd)
-		l.At(l.Now().Add(time.Minute))
+		l.AdvanceTo(l.Now().Add(time.Minute))
 		must.Equal(t, overQuota("ann", cmd), false, cmd)
 	}
 }
 
 func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
-	l := memlog.TwoSites(t)
-	l.Must(l.Principal("nodes", access.KindServiceAccount, "fencer cluster=crm"))
+	l := memlog.NewTwoSites(t)
+	l.Must(l.SetPrincipalCommand("nodes", access.KindServiceAccount, "fencer cluster=crm"))
 	send := func(cmd entry.Command) *entry.Error {
 		return l.Do(witness.AttributedCommand{Attribution: entry.Attribution{Principal: "nodes"}, Cmd: cmd}).Err
 	}

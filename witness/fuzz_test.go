@@ -23,13 +23,13 @@ type twins struct {
 	s, other *witness.State
 }
 
-func (w *twins) restart() { w.other = memlog.Reloaded(w.t, w.other) }
+func (w *twins) restart() { w.other = memlog.RoundTripState(w.t, w.other) }
 
 // apply gives an entry to both, and lets the leader decide after it.
 func (w *twins) apply(e entry.Entry) {
 	w.s, w.other = applied(w.t, w.s, e), applied(w.t, w.other, e)
 	if w.s.Digest() != w.other.Digest() {
-		w.t.Fatalf("entry %d: a witness that was restored before it has another digest\n%s", e.Index, memlog.Encoded(w.t, e.Cmd, e.Stamp))
+		w.t.Fatalf("entry %d: a witness that was restored before it has another digest\n%s", e.Index, memlog.EncodeCommand(w.t, e.Cmd, e.Stamp))
 	}
 	judgeAll(w.s)
 }
@@ -44,12 +44,12 @@ func (w *twins) end() {
 func applied(t *testing.T, s *witness.State, e entry.Entry) *witness.State {
 	defer func() {
 		if p := recover(); p != nil {
-			t.Fatalf("entry %d would stop every witness: %v\n%.9000s\n%s", e.Index, p, memlog.Encoded(t, e.Cmd, e.Stamp), debug.Stack())
+			t.Fatalf("entry %d would stop every witness: %v\n%.9000s\n%s", e.Index, p, memlog.EncodeCommand(t, e.Cmd, e.Stamp), debug.Stack())
 		}
 	}()
 	next, _, _ := s.Apply(e)
 	for _, v := range witness.CheckInvariants(s, next) {
-		t.Fatalf("entry %d: invariant broken: %s\n%.9000s", e.Index, v, memlog.Encoded(t, e.Cmd, e.Stamp))
+		t.Fatalf("entry %d: invariant broken: %s\n%.9000s", e.Index, v, memlog.EncodeCommand(t, e.Cmd, e.Stamp))
 	}
 	return next
 }
@@ -82,7 +82,7 @@ func FuzzApply(f *testing.F) {
 	for _, log := range scenarioLogs(f) {
 		var stream []byte
 		for _, e := range log {
-			stream = append(append(stream, memlog.Encoded(f, e.Cmd, e.Stamp)...), '\n')
+			stream = append(append(stream, memlog.EncodeCommand(f, e.Cmd, e.Stamp)...), '\n')
 		}
 		f.Add(stream, uint8(len(log)/2))
 	}
@@ -115,7 +115,7 @@ func FuzzUnmarshal(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if s, err := witness.Unmarshal(raw); err == nil {
-			memlog.Reloaded(t, s)
+			memlog.RoundTripState(t, s)
 		}
 	})
 }
@@ -135,14 +135,14 @@ func TestUnmarshalErrors(t *testing.T) {
 func FuzzDecodeCommand(f *testing.F) {
 	seen := map[string]bool{} // the scenarios begin alike
 	for _, e := range slices.Concat(scenarioLogs(f)...) {
-		if raw := memlog.Encoded(f, e.Cmd, e.Stamp); !seen[string(raw)] {
+		if raw := memlog.EncodeCommand(f, e.Cmd, e.Stamp); !seen[string(raw)] {
 			seen[string(raw)] = true
 			f.Add(raw)
 		}
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if cmd, stamp, err := witness.DecodeCommand(raw); err == nil {
-			memlog.Encoded(t, cmd, stamp)
+			memlog.EncodeCommand(t, cmd, stamp)
 		}
 	})
 }
@@ -163,7 +163,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 	seen, stamp := map[string]bool{}, entry.Stamp{Time: entry.Time(3 * time.Second), Wall: 1_800_000_000_123}
 	for _, cmd := range cmds {
 		seen[cmd.CommandName()] = true
-		back, gotStamp, err := witness.DecodeCommand(memlog.Encoded(t, cmd, stamp))
+		back, gotStamp, err := witness.DecodeCommand(memlog.EncodeCommand(t, cmd, stamp))
 		if err != nil || !reflect.DeepEqual(back, cmd) || gotStamp != stamp {
 			t.Errorf("%#v came back as %#v: %v", cmd, back, err)
 		}

@@ -53,7 +53,7 @@ var hostileSeeds = flag.Uint64("hostile", 300, "how many seeds TestHostileEntrie
 // times faster.
 func TestHostileEntries(t *testing.T) {
 	p := newPlots(t)
-	memlog.Seeds(t, *seedFlag, *hostileSeeds, func(seed uint64) { p.play(t, noise(seed)) })
+	memlog.RunSeeds(t, *seedFlag, *hostileSeeds, func(seed uint64) { p.play(t, noise(seed)) })
 }
 
 // The rooms of a state point to each other, and the next state shares nearly all with it: a pointer that is not set anew,
@@ -230,11 +230,11 @@ func orders() []entry.Entry {
 
 // A hostile entry finds more when what was before it was taken.
 func TestOrdersAreTaken(t *testing.T) {
-	l := memlog.Empty(t)
+	l := memlog.NewEmpty(t)
 	l.SetState(begun())
-	l.Restarts = true
+	l.RestartAfterEachEntry = true
 	for _, e := range orders() {
-		l.At(e.Stamp.Time).Must(inAnnasName(e.Cmd))
+		l.AdvanceTo(e.Stamp.Time).Must(inAnnasName(e.Cmd))
 	}
 }
 

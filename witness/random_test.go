@@ -33,7 +33,7 @@ func TestRandomEntries(t *testing.T) {
 	if testing.Short() {
 		last = 50
 	}
-	memlog.Seeds(t, *seedFlag, last, func(seed uint64) {
+	memlog.RunSeeds(t, *seedFlag, last, func(seed uint64) {
 		const entries = 150
 		w := &twins{t, witness.New(), witness.New()}
 		g := &nonsense{rng: rand.New(rand.NewPCG(seed, 1)), twins: w}
@@ -42,7 +42,7 @@ func TestRandomEntries(t *testing.T) {
 			if i == cut {
 				w.restart()
 			}
-			w.apply(entry.Entry{Index: uint64(i + 1), Term: 1 + uint64(i)/50, Stamp: g.stamp(), Cmd: memlog.Decoded(t, g.command())})
+			w.apply(entry.Entry{Index: uint64(i + 1), Term: 1 + uint64(i)/50, Stamp: g.stamp(), Cmd: memlog.RoundTripCommand(t, g.command())})
 		}
 		w.end()
 	})

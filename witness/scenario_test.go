@@ -61,7 +61,7 @@ func firstDifference(want, got string) string {
 func checkRestarts(t *testing.T, log []entry.Entry, end *witness.State) {
 	s, want := witness.New(), end.Hash()
 	for cut, e := range log {
-		if got := replay(memlog.Reloaded(t, s), log[cut:]); got.Digest() != end.Digest() || got.Hash() != want {
+		if got := replay(memlog.RoundTripState(t, s), log[cut:]); got.Digest() != end.Digest() || got.Hash() != want {
 			t.Fatalf("a witness restored from a snapshot before entry %d ends in another state", cut+1)
 		}
 		s, _, _ = s.Apply(e)

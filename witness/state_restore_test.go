@@ -45,8 +45,8 @@ func TestEveryLifeBeginsAboveAllBefore(t *testing.T) {
 			t.Fatal(name, err)
 		}
 		sc.SetState(from)
-		sc.Freeze(now)
-		if res := sc.DoAt(index, witness.Restore{ClusterID: index, Level: entry.MaxFeatureLevel, Source: "a backup", Node: "n1", PublicKey: "key"}); res.Err != nil {
+		sc.FreezeClocks(now)
+		if res := sc.DoAtIndex(index, witness.Restore{ClusterID: index, Level: entry.MaxFeatureLevel, Source: "a backup", Node: "n1", PublicKey: "key"}); res.Err != nil {
 			t.Fatal(name, res.Err)
 		}
 		first := top()
@@ -93,7 +93,7 @@ func TestSerialOutrunsTheClock(t *testing.T) {
 		before := sc.State().Serial()
 		now = now.Add(2 * time.Minute)
 		index, _ := sc.State().RestoreIndex(now, 0)
-		sc.DoAt(index, sc.Restore("n1"))
+		sc.DoAtIndex(index, sc.RestoreCommand("n1"))
 		if int32(sc.State().Serial()-before) <= 0 {
 			t.Errorf("serial %d after %d", sc.State().Serial(), before)
 		}

@@ -78,14 +78,14 @@ func TestAuthorize(t *testing.T) {
 		{"", access.PermissionRead, crm, "access.role"},
 	} {
 		t.Run(tc.roles+" "+string(tc.may)+" "+tc.target.String()+" "+tc.target.Requester, func(t *testing.T) {
-			l := memlog.TwoSites(t)
+			l := memlog.NewTwoSites(t)
 			kind, list := access.KindUser, strings.Split(tc.roles, ",")
 			if list[0] == "program" {
 				kind, list = access.KindServiceAccount, list[1:]
 			} else if tc.roles == "" {
 				list = nil
 			}
-			l.Must(l.Principal("x", kind, list...))
+			l.Must(l.SetPrincipalCommand("x", kind, list...))
 			got := l.State().Authorize(access.Caller{Name: "x", Kind: kind}, tc.may, tc.target)
 			if got.Allowed != (tc.rule == "") || !got.Allowed && got.Rule != tc.rule || got.Reason == "" {
 				t.Errorf("%+v, want rule %q", got, tc.rule)
@@ -95,8 +95,8 @@ func TestAuthorize(t *testing.T) {
 }
 
 func TestAuthorizeStrangers(t *testing.T) {
-	l := memlog.TwoSites(t)
-	l.Must(l.Principal("anna", access.KindUser, "admin"))
+	l := memlog.NewTwoSites(t)
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	token := func(id string, roles ...access.Grant) access.AddToken {
 		return access.AddToken{Principal: "anna", Token: access.Token{ID: id, Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: roles}}
 	}
@@ -155,8 +155,8 @@ func opens(l *memlog.Log, who access.Caller, want ...string) {
 // beside that, and no others.
 func TestKeysOfANarrowToken(t *testing.T) {
 	for role, want := range map[string][]string{"admin": {"/service/crm/"}, "cluster:crm": {"/service/crm/"}, "cluster:pay": nil} {
-		l := memlog.TwoSites(t)
-		l.Must(l.Principal("patroni", access.KindServiceAccount, role))
+		l := memlog.NewTwoSites(t)
+		l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, role))
 		l.Must(access.AddToken{Principal: "patroni", Token: access.Token{ID: "t", Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: []access.Grant{{Role: "cluster:crm"}}}})
 		opens(l, access.Caller{Name: "patroni", Kind: access.KindServiceAccount, TokenID: "t"}, want...)
 	}
@@ -165,13 +165,13 @@ func TestKeysOfANarrowToken(t *testing.T) {
 // TestRoleOfAScope: the scope of a declared cluster is no name of a cluster. A role
 // for that name must not open the keys, or take the place, of a holder there.
 func TestRoleOfAScope(t *testing.T) {
-	l := memlog.TwoSites(t)
+	l := memlog.NewTwoSites(t)
 	cfg := l.Config()
 	cfg.Clusters[0].Scope, cfg.Clusters[1].Namespace = "main", "/service/web"
 	cfg.Clusters[0].Name, cfg.Clusters[1].Name = "orders", "shop"
 	l.Must(witness.Configure{Config: cfg})
 	for _, scope := range []string{"main", "web"} {
-		l.Must(l.Principal("patroni-"+scope, access.KindServiceAccount, "cluster:"+scope))
+		l.Must(l.SetPrincipalCommand("patroni-"+scope, access.KindServiceAccount, "cluster:"+scope))
 		opens(l, access.Caller{Name: "patroni-" + scope, Kind: access.KindServiceAccount})
 	}
 }
@@ -179,10 +179,10 @@ func TestRoleOfAScope(t *testing.T) {
 // TestDeclaredByAnotherName: whoever declares a running database by another name than
 // its scope closes its keys to the role that it has, and is told before.
 func TestDeclaredByAnotherName(t *testing.T) {
-	l := memlog.TwoSites(t)
-	l.Must(l.Principal("patroni", access.KindServiceAccount, "cluster:demo"))
+	l := memlog.NewTwoSites(t)
+	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
+	l.Must(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
 	cfg := l.Config()
 	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
 		Name:        "shop",
@@ -190,8 +190,8 @@ func TestDeclaredByAnotherName(t *testing.T) {
 		Members:     []cluster.MemberSpec{{Name: "pg1", Host: "lone"}},
 		PatroniSpec: cluster.PatroniSpec{Scope: "demo"},
 	})
-	l.RefusedAs(entry.CodeRefused, api.RuleConfigConfirm, witness.Configure{Config: cfg})
-	l.Must(l.Principal("patroni", access.KindServiceAccount, "cluster:demo", "cluster:shop"))
+	l.ExpectRejectedAs(entry.CodeRefused, api.RuleConfigConfirm, witness.Configure{Config: cfg})
+	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo", "cluster:shop"))
 	l.Must(witness.Configure{Config: cfg})
 	if got, _ := l.State().WritableKeyPrefixes(access.Caller{Name: "patroni", Kind: access.KindServiceAccount}); !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("patroni may use %v", got)
@@ -199,7 +199,7 @@ func TestDeclaredByAnotherName(t *testing.T) {
 }
 
 func TestRefusedKey(t *testing.T) {
-	l := memlog.TwoSites(t)
+	l := memlog.NewTwoSites(t)
 	for key, part := range map[string]string{
 		"/service/crm/leader": "witnessctl access grant patroni cluster:crm",
 		"/db/new/":            "keys /db/new/ belong to no configured Patroni cluster. Use `witnessctl cluster adopt`",

@@ -13,24 +13,24 @@ import (
 )
 
 func TestLastAdmin(t *testing.T) {
-	l := memlog.TwoSites(t)
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", l.Principal("root", access.KindUser, "viewer"))
-	disabled := l.Principal("root", access.KindUser, "admin")
+	l := memlog.NewTwoSites(t)
+	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", l.SetPrincipalCommand("root", access.KindUser, "viewer"))
+	disabled := l.SetPrincipalCommand("root", access.KindUser, "admin")
 	disabled.Principal.Disabled = true
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", disabled)
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
-	l.Must(l.Principal("half", access.KindUser, "admin cluster=crm"))
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
-	l.Must(l.Principal("anna", access.KindUser, "admin"))
+	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", disabled)
+	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
+	l.Must(l.SetPrincipalCommand("half", access.KindUser, "admin cluster=crm"))
+	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "root"})
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	l.Must(access.RemovePrincipal{Name: "root", By: "anna"})
 
-	first := memlog.Start(t)
-	first.RefusedAs(entry.CodeRefused, "access.last-admin", first.Principal("anna", access.KindUser, "viewer"))
+	first := memlog.NewBootstrapped(t)
+	first.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", first.SetPrincipalCommand("anna", access.KindUser, "viewer"))
 }
 
 func TestPrincipalFaults(t *testing.T) {
-	l := memlog.TwoSites(t)
-	bob := l.Principal("bob", access.KindUser, "viewer")
+	l := memlog.NewTwoSites(t)
+	bob := l.SetPrincipalCommand("bob", access.KindUser, "viewer")
 	bob.Principal.Certificates, bob.Principal.Logins = []string{"robert"}, []string{"bob@example.org"}
 	l.Must(bob)
 	for name, edit := range map[string]func(*access.Principal){
@@ -49,24 +49,24 @@ func TestPrincipalFaults(t *testing.T) {
 		"other's login":       func(p *access.Principal) { p.Logins = []string{"bob@example.org"} },
 		"as of a viewer":      func(p *access.Principal) { p.Roles = []access.Grant{{Role: "viewer", As: "n1"}} },
 	} {
-		cmd := l.Principal("eva", access.KindUser, "viewer")
+		cmd := l.SetPrincipalCommand("eva", access.KindUser, "viewer")
 		edit(&cmd.Principal)
-		if err := l.Refused(cmd); err.Code != entry.CodeInvalid {
+		if err := l.ExpectRejected(cmd); err.Code != entry.CodeInvalid {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	l.RefusedAs(entry.CodeConflict, "", bob) // without having seen him
+	l.ExpectRejectedAs(entry.CodeConflict, "", bob) // without having seen him
 }
 
 // A cluster that runs when the first principal is declared goes on as before.
 func TestOpenClusters(t *testing.T) {
-	l := memlog.TwoSites(t)
-	old := memlog.Start(t)
+	l := memlog.NewTwoSites(t)
+	old := memlog.NewBootstrapped(t)
 	old.Must(witness.Configure{Config: *l.State().Config})
 	if who, ok := old.State().AnonymousCaller(); !ok || !who.AuthDisabled {
 		t.Errorf("before anybody is declared: %+v %v", who, ok)
 	}
-	old.Must(old.Principal("root", access.KindUser, "admin"))
+	old.Must(old.SetPrincipalCommand("root", access.KindUser, "admin"))
 	who, ok := old.State().AnonymousCaller()
 	if !ok || who.AuthDisabled {
 		t.Fatalf("%+v %v", who, ok)
@@ -97,10 +97,10 @@ func TestOpenClusters(t *testing.T) {
 // TestUndeclaredStaysOpen: the first principal must not take a database down
 // that runs without being declared.
 func TestUndeclaredStaysOpen(t *testing.T) {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
-	l.Must(l.Principal("root", access.KindUser, "admin"))
+	l.Must(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
+	l.Must(l.SetPrincipalCommand("root", access.KindUser, "admin"))
 	who, ok := l.State().AnonymousCaller()
 	if got, _ := l.State().WritableKeyPrefixes(who); !ok || !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("programs without a principal may use %v, %v", got, ok)
@@ -110,49 +110,49 @@ func TestUndeclaredStaysOpen(t *testing.T) {
 // Ten thousand wrong logins are one entry and one event that says so, and a
 // report that is proposed twice counts once.
 func TestAccessReport(t *testing.T) {
-	l := memlog.TwoSites(t)
+	l := memlog.NewTwoSites(t)
 	r := access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1, Hour: 500, Logins: []access.LoginRecord{{Principal: "root", AuthMethod: "certificate", Address: "10.0.0.9"}}, Denials: []access.DenialRecord{
 		{Kind: access.DenialLogin, Count: 10000, Addresses: []access.AddressCount{{Address: "10.9.9.9", Count: 10000}}, Reason: "the token is wrong"},
 	}}
 	l.Must(r)
-	if len(l.Last) != 2 || !strings.Contains(l.Last[1].Text(), "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").LastUsedHour != 500 {
-		t.Errorf("events %+v", l.Last)
+	if len(l.LastEvents) != 2 || !strings.Contains(l.LastEvents[1].Text(), "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").LastUsedHour != 500 {
+		t.Errorf("events %+v", l.LastEvents)
 	}
 	l.Must(r)
-	if len(l.Last) != 0 {
-		t.Errorf("counted twice: %+v", l.Last)
+	if len(l.LastEvents) != 0 {
+		t.Errorf("counted twice: %+v", l.LastEvents)
 	}
 	r.Seq = 2
 	l.Must(r)
-	if len(l.Last) != 2 {
-		t.Errorf("the next report: %+v", l.Last)
+	if len(l.LastEvents) != 2 {
+		t.Errorf("the next report: %+v", l.LastEvents)
 	}
 }
 
 // Everything about access survives a snapshot.
 func TestAccessSnapshot(t *testing.T) {
-	l := memlog.TwoSites(t)
+	l := memlog.NewTwoSites(t)
 	l.Must(access.AddToken{Principal: "root", Token: access.Token{ID: "t1", Hash: strings.Repeat("b", 64), CreatedBy: "root"}})
 	l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}}, By: "root"})
 	l.Must(access.ActivityReport{Witness: "w1", BootID: 7, Seq: 1})
-	back := memlog.Reloaded(t, l.State())
+	back := memlog.RoundTripState(t, l.State())
 	if p, tok := back.PrincipalByToken("t1"); p == nil || tok == nil || p.Name != "root" || len(back.BreakGlassCodes()) != 1 {
 		t.Errorf("%+v %+v", p, tok)
 	}
 }
 
 func TestBreakGlass(t *testing.T) {
-	l := memlog.TwoSites(t)
+	l := memlog.NewTwoSites(t)
 	l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: strings.Repeat("c", 64)}, {ID: "g2", Hash: strings.Repeat("d", 64)}}, By: "root"})
 	use := access.UseBreakGlassCode{ID: "g1", By: "anna", Reason: "the provider is down", Witness: "w2", Address: "10.0.0.9", Token: access.Token{ID: "s1", Hash: strings.Repeat("e", 64), ExpiresAt: 99, CreatedBy: "anna"}}
 	l.Must(use)
-	if len(l.Last) != 1 || l.Last[0].Severity != entry.SeverityAlert {
-		t.Errorf("%+v", l.Last)
+	if len(l.LastEvents) != 1 || l.LastEvents[0].Severity != entry.SeverityAlert {
+		t.Errorf("%+v", l.LastEvents)
 	}
 	who := access.Caller{Name: access.BreakGlassName, Kind: access.KindUser, TokenID: "s1"}
 	if got := l.State().Authorize(who, access.PermissionConfigure, access.Target{}); !got.Allowed {
 		t.Errorf("%+v", got)
 	}
-	l.RefusedAs(entry.CodeRefused, "access.break-glass", use)
-	l.RefusedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "x"}) // a session is no admin
+	l.ExpectRejectedAs(entry.CodeRefused, "access.break-glass", use)
+	l.ExpectRejectedAs(entry.CodeRefused, "access.last-admin", access.RemovePrincipal{Name: "root", By: "x"}) // a session is no admin
 }

@@ -16,7 +16,7 @@ import (
 
 // crowded has more clusters beside crm and pay, every other one of the tier of pay.
 func crowded(t testing.TB, n int) (l *memlog.Log, names []string) {
-	l = memlog.TwoSites(t)
+	l = memlog.NewTwoSites(t)
 	cfg := l.Config()
 	for i := range n {
 		name := fmt.Sprint("c", i)
@@ -39,7 +39,7 @@ func TestMay(t *testing.T) {
 		"admin", "viewer", "fencer", "operator cluster=c2", "approver tier=gold", "operator site=north", "cluster:c3", "admin cluster=c0,viewer", "viewer cluster=gone",
 	} {
 		who := access.Caller{Name: fmt.Sprint("p", i), Kind: access.KindUser}
-		l.Must(l.Principal(who.Name, who.Kind, strings.Split(roles, ",")...))
+		l.Must(l.SetPrincipalCommand(who.Name, who.Kind, strings.Split(roles, ",")...))
 		l.Must(access.AddToken{Principal: who.Name, Token: access.Token{ID: who.Name, Hash: strings.Repeat("a", 64), Roles: []access.Grant{{Role: "admin", Cluster: "c1"}}}})
 		for _, who.TokenID = range []string{"", who.Name} {
 			may := l.State().EffectivePermissions(who, names)
@@ -60,7 +60,7 @@ func TestMay(t *testing.T) {
 
 func BenchmarkMay(b *testing.B) {
 	l, names := crowded(b, 1000)
-	l.Must(l.Principal("x", access.KindUser, "viewer", "operator tier=gold", "fencer"))
+	l.Must(l.SetPrincipalCommand("x", access.KindUser, "viewer", "operator tier=gold", "fencer"))
 	for b.Loop() {
 		l.State().EffectivePermissions(access.Caller{Name: "x", Kind: access.KindUser}, names)
 	}

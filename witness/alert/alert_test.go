@@ -39,7 +39,7 @@ func (w *world) do(cmd entry.Command) {
 	w.t.Helper()
 	var res witness.Result
 	stamp := entry.Stamp{Time: w.now, Wall: monday.Add(w.now.Sub(0)).UnixMilli()}
-	w.s, res, _ = w.s.Apply(entry.Entry{Index: w.s.Index + 1, Term: 1, Stamp: stamp, Cmd: memlog.Decoded(w.t, cmd)})
+	w.s, res, _ = w.s.Apply(entry.Entry{Index: w.s.Index + 1, Term: 1, Stamp: stamp, Cmd: memlog.RoundTripCommand(w.t, cmd)})
 	must.Equal(w.t, res.Err, nil, cmd)
 }
 
@@ -70,7 +70,7 @@ func (w *world) says(want ...string) {
 
 // elect replaces the leader by one that knows only a snapshot.
 func (w *world) elect() *world {
-	w.s, w.tracker = memlog.Reloaded(w.t, w.s), alert.Tracker{}
+	w.s, w.tracker = memlog.RoundTripState(w.t, w.s), alert.Tracker{}
 	return w
 }
 
@@ -249,7 +249,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
 		},
 		Receivers: []alert.Receiver{{Name: "a", Driver: "opsgenie", Clusters: []string{"shop"}}},
 	}
-	memlog.Faults(t, cfg, "alerts.external_url", "alerts.flap_window", "has no times", `tier "gold"`, "during[0]", `"page"`, `"opsgenie"`, `cluster "shop"`)
+	memlog.ExpectValidationErrors(t, cfg, "alerts.external_url", "alerts.flap_window", "has no times", `tier "gold"`, "during[0]", `"page"`, `"opsgenie"`, `cluster "shop"`)
 	must.Contain(t, fmt.Sprint(alert.UnknownKinds(cfg.AlertConfig())), `unknown alert kind "fire"`)
 }
 

@@ -59,7 +59,7 @@ func TestEventsAreChained(t *testing.T) {
 	if sc.State().LastEventSeq() != last {
 		t.Error("an entry without an event changes the chain")
 	}
-	back := memlog.Reloaded(t, sc.State())
+	back := memlog.RoundTripState(t, sc.State())
 	if back.HeadHash() != sc.State().HeadHash() {
 		t.Errorf("restored with head %s", back.HeadHash())
 	}
@@ -78,7 +78,7 @@ func TestRefusalsAreEvents(t *testing.T) {
 		cluster.Approve{Request: 99, By: "anna", Reason: "x", Deny: true},
 	} {
 		last := sc.State().LastEventSeq()
-		sc.Refused(cmd)
+		sc.ExpectRejected(cmd)
 		for _, ev := range sc.State().Events(last + 1) {
 			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text(), "refused: ") || len(ev.Text()) > 1000 {
 				t.Errorf("%+v", ev)
@@ -125,17 +125,17 @@ func (g signer) sign(s *witness.State) audit.Checkpoint {
 func TestCheckpoints(t *testing.T) {
 	sc := configured(t)
 	w1, other := newSigner(t, "w1"), newSigner(t, "w1")
-	sc.Refused(w1.sign(sc.State())) // nobody knows its key
+	sc.ExpectRejected(w1.sign(sc.State())) // nobody knows its key
 	sc.Must(w1.announce())
 	good := w1.sign(sc.State())
 	changed, ofW2, elsewhere := good, good, good
 	changed.Seq, ofW2.Witness, elsewhere.ClusterID = good.Seq-1, "w2", "0000000000000abd"
 	for _, bad := range []audit.Checkpoint{other.sign(sc.State()), changed, ofW2, elsewhere} {
-		sc.Refused(bad)
+		sc.ExpectRejected(bad)
 	}
 	events := sc.State().LastEventSeq()
 	sc.Must(good)
-	sc.Refused(good)
+	sc.ExpectRejected(good)
 	if sc.State().LastEventSeq() != events {
 		t.Error("a checkpoint is an event, so there would be always one more to sign")
 	}
@@ -143,7 +143,7 @@ func TestCheckpoints(t *testing.T) {
 	if g := sc.State().Signer("w1"); len(g.Keys) != 2 || g.Keys[0].UntilIndex == 0 || g.ActiveKey().ID != audit.KeyID(other.public()) {
 		t.Errorf("%+v", g)
 	}
-	sc.Refused(w1.announce()) // a retired key does not come back
+	sc.ExpectRejected(w1.announce()) // a retired key does not come back
 	sc.Must(audit.SetSigningKey{Node: "w1", Retire: true, Reason: "it was taken out"})
 	if g := sc.State().Signer("w1"); g.ActiveKey() != nil || len(g.Keys) != 2 {
 		t.Errorf("%+v", g)
@@ -167,7 +167,7 @@ func TestEventsWaitForArchives(t *testing.T) {
 	write := func(n int) {
 		for range n {
 			sc.Must(note)
-			for _, ev := range sc.Last {
+			for _, ev := range sc.LastEvents {
 				if ev.Kind == audit.NoteGap {
 					alarms++
 				}
@@ -212,9 +212,9 @@ func TestRefusalsAreTheSameEverywhere(t *testing.T) {
 	bad := cluster.ClusterSpec{Name: "pg", Kind: patroni.Name, FenceLimit: -1, FenceWindow: -1, ApprovalTimeout: -1}
 	seen := map[string]bool{}
 	for range 50 {
-		l := memlog.Start(t)
-		if l.Refused(witness.Configure{Config: witness.Config{Clusters: []cluster.ClusterSpec{bad}}, By: "anna"}); len(l.Last) != 1 {
-			t.Fatalf("%+v", l.Last)
+		l := memlog.NewBootstrapped(t)
+		if l.ExpectRejected(witness.Configure{Config: witness.Config{Clusters: []cluster.ClusterSpec{bad}}, By: "anna"}); len(l.LastEvents) != 1 {
+			t.Fatalf("%+v", l.LastEvents)
 		}
 		seen[l.State().HeadHash()] = true
 	}

@@ -33,7 +33,7 @@ type witnesses struct {
 func newWitnesses(t *testing.T, outcome cluster.Outcome) *witnesses {
 	w := &witnesses{Backend: memapi.NewThreeWitnesses(8080)}
 	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
-	w.Patroni(t, cluster.FastFailoverOff)
+	w.SetUpPatroni(t, cluster.FastFailoverOff)
 	w.handler = httpapi.New(httpapi.Options{Backend: w.Backend})
 	t.Cleanup(w.RunOnChange(func() {
 		w.RunLeaderUntilIdle(t, func(a *cluster.Action) cluster.ActionResult {

@@ -32,13 +32,13 @@ func TestSecondPersonIsAnother(t *testing.T) {
 		"bob for anna's program":   {asks: "bot", agrees: "bob", ok: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := memlog.TwoSites(t)
-			l.Must(l.Principal("anna", access.KindUser, "admin"))
-			l.Must(l.Principal("bob", access.KindUser, "approver"))
-			bot := l.Principal("bot", access.KindServiceAccount, "admin")
+			l := memlog.NewTwoSites(t)
+			l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
+			l.Must(l.SetPrincipalCommand("bob", access.KindUser, "approver"))
+			bot := l.SetPrincipalCommand("bot", access.KindServiceAccount, "admin")
 			bot.Principal.Owner = "anna"
 			l.Must(bot)
-			l.Must(l.Principal("chat", access.KindServiceAccount, "admin"))
+			l.Must(l.SetPrincipalCommand("chat", access.KindServiceAccount, "admin"))
 			hash := strings.Repeat("c", 64)
 			l.Must(access.SetBreakGlassCodes{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
 			l.Must(access.UseBreakGlassCode{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, ExpiresAt: 1, CreatedBy: "x"}})
@@ -63,14 +63,14 @@ func TestSecondPersonIsAnother(t *testing.T) {
 // Naming the holder as requester takes the second person away from a program
 // alone: a person could always do that.
 func TestRequesterIsNoWayAroundApproval(t *testing.T) {
-	l := memlog.TwoSites(t)
+	l := memlog.NewTwoSites(t)
 	cfg := l.Config()
 	cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson
 	l.Must(witness.Configure{Config: cfg})
-	l.Must(l.Principal("anna", access.KindUser, "fencer"))
-	l.Must(l.Principal("pacemaker", access.KindServiceAccount, "fencer cluster=crm"))
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "fencer"))
+	l.Must(l.SetPrincipalCommand("pacemaker", access.KindServiceAccount, "fencer cluster=crm"))
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.Write("/service/crm/members/pg-n1", `{"role":"master"}`, 1), memlog.Create("/service/crm/leader", "pg-n1", 1))
+	l.Must(memlog.PutTxn("/service/crm/members/pg-n1", `{"role":"master"}`, 1), memlog.CreateTxn("/service/crm/leader", "pg-n1", 1))
 	for name, waits := range map[string]bool{"anna": true, "pacemaker": false} {
 		ver, err := witness.PreviewRequest(l.View(), cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Reason: "y", Principal: name, Requester: "n1"})
 		if err != nil || ver.Decision == nil || ver.Decision.Refuse || ver.Decision.AwaitApproval != waits {
@@ -85,10 +85,10 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 		Hosts:    []host.Host{{Name: "n1", Addresses: []string{"10.0.0.1"}}},
 		Clusters: []cluster.ClusterSpec{{Name: "ha", Kind: corosync.Name, Approval: "two-persons", Members: []cluster.MemberSpec{{Name: "n1", Host: "n1", NodeID: 1}}}},
 	}
-	memlog.OneFault(t, cfg, "clusters[0].approval: ")
-	now := memlog.Empty(t)
+	memlog.ExpectOneValidationError(t, cfg, "clusters[0].approval: ")
+	now := memlog.NewEmpty(t)
 	now.Must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
-	now.Refused(witness.Configure{Config: cfg})
+	now.ExpectRejected(witness.Configure{Config: cfg})
 }
 
 // An order does not outlive the access of whoever gave it: nobody is left who could
@@ -96,15 +96,15 @@ func TestApprovalOfCorosyncClusters(t *testing.T) {
 func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 	for name, out := range map[string]func(l *memlog.Log){
 		"dropped":       func(l *memlog.Log) { l.Must(access.RemovePrincipal{Name: "eve", By: "root"}) },
-		"without roles": func(l *memlog.Log) { l.Must(l.Principal("eve", access.KindUser)) },
+		"without roles": func(l *memlog.Log) { l.Must(l.SetPrincipalCommand("eve", access.KindUser)) },
 		"disabled": func(l *memlog.Log) {
-			eve := l.Principal("eve", access.KindUser, "admin")
+			eve := l.SetPrincipalCommand("eve", access.KindUser, "admin")
 			eve.Principal.Disabled = true
 			l.Must(eve)
 		},
 	} {
-		l := memlog.TwoSites(t)
-		l.Must(l.Principal("eve", access.KindUser, "admin"))
+		l := memlog.NewTwoSites(t)
+		l.Must(l.SetPrincipalCommand("eve", access.KindUser, "admin"))
 		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "s1", By: "eve", Reason: "y", Principal: "eve"}})
 		id := l.State().Index
 		if r := l.State().Request(id); r.Status != cluster.StatusAwaitingApproval {
@@ -119,5 +119,5 @@ func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 }
 
 func TestApprovalTimeOfATier(t *testing.T) {
-	memlog.OneFault(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTimeout: -1}}}, "tiers[0].approval_timeout: ")
+	memlog.ExpectOneValidationError(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTimeout: -1}}}, "tiers[0].approval_timeout: ")
 }

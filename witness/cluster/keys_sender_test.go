@@ -32,36 +32,36 @@ func deleteLeader(member string) cluster.Txn {
 
 // crmLedFrom returns a log in which pg-n1 has taken the leader key with lease 1.
 func crmLedFrom(t *testing.T, address string) *memlog.Log {
-	l := memlog.TwoSites(t)
+	l := memlog.NewTwoSites(t)
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30})
-	l.Must(sentFrom(address, memlog.Write(crmMembers+"pg-n1", `{"role":"primary","state":"running"}`, 1)))
-	l.Must(sentFrom(address, memlog.Create(crmLeader, "pg-n1", 1)))
+	l.Must(sentFrom(address, memlog.PutTxn(crmMembers+"pg-n1", `{"role":"primary","state":"running"}`, 1)))
+	l.Must(sentFrom(address, memlog.CreateTxn(crmLeader, "pg-n1", 1)))
 	return l
 }
 
 func TestAPatroniCannotUseTheNameOfAnotherHost(t *testing.T) {
 	l := crmLedFrom(t, "10.0.0.1")
-	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")))
-	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.Create(crmLeader, "pg-n2", 2)))
-	l.Must(sentFrom("10.0.0.2", memlog.Create(crmLeader, "pg-n2", 2)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom("10.0.0.5", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
+	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 2)))
 }
 
 func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
 	for _, copyAt := range []string{"10.0.0.2", "192.0.2.99"} {
 		l := crmLedFrom(t, "10.0.0.1")
 		for _, txn := range []cluster.Txn{
-			deleteLeader("pg-n1"), memlog.Write(crmLeader, "pg-n1", 2), memlog.Write(crmMembers+"pg-n1", "{}", 2),
+			deleteLeader("pg-n1"), memlog.PutTxn(crmLeader, "pg-n1", 2), memlog.PutTxn(crmMembers+"pg-n1", "{}", 2),
 		} {
-			l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, txn))
+			l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, txn))
 		}
-		l.Must(sentFrom(copyAt, memlog.Write("/service/crm/config", "{}", 0))) // as patronictl does
+		l.Must(sentFrom(copyAt, memlog.PutTxn("/service/crm/config", "{}", 0))) // as patronictl does
 	}
 }
 
 func TestARunningPatroniPrimaryOnAnotherHostIsReportedAndNotRefused(t *testing.T) {
 	l := crmLedFrom(t, "")
-	l.Must(sentFrom("10.0.0.2", memlog.Write(crmMembers+"pg-n1", "{}", 1)))
+	l.Must(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n1", "{}", 1)))
 	if ok, _ := l.State().CheckPrimaryAddress("n1"); ok {
 		t.Error("a power-off of n1 would count")
 	}
@@ -74,21 +74,21 @@ func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
 		txn.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
 		return txn
 	}
-	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
-	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(memlog.Write(crmMembers+"pg-n3", "{}", 2)))
-	l.Must(asN2(memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+	l.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
+	l.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(memlog.PutTxn(crmMembers+"pg-n3", "{}", 2)))
+	l.Must(asN2(memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 }
 
 func TestACopyOfAPatroniStandbyCannotTakeTheLeaderKey(t *testing.T) {
 	const copyAt = "192.0.2.99"
 	l := crmLedFrom(t, "10.0.0.1")
-	l.Must(sentFrom("10.0.0.2", memlog.Write(crmMembers+"pg-n2", "{}", 2)))
-	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+	l.Must(sentFrom("10.0.0.2", memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.PutTxn(crmMembers+"pg-n2", "{}", 2)))
 
-	l.Expire(t, 2) // The original has stopped, and its key is gone.
+	l.ExpireLease(t, 2) // The original has stopped, and its key is gone.
 	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")), cluster.LeaseGrant{ID: 3, TTL: 30})
-	l.RefusedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.Create(crmLeader, "pg-n2", 3)))
-	l.Must(sentFrom("10.0.0.2", memlog.Create(crmLeader, "pg-n2", 3)))
+	l.ExpectRejectedAs(entry.CodeGuarded, api.RuleMemberAddress, sentFrom(copyAt, memlog.CreateTxn(crmLeader, "pg-n2", 3)))
+	l.Must(sentFrom("10.0.0.2", memlog.CreateTxn(crmLeader, "pg-n2", 3)))
 }
 
 func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
@@ -96,7 +96,7 @@ func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
 	remove := sentFrom("192.0.2.99", cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(crmMembers + "pg-n1")})})
 	asN2 := remove
 	asN2.AllowedMembers = map[string][]string{"crm": {"pg-n2"}}
-	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2)
+	l.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleCredential, asN2)
 	l.Must(remove)
 }
 

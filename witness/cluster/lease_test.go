@@ -10,7 +10,7 @@ import (
 
 // leases returns a log in term 3 with the leases 1 and 2.
 func leases(t *testing.T) *memlog.Log {
-	l := memlog.Empty(t)
+	l := memlog.NewEmpty(t)
 	l.SetTerm(3)
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 20}, cluster.LeaseGrant{ID: 2, TTL: 20})
 	return l

@@ -23,8 +23,8 @@ import (
 // neighbours are pg, led by pg1, and b. The lease of pg2 is that of the program patroni.
 func neighbours(t *testing.T) *scenario.Scenario {
 	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2 b=b1@h3 zone=db.test\nlease 1")
-	sc.Do(sc.Principal("anna", access.KindUser, "admin"))
-	sc.Do(sc.Principal("patroni", access.KindServiceAccount, "cluster:pg"))
+	sc.Do(sc.SetPrincipalCommand("anna", access.KindUser, "admin"))
+	sc.Do(sc.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:pg"))
 	sc.Do(access.CloseClusterAccess{Cluster: "pg", By: "anna"})
 	sc.Do(cluster.LeaseGrant{ID: 2, TTL: 30, Owner: "patroni"})
 	sc.Run("member pg pg1 role=master lease=1\nmember pg pg2 lease=2\ncreate /service/pg/leader pg1 lease=1")
@@ -34,7 +34,7 @@ func neighbours(t *testing.T) *scenario.Scenario {
 func TestSuccessorCanBeGranted(t *testing.T) {
 	var fill []entry.Command
 	for i := range 65 {
-		fill = append(fill, memlog.Write(fmt.Sprint(i), strings.Repeat("x", 1<<20), 0))
+		fill = append(fill, memlog.PutTxn(fmt.Sprint(i), strings.Repeat("x", 1<<20), 0))
 	}
 	for name, c := range map[string]struct {
 		cmds  []entry.Command
@@ -43,7 +43,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 		held  bool
 	}{
 		"a full store":                    {fill, nil, 0, false},
-		"its lease leads elsewhere":       {[]entry.Command{memlog.Write("/service/b/leader", "b1", 2)}, nil, 0, true},
+		"its lease leads elsewhere":       {[]entry.Command{memlog.PutTxn("/service/b/leader", "b1", 2)}, nil, 0, true},
 		"its role was taken":              {nil, []string{"patroni viewer"}, 0, true},
 		"its lease lives on all the same": {nil, []string{"patroni viewer"}, time.Minute, false},
 		"another has its role":            {nil, []string{"patroni viewer", "new cluster:pg"}, 0, false},
@@ -52,7 +52,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 		sc.Must(c.cmds...)
 		for _, text := range c.roles {
 			name, role, _ := strings.Cut(text, " ")
-			sc.Must(sc.Principal(name, access.KindServiceAccount, role))
+			sc.Must(sc.SetPrincipalCommand(name, access.KindServiceAccount, role))
 		}
 		sc.Must(cluster.LeaseRevoke{ID: 1})
 		if ver := witness.Evaluate(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.DecisiveRule == "candidate.promotable") != c.held {
@@ -64,15 +64,15 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 // Whatever one owner repeats, the history of before stays, and the next failover takes place and is recorded.
 func TestFloodLeavesTheHistory(t *testing.T) {
 	for name, flood := range map[string]func(s *witness.State, i int) entry.Command{
-		"refused keys": func(*witness.State, int) entry.Command { return memlog.Write("/service/pg/leader", "pg2", 2) },
+		"refused keys": func(*witness.State, int) entry.Command { return memlog.PutTxn("/service/pg/leader", "pg2", 2) },
 		"a holder that flaps": func(s *witness.State, i int) entry.Command {
-			return []entry.Command{cluster.LeaseRevoke{ID: s.Cluster("pg").PrimaryLease}, cluster.LeaseGrant{ID: int64(i + 11), TTL: 30}, memlog.Write("/service/pg/leader", "pg1", int64(i+10))}[i%3]
+			return []entry.Command{cluster.LeaseRevoke{ID: s.Cluster("pg").PrimaryLease}, cluster.LeaseGrant{ID: int64(i + 11), TTL: 30}, memlog.PutTxn("/service/pg/leader", "pg1", int64(i+10))}[i%3]
 		},
 		"signals": func(_ *witness.State, i int) entry.Command {
 			return host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalSession, Host: "h1", Down: i%2 == 0}}}
 		},
 		"no cluster": func(_ *witness.State, i int) entry.Command {
-			return memlog.Write("/service/x/leader", fmt.Sprint(i), 2)
+			return memlog.PutTxn("/service/x/leader", fmt.Sprint(i), 2)
 		},
 		"a DNS key": func(s *witness.State, _ int) entry.Command {
 			return zone.WriteRecords{DynamicRecords: zone.DynamicRecords{Zone: "db.test.", Key: "k"}, BaseIndex: s.DNSIndex}
@@ -106,7 +106,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 func TestRoomOfACluster(t *testing.T) {
 	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2")
 	put := func(key string, size int) *entry.Error {
-		return sc.Do(memlog.Write("/service/pg/"+key, string(make([]byte, size)), 0)).Err
+		return sc.Do(memlog.PutTxn("/service/pg/"+key, string(make([]byte, size)), 0)).Err
 	}
 	var full *entry.Error
 	for i, size := 0, 200<<10; full == nil && i < 2000; i, size = i+1, 0 {
@@ -119,7 +119,7 @@ func TestRoomOfACluster(t *testing.T) {
 		t.Error("a declared member has room of its own, nobody else has, and none is without a bound")
 	}
 	sc.Do(cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "patroni"})
-	if err := put("initialize", 0); err != nil || sc.Do(memlog.Create("/service/pg/leader", "pg1", 1)).Err != nil {
+	if err := put("initialize", 0); err != nil || sc.Do(memlog.CreateTxn("/service/pg/leader", "pg1", 1)).Err != nil {
 		t.Error("no leader key in a full room")
 	}
 	for range 420 {

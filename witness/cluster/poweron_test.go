@@ -20,10 +20,10 @@ type failover struct {
 }
 
 func startFailover(t *testing.T) *failover {
-	f := &failover{Log: memlog.Start(t), lease: 3}
-	f.Restarts = true
-	f.Patroni(t, cluster.FastFailoverOff)
-	f.Expire(t, 1)
+	f := &failover{Log: memlog.NewBootstrapped(t), lease: 3}
+	f.RestartAfterEachEntry = true
+	f.SetUpPatroni(t, cluster.FastFailoverOff)
+	f.ExpireLease(t, 1)
 	return f
 }
 
@@ -50,15 +50,15 @@ func (f *failover) execute(kind string, outcome cluster.Outcome) {
 func (f *failover) report(member, role string) {
 	f.lease++
 	f.Must(cluster.LeaseGrant{ID: f.lease, TTL: 30})
-	f.Must(memlog.Put("members/"+member, `{"role":"`+role+`","state":"running"}`, f.lease))
+	f.Must(memlog.PutDemoKey("members/"+member, `{"role":"`+role+`","state":"running"}`, f.lease))
 }
 
 func (f *failover) promote(member string) {
 	f.report(member, "primary")
-	f.Must(memlog.Put("leader", member, f.lease))
+	f.Must(memlog.PutDemoKey("leader", member, f.lease))
 }
 
-func (f *failover) wait(d time.Duration) { f.At(f.Now().Add(d)) }
+func (f *failover) wait(d time.Duration) { f.AdvanceTo(f.Now().Add(d)) }
 
 func (f *failover) request(kind string) {
 	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "maintenance"}})
@@ -76,9 +76,9 @@ func (f *failover) staysOff(rule string) {
 		f.T.Fatalf("want no action, got %+v", a)
 	}
 	must.Contain(f.T, fmt.Sprint(witness.Evaluate(f.View(), "demo").Findings), rule)
-	plan := cluster.Decision{Cluster: "demo", ClusterVersion: f.Demo().Version, Epoch: f.Demo().Epoch, Rule: cluster.RulePowerOn}
+	plan := cluster.Decision{Cluster: "demo", ClusterVersion: f.DemoCluster().Version, Epoch: f.DemoCluster().Epoch, Rule: cluster.RulePowerOn}
 	plan.Actions = []cluster.PlannedAction{{Kind: cluster.ActionFenceOn, Host: "h1"}}
-	f.Refused(cluster.DecisionCmd{Decision: plan}, "automatically")
+	f.ExpectRejected(cluster.DecisionCmd{Decision: plan}, "automatically")
 }
 
 func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
@@ -86,7 +86,7 @@ func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
 	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.wait(10 * time.Second)
 	f.staysOff("power-on.successor")
-	f.Must(memlog.Put("leader", "pg2", 2))
+	f.Must(memlog.PutDemoKey("leader", "pg2", 2))
 	f.staysOff("power-on.successor") // pg2 has the lease, but is still a standby.
 	f.report("pg2", "primary")
 	must.Contain(t, f.advice(), "h1 will be powered on automatically")
@@ -119,7 +119,7 @@ func TestPowerOnIsRateLimited(t *testing.T) {
 		f.wait(10 * time.Second)
 		f.execute(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 		f.report("pg1", "replica")
-		f.Expire(t, f.Demo().PrimaryLease)
+		f.ExpireLease(t, f.DemoCluster().PrimaryLease)
 	}
 	f.execute(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
 	f.promote("pg3")
@@ -182,7 +182,7 @@ func TestHostStaysOff(t *testing.T) {
 		}},
 		"Patroni is paused": {"power-on.read-only", func(f *failover) {
 			fence(f)
-			f.Must(memlog.Put("config", `{"pause":true}`, 0))
+			f.Must(memlog.PutDemoKey("config", `{"pause":true}`, 0))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -12,19 +12,19 @@ import (
 // announceRelease returns a log in which pg1 has announced the release of its leader key, and the
 // second entry of that release.
 func announceRelease(t *testing.T) (*memlog.Log, cluster.Txn) {
-	l := memlog.Start(t)
-	l.Restarts = true
-	l.Patroni(t, "")
-	release := cluster.Txn{Req: memlog.Release("pg1"), Remote: true}
-	l.RefusedAs(entry.CodeNoQuorum, cluster.RuleReleaseAnnounced, release)
+	l := memlog.NewBootstrapped(t)
+	l.RestartAfterEachEntry = true
+	l.SetUpPatroni(t, "")
+	release := cluster.Txn{Req: memlog.ReleaseLeaderKeyTxn("pg1"), Remote: true}
+	l.ExpectRejectedAs(entry.CodeNoQuorum, cluster.RuleReleaseAnnounced, release)
 	release.AnnouncedIndex = l.State().Index
 	return l, release
 }
 
 func TestLateReleaseEndsAsAnExpiredLease(t *testing.T) {
 	l, _ := announceRelease(t)
-	l.RefusedAs(entry.CodeGuarded, "leader-key.taken", memlog.Put("leader", "pg2", 2))
-	l.Expire(t, 1)
+	l.ExpectRejectedAs(entry.CodeGuarded, "leader-key.taken", memlog.PutDemoKey("leader", "pg2", 2))
+	l.ExpireLease(t, 1)
 	plan := witness.Decide(l.View())
 	if plan == nil || len(plan.Actions) != 1 || plan.Actions[0].Kind != cluster.ActionFenceOff {
 		t.Errorf("the primary is not fenced: %+v", plan)
@@ -33,21 +33,21 @@ func TestLateReleaseEndsAsAnExpiredLease(t *testing.T) {
 
 func TestReclaimedKeySurvivesALateRelease(t *testing.T) {
 	l, late := announceRelease(t)
-	l.Must(cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.Put("leader", "pg1", 4))
-	l.RefusedAs(entry.CodeGuarded, "release.late", late)
+	l.Must(cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.PutDemoKey("leader", "pg1", 4))
+	l.ExpectRejectedAs(entry.CodeGuarded, "release.late", late)
 	if l.State().IsReleasing(4) {
 		t.Error("the new lease cannot be renewed")
 	}
 	// The announcement of a later release does not make the old request valid.
-	l.RefusedAs(entry.CodeNoQuorum, cluster.RuleReleaseAnnounced, cluster.Txn{Req: late.Req, Remote: true})
-	l.RefusedAs(entry.CodeGuarded, "release.late", late)
+	l.ExpectRejectedAs(entry.CodeNoQuorum, cluster.RuleReleaseAnnounced, cluster.Txn{Req: late.Req, Remote: true})
+	l.ExpectRejectedAs(entry.CodeGuarded, "release.late", late)
 }
 
 func TestLateReleaseDoesNotEndALaterEpoch(t *testing.T) {
 	l, release := announceRelease(t)
-	l.Must(release, memlog.Put("leader", "pg1", 1))
+	l.Must(release, memlog.PutDemoKey("leader", "pg1", 1))
 	if l.State().IsReleasing(1) {
 		t.Error("the lease of the new epoch cannot be renewed")
 	}
-	l.RefusedAs(entry.CodeGuarded, "release.late", release)
+	l.ExpectRejectedAs(entry.CodeGuarded, "release.late", release)
 }

@@ -20,7 +20,7 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 		r.By = "robot"
 	}
 	r.Principal = r.By
-	l.At(l.Now().Add(1))
+	l.AdvanceTo(l.Now().Add(1))
 	l.Must(cluster.RequestCmd{Request: r, ArrivedAt: l.Now()})
 	id := l.State().Index
 	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
@@ -30,17 +30,17 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 
 func crmWithStandby(t *testing.T) *memlog.Log {
 	l := crmLedFrom(t, "")
-	l.Must(l.Principal("anna", access.KindUser, "admin"), l.Principal("robot", access.KindServiceAccount, "fencer"))
-	l.Must(memlog.Write(crmMembers+"pg-n2", `{"role":"replica","state":"running"}`, 2))
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"), l.SetPrincipalCommand("robot", access.KindServiceAccount, "fencer"))
+	l.Must(memlog.PutTxn(crmMembers+"pg-n2", `{"role":"replica","state":"running"}`, 2))
 	return l
 }
 
 func TestRequesterMustStillHoldTheVoteAtTheStart(t *testing.T) {
 	l := crmWithStandby(t)
 	id := planPowerOff(l, cluster.Request{Host: "n2", Requester: "n1"})
-	l.Must(deleteLeader("pg-n1"), memlog.Create(crmLeader, "pg-n2", 2))
+	l.Must(deleteLeader("pg-n1"), memlog.CreateTxn(crmLeader, "pg-n2", 2))
 
-	l.RefusedAs(entry.CodeConflict, "", cluster.StartAction{Action: l.State().Request(id).Action})
+	l.ExpectRejectedAs(entry.CodeConflict, "", cluster.StartAction{Action: l.State().Request(id).Action})
 	must.Equal(t, l.State().Request(id).Rule, "fence.vote")
 }
 
@@ -74,7 +74,7 @@ func TestOnlyAFewRequestsOfAPrincipalWaitForApproval(t *testing.T) {
 	for i := range cfg.Clusters {
 		cfg.Clusters[i].Approval = cluster.ApprovalTwoPerson
 	}
-	l.Must(l.Principal("bob", access.KindUser, "admin"), witness.Configure{Config: cfg})
+	l.Must(l.SetPrincipalCommand("bob", access.KindUser, "admin"), witness.Configure{Config: cfg})
 	powerOffBy := func(name string) cluster.RequestCmd {
 		r := cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Principal: name, Reason: "test"}
 		return cluster.RequestCmd{Request: r}
@@ -82,6 +82,6 @@ func TestOnlyAFewRequestsOfAPrincipalWaitForApproval(t *testing.T) {
 	for range 20 {
 		l.Must(powerOffBy("anna"))
 	}
-	l.RefusedAs(entry.CodeRefused, "quota.approvals", powerOffBy("anna"))
+	l.ExpectRejectedAs(entry.CodeRefused, "quota.approvals", powerOffBy("anna"))
 	l.Must(powerOffBy("bob"))
 }

@@ -14,8 +14,8 @@ import (
 )
 
 func TestOwnKeys(t *testing.T) {
-	l := memlog.TwoSites(t)
-	l.Must(l.Principal("anna", access.KindUser, "admin"), l.Principal("bert", access.KindUser, "admin"))
+	l := memlog.NewTwoSites(t)
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"), l.SetPrincipalCommand("bert", access.KindUser, "admin"))
 	order := func(who, key, reason string) witness.Result {
 		return l.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "n1", By: who, Principal: who, Reason: reason, IdempotencyKey: key, KeyPerPrincipal: key != ""}})
 	}

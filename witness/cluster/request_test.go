@@ -49,8 +49,8 @@ func settle(l *memlog.Log) {
 // Whoever goes from host to host, and waits for each to be back, never has two of
 // them off, and would still take the whole cluster through a crash.
 func TestWalkThroughACluster(t *testing.T) {
-	l := memlog.TwoSites(t)
-	l.Must(l.Principal("anna", access.KindUser, "admin"))
+	l := memlog.NewTwoSites(t)
+	l.Must(l.SetPrincipalCommand("anna", access.KindUser, "admin"))
 	order := func(name string, override ...string) *cluster.Request {
 		t.Helper()
 		l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestReboot, Host: name, By: "anna", Principal: "anna", Reason: "update", Override: override}})
@@ -90,7 +90,7 @@ func TestPrepareCluster(t *testing.T) {
 	} {
 		c := good
 		tt.edit(&c)
-		sc.Refused(c, tt.want)
+		sc.ExpectRejected(c, tt.want)
 	}
 	version := sc.State().Cluster("pg").Version
 	sc.Must(good)

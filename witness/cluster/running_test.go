@@ -17,15 +17,15 @@ import (
 type fencedDemo struct{ *memlog.Log }
 
 func losePrimary(t *testing.T) fencedDemo {
-	d := fencedDemo{memlog.Start(t)}
-	d.Restarts = true
-	d.Patroni(t, cluster.FastFailoverOff)
+	d := fencedDemo{memlog.NewBootstrapped(t)}
+	d.RestartAfterEachEntry = true
+	d.SetUpPatroni(t, cluster.FastFailoverOff)
 	cfg := d.Config()
 	cfg.Devices = append(cfg.Devices, host.Device{Name: "pdu", Driver: "fake"})
 	cfg.Hosts[0].Fence = []host.FenceStep{{Level: 1, Device: "bmc"}, {Level: 2, Device: "pdu"}}
 	d.Must(witness.Configure{Config: cfg})
 	d.observe(host.Observation{Host: "h1", Kind: host.SignalReach, Down: true})
-	d.Expire(t, 1)
+	d.ExpireLease(t, 1)
 	return d
 }
 
@@ -61,10 +61,10 @@ func (d fencedDemo) contradictDevice() {
 
 func (d fencedDemo) report(role, state string) {
 	d.Do(cluster.LeaseGrant{ID: 4, TTL: 30})
-	d.Must(memlog.Put("members/pg1", fmt.Sprintf(`{"role":%q,"state":%q}`, role, state), 4))
+	d.Must(memlog.PutDemoKey("members/pg1", fmt.Sprintf(`{"role":%q,"state":%q}`, role, state), 4))
 }
 
-var promoteStandby = memlog.Put("leader", "pg2", 2)
+var promoteStandby = memlog.PutDemoKey("leader", "pg2", 2)
 
 func TestRunningHostBlocksPromotion(t *testing.T) {
 	type steps = map[string]func(fencedDemo)
@@ -94,7 +94,7 @@ func TestRunningHostBlocksPromotion(t *testing.T) {
 					d := losePrimary(t)
 					prove(d)
 					showLife(d)
-					d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+					d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 					h := d.View().Health("demo")
 					explains := strings.Contains(h.Reason, "h1 was reported off but is running")
 					if h.Status != health.Down || !explains || !strings.Contains(fmt.Sprint(h.NextSteps), "confirm-off h1") {
@@ -150,7 +150,7 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 			late := d.State().PendingPowerOff("h1")
 			d.Must(cluster.ActionResult{Action: late.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 		}
-		d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+		d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 	}
 }
 
@@ -158,7 +158,7 @@ func TestRunningPrimaryMayTakeItsKeyBack(t *testing.T) {
 	d := losePrimary(t)
 	d.execute("bmc")
 	d.report("primary", "running")
-	d.Must(memlog.Put("leader", "pg1", 4))
+	d.Must(memlog.PutDemoKey("leader", "pg1", 4))
 }
 
 // If the successor is primary already, the cluster must not be shown as protected or be moved.
@@ -212,7 +212,7 @@ func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
 				}
 				exposeDevice(d)
 				if !hasRejoined {
-					d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+					d.ExpectRejectedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
 					d.report("replica", "running")
 				}
 				d.Must(promoteStandby)

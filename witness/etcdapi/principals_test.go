@@ -29,7 +29,7 @@ type principals struct {
 func newPrincipals(t *testing.T) *principals {
 	node := memlog.New()
 	node.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
-	node.Patroni(t, "off")
+	node.SetUpPatroni(t, "off")
 	gate := authn.New(authn.Options{Node: node, Log: slog.New(slog.DiscardHandler)})
 	p := &principals{&etcdapi.PrincipalAuthenticator{Authn: gate, State: node.State}, t, node}
 	p.add("root", "admin")

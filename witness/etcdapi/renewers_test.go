@@ -19,10 +19,10 @@ func TestOnlyTheMemberRenewsItsLease(t *testing.T) {
 		"NAT between host and one witness": {{unknown, true}, {unknown, true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := memlog.TwoSites(t)
-			takeKey := memlog.Create("/service/crm/leader", "pg-n1", 1)
+			l := memlog.NewTwoSites(t)
+			takeKey := memlog.CreateTxn("/service/crm/leader", "pg-n1", 1)
 			takeKey.SourceAddress = own
-			register := memlog.Write("/service/crm/members/pg-n1", `{"role":"primary","state":"running"}`, 1)
+			register := memlog.PutTxn("/service/crm/members/pg-n1", `{"role":"primary","state":"running"}`, 1)
 			l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, register, takeKey)
 			s := &l.State().Registry
 			c, member := s.LeaseOwner(1)

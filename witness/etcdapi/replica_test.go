@@ -60,12 +60,12 @@ func TestReleaseOfLeaderKey(t *testing.T) {
 						closeConnection()
 					}
 				}}
-				log.log.Patroni(t, "")
-				_, err := (&RaftBackend{Node: log}).Txn(ctx, memlog.Release("pg1"))
+				log.log.SetUpPatroni(t, "")
+				_, err := (&RaftBackend{Node: log}).Txn(ctx, memlog.ReleaseLeaderKeyTxn("pg1"))
 				if c.deleted != (err == nil) || err != nil && !errors.Is(err, ErrNoLeader) {
 					t.Errorf("unexpected result: %v", err)
 				}
-				if deleted := log.log.Demo().Primary == ""; deleted != c.deleted {
+				if deleted := log.log.DemoCluster().Primary == ""; deleted != c.deleted {
 					t.Errorf("the key is deleted: %t, want %t", deleted, c.deleted)
 				}
 				if renewable := !log.State().IsReleasing(1); renewable != c.renewable {

@@ -16,7 +16,7 @@ func TestFeedThatWasOffBefore(t *testing.T) {
 		Name: "h1", Addresses: []string{"10.0.0.1"},
 		Fence: []host.FenceStep{{Level: 1, Device: "feed-a"}, {Level: 1, Device: "feed-b"}},
 	}
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	l.Must(witness.Configure{Config: witness.Config{
 		Devices: []host.Device{{Name: "feed-a", Driver: "pdu"}, {Name: "feed-b", Driver: "pdu"}},
 		Hosts:   []host.Host{*spec},

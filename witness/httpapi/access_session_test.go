@@ -29,7 +29,7 @@ func gated(t *testing.T) (d *demo, token string) {
 	log := slog.New(slog.DiscardHandler)
 	keys := must.Get(seal.Open(t.TempDir(), d.mem.Witness("w1"), log))(t)
 	must.Run(t, keys.Run)
-	d.mem.Witness("w1").Await(t, "the data key", func(s *witness.State) bool { return s.DataKeyVersion() != 0 })
+	d.mem.Witness("w1").WaitForState(t, "the data key", func(s *witness.State) bool { return s.DataKeyVersion() != 0 })
 	gate := authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: log, Sealer: keys})
 	d.serve(httpapi.Options{Authenticator: gate, Sessions: gate})
 	return d, token

@@ -20,7 +20,7 @@ import (
 func TestWhoSeesWhichCondition(t *testing.T) {
 	d, _ := guarded(t)
 	d.mem.Delete(t, "members/pg3")
-	d.apply(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Write("/service/nothing/leader", "x", 9))
+	d.apply(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutTxn("/service/nothing/leader", "x", 9))
 	d.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[1].Alive = false })
 	for who, kinds := range map[string]string{"viewer": "witness-down degraded untested-device partial cluster-not-configured ", "bot": "witness-down degraded untested-device partial ", "half": "witness-down "} {
 		got := ""

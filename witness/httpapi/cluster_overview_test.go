@@ -28,14 +28,14 @@ func TestClusterOverview(t *testing.T) {
 		{Kind: host.SignalFence, Host: "db2", Device: "bmc2", Down: true, Detail: "no route"},
 		{Kind: host.SignalPower, Host: "db3", Device: "bmc3", Down: true, Detail: "off while it lived"},
 	}})
-	d.mem.SetRenewal(1, 3*time.Second)
+	d.mem.SetRenewalAge(1, 3*time.Second)
 	o := want[adminapi.ClusterOverview](d, http.StatusOK, "GET", path, "")
 	must.Equal(t, fmt.Sprint(o.Lease.TTL, *o.Lease.SecondsLeft, o.Forecast.Candidates, *o.Forecast.Lag), "20 17 [pg2 pg3] 100")
 	has(t, fmt.Sprint(o.FencePaths), "true tested the device was seen to power off db1 (reachable from w1)", "false unreachable w1: no route", "false wrong off while it lived")
 
 	res, _ := d.call("GET", path, "")
 	d.mem.Advance(1234 * time.Millisecond)
-	d.mem.SetRenewal(1, time.Second)
+	d.mem.SetRenewalAge(1, time.Second)
 	d.apply(entry.Noop{})
 	d.expect(http.StatusNotModified, "GET", path, "", "If-None-Match", res.Header.Get("ETag"))
 	d.loseHolder()
@@ -64,7 +64,7 @@ func TestASharedHostIsShownToEachLease(t *testing.T) {
 	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "other", Kind: access.KindUser, Roles: []access.Grant{{Role: "viewer", Cluster: "sb"}}}, By: "test"},
 		lease.MemberUpdate{Lease: "sb", Member: "a", Session: 70, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true}},
 		lease.MemberUpdate{Lease: "sb", Member: "b", Session: 71, Acquire: true, Report: lease.MemberReport{Ready: true}})
-	d.mem.Expire(t, 70)
+	d.mem.ExpireLease(t, 70)
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"a","reason":"trouble of sa"}`, "Who", "admin")
 	run := fmt.Sprint("/v1/clusters/sb/runs/", d.mem.State().Cluster("sb").CurrentTransition().ID)
 	for path, text := range map[string]string{"/v1/events": "trouble of sa", run: "trouble of sa", "/v1/clusters/sb/overview": `"device":"bmc-a"`} {

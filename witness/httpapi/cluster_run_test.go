@@ -24,7 +24,7 @@ func (d *demo) run(id uint64) adminapi.TransitionBody {
 func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	d := newDemo(t)
 	d.loseHolder()
-	id := d.mem.Demo().CurrentTransition().ID
+	id := d.mem.DemoCluster().CurrentTransition().ID
 	d.settle(cluster.OutcomeUnknown, host.EvidenceUnknown, "no answer")
 	held := d.run(id).Transition
 	must.Equal(t, held.Phase("blocked").Rule, "fence.unconfirmed")
@@ -50,11 +50,11 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	// Ten more: the list has the newest, and the first one has its rules no more.
 	for i := range 10 {
 		giveUp := kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/demo/leader")})
-		giveUp.Compare = []kv.Compare{{Key: []byte("/service/demo/leader"), Target: kv.CompareValue, Value: []byte(d.mem.Demo().Primary)}}
+		giveUp.Compare = []kv.Compare{{Key: []byte("/service/demo/leader"), Target: kv.CompareValue, Value: []byte(d.mem.DemoCluster().Primary)}}
 		d.apply(cluster.Txn{Req: giveUp})
 		d.mem.Promote(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
 		must.Equal(t, len(d.run(id).Transition.Rules) > 0, i < 9, i)
 	}
-	runs, all := want[api.TransitionList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Transitions, d.mem.Demo().Transitions
+	runs, all := want[api.TransitionList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Transitions, d.mem.DemoCluster().Transitions
 	must.Equal(t, fmt.Sprint(len(runs), runs[0].ID, runs[2].ID), fmt.Sprint(3, all[10].ID, all[8].ID))
 }

@@ -141,9 +141,9 @@ func BenchmarkOverview(b *testing.B) {
 			cfg.Devices = append(cfg.Devices, host.Device{Name: name, Driver: "fake"})
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{fmt.Sprintf("10.%d.%d.%d", m, i/250, 1+i%250)}, Fence: []host.FenceStep{{Level: 1, Device: name}}})
 			spec.Members = append(spec.Members, cluster.MemberSpec{Name: role, Host: name})
-			keys = append(keys, memlog.Write(prefix+"members/"+role, `{"role":"`+role+`","state":"running","xlog_location":1,"timeline":1}`, lease))
+			keys = append(keys, memlog.PutTxn(prefix+"members/"+role, `{"role":"`+role+`","state":"running","xlog_location":1,"timeline":1}`, lease))
 		}
-		cfg.Clusters, keys = append(cfg.Clusters, spec), append(keys, memlog.Create(prefix+"leader", "primary", lease))
+		cfg.Clusters, keys = append(cfg.Clusters, spec), append(keys, memlog.CreateTxn(prefix+"leader", "primary", lease))
 	}
 	mem.Must(b, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg})
 	mem.Must(b, keys...)

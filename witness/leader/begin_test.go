@@ -15,9 +15,9 @@ import (
 func TestNoCommandWithoutBegin(t *testing.T) {
 	away := func(d time.Duration) func(*testing.T, *memlog.Node, uint64) {
 		return func(_ *testing.T, c *memlog.Node, _ uint64) {
-			c.CutOff(true)
+			c.SetIsolated(true)
 			time.Sleep(d)
-			c.CutOff(false)
+			c.SetIsolated(false)
 		}
 	}
 	for name, tc := range map[string]struct {
@@ -31,7 +31,7 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 			c.Must(t, cluster.CancelRequest{Request: id, By: "anna", Reason: "x"})
 		}, 0, api.EffectNone},
 	} {
-		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 			h := &fakeExecutor{answer: proven, contact: 10 * time.Second}
 			run(t, c, h)
 			time.Sleep(time.Second)
@@ -50,7 +50,7 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 
 // To prove a host off that a leader before has switched off takes longer than a short timeout.
 func TestBegunOrderGetsItsProof(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
 		run(t, c, h)
 		time.Sleep(time.Second)
@@ -68,7 +68,7 @@ func TestBegunOrderGetsItsProof(t *testing.T) {
 // The leader before has the proof, and the host is powered on again. Who still tries to power it off would take that for a
 // device that has not obeyed, and tell it once more.
 func TestExecutorStopsWhenAnotherHasReported(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
 		run(t, c, h)
 		c.Must(t, order(cluster.RequestFenceOff))
@@ -88,7 +88,7 @@ func TestExecutorStopsWhenAnotherHasReported(t *testing.T) {
 // Its executor may have died before it told the device: the next one would be the first.
 func TestLateOrderIsNotHandedOver(t *testing.T) {
 	for away, commands := range map[time.Duration]int{10 * time.Second: 1, 10 * time.Minute: 0} {
-		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 			time.Sleep(time.Second)
 			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
 			cmd.ArrivedAt = c.ElapsedAt(time.Now())

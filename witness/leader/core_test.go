@@ -15,9 +15,9 @@ import (
 // An entry makes the leader look at its own cluster, and a site that fails is decided in few rounds.
 func TestLoopOfAThousand(t *testing.T) {
 	c, asked := memlog.New(), 0
-	c.Freeze(time.Now())
+	c.FreezeClocks(time.Now())
 	c.Must(t, sim.ManyClusterCommands(1000)...)
-	c.Must(t, memlog.DevicesTested(c.State()))
+	c.Must(t, memlog.MarkDevicesTested(c.State()))
 	core := &leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { asked++; return 0, true }}
 	for range 100 {
 		core.NextRound(c.View(), leader.Round{})
@@ -45,13 +45,13 @@ func TestLoopOfAThousand(t *testing.T) {
 // In one look the log hears of renewals before anybody is judged, whatever becomes of that entry; and an
 // overdue action that a plan hands to somebody else is not abandoned.
 func TestOrderOfALook(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "x"}})
 		plan := witness.Decide(c.View())
 		plan.Actions[0].Executor = "w2" // which is down
 		c.Must(t, cluster.DecisionCmd{Decision: *plan})
 		c.Advance(time.Hour)
-		c.SetRenewal(1, time.Minute)
+		c.SetRenewalAge(1, time.Minute)
 		core, got := &leader.Core{Name: "w1", SinceRenewal: c.SinceRenewal}, ""
 		for r := core.NextRound(c.View(), leader.Round{}); len(r.Commands) > 0; r = core.NextRound(c.View(), r) {
 			if _, r.Accepted = r.Commands[0].(cluster.DecisionCmd); r.Accepted {

@@ -13,7 +13,7 @@ import (
 
 // A time limit of an order bounds what its executor does.
 func TestTimeLimitOfAnOrder(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		run(t, c, &fakeExecutor{hold: make(chan struct{})})
 		c.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "x", Timeout: 7 * time.Second}})
 		time.Sleep(8 * time.Second)
@@ -29,15 +29,15 @@ func TestTimeLimitOfAnOrder(t *testing.T) {
 // next: by now somebody may have powered the host off again.
 func TestLatePowerOnIsNotBegun(t *testing.T) {
 	for _, kind := range []string{cluster.RequestFenceOn, cluster.RequestFenceOff} {
-		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 			c.Must(t, order(kind))
 			assign(t, c, "w2")
 			h := &fakeExecutor{answer: proven}
 			n := c.Witness("w2")
-			n.CutOff(true)
+			n.SetIsolated(true)
 			run(t, n, h)
 			time.Sleep(85 * time.Second)
-			n.CutOff(false)
+			n.SetIsolated(false)
 			time.Sleep(20 * time.Second)
 			want := map[string]int{cluster.RequestFenceOn: 0, cluster.RequestFenceOff: 1}[kind]
 			if h.count() != want {
@@ -50,7 +50,7 @@ func TestLatePowerOnIsNotBegun(t *testing.T) {
 // An executor of a power-on that has fallen silent is waited for until its time
 // is over: what it does late must not come after a later power-off.
 func TestPowerOnIsNotHandedOverEarly(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, order(cluster.RequestFenceOn))
 		assign(t, c, "w2")
 		h := &fakeExecutor{answer: proven}
@@ -69,7 +69,7 @@ func TestPowerOnIsNotHandedOverEarly(t *testing.T) {
 // A power-on that the leader does itself stays with it when another one is
 // elected: what it does late must not come after a later power-off.
 func TestPowerOnOutlivesItsLeadership(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		first, second := &fakeExecutor{answer: proven, hold: make(chan struct{})}, &fakeExecutor{answer: proven}
 		run(t, c, first)
 		run(t, c.Witness("w2"), second)
@@ -78,7 +78,7 @@ func TestPowerOnOutlivesItsLeadership(t *testing.T) {
 		if first.count() != 1 {
 			t.Fatalf("the leader began %d power-ons", first.count())
 		}
-		c.Lead("w2")
+		c.SetLeader("w2")
 		time.Sleep(actionMax)
 		if second.count() != 0 {
 			t.Error("the next leader began while the first one had time left")
@@ -98,7 +98,7 @@ func (l *limits) Execute(ctx context.Context, _ *witness.State, _ *cluster.Actio
 // An executor that was restarted, or that hears of a power-on late, has only
 // what is left of its time: afterwards somebody else does it.
 func TestPowerOnOfARestartedExecutor(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, order(cluster.RequestFenceOn))
 		assign(t, c, "w2")
 		time.Sleep(time.Minute)
@@ -114,7 +114,7 @@ func TestPowerOnOfARestartedExecutor(t *testing.T) {
 // no more, ends when its executor has been silent for too long: it would keep
 // everybody from the host, and be done whenever its executor comes back.
 func TestActionWithoutACauseEnds(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, order(cluster.RequestFenceOff))
 		assign(t, c, "w2")
 		cfg := *c.State().Config

@@ -21,28 +21,28 @@ type unverified struct{ *memlog.Node }
 func (unverified) VerifyLeader(context.Context) error { return entry.ErrNoQuorum }
 
 func TestLeaderFencesBeforeRelease(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		h := &fakeExecutor{answer: proven, hold: make(chan struct{})}
 		run(t, c, h)
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(time.Second)
-		if h.count() != 1 || c.Demo().Primary != "pg1" {
-			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held", h.count(), c.Demo().Primary)
+		if h.count() != 1 || c.DemoCluster().Primary != "pg1" {
+			t.Fatalf("%d power-offs, holder %q: want one under way and the key still held", h.count(), c.DemoCluster().Primary)
 		}
 		close(h.hold)
 		time.Sleep(time.Second)
-		if got := c.Demo(); got.Primary != "" || got.LastRelease.Evidence != host.EvidenceObservedOff {
+		if got := c.DemoCluster(); got.Primary != "" || got.LastRelease.Evidence != host.EvidenceObservedOff {
 			t.Errorf("after the proof: holder %q, release %+v", got.Primary, got.LastRelease)
 		}
 	})
 }
 
 func TestLeaderThatCannotVerifyTouchesNothing(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		h := &fakeExecutor{answer: proven}
 		n := unverified{c}
 		run(t, n, h)
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(10 * time.Second)
 		if h.count() != 0 {
 			t.Errorf("a leader without a quorum touched a device %d times", h.count())
@@ -54,31 +54,31 @@ func TestLeaderThatCannotVerifyTouchesNothing(t *testing.T) {
 }
 
 func TestNextLeaderCarriesOn(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		first := &fakeExecutor{answer: proven, hold: make(chan struct{})}
 		stop1 := run(t, c, first)
 		second := &fakeExecutor{answer: proven}
 		run(t, c.Witness("w2"), second)
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(time.Second)
 		if first.count() != 1 || second.count() != 0 {
 			t.Fatalf("leader did %d, follower %d", first.count(), second.count())
 		}
-		c.Lead("w2")
+		c.SetLeader("w2")
 		time.Sleep(time.Second)
-		if second.count() != 1 || c.Demo().Primary != "" {
-			t.Errorf("the next leader did %d, holder %q", second.count(), c.Demo().Primary)
+		if second.count() != 1 || c.DemoCluster().Primary != "" {
+			t.Errorf("the next leader did %d, holder %q", second.count(), c.DemoCluster().Primary)
 		}
 		stop1()
 	})
 }
 
 func TestAssignedWitnessExecutes(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		follower := &fakeExecutor{answer: proven}
 		n := c.Witness("w2")
-		n.CutOff(true)
-		c.Expire(t, 1)
+		n.SetIsolated(true)
+		c.ExpireLease(t, 1)
 		assign(t, c, "w2")
 		stop := run(t, n, follower)
 		time.Sleep(15 * time.Second)
@@ -86,20 +86,20 @@ func TestAssignedWitnessExecutes(t *testing.T) {
 			t.Fatal("an assigned witness without contact to the quorum touched the device")
 		}
 		stop()
-		n.CutOff(false)
+		n.SetIsolated(false)
 		run(t, n, follower)
 		time.Sleep(15 * time.Second)
-		if follower.count() != 1 || c.Demo().Primary != "" {
-			t.Errorf("the assigned witness did %d, holder %q", follower.count(), c.Demo().Primary)
+		if follower.count() != 1 || c.DemoCluster().Primary != "" {
+			t.Errorf("the assigned witness did %d, holder %q", follower.count(), c.DemoCluster().Primary)
 		}
 	})
 }
 
 func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		h := &fakeExecutor{answer: proven}
 		failures := 5
-		c.Filter(func(cmd entry.Command) error {
+		c.SetProposalFilter(func(cmd entry.Command) error {
 			if _, ok := cmd.(cluster.ActionResult); ok && failures > 0 {
 				failures--
 				return entry.ErrNoQuorum
@@ -107,23 +107,23 @@ func TestOutcomeIsReportedUntilRecorded(t *testing.T) {
 			return nil
 		})
 		run(t, c, h)
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(5 * time.Second)
-		if h.count() != 1 || c.Demo().Primary != "" {
-			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports", h.count(), c.Demo().Primary)
+		if h.count() != 1 || c.DemoCluster().Primary != "" {
+			t.Errorf("%d power-offs, holder %q: want one, recorded after five failed reports", h.count(), c.DemoCluster().Primary)
 		}
 	})
 }
 
 func TestUnprovenIsTriedAgainLater(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		h := &fakeExecutor{answer: cluster.ActionResult{Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown, Reason: "the BMC is silent"}}
 		run(t, c, h)
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(time.Minute - time.Second) // the next attempt is due at the full minute, and would end the hold just now
 		tries := h.count()
-		if tries < 3 || tries > 8 || c.Demo().Primary != "pg1" || c.Demo().PendingFence.BlockedBy == "" {
-			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.Demo().Primary, c.Demo().PendingFence)
+		if tries < 3 || tries > 8 || c.DemoCluster().Primary != "pg1" || c.DemoCluster().PendingFence.BlockedBy == "" {
+			t.Errorf("%d tries in a minute, holder %q, guard %+v: want a few, and the cluster held", tries, c.DemoCluster().Primary, c.DemoCluster().PendingFence)
 		}
 	})
 }
@@ -131,22 +131,22 @@ func TestUnprovenIsTriedAgainLater(t *testing.T) {
 func TestLateRenewalIsASign(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
-		c.Patroni(t, cluster.FastFailoverOn)
+		c.SetUpPatroni(t, cluster.FastFailoverOn)
 		run(t, c, &fakeExecutor{})
 		set := func(d time.Duration) {
-			c.SetRenewal(1, d)
+			c.SetRenewalAge(1, d)
 			time.Sleep(time.Second)
 		}
 		set(cluster.RenewalTimeout(cluster.Settings{}) - time.Millisecond)
-		if c.Demo().OverdueRenewal != nil {
+		if c.DemoCluster().OverdueRenewal != nil {
 			t.Error("a renewal in time is called late")
 		}
 		set(cluster.RenewalTimeout(cluster.Settings{}) + time.Millisecond)
-		if c.Demo().OverdueRenewal == nil {
+		if c.DemoCluster().OverdueRenewal == nil {
 			t.Error("a late renewal is no sign")
 		}
 		set(0)
-		if c.Demo().OverdueRenewal != nil {
+		if c.DemoCluster().OverdueRenewal != nil {
 			t.Error("the sign stays after the renewal")
 		}
 	})
@@ -154,7 +154,7 @@ func TestLateRenewalIsASign(t *testing.T) {
 
 // A row that hangs delays neither a failover nor another row, and a follower looks only at the rows that ask for it.
 func TestRows(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		var looks [2][2]atomic.Int32 // by witness and row
 		for i, name := range []string{"w1", "w2"} {
 			count := func(row int) func(context.Context, witness.View, func(entry.Command)) {
@@ -167,9 +167,9 @@ func TestRows(t *testing.T) {
 			}}).Run)
 		}
 		time.Sleep(time.Second)
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(time.Second)
-		if c.Demo().Primary != "" {
+		if c.DemoCluster().Primary != "" {
 			t.Error("the failover waits for a row")
 		}
 		time.Sleep(5 * time.Minute) // The leader records once that no member has taken over.

@@ -17,7 +17,7 @@ import (
 )
 
 func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		var calls atomic.Int32
 		broken := Job{Name: "broken", Interval: time.Second, Reconcile: func(context.Context, witness.View, func(entry.Command)) {
 			calls.Add(1)
@@ -25,10 +25,10 @@ func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
 		}}
 		loop := &Loop{Node: n, Executor: &fakeExecutor{answer: proven}, Jobs: []Job{broken}, Log: slog.New(slog.DiscardHandler)}
 		memlog.Go(t, loop.Run)
-		n.Expire(t, 1)
+		n.ExpireLease(t, 1)
 		time.Sleep(10 * time.Second)
-		if calls.Load() < 2 || n.Demo().Primary != "" {
-			t.Errorf("the job ran %d times, and the primary is %q", calls.Load(), n.Demo().Primary)
+		if calls.Load() < 2 || n.DemoCluster().Primary != "" {
+			t.Errorf("the job ran %d times, and the primary is %q", calls.Load(), n.DemoCluster().Primary)
 		}
 	})
 }
@@ -44,17 +44,17 @@ func (e *panickingExecutor) Execute(context.Context, *witness.State, *cluster.Ac
 }
 
 func TestPanicDuringFencingConfirmsNothing(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		executor := new(panickingExecutor)
 		run(t, n, executor)
-		n.Expire(t, 1)
+		n.ExpireLease(t, 1)
 		time.Sleep(10 * time.Second)
-		if n.Demo().Primary != "pg1" {
+		if n.DemoCluster().Primary != "pg1" {
 			t.Fatal("the primary was released although fencing had crashed")
 		}
 		executor.repaired.Store(true)
 		time.Sleep(2 * time.Minute)
-		if n.Demo().Primary != "" {
+		if n.DemoCluster().Primary != "" {
 			t.Error("fencing was not retried")
 		}
 	})
@@ -67,9 +67,9 @@ func (brokenPolicy) Refusals(host.Presence, *cluster.Request) []health.Finding {
 
 func TestPanicInOneDecisionDoesNotStopTheOthers(t *testing.T) {
 	n := memlog.New()
-	n.Patroni(t, "")
+	n.SetUpPatroni(t, "")
 	request := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "demo", By: "anna", Reason: "test"}
-	n.Expire(t, 1)
+	n.ExpireLease(t, 1)
 	n.Must(t, cluster.RequestCmd{Request: request})
 	view := n.View()
 	view.State.Registry.Policy = brokenPolicy{view.State.Registry.Policy}

@@ -28,7 +28,7 @@ func members(text string) []member.Witness {
 }
 
 func TestJudgeMember(t *testing.T) {
-	l := memlog.Empty(t)
+	l := memlog.NewEmpty(t)
 	l.Must(member.RecordChange{Op: "remove", Name: "old"})
 	for _, c := range []struct {
 		name, members string
@@ -88,13 +88,13 @@ func TestJudgeMember(t *testing.T) {
 
 // TestRemovedNames: a name stays removed, also for a witness that was restored.
 func TestRemovedNames(t *testing.T) {
-	l := memlog.Empty(t)
-	l.DoAt(7, member.RecordChange{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
-	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "by anna (reason: its disk died)") {
-		t.Errorf("events %+v", l.Last)
+	l := memlog.NewEmpty(t)
+	l.DoAtIndex(7, member.RecordChange{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
+	if len(l.LastEvents) != 1 || !strings.Contains(l.LastEvents[0].Text(), "by anna (reason: its disk died)") {
+		t.Errorf("events %+v", l.LastEvents)
 	}
 	l.Restart()
-	l.RefusedAs(entry.CodeRefused, "witness.name", member.RecordChange{Op: "add", Name: "c", Peer: "x:1"})
+	l.ExpectRejectedAs(entry.CodeRefused, "witness.name", member.RecordChange{Op: "add", Name: "c", Peer: "x:1"})
 	l.Do(member.NodeKey{Node: "c", PublicKey: "key"}) // it still runs
 	if s := l.State(); s.WitnessRemovalIndex("c") != 7 || s.WitnessPublicKey("c") != "" {
 		t.Errorf("it was removed at %d, and has the key %q", s.WitnessRemovalIndex("c"), s.WitnessPublicKey("c"))
@@ -109,7 +109,7 @@ func TestRemovedStaysOutAfterARestore(t *testing.T) {
 	for _, name := range []string{"w3", "w4"} {
 		l.Must(member.RecordChange{Op: member.OpRemove, Name: name, By: "ann"})
 	}
-	l.Must(l.Restore("w4"))
+	l.Must(l.RestoreCommand("w4"))
 	if l.State().WitnessRemovalIndex("w3") == 0 || l.State().WitnessRemovalIndex("w4") != 0 {
 		t.Errorf("w3 was removed at %d, and w4, the first witness now, at %d", l.State().WitnessRemovalIndex("w3"), l.State().WitnessRemovalIndex("w4"))
 	}
@@ -118,7 +118,7 @@ func TestRemovedStaysOutAfterARestore(t *testing.T) {
 // Whoever replaces the witnesses with each update of their systems has had hundreds of
 // them after some years. The newest is taken as the first was.
 func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	for i := range 500 {
 		name := fmt.Sprintf("w%d", i+1)
 		l.Must(member.NodeKey{Node: name, PublicKey: "key of " + name})
@@ -178,7 +178,7 @@ func TestOneRiskAtATime(t *testing.T) {
 		{8, 60, "w3", "tried", "b", true},
 		{69, 60, "w1", "tried", "c", true}, // w3 was never heard of again
 	} {
-		res := l.At(entry.Time(c.at * time.Second)).Do(member.ApplianceSettingsChange{Node: c.node, Step: c.step, Change: c.change, RiskDuration: c.risk * time.Second})
+		res := l.AdvanceTo(entry.Time(c.at * time.Second)).Do(member.ApplianceSettingsChange{Node: c.node, Step: c.step, Change: c.change, RiskDuration: c.risk * time.Second})
 		if (res.Err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, res.Err)
 		}
@@ -187,7 +187,7 @@ func TestOneRiskAtATime(t *testing.T) {
 
 // TestMachineVersion words each step that a version of an appliance may take.
 func TestMachineVersion(t *testing.T) {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	c := member.ApplianceUpdate{Node: "w1", Version: "0.3.0", PreviousVersion: "0.2.0", By: "anna", KeyID: "00ff", Reason: "its signature is wrong"}
 	for step, want := range map[string]string{
 		member.VersionInstalled:  "info witness w1 installed version 0.3.0 and is starting it. The previous version was 0.2.0, and the image was signed with key 00ff",
@@ -198,14 +198,14 @@ func TestMachineVersion(t *testing.T) {
 		member.VersionFound:      "warn witness w1 changed from version 0.2.0 to 0.3.0. The new version was written directly to its disk",
 	} {
 		c.Step = step
-		if l.Must(c); len(l.Last) != 1 {
-			t.Fatalf("%s: %d events", step, len(l.Last))
+		if l.Must(c); len(l.LastEvents) != 1 {
+			t.Fatalf("%s: %d events", step, len(l.LastEvents))
 		}
-		ev := l.Last[0]
+		ev := l.LastEvents[0]
 		if got := ev.Severity + " " + ev.Text(); !strings.HasPrefix(got, want) || ev.Kind != "version" || ev.By != "anna" {
 			t.Errorf("%s: %s by %q\nwant %s", step, got, ev.By, want)
 		}
 	}
-	l.Refused(member.ApplianceUpdate{Node: "w1", Step: "flashed"})
-	l.Refused(member.ApplianceUpdate{Step: member.VersionConfirmed})
+	l.ExpectRejected(member.ApplianceUpdate{Node: "w1", Step: "flashed"})
+	l.ExpectRejected(member.ApplianceUpdate{Step: member.VersionConfirmed})
 }

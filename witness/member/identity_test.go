@@ -13,8 +13,8 @@ import (
 
 // restarting returns a log whose witness comes back from a snapshot after each entry.
 func restarting(t *testing.T) *memlog.Log {
-	l := memlog.Start(t)
-	l.Restarts = true
+	l := memlog.NewBootstrapped(t)
+	l.RestartAfterEachEntry = true
 	return l
 }
 
@@ -25,42 +25,42 @@ func TestInvitations(t *testing.T) {
 	l := restarting(t)
 	hash := strings.Repeat("a", 64)
 	invite := member.Invite{Hash: hash, TTL: time.Hour, By: "ann"}
-	l.RefusedAs(entry.CodeRefused, "", invite)
+	l.ExpectRejectedAs(entry.CodeRefused, "", invite)
 	l.Must(ownAuthority)
-	l.At(entry.Time(time.Minute)).Must(invite)
-	l.RefusedAs(entry.CodeConflict, "", invite)
+	l.AdvanceTo(entry.Time(time.Minute)).Must(invite)
+	l.ExpectRejectedAs(entry.CodeConflict, "", invite)
 	w2 := member.Enroll{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2", From: "10.0.2.11"}
-	l.At(entry.Time(2*time.Minute)).Must(w2, w2) // the answer may be lost
+	l.AdvanceTo(entry.Time(2*time.Minute)).Must(w2, w2) // the answer may be lost
 	if got := l.State().PendingEnrollments(); len(got) != 1 || got[0] != w2 {
 		t.Errorf("awaited: %+v", got)
 	}
 	thief := member.Enroll{Hash: hash, Name: "w3", Peer: "10.0.66.6:7400", KeyFingerprint: "k3", From: "10.0.66.6"}
-	l.At(entry.Time(3*time.Minute)).RefusedAs(entry.CodeRefused, "join.used", thief)
-	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "10.0.66.6") {
-		t.Errorf("a used invitation: %+v", l.Last)
+	l.AdvanceTo(entry.Time(3*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.used", thief)
+	if len(l.LastEvents) != 1 || !strings.Contains(l.LastEvents[0].Text(), "10.0.66.6") {
+		t.Errorf("a used invitation: %+v", l.LastEvents)
 	}
-	l.At(entry.Time(4 * time.Minute)).Must(member.CompleteEnrollment{Name: "w2"})
+	l.AdvanceTo(entry.Time(4 * time.Minute)).Must(member.CompleteEnrollment{Name: "w2"})
 	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
 	other := member.Invite{Hash: strings.Repeat("b", 64), Name: "w3", TTL: time.Minute, By: "ann"}
-	l.At(entry.Time(5 * time.Minute)).Must(other)
+	l.AdvanceTo(entry.Time(5 * time.Minute)).Must(other)
 	thief.Hash, thief.Name = other.Hash, "w4"
-	l.RefusedAs(entry.CodeRefused, "join.name", thief)
+	l.ExpectRejectedAs(entry.CodeRefused, "join.name", thief)
 	thief.Name = "w3"
-	l.At(entry.Time(7*time.Minute)).RefusedAs(entry.CodeRefused, "join.expired", thief)
+	l.AdvanceTo(entry.Time(7*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.expired", thief)
 }
 
 func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
 	l := restarting(t)
-	l.Must(ownAuthority, l.Principal("root", access.KindUser, "admin"), l.Principal("ann", access.KindUser, "admin"))
+	l.Must(ownAuthority, l.SetPrincipalCommand("root", access.KindUser, "admin"), l.SetPrincipalCommand("ann", access.KindUser, "admin"))
 	first, second := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	for _, hash := range []string{first, second} {
 		l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
 	}
 	l.Must(member.Enroll{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2"})
-	l.Must(l.Principal("ann", access.KindUser, "operator"))
-	l.RefusedAs(entry.CodeRefused, "join.revoked", member.Enroll{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", KeyFingerprint: "k3"})
+	l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"))
+	l.ExpectRejectedAs(entry.CodeRefused, "join.revoked", member.Enroll{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", KeyFingerprint: "k3"})
 }
 
 // Whoever used an invitation that was not for them can be turned away before the
@@ -71,29 +71,29 @@ func TestRemoveWhoIsAwaited(t *testing.T) {
 	l.Must(ownAuthority)
 	l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	thief := member.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6", From: "10.0.66.6"}
-	l.At(entry.Time(time.Minute)).Must(thief)
+	l.AdvanceTo(entry.Time(time.Minute)).Must(thief)
 	if v, err := l.State().EvaluateMembershipChange(members("w1"), "w1", member.Change{Op: member.OpRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	l.At(entry.Time(2 * time.Minute)).Must(member.RecordChange{Op: member.OpRemove, Name: "w6", By: "ann"})
+	l.AdvanceTo(entry.Time(2 * time.Minute)).Must(member.RecordChange{Op: member.OpRemove, Name: "w6", By: "ann"})
 	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
-	l.At(entry.Time(3*time.Minute)).RefusedAs(entry.CodeRefused, "join.name-taken", thief) // it gets no other certificate
+	l.AdvanceTo(entry.Time(3*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.name-taken", thief) // it gets no other certificate
 }
 
 func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
 	l := restarting(t)
-	l.Refused(member.CA{Cert: "PEM", Key: "in clear"})
+	l.ExpectRejected(member.CA{Cert: "PEM", Key: "in clear"})
 	l.Must(ownAuthority)
 	other := ownAuthority
 	other.Cert = "OTHER"
-	if l.Refused(other); l.State().CA().Cert != "PEM" {
+	if l.ExpectRejected(other); l.State().CA().Cert != "PEM" {
 		t.Error("it is replaced")
 	}
 	other.Replace = true
-	if l.Must(other); len(l.Last) != 1 || l.State().CA().Cert != "OTHER" {
-		t.Errorf("it is not replaced: %+v", l.Last)
+	if l.Must(other); len(l.LastEvents) != 1 || l.State().CA().Cert != "OTHER" {
+		t.Errorf("it is not replaced: %+v", l.LastEvents)
 	}
 }
 
@@ -110,7 +110,7 @@ func TestCertificateWarnings(t *testing.T) {
 			next := *known
 			next.WarningDays = due
 			l.Must(next)
-			told += len(l.Last)
+			told += len(l.LastEvents)
 		}
 	}
 	if told != 4 { // 30, 14, 7 days, and the end
@@ -155,7 +155,7 @@ func TestEntrants(t *testing.T) {
 	want(0, "w6:invitation ")
 	l.Must(member.Certificate{Serial: "6", Kind: "witness", Name: "w6", NotAfter: 1e6})
 	want(0, "w6:certificate ")
-	l.At(entry.Time(week)).Do(member.Invite{}) // the invitation is forgotten
+	l.AdvanceTo(entry.Time(week)).Do(member.Invite{}) // the invitation is forgotten
 	want(week, "w6:certificate ")
 	want(2*week, "")
 	if _, err := l.State().EvaluateMembershipChange(members("w1"), "w1", member.Change{Op: member.OpRemove, Name: "w6"}); err != nil {

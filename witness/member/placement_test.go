@@ -61,7 +61,7 @@ func TestPlacementOfAConfiguration(t *testing.T) {
 	if w := cfg.Warnings(); len(w) != 1 || w[0].Path != "witnesses[1]" {
 		t.Errorf("warnings %+v", w)
 	}
-	memlog.OneFault(t, cfg, "witnesses[1].depends_on[0]: ")
+	memlog.ExpectOneValidationError(t, cfg, "witnesses[1].depends_on[0]: ")
 }
 
 // Each cause has a row in the documentation, and a way out that names the witness.

@@ -28,10 +28,10 @@ func scrape(t *testing.T, reg *prometheus.Registry) string {
 }
 
 func TestMetricsOfFailureScenarios(t *testing.T) {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
-	l.Patroni(t, "")
+	l.SetUpPatroni(t, "")
 	l.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "h1", Kind: host.SignalFence, Device: "bmc"}}})
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(NewStateCollector(l.View))
@@ -42,14 +42,14 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 		"failover_estimated_seconds demo observed-off host = ")
 
 	// A cached forecast does not outlive the evidence that it names.
-	l.Must(memlog.Put("config", `{"synchronous_mode":true}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
+	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0), memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
 	must.Contain(t, scrape(t, reg),
 		"failover_automatic demo automatic host-and-bmc = 1",
 		"failover_estimated_seconds demo sync-replication host-and-bmc = ",
 		"failover_estimated_loss demo synchronous host = 0",
 		"evidence_lost demo sync-replication = 0")
 
-	l.Must(memlog.Put("config", `{}`, 0))
+	l.Must(memlog.PutDemoKey("config", `{}`, 0))
 	after := scrape(t, reg)
 	must.Contain(t, after, "evidence_lost demo sync-replication = 1", "health evidence-lost demo partial = 1")
 	must.Equal(t, strings.Contains(after, "failover_estimated_seconds demo sync-replication"), false, after)

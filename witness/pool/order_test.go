@@ -25,10 +25,10 @@ func TestPoolOrdersAreRefused(t *testing.T) {
 		{pool.OverrideRequest{Pool: "web", Target: "a", State: "down", By: "anna", Reason: "x"}, "`min_up` requires 2"},
 		{pool.OverrideRequest{Pool: "web", Target: "a", State: "down", Duration: -1, By: "anna", Reason: "x"}, "negative"},
 	} {
-		p.Refused(tt.order, tt.want)
+		p.ExpectRejected(tt.order, tt.want)
 	}
-	p.RefusedAs(entry.CodeConflict, "", pool.Decision{Pool: "web", BaseVersion: 1})                                                // a stale verdict
-	p.RefusedAs(entry.CodeRefused, "plan.unsafe", pool.Decision{Pool: "web", BaseVersion: p.Web().Version, Chosen: []string{"a"}}) // it is not healthy
+	p.ExpectRejectedAs(entry.CodeConflict, "", pool.Decision{Pool: "web", BaseVersion: 1})                                                // a stale verdict
+	p.ExpectRejectedAs(entry.CodeRefused, "plan.unsafe", pool.Decision{Pool: "web", BaseVersion: p.Web().Version, Chosen: []string{"a"}}) // it is not healthy
 }
 
 // What is held is changed by nobody else.
@@ -41,14 +41,14 @@ func TestHeldPool(t *testing.T) {
 	p.Must(order(entry.OverridePrepare, ""))
 	p.Must(order(entry.OverrideHold, ""))
 	for _, o := range []pool.OverrideRequest{order(entry.OverrideDown, "a"), order(entry.OverrideClear, ""), order(entry.OverrideClear, "c"), order(entry.OverridePrepare, ""), order(entry.OverridePrimary, "b")} {
-		p.RefusedAs(entry.CodeRefused, "pool.on-hold", o, "anna")
+		p.ExpectRejectedAs(entry.CodeRefused, "pool.on-hold", o, "anna")
 	}
-	p.RefusedAs(entry.CodeInvalid, "", order(entry.OverrideHold, "a")) // a target cannot be held
+	p.ExpectRejectedAs(entry.CodeInvalid, "", order(entry.OverrideHold, "a")) // a target cannot be held
 	p.Must(order(entry.OverrideRelease, ""))
 	if forces := p.Web().Overrides; len(forces) != 2 || forces[0].Target != "c" || forces[1].State != entry.OverridePrepare {
 		t.Errorf("the end of a hold takes more with it: %+v", forces)
 	}
-	p.RefusedAs(entry.CodeConflict, "", order(entry.OverrideRelease, "")) // nobody holds it
+	p.ExpectRejectedAs(entry.CodeConflict, "", order(entry.OverrideRelease, "")) // nobody holds it
 }
 
 func TestPoolFaults(t *testing.T) {
@@ -58,7 +58,7 @@ func TestPoolFaults(t *testing.T) {
 		p.DNSPolicy = host.DNSPolicy{WhenEmpty: "fixed", WhenStale: "all", Fixed: nil}
 		p.Targets = append(p.Targets, pool.TargetSpec{Name: "a", Host: "h9"}, pool.TargetSpec{Name: "d"}, pool.TargetSpec{Name: "e", Addresses: []string{"x"}, Networks: []string{"10.0.0.0"}})
 	})
-	memlog.Faults(t, cfg,
+	memlog.ExpectValidationErrors(t, cfg,
 		"pools[0].zone", "pools[0].routing_policy: \"best\"", "pools[0].failback", "negative `min_up`", "pools[0].below_min_up", "has no port", "must start with a slash", "must be 100ms or more",
 		"dns_policy.when_stale", "dns_policy.fixed", `"a" is defined twice`, `"h9", which is not configured`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "which requires `routing_policy: network`",
 	)
@@ -66,8 +66,8 @@ func TestPoolFaults(t *testing.T) {
 		p.Check, p.DNSPolicy = pool.CheckSpec{Kind: pool.CheckNone}, host.DNSPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
 		p.Targets = []pool.TargetSpec{{Name: "a", DNSRecords: map[string]string{"CNAME": "a.cdn.test."}}}
 	})
-	memlog.OneFault(t, cfg, "cannot fall back to fixed addresses")
-	memlog.OneFault(t, scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 }), "is 4, but the pool has only 3 targets")
+	memlog.ExpectOneValidationError(t, cfg, "cannot fall back to fixed addresses")
+	memlog.ExpectOneValidationError(t, scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 }), "is 4, but the pool has only 3 targets")
 	cfg = scenario.PoolConfig(nil)
 	if faults := cfg.Validate(nil); len(faults) > 0 {
 		t.Error(faults)

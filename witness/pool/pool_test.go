@@ -82,7 +82,7 @@ func TestProbeResultsGoWithTheirWitness(t *testing.T) {
 	p.Must(member.RecordChange{Op: member.OpRemove, Name: "w3", By: "anna"})
 	p.Settle()
 	results(2)
-	p.Must(p.Restore("w9"))
+	p.Must(p.RestoreCommand("w9"))
 	p.Alive = []string{"w9"}
 	p.Settle()
 	results(1)

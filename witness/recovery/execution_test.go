@@ -41,10 +41,10 @@ func TestEndsAtEveryMoment(t *testing.T) {
 	} {
 		for turns, open := 0, true; open; turns++ {
 			r := newRig(t, site)
-			r.Restarts = false
+			r.RestartAfterEachEntry = false
 			id := r.start(south)
 			for range turns {
-				r.At(r.Now().Add(20 * time.Second * time.Duration(min(len(r.State().Execution(id).StepsToUndo(recovery.StepDNS, recovery.DNSLowerTTL)), 1-min(len(r.told)/3, 1)))))
+				r.AdvanceTo(r.Now().Add(20 * time.Second * time.Duration(min(len(r.State().Execution(id).StepsToUndo(recovery.StepDNS, recovery.DNSLowerTTL)), 1-min(len(r.told)/3, 1)))))
 				r.turn()
 			}
 			open = r.State().Execution(id).IsOpen() && !r.State().Execution(id).IsFinalizing()
@@ -93,7 +93,7 @@ func TestFailoverPowersTheHolderOff(t *testing.T) {
 	progress, _ := r.view().StepProgress(e, e.Step("standby-db"))
 	must.Contain(t, progress.Text, "witnessctl fence on db-n")
 	must.Equal(t, strings.Join(r.told, ", "), "check-db, follow-pool end, verify-db, rejoin-db, backup-db")
-	r.Refused(recovery.Abort{Execution: id, Rollback: true}, "execution failback")
+	r.ExpectRejected(recovery.Abort{Execution: id, Rollback: true}, "execution failback")
 	r.refused(recovery.StartRequest{FailbackOf: id}, "switchover.target", "cannot promote n") // and not because this one is still open
 	must.Contain(t, r.ends(id, recovery.Completed, "ns").Reason.String(), "n has not rejoined as a replica")
 }
@@ -114,7 +114,7 @@ func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
 
 func TestALostPoolerStopsNoFailover(t *testing.T) {
 	r := newRig(t, site)
-	r.fails, r.Restarts = "follow-pool", false
+	r.fails, r.RestartAfterEachEntry = "follow-pool", false
 	r.ends(r.start(recovery.StartRequest{Plan: "site", To: "south", Mode: recovery.ModeFailover}), recovery.Completed, "ss")
 }
 
@@ -132,7 +132,7 @@ func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
 	open := r.State().OpenExecutions()
 	must.Equal(t, len(open), 1)
 	must.Equal(t, open[0].Targets[0].From+" "+strings.Join(r.told, ", "), "n follow-pool end, verify-db, rejoin-db, backup-db")
-	r.Refused(recovery.StartCommand{Execution: *open[0]}, "have already been started")
+	r.ExpectRejected(recovery.StartCommand{Execution: *open[0]}, "have already been started")
 }
 
 func TestStartLooksAgain(t *testing.T) {
@@ -141,15 +141,15 @@ func TestStartLooksAgain(t *testing.T) {
 	other, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "site", Who: anna})
 	id := r.Do(recovery.StartCommand{Execution: *e}).ID
 	must.Equal(t, r.Do(recovery.StartCommand{Execution: *e}).ID, id)
-	r.RefusedAs(entry.CodeRefused, "execution.busy", recovery.StartCommand{Execution: *other})
+	r.ExpectRejectedAs(entry.CodeRefused, "execution.busy", recovery.StartCommand{Execution: *other})
 	r.deaf = true
 	r.run(id, time.Minute)
 	without := config(t, site)
 	without.Endpoints = nil
-	r.RefusedAs(entry.CodeRefused, "config.draining", witness.Configure{Config: without})
+	r.ExpectRejectedAs(entry.CodeRefused, "config.draining", witness.Configure{Config: without})
 	r.deaf = false
 	r.ends(id, recovery.Completed, "ns")
-	r.Refused(recovery.StartCommand{Execution: *other}, "not started, because the primary of")
+	r.ExpectRejected(recovery.StartCommand{Execution: *other}, "not started, because the primary of")
 }
 
 func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
@@ -157,7 +157,7 @@ func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {
 	r.deaf = true
 	id := r.start(recovery.StartRequest{Plan: "db"})
 	r.run(id, time.Minute)
-	r.Must(r.Restore("w1"))
+	r.Must(r.RestoreCommand("w1"))
 	must.Equal(t, r.run(id, time.Minute).State, recovery.Stopped)
 	must.Contain(t, r.told[len(r.told)-1], " end")
 }

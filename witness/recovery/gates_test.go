@@ -20,11 +20,11 @@ func TestApprovalTakesOtherPeople(t *testing.T) {
 	r := newRig(t, gated("approvers: [approver], required_approvals: 2"))
 	id := r.start(recovery.StartRequest{Plan: "p"})
 	r.run(id, time.Minute)
-	r.Refused(r.answer(id, "gate", "anna", "admin"), "a different user must approve")
-	r.Refused(recovery.EndStep{Execution: id, Step: "gate", Outcome: recovery.Outcome{OK: true}}, "only by a user's approval")
-	r.Refused(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed")
+	r.ExpectRejected(r.answer(id, "gate", "anna", "admin"), "a different user must approve")
+	r.ExpectRejected(recovery.EndStep{Execution: id, Step: "gate", Outcome: recovery.Outcome{OK: true}}, "only by a user's approval")
+	r.ExpectRejected(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed")
 	r.Must(r.answer(id, "gate", "bob", "approver"))
-	r.Refused(r.answer(id, "gate", "bob", "approver"), "has already approved")
+	r.ExpectRejected(r.answer(id, "gate", "bob", "approver"), "has already approved")
 	must.Equal(t, r.run(id, time.Minute).Step("move").State, recovery.Pending)
 	r.Must(r.answer(id, "gate", "cara", "approver"))
 	r.ends(id, recovery.Completed, "ns")
@@ -35,11 +35,11 @@ func TestApprovalTakesOtherPeople(t *testing.T) {
 func TestTheNextInLine(t *testing.T) {
 	r := newRig(t, gated("approvers: [bob, cara], escalate_after: 5m"))
 	id := r.start(recovery.StartRequest{Plan: "p"})
-	r.Restarts = false
+	r.RestartAfterEachEntry = false
 	r.run(id, 4*time.Minute)
-	r.RefusedAs(entry.CodeRefused, "approval.approver", r.answer(id, "gate", "cara", "approver"))
+	r.ExpectRejectedAs(entry.CodeRefused, "approval.approver", r.answer(id, "gate", "cara", "approver"))
 	r.run(id, 2*time.Minute)
-	r.RefusedAs(entry.CodeRefused, "approval.approver", r.answer(id, "gate", "root", "admin"))
+	r.ExpectRejectedAs(entry.CodeRefused, "approval.approver", r.answer(id, "gate", "root", "admin"))
 	r.Must(r.answer(id, "gate", "cara", "approver"))
 	r.ends(id, recovery.Completed, "ns")
 }
@@ -60,15 +60,15 @@ func TestFreeze(t *testing.T) {
 	const freeze = `freezes: [{name: holidays, during: ["2000-01-01..2027-01-05"], clusters: [db], reason: nobody is there}]`
 	r := newRig(t, freeze)
 	r.refused(recovery.StartRequest{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC. ", "Reason for the freeze: nobody is there")
-	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
+	r.FreezeClocks(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
 	r.Must(entry.Noop{})
 	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
 	verdict, _ := witness.PreviewRequest(witness.View{State: r.State()}, direct)
 	must.Equal(t, verdict.DecisiveRule, "freeze.holidays")
 	direct.Override = []string{"freeze.holidays"}
-	r.Refused(cluster.RequestCmd{Request: direct}, "cannot override")
+	r.ExpectRejected(cluster.RequestCmd{Request: direct}, "cannot override")
 	id := r.start(recovery.StartRequest{Plan: "db", Override: []string{"freeze.holidays"}})
-	r.Says("rule-overridden", `overridden by anna, who gave the reason "practice"`)
+	r.ExpectEvent("rule-overridden", `overridden by anna, who gave the reason "practice"`)
 	r.ends(id, recovery.Completed, "ns")
 
 	cfg := r.Config()
@@ -107,7 +107,7 @@ func TestRules(t *testing.T) {
 }
 
 func TestEveryFaultAtOnce(t *testing.T) {
-	memlog.Faults(t, config(t, `plans:
+	memlog.ExpectValidationErrors(t, config(t, `plans:
   - {name: db, clusters: [nope]}
   - name: p
     clusters: [app, db]
@@ -131,7 +131,7 @@ freezes: [{name: f, during: [soon]}]`),
 		`cluster "app" depends on "db"`, "at the same time", `most hosts of cluster "db" powered off`, "requires `site`", "`low-lag` requires", "freezes[0].during[0]")
 	cfg := config(t, "")
 	cfg.Clusters[1].DependsOn = []string{"app"}
-	memlog.Faults(t, cfg, "depends on itself")
+	memlog.ExpectValidationErrors(t, cfg, "depends on itself")
 }
 
 // Writing a plan starts from the generated one.
@@ -147,7 +147,7 @@ func TestDryRunOutlastsTheRaceOfStandbys(t *testing.T) {
 	third := cfg.Hosts[1]
 	third.Name, third.Addresses = "db-t", []string{"10.0.0.5"}
 	cfg.Hosts, cfg.Clusters[1].Members = append(cfg.Hosts, third), append(cfg.Clusters[1].Members, cluster.MemberSpec{Name: "t", Host: "db-t"})
-	r.Must(witness.Configure{Config: cfg}, memlog.Write("/service/db/members/t", `{"role":"replica","state":"running"}`, 0))
+	r.Must(witness.Configure{Config: cfg}, memlog.PutTxn("/service/db/members/t", `{"role":"replica","state":"running"}`, 0))
 	compose := func(to, late string) *recovery.Execution {
 		r.standbys = []recovery.StandbyLag{{Member: late, Measured: true, LagBytes: 64}}
 		e, _ := r.view().BuildExecution(recovery.StartRequest{Plan: "db", To: to, Who: anna})

@@ -24,11 +24,11 @@ func TestPauseAtEveryMoment(t *testing.T) {
 		rests := map[string]bool{}
 		for turns := range 18 {
 			r := newRig(t, site)
-			r.Restarts = turns == 0
+			r.RestartAfterEachEntry = turns == 0
 			id := r.start(recovery.StartRequest{Plan: "site", To: "south", Mode: mode})
 			for range turns {
 				if !r.turn() {
-					r.At(r.Now().Add(time.Minute))
+					r.AdvanceTo(r.Now().Add(time.Minute))
 				}
 			}
 			if r.Do(pause(id)).Err != nil {
@@ -56,8 +56,8 @@ func paused(t *testing.T) (*rig, uint64) {
 	id := r.start(recovery.StartRequest{Plan: "p"})
 	r.turn()
 	r.Must(pause(id))
-	r.Says("execution-paused", "paused by anna (reason: practice). It will be aborted in 1h")
-	r.Restarts = false
+	r.ExpectEvent("execution-paused", "paused by anna (reason: practice). It will be aborted in 1h")
+	r.RestartAfterEachEntry = false
 	return r, id
 }
 
@@ -65,18 +65,18 @@ func TestPauseIsTheTimeOfPeople(t *testing.T) {
 	r, id := paused(t)
 	e := r.run(id, 10*time.Minute)
 	must.Contain(t, r.view().WaitReasons(e)["move"], "paused by anna")
-	r.Refused(pause(id), "already been paused")
-	r.Refused(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed") // decided before the pause
+	r.ExpectRejected(pause(id), "already been paused")
+	r.ExpectRejected(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed") // decided before the pause
 	r.Must(resume(id))
-	r.Refused(resume(id), "not paused")
+	r.ExpectRejected(resume(id), "not paused")
 	f, _ := r.ends(id, recovery.Completed, "ns").Metrics()
 	must.Equal(t, fmt.Sprint(f.AutomaticTime, f.ManualTime), "10s 9m50s")
 }
 
 func TestPauseEnds(t *testing.T) {
 	r, id := paused(t)
-	r.At(r.Now().Add(40*time.Minute)).Must(resume(id), pause(id))
-	r.At(r.Now().Add(21*time.Minute)).RefusedAs(entry.CodeRefused, "pause.expired", resume(id))
+	r.AdvanceTo(r.Now().Add(40*time.Minute)).Must(resume(id), pause(id))
+	r.AdvanceTo(r.Now().Add(21*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "pause.expired", resume(id))
 	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Reason.String(), "not resumed within 20m")
 
 	r, id = paused(t)
@@ -89,20 +89,20 @@ func TestPauseEnds(t *testing.T) {
 		r.Must(resume(id), pause(id))
 	}
 	r.Must(resume(id))
-	r.RefusedAs(entry.CodeRefused, "pause.limit", pause(id))
+	r.ExpectRejectedAs(entry.CodeRefused, "pause.limit", pause(id))
 }
 
 func TestPauseHoldsNoFailover(t *testing.T) {
 	r, id := paused(t)
 	r.run(id, time.Minute)
 	r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()})
-	r.RefusedAs(entry.CodeRefused, "pause.expired", resume(id))
+	r.ExpectRejectedAs(entry.CodeRefused, "pause.expired", resume(id))
 	must.Contain(t, r.run(id, time.Minute).Reason.String(), "a failover of db occurred during the pause")
 	for i := 0; i < 20 && len(r.State().OpenExecutions()) == 0; i++ {
 		r.turn()
 	}
 	after := r.State().OpenExecutions()[0].ID
-	r.RefusedAs(entry.CodeRefused, "pause.needed", pause(after))
+	r.ExpectRejectedAs(entry.CodeRefused, "pause.needed", pause(after))
 	r.run(after, time.Minute)
 	must.Contain(t, fmt.Sprint(r.State().Cluster("db").Primary, r.told), "s[follow-pool end")
 }

@@ -10,7 +10,7 @@ import (
 
 func TestExecutionsDoNotPushOutThoseOfOthers(t *testing.T) {
 	r := newRig(t, "")
-	r.Restarts = false
+	r.RestartAfterEachEntry = false
 	run := func(plan, principal string) uint64 {
 		who := entry.Attribution{Principal: principal, By: principal, Reason: "test"}
 		e, err := r.view().BuildExecution(recovery.StartRequest{Plan: plan, Who: who})

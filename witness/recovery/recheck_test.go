@@ -78,7 +78,7 @@ func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
 		"the failed primary recovers": {
 			before: func(r *rig) { r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()}) },
 			during: func(r *rig) {
-				r.Must(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.Write("/service/db/leader", "n", 77))
+				r.Must(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.PutTxn("/service/db/leader", "n", 77))
 			},
 			state: recovery.Stopped, holders: "nn",
 		},
@@ -106,7 +106,7 @@ func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	r := newRig(t, oneStays)
 	id := r.start(recovery.StartRequest{Plan: "move-db"})
 	begin := r.view().DueCommands()
-	r.Must(r.Principal("anna", access.KindUser, "viewer"))
+	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "viewer"))
 	r.Do(begin[0])
 	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Reason.String(), "a required permission was lost", "anna no longer has the permission switchover")
 }
@@ -115,11 +115,11 @@ func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
 	const plan = "plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, duration: 1h}]}]"
 	for revoked, want := range map[string][2]string{"anna": {recovery.RolledBack, "nn"}, "dora": {recovery.Stopped, "ns"}} {
 		r := newRig(t, plan)
-		r.Must(r.Principal("dora", access.KindUser, "operator"))
+		r.Must(r.SetPrincipalCommand("dora", access.KindUser, "operator"))
 		id := r.start(recovery.StartRequest{Plan: "p"})
 		r.run(id, time.Minute)
 		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "dora", Reason: "r", Operator: &recovery.Operator{Principal: "dora"}})
-		r.Must(r.Principal(revoked, access.KindUser, "viewer"))
+		r.Must(r.SetPrincipalCommand(revoked, access.KindUser, "viewer"))
 		r.ends(id, want[0], want[1])
 	}
 }
@@ -148,16 +148,16 @@ plans:
 
 func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
 	r := newRig(t, oneStays)
-	r.Must(r.Principal("anna", access.KindUser, "operator cluster=db"))
+	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "operator cluster=db"))
 	e, err := r.view().BuildExecution(recovery.StartRequest{Plan: "move-db", Override: []string{"rule.one-stays"}, Who: anna})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Refused(recovery.StartCommand{Execution: *e}, "app")
+	r.ExpectRejected(recovery.StartCommand{Execution: *e}, "app")
 
-	r.Must(r.Principal("anna", access.KindUser, "fencer cluster=db"))
+	r.Must(r.SetPrincipalCommand("anna", access.KindUser, "fencer cluster=db"))
 	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-s", By: "anna", Principal: "anna", Reason: "r"}
 	r.Must(cluster.RequestCmd{Request: request})
 	request.Override = []string{"rule.one-stays"}
-	r.Refused(cluster.RequestCmd{Request: request}, "app")
+	r.ExpectRejected(cluster.RequestCmd{Request: request}, "app")
 }

@@ -61,10 +61,10 @@ type rig struct {
 var anna = entry.Attribution{Principal: "anna", By: "anna", Reason: "practice"}
 
 func newRig(t *testing.T, more string) *rig {
-	r := &rig{Log: memlog.Start(t)}
-	r.Restarts = true
-	r.Must(r.Principal("root", access.KindUser, "admin"), r.Principal("anna", access.KindUser, "admin"), r.Principal("bob", access.KindUser, "approver"),
-		r.Principal("cara", access.KindUser, "approver"), witness.Configure{Config: config(t, more)})
+	r := &rig{Log: memlog.NewBootstrapped(t)}
+	r.RestartAfterEachEntry = true
+	r.Must(r.SetPrincipalCommand("root", access.KindUser, "admin"), r.SetPrincipalCommand("anna", access.KindUser, "admin"), r.SetPrincipalCommand("bob", access.KindUser, "approver"),
+		r.SetPrincipalCommand("cara", access.KindUser, "approver"), witness.Configure{Config: config(t, more)})
 	for _, name := range []string{"app", "db"} {
 		r.Must(cluster.LeaseGrant{ID: lease(name, "n"), TTL: 30}, cluster.LeaseGrant{ID: lease(name, "s"), TTL: 30})
 		r.lead(name, "n", "s")
@@ -77,9 +77,9 @@ func lease(cluster, member string) int64 { return int64(1000*len(cluster)) + int
 // lead lets a member take the vacant key, and others follow it.
 func (r *rig) lead(name, member string, replicas ...string) {
 	at := "/service/" + name + "/"
-	r.Must(memlog.Write(at+"members/"+member, `{"role":"primary","state":"running"}`, lease(name, member)), memlog.Create(at+"leader", member, lease(name, member)))
+	r.Must(memlog.PutTxn(at+"members/"+member, `{"role":"primary","state":"running"}`, lease(name, member)), memlog.CreateTxn(at+"leader", member, lease(name, member)))
 	for _, m := range replicas {
-		r.Must(memlog.Write(at+"members/"+m, `{"role":"replica","state":"running"}`, lease(name, m)))
+		r.Must(memlog.PutTxn(at+"members/"+m, `{"role":"replica","state":"running"}`, lease(name, m)))
 	}
 }
 
@@ -152,7 +152,7 @@ func (r *rig) patroni(name string, c *cluster.Cluster) {
 		key := []byte(at + "leader")
 		r.Must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Primary)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
 		r.lead(name, wish.Member, wish.Leader)
-		r.Must(memlog.Write(at+"failover", "{}", 0))
+		r.Must(memlog.PutTxn(at+"failover", "{}", 0))
 	}
 }
 
@@ -163,7 +163,7 @@ func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
 			if r.Now() >= until {
 				break
 			}
-			r.At(r.Now().Add(time.Second))
+			r.AdvanceTo(r.Now().Add(time.Second))
 		}
 	}
 	return r.State().Execution(id)

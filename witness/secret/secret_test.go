@@ -36,7 +36,7 @@ func TestRedacted(t *testing.T) {
 
 // TestDataKeysAreBounded: a key that is made again and again while nothing is sealed anew does not fill the state.
 func TestDataKeysAreBounded(t *testing.T) {
-	l := memlog.Empty(t)
+	l := memlog.NewEmpty(t)
 	l.Must(member.NodeKey{Node: "w1", PublicKey: "p"})
 	for range 100 {
 		if err := l.Do(secret.DataKey{Version: l.State().DataKeyVersion() + 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}}).Err; err != nil && err.Code != entry.CodeExhausted {

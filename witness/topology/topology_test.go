@@ -31,12 +31,12 @@ var trio = []member.WitnessInfo{{Name: "w1", Alive: true, Voter: true, Site: "no
 func shop(t *testing.T) *memlog.Log {
 	cfg, faults := manifest.Load("shop.yaml", must.Read(t, "testdata/shop.yaml"), nil)
 	must.Equal(t, len(faults), 0, faults)
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	l.Must(witness.Configure{Config: *cfg})
 	for i, name := range []string{"pg1", "pg2"} {
-		l.Must(cluster.LeaseGrant{ID: int64(i + 1), TTL: 30}, memlog.Write("/service/orders/members/"+name, `{"role":"replica","state":"running"}`, int64(i+1)))
+		l.Must(cluster.LeaseGrant{ID: int64(i + 1), TTL: 30}, memlog.PutTxn("/service/orders/members/"+name, `{"role":"replica","state":"running"}`, int64(i+1)))
 	}
-	l.Must(memlog.Write("/service/orders/leader", "pg1", 1))
+	l.Must(memlog.PutTxn("/service/orders/leader", "pg1", 1))
 	return l
 }
 
@@ -59,7 +59,7 @@ func many(t testing.TB, n int) *witness.State {
 		}
 		cfg.Clusters = append(cfg.Clusters, c)
 	}
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	l.Must(witness.Configure{Config: cfg})
 	return l.State()
 }

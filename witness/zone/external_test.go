@@ -54,14 +54,14 @@ func TestExternalRecordFollows(t *testing.T) {
 	first := plan("192.0.2.1 192.0.2.2")
 	p.Must(first)
 	index := p.State().Index
-	p.RefusedAs(entry.CodeConflict, "", first)
+	p.ExpectRejectedAs(entry.CodeConflict, "", first)
 	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: index, Reason: "refused", By: "w1"})
 	done := zone.ExternalUpdateResult{Name: "corp", Index: index, OK: true, By: "w1"}
 	p.Must(done)
-	p.RefusedAs(entry.CodeConflict, "", done)
+	p.ExpectRejectedAs(entry.CodeConflict, "", done)
 	plan("")
 	p.Step("h1 off")
-	p.RefusedAs(entry.CodeRefused, "plan.unsafe", zone.ExternalUpdate{Name: "corp", BaseIndex: index, Values: []string{"192.0.2.1"}})
+	p.ExpectRejectedAs(entry.CodeRefused, "plan.unsafe", zone.ExternalUpdate{Name: "corp", BaseIndex: index, Values: []string{"192.0.2.1"}})
 	p.Must(plan("192.0.2.2"))
 	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
 	for _, c := range []struct{ key, value, due string }{{"token", "2", ""}, {"url", "b", "192.0.2.2"}} { // another secret, another server
@@ -73,7 +73,7 @@ func TestExternalRecordFollows(t *testing.T) {
 	p.Restart()
 	cfg.ExternalRecords = []zone.ExternalSpec{{Name: "x", Zone: "a.test", Provider: "none"}, {Name: "y", Zone: "b.test", Record: "y", Provider: "other", Cluster: "none"}}
 	cfg.Providers = append(cfg.Providers, zone.Provider{Name: "other"})
-	memlog.Faults(t, cfg, "requires a valid `record`", "is served by the witnesses", `provider "none", which is not configured`, `"other" is defined twice`, "has no driver", "exactly one of `cluster` and `pool`", `cluster "none" is not configured`)
+	memlog.ExpectValidationErrors(t, cfg, "requires a valid `record`", "is served by the witnesses", `provider "none", which is not configured`, `"other" is defined twice`, "has no driver", "exactly one of `cluster` and `pool`", `cluster "none" is not configured`)
 }
 
 // After a restore every external record is written anew: the lost witnesses may have changed it since
@@ -86,7 +86,7 @@ func TestExternalRecordAfterRestore(t *testing.T) {
 	if due := p.State().DueExternalUpdates(); len(due) != 0 {
 		t.Fatalf("due: %+v", due)
 	}
-	p.Must(p.Restore("w9"))
+	p.Must(p.RestoreCommand("w9"))
 	if due := p.State().DueExternalUpdates(); len(due) != 1 {
 		t.Errorf("after the restore nothing is due: %+v", due)
 	}
@@ -95,12 +95,12 @@ func TestExternalRecordAfterRestore(t *testing.T) {
 	p.Step("force b down")
 	p.Step("force c down")
 	p.Must(p.State().DueExternalUpdates()[0]) // without an address
-	p.Must(p.Restore("w8"))
+	p.Must(p.RestoreCommand("w8"))
 	if due := p.State().DueExternalUpdates(); len(due) != 1 || len(due[0].Values) != 0 {
 		t.Errorf("the lost witnesses may have given it an address, and nobody takes that away: %+v", due)
 	}
 	cfg.ExternalRecords = append(cfg.ExternalRecords, zone.ExternalSpec{Name: "twice", Zone: "Corp.test.", Record: "WWW", Provider: "other", Pool: "web"})
-	memlog.OneFault(t, cfg, `the same record as "corp"`)
+	memlog.ExpectOneValidationError(t, cfg, `the same record as "corp"`)
 }
 
 // A target may be declared by the address of a host, however that is written. When the host is off the plan

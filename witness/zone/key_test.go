@@ -68,25 +68,25 @@ func (p keyed) has(want string) {
 // A roll-over goes its steps by time, and cannot be hurried.
 func TestZoneKeyRollOver(t *testing.T) {
 	p := keyed{scenario.NewPool(t, nil)}
-	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "b.test.", ID: "1", DS: "x", Private: "x"}}, "not configured")
-	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}}, "encrypted private key")
+	p.ExpectRejected(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "b.test.", ID: "1", DS: "x", Private: "x"}}, "not configured")
+	p.ExpectRejected(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}}, "encrypted private key")
 	if p.Must(newKey("1")); p.State().DNSIndex != p.State().Index {
 		t.Error("the answers are not made anew")
 	}
-	p.Refused(move("1", zone.KeyActive, 24*time.Hour), "for another 2h0m0s")
+	p.ExpectRejected(move("1", zone.KeyActive, 24*time.Hour), "for another 2h0m0s")
 	p.wait(2 * time.Hour)
 	p.Must(move("1", zone.KeyActive, 24*time.Hour))
 	p.has("1 active")
 	p.Must(newKey("2"))
-	p.Refused(newKey("3"), "already has a DNSSEC key rollover in progress")
+	p.ExpectRejected(newKey("3"), "already has a DNSSEC key rollover in progress")
 	p.wait(time.Hour)
 	p.has("1 active, 2 incoming")
 	p.wait(time.Hour)
 	p.Must(move("2", zone.KeyActive, 24*time.Hour))
 	p.Restart()
 	p.has("1 leaving, 2 active")
-	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
-	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2"}, "cannot move from stage")
+	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
+	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2"}, "cannot move from stage")
 	p.wait(24 * time.Hour)
 	p.has("2 active")
 }
@@ -129,7 +129,7 @@ func TestZoneKeyAfterARestore(t *testing.T) {
 		"1 active, 2 incoming, 3z incoming": "1 active, 2 incoming, 3 incoming",
 	} {
 		p := signed(t, before)
-		p.Must(p.Restore("w9"))
+		p.Must(p.RestoreCommand("w9"))
 		p.has(want)
 		for _, k := range p.State().ZoneKeys() {
 			if k.ZSK && k.Stage == zone.KeyIncoming && k.Until != p.Now().Add(zone.KeyPropagationDelay) {
@@ -152,9 +152,9 @@ func TestZoneIsDeclaredAgain(t *testing.T) {
 	key := p.State().ZoneKeys()[0]
 	key.Private = entry.SealedPrefix + "2:x"
 	p.Must(zone.AddZoneKey{Key: key}) // the data key is another one
-	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"})
-	p.Refused(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyActive})
-	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: key.Private}})
+	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"})
+	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2", Stage: zone.KeyActive})
+	p.ExpectRejected(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: key.Private}})
 	p.Must(witness.Configure{Config: scenario.PoolConfig(nil)})
 	p.has(before)
 	if k := p.State().ZoneKeys(); k[0].OrphanedAt != 0 || k[2].Until != p.Now().Add(zone.KeyPropagationDelay) {
@@ -178,14 +178,14 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 	for _, keys := range []string{"1 active", "1 ready", "1 incoming", "1 active, 2 incoming", "1 active, 2 ready", "1 active, 3z active", "1 active, 3z active, 4z incoming"} {
 		p := signed(t, keys)
 		ending, leaving, gone := move("1", zone.KeyEnding, day), move("1", zone.KeyLeaving, day), move("1", "", day)
-		p.Refused(leaving, "`witnessctl dns key remove")
+		p.ExpectRejected(leaving, "`witnessctl dns key remove")
 		p.Must(ending)
 		if s := p.State(); !s.IsDisablingDNSSEC("a.test.") || s.DNSIndex != s.Index {
 			t.Errorf("%s: the parent zone is not told: %+v", keys, s.ZoneKeys())
 		}
-		p.Refused(ending, "already")
-		p.Refused(gone, "cannot move from stage")
-		p.Refused(newKey("9"), "dns key cancel-removal")
+		p.ExpectRejected(ending, "already")
+		p.ExpectRejected(gone, "cannot move from stage")
+		p.ExpectRejected(newKey("9"), "dns key cancel-removal")
 		if due := p.wait(100 * day); len(due) > 0 {
 			t.Errorf("%s: nobody has asked the parent zone, and time alone leads to %+v", keys, due)
 		}
@@ -196,7 +196,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 			t.Errorf("%s: the parent zone names a key again, and time alone leads to %+v", keys, due)
 		}
 		p.Must(leaving)
-		p.Refused(gone, "for another 24h0m0s")
+		p.ExpectRejected(gone, "for another 24h0m0s")
 		if due := p.wait(day); len(due) != 1 || p.State().DNSIndex != p.State().Index {
 			t.Errorf("%s: %+v, want one step that changes the answers", keys, due)
 		}
@@ -208,7 +208,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 func TestZoneStaysInDNSSEC(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		p, back := signed(t, "1 active, 2 ready, 3z active"), move("1", zone.KeyIncoming, 0)
-		p.Refused(back, "DNSSEC is not being disabled")
+		p.ExpectRejected(back, "DNSSEC is not being disabled")
 		p.Must(move("2", zone.KeyEnding, 0))
 		if gone {
 			p.Must(move("2", zone.KeyLeaving, time.Hour))
@@ -224,6 +224,6 @@ func TestZoneStaysInDNSSEC(t *testing.T) {
 // After a restore nobody knows what the parent zone has got since: it is asked once more.
 func TestZoneLeavesDNSSECAfterARestore(t *testing.T) {
 	p := signed(t, "1 active")
-	p.Must(move("1", zone.KeyEnding, 0), move("1", zone.KeyLeaving, time.Hour), p.Restore("w9"))
+	p.Must(move("1", zone.KeyEnding, 0), move("1", zone.KeyLeaving, time.Hour), p.RestoreCommand("w9"))
 	p.has("1 ending")
 }

@@ -257,7 +257,7 @@ func (tr *trio) work() {
 		tr.mem.Promote(tr.t, order.Member, tr.lease(order.Member))
 		for name, role := range map[string]string{order.Member: "primary", order.Leader: "replica"} {
 			m := tr.mem.State().Cluster("demo").MemberNamed(name)
-			tr.apply(memlog.Put("members/"+name, fmt.Sprintf(`{"role":%q,"state":"running","xlog_location":%d}`, role, m.Position), m.Lease))
+			tr.apply(memlog.PutDemoKey("members/"+name, fmt.Sprintf(`{"role":%q,"state":"running","xlog_location":%d}`, role, m.Position), m.Lease))
 		}
 	}
 	tr.mem.Delete(tr.t, "failover")

@@ -77,7 +77,7 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWalker(t)
 			w.event("power-on is manual") // Otherwise an operator would have less to do.
-			w.apply(memlog.DevicesTested(w.mem.State()))
+			w.apply(memlog.MarkDevicesTested(w.mem.State()))
 			for _, what := range c.begin {
 				w.do(what)
 			}

@@ -39,9 +39,9 @@ type Backend struct {
 // New returns an empty log in the term that info names.
 func New(info httpapi.NodeInfo) *Backend {
 	b := &Backend{log: memlog.New(), info: info}
-	b.Freeze(time.UnixMilli(1_795_000_000_000))
+	b.FreezeClocks(time.UnixMilli(1_795_000_000_000))
 	for range max(info.Term, 1) - 1 {
-		b.Lead("w1")
+		b.SetLeader("w1")
 	}
 	return b
 }

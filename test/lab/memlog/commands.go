@@ -15,9 +15,9 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// TwoSites returns a log with the admin root and two clusters: crm on n1 to n3 in the north, of the tier tin, and pay
+// NewTwoSites returns a log with the admin root and two clusters: crm on n1 to n3 in the north, of the tier tin, and pay
 // on s1 in the south, of the tier gold. The host lone is in none.
-func TwoSites(t testing.TB) *Log {
+func NewTwoSites(t testing.TB) *Log {
 	at := func(name, site, ip string) host.Host {
 		return host.Host{Name: name, Site: site, Addresses: []string{ip}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}}
 	}
@@ -28,8 +28,8 @@ func TwoSites(t testing.TB) *Log {
 		}
 		return c
 	}
-	l := Start(t)
-	l.Must(l.Principal("root", access.KindUser, "admin"), witness.Configure{Config: witness.Config{
+	l := NewBootstrapped(t)
+	l.Must(l.SetPrincipalCommand("root", access.KindUser, "admin"), witness.Configure{Config: witness.Config{
 		Sites:   []host.Site{{Name: "north"}, {Name: "south"}},
 		Devices: []host.Device{{Name: "bmc", Driver: "redfish"}},
 		Hosts:   []host.Host{at("n1", "north", "10.0.0.1"), at("n2", "north", "10.0.0.2"), at("n3", "north", "10.0.0.5"), at("s1", "south", "10.0.0.3"), at("lone", "south", "10.0.0.4")},
@@ -49,8 +49,8 @@ func (l *Log) Config() witness.Config {
 	return cfg
 }
 
-// Principal returns the command that declares one, or changes its present version, with roles such as "fencer cluster=crm".
-func (l *Log) Principal(name, kind string, roles ...string) access.SetPrincipal {
+// SetPrincipalCommand returns the command that declares one, or changes its present version, with roles such as "fencer cluster=crm".
+func (l *Log) SetPrincipalCommand(name, kind string, roles ...string) access.SetPrincipal {
 	cmd := access.SetPrincipal{Principal: access.Principal{Name: name, Kind: kind}, By: "root"}
 	if old := l.State().Principal(name); old != nil {
 		cmd.BaseVersion = old.Version
@@ -65,25 +65,25 @@ func (l *Log) Principal(name, kind string, roles ...string) access.SetPrincipal 
 	return cmd
 }
 
-// Restore returns the command with which this witness goes on alone from a backup of the present state.
-func (l *Log) Restore(node string) witness.Restore {
+// RestoreCommand returns the command with which this witness goes on alone from a backup of the present state.
+func (l *Log) RestoreCommand(node string) witness.Restore {
 	return witness.Restore{ClusterID: l.State().ClusterID + 1, Level: entry.MaxFeatureLevel, Source: "a backup", Node: node, PublicKey: "key"}
 }
 
-// Write puts a key.
-func Write(key, value string, lease int64) cluster.Txn {
+// PutTxn puts a key.
+func PutTxn(key, value string, lease int64) cluster.Txn {
 	return cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease})}
 }
 
-// Create is how a Patroni member takes the leader key: only if it is absent.
-func Create(key, value string, lease int64) cluster.Txn {
-	txn := Write(key, value, lease)
+// CreateTxn is how a Patroni member takes the leader key: only if it is absent.
+func CreateTxn(key, value string, lease int64) cluster.Txn {
+	txn := PutTxn(key, value, lease)
 	txn.Req.Compare = []kv.Compare{{Key: []byte(key), Target: kv.CompareCreate}}
 	return txn
 }
 
-// Faults wants a configuration to have a fault with each of these parts, in "path: message".
-func Faults(t testing.TB, cfg witness.Config, parts ...string) {
+// ExpectValidationErrors wants a configuration to have a fault with each of these parts, in "path: message".
+func ExpectValidationErrors(t testing.TB, cfg witness.Config, parts ...string) {
 	t.Helper()
 	faults := fmt.Sprint(cfg.Validate(nil))
 	for _, part := range parts {
@@ -93,8 +93,8 @@ func Faults(t testing.TB, cfg witness.Config, parts ...string) {
 	}
 }
 
-// OneFault wants it to have no other.
-func OneFault(t testing.TB, cfg witness.Config, part string) {
+// ExpectOneValidationError wants it to have no other.
+func ExpectOneValidationError(t testing.TB, cfg witness.Config, part string) {
 	t.Helper()
 	if faults := cfg.Validate(nil); len(faults) != 1 || !strings.Contains(faults[0].String(), part) {
 		t.Errorf("%v, want one fault with %q", faults, part)

@@ -29,20 +29,20 @@ func Go(t testing.TB, run func(context.Context) error) (stop func()) {
 	return stop
 }
 
-// InBubble runs a test in virtual time, on the log of three witnesses with the cluster of [Node.Patroni].
+// RunInVirtualTime runs a test in virtual time, on the log of three witnesses with the cluster of [Node.SetUpPatroni].
 // w1 leads, and hears none of the others until the test says so.
-func InBubble(t *testing.T, test func(*testing.T, *Node)) {
+func RunInVirtualTime(t *testing.T, test func(*testing.T, *Node)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New("w1", "w2", "w3")
 		n.SetAlive()
-		n.Patroni(t, cluster.FastFailoverOff)
+		n.SetUpPatroni(t, cluster.FastFailoverOff)
 		test(t, n)
 	})
 }
 
-// Patroni declares the cluster "demo" of pg1 to pg3 on h1 to h3, behind one device "bmc" of the driver
+// SetUpPatroni declares the cluster "demo" of pg1 to pg3 on h1 to h3, behind one device "bmc" of the driver
 // "fake". pg1 holds it with lease 1, and the others are healthy replicas.
-func (s *shared) Patroni(t testing.TB, fast string) {
+func (s *shared) SetUpPatroni(t testing.TB, fast string) {
 	t.Helper()
 	cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "fake"}}}
 	spec := cluster.ClusterSpec{Name: "demo", Kind: patroni.Name, FastFailover: fast}
@@ -53,29 +53,29 @@ func (s *shared) Patroni(t testing.TB, fast string) {
 	cfg.Clusters = []cluster.ClusterSpec{spec}
 	s.Must(t, witness.Configure{Config: cfg})
 	for i, n := range []string{"1", "2", "3"} {
-		s.Must(t, cluster.LeaseGrant{ID: int64(i + 1), TTL: 30}, Put("members/pg"+n, `{"role":"replica","state":"running"}`, int64(i+1)))
+		s.Must(t, cluster.LeaseGrant{ID: int64(i + 1), TTL: 30}, PutDemoKey("members/pg"+n, `{"role":"replica","state":"running"}`, int64(i+1)))
 	}
-	s.Must(t, Put("leader", "pg1", 1))
+	s.Must(t, PutDemoKey("leader", "pg1", 1))
 }
 
-// Put writes a key of the cluster "demo", as Patroni does.
-func Put(key, value string, lease int64) entry.Command {
-	return Write("/service/demo/"+key, value, lease)
+// PutDemoKey writes a key of the cluster "demo", as Patroni does.
+func PutDemoKey(key, value string, lease int64) entry.Command {
+	return PutTxn("/service/demo/"+key, value, lease)
 }
 
-// Release returns the request by which Patroni 4 gives up the leader key of the cluster "demo".
-func Release(member string) kv.TxnRequest {
+// ReleaseLeaderKeyTxn returns the request by which Patroni 4 gives up the leader key of the cluster "demo".
+func ReleaseLeaderKeyTxn(member string) kv.TxnRequest {
 	key := []byte("/service/demo/leader")
 	req := kv.DeleteTxn(kv.DeleteRequest{Key: key})
 	req.Compare = []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(member)}}
 	return req
 }
 
-// Demo returns the cluster of [Node.Patroni] as it is now.
-func (s *shared) Demo() *cluster.Cluster { return s.State().Cluster("demo") }
+// DemoCluster returns the cluster of [Node.SetUpPatroni] as it is now.
+func (s *shared) DemoCluster() *cluster.Cluster { return s.State().Cluster("demo") }
 
-// Expire ends a lease as the present leader would.
-func (s *shared) Expire(t testing.TB, lease int64) {
+// ExpireLease ends a lease as the present leader would.
+func (s *shared) ExpireLease(t testing.TB, lease int64) {
 	t.Helper()
 	s.Must(t, cluster.LeaseExpire{IDs: []int64{lease}, Term: read(s, &s.term)})
 }

@@ -19,21 +19,21 @@ import (
 // moves them. The test fails at an entry that breaks an invariant.
 type Log struct {
 	*Node
-	T        testing.TB
-	Last     []entry.Event // of the latest entry
-	Restarts bool          // after each entry: see [Log.Restart]
+	T                     testing.TB
+	LastEvents            []entry.Event // of the latest entry
+	RestartAfterEachEntry bool          // after each entry: see [Log.Restart]
 }
 
-// Empty returns a log without an entry, and so without a feature level.
-func Empty(t testing.TB) *Log {
+// NewEmpty returns a log without an entry, and so without a feature level.
+func NewEmpty(t testing.TB) *Log {
 	l := &Log{Node: New(), T: t}
-	l.Freeze(time.UnixMilli(0))
+	l.FreezeClocks(time.UnixMilli(0))
 	return l
 }
 
-// Start returns a log that has begun with the newest feature level.
-func Start(t testing.TB) *Log {
-	l := Empty(t)
+// NewBootstrapped returns a log that has begun with the newest feature level.
+func NewBootstrapped(t testing.TB) *Log {
+	l := NewEmpty(t)
 	l.Must(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	return l
 }
@@ -41,8 +41,8 @@ func Start(t testing.TB) *Log {
 // Now is the cluster time of the next entry.
 func (l *Log) Now() entry.Time { return l.ElapsedAt(time.Time{}).Add(-l.State().Leaderless) }
 
-// At sets it.
-func (l *Log) At(now entry.Time) *Log {
+// AdvanceTo sets it.
+func (l *Log) AdvanceTo(now entry.Time) *Log {
 	l.Advance(now.Sub(l.Now()))
 	return l
 }
@@ -59,24 +59,24 @@ func (l *Log) SetState(s *witness.State) { l.change(func() { l.state = s }) }
 // Restart goes on from a snapshot of the state.
 func (l *Log) Restart() {
 	l.T.Helper()
-	l.SetState(Reloaded(l.T, l.State()))
+	l.SetState(RoundTripState(l.T, l.State()))
 }
 
 // Do applies a command, which may be refused.
 func (l *Log) Do(cmd entry.Command) witness.Result {
 	l.T.Helper()
-	return l.DoAt(l.State().Index+1, cmd)
+	return l.DoAtIndex(l.State().Index+1, cmd)
 }
 
-// DoAt is Do for an entry that skips indexes, as the first one after a restore does.
-func (l *Log) DoAt(index uint64, cmd entry.Command) (res witness.Result) {
+// DoAtIndex is Do for an entry that skips indexes, as the first one after a restore does.
+func (l *Log) DoAtIndex(index uint64, cmd entry.Command) (res witness.Result) {
 	l.T.Helper()
 	before := l.State()
-	l.change(func() { res, l.Last = l.commit(index, cmd) })
+	l.change(func() { res, l.LastEvents = l.commit(index, cmd) })
 	for _, v := range witness.CheckInvariants(before, l.State()) {
 		l.T.Errorf("entry %d: invariant broken: %s", index, v)
 	}
-	if l.Restarts {
+	if l.RestartAfterEachEntry {
 		l.Restart()
 	}
 	return res
@@ -95,8 +95,8 @@ func (l *Log) Must(cmds ...entry.Command) {
 	}
 }
 
-// Refused applies a command that has to be refused, with a message that has all these parts.
-func (l *Log) Refused(cmd entry.Command, parts ...string) *entry.Error {
+// ExpectRejected applies a command that has to be refused, with a message that has all these parts.
+func (l *Log) ExpectRejected(cmd entry.Command, parts ...string) *entry.Error {
 	l.T.Helper()
 	before := maps.Collect(l.State().Principals())
 	err := l.Do(cmd).Err
@@ -109,19 +109,19 @@ func (l *Log) Refused(cmd entry.Command, parts ...string) *entry.Error {
 	return err
 }
 
-// RefusedAs is Refused with this code and rule.
-func (l *Log) RefusedAs(code entry.Code, rule string, cmd entry.Command, parts ...string) {
+// ExpectRejectedAs is Refused with this code and rule.
+func (l *Log) ExpectRejectedAs(code entry.Code, rule string, cmd entry.Command, parts ...string) {
 	l.T.Helper()
-	if err := l.Refused(cmd, parts...); err.Code != code || err.Rule != rule {
+	if err := l.ExpectRejected(cmd, parts...); err.Code != code || err.Rule != rule {
 		l.T.Errorf("%T%+[1]v: %s %v, want %s %s", cmd, err.Code, err, code, rule)
 	}
 }
 
-// Says wants an event of a kind from the latest entry, with this part in its text.
-func (l *Log) Says(kind, part string) {
+// ExpectEvent wants an event of a kind from the latest entry, with this part in its text.
+func (l *Log) ExpectEvent(kind, part string) {
 	l.T.Helper()
-	if !slices.ContainsFunc(l.Last, func(e entry.Event) bool { return e.Kind == kind && strings.Contains(e.Text(), part) }) {
-		l.T.Errorf("no event %s with %q: %+v", kind, part, l.Last)
+	if !slices.ContainsFunc(l.LastEvents, func(e entry.Event) bool { return e.Kind == kind && strings.Contains(e.Text(), part) }) {
+		l.T.Errorf("no event %s with %q: %+v", kind, part, l.LastEvents)
 	}
 }
 
@@ -135,8 +135,8 @@ func Snapshot(t testing.TB, s *witness.State) []byte {
 	return raw
 }
 
-// Reloaded returns a state as it comes out of its snapshot, and ends the test if that has changed it.
-func Reloaded(t testing.TB, s *witness.State) *witness.State {
+// RoundTripState returns a state as it comes out of its snapshot, and ends the test if that has changed it.
+func RoundTripState(t testing.TB, s *witness.State) *witness.State {
 	t.Helper()
 	raw := Snapshot(t, s)
 	back, err := witness.Unmarshal(raw)
@@ -149,8 +149,8 @@ func Reloaded(t testing.TB, s *witness.State) *witness.State {
 	return back
 }
 
-// Encoded returns the log form of a command.
-func Encoded(t testing.TB, cmd entry.Command, stamp entry.Stamp) []byte {
+// EncodeCommand returns the log form of a command.
+func EncodeCommand(t testing.TB, cmd entry.Command, stamp entry.Stamp) []byte {
 	t.Helper()
 	raw, err := witness.EncodeCommand(cmd, stamp)
 	if err != nil {
@@ -159,18 +159,18 @@ func Encoded(t testing.TB, cmd entry.Command, stamp entry.Stamp) []byte {
 	return raw
 }
 
-// Decoded returns a command as it comes out of a real log.
-func Decoded(t testing.TB, cmd entry.Command) entry.Command {
+// RoundTripCommand returns a command as it comes out of a real log.
+func RoundTripCommand(t testing.TB, cmd entry.Command) entry.Command {
 	t.Helper()
-	cmd, _, err := witness.DecodeCommand(Encoded(t, cmd, entry.Stamp{}))
+	cmd, _, err := witness.DecodeCommand(EncodeCommand(t, cmd, entry.Stamp{}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return cmd
 }
 
-// Seeds plays the seeds from 1 to last, or only one if that is not 0. It stops at the first that fails, and names it.
-func Seeds(t *testing.T, only, last uint64, play func(seed uint64)) {
+// RunSeeds plays the seeds from 1 to last, or only one if that is not 0. It stops at the first that fails, and names it.
+func RunSeeds(t *testing.T, only, last uint64, play func(seed uint64)) {
 	seed := max(only, 1)
 	defer func() {
 		if t.Failed() {
@@ -184,8 +184,8 @@ func Seeds(t *testing.T, only, last uint64, play func(seed uint64)) {
 	}
 }
 
-// DevicesTested returns the command that marks every configured fence device as tested.
-func DevicesTested(s *witness.State) host.Observe {
+// MarkDevicesTested returns the command that marks every configured fence device as tested.
+func MarkDevicesTested(s *witness.State) host.Observe {
 	cmd := host.Observe{Witness: "w1"}
 	for _, h := range s.Config.Hosts {
 		for _, step := range h.Fence {

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Node is one witness on a log. What is said to one about the log, such as [Node.Lead], holds for all.
+// Node is one witness on a log. What is said to one about the log, such as [Node.SetLeader], holds for all.
 type Node struct {
 	*shared
 	name    string
@@ -90,8 +90,8 @@ func read[T any](s *shared, field *T) T {
 	return *field
 }
 
-// Lead begins a new term with this leader; "" is none.
-func (s *shared) Lead(name string) { s.change(func() { s.leader, s.term = name, s.term+1 }) }
+// SetLeader begins a new term with this leader; "" is none.
+func (s *shared) SetLeader(name string) { s.change(func() { s.leader, s.term = name, s.term+1 }) }
 
 // SetVoters changes the membership.
 func (s *shared) SetVoters(names ...string) { s.change(func() { s.voters = names }) }
@@ -102,25 +102,25 @@ func (s *shared) SetAlive(names ...string) { s.change(func() { s.alive = names }
 // SetUnresponsive says which witnesses have just stopped answering the leader.
 func (s *shared) SetUnresponsive(names ...string) { s.change(func() { s.unresponsive = names }) }
 
-// SetRenewal says how long ago a lease was renewed; that does not grow by itself.
-func (s *shared) SetRenewal(lease int64, ago time.Duration) {
+// SetRenewalAge says how long ago a lease was renewed; that does not grow by itself.
+func (s *shared) SetRenewalAge(lease int64, ago time.Duration) {
 	s.change(func() { s.since[lease] = ago })
 }
 
-// Freeze stops the clocks at cluster time 0 and this wall time. Only Advance moves them then.
-func (s *shared) Freeze(wall time.Time) { s.change(func() { s.began, s.frozen = wall, true }) }
+// FreezeClocks stops the clocks at cluster time 0 and this wall time. Only Advance moves them then.
+func (s *shared) FreezeClocks(wall time.Time) { s.change(func() { s.began, s.frozen = wall, true }) }
 
 // Advance moves the cluster clock and the wall clock.
 func (s *shared) Advance(d time.Duration) { s.change(func() { s.ahead += d }) }
 
-// CutOff takes this witness from the others, or brings it back. It goes on seeing their entries.
-func (n *Node) CutOff(cut bool) { n.change(func() { n.cutOff = cut }) }
+// SetIsolated takes this witness from the others, or brings it back. It goes on seeing their entries.
+func (n *Node) SetIsolated(cut bool) { n.change(func() { n.cutOff = cut }) }
 
-// Filter shows f each proposal of this witness first; one for which it returns an error is lost.
-func (n *Node) Filter(f func(entry.Command) error) { n.change(func() { n.filter = f }) }
+// SetProposalFilter shows f each proposal of this witness first; one for which it returns an error is lost.
+func (n *Node) SetProposalFilter(f func(entry.Command) error) { n.change(func() { n.filter = f }) }
 
-// Handle says how this witness answers calls.
-func (n *Node) Handle(h Handler) { n.change(func() { n.handler = h }) }
+// SetCallHandler says how this witness answers calls.
+func (n *Node) SetCallHandler(h Handler) { n.change(func() { n.handler = h }) }
 
 // Apply commits a command, whoever leads or is cut off.
 func (s *shared) Apply(cmd entry.Command) (res witness.Result, err error) {

@@ -218,4 +218,4 @@ func inRun(sc *Scenario, in input) {
 }
 
 // inTestDevices marks every fence device as tested, as `witnessctl cluster test-fencing` does.
-func inTestDevices(sc *Scenario, _ input) { sc.Must(memlog.DevicesTested(sc.State())) }
+func inTestDevices(sc *Scenario, _ input) { sc.Must(memlog.MarkDevicesTested(sc.State())) }

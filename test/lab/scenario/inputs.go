@@ -161,9 +161,9 @@ func inRestore(sc *Scenario, in input) {
 	if sc.State().ClusterID == 0 {
 		sc.apply(entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	}
-	before, cmd := sc.State(), sc.Restore("n1")
+	before, cmd := sc.State(), sc.RestoreCommand("n1")
 	cmd.By, cmd.LostWitnesses = "anna", in.list("lost")
-	if res := sc.sayResult(sc.DoAt((before.Index/1_000_000+1)*1_000_000, cmd)); res.Err != nil {
+	if res := sc.sayResult(sc.DoAtIndex((before.Index/1_000_000+1)*1_000_000, cmd)); res.Err != nil {
 		sc.T.Fatal(res.Err)
 	}
 	next := sc.State()

@@ -27,7 +27,7 @@ func inExpire(sc *Scenario, in input) {
 
 // inCreate is how a Patroni member takes the leader key.
 func inCreate(sc *Scenario, in input) {
-	sc.apply(memlog.Create(in.at(0), in.at(1), in.num(sc, "lease", 0)))
+	sc.apply(memlog.CreateTxn(in.at(0), in.at(1), in.num(sc, "lease", 0)))
 }
 
 func inPut(sc *Scenario, in input) {
@@ -68,7 +68,7 @@ func inMember(sc *Scenario, in input) {
 	}
 	value := fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%s,"timeline":1%s}`,
 		in.get("role", "replica"), in.get("state", "running"), in.get("pos", "1000"), more)
-	sc.apply(memlog.Write("/service/"+in.at(0)+"/members/"+in.at(1), value, in.num(sc, "lease", 0)))
+	sc.apply(memlog.PutTxn("/service/"+in.at(0)+"/members/"+in.at(1), value, in.num(sc, "lease", 0)))
 }
 
 // inSettings writes Patroni's /config key. `sync=on` and `commit=local` set synchronous_mode and
@@ -80,19 +80,19 @@ func inSettings(sc *Scenario, in input) {
 	}
 	value := fmt.Sprintf(`{"ttl":30,"loop_wait":10,"maximum_lag_on_failover":%s,"pause":%s,"failsafe_mode":%s%s}`,
 		in.get("maxlag", "1048576"), in.get("pause", "false"), in.get("failsafe", "false"), more)
-	sc.apply(memlog.Write("/service/"+in.at(0)+"/config", value, 0))
+	sc.apply(memlog.PutTxn("/service/"+in.at(0)+"/config", value, 0))
 }
 
 // inSync writes Patroni's /sync key: `sync pg pg1 pg2,pg3 quorum=1`.
 func inSync(sc *Scenario, in input) {
 	value := fmt.Sprintf(`{"leader":%q,"sync_standby":%q,"quorum":%s}`, in.at(1), in.at(2), in.get("quorum", "0"))
-	sc.apply(memlog.Write("/service/"+in.at(0)+"/sync", value, 0))
+	sc.apply(memlog.PutTxn("/service/"+in.at(0)+"/sync", value, 0))
 }
 
 // inFailsafe writes Patroni's /failsafe key: `failsafe pg pg1,pg2`.
 func inFailsafe(sc *Scenario, in input) {
 	value := `{"` + strings.ReplaceAll(in.at(1), ",", `":"url","`) + `":"url"}`
-	sc.apply(memlog.Write("/service/"+in.at(0)+"/failsafe", value, 0))
+	sc.apply(memlog.PutTxn("/service/"+in.at(0)+"/failsafe", value, 0))
 }
 
 // inArmed records that the Raft leader has seen a renewal that confirms the watchdog: `armed pg`.
@@ -131,7 +131,7 @@ func inEvidence(sc *Scenario, in input) {
 }
 
 func inOptime(sc *Scenario, in input) {
-	sc.apply(memlog.Write("/service/"+in.at(0)+"/status", `{"optime":`+in.at(1)+`}`, 0))
+	sc.apply(memlog.PutTxn("/service/"+in.at(0)+"/status", `{"optime":`+in.at(1)+`}`, 0))
 }
 
 // inWrites is what a witness saw when it asked Patroni whether a member takes writes:

@@ -36,7 +36,7 @@ func PoolConfig(edit func(*pool.PoolSpec)) witness.Config {
 
 // NewPool declares it.
 func NewPool(t testing.TB, edit func(*pool.PoolSpec)) *Pool {
-	p := &Pool{Log: memlog.Start(t), Alive: []string{"w1", "w2", "w3"}}
+	p := &Pool{Log: memlog.NewBootstrapped(t), Alive: []string{"w1", "w2", "w3"}}
 	p.Must(witness.Configure{Config: PoolConfig(edit)})
 	return p
 }

@@ -36,8 +36,8 @@ type Scenario struct {
 // New begins with an empty log and three witnesses that are alive.
 func New(t testing.TB) *Scenario {
 	all := []string{"w1", "w2", "w3"}
-	sc := &Scenario{Log: memlog.Empty(t), presence: host.Presence{Voters: all, Alive: all}, devices: map[string]qdevice{}}
-	sc.Freeze(time.UnixMilli(1_800_000_000_000))
+	sc := &Scenario{Log: memlog.NewEmpty(t), presence: host.Presence{Voters: all, Alive: all}, devices: map[string]qdevice{}}
+	sc.FreezeClocks(time.UnixMilli(1_800_000_000_000))
 	return sc
 }
 
@@ -96,7 +96,7 @@ func (sc *Scenario) say(format string, args ...any) {
 // apply puts a command into the log, the way it travels in real life: encoded.
 func (sc *Scenario) apply(cmd entry.Command) witness.Result {
 	sc.T.Helper()
-	return sc.sayResult(sc.Do(memlog.Decoded(sc.T, cmd)))
+	return sc.sayResult(sc.Do(memlog.RoundTripCommand(sc.T, cmd)))
 }
 
 func (sc *Scenario) sayResult(res witness.Result) witness.Result {
@@ -106,7 +106,7 @@ func (sc *Scenario) sayResult(res witness.Result) witness.Result {
 	if res.Txn != nil && !res.Txn.Succeeded {
 		sc.say("compare failed")
 	}
-	for _, ev := range sc.Last {
+	for _, ev := range sc.LastEvents {
 		sc.say("%s %s: %s", strings.ToUpper(ev.Severity), ev.Kind, ev.Text())
 	}
 	sc.sayState()

@@ -115,7 +115,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{s.IP()}})
 		cfg.Clusters[0].Members = append(cfg.Clusters[0].Members, cluster.MemberSpec{Name: name, Host: name})
 	}
-	g.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg}, cluster.LeaseGrant{ID: 1, TTL: 3600}, memlog.Create("/service/demo/leader", "pg1", 1))
+	g.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: cfg}, cluster.LeaseGrant{ID: 1, TTL: 3600}, memlog.CreateTxn("/service/demo/leader", "pg1", 1))
 	g.run = recovery.Execution{ID: 1, State: recovery.Running, Targets: []recovery.ClusterTarget{{Cluster: "demo", From: "pg1", Epoch: 1}}}
 	g.publish()
 	g.driver = must.Get(g.driverWith(settings))(t)
@@ -141,7 +141,7 @@ func (g *group) driverWith(settings map[string]string) (*postgres.Driver, error)
 
 // publish shows the driver the log and the execution as they are now.
 func (g *group) publish() {
-	s, run := memlog.Reloaded(g.t, g.Node.State()), g.run
+	s, run := memlog.RoundTripState(g.t, g.Node.State()), g.run
 	must.NoError(g.t, s.State.Load([]*recovery.Execution{&run}, nil))
 	g.state.Store(s)
 }
@@ -157,10 +157,10 @@ func (g *group) now() entry.Time { return g.ElapsedAt(time.Now()) }
 
 // promote is a step of a kind that moves the cluster.
 func (g *group) promote(kind string, s *server) {
-	began, epoch := g.now(), g.Demo().Epoch
+	began, epoch := g.now(), g.DemoCluster().Epoch
 	s.sh("pg_ctl -w -t 120 promote")
-	g.Expire(g.t, int64(epoch))
-	g.Must(g.t, cluster.LeaseGrant{ID: int64(epoch + 1), TTL: 3600}, memlog.Create("/service/demo/leader", s.name, int64(epoch+1)))
+	g.ExpireLease(g.t, int64(epoch))
+	g.Must(g.t, cluster.LeaseGrant{ID: int64(epoch + 1), TTL: 3600}, memlog.CreateTxn("/service/demo/leader", s.name, int64(epoch+1)))
 	g.step(recovery.StepSpec{Kind: kind}, began, epoch, recovery.Outcome{})
 }
 

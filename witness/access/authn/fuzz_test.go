@@ -24,7 +24,7 @@ func FuzzBrowser(f *testing.F) {
 	node.Must(f, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, access.SetPrincipal{Principal: access.Principal{Name: "anna", Kind: access.KindUser, Roles: []access.Grant{{Role: "admin"}}}})
 	keys := must.Get(seal.Open(f.TempDir(), node, log))(f)
 	must.Run(f, keys.Run)
-	node.Await(f, "the data key", func(s *witness.State) bool { return s.DataKeyVersion() != 0 })
+	node.WaitForState(f, "the data key", func(s *witness.State) bool { return s.DataKeyVersion() != 0 })
 	down := must.Get(NewProvider(ProviderConfig{Issuer: "http://127.0.0.1:1", ClientID: "quorate"}, nil))(f)
 	g := New(Options{Node: node, Log: log, Cluster: "lab", Sealer: keys, OIDC: down})
 	f.Fuzz(func(t *testing.T, cookie, query, to string) {

@@ -140,7 +140,7 @@ func TestGuessing(t *testing.T) {
 		stop := must.Run(t, r.gate.Run)
 		paused := 0
 		for i := range 10000 {
-			r.node.CutOff(i >= 3000 && i < 7000)
+			r.node.SetIsolated(i >= 3000 && i < 7000)
 			_, err := r.gate.Authenticate(from([]string{"10.0.0.1", "10.0.0.9"}[i%2], fmt.Sprintf("qt_idanna_guess%d", i), nil))
 			if entry.ErrorCode(err) == "exhausted" {
 				paused++
@@ -221,7 +221,7 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		r := newRig(t, authn.Options{})
 		r.principal("anna", "admin", 0)
 		glass := r.breakGlassCode()
-		r.node.CutOff(true)
+		r.node.SetIsolated(true)
 		token, _, readOnly, err := r.gate.UseBreakGlassCode(t.Context(), glass, "anna", "all is dark", "10.0.0.1:1")
 		if err != nil || !readOnly {
 			t.Fatalf("%v %v", readOnly, err)
@@ -237,7 +237,7 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 		if _, _, _, err := r.gate.UseBreakGlassCode(t.Context(), glass, "eve", "again", "10.0.0.1:1"); entry.ErrorCode(err) != "unauthenticated" {
 			t.Errorf("the code opens twice: %v", err)
 		}
-		r.node.CutOff(false)
+		r.node.SetIsolated(false)
 		must.Run(t, r.gate.Run)
 		time.Sleep(10 * time.Second)
 		if !may(access.PermissionConfigure) || len(r.node.State().BreakGlassCodes()) != 0 {
@@ -253,7 +253,7 @@ func TestBreakGlassWithoutQuorum(t *testing.T) {
 // After a start without a majority the state is empty: nobody gets in, and only our own learn why.
 func TestNobodyIsKnownYet(t *testing.T) {
 	empty := memlog.New()
-	empty.CutOff(true)
+	empty.SetIsolated(true)
 	gate := authn.New(authn.Options{Node: empty, Log: slog.New(slog.DiscardHandler), Cluster: "lab", IsStale: func() bool { return true }, NoQuorumReason: func() string { return "waits for w2" }})
 	for cluster, told := range map[string]bool{"lab": true, "other": false} {
 		_, err := gate.AuthenticateCertificate(certificate("admin", "quorate://"+cluster+"/principal/admin"), "10.0.0.1")

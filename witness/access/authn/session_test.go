@@ -40,7 +40,7 @@ func newPair(t *testing.T, opts authn.Options) *pair {
 		return r
 	}
 	p.other, p.rig = start(node.Witness("w2")), start(node)
-	node.Await(t, "the data key", func(s *witness.State) bool { return s.WrappedKey(1, "w2") != "" })
+	node.WaitForState(t, "the data key", func(s *witness.State) bool { return s.WrappedKey(1, "w2") != "" })
 	p.principal("root", "admin", 0)
 	p.anna = p.principal("anna", "operator", 0)
 	return p
@@ -91,7 +91,7 @@ func TestSessionEnds(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPair(t, authn.Options{})
 			req := p.signIn(p.anna)
-			p.node.Lead("w2")
+			p.node.SetLeader("w2")
 			if !p.may(req, access.PermissionSwitchover) || !p.other.may(req, access.PermissionSwitchover) || p.may(req, access.PermissionConfigure) {
 				t.Fatal("the session is not anna's at both witnesses")
 			}
@@ -119,7 +119,7 @@ func TestSessionsWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, h := newPair(t, authn.Options{}), http.Header{}
 		before, code := p.signIn(p.anna), p.breakGlassCode()
-		p.node.CutOff(true)
+		p.node.SetIsolated(true)
 		during := p.signIn(p.anna)
 		must.Get(p.gate.SignInWithBreakGlass(h, holding(nil), code, "bob", "all is dark"))(t)
 		must.Equal(t, p.may(before, access.PermissionRead) && p.may(during, access.PermissionRead) && p.may(holding(h), access.PermissionRead), true)
@@ -127,7 +127,7 @@ func TestSessionsWithoutQuorum(t *testing.T) {
 		p.gate.SignOut(http.Header{}, before)
 		time.Sleep(time.Minute)
 		must.Equal(t, p.may(before, access.PermissionRead), false, "signed out here")
-		p.node.CutOff(false)
+		p.node.SetIsolated(false)
 		time.Sleep(time.Minute)
 		must.Equal(t, p.may(before, access.PermissionRead) || p.other.may(before, access.PermissionRead), false, "and there, with a quorum")
 		must.Equal(t, p.other.may(during, access.PermissionRead) && p.other.may(holding(h), access.PermissionConfigure), true)

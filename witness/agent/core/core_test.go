@@ -113,7 +113,7 @@ func (w *world) whole() (holder, replica *machine) {
 
 func TestSchedules(t *testing.T) {
 	promotions := 0
-	memlog.Seeds(t, *seed, *schedules, func(seed uint64) {
+	memlog.RunSeeds(t, *seed, *schedules, func(seed uint64) {
 		play(t, seed, func(w *world, a, b *machine) {
 			w.sync, w.rough = seed%3 > 0, true
 			for range 40 {

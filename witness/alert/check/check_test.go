@@ -129,7 +129,7 @@ type trio struct {
 
 func newTrio(t *testing.T, check alert.Check) *trio {
 	tr := &trio{Node: memlog.New("w1", "w2", "w3"), all: map[string]*Checker{}, stops: map[string]func(){}}
-	tr.Patroni(t, "")
+	tr.SetUpPatroni(t, "")
 	cfg := *tr.State().Config
 	check.Cluster = "demo"
 	cfg.Checks = []alert.Check{check}
@@ -150,13 +150,13 @@ func (tr *trio) start(t *testing.T, name string) {
 		conn, _ := net.Pipe()
 		return conn, nil
 	})
-	tr.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return c.HandleRPC(ctx, "", req) })
+	tr.Witness(name).SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return c.HandleRPC(ctx, "", req) })
 	tr.all[name], tr.stops[name] = c, memlog.Go(t, c.Run)
 }
 
 func (tr *trio) silence(name string) {
 	tr.stops[name]()
-	tr.Witness(name).Handle(func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("gone") })
+	tr.Witness(name).SetCallHandler(func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("gone") })
 }
 
 // sees returns the kinds that w1 finds within some time, each once in a row.
@@ -231,7 +231,7 @@ func TestBackups(t *testing.T) {
 }
 
 func TestNoVerdictEndsNothing(t *testing.T) {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	c := alert.NewCondition(alert.CheckFailing, "c", "it fails")
 	l.Must(alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Critical, Conditions: []alert.Condition{c}}})
 	for verdict, want := range map[string]int{unknown: 1, passing: 0} {
@@ -240,7 +240,7 @@ func TestNoVerdictEndsNothing(t *testing.T) {
 }
 
 func TestAFailureRenewsNoCertificate(t *testing.T) {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	c := alert.NewCondition(alert.TLSExpiring, "c", "it ends soon")
 	l.Must(alert.Revision{NotificationType: alert.NotificationRaised, Assessment: alert.Assessment{RootCause: c.Subject, Severity: alert.Warning, Conditions: []alert.Condition{c}}})
 	must.Contain(t, fmt.Sprint(conditions(l.State(), []alert.CheckStatus{{Name: "c", Verdict: failing}}, nil)), alert.CheckFailing, alert.TLSExpiring)
@@ -257,7 +257,7 @@ func (n withoutQuorum) View() witness.View {
 // The holder that it knows may be one no more, and a write would make it diverge.
 func TestNoWriteWithoutAQuorum(t *testing.T) {
 	n, write := memlog.New("w1", "w2", "w3"), spec("postgres database=d")
-	n.Patroni(t, "")
+	n.SetUpPatroni(t, "")
 	write.Cluster = "demo"
 	c := checker(withoutQuorum{n}, func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("dialled") })
 	must.Equal(t, fmt.Sprint(c.RunOnce(t.Context(), []alert.Check{write})), "map[]")

@@ -11,14 +11,14 @@ import (
 
 // The history gets coarser and then moves on; a peak of one second and a gap stay where they were.
 func TestLagHistory(t *testing.T) {
-	log, h := memlog.Start(t), &history{}
-	log.Patroni(t, "")
-	log.Must(memlog.Put("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2))
+	log, h := memlog.NewBootstrapped(t), &history{}
+	log.SetUpPatroni(t, "")
+	log.Must(memlog.PutDemoKey("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2))
 	c, start, second := &Checker{histories: map[string]*history{"demo": h}}, time.Unix(3_200_000, 0), 0
 	until := func(end int) string {
 		for ; second < end; second++ {
 			if second/64 != 2 {
-				h.note(start.Add(time.Duration(second)*time.Second), log.Demo(), 1+map[int]int64{51: 100, 4000: 1 << 30}[second])
+				h.note(start.Add(time.Duration(second)*time.Second), log.DemoCluster(), 1+map[int]int64{51: 100, 4000: 1 << 30}[second])
 			}
 		}
 		got := c.LagHistory("demo")

@@ -14,20 +14,20 @@ import (
 
 // play lets Patroni report for half an hour, each member at its own moment of a loop of 10 s. It returns when which kind began.
 func play(t *testing.T, l lagLimits, primary, standby func(second int64) int64) string {
-	log := memlog.Start(t)
-	log.Patroni(t, "")
+	log := memlog.NewBootstrapped(t)
+	log.SetUpPatroni(t, "")
 	var tr trend
 	var out []string
 	was := ""
 	for s := int64(0); s < 1800; s++ {
 		switch log.Advance(time.Second); s % 10 {
 		case 0:
-			log.Must(memlog.Put("members/pg2", fmt.Sprintf(`{"role":"replica","state":"running","xlog_location":%d}`, 1+standby(s)), 2))
+			log.Must(memlog.PutDemoKey("members/pg2", fmt.Sprintf(`{"role":"replica","state":"running","xlog_location":%d}`, 1+standby(s)), 2))
 		case 9:
-			log.Must(memlog.Put("status", fmt.Sprintf(`{"optime":%d}`, 1+primary(s)), 0))
+			log.Must(memlog.PutDemoKey("status", fmt.Sprintf(`{"optime":%d}`, 1+primary(s)), 0))
 		}
 		kind := ""
-		for _, found := range tr.look(log.Demo(), log.View().Now, l) {
+		for _, found := range tr.look(log.DemoCluster(), log.View().Now, l) {
 			kind = found.kind
 		}
 		if kind != was {
@@ -62,9 +62,9 @@ func TestLag(t *testing.T) {
 }
 
 func TestLagNeedsNoCheck(t *testing.T) {
-	log := memlog.Start(t)
-	log.Patroni(t, "")
-	log.Must(memlog.Put("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2), memlog.Put("status", `{"optime":5000000}`, 0))
+	log := memlog.NewBootstrapped(t)
+	log.SetUpPatroni(t, "")
+	log.Must(memlog.PutDemoKey("members/pg2", `{"role":"replica","state":"running","xlog_location":1}`, 2), memlog.PutDemoKey("status", `{"optime":5000000}`, 0))
 	log.Advance(time.Minute)
 	c := checker(log.Node, nil)
 	c.lookAtLag(log.View())

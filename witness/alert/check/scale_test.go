@@ -21,8 +21,8 @@ func BenchmarkLag(b *testing.B) {
 	log.Must(b, witness.Configure{Config: cfg})
 	for i, c := range cfg.Clusters {
 		id, at := int64(i+1), "/service/"+c.Name
-		log.Must(b, cluster.LeaseGrant{ID: id, TTL: 30}, memlog.Write(at+"/members/pg1", `{"state":"running"}`, id), memlog.Write(at+"/leader", "pg1", id),
-			memlog.Write(at+"/members/pg2", `{"state":"running","xlog_location":9}`, id), memlog.Write(at+"/status", `{"optime":9}`, 0))
+		log.Must(b, cluster.LeaseGrant{ID: id, TTL: 30}, memlog.PutTxn(at+"/members/pg1", `{"state":"running"}`, id), memlog.PutTxn(at+"/leader", "pg1", id),
+			memlog.PutTxn(at+"/members/pg2", `{"state":"running","xlog_location":9}`, id), memlog.PutTxn(at+"/status", `{"optime":9}`, 0))
 	}
 	c := checker(log, nil)
 	for b.Loop() {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestIdentityConditions(t *testing.T) {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	l.Must(witness.Configure{Config: witness.Config{
 		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
 		Clusters: []cluster.ClusterSpec{{
@@ -38,11 +38,11 @@ func TestIdentityConditions(t *testing.T) {
 	want()
 	l.Do(call("a", 1, "192.0.2.99"))
 	want(alert.MemberConflict)
-	l.At(l.Now().Add(3 * lease.ConflictRefreshInterval))
+	l.AdvanceTo(l.Now().Add(3 * lease.ConflictRefreshInterval))
 	want()
 	l.Must(call("b", 2, "192.0.2.1"))
 	want(alert.WeakIdentity)
-	l.Expire(t, 2)
+	l.ExpireLease(t, 2)
 	shared := call("b", 3, "10.0.0.2")
 	shared.SharedCredential = true
 	l.Must(shared)

@@ -56,13 +56,13 @@ func TestAPlanHoldsBackOnlyWhatItCauses(t *testing.T) {
 	w.execute(spare, pause)
 	must.Equal(t, w.State().Host("c0-3").Fenced, true)
 	must.Equal(t, w.pass(time.Minute), "")
-	w.Expire(t, leaseID(0, 1))
+	w.ExpireLease(t, leaseID(0, 1))
 	must.Equal(t, w.pass(10*time.Second), "raised cluster-down")
 
 	w = newWorld(t, 1)
 	w.execute(gate, spare)
 	must.Equal(t, w.pass(10*time.Second), "raised approval-pending")
-	w.Expire(t, leaseID(0, 2))
+	w.ExpireLease(t, leaseID(0, 2))
 	must.Equal(t, w.pass(10*time.Second), "raised degraded", "it has done nothing yet")
 
 	w = newWorld(t, 1)

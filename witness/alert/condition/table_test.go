@@ -37,7 +37,7 @@ func (w *world) back(c, m int) {
 
 func (w *world) failOver(c int) {
 	w.t.Helper()
-	w.Expire(w.t, leaseID(c, 1))
+	w.ExpireLease(w.t, leaseID(c, 1))
 	w.off(cluster.OutcomeConfirmed, host.EvidenceObservedOff)
 	w.put(c, "leader", "m2", leaseID(c, 2))
 }
@@ -75,7 +75,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 	}{
 		{"a failover that is over at once", alert.Failover, func(w *world) { w.failOver(0) }, func(w *world) { w.back(0, 1) }},
 		{"the BMC goes with its machine", alert.ClusterDown, func(w *world) {
-			w.Expire(w.t, leaseID(1, 1))
+			w.ExpireLease(w.t, leaseID(1, 1))
 			password("c1-1", true)(w)
 			w.off(cluster.OutcomeUnknown, host.EvidenceUnknown)
 		}, func(w *world) {
@@ -85,7 +85,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 			password("c1-1", false)(w)
 			w.back(1, 1)
 		}},
-		{"a replica", alert.Degraded, func(w *world) { w.Expire(w.t, leaseID(2, 3)) }, func(w *world) { w.start(2, 3) }},
+		{"a replica", alert.Degraded, func(w *world) { w.ExpireLease(w.t, leaseID(2, 3)) }, func(w *world) { w.start(2, 3) }},
 		{"a replica, long before its lease ends", alert.Degraded, func(w *world) {
 			w.signal(host.SignalReach, "c9-3", true, trio...) // a firewall
 			w.signal(host.SignalSession, "c9-3", false, "w1")
@@ -171,7 +171,7 @@ func TestASwitchoverIsNoAlertButWhatItLeaves(t *testing.T) {
 func TestWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
-		w.Expire(t, leaseID(0, 3))
+		w.ExpireLease(t, leaseID(0, 3))
 		kinds := func(lost time.Duration) (out string) {
 			w.lost = lost
 			for _, c := range w.table.Conditions(w.View()) {
@@ -198,7 +198,7 @@ func TestSilenceMendsNothing(t *testing.T) {
 }
 
 func TestReports(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		late, sent := make(chan struct{}), make(chan int, 100)
 		other := Collector{LocalStatus: func() LocalStatus {
 			select {
@@ -208,7 +208,7 @@ func TestReports(t *testing.T) {
 				return LocalStatus{}
 			}
 		}}
-		n.Witness("w2").Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
+		n.Witness("w2").SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
 			raw, err := other.HandleRPC(ctx, "w1", req)
 			if len(raw) > 0 {
 				sent <- len(raw)
@@ -222,7 +222,7 @@ func TestReports(t *testing.T) {
 		time.Sleep(askEvery)
 		must.Equal(t, len(r.Reports()["w2"]), 1)
 		time.Sleep(time.Minute)
-		n.Witness("w2").CutOff(true)
+		n.Witness("w2").SetIsolated(true)
 		time.Sleep(time.Minute)
 		must.Equal(t, fmt.Sprint(len(r.Reports()["w2"]), len(sent), len(n.Entries())-entries), "1 2 0", "conditions, reports, entries")
 	})
@@ -232,8 +232,8 @@ func TestReports(t *testing.T) {
 func TestAScheduledSwitchoverHoldsNothingBack(t *testing.T) {
 	w := newWorld(t, 1)
 	w.put(0, "failover", `{"leader":"m1","scheduled_at":"`+time.Now().Add(72*time.Hour).Format(time.RFC3339)+`"}`, 0)
-	w.Expire(t, leaseID(0, 2))
-	w.Expire(t, leaseID(0, 3))
+	w.ExpireLease(t, leaseID(0, 2))
+	w.ExpireLease(t, leaseID(0, 3))
 	must.Equal(t, w.pass(10*time.Second), "raised unprotected")
 }
 
@@ -249,7 +249,7 @@ func TestASurveyIsAsFresh(t *testing.T) {
 	w := newWorld(t, 3)
 	for i, change := range []func(){
 		func() {},
-		func() { w.Expire(t, leaseID(0, 1)) },
+		func() { w.ExpireLease(t, leaseID(0, 1)) },
 		func() { w.off(cluster.OutcomeConfirmed, host.EvidenceObservedOff) },
 		func() { w.put(0, "leader", "m2", leaseID(0, 2)) },
 		func() { w.handOver(1) },

@@ -35,8 +35,8 @@ var trio = []string{"w1", "w2", "w3"}
 func newWorld(t testing.TB, clusters int) *world {
 	w := &world{Node: memlog.New(trio...).Witness("w3"), t: t, said: map[string][]alert.Condition{}}
 	w.table.Observe = w.observe
-	w.Freeze(time.Now())
-	w.Lead("w3")
+	w.FreezeClocks(time.Now())
+	w.SetLeader("w3")
 	w.SetAlive(trio...)
 	cfg := witness.Config{Sites: []host.Site{{Name: "s1"}, {Name: "s2"}, {Name: "s3"}}, Receivers: []alert.Receiver{{Name: "ops", Driver: alert.DriverWebhook}}}
 	cfg.Alerts.ResolveAfter = entry.Duration(5 * time.Second)
@@ -66,7 +66,7 @@ func leaseID(c, m int) int64 { return int64(3*c + m) }
 
 func (w *world) put(c int, key, value string, lease int64) {
 	w.t.Helper()
-	w.Must(w.t, memlog.Write(fmt.Sprint("/service/c", c, "/", key), value, lease))
+	w.Must(w.t, memlog.PutTxn(fmt.Sprint("/service/c", c, "/", key), value, lease))
 }
 
 func (w *world) start(c, m int) {

@@ -75,7 +75,7 @@ func start(t *testing.T, dial Dial, receivers ...alert.Receiver) *trio {
 			return slices.Concat(x.wrong[""], x.wrong[name], c.Conditions(v))
 		}}
 		c.ReplicatedOutbox, c.LocalOutbox, x.couriers[name] = w.ReplicatedOutbox(), w.LocalOutbox(), c
-		n.Handle(c.HandleRPC)
+		n.SetCallHandler(c.HandleRPC)
 		memlog.Go(t, w.Run)
 		x.stop[name] = memlog.Go(t, c.Run)
 	}
@@ -185,11 +185,11 @@ func TestANewLeaderNeitherRepeatsNorForgets(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
 		x.see(5*time.Second, slow("shop"))
 		must.Equal(t, x.told("a"), "w1 [warning] slow: shop")
-		x.Witness("w1").CutOff(true) // it does not know that it leads no more
+		x.Witness("w1").SetIsolated(true) // it does not know that it leads no more
 		x.Must(t, alert.Revision{NotificationType: alert.NotificationRaised, Receivers: []string{"a"}, Assessment: alert.Assessment{RootCause: "cluster/mail", Rank: 3, Severity: alert.Warning, Conditions: []alert.Condition{slow("mail")}}})
 		x.see(time.Minute, slow("shop"), slow("mail"))
 		must.Equal(t, x.told("a"), "")
-		x.Lead("w2")
+		x.SetLeader("w2")
 		time.Sleep(time.Minute)
 		must.Equal(t, x.told("a"), "w2 [warning] slow: mail")
 		x.see(time.Minute, slow("mail"))
@@ -302,14 +302,14 @@ var noQuorum = []alert.Condition{alert.NewCondition(alert.NoQuorum, "", "1 of 3"
 
 func TestWithoutAQuorum(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
-		x.Lead("")
+		x.SetLeader("")
 		x.see(10*time.Second, noQuorum...)
 		calls := x.take("a")
 		must.Equal(t, len(calls), 3)
 		for _, c := range calls {
 			must.Contain(t, c.body, `"subject":"quorate/prod/no-quorum"`, c.from+":7443/#/")
 		}
-		x.Lead("w1")
+		x.SetLeader("w1")
 		x.see(time.Minute)
 		must.Equal(t, strings.Count(x.told("a"), "[resolved]"), 3)
 	}, hook("a"))
@@ -317,10 +317,10 @@ func TestWithoutAQuorum(t *testing.T) {
 
 func TestAWitnessThatWasCutOffFromAllAddsNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
-		x.Witness("w3").CutOff(true)
+		x.Witness("w3").SetIsolated(true)
 		x.do(time.Second, func() { x.cut["w3"], x.wrong["w3"] = true, noQuorum })
 		x.see(5*time.Minute, alert.NewCondition(alert.WitnessDown, "", "w3"))
-		x.Witness("w3").CutOff(false)
+		x.Witness("w3").SetIsolated(false)
 		x.do(5*time.Minute, func() { x.cut["w3"], x.wrong = false, nil })
 		must.Equal(t, x.told("a"), "w1 [warning] a witness is down\nw1 [resolved] a witness is down")
 	}, hook("a"))
@@ -328,7 +328,7 @@ func TestAWitnessThatWasCutOffFromAllAddsNothing(t *testing.T) {
 
 func TestAWayThatOpensAmidAnAttemptIsNoLostQuorum(t *testing.T) {
 	inBubble(t, func(t *testing.T, x *trio) {
-		x.Witness("w3").CutOff(true)
+		x.Witness("w3").SetIsolated(true)
 		open := false
 		x.do(30*time.Second, func() {
 			x.wrong["w3"] = noQuorum
@@ -359,7 +359,7 @@ func TestAlertmanagersGetAllAgainAndAgain(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		must.Equal(t, fmt.Sprint(posts("am1"), posts("am2"), len(x.Entries())-entries), "10 10 0")
 		x.see(time.Minute)
-		x.Lead("w2")
+		x.SetLeader("w2")
 		x.take("am1")
 		time.Sleep(30 * time.Minute)
 		must.Equal(t, posts("am1"), 15)

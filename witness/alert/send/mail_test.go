@@ -114,7 +114,7 @@ func TestQueuedMailDoesNotFollowItsResolution(t *testing.T) {
 		relay.mu.Lock()
 		clear(relay.replies)
 		relay.mu.Unlock()
-		x.Lead("w2")
+		x.SetLeader("w2")
 		x.see(refusedFor + time.Minute)
 		// A retry goes to one recipient, and all other mails go to both.
 		must.Equal(t, strings.ReplaceAll(relay.recipients(), "<a@a.org><b@a.org>", ""), "<a@a.org>")

@@ -137,12 +137,12 @@ func TestAlertmanagerPagesOnceWithoutAQuorum(t *testing.T) {
 	m.paged("firing QuorateWitnessDown")
 	time.Sleep(5 * time.Second)
 	m.paged()
-	m.Lead("")
+	m.SetLeader("")
 	m.see(0, noQuorum...)
 	m.paged("firing QuorateNoQuorum")
 	time.Sleep(leastLife)
 	m.paged() // no end of what the last leader has sent
-	m.Lead("w1")
+	m.SetLeader("w1")
 	m.do(0, func() { clear(m.wrong) })
 	m.paged("resolved QuorateNoQuorum", "resolved QuorateWitnessDown")
 }
@@ -156,7 +156,7 @@ func TestAlertmanagerGetsTheEndAfterASilence(t *testing.T) {
 	m.post("silences", `{"startsAt":%q,"endsAt":%q,"createdBy":"a","comment":"b","matchers":[
 		{"name":"alertname","value":"Quor.*","isRegex":true},{"name":"tier","value":"gold","isRegex":false,"isEqual":false}]}`, 25*time.Second)
 	m.see(5 * time.Second)
-	m.Lead("w2")
+	m.SetLeader("w2")
 	m.paged()
 	m.paged("resolved QuorateSlow")
 }

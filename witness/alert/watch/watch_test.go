@@ -30,7 +30,7 @@ func TestTheNewestIsLastThoughTheClockIsSetBack(t *testing.T) {
 }
 
 func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		cfg := *n.State().Config
 		cfg.Receivers = []alert.Receiver{{Name: "ops", Driver: alert.DriverNtfy}}
 		n.Must(t, witness.Configure{Config: cfg})
@@ -48,7 +48,7 @@ func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
 
 // A witness that has just joined gets the key to the receivers' secrets after the receivers.
 func TestANewDataKeyIsKept(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		snapshots := 0
 		cfg := *n.State().Config
 		cfg.Receivers = []alert.Receiver{{Name: "ops", Driver: alert.DriverNtfy}}

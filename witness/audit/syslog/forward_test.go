@@ -203,7 +203,7 @@ func TestNotForwarded(t *testing.T) {
 	c, other := newCollector(t), newCollector(t)
 	c.up()
 	l, a := setup(t, c)
-	l.Lead("w2")
+	l.SetLeader("w2")
 	stop := start(t, l, a)
 	write(t, l, 10)
 	time.Sleep(2 * look)
@@ -211,7 +211,7 @@ func TestNotForwarded(t *testing.T) {
 	if c.count() > 0 {
 		t.Error("a follower sends")
 	}
-	l.Lead("w1")
+	l.SetLeader("w1")
 	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: other.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	start(t, l, a)

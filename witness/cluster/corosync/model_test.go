@@ -32,7 +32,7 @@ func TestVotesOfModelledClients(t *testing.T) {
 		last = 100
 	}
 	moves := 0
-	memlog.Seeds(t, *seedFlag, last, func(seed uint64) {
+	memlog.RunSeeds(t, *seedFlag, last, func(seed uint64) {
 		g := newGame(t, seed)
 		g.play()
 		moves += int(g.State().Cluster("lab").Epoch)
@@ -122,7 +122,7 @@ func (g *game) play() {
 
 func (g *game) apply(cmd entry.Command) witness.Result {
 	g.Advance(time.Duration(g.rng.IntN(300)) * time.Millisecond)
-	return g.Do(memlog.Decoded(g.T, cmd))
+	return g.Do(memlog.RoundTripCommand(g.T, cmd))
 }
 
 func (g *game) note(format string, args ...any) {

@@ -48,7 +48,7 @@ func TestAnotherKind(t *testing.T) {
 			Hosts:    []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}, Fence: fence}, {Name: "h2", Addresses: []string{"10.0.0.2"}, Fence: fence}},
 			Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}},
 			Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: "example", Zone: "a.test", Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}}}},
-		}}, cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30}, memlog.Put("leader", "a", 1))
+		}}, cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30}, memlog.PutDemoKey("leader", "a", 1))
 		memlog.Go(t, (&leader.Loop{Node: n, Executor: off, Log: slog.New(slog.DiscardHandler)}).Run)
 		api, names := httpapi.New(httpapi.Options{Backend: described{backend{n}}}), new(view.Builder)
 		shows := func(primary string, want ...string) {
@@ -72,14 +72,14 @@ func TestAnotherKind(t *testing.T) {
 		}
 		shows("10.0.0.1", `"kind":"example"`, `"status":"protected"`, `"epoch":1`)
 
-		n.Expire(t, 1)
+		n.ExpireLease(t, 1)
 		shows("", `"status":"failover"`, "h1 is being fenced")
-		if _, err := n.Apply(memlog.Put("leader", "b", 2)); err == nil {
+		if _, err := n.Apply(memlog.PutDemoKey("leader", "b", 2)); err == nil {
 			t.Error("b is granted before a is proven off")
 		}
 		close(off)
 		shows("", "demo has no primary", `"grade":"observed-off"`)
-		n.Must(t, memlog.Put("leader", "b", 2))
+		n.Must(t, memlog.PutDemoKey("leader", "b", 2))
 		shows("10.0.0.2", "b is the primary of demo", `"epoch":2`)
 	})
 }

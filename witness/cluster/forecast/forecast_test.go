@@ -28,22 +28,22 @@ import (
 
 // demo has pg1 with a ttl of 30 s, pg2 2,000 bytes behind it, and pg3, which may not take over.
 func demo(t testing.TB, edit func(*cluster.ClusterSpec), cmds ...entry.Command) *memlog.Log {
-	l := memlog.Start(t)
+	l := memlog.NewBootstrapped(t)
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
-	l.Patroni(t, "")
+	l.SetUpPatroni(t, "")
 	if cfg := l.Config(); edit != nil {
 		edit(&cfg.Clusters[0])
 		l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}})
 	}
-	l.Must(memlog.Put("status", `{"optime":5000}`, 0), replica(2, 3000, ""), replica(3, 5000, `"nofailover":true`), says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
+	l.Must(memlog.PutDemoKey("status", `{"optime":5000}`, 0), replica(2, 3000, ""), replica(3, 5000, `"nofailover":true`), says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
 	l.Advance(time.Minute)
 	l.Must(append(cmds, says("w1", host.Observation{Kind: host.SignalSession}))...)
 	return l
 }
 
 func replica(n, position int64, tags string) entry.Command {
-	return memlog.Put(fmt.Sprint("members/pg", n), fmt.Sprintf(`{"role":"replica","state":"running","xlog_location":%d,"tags":{%s}}`, position, tags), n)
+	return memlog.PutDemoKey(fmt.Sprint("members/pg", n), fmt.Sprintf(`{"role":"replica","state":"running","xlog_location":%d,"tags":{%s}}`, position, tags), n)
 }
 
 func says(by string, o host.Observation) entry.Command {
@@ -59,11 +59,11 @@ var (
 )
 
 func sentence(l *memlog.Log, standbys ...recovery.StandbyLag) string {
-	return strings.TrimPrefix(forecast.Compute(l.View(), l.Demo(), standbys).Summary, "If pg1 failed now, ")
+	return strings.TrimPrefix(forecast.Compute(l.View(), l.DemoCluster(), standbys).Summary, "If pg1 failed now, ")
 }
 
 func TestSentences(t *testing.T) {
-	config := func(text string) entry.Command { return memlog.Put("config", text, 0) }
+	config := func(text string) entry.Command { return memlog.PutDemoKey("config", text, 0) }
 	watchdog := func(c *cluster.ClusterSpec) {
 		c.OnUnconfirmedFencing, c.SelfFencingMargin = cluster.UnconfirmedLeaseExpiry, entry.Duration(time.Hour)
 	}
@@ -83,9 +83,9 @@ func TestSentences(t *testing.T) {
 
 		"pg2 or pg3 would take over in about 30 s. The last writes might be lost": demo(t, nil, replica(3, 5000, "")),
 		"No synchronously replicated write would be lost. The failover would not wait for fencing, because pg1 cannot commit without its synchronous standby": demo(t, nil, replica(3, 5000, ""),
-			config(`{"synchronous_mode":true}`), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0)),
+			config(`{"synchronous_mode":true}`), memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0)),
 		// A busy primary has reported after its replica.
-		"pg2 would take over in about 30 s. About 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),
+		"pg2 would take over in about 30 s. About 2.0 kB": demo(t, nil, memlog.PutDemoKey("status", `{"optime":9000000}`, 0)),
 		"An unknown amount of data would be lost":         demo(t, nil, replica(2, 0, "")),
 
 		"no automatic failover. Reason: no witness could fence h1, and there would be no other evidence that it has stopped.":                     demo(t, nil, broken),
@@ -105,18 +105,18 @@ func TestSentences(t *testing.T) {
 	must.Contain(t, sentence(l, recovery.StandbyLag{Member: "pg2", Measured: true, Lag: 200 * time.Millisecond}), "About 0.2 s of writes would be lost.")
 	v := l.View()
 	v.NoQuorumFor = time.Second
-	must.Equal(t, forecast.Compute(v, l.Demo(), nil).Outcome, forecast.Unknown)
+	must.Equal(t, forecast.Compute(v, l.DemoCluster(), nil).Outcome, forecast.Unknown)
 }
 
 // A failover that waited for the lease says nothing of a fast one, and the other way round.
 func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
 	l := demo(t, fast)
-	l.Expire(t, 1)
+	l.ExpireLease(t, 1)
 	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	l.Advance(9 * time.Second)
 	l.Must(cluster.ActionResult{Action: l.State().PendingActions()[0].ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 	l.Advance(6 * time.Second)
-	l.Must(memlog.Put("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.Put("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
+	l.Must(memlog.PutDemoKey("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.PutDemoKey("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
 	l.Advance(time.Minute)
 	must.Contain(t, sentence(l), "pg1 would take over in about 40 s.", "The time was measured", "is untested")
 	l.Must(says("w1", host.Observation{Host: "h2", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}))

@@ -23,24 +23,24 @@ import (
 
 // synchronous turns synchronous_mode on, with the given standbys.
 func synchronous(l *memlog.Log, standbys string) *memlog.Log {
-	l.Must(memlog.Put("config", `{"synchronous_mode":true}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"`+standbys+`"}`, 0))
+	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":true}`, 0), memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"`+standbys+`"}`, 0))
 	return l
 }
 
 // quorumCommit lets either of two standbys acknowledge a commit. The named ones answer the witnesses.
 func quorumCommit(l *memlog.Log, answering ...string) *memlog.Log {
-	l.Must(memlog.Put("config", `{"synchronous_mode":"quorum"}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
+	l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":"quorum"}`, 0), memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
 	for _, member := range answering {
-		l.Must(cluster.MemberProbe{Witness: "w1", Cluster: "demo", Epoch: l.Demo().Epoch, Member: member, Finding: cluster.ProbeAnswered})
+		l.Must(cluster.MemberProbe{Witness: "w1", Cluster: "demo", Epoch: l.DemoCluster().Epoch, Member: member, Finding: cluster.ProbeAnswered})
 	}
 	return l
 }
 
 // armed gives pg1 a confirmed watchdog.
 func armed(l *memlog.Log) *memlog.Log {
-	l.Must(memlog.Put("members/pg1", `{"role":"primary","state":"running","tags":{"quorate_watchdog":{"mode":"required"}}}`, 1))
+	l.Must(memlog.PutDemoKey("members/pg1", `{"role":"primary","state":"running","tags":{"quorate_watchdog":{"mode":"required"}}}`, 1))
 	l.Advance(time.Minute)
-	l.Must(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{{Cluster: "demo", Index: patroni.StateOf(l.Demo()).Watchdog.Index}}})
+	l.Must(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{{Cluster: "demo", Index: patroni.StateOf(l.DemoCluster()).Watchdog.Index}}})
 	return l
 }
 
@@ -52,7 +52,7 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 	}
 	noDevices := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
 	switchedOff := synchronous(armed(spread(nil, proven)), "pg2")
-	switchedOff.Must(memlog.Put("config", `{}`, 0))
+	switchedOff.Must(memlog.PutDemoKey("config", `{}`, 0))
 	for _, c := range []struct {
 		name   string
 		log    *memlog.Log
@@ -86,7 +86,7 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 func TestWarningAboutSynchronousStandbys(t *testing.T) {
 	warnings := func(standbys string) string {
 		l := synchronous(place(demo(t, nil, replica(3, 5000, "")), "aac", "abc"), standbys)
-		return strings.Join(forecast.Compute(l.View(), l.Demo(), nil).Warnings, "\n")
+		return strings.Join(forecast.Compute(l.View(), l.DemoCluster(), nil).Warnings, "\n")
 	}
 	must.Contain(t, warnings("pg2"), "site a", "all its synchronous standbys (pg2)")
 	must.Equal(t, warnings("pg3"), "")
@@ -125,9 +125,9 @@ func randomPatroni(t *testing.T, r *rand.Rand) *memlog.Log {
 		synchronous(l, pick(r, "pg2", "pg3", "pg2,pg3"))
 	case 1:
 		for _, n := range []int64{2, 3} {
-			l.Must(memlog.Put(fmt.Sprint("members/pg", n), `{"role":"replica","state":"running","xlog_location":5000,"version":"4.1.0"}`, n))
+			l.Must(memlog.PutDemoKey(fmt.Sprint("members/pg", n), `{"role":"replica","state":"running","xlog_location":5000,"version":"4.1.0"}`, n))
 		}
-		l.Must(memlog.Put("config", `{"synchronous_mode":"quorum"}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
+		l.Must(memlog.PutDemoKey("config", `{"synchronous_mode":"quorum"}`, 0), memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
 	}
 	if r.IntN(3) == 0 {
 		armed(l)
@@ -142,7 +142,7 @@ func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
 	spec.SelfFencing = pick(r, "", "", string(api.SelfFencingSoftware))
 	spec.Fencing = pick(r, "", "", cluster.FencingSelf)
 	cfg.Clusters = []cluster.ClusterSpec{spec}
-	l = memlog.Start(t)
+	l = memlog.NewBootstrapped(t)
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
 	l.Must(witness.Configure{Config: cfg}, says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))

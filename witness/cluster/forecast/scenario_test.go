@@ -84,7 +84,7 @@ func TestScenariosWithFenceDevices(t *testing.T) {
 
 func TestHealthNamesTheLostSite(t *testing.T) {
 	l := place(demo(t, nil), "abc", "cba")
-	l.Expire(t, 1)
+	l.ExpireLease(t, 1)
 	must.Equal(t, strings.Contains(l.View().Health("demo").Reason, "site"), false, "the witness at the site still answers")
 	l.SetAlive("w1", "w2")
 	must.Contain(t, l.View().Health("demo").Reason, "site a is unreachable")

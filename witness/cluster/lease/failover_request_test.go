@@ -23,7 +23,7 @@ func TestAFailoverRequestIsCheckedByTheWitnesses(t *testing.T) {
 			"the primary of job has changed",
 		},
 		"the last replica fails": {
-			func(w *world, _ *cluster.Request) { w.Expire(w.T, w.said("job/b", ready).Session) },
+			func(w *world, _ *cluster.Request) { w.ExpireLease(w.T, w.said("job/b", ready).Session) },
 			"no replica of job could be promoted",
 		},
 		"another primary moves to the host": {

@@ -40,7 +40,7 @@ func failsafeClusterWith(t *testing.T, members string, edits ...func(*cluster.Cl
 }
 
 // expirePrimary ends the lease of a, which keeps its session.
-func (w *world) expirePrimary() { w.Expire(w.T, w.said("job/a", ready).Session) }
+func (w *world) expirePrimary() { w.ExpireLease(w.T, w.said("job/a", ready).Session) }
 
 // stopsPromising lets a standby report how long its last promise lasts.
 func (w *world) stopsPromising(who string, remaining time.Duration) {

@@ -50,8 +50,8 @@ func config(specs ...cluster.ClusterSpec) witness.Config {
 
 // open begins a story, in which each entry is followed by a restart from a snapshot.
 func open(t *testing.T, specs ...cluster.ClusterSpec) *world {
-	w := &world{Log: memlog.Start(t), lives: map[string]int{}}
-	w.Restarts = true
+	w := &world{Log: memlog.NewBootstrapped(t), lives: map[string]int{}}
+	w.RestartAfterEachEntry = true
 	w.Must(witness.Configure{Config: config(specs...)})
 	return w
 }
@@ -99,7 +99,7 @@ func (w *world) release(who string, r lease.MemberReport) lease.MemberUpdate {
 // silent ends sessions, and the next calls are of new ones.
 func (w *world) silent(all ...string) {
 	for _, who := range all {
-		w.Expire(w.T, w.said(who, lease.MemberReport{}).Session)
+		w.ExpireLease(w.T, w.said(who, lease.MemberReport{}).Session)
 		w.lives[who]++
 	}
 }
@@ -136,7 +136,7 @@ func (w *world) order(r cluster.Request) *cluster.Request {
 	return w.State().Request(id)
 }
 
-func (w *world) wait(d time.Duration) { w.At(w.Now().Add(d)) }
+func (w *world) wait(d time.Duration) { w.AdvanceTo(w.Now().Add(d)) }
 
 var (
 	ready   = lease.MemberReport{Ready: true, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 4}

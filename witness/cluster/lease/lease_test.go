@@ -26,10 +26,10 @@ func TestNobodyBeforeTheProof(t *testing.T) {
 	w := single(t)
 	old := w.said("job/a", serving)
 	w.silent("job/a")
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseEnded, old)
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseEnded, old)
 	anew := w.said("job/a", ready)
 	anew.Acquire = true
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseTaken, anew)
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseTaken, anew)
 	w.Must(w.release("job/a", ready)) // of a session that never held it
 	w.decide(cluster.OutcomeUnknown)
 	w.asks("job/b", ready, "not confirmed to have stopped yet")
@@ -37,7 +37,7 @@ func TestNobodyBeforeTheProof(t *testing.T) {
 	w.wait(time.Minute)
 	w.decide(cluster.OutcomeConfirmed)
 	w.asks("job/b", ready, "holds")
-	w.Says("promoted", "epoch 2")
+	w.ExpectEvent("promoted", "epoch 2")
 }
 
 func TestTheHoldersWordSparesItsHost(t *testing.T) {
@@ -58,7 +58,7 @@ func TestAHolderThatIsNotWell(t *testing.T) {
 	late := w.said("job/b", ready)
 	late.Acquire = true
 	w.silent("job/b")
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseEnded, late)
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseEnded, late)
 	w.renews("job/a", unwell, api.LeaseActionServe)
 	w.stands("job", "a", "its disk is full")
 }
@@ -90,10 +90,10 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 			w.decide("")
 			release := []cluster.PlannedAction{{Kind: cluster.ActionRelease, Evidence: host.EvidenceSelfFenced}}
 			plan := cluster.Decision{Cluster: "job", ClusterVersion: w.State().Cluster("job").Version, Epoch: 1, Actions: release}
-			w.Refused(cluster.DecisionCmd{Decision: plan}, "has to wait another 1ms")
+			w.ExpectRejected(cluster.DecisionCmd{Decision: plan}, "has to wait another 1ms")
 			w.wait(time.Millisecond)
 			w.decide("")
-			w.Says("released", "self-fenced")
+			w.ExpectEvent("released", "self-fenced")
 			if name == "self" {
 				w.asks("job/b", lease.MemberReport{Ready: true, SelfFencing: api.SelfFencingSoftware}, "requires a hardware watchdog")
 			}
@@ -161,7 +161,7 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 	forked := at(99, 0, 2)
 	forked.LostWrites = "rows 11 to 99"
 	w.asks("db/a", forked, "it has not yet replicated from the latest primary b (epoch 2)")
-	w.Says("data-lost", "rows 11 to 99")
+	w.ExpectEvent("data-lost", "rows 11 to 99")
 }
 
 func TestAnEpochThatWasNotUsed(t *testing.T) {
@@ -250,7 +250,7 @@ func TestARunningPairMovesIn(t *testing.T) {
 
 func TestAfterARestore(t *testing.T) {
 	w := single(t)
-	w.DoAt(1<<40, w.Restore("w1"))
+	w.DoAtIndex(1<<40, w.RestoreCommand("w1"))
 	w.lives["job/a"], w.lives["job/b"] = 1, 1
 	w.asks("job/b", ready, "a has not reported")
 	w.asks("job/a", lease.MemberReport{}, "does not report that it is ready")
@@ -269,23 +269,23 @@ func TestAStandbyThatFlaps(t *testing.T) {
 	w := single(t)
 	cfg := config(spec("job", "ab"))
 	cfg.Zones = []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}}
-	cfg.Clusters[0].Zone, w.Restarts = "a.test", false
+	cfg.Clusters[0].Zone, w.RestartAfterEachEntry = "a.test", false
 	w.Must(witness.Configure{Config: cfg})
 	for i := range 500 {
 		w.Must(w.said("job/b", lease.MemberReport{Ready: i%2 == 1}))
 	}
-	w.RefusedAs(entry.CodeRefused, "budget.answers", w.said("job/b", lease.MemberReport{}))
+	w.ExpectRejectedAs(entry.CodeRefused, "budget.answers", w.said("job/b", lease.MemberReport{}))
 	w.renews("job/a", ready, api.LeaseActionServe)
 }
 
 func TestKeysAreNotForEtcd(t *testing.T) {
 	w := single(t)
-	w.RefusedAs(entry.CodeGuarded, "leader-key.read-only", memlog.Write("/service/job/members/b", "", 0))
-	w.Refused(witness.Configure{Config: config(), ConfirmedLosses: []string{"job"}}, "Stop the agents")
+	w.ExpectRejectedAs(entry.CodeGuarded, "leader-key.read-only", memlog.PutTxn("/service/job/members/b", "", 0))
+	w.ExpectRejected(witness.Configure{Config: config(), ConfirmedLosses: []string{"job"}}, "Stop the agents")
 }
 
 func TestFaultsOfADeclaration(t *testing.T) {
-	memlog.Faults(t, config(
+	memlog.ExpectValidationErrors(t, config(
 		spec("one", "ab", func(c *cluster.ClusterSpec) {
 			c.TTL, c.FastFailover, c.PreferredSite, c.SelfFencing, c.ColocationGroup = entry.Duration(time.Second), "quick", "site-c", "software", "g"
 		}),

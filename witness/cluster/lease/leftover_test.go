@@ -14,15 +14,15 @@ import (
 func TestLeaseStartsWithoutOlderKeys(t *testing.T) {
 	for key, refused := range map[string]bool{"leader": true, "config": true, "members/a": false, "failover": false} {
 		for _, leaseID := range []int64{0, 7} {
-			l := memlog.TwoSites(t)
-			l.Must(cluster.LeaseGrant{ID: 7, TTL: 600}, memlog.Write("/service/jobs/"+key, "a", leaseID))
+			l := memlog.NewTwoSites(t)
+			l.Must(cluster.LeaseGrant{ID: 7, TTL: 600}, memlog.PutTxn("/service/jobs/"+key, "a", leaseID))
 			cfg := l.Config()
 			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
 				Name: "jobs", Kind: lease.Name, Fencing: cluster.FencingNone,
 				Members: []cluster.MemberSpec{{Name: "a", Host: "lone"}},
 			})
 			if refused {
-				l.RefusedAs(entry.CodeRefused, "config.leftover-keys", witness.Configure{Config: cfg}, "/service/jobs/"+key)
+				l.ExpectRejectedAs(entry.CodeRefused, "config.leftover-keys", witness.Configure{Config: cfg}, "/service/jobs/"+key)
 				continue
 			}
 			l.Must(witness.Configure{Config: cfg})

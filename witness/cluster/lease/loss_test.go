@@ -19,7 +19,7 @@ func accept(to string) cluster.Request {
 func TestAProofFromBeforeARestore(t *testing.T) {
 	w := database(t, "ab", "")
 	w.loses("db/a")
-	w.DoAt(1<<40, w.Restore("w1"))
+	w.DoAtIndex(1<<40, w.RestoreCommand("w1"))
 	w.asks("db/b", at(10, 0, 0), "a has not reported")
 	w.wait(2 * ttl)
 	w.stands("db", "", "confirm-off a")
@@ -90,12 +90,12 @@ func TestAStandbyThatWasWronglyConfirmedOff(t *testing.T) {
 		t.Error("its renewal is no news")
 	}
 	w.Must(m)
-	w.Says("host-returned", "b is running again")
+	w.ExpectEvent("host-returned", "b is running again")
 }
 
 func TestLossesHaveABudget(t *testing.T) {
 	w := single(t)
-	w.Restarts = false
+	w.RestartAfterEachEntry = false
 	before := w.State().LastEventSeq()
 	for i := range 2000 {
 		w.Must(w.said("job/b", lease.MemberReport{Ready: true, LostWrites: time.Duration(i).String()}))

@@ -51,7 +51,7 @@ func heldFrom(t *testing.T, o lease.Origin) *world {
 	return w
 }
 
-func (w *world) expireHolder() { w.Expire(w.T, w.State().Cluster("job").PrimaryLease) }
+func (w *world) expireHolder() { w.ExpireLease(w.T, w.State().Cluster("job").PrimaryLease) }
 
 func (w *world) wantPowerOff(want bool) {
 	w.T.Helper()
@@ -73,14 +73,14 @@ func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := heldFrom(t, c.original)
-			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", c.copy, serving))
-			w.Says("member-conflict", "may be a clone")
-			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
+			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", c.copy, serving))
+			w.ExpectEvent("member-conflict", "may be a clone")
+			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
 
 			// The original may hang and keep writing, so the copy's release never replaces fencing.
 			w.expireHolder()
 			w.wait(time.Minute)
-			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
+			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/a", c.copy))
 			w.wantPowerOff(true)
 		})
 	}
@@ -88,19 +88,19 @@ func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 
 func TestACopyCannotEndTheSessionOfAStandby(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
-	w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/b", originAt(unknown)))
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
+	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.releaseFrom("job/b", originAt(unknown)))
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
 	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
 }
 
 func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
 	release := w.releaseFrom("job/a", rebooted(originAt(addressA)))
-	w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", release.Origin, serving))
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
+	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", release.Origin, serving))
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
 	w.expireHolder()
 	w.wantPowerOff(false)
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
 	w.wait(time.Duration(serving.SelfFencingTimeout) * time.Second)
 	w.wantPowerOff(false)
 	w.Must(release)
@@ -109,7 +109,7 @@ func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 
 func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
 	w.expireHolder()
 	w.wait(2 * ttl)
 	w.wantPowerOff(true)
@@ -118,17 +118,17 @@ func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
 func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 	w := heldFrom(t, originAt(gateway))
 	release := w.releaseFrom("job/a", rebooted(originAt(gateway)))
-	w.RefusedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
+	w.ExpectRejectedAs(entry.CodeRefused, api.RuleLeaseDeferred, release)
 	renewal := w.acquireFrom("job/a", originAt(gateway), serving)
 	if renewal.Urgency(&w.State().Registry, w.State().Cluster("job"), w.Now()) != lease.UrgencyImmediate {
 		t.Fatal("the renewal would not be written to the log")
 	}
 	w.Must(renewal)
-	w.Says("member-conflict", "still renews")
+	w.ExpectEvent("member-conflict", "still renews")
 	w.expireHolder()
 	w.wantPowerOff(true)
 	w.wait(time.Minute)
-	w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, release)
+	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, release)
 }
 
 func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
@@ -138,7 +138,7 @@ func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
 	cfg.Hosts[1].NATAddresses = []string{gateway}
 	w.Must(witness.Configure{Config: cfg})
 	for _, address := range []string{addressB, addressC, gateway} {
-		w.RefusedAs(entry.CodeForbidden, api.RuleMemberAddress, w.acquireFrom("job/a", originAt(address), ready))
+		w.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, w.acquireFrom("job/a", originAt(address), ready))
 	}
 	w.stands("job", "", "no agent has connected")
 }
@@ -148,7 +148,7 @@ func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {
 	w.Must(w.releaseFrom("job/a", originAt(addressA)))
 	w.lives["job/a"]++
 	moved := w.acquireFrom("job/a", originAt(unknown), ready)
-	w.RefusedAs(entry.CodeForbidden, api.RuleMemberAddress, moved)
+	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, moved)
 
 	cfg := w.Config()
 	cfg.Hosts[0].NATAddresses = []string{"192.0.2.0/24"}
@@ -190,7 +190,7 @@ func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
 				w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(newAddress), serving))
 			}
 			must.Equal(t, w.State().Cluster("job").PrimaryAddress, newAddress)
-			w.RefusedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", originAt(addressA), serving))
+			w.ExpectRejectedAs(entry.CodeForbidden, api.RuleLeaseEnded, w.acquireFrom("job/a", originAt(addressA), serving))
 		})
 	}
 }
@@ -201,7 +201,7 @@ func TestAnotherMachineCannotClaimTheAddressOfTheHost(t *testing.T) {
 	w.lives["job/a"]++
 	clone := w.acquireFrom("job/a", lease.Origin{Machine: "clone"}, ready)
 	clone.SetAddress(&w.State().Registry, unknown, []string{unknown, addressA})
-	w.RefusedAs(entry.CodeForbidden, api.RuleMemberAddress, clone)
+	w.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, clone)
 }
 
 func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {
@@ -210,11 +210,11 @@ func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {
 		call := w.acquireFrom("job/a", originAt(address), serving)
 		w.expireHolder()
 		w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
-		w.Refused(call) // It may have been sent before the power-off.
+		w.ExpectRejected(call) // It may have been sent before the power-off.
 		must.Equal(t, w.State().Host("a").IsOff(), true)
 
 		w.wait(5 * time.Second)
-		w.Refused(call)
+		w.ExpectRejected(call)
 		w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
 		w.stands("job", "", "a was reported off but is running")
 	}
@@ -235,7 +235,7 @@ func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
 		if hasRebooted {
 			call.Origin = rebooted(call.Origin)
 		}
-		w.Refused(call)
+		w.ExpectRejected(call)
 		w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
 		if hasRebooted {
 			w.stands("job", "b", "")
@@ -257,8 +257,8 @@ func TestASessionFromAfterThePowerOffDoesNotRefuteIt(t *testing.T) {
 	call := w.acquireFrom("job/a", rebooted(originAt(addressA)), lease.MemberReport{MayBePrimary: true})
 	call.Session += 1000
 	w.Must(call)
-	w.Expire(w.T, call.Session)
-	w.Refused(call)
+	w.ExpireLease(w.T, call.Session)
+	w.ExpectRejected(call)
 	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
 	w.stands("job", "b", "")
 }
@@ -274,7 +274,7 @@ func TestACallFromTheSameBootRefutesAConfirmation(t *testing.T) {
 	must.Equal(t, w.State().Host("a").Evidence, host.EvidenceOperator)
 
 	w.wait(5 * time.Second)
-	w.Refused(call)
+	w.ExpectRejected(call)
 	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
 	w.stands("job", "", "a was reported off but is running")
 }
@@ -284,7 +284,7 @@ func TestACallWithAnEndedSessionVoidsAWaitingConfirmation(t *testing.T) {
 	w.expireHolder()
 	confirmation := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a", By: "anna", Reason: "test"}
 	id := w.Do(cluster.RequestCmd{Request: confirmation}).ID
-	w.Refused(w.acquireFrom("job/a", originAt(addressA), serving))
+	w.ExpectRejected(w.acquireFrom("job/a", originAt(addressA), serving))
 	must.Equal(t, w.State().Request(id).Rule, cluster.RuleStale)
 }
 

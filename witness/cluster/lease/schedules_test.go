@@ -59,7 +59,7 @@ type schedule struct {
 func TestSchedules(t *testing.T) {
 	moves, forecasts := uint64(0), map[string]int{}
 	rollbacks := 0
-	memlog.Seeds(t, *seed, *schedules, func(seed uint64) {
+	memlog.RunSeeds(t, *seed, *schedules, func(seed uint64) {
 		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]api.Position{"one": {}, "two": {}}}
 		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
 		s.spec.Fencing, s.spec.ColocationGroup = []string{"", cluster.FencingSelf}[s.IntN(2)], []string{"", "g"}[s.IntN(3)/2]
@@ -70,7 +70,7 @@ func TestSchedules(t *testing.T) {
 		two := s.spec
 		two.Name = "two"
 		s.world = open(t, s.spec, two)
-		s.Restarts = false
+		s.RestartAfterEachEntry = false
 		for _, m := range s.spec.Members {
 			s.servers = append(s.servers, &server{who: "one/" + m.Name, host: m.Host, rows: api.Position{"0": 0}}, &server{who: "two/" + m.Name, host: m.Host, rows: api.Position{"0": 0}})
 		}
@@ -156,7 +156,7 @@ func (s *schedule) step(hostile bool) {
 	s.wait(time.Second)
 	for _, id := range slices.Sorted(maps.Keys(s.renewed)) {
 		if s.Now().Sub(s.renewed[id]) >= ttl {
-			s.Expire(s.T, id)
+			s.ExpireLease(s.T, id)
 			delete(s.renewed, id)
 		}
 	}

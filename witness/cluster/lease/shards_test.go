@@ -76,7 +76,7 @@ func TestNoShardVoidsTheProofOfAnother(t *testing.T) {
 	w.Must(stopped)
 	again := w.said("two/a", ready)
 	again.Acquire = true
-	w.Refused(again, "being powered off")
+	w.ExpectRejected(again, "being powered off")
 	w.decide(cluster.OutcomeConfirmed)
 	w.asks("one/b", ready, "holds")
 }

@@ -39,7 +39,7 @@ func TestBystander(t *testing.T) {
 func TestNoBystanderBeforePatroni4(t *testing.T) {
 	for version, want := range map[string]bool{"3.0.2": false, "4.0.7": true} {
 		sc := scenario.Play(t, three+"\nrequest switchover pg to=pg2\ndecide\ngiveup /service/pg/leader pg1")
-		sc.Must(memlog.Write("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`, 2))
+		sc.Must(memlog.PutTxn("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`, 2))
 		if s := sc.State(); patroni.IsSwitchoverBystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(s.Config.Host("h3").Addresses[0])) != want {
 			t.Errorf("with %s: not %v", version, want)
 		}
@@ -50,7 +50,7 @@ func TestNoBystanderBeforePatroni4(t *testing.T) {
 func TestSwitchoverWakesTheHolder(t *testing.T) {
 	for before, after := range map[string]string{"{}": "{} ", "{} ": "{}"} {
 		sc := scenario.Play(t, three)
-		sc.Must(memlog.Write("/service/pg/config", before, 0))
+		sc.Must(memlog.PutTxn("/service/pg/config", before, 0))
 		sc.Run("request switchover pg to=pg2")
 		sc.Run("decide")
 		if got := string(sc.State().KV.Get("/service/pg/config").Value); got != after || !sc.State().Cluster("pg").SwitchoverRequested() {

@@ -13,22 +13,22 @@ import (
 
 // fencePrimary lets the lease of pg1 expire, and confirms the power-off of its host.
 func fencePrimary(t *testing.T, deviceIsTested bool) *memlog.Log {
-	l := memlog.Start(t)
-	l.Patroni(t, "")
+	l := memlog.NewBootstrapped(t)
+	l.SetUpPatroni(t, "")
 	if deviceIsTested {
 		tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}
 		l.Must(host.Observe{Witness: "w1", Items: []host.Observation{tested}})
 	}
-	l.Expire(t, 1)
+	l.ExpireLease(t, 1)
 	l.Must(cluster.DecisionCmd{Decision: *witness.Decide(l.View())})
 	action := l.State().PendingActions()[0].ID
 	l.Must(cluster.ActionResult{Action: action, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
-	must.Equal(t, l.Demo().Primary, "", "as the primary")
+	must.Equal(t, l.DemoCluster().Primary, "", "as the primary")
 	return l
 }
 
 func readOldPrimaryKey(l *memlog.Log) *kv.KeyValue {
-	return l.State().KV.Get(l.Demo().Spec.Prefix() + "members/pg1")
+	return l.State().KV.Get(l.DemoCluster().Spec.Prefix() + "members/pg1")
 }
 
 func TestStandbysSkipAFencedPrimaryUntilOneIsPromoted(t *testing.T) {
@@ -36,10 +36,10 @@ func TestStandbysSkipAFencedPrimaryUntilOneIsPromoted(t *testing.T) {
 	marker := readOldPrimaryKey(l)
 	must.Contain(t, string(marker.Value), `"nofailover":true`, `"state":"stopped"`)
 	must.Equal(t, marker.ModRevision < l.State().KV.Revision(), true, "for: the marker precedes the release")
-	must.Equal(t, l.Demo().MemberNamed("pg1"), nil, "as the member that reports")
+	must.Equal(t, l.DemoCluster().MemberNamed("pg1"), nil, "as the member that reports")
 	must.Equal(t, l.State().Host("h1").Fenced, true, "for: the host is still fenced")
 
-	l.Must(memlog.Put("leader", "pg2", 2))
+	l.Must(memlog.PutDemoKey("leader", "pg2", 2))
 	must.Equal(t, readOldPrimaryKey(l), nil, "as the key after the promotion")
 }
 
@@ -50,8 +50,8 @@ func TestStandbysQueryAPrimaryThatAnUntestedDeviceFenced(t *testing.T) {
 
 func TestFencedPrimaryThatReturnsReplacesItsMarker(t *testing.T) {
 	l := fencePrimary(t, true)
-	l.Must(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Put("members/pg1", `{"role":"replica","state":"running"}`, 9))
-	l.Must(memlog.Put("leader", "pg2", 2))
+	l.Must(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutDemoKey("members/pg1", `{"role":"replica","state":"running"}`, 9))
+	l.Must(memlog.PutDemoKey("leader", "pg2", 2))
 	must.Equal(t, readOldPrimaryKey(l).Lease, 9)
 	must.Equal(t, l.State().Host("h1").Fenced, false, "for: the host is fenced")
 }

@@ -31,7 +31,7 @@ func TestPatroniSettingsAsPatroniReadsThem(t *testing.T) {
 		`{"pause":true} trailing`:                                                                       {},
 	} {
 		sc := scenario.Play(t, "config pg=pg1@h1 fencing=none")
-		sc.Must(memlog.Write("/service/pg/config", text, 0))
+		sc.Must(memlog.PutTxn("/service/pg/config", text, 0))
 		c := sc.State().Cluster("pg")
 		if got := (settings{c.Settings, patroni.StateOf(c).Failsafe}); got != want {
 			t.Errorf("%s is read as %+v, want %+v", text, got, want)
@@ -55,16 +55,16 @@ func TestNameInPauseChangesWithTheSerialOnly(t *testing.T) {
 // TestUndeclaredCluster: whoever points Patroni at the witnesses first and declares
 // the cluster later has a database all the time, and is told what is missing.
 func TestUndeclaredCluster(t *testing.T) {
-	l := memlog.TwoSites(t)
-	l.Must(l.Principal("patroni", access.KindServiceAccount, "cluster:demo"))
+	l := memlog.NewTwoSites(t)
+	l.Must(l.SetPrincipalCommand("patroni", access.KindServiceAccount, "cluster:demo"))
 	who := access.Caller{Name: "patroni", Kind: access.KindServiceAccount}
 	if got, all := l.State().WritableKeyPrefixes(who); all || !slices.Equal(got, []string{"/service/demo/"}) {
 		t.Errorf("the role of a cluster that is not declared opens %v, %v", got, all)
 	}
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
-	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
-	l.Says("unconfigured-cluster", "cluster demo is not configured in Quorate, so it has no fencing and no DNS names. Its primary is pg1")
-	l.Says("unconfigured-cluster", "`witnessctl cluster adopt`")
+	l.Must(memlog.CreateTxn("/service/demo/leader", "pg1", 1))
+	l.ExpectEvent("unconfigured-cluster", "cluster demo is not configured in Quorate, so it has no fencing and no DNS names. Its primary is pg1")
+	l.ExpectEvent("unconfigured-cluster", "`witnessctl cluster adopt`")
 	if got := l.State().UnconfiguredClusters(); len(got) != 1 || got[0] != (cluster.UnconfiguredCluster{Namespace: "service", Scope: "demo", Leader: "pg1"}) {
 		t.Errorf("undeclared: %+v", got)
 	}
@@ -88,17 +88,17 @@ func TestUndeclaredCluster(t *testing.T) {
 // primary finds no leader key there, and must not become a second primary.
 func TestReplicaArrivesFirst(t *testing.T) {
 	key := func(name, role string, lease int64) cluster.Txn {
-		return memlog.Write("/service/crm/members/"+name, `{"state":"running","role":"`+role+`"}`, lease)
+		return memlog.PutTxn("/service/crm/members/"+name, `{"state":"running","role":"`+role+`"}`, lease)
 	}
-	second := memlog.Create("/service/crm/leader", "pg-n2", 2)
-	replica, initialize := key("pg-n2", "replica", 2), memlog.Create("/service/crm/initialize", "", 0)
+	second := memlog.CreateTxn("/service/crm/leader", "pg-n2", 2)
+	replica, initialize := key("pg-n2", "replica", 2), memlog.CreateTxn("/service/crm/initialize", "", 0)
 	type cmds = []entry.Command
 	for name, c := range map[string]struct {
 		refused []cmds // pg-n2 is refused after each
 		then    cmds
 		holder  string
 	}{
-		"then the primary":             {[]cmds{{replica}, {key("pg-n1", "master", 1)}}, cmds{memlog.Create("/service/crm/leader", "pg-n1", 1)}, "pg-n1"},
+		"then the primary":             {[]cmds{{replica}, {key("pg-n1", "master", 1)}}, cmds{memlog.CreateTxn("/service/crm/leader", "pg-n1", 1)}, "pg-n1"},
 		"without a word of what it is": {refused: []cmds{{}}},
 		// as Patroni 3.0.2 begins with an empty data directory
 		"a new database":                      {nil, cmds{initialize, key("pg-n2", "uninitialized", 2), second}, "pg-n2"},
@@ -106,14 +106,14 @@ func TestReplicaArrivesFirst(t *testing.T) {
 		"all were stopped, and all are seen":  {[]cmds{{replica}, {key("pg-n1", "replica", 1)}}, cmds{key("pg-n3", "replica", 3), second}, "pg-n2"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := memlog.TwoSites(t)
+			l := memlog.NewTwoSites(t)
 			l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30}, cluster.LeaseGrant{ID: 3, TTL: 30})
 			for _, before := range c.refused {
 				l.Must(before...)
-				l.RefusedAs(entry.CodeGuarded, "promotion.migrating", second)
+				l.ExpectRejectedAs(entry.CodeGuarded, "promotion.migrating", second)
 			}
 			if l.Must(c.then...); c.holder != "" {
-				l.Says("promoted", c.holder+" became the primary of crm (epoch 1)")
+				l.ExpectEvent("promoted", c.holder+" became the primary of crm (epoch 1)")
 			}
 		})
 	}

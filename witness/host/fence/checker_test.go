@@ -132,7 +132,7 @@ func check(t *testing.T, n witness.Node, f *Fencer) (c *Checker, stop func()) {
 }
 
 func TestOnlyEdgesAreRecorded(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOn}
 		n := c.Witness("w2")
 		check(t, n, fencer(b))
@@ -172,7 +172,7 @@ func TestOnlyEdgesAreRecorded(t *testing.T) {
 }
 
 func TestOneFailureIsNoNews(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOn}
 		check(t, c, fencer(b))
 		time.Sleep(10 * time.Minute)
@@ -192,7 +192,7 @@ func TestOneFailureIsNoNews(t *testing.T) {
 }
 
 func TestAStateThatNobodyUnderstandsIsNotReady(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		got, err := fencer(&bmc{state: fencing.PowerUnknown}).Check(t.Context(), c.State(), "h1")
 		if err != nil || got.Devices[0].Ready {
 			t.Errorf("%+v, %v", got, err)
@@ -211,7 +211,7 @@ func TestAStateThatNobodyUnderstandsIsNotReady(t *testing.T) {
 
 // The witness that can reach the device does it, although another one leads.
 func TestTheWitnessThatCanDoesIt(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.SetAlive("w1", "w2")
 		machine := &bmc{state: fencing.PowerOn}
 		blind := &bmc{hangs: true}
@@ -222,10 +222,10 @@ func TestTheWitnessThatCanDoesIt(t *testing.T) {
 		run(t, n2, fencer(machine))
 		time.Sleep(15 * time.Minute)
 		began := time.Now()
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(3 * time.Second)
-		if c.Demo().Primary != "" || machine.done() != "off" {
-			t.Fatalf("after %s: holder %q, orders %q", time.Since(began), c.Demo().Primary, machine.done())
+		if c.DemoCluster().Primary != "" || machine.done() != "off" {
+			t.Fatalf("after %s: holder %q, orders %q", time.Since(began), c.DemoCluster().Primary, machine.done())
 		}
 		for _, a := range n1.State().Actions() {
 			if a.ExecutedBy != "w2" {
@@ -242,7 +242,7 @@ func (person) Passive() {}
 
 // A last level that waits for a person is no fault, and no path of a witness.
 func TestAPersonIsNoPath(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		cfg := *c.State().Config
 		cfg.Devices = append(cfg.Devices, host.Device{Name: "door", Driver: "person"})
 		cfg.Hosts = append([]host.Host(nil), cfg.Hosts...)
@@ -274,7 +274,7 @@ func TestAPersonIsNoPath(t *testing.T) {
 // What deserves attention is kept for whoever asks this witness, and is no
 // entry of the log.
 func TestWarningsStayHere(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOn, warning: "its certificate expires in 9 days"}
 		checker := &Checker{Node: c, Fencer: fencer(b), Log: slog.New(slog.DiscardHandler)}
 		if got := checker.Warnings("h1"); len(got) != 0 {

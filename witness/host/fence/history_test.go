@@ -68,11 +68,11 @@ func TestHostThatIsAlreadyOff(t *testing.T) {
 			p.body.set(func() bool { return time.Now().Before(until) })
 		},
 		"the host could start writable": func(t *testing.T, p *powerLoss) {
-			p.node.Must(t, memlog.Put("config", `{"pause":true}`, 0))
+			p.node.Must(t, memlog.PutDemoKey("config", `{"pause":true}`, 0))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
+			memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 				p := newPowerLoss(t, node)
 				tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", FollowsHost: true}
 				node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{tested}})
@@ -112,7 +112,7 @@ func TestWaitRunsInParallelWithTheLease(t *testing.T) {
 		"a witness that will not execute": {"w2", pulse(func(*bmc) {}), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
+			memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 				p := newPowerLoss(t, node)
 				ready := host.Observation{Host: "h1", Kind: host.SignalFence, Device: "bmc"}
 				node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{ready}})

@@ -52,7 +52,7 @@ func powerOff(t *testing.T, f *Fencer, s *witness.State) cluster.ActionResult {
 // A device that says off of a host that is alive stands in the state long before it is
 // needed; its off proves nothing until it is mended, and then it does again.
 func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b, h := &bmc{state: fencing.PowerOff}, &body{alive: func() bool { return true }} // an outlet that nobody uses
 		f := fencer(b)
 		f.Liveness = h
@@ -84,7 +84,7 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 
 // What an honest power-off takes longer, so that signs of life can be heard.
 func TestSignsOfLifeCostLittle(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		took := func(life LivenessChecker) time.Duration {
 			b := &bmc{state: fencing.PowerOn}
 			f := fencer(b)
@@ -107,7 +107,7 @@ func TestSignsOfLifeCostLittle(t *testing.T) {
 func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 	for name, rest := range map[string]time.Duration{"a server": 80 * time.Millisecond, "a small machine with a large supply": 900 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+			memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 				b := &bmc{state: fencing.PowerOn}
 				f := fencer(b)
 				f.Liveness = &body{alive: func() bool {
@@ -160,7 +160,7 @@ func TestOneFeedFollows(t *testing.T) {
 // A host that is silent may be cut off, and a device that is then switched off, by us or by others, may feed a stranger.
 func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 	for _, ordered := range []bool{false, true} {
-		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 			b, h := &bmc{state: fencing.PowerOn}, &body{alive: func() bool { return true }}
 			f := fencer(b)
 			f.Liveness = h
@@ -184,7 +184,7 @@ func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 
 // That a witness without descriptors hears nothing of a host does not bear out a device.
 func TestWhoCannotLookProvesNothing(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		f := fencer(&bmc{state: fencing.PowerOn})
 		f.Liveness, f.ShortageSince = &body{alive: func() bool { return false }}, func(time.Time) string { return "too many open files" }
 		got := powerOff(t, f, c.State())
@@ -211,7 +211,7 @@ func (d distantBody) SignOfLifeSince(_ context.Context, host string, _ time.Time
 
 func TestOnlyTheRightDeviceOfADistantHostPassesItsTest(t *testing.T) {
 	for _, isRight := range []bool{true, false} {
-		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 			b := &bmc{state: fencing.PowerOn}
 			f := fencer(b)
 			runs := func() bool { return !isRight || b.runs() }

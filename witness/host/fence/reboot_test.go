@@ -48,7 +48,7 @@ func TestRebootSurvivesItsExecutor(t *testing.T) {
 	} {
 		for _, assigned := range []bool{false, true} {
 			t.Run(name+map[bool]string{true: ", assigned"}[assigned], func(t *testing.T) {
-				memlog.InBubble(t, func(t *testing.T, c *memlog.Node) { rebootWith(t, c, *d, assigned) })
+				memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) { rebootWith(t, c, *d, assigned) })
 			})
 		}
 	}
@@ -76,7 +76,7 @@ func rebootWith(t *testing.T, c *memlog.Node, d dying, assigned bool) {
 		c.SetAlive("w1", "w3")
 	} else {
 		c.SetAlive("w3")
-		c.Lead("w3")
+		c.SetLeader("w3")
 	}
 	time.Sleep(5 * time.Minute)
 	for _, r := range c.State().Requests() {

@@ -15,7 +15,7 @@ import (
 // A refused login is told by the witness that meets it first, at once, and the
 // others look for themselves without waiting for their turn.
 func TestARefusedLoginIsToldAtOnce(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
 		for _, name := range []string{"w1", "w2", "w3"} {
@@ -49,7 +49,7 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 // A device that answers every question and refuses the order is no path, whatever
 // the checks say afterwards.
 func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn, refuses: true}
 		checker, _ := check(t, c, fencer(b))
@@ -58,11 +58,11 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		if h := c.View().Health("demo"); h.Status != health.Partial {
 			t.Fatalf("%+v", h)
 		}
-		c.Expire(t, 1)
+		c.ExpireLease(t, 1)
 		time.Sleep(5 * time.Minute)
 		h := c.View().Health("demo")
 		if h.Status != health.Down || len(h.NextSteps) == 0 || len(c.State().ReadyWitnesses("h1")) != 0 {
-			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.Demo().PendingFence.Attempts, h, c.State().ReadyWitnesses("h1"))
+			t.Fatalf("after %d refused attempts: %+v, could be fenced by %v", c.DemoCluster().PendingFence.Attempts, h, c.State().ReadyWitnesses("h1"))
 		}
 		index := c.State().Index
 		// A person has mended it, and lets it be tested.
@@ -73,8 +73,8 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 			t.Errorf("after a good test: %+v", c.State().Host("h1").FencePaths)
 		}
 		time.Sleep(time.Minute)
-		if c.Demo().Primary != "" {
-			t.Errorf("the host is not powered off: %+v", c.Demo().PendingFence)
+		if c.DemoCluster().Primary != "" {
+			t.Errorf("the host is not powered off: %+v", c.DemoCluster().PendingFence)
 		}
 	})
 }
@@ -82,7 +82,7 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 // A test that a person asked for and that meets silence is the first look of two: status tells within seconds, and
 // not only when the next turn has come.
 func TestASilentDeviceInATestIsLookedAtAgainSoon(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 		b := &bmc{state: fencing.PowerOn}
 		checker := &Checker{Node: c, Fencer: fencer(b), Timing: CheckTiming{Interval: time.Hour}, Log: slog.New(slog.DiscardHandler)}

@@ -35,7 +35,7 @@ func (r renewer) AwaitRenewal(_ context.Context, host string, _ time.Time) strin
 func alwaysRuns() bool { return true }
 
 func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOff}
 		f := fencer(b)
 		f.Liveness = renewer{alwaysRuns}
@@ -53,7 +53,7 @@ func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
 }
 
 func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		b := &bmc{state: fencing.PowerOff}
 		f := fencer(b)
 		f.Liveness = renewer{func() bool {
@@ -67,13 +67,13 @@ func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
 }
 
 func TestAMemberThatJoinsBringsTheCheckOfAnOffDeviceForward(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
 		c.Must(t, cluster.LeaseRevoke{ID: 2})
 		f := fencer(&bmc{state: fencing.PowerOff})
-		f.Liveness = renewer{func() bool { return c.Demo().MemberNamed("pg2") != nil }}
+		f.Liveness = renewer{func() bool { return c.DemoCluster().MemberNamed("pg2") != nil }}
 		check(t, c, f)
 		time.Sleep(time.Minute)
-		c.Must(t, cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Put("members/pg2", "{}", 9))
+		c.Must(t, cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.PutDemoKey("members/pg2", "{}", 9))
 		time.Sleep(time.Minute) // The regular check would come minutes later.
 		if len(c.State().WrongDevices("h2")) != 1 {
 			t.Error("the device is not marked as wrong")
@@ -90,7 +90,7 @@ func TestARenewalAfterAPowerOffVoidsIt(t *testing.T) {
 		{"the wrong device", true, cluster.OutcomeUnknown},
 		{"the right device", false, cluster.OutcomeConfirmed},
 	} {
-		memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
+		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 			f := fencer(&bmc{state: fencing.PowerOn})
 			f.Liveness = renewer{func() bool { return c.runs }}
 			got := powerOff(t, f, node.State())

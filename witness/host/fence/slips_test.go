@@ -87,7 +87,7 @@ func (s *slipped) SignOfLifeSince(_ context.Context, host string, _ time.Time, _
 
 // find declares the rack, and says how the slip shows while all is well.
 func (s *slipped) find() string {
-	s.c.Patroni(s.T, cluster.FastFailoverOn)
+	s.c.SetUpPatroni(s.T, cluster.FastFailoverOn)
 	if _, err := s.c.Apply(s.declare(*s.c.State().Config)); err != nil {
 		if !strings.Contains(err.Error(), "are both fenced through") {
 			s.Fatal(err)
@@ -128,12 +128,12 @@ func (s *slipped) fail(cutOff bool) string {
 		}
 	}
 	s.c.Advance(30 * time.Second)
-	s.c.Expire(s.T, 1)
+	s.c.ExpireLease(s.T, 1)
 	s.turn(!cutOff)
 	if tried := len(maps.Collect(s.c.State().Actions())); tried == 0 || s.c.State().IsFencingTested("h1") {
 		s.Errorf("want the wrong device tried, and not proven: %d power-offs, %+v", tried, s.c.State().DeviceTrust("h1", "d1"))
 	}
-	return fmt.Sprintf("cut off %t, released %t, neighbour off %t", cutOff, s.c.Demo().Primary == "", !s.on(1))
+	return fmt.Sprintf("cut off %t, released %t, neighbour off %t", cutOff, s.c.DemoCluster().Primary == "", !s.on(1))
 }
 
 // turn is one round of a witness: probe, decide, execute, check.
@@ -154,7 +154,7 @@ func (s *slipped) turn(writes bool) {
 		s.c.Must(s.T, f)
 	}
 	s.checker.check(s.Context(), "h1")
-	if c := s.c.Demo(); c.Primary != "pg1" && writes && s.on(0) {
+	if c := s.c.DemoCluster(); c.Primary != "pg1" && writes && s.on(0) {
 		s.Fatalf("pg1 is released and still writes: %+v", c.LastRelease)
 	}
 }

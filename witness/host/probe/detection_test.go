@@ -126,7 +126,7 @@ func overWAN(t *testing.T, test func(*testing.T, *wan)) {
 					filtered:  map[string]bool{},
 					usesOf:    map[string]string{primaryIP: "w1", standbyIP: "w3"},
 				}
-				w.log.Lead("w2")
+				w.log.SetLeader("w2")
 				declare(t, w.log)
 				for _, name := range trio {
 					r := &Reporter{
@@ -148,9 +148,9 @@ func overWAN(t *testing.T, test func(*testing.T, *wan)) {
 
 var declarations = map[string]func(*testing.T, *memlog.Node){
 	"patroni": func(t *testing.T, l *memlog.Node) {
-		l.Patroni(t, cluster.FastFailoverOn)
+		l.SetUpPatroni(t, cluster.FastFailoverOn)
 		for name, ip := range map[string]string{"pg1": primaryIP, "pg2": standbyIP} {
-			l.Must(t, memlog.Put("members/"+name, `{"state":"running","api_url":"http://`+ip+`:8008/patroni"}`, 0))
+			l.Must(t, memlog.PutDemoKey("members/"+name, `{"state":"running","api_url":"http://`+ip+`:8008/patroni"}`, 0))
 		}
 	},
 	"lease": func(t *testing.T, l *memlog.Node) {
@@ -193,7 +193,7 @@ func (w *wan) awaitAgreement(limit time.Duration) time.Duration {
 // loseWitness cuts w1 off. The leader notices that after a heartbeat timeout, but still counts w1 as
 // alive.
 func (w *wan) loseWitness() {
-	w.reporters[0].Node.(*memlog.Node).CutOff(true)
+	w.reporters[0].Node.(*memlog.Node).SetIsolated(true)
 	time.AfterFunc(time.Second, func() { w.log.SetUnresponsive("w1") })
 }
 

@@ -33,7 +33,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 	} {
 		watch(t, func(l *log, w *world) {
 			l.Must(t, principal("anna", access.KindUser, "admin"), principal("own", access.KindServiceAccount, "cluster:demo"), principal("wild", access.KindServiceAccount, "viewer"),
-				cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, memlog.Put("leader", "pg1", 1))
+				cluster.LeaseGrant{ID: 1, TTL: 30, Owner: "own"}, memlog.PutDemoKey("leader", "pg1", 1))
 			expect := func(want string) {
 				var down []string
 				for _, sig := range l.State().Host("h1").Signals {
@@ -60,7 +60,7 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 
 func TestKeyDoesNotSteerProbes(t *testing.T) {
 	watch(t, func(l *log, w *world) {
-		l.Must(t, memlog.Put("members/pg1", `{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`, 0))
+		l.Must(t, memlog.PutDemoKey("members/pg1", `{"api_url":"https://u:p@192.0.2.7:1/other?x","conn_url":"postgres://elsewhere.test:2/"}`, 0))
 		s := l.State()
 		if got := slices.Sorted(slices.Values(targetsOf(s, "h1"))); !slices.Equal(got, []string{"10.0.0.1:1", "10.0.0.1:2", sql}) {
 			t.Errorf("probes go to %v", got)

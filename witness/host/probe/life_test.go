@@ -20,7 +20,7 @@ func lives(t *testing.T, port string) (w1, w2 *LivenessProber) {
 	l.Must(t, oneMember("127.0.0.7", `{"conn_url":"postgres://127.0.0.8:`+port+`/postgres"}`)...)
 	life := func(name string) *LivenessProber {
 		w := &LivenessProber{Node: l.Witness(name), Sockets: &SocketTracker{}, Dial: new(net.Dialer).DialContext}
-		l.Witness(name).Handle(w.HandleLiveness)
+		l.Witness(name).SetCallHandler(w.HandleLiveness)
 		return w
 	}
 	return life("w1"), life("w2")

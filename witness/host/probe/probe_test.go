@@ -139,7 +139,7 @@ func TestFencedHostThatAnswersIsRunning(t *testing.T) {
 		l.after(5*time.Second, host.SignalReach, true, "the host is not reported as unreachable")
 		s := l.State()
 		if c := s.Cluster(s.Placements["h1"].Cluster); c.Primary != "" {
-			l.Expire(t, c.PrimaryLease)
+			l.ExpireLease(t, c.PrimaryLease)
 		}
 		confirm := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "a test"}
 		l.Must(t, cluster.RequestCmd{Request: confirm})
@@ -179,10 +179,10 @@ func TestSessionLostAfterGrace(t *testing.T) {
 
 func TestReportsWhatItMissedWhileCutOff(t *testing.T) {
 	watch(t, func(l *log, w *world) {
-		l.CutOff(true)
+		l.SetIsolated(true)
 		w.set(func() { w.open = map[string]bool{} })
 		time.Sleep(5 * time.Second)
-		l.CutOff(false)
+		l.SetIsolated(false)
 		l.after(time.Second, host.SignalReach, true, "what happened while cut off is not reported afterwards")
 	})
 }
@@ -205,6 +205,6 @@ func oneMember(address, key string) []entry.Command {
 			Hosts:    []host.Host{{Name: "h1", Addresses: []string{address}}},
 			Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: patroni.Name, Fencing: cluster.FencingNone, Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}}}},
 		}},
-		memlog.Put("members/pg1", key, 0),
+		memlog.PutDemoKey("members/pg1", key, 0),
 	}
 }

@@ -24,7 +24,7 @@ func TestAwaitRenewal(t *testing.T) {
 				l := memlog.New("w1", "w2")
 				w1 := &LivenessProber{Node: l.Witness("w1"), Renewals: &RenewalTracker{}}
 				w2 := &LivenessProber{Node: l.Witness("w2"), Renewals: &RenewalTracker{}}
-				l.Witness("w2").Handle(w2.HandleRenewal)
+				l.Witness("w2").SetCallHandler(w2.HandleRenewal)
 				for i := range time.Duration(c.renewals) {
 					defer time.AfterFunc(i*period, func() { w2.Renewals.Record("h1", period+time.Second) }).Stop()
 				}

@@ -53,11 +53,11 @@ func (w rigWitness) View() witness.View {
 func withOutageRig(t *testing.T, test func(*outageRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &outageRig{t: t, node: memlog.New("w1", "w2", "w3"), drops: dropsNothing}
-		r.node.Patroni(t, cluster.FastFailoverOff)
+		r.node.SetUpPatroni(t, cluster.FastFailoverOff)
 		for i := 1; i <= 3; i++ {
 			key := fmt.Sprintf(`{"role":"replica","state":"running","api_url":"http://10.0.0.%d:8008/patroni",`+
 				`"conn_url":"postgres://10.0.0.%[1]d:5432/postgres"}`, i)
-			r.node.Must(t, memlog.Put(fmt.Sprint("members/pg", i), key, int64(i)))
+			r.node.Must(t, memlog.PutDemoKey(fmt.Sprint("members/pg", i), key, int64(i)))
 		}
 		for _, name := range []string{"w1", "w2", "w3"} {
 			node := rigWitness{Node: r.node.Witness(name), rig: r}
@@ -113,7 +113,7 @@ func (r *outageRig) failOver() entry.Time {
 	off := r.node.State().PendingActions()[0]
 	r.node.Must(r.t, cluster.ActionResult{Action: off.ID, Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 	time.Sleep(2100 * time.Millisecond)
-	r.node.Must(r.t, memlog.Put("leader", "pg2", 2))
+	r.node.Must(r.t, memlog.PutDemoKey("leader", "pg2", 2))
 	return r.node.View().Now
 }
 
@@ -121,7 +121,7 @@ func (r *outageRig) failOver() entry.Time {
 func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
 	r.t.Helper()
 	time.Sleep(10 * time.Second)
-	runs := r.node.Demo().Transitions
+	runs := r.node.DemoCluster().Transitions
 	if len(runs) == 0 {
 		r.t.Fatal("the history has no outage")
 	}
@@ -141,7 +141,7 @@ func TestOutageOfASilentHost(t *testing.T) {
 			time.Sleep(delay)
 			from := r.drop(dropsPrimary)
 			time.Sleep(6*time.Second + delay)
-			r.node.Expire(t, 1)
+			r.node.ExpireLease(t, 1)
 			r.wantOutage(from, r.failOver(), threeTurns)
 		})
 	}
@@ -158,7 +158,7 @@ func TestOutageContinuesWhenAPrimaryWithoutLeaseAnswersAgain(t *testing.T) {
 				withOutageRig(t, func(r *outageRig) {
 					from := r.drop(func(witness, addr string) bool { return witness != localWitness && dropsPrimary(witness, addr) })
 					time.Sleep(20 * time.Second)
-					r.node.Expire(t, 1)
+					r.node.ExpireLease(t, 1)
 					time.Sleep(80 * time.Second)
 					r.drop(healed)
 					time.Sleep(5 * time.Second)
@@ -174,22 +174,22 @@ func TestOutageContinuesWhenAPrimaryWithoutLeaseAnswersAgain(t *testing.T) {
 func TestWitnessBehindTheCutDoesNotShortenTheOutage(t *testing.T) {
 	withOutageRig(t, func(r *outageRig) {
 		local := r.node.Witness("w3")
-		local.CutOff(true)
+		local.SetIsolated(true)
 		r.change(func() { r.isolated = "w3" })
 		from := r.drop(func(witness, addr string) bool { return witness != "w3" && dropsPrimary(witness, addr) })
 		time.Sleep(11 * time.Second)
 		r.drop(dropsPrimary)
 		time.Sleep(9 * time.Second)
-		r.node.Expire(t, 1)
+		r.node.ExpireLease(t, 1)
 		to := r.failOver()
-		local.CutOff(false)
+		local.SetIsolated(false)
 		r.wantOutage(from, to, 2*threeTurns)
 	})
 }
 
 func TestOldPrimaryThatKeepsRunning(t *testing.T) {
 	withOutageRig(t, func(r *outageRig) {
-		r.node.Expire(t, 1)
+		r.node.ExpireLease(t, 1)
 		released := r.node.View().Now
 		r.wantOutage(released, r.failOver(), threeTurns)
 	})
@@ -214,10 +214,10 @@ func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
 func TestStrictlySynchronousSuccessorWaitsForAStandby(t *testing.T) {
 	withOutageRig(t, func(r *outageRig) {
 		from := r.drop(dropsPrimary)
-		r.node.Must(t, memlog.Put("config", `{"synchronous_mode":true,"synchronous_mode_strict":true}`, 0))
-		r.node.Must(t, memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
+		r.node.Must(t, memlog.PutDemoKey("config", `{"synchronous_mode":true,"synchronous_mode_strict":true}`, 0))
+		r.node.Must(t, memlog.PutDemoKey("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
 		time.Sleep(20 * time.Second)
-		r.node.Expire(t, 1)
+		r.node.ExpireLease(t, 1)
 		r.failOver()
 		time.Sleep(time.Minute)
 		to := r.change(func() { r.replication = `{"application_name":"pg3","sync_state":"sync"}` })

@@ -25,7 +25,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 	const takes, stopped = `{"state":"restarting","role":"master","xlog":{"location":7}}`, `{"state":"stopping","role":"master"}`
 	synctest.Test(t, func(t *testing.T) {
 		s, seen := memlog.New(), make(chan cluster.WriteObservation, 9)
-		s.Filter(func(cmd entry.Command) error {
+		s.SetProposalFilter(func(cmd entry.Command) error {
 			if w, ok := cmd.(cluster.WriteObservation); ok {
 				seen <- w
 			}
@@ -59,7 +59,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 			return a, nil
 		}
 		s.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`)...)
-		s.Must(t, memlog.Put("leader", "pg1", 0))
+		s.Must(t, memlog.PutDemoKey("leader", "pg1", 0))
 		must.Run(t, (&WriteProber{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)
 		expect := func(what string, began bool, change func()) {
 			t.Helper()

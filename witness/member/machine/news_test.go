@@ -20,7 +20,7 @@ func TestVersionNews(t *testing.T) {
 	l := memlog.New()
 	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
 	before := l.State().LastEventSeq()
-	l.Lead("")
+	l.SetLeader("")
 	v := &EventReporter{l, t.TempDir(), slog.New(slog.DiscardHandler)}
 	steps := []string{update.StepInstalled, update.StepConfirmed, update.StepRolledBack, update.StepLost, update.StepRefused, update.StepFound}
 	for i, step := range steps {
@@ -31,7 +31,7 @@ func TestVersionNews(t *testing.T) {
 	if v.tell(t.Context()) || left() != len(steps) {
 		t.Errorf("without a leader %d news are left of %d", left(), len(steps))
 	}
-	l.Lead("w1")
+	l.SetLeader("w1")
 	if !v.tell(t.Context()) || left() != 0 || int(l.State().LastEventSeq()-before) != len(steps) {
 		t.Errorf("%d news left, in the log: %+v", left(), l.State().Events(0))
 	}

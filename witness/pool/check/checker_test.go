@@ -84,10 +84,10 @@ func TestCheckerReportsEdges(t *testing.T) {
 		expect(3*time.Second, "down", 2)
 		l.open.Store("10.0.0.2:80", true) // one address is enough
 		expect(4*time.Second, "up", 3)
-		l.CutOff(true)
+		l.SetIsolated(true)
 		l.open.Store("10.0.0.2:80", false)
 		expect(10*time.Second, "up", 3)
-		l.CutOff(false)
+		l.SetIsolated(false)
 		expect(2*time.Second, "down", 4)
 		l.Must(t, witness.Configure{Config: witness.Config{}, ConfirmedLosses: []string{"web"}})
 		time.Sleep(10 * time.Second)

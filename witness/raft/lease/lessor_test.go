@@ -24,10 +24,10 @@ func stateWith(t *testing.T, ids ...int64) *witness.State {
 // A primary that has asked to delete its leader key must not promote again with the same lease.
 func TestLeaseIsNotRenewedDuringRelease(t *testing.T) {
 	log := memlog.New()
-	log.Patroni(t, "")
+	log.SetUpPatroni(t, "")
 	l := New(time.Second)
 	l.Promote(time.Now(), log.State())
-	_, _ = log.Apply(cluster.Txn{Req: memlog.Release("pg1"), Remote: true})
+	_, _ = log.Apply(cluster.Txn{Req: memlog.ReleaseLeaderKeyTxn("pg1"), Remote: true})
 	if got := l.Renew(time.Now(), log.State(), 1); got.TTL != 0 {
 		t.Errorf("the lease of the primary is renewed for %d s", got.TTL)
 	}

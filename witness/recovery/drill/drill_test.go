@@ -174,7 +174,7 @@ func TestTrend(t *testing.T) {
 }
 
 func TestAllFaultsAtOnce(t *testing.T) {
-	memlog.Faults(t, config(t, `drills:
+	memlog.ExpectValidationErrors(t, config(t, `drills:
   - {name: a, kind: fire, interval: monthly, windows: [Monday]}
   - {name: a, kind: fence-test, cluster: db, host: scratch, to: s, duration: 1h, timeout: 1m, announce_before: 1h}
   - {name: b, kind: switchover, cluster: nope, plan: nope, interval: 1h, announce_before: 2h}
@@ -188,7 +188,7 @@ func TestAllFaultsAtOnce(t *testing.T) {
 
 func TestAMoveHasToBeOne(t *testing.T) {
 	const of = "drills: [{name: d, kind: switchover, plan: p}]\nplans: [{name: p, clusters: [db], steps: [{id: a, cluster: db, "
-	memlog.Faults(t, config(t, of+"kind: failover}]}]"), "does not power off a primary")
+	memlog.ExpectValidationErrors(t, config(t, of+"kind: failover}]}]"), "does not power off a primary")
 	must.Equal(t, newWorld(t, of+"kind: check}]}]").begin("d").Rule, drill.RuleSubject)
 	w := newWorld(t, of+"kind: switchover, to: n}]}]")
 	must.Equal(t, w.begin("d"), nil)

@@ -109,7 +109,7 @@ func (w *world) turn(d time.Duration) {
 	w.now, w.led = w.now.Add(d), w.led.Add(d)
 	_, v := w.view()
 	for _, cmd := range append(v.DueCommands(), v.View.DueCommands()...) {
-		if _ = w.do(memlog.Decoded(w.t, cmd)); w.led.Sub(0)%7 == 0 {
+		if _ = w.do(memlog.RoundTripCommand(w.t, cmd)); w.led.Sub(0)%7 == 0 {
 			_ = w.do(cmd) // as a leader does that has not heard of the first
 		}
 	}
@@ -165,7 +165,7 @@ func (w *world) stop(member string) {
 const keys = "/service/db/"
 
 func (w *world) report(member, role string) {
-	w.must(memlog.Write(keys+"members/"+member, `{"role":"`+role+`","state":"running"}`, w.leases[member]))
+	w.must(memlog.PutTxn(keys+"members/"+member, `{"role":"`+role+`","state":"running"}`, w.leases[member]))
 }
 
 func (w *world) patroni() {
@@ -176,7 +176,7 @@ func (w *world) patroni() {
 			w.must(cluster.LeaseGrant{ID: w.leases[m], TTL: 30})
 			w.report(m, "replica")
 		}
-		if c.Primary == "" && w.leases[m] != 0 && w.do(memlog.Create(keys+"leader", m, w.leases[m])) == nil {
+		if c.Primary == "" && w.leases[m] != 0 && w.do(memlog.CreateTxn(keys+"leader", m, w.leases[m])) == nil {
 			w.report(m, "primary")
 		}
 	}
@@ -185,7 +185,7 @@ func (w *world) patroni() {
 		if w.leases[wish.Member] != 0 && !c.LacksLivePrimary() {
 			w.handOver(wish.Member)
 		}
-		w.must(memlog.Write(keys+"failover", "{}", 0))
+		w.must(memlog.PutTxn(keys+"failover", "{}", 0))
 	}
 }
 
@@ -193,7 +193,7 @@ func (w *world) patroni() {
 func (w *world) handOver(to string) {
 	key, from := []byte(keys+"leader"), w.s.Cluster("db").Primary
 	w.must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(from)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
-	if w.report(from, "replica"); w.do(memlog.Create(string(key), to, w.leases[to])) == nil {
+	if w.report(from, "replica"); w.do(memlog.CreateTxn(string(key), to, w.leases[to])) == nil {
 		w.report(to, "primary")
 	}
 }
@@ -229,6 +229,6 @@ func (w *world) ends(verdict string, why ...string) *drill.Result {
 	must.Equal(w.t, r.Outcome, verdict, r.Reason)
 	must.Contain(w.t, r.Reason.String(), why...)
 	must.Equal(w.t, w.s.Host("n").Fenced || w.s.Host("s").Fenced, false, "a host is off")
-	w.s = memlog.Reloaded(w.t, w.s)
+	w.s = memlog.RoundTripState(w.t, w.s)
 	return r
 }

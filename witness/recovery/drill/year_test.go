@@ -126,7 +126,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 // A year with all that can go wrong: no drill touches a blocked time, begins beside a fault or unannounced, and none is missed in silence.
 func TestAYear(t *testing.T) {
 	count := map[string]int{}
-	memlog.Seeds(t, *seed, *years, func(seed uint64) {
+	memlog.RunSeeds(t, *seed, *years, func(seed uint64) {
 		w, r := newWorld(t, programme), rand.New(rand.NewPCG(seed, 22))
 		j := &judge{w, map[string]time.Time{}, map[string]time.Time{}, map[string]time.Time{}, count, 0}
 		for i := range w.s.Config.Drills {
@@ -158,7 +158,7 @@ func TestAYear(t *testing.T) {
 				}
 			}
 		}
-		memlog.Reloaded(t, w.s)
+		memlog.RoundTripState(t, w.s)
 	})
 	t.Log(count)
 	for _, what := range []string{drill.Passed, drill.Failed, drill.Missed, drill.Refused, "clock"} {
@@ -209,7 +209,7 @@ func (j *judge) mishap(r *rand.Rand, throw int) (lasts bool) {
 			_ = j.do(recovery.Abort{Execution: run.Execution, Rollback: r.IntN(2) == 0, By: "anna", Reason: "no"})
 		}
 	case 15:
-		j.s = memlog.Reloaded(j.t, j.s)
+		j.s = memlog.RoundTripState(j.t, j.s)
 	}
 	return throw >= 6 && throw <= 9
 }

@@ -42,16 +42,16 @@ type rig struct {
 // newRig has three witnesses and one execution that has ended, with hostile words wherever somebody has a say.
 func newRig(t *testing.T) *rig {
 	r := &rig{Node: memlog.New("w1", "w2", "w3"), trusted: map[string]report.TrustedKey{}}
-	r.Freeze(time.Date(2027, 3, 2, 9, 0, 0, 0, time.UTC))
+	r.FreezeClocks(time.Date(2027, 3, 2, 9, 0, 0, 0, time.UTC))
 	r.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel})
-	r.Patroni(t, "off")
+	r.SetUpPatroni(t, "off")
 	for _, name := range []string{"w1", "w2", "w3"} {
 		key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte(name), 16))
 		public := key.Public().(ed25519.PublicKey)
 		n := &report.ReportSigner{Node: r.Witness(name), Version: "1.0 $(id)", Sign: func(text func(string) []byte) (string, string) {
 			return audit.KeyID(public), base64.StdEncoding.EncodeToString(ed25519.Sign(key, text("")))
 		}}
-		r.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return n.HandleRPC(ctx, "", req) })
+		r.Witness(name).SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return n.HandleRPC(ctx, "", req) })
 		r.Must(t, audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
 		r.notaries, r.trusted[base64.StdEncoding.EncodeToString(public)] = append(r.notaries, n), report.TrustedKey{Witness: name}
 	}
@@ -134,7 +134,7 @@ func TestEveryChangeIsFound(t *testing.T) {
 
 func TestWitnessesSignOnlyTheirOwn(t *testing.T) {
 	r := newRig(t)
-	r.Witness("w3").CutOff(true)
+	r.Witness("w3").SetIsolated(true)
 	signed, _ := r.issue(t, report.Options{Execution: r.id})
 	must.Equal(t, len(signed.Signatures), 2)
 

@@ -23,8 +23,8 @@ func (f driverFunc) RunStep(ctx context.Context, w recovery.StepInput) recovery.
 // While a leader stands still with the beginning of a drain in its hands, another one takes some steps.
 func TestALateDrainIsTakenBack(t *testing.T) {
 	for steps, want := range []string{"begin pg1", "begin pg1", "begin pg1, end ", "begin pg1, end "} {
-		l := memlog.Start(t)
-		l.Patroni(t, "off")
+		l := memlog.NewBootstrapped(t)
+		l.SetUpPatroni(t, "off")
 		cfg := l.Config()
 		cfg.Endpoints = []recovery.EndpointSpec{{Name: "pool", Driver: recovery.DriverPgBouncer, Cluster: "demo"}}
 		cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"demo"}, Steps: []recovery.StepSpec{

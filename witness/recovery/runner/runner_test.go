@@ -69,24 +69,24 @@ func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, 
 }
 
 func TestANewLeaderCarriesOn(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		id, _, told := held(t, n)
 		told()
-		n.Lead("w2")
+		n.SetLeader("w2")
 		must.Equal(t, told(), "w1 hold begin, w1 call, w2 call, w2 free end")
 		must.Equal(t, n.State().Execution(id).State, recovery.Completed)
 	})
 }
 
 func TestAnAbortWithoutALeader(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		id, runners, told := held(t, n)
 		told()
-		n.Lead("")
+		n.SetLeader("")
 		must.Equal(t, told(), "w1 hold begin, w1 call")
 		runners["w2"].QueueAbort(recovery.Abort{Execution: id, By: "bob", Reason: "test"}, entry.Attribution{})
 		must.Equal(t, told(), "w1 hold begin, w1 call, w2 hold end")
-		n.Lead("w2")
+		n.SetLeader("w2")
 		must.Contain(t, told(), "w2 hold end, w2 undo")
 		must.Equal(t, n.State().Execution(id).State, recovery.Aborted)
 	})

@@ -17,7 +17,7 @@ import (
 // A floating address swallows what is sent while it moves. The kernel would ask again after 1 s and 3 s; the client must see
 // its return within one attempt.
 func TestAnAddressThatIsSilentForAWhile(t *testing.T) {
-	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		var silent atomic.Bool
 		var dials atomic.Int64
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {

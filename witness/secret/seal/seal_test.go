@@ -31,7 +31,7 @@ func (c *cluster) stored(t *testing.T) string {
 	t.Helper()
 	all := must.Get(c.State().Marshal())(t)
 	for _, e := range c.Entries() {
-		all = append(all, memlog.Encoded(t, e.Cmd, e.Stamp)...)
+		all = append(all, memlog.EncodeCommand(t, e.Cmd, e.Stamp)...)
 	}
 	return string(all)
 }
@@ -167,7 +167,7 @@ func TestOlderKeyIsGivenToo(t *testing.T) {
 		w1 := c.start(t, "w1")
 		c.put(t, w1)
 		time.Sleep(time.Minute)
-		c.Lead("w2") // w1 makes a new key, and is deposed before it has sealed anything with it
+		c.SetLeader("w2") // w1 makes a new key, and is deposed before it has sealed anything with it
 		must.Get(w1.Rotate(t.Context(), "anna"))(t)
 		c.SetVoters("w1", "w2")
 		w2 := c.start(t, "w2")

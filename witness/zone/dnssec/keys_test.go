@@ -43,7 +43,7 @@ type signedZone struct {
 
 func newZone(t *testing.T) *signedZone {
 	z := &signedZone{Node: memlog.New(), t: t}
-	z.Freeze(time.Now())
+	z.FreezeClocks(time.Now())
 	z.keys = &KeyManager{Node: z, Sealer: clearSeal{}, Log: slog.New(slog.NewTextHandler(&z.told, nil)), Parent: parent.Client{Dial: new(net.Dialer).DialContext}}
 	z.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, declare("a.test", ""))
 	return z

@@ -30,9 +30,9 @@ func TestZonesAreSignedAnew(t *testing.T) {
 		if len(serials) < 16 || len(serials) > 19 {
 			t.Errorf("%d serials in sixty days", len(serials))
 		}
-		n.Freeze(time.Now().Add(365 * 24 * time.Hour)) // the clock of a leader was wrong when an answer changed
+		n.FreezeClocks(time.Now().Add(365 * 24 * time.Hour)) // the clock of a leader was wrong when an answer changed
 		n.Must(t, zone.RefreshDNS{})
-		n.Freeze(time.Now())
+		n.FreezeClocks(time.Now())
 		if look(); time.UnixMilli(n.State().DNSWall).After(time.Now()) {
 			t.Error("signatures of the next year stay until an answer changes")
 		}
@@ -42,7 +42,7 @@ func TestZonesAreSignedAnew(t *testing.T) {
 // What the signatures count from is the last change of an answer.
 func TestSigningTimeSurvivesASnapshot(t *testing.T) {
 	n, began := memlog.New(), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	n.Freeze(began)
+	n.FreezeClocks(began)
 	for _, cmd := range []entry.Command{zone.RefreshDNS{}, entry.Noop{}} {
 		n.Must(t, cmd)
 		if s := n.State(); s.DNSWall != began.UnixMilli() || s.DNSIndex != 1 {

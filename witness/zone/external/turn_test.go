@@ -69,11 +69,11 @@ func TestExternalRecordsTakeTurns(t *testing.T) {
 	}
 
 	item := f.next(l.State(), now)["provider p"]
-	l.CutOff(true)
+	l.SetIsolated(true)
 	if a := f.try(t.Context(), item, l.State().Config.Provider("p"), true); a.pause == 0 {
 		t.Errorf("a leader that cannot prove that it leads tries again without a pause: %+v", a)
 	}
-	l.CutOff(false)
+	l.SetIsolated(false)
 	if err := f.mayWrite(t.Context(), item); err != nil {
 		t.Error(err)
 	}

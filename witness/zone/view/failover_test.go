@@ -32,7 +32,7 @@ func TestNamesFollowTheState(t *testing.T) {
 	replica := `{"role":"replica","state":"running","conn_url":"postgres://10.0.1.2:5433/postgres"}`
 	st.Must(t, witness.Configure{Config: testConfig()},
 		cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30},
-		memlog.Put("members/pg1", `{"role":"master","state":"running"}`, 1), memlog.Put("members/pg2", replica, 2), memlog.Put("leader", "pg1", 1))
+		memlog.PutDemoKey("members/pg1", `{"role":"master","state":"running"}`, 1), memlog.PutDemoKey("members/pg2", replica, 2), memlog.PutDemoKey("leader", "pg1", 1))
 	has := func(when string, wants ...string) {
 		t.Helper()
 		zone := zoneText(t, new(Builder), st.State(), "db.test.")
@@ -46,7 +46,7 @@ func TestNamesFollowTheState(t *testing.T) {
 	primary := func(ip string) string { return "\nprimary.demo.db.test.\t5\tIN\tA\t" + ip }
 	has("granted", primary("10.0.1.1"), "\nreplica.demo.db.test.\t5\tIN\tA\t10.0.1.2", "epoch=1 primary=pg1", "0 1 5433 pg2.demo.db.test.")
 
-	st.Must(t, memlog.DevicesTested(st.State()), cluster.LeaseExpire{IDs: []int64{1}, Term: 1})
+	st.Must(t, memlog.MarkDevicesTested(st.State()), cluster.LeaseExpire{IDs: []int64{1}, Term: 1})
 	has("lease expired", primary("10.0.1.1"), "no "+primary("10.0.1.2"))
 
 	view := witness.View{State: st.State(), Presence: host.Presence{Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}
@@ -59,6 +59,6 @@ func TestNamesFollowTheState(t *testing.T) {
 	st.Must(t, cluster.ActionResult{Action: action, Executor: "w1", Outcome: cluster.OutcomeConfirmed, EvidenceKind: host.EvidenceObservedOff})
 	has("fenced", "no \t10.0.1.1\n", "no "+primary("10.0.1.2"))
 
-	st.Must(t, memlog.Put("leader", "pg2", 2))
+	st.Must(t, memlog.PutDemoKey("leader", "pg2", 2))
 	has("next", primary("10.0.1.2"), "epoch=2 primary=pg2", "no \t10.0.1.1\n")
 }

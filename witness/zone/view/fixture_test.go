@@ -23,7 +23,7 @@ type fixture struct {
 }
 
 func newFixture(t testing.TB, cfg witness.Config) *fixture {
-	f := &fixture{Log: memlog.Start(t).At(entry.Time(time.Second))}
+	f := &fixture{Log: memlog.NewBootstrapped(t).AdvanceTo(entry.Time(time.Second))}
 	f.Must(witness.Configure{Config: cfg, By: "anna"})
 	return f
 }

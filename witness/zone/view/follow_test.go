@@ -89,7 +89,7 @@ func (f *fleet) apply(cmd entry.Command) {
 }
 
 func (f *fleet) put(c int, key, value string) {
-	f.apply(memlog.Write(fmt.Sprintf("/service/c%d/%s", c, key), value, 0))
+	f.apply(memlog.PutTxn(fmt.Sprintf("/service/c%d/%s", c, key), value, 0))
 }
 
 func (f *fleet) fence(c, member int) {

@@ -32,7 +32,7 @@ func newDemo(t *testing.T, fencing string) *demo {
 		l.Must(cluster.LeaseGrant{ID: id + 1, TTL: 30})
 	}
 	l.member(1, "primary", "")
-	l.Must(memlog.Put("leader", "pg1", 1))
+	l.Must(memlog.PutDemoKey("leader", "pg1", 1))
 	l.member(2, "replica", "")
 	l.member(3, "replica", "")
 	return l
@@ -40,7 +40,7 @@ func newDemo(t *testing.T, fencing string) *demo {
 
 func (l *demo) member(n int64, role, tags string) {
 	l.T.Helper()
-	l.Must(memlog.Put(fmt.Sprintf("members/pg%d", n), fmt.Sprintf(`{"role":%q,"state":"running","version":"4.1.0","tags":{%s}}`, role, tags), n))
+	l.Must(memlog.PutDemoKey(fmt.Sprintf("members/pg%d", n), fmt.Sprintf(`{"role":%q,"state":"running","version":"4.1.0","tags":{%s}}`, role, tags), n))
 }
 
 // names returns who is named as primary, and as replicas.
@@ -76,8 +76,8 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 	step("a member that may never lead is read from", "pg1; pg2 pg3", func() { l.member(2, "replica", `"nofailover":true`) })
 	step("one is taken out of load balancing", "pg1; pg3", func() { l.member(2, "replica", `"noloadbalance":true`) })
 	step("and back", "pg1; pg2 pg3", func() { l.member(2, "replica", "") })
-	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() { l.Must(memlog.Put("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0)) })
-	step("it is one of its own again", "pg1; pg2 pg3", func() { l.Must(memlog.Put("config", `{}`, 0)) })
+	step("nobody in a standby cluster takes writes", "-; pg2 pg3", func() { l.Must(memlog.PutDemoKey("config", `{"standby_cluster":{"host":"192.0.2.1"}}`, 0)) })
+	step("it is one of its own again", "pg1; pg2 pg3", func() { l.Must(memlog.PutDemoKey("config", `{}`, 0)) })
 	step("a lost primary", "-; pg2 pg3", func() { l.Must(cluster.LeaseRevoke{ID: 1}) })
 }
 
@@ -86,13 +86,13 @@ func TestNamesAnswerAsPatroni(t *testing.T) {
 func TestPauseKeepsTheName(t *testing.T) {
 	for _, fencing := range []string{cluster.FencingRequired, cluster.FencingNone} {
 		l := newDemo(t, fencing)
-		l.Must(memlog.Put("config", `{"pause":true}`, 0))
+		l.Must(memlog.PutDemoKey("config", `{"pause":true}`, 0))
 		l.Must(cluster.LeaseRevoke{ID: 1})
 		if got := l.names(); got != "pg1; pg2 pg3" {
 			t.Errorf("fencing %s: in pause: %s", fencing, got)
 		}
 		index := l.State().DNSIndex
-		l.Must(memlog.Put("config", `{"pause":false}`, 0))
+		l.Must(memlog.PutDemoKey("config", `{"pause":false}`, 0))
 		if got := l.names(); got != "-; pg2 pg3" || l.State().DNSIndex == index {
 			t.Errorf("fencing %s: after the pause: %s", fencing, got)
 		}

@@ -25,7 +25,7 @@ func start(t *testing.T, n *memlog.Node, dir string, trip *atomic.Int64) (l *Lea
 	l = &Learner{Node: n, Checker: c, File: filepath.Join(dir, n.Name()), Log: slog.New(slog.DiscardHandler), RoundTripTimes: func() map[string]time.Duration {
 		return map[string]time.Duration{"w3": time.Duration(trip.Load())}
 	}}
-	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.HandleRPC(ctx, "", req) })
+	n.SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.HandleRPC(ctx, "", req) })
 	return l, memlog.Go(t, l.Run)
 }
 
@@ -70,12 +70,12 @@ func (r renewing) SinceRenewal(int64) (time.Duration, bool) { return time.Since(
 func TestSilencesOfAllLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, last := memlog.New("w1", "w2", "w3"), time.Now()
-		log.Patroni(t, "")
+		log.SetUpPatroni(t, "")
 		var both []*Learner
 		for _, name := range []string{"w1", "w2"} {
 			l := &Learner{Node: renewing{log.Witness(name), &last}}
 			l.clear()
-			log.Witness(name).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.HandleRPC(ctx, "", req) })
+			log.Witness(name).SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return l.HandleRPC(ctx, "", req) })
 			both = append(both, l)
 		}
 		renew := func(gaps ...int) {
@@ -90,7 +90,7 @@ func TestSilencesOfAllLeaders(t *testing.T) {
 			}
 		}
 		renew(10, 27, 10, 10)
-		log.Lead("w2")
+		log.SetLeader("w2")
 		renew(10, 26, 10, 5)
 		time.Sleep(time.Minute) // the leader itself stands still
 		last = time.Now()

@@ -59,10 +59,10 @@ func (n *soleNode) Propose(ctx context.Context, c entry.Command) (witness.Result
 // lead makes the witness the leader of a new term, or of none.
 func (n *soleNode) lead(on bool) {
 	if !on {
-		n.Lead("")
+		n.SetLeader("")
 		return
 	}
-	n.Lead("w1")
+	n.SetLeader("w1")
 	_, _ = n.Apply(entry.Noop{})
 }
 
@@ -75,7 +75,7 @@ func serve(t *testing.T, edit func(*Server)) (*Server, *soleNode) {
 		edit(s)
 	}
 	must.NoError(t, s.Open())
-	n.Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.HandleAlive(ctx, "w1", req) })
+	n.SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) { return s.HandleAlive(ctx, "w1", req) })
 	must.Run(t, s.Run)
 	until(t, "the port is open", func() bool { return knock(s) == nil })
 	return s, n
