@@ -268,7 +268,7 @@ func (g *nonsense) qnetd() entry.Command {
 func (g *nonsense) qnetdExpire() entry.Command {
 	ref := corosync.SessionRef{Cluster: pick(g, "cs", "cs", "pg", ""), Node: uint32(g.rng.IntN(4)), Index: uint64(g.rng.IntN(150))}
 	if c := g.s.Cluster(ref.Cluster); c != nil && corosync.QuorumOf(c) != nil && g.rng.IntN(4) > 0 {
-		ref.Index = cmp.Or(scenario.Session(g.s, ref.Cluster, ref.Node).Index, ref.Index)
+		ref.Index = cmp.Or(scenario.SessionRef(g.s, ref.Cluster, ref.Node).Index, ref.Index)
 	}
 	return corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: g.s.Term + uint64(g.rng.IntN(2))}
 }

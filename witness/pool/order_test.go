@@ -27,8 +27,8 @@ func TestPoolOrdersAreRefused(t *testing.T) {
 	} {
 		p.ExpectRejected(tt.order, tt.want)
 	}
-	p.ExpectRejectedAs(entry.CodeConflict, "", pool.Decision{Pool: "web", BaseVersion: 1})                                                // a stale verdict
-	p.ExpectRejectedAs(entry.CodeRefused, "plan.unsafe", pool.Decision{Pool: "web", BaseVersion: p.Web().Version, Chosen: []string{"a"}}) // it is not healthy
+	p.ExpectRejectedAs(entry.CodeConflict, "", pool.Decision{Pool: "web", BaseVersion: 1})                                                    // a stale verdict
+	p.ExpectRejectedAs(entry.CodeRefused, "plan.unsafe", pool.Decision{Pool: "web", BaseVersion: p.WebPool().Version, Chosen: []string{"a"}}) // it is not healthy
 }
 
 // What is held is changed by nobody else.
@@ -45,7 +45,7 @@ func TestHeldPool(t *testing.T) {
 	}
 	p.ExpectRejectedAs(entry.CodeInvalid, "", order(entry.OverrideHold, "a")) // a target cannot be held
 	p.Must(order(entry.OverrideRelease, ""))
-	if forces := p.Web().Overrides; len(forces) != 2 || forces[0].Target != "c" || forces[1].State != entry.OverridePrepare {
+	if forces := p.WebPool().Overrides; len(forces) != 2 || forces[0].Target != "c" || forces[1].State != entry.OverridePrepare {
 		t.Errorf("the end of a hold takes more with it: %+v", forces)
 	}
 	p.ExpectRejectedAs(entry.CodeConflict, "", order(entry.OverrideRelease, "")) // nobody holds it

@@ -57,11 +57,11 @@ func TestPoolAnswers(t *testing.T) {
 			for step := range strings.SplitSeq(tt.steps, " | ") {
 				what, want, _ := strings.Cut(step, " → ")
 				p.Step(what)
-				if got := strings.Join(p.Web().Chosen, " "); got != strings.TrimSpace(want) {
-					t.Fatalf("after %q: %q is answered, want %q; %s", what, got, want, p.Web().Reason)
+				if got := strings.Join(p.WebPool().Chosen, " "); got != strings.TrimSpace(want) {
+					t.Fatalf("after %q: %q is answered, want %q; %s", what, got, want, p.WebPool().Reason)
 				}
 			}
-			if p.Restart(); p.Web().Spec == nil {
+			if p.Restart(); p.WebPool().Spec == nil {
 				t.Error("the pool has no declaration after a snapshot")
 			}
 		})
@@ -74,17 +74,17 @@ func TestProbeResultsGoWithTheirWitness(t *testing.T) {
 	p.Step("all c down")
 	results := func(want int) {
 		t.Helper()
-		c := p.Web().Targets[2]
+		c := p.WebPool().Targets[2]
 		if len(c.Results) != want || c.Up {
 			t.Errorf("%d results, want %d; up: %t", len(c.Results), want, c.Up)
 		}
 	}
 	p.Must(member.RecordChange{Op: member.OpRemove, Name: "w3", By: "anna"})
-	p.Settle()
+	p.RunLeaderUntilIdle()
 	results(2)
 	p.Must(p.RestoreCommand("w9"))
 	p.Alive = []string{"w9"}
-	p.Settle()
+	p.RunLeaderUntilIdle()
 	results(1)
 }
 
@@ -92,23 +92,23 @@ func TestProbeResultsGoWithTheirWitness(t *testing.T) {
 // when an answer does.
 func TestPoolTTLAndSerial(t *testing.T) {
 	p := scenario.NewPool(t, nil)
-	p.Settle()
+	p.RunLeaderUntilIdle()
 	at := p.State().DNSIndex
 	p.Step("w1 a down")
-	if p.State().DNSIndex != at || p.Web().LowTTL {
+	if p.State().DNSIndex != at || p.WebPool().LowTTL {
 		t.Error("one witness changed an answer")
 	}
 	p.Step("w2 a down")
-	if p.State().DNSIndex == at || !p.Web().LowTTL {
+	if p.State().DNSIndex == at || !p.WebPool().LowTTL {
 		t.Error("a target fell, and the answer is the same")
 	}
 	p.Step("all a up")
 	p.Step("force - prepare 10m")
-	if !p.Web().LowTTL {
+	if !p.WebPool().LowTTL {
 		t.Error("a change is coming, and the TTL is high")
 	}
 	p.Step("wait 10m")
-	if web := p.Web(); web.LowTTL || len(web.Overrides) > 0 {
+	if web := p.WebPool(); web.LowTTL || len(web.Overrides) > 0 {
 		t.Errorf("the change is over: %+v", web)
 	}
 }
@@ -121,11 +121,11 @@ func TestPoolHostThatIsOnAgain(t *testing.T) {
 	p.Advance(time.Minute)
 	p.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "repair"}})
 	p.Must(cluster.DecisionCmd{Decision: *witness.Decide(witness.View{State: p.State()})})
-	p.Settle()
+	p.RunLeaderUntilIdle()
 	expect := func(want string) {
 		t.Helper()
-		if got := strings.Join(p.Web().Chosen, " "); got != want {
-			t.Errorf("%q is answered, want %q: %s", got, want, p.Web().Reason)
+		if got := strings.Join(p.WebPool().Chosen, " "); got != want {
+			t.Errorf("%q is answered, want %q: %s", got, want, p.WebPool().Reason)
 		}
 	}
 	expect("b")
@@ -164,7 +164,7 @@ func TestPoolsAtRandom(t *testing.T) {
 			case 3:
 				p.Step("h1 " + []string{"on", "off"}[rnd.IntN(2)])
 			case 4:
-				if p.Web().ActiveOverride(entry.OverrideHold, p.Now()) != nil {
+				if p.WebPool().ActiveOverride(entry.OverrideHold, p.Now()) != nil {
 					p.Step("force - release")
 				} else {
 					p.Step(fmt.Sprintf("force - hold %dm", rnd.IntN(5)))
@@ -172,8 +172,8 @@ func TestPoolsAtRandom(t *testing.T) {
 			default:
 				p.Step(fmt.Sprintf("w%d %s %s", 1+rnd.IntN(3), target, updown))
 			}
-			p.Settle()
-			po := p.Web()
+			p.RunLeaderUntilIdle()
+			po := p.WebPool()
 			up := 0
 			for _, target := range po.Targets {
 				if target.Up {

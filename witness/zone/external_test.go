@@ -39,7 +39,7 @@ func planned(p *scenario.Pool) []string {
 // that is off is never named.
 func TestExternalRecordFollows(t *testing.T) {
 	p, cfg := external(t, nil)
-	p.Settle()
+	p.RunLeaderUntilIdle()
 	plan := func(want string) zone.ExternalUpdate {
 		t.Helper()
 		due := p.State().DueExternalUpdates()
@@ -80,7 +80,7 @@ func TestExternalRecordFollows(t *testing.T) {
 // the backup, to something that the state does not know.
 func TestExternalRecordAfterRestore(t *testing.T) {
 	p, cfg := external(t, nil)
-	p.Settle()
+	p.RunLeaderUntilIdle()
 	p.Must(p.State().DueExternalUpdates()[0])
 	p.Must(zone.ExternalUpdateResult{Name: "corp", Index: p.State().Index, OK: true, By: "w1"})
 	if due := p.State().DueExternalUpdates(); len(due) != 0 {

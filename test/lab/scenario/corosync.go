@@ -122,8 +122,8 @@ func inQdevice(sc *Scenario, in input) {
 	sc.op(name, node, op)
 }
 
-// Session names the session of a node, or the one that has ended last; its Index is 0 if there is none.
-func Session(s *witness.State, name string, node uint32) corosync.SessionRef {
+// SessionRef names the session of a node, or the one that has ended last; its Index is 0 if there is none.
+func SessionRef(s *witness.State, name string, node uint32) corosync.SessionRef {
 	ref := corosync.SessionRef{Cluster: name, Node: node}
 	if n := corosync.QuorumOf(s.Cluster(name)).Node(node); n != nil && n.Session != nil {
 		ref.Index = n.Session.Index
@@ -136,7 +136,7 @@ func Session(s *witness.State, name string, node uint32) corosync.SessionRef {
 // inQexpire is what the leader says of a session, or of an ended one, whose time
 // is over: `qexpire lab 1 [term=2]`.
 func inQexpire(sc *Scenario, in input) {
-	ref := Session(sc.State(), in.at(0), uint32(sc.number(in.at(1))))
+	ref := SessionRef(sc.State(), in.at(0), uint32(sc.number(in.at(1))))
 	sc.apply(corosync.QnetdExpire{Items: []corosync.SessionRef{ref}, Term: uint64(in.num(sc, "term", int64(sc.Term())))})
 }
 

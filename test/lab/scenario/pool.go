@@ -41,11 +41,11 @@ func NewPool(t testing.TB, edit func(*pool.PoolSpec)) *Pool {
 	return p
 }
 
-// Web returns the pool as it is now.
-func (p *Pool) Web() *pool.Pool { return p.State().Pool("web") }
+// WebPool returns the pool as it is now.
+func (p *Pool) WebPool() *pool.Pool { return p.State().Pool("web") }
 
-// Settle lets the leader decide until nothing is left to say.
-func (p *Pool) Settle() {
+// RunLeaderUntilIdle lets the leader decide until nothing is left to say.
+func (p *Pool) RunLeaderUntilIdle() {
 	p.T.Helper()
 	for range 5 {
 		next := witness.DecidePools(witness.View{State: p.State(), Presence: host.Presence{Now: p.Now(), Voters: []string{"w1", "w2", "w3"}, Alive: p.Alive}})
@@ -93,5 +93,5 @@ func (p *Pool) Step(what string) {
 			p.Must(host.Observe{Witness: w, Items: []host.Observation{{Kind: host.SignalCheck, Pool: "web", Target: f[1], Down: f[2] == "down", Detail: "refused"}}})
 		}
 	}
-	p.Settle()
+	p.RunLeaderUntilIdle()
 }

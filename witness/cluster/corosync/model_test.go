@@ -346,7 +346,7 @@ func (g *game) votes(c *modelClient) {
 // expire is the leader's clock. It never ends anything before the client has
 // given up, or has lost its power.
 func (g *game) expire(c *modelClient) {
-	ref := scenario.Session(g.State(), "lab", c.id)
+	ref := scenario.SessionRef(g.State(), "lab", c.id)
 	if ref.Index == 0 || c.conn != nil && c.conn.init || c.killed {
 		return // it has not noticed anything yet, or counts its vote for a while
 	}
