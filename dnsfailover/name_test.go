@@ -12,7 +12,7 @@ import (
 
 // Names that DNS allows and real zones have are read, answered, written as text and read again.
 func TestNamesThatDNSAllows(t *testing.T) {
-	raw := must.Read(t, "testdata/names.zone")
+	raw := must.ReadFile(t, "testdata/names.zone")
 	zone := ZoneSpec{Name: "corp.example", NS: []NameServer{{Name: "ns1", Addrs: addrs("192.0.2.53")}}}
 	more := "Dr\\.\\ Who TXT a\n\\@ TXT at\n\\$x TXT b\nx\\;\\(y TXT c\n\\* .corp.example. TXT d\n"
 	records, _, faults := ImportZone(zone, string(raw)+strings.Replace(more, "\\* .", "\\*.", 1))

@@ -22,7 +22,7 @@ func board(t *testing.T, name string) Root {
 	if name == "" {
 		return root
 	}
-	for line := range strings.Lines(string(must.Read(t, filepath.Join("testdata", name+".txt")))) {
+	for line := range strings.Lines(string(must.ReadFile(t, filepath.Join("testdata", name+".txt")))) {
 		path, content, file := strings.Cut(strings.TrimSuffix(line, "\n"), " = ")
 		if strings.HasPrefix(line, "#") {
 			continue
@@ -40,7 +40,7 @@ func board(t *testing.T, name string) Root {
 func put(t *testing.T, r Root, path, content string) {
 	t.Helper()
 	must.NoError(t, os.MkdirAll(filepath.Dir(r.path(path)), 0o755))
-	must.Write(t, r.path(path), content)
+	must.WriteFile(t, r.path(path), content)
 }
 
 func TestBoards(t *testing.T) {

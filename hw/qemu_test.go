@@ -125,7 +125,7 @@ func (c *cpio) add(t *testing.T, name, from string) {
 	t.Helper()
 	mode, content := 0o040755, []byte(nil)
 	if from != "" {
-		mode, content = 0o100755, must.Read(t, from)
+		mode, content = 0o100755, must.ReadFile(t, from)
 	}
 	pad := func() {
 		for c.Len()%4 != 0 {

@@ -25,7 +25,7 @@ func parts(t *testing.T) string {
 		firmware/start.elf firmware/fixup.dat firmware/start4.elf firmware/fixup4.dat firmware/bootcode.bin firmware/LICENSE.broadcom`) {
 		file := filepath.Join(dir, name)
 		must.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
-		must.Write(t, file, name)
+		must.WriteFile(t, file, name)
 	}
 	return dir
 }
@@ -85,7 +85,7 @@ func TestCard(t *testing.T) {
 		t.Errorf("files: %q", got)
 	}
 	part := filepath.Join(t.TempDir(), "system")
-	must.Write(t, part, system)
+	must.WriteFile(t, part, system)
 	tool(t, "fsck.vfat", "-n", part)
 
 	time.Sleep(2 * time.Second) // FAT counts in steps of that

@@ -162,7 +162,7 @@ func TestModules(t *testing.T) {
 		"virtio-net": "alias=virtio:d00000001v*\x00depends=net_failover\x00", "net_failover": "depends=failover\x00", "failover": "depends=\x00",
 		"ext4": "softdep=pre: crc32c\x00depends=jbd2,built_in\x00alias=fs-ext4\x00", "jbd2": "depends=\x00", "other": "depends=\x00",
 	} {
-		must.Write(t, filepath.Join(dir, name+".ko"), object(info))
+		must.WriteFile(t, filepath.Join(dir, name+".ko"), object(info))
 	}
 	files, missing, err := CollectModules(dir, []string{"ext4", "virtio_net", "nvme"})
 	if err != nil || !reflect.DeepEqual(missing, []string{"nvme"}) {

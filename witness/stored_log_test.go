@@ -53,7 +53,7 @@ func (l *storedLog) rewrite(t *testing.T) {
 // accident. Until 1.0 is released, -update-format accepts a deliberate change of the format.
 func TestStoredFormatIsUnchanged(t *testing.T) {
 	var stored storedLog
-	plain := must.Get(gzip.NewReader(bytes.NewReader(must.Read(t, storedLogFile))))(t)
+	plain := must.Get(gzip.NewReader(bytes.NewReader(must.ReadFile(t, storedLogFile))))(t)
 	must.NoError(t, json.NewDecoder(plain).Decode(&stored))
 	if *updateFormat {
 		stored.rewrite(t)

@@ -15,7 +15,7 @@ func TestDocumentedCommandsExist(t *testing.T) { docs.CheckCommands(t, newRoot()
 // The checks are those of `witness-agent run --check`, except that the credential files are not opened.
 func TestExampleFilesAreValid(t *testing.T) {
 	docs.CheckExamples(t, "agent", func(file string) error {
-		raw := must.Read(t, file)
+		raw := must.ReadFile(t, file)
 		config, configErr := agent.ParseConfig(raw)
 		_, tasksErr := parseTasks(raw)
 		_, clientErr := leaseclient.New(leaseclient.Config{Witnesses: config.Client.Witnesses})

@@ -30,8 +30,8 @@ func TestFencePeerWithoutTheLease(t *testing.T) {
 		dir := t.TempDir()
 		witness := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, c.says) }))
 		defer witness.Close()
-		must.Write(t, dir+"/store.json", `{"member": "a", "epoch": 3, "holds": true, "boot": "an earlier one"}`)
-		config := must.Write(t, dir+"/agent.yaml", fmt.Sprintf("{witnesses: [%q], state_dir: %q}", witness.URL, dir))
+		must.WriteFile(t, dir+"/store.json", `{"member": "a", "epoch": 3, "holds": true, "boot": "an earlier one"}`)
+		config := must.WriteFile(t, dir+"/agent.yaml", fmt.Sprintf("{witnesses: [%q], state_dir: %q}", witness.URL, dir))
 		var said strings.Builder
 		if got := Run(t.Context(), strings.Fields("drbd fence-peer --config "+config+" "+c.args), io.Discard, &said); got != c.want {
 			t.Errorf("%+v: exit code %d: %s", c, got, &said)

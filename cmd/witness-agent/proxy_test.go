@@ -20,8 +20,8 @@ import (
 func files(t *testing.T, cluster string) {
 	t.Helper()
 	cert, key := qnetdca.New(t, cluster+"-ca").KeyPair(t, cluster)
-	must.Write(t, cluster+".crt", cert)
-	must.Write(t, cluster+".key", key)
+	must.WriteFile(t, cluster+".crt", cert)
+	must.WriteFile(t, cluster+".key", key)
 }
 
 func TestRefusals(t *testing.T) {

@@ -26,7 +26,7 @@ func checkPicture(t *testing.T, output string) {
 		t.Fatalf("the output has no timeline or no outcome:\n%s", output)
 	}
 	golden.EqualIgnoring(t, "../../docs/images/site-failover.svg", drawPicture(steps, outcomes), measurement)
-	readme := string(must.Read(t, "../../README.md"))
+	readme := string(must.ReadFile(t, "../../README.md"))
 	for _, step := range steps {
 		if !strings.Contains(readme, step[2]) {
 			t.Errorf("the timeline in README.md lacks the step %q", step[2])

@@ -77,7 +77,7 @@ func TestFenceRedfishFaults(t *testing.T) {
 func TestFenceDummy(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "status")
-	must.Write(t, file, "on")
+	must.WriteFile(t, file, "on")
 	c := agent.Config{
 		Agent: "fence_dummy", Options: map[string]string{"status_file": file}, StatusTimeout: time.Minute, CallTimeout: time.Minute, AttemptTimeout: 2 * time.Minute,
 	}

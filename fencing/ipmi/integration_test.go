@@ -114,7 +114,7 @@ func (s *simulator) ipmitool(t *testing.T, args ...string) (string, error) {
 // really is what the machine does: the file, and ipmitool's view of it.
 func (s *simulator) really(t *testing.T) string {
 	t.Helper()
-	raw := must.Read(t, s.power)
+	raw := must.ReadFile(t, s.power)
 	file := map[string]string{"0": "off", "1": "on"}[strings.TrimSpace(string(raw))]
 	said, err := s.ipmitool(t, "chassis", "power", "status")
 	if err != nil || said != "Chassis Power is "+file {

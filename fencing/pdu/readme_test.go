@@ -15,7 +15,7 @@ var updateDocs = flag.Bool("update-docs", false, "rewrite the table of models in
 // TestDocumentation keeps the table of models in README.md. Regenerate it with -update-docs.
 func TestDocumentation(t *testing.T) {
 	const begin, end = "<!-- models -->\n", "<!-- end of models -->\n"
-	data := must.Read(t, "README.md")
+	data := must.ReadFile(t, "README.md")
 	before, rest, found := strings.Cut(string(data), begin)
 	_, after, ends := strings.Cut(rest, end)
 	if !found || !ends {
@@ -23,7 +23,7 @@ func TestDocumentation(t *testing.T) {
 	}
 	want := before + begin + modelTable() + end + after
 	if *updateDocs {
-		must.Write(t, "README.md", want)
+		must.WriteFile(t, "README.md", want)
 		return
 	}
 	if want != string(data) {

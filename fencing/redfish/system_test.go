@@ -97,7 +97,7 @@ func FuzzLocalPath(f *testing.F) {
 
 // TestReadmeListsSettings keeps the README and Open together.
 func TestReadmeListsSettings(t *testing.T) {
-	readme := must.Read(t, filepath.Join(".", "README.md"))
+	readme := must.ReadFile(t, filepath.Join(".", "README.md"))
 	for _, heading := range []string{"## Name", "## Description", "## Settings", "## Evidence", "## Examples", "## Faults tested"} {
 		if !strings.Contains(string(readme), "\n"+heading+"\n") {
 			t.Errorf("README.md lacks %q", heading)

@@ -16,7 +16,7 @@ import (
 // tree reads a file of testdata/trees: systems that behave as recorded ones do, with made-up names and numbers.
 func tree(t *testing.T, name string) simulated.Config {
 	t.Helper()
-	data := must.Read(t, filepath.Join("testdata", "trees", name+".json"))
+	data := must.ReadFile(t, filepath.Join("testdata", "trees", name+".json"))
 	var file struct {
 		About   string
 		Systems []simulated.System

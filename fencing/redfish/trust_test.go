@@ -24,7 +24,7 @@ func TestTrust(t *testing.T) {
 	bmc := startBMC(t, simulated.Config{})
 	cert := must.Get(bmc.Certificate())(t)
 	spki := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
-	caFile := must.Write(t, filepath.Join(t.TempDir(), "ca.pem"), bmc.CertificatePEM())
+	caFile := must.WriteFile(t, filepath.Join(t.TempDir(), "ca.pem"), bmc.CertificatePEM())
 	cases := map[string]struct {
 		trust func(*redfish.Config)
 		ok    bool

@@ -29,7 +29,7 @@ func volume(t *testing.T) string {
 	run("mmd", "-i", file, "::/EFI", "::/EFI/Linux")
 	for _, name := range []string{"quorate-0.2.0.efi", "new.tmp", "later.txt"} {
 		from := filepath.Join(dir, name)
-		must.Write(t, from, bytes.Repeat([]byte(name), 20_000))
+		must.WriteFile(t, from, bytes.Repeat([]byte(name), 20_000))
 		run("mcopy", "-i", file, from, "::/EFI/Linux/"+name)
 	}
 	return file
@@ -47,7 +47,7 @@ func TestFAT(t *testing.T) {
 	file := volume(t)
 	f := must.Get(os.OpenFile(file, os.O_RDWR, 0))(t)
 	defer f.Close()
-	whole := must.Read(t, file)
+	whole := must.ReadFile(t, file)
 	if freed, err := Repair(f, "OTHER   TMP"); freed != 0 || err != nil {
 		t.Errorf("one in order: %d, %v", freed, err)
 	}
@@ -80,11 +80,11 @@ func TestFAT(t *testing.T) {
 // TestFATLeavesOthers changes nothing where a file that counts is damaged.
 func TestFATLeavesOthers(t *testing.T) {
 	file := volume(t)
-	whole := must.Read(t, file)
+	whole := must.ReadFile(t, file)
 	whole[atState] = dirty
 	at := bytes.Index(whole, []byte("LATER   TXT"))
 	copy(whole[at+26:], whole[bytes.Index(whole, []byte("QUORAT~1EFI"))+26:][:2]) // the same clusters
-	must.Write(t, file, whole)
+	must.WriteFile(t, file, whole)
 	f := must.Get(os.OpenFile(file, os.O_RDWR, 0))(t)
 	defer f.Close()
 	if _, err := Repair(f, "NEW     TMP"); err == nil {

@@ -17,7 +17,7 @@ import (
 // folders, and waits for the first process to write there, or to give it what is there.
 func TestLinksOfTheWitness(t *testing.T) {
 	own, disk := t.TempDir(), filepath.Join(t.TempDir(), "vda")
-	must.Write(t, disk, "boot loader")
+	must.WriteFile(t, disk, "boot loader")
 	for _, name := range []string{"witnessd.yaml", "witnessd.yaml.tmp", "versions"} {
 		must.NoError(t, os.Symlink(disk, filepath.Join(own, name)))
 	}

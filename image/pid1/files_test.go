@@ -26,7 +26,7 @@ func folderWith(t *testing.T, files map[string]string) string {
 func putFile(t *testing.T, dir, name, text string) {
 	t.Helper()
 	must.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o755))
-	must.Write(t, filepath.Join(dir, name), text)
+	must.WriteFile(t, filepath.Join(dir, name), text)
 }
 
 // TestForgetAttempt: a certificate that is left of an attempt would make `witnessctl join`

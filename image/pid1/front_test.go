@@ -24,7 +24,7 @@ func lampBoard(t *testing.T) (board hw.Root, shows func(when, want string)) {
 		putFile(t, dir, name, "")
 	}
 	return hw.Root(root), func(when, want string) {
-		if got := fmt.Sprintf("%s %s", must.Read(t, dir+"/trigger"), must.Read(t, dir+"/delay_on")); got != want {
+		if got := fmt.Sprintf("%s %s", must.ReadFile(t, dir+"/trigger"), must.ReadFile(t, dir+"/delay_on")); got != want {
 			t.Errorf("%s: %s", when, got)
 		}
 	}
@@ -61,7 +61,7 @@ func TestWantedLamp(t *testing.T) {
 		t.Errorf("without a configuration: %s", got)
 	}
 	for text, want := range map[string]string{"name: w1\n": hw.AutoLED, "name: w1\nhardware: {led: \"blue:status\"}\n": "blue:status"} {
-		must.Write(t, filepath.Join(dir, nodeName), text)
+		must.WriteFile(t, filepath.Join(dir, nodeName), text)
 		if got := wantedLED(dir); got != want {
 			t.Errorf("%q: %s", text, got)
 		}
@@ -74,7 +74,7 @@ func TestConsoles(t *testing.T) {
 		t.Error(got)
 	}
 	file := filepath.Join(t.TempDir(), "tty")
-	must.Write(t, file, "")
+	must.WriteFile(t, file, "")
 	if err := showOn([]string{file + "9", file}, "a picture"); err == nil {
 		t.Error("a terminal that is not there is no error")
 	}

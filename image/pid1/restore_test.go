@@ -21,7 +21,7 @@ func TestRestoreFiles(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		for name := range strings.FieldsSeq(names) {
-			must.Write(t, filepath.Join(dir, name), name)
+			must.WriteFile(t, filepath.Join(dir, name), name)
 		}
 		files, err := restoreFiles(dir)
 		if got := fmt.Sprintf("%s %v", files, err); !strings.Contains(got, want) {

@@ -71,7 +71,7 @@ func newCard(t *testing.T, version string) *card {
 	c := &card{dir: t.TempDir(), parts: map[int][]byte{2: make([]byte, 50_000), 3: make([]byte, 50_000)}}
 	copy(c.parts[2], system(version))
 	first := "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n"
-	must.Write(t, filepath.Join(c.dir, autobootFile), first)
+	must.WriteFile(t, filepath.Join(c.dir, autobootFile), first)
 	return c
 }
 
@@ -219,7 +219,7 @@ func TestPartitionNames(t *testing.T) {
 		} else {
 			copy(raw[82:], "FAT32   ")
 		}
-		return must.Write(t, filepath.Join(dir, name), raw)
+		return must.WriteFile(t, filepath.Join(dir, name), raw)
 	}
 	fat, ext := device("fat", 71, "QUORATE    "), device("ext4", 1144, "quorate-data")
 	const old, whole = "MAJOR=179\nDEVTYPE=partition\nPARTN=1\n", "MAJOR=179\nDEVTYPE=disk\n"

@@ -38,7 +38,7 @@ func (c copied) check(back *io.SectionReader) error {
 func TestStage(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"quorate-0.2.0.efi", "quorate-0.1.0.efi", "quorate-0.2.1+0-3.efi", "new.tmp"} {
-		must.Write(t, filepath.Join(dir, name), name)
+		must.WriteFile(t, filepath.Join(dir, name), name)
 	}
 	must.NoError(t, stage(dir, "0.2.0", "0.2.1", text("new")))
 	files := must.Get(os.ReadDir(dir))(t)

@@ -112,7 +112,7 @@ func TestSign(t *testing.T) {
 func TestMakeKeepsKeys(t *testing.T) {
 	dir := t.TempDir()
 	must.NoError(t, GenerateKeys(dir, "a", nil))
-	raw := must.Read(t, filepath.Join(dir, "PK.crt"))
+	raw := must.ReadFile(t, filepath.Join(dir, "PK.crt"))
 	cert, err := ParseCertificate(raw)
 	if err != nil || cert.Subject.CommonName != "a PK" {
 		t.Fatalf("%v, %v", cert, err)

@@ -25,7 +25,7 @@ func TestWriteSyncsTheFileBeforeTheRenameAndTheDirectoryAfterIt(t *testing.T) {
 	var steps []string
 	observeSyncs(t, func(_ string, isDir bool) error {
 		kind := map[bool]string{false: "file", true: "directory"}[isDir]
-		steps = append(steps, kind+" while "+string(must.Read(t, path)))
+		steps = append(steps, kind+" while "+string(must.ReadFile(t, path)))
 		return nil
 	})
 	must.NoError(t, Write(path, []byte("new"), 0o644))
@@ -53,7 +53,7 @@ func TestFailedSyncIsReportedAndLeavesNoTemporaryFile(t *testing.T) {
 			if err := Write(path, []byte("new"), 0o600); !errors.Is(err, errDisk) {
 				t.Errorf("Write returned %v", err)
 			}
-			if got := string(must.Read(t, path)); got != want {
+			if got := string(must.ReadFile(t, path)); got != want {
 				t.Errorf("the file contains %q", got)
 			}
 			if files := must.Get(os.ReadDir(dir))(t); len(files) != 1 {
@@ -68,7 +68,7 @@ func TestWriteDoesNotFollowASymbolicLink(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "link")
 	must.NoError(t, errors.Join(Write(target, []byte("kept"), 0o600), os.Symlink(target, link)))
 	must.NoError(t, Write(link, []byte("new"), 0o600))
-	if got := string(must.Read(t, target)); got != "kept" {
+	if got := string(must.ReadFile(t, target)); got != "kept" {
 		t.Errorf("the target of the link contains %q", got)
 	}
 }

@@ -158,7 +158,7 @@ func TestRenewalInPlace(t *testing.T) {
 	if got := a.Current().Leaf; !got.Equal(fresh) || Lifetime(got) != Lifetime(old) || got.DNSNames[0] != old.DNSNames[0] || len(got.IPAddresses) != 1 {
 		t.Errorf("renewed: %v until %s", got.DNSNames, got.NotAfter)
 	}
-	must.Write(t, a.Files().Key, "half a k")
+	must.WriteFile(t, a.Files().Key, "half a k")
 	if !a.Current().Leaf.Equal(fresh) || a.ReloadError() == nil {
 		t.Error("half a key is in use, or nobody is told")
 	}

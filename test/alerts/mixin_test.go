@@ -85,7 +85,7 @@ alerting: {alertmanagers: [{static_configs: [{targets: ["10.0.9.71:9093"]}]}]}`)
 				Targets []struct{ Expr string }
 			}
 		}
-		must.NoError(t, json.Unmarshal(must.Read(t, file), &dashboard))
+		must.NoError(t, json.Unmarshal(must.ReadFile(t, file), &dashboard))
 		for _, p := range dashboard.Panels {
 			t.Logf("%s: %d series", p.Title, must.Get(ask(t.Context(), variables.Replace(p.Targets[0].Expr)))(t))
 		}

@@ -42,7 +42,7 @@ func TestFilesAreReplacedOnlyByAtomicfile(t *testing.T) {
 		if isTest || within(file, "internal/atomicfile") {
 			continue
 		}
-		renames := hasDirectRename(string(must.Read(t, filepath.Join("../..", file))))
+		renames := hasDirectRename(string(must.ReadFile(t, filepath.Join("../..", file))))
 		_, allowed := allowedRenames[file]
 		if renames && !allowed {
 			t.Errorf("%s renames a file: use internal/atomicfile, which also syncs the directory", file)

@@ -25,7 +25,7 @@ func TestStateMachineLooksUpNoTimeZone(t *testing.T) {
 		if strings.HasSuffix(file, "_test.go") || !strings.HasPrefix(file, "witness/") {
 			continue
 		}
-		found := lookup.Match(must.Read(t, filepath.Join("../..", file)))
+		found := lookup.Match(must.ReadFile(t, filepath.Join("../..", file)))
 		if allowed := slices.Contains(zoneReaders, file); found != allowed {
 			t.Errorf("%s: looks up a time zone: %t, is in zoneReaders: %t. Apply may only use calendar.Validate",
 				file, found, allowed)

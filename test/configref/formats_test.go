@@ -120,7 +120,7 @@ func loadWitnessd(t *testing.T, document []byte) (any, error) {
 	config.SetDefaults()
 
 	dir := t.TempDir()
-	if _, err := daemon.LoadConfig(must.Write(t, filepath.Join(dir, "witnessd.yaml"), document)); err != nil {
+	if _, err := daemon.LoadConfig(must.WriteFile(t, filepath.Join(dir, "witnessd.yaml"), document)); err != nil {
 		return config, errors.New(strings.ReplaceAll(err.Error(), dir, ""))
 	}
 	return config, nil

@@ -39,7 +39,7 @@ func TestSettingsOfFenceDriversInTheirREADMEs(t *testing.T) {
 		if k.driver == "redfish-outlet" {
 			file = repository + "fencing/redfish/OUTLETS.md"
 		}
-		before, rest, _ := strings.Cut(string(must.Read(t, file)), begin)
+		before, rest, _ := strings.Cut(string(must.ReadFile(t, file)), begin)
 		_, after, found := strings.Cut(rest, end)
 		if !found {
 			t.Fatalf("%s lacks the lines %q and %q", file, begin, end)
@@ -250,7 +250,7 @@ func TestSchemasAcceptTheExampleFiles(t *testing.T) {
 		files := must.Get(filepath.Glob(repository + "examples/*/" + root.format.name + "*.yaml"))(t)
 		count += len(files)
 		for _, file := range slices.Concat(files, packaged[root.format.name]) {
-			if err := validate(must.Read(t, file)); err != nil {
+			if err := validate(must.ReadFile(t, file)); err != nil {
 				t.Errorf("%s: %v", file, err)
 			}
 		}

@@ -52,7 +52,7 @@ func drawOutageChart(t *testing.T, rows [][]string) string {
 }
 
 func TestOutageChartMatchesTheTable(t *testing.T) {
-	page := string(must.Read(t, "../../docs/dev/benchmarks.md"))
+	page := string(must.ReadFile(t, "../../docs/dev/benchmarks.md"))
 	rows := outageRow.FindAllStringSubmatch(page, -1)
 	if want := strings.Count(page, "| 3.0 |"); len(rows) == 0 || len(rows) != want {
 		t.Fatalf("%d of the %d rows for Patroni 3.0 have the expected format", len(rows), want)

@@ -97,8 +97,8 @@ func CheckExamples(t *testing.T, prefix string, load func(file string) error) {
 			t.Errorf("%s is invalid: %v", file, err)
 		}
 	}
-	invalid := string(must.Read(t, files[0])) + "\nno_such_key: 1\n"
-	err := load(must.Write(t, filepath.Join(t.TempDir(), prefix+".yaml"), invalid))
+	invalid := string(must.ReadFile(t, files[0])) + "\nno_such_key: 1\n"
+	err := load(must.WriteFile(t, filepath.Join(t.TempDir(), prefix+".yaml"), invalid))
 	if err == nil || !strings.Contains(err.Error(), "no_such_key") {
 		t.Errorf("an unknown key in %s is not reported: %v", files[0], err)
 	}

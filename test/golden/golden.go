@@ -24,7 +24,7 @@ func EqualIgnoring(t testing.TB, file, got string, varying *regexp.Regexp) {
 	if *update {
 		must.NoError(t, os.WriteFile(file, []byte(got), 0o644))
 	}
-	want := string(must.Read(t, file))
+	want := string(must.ReadFile(t, file))
 	if varying != nil {
 		got, want = varying.ReplaceAllString(got, "…"), varying.ReplaceAllString(want, "…")
 	}

@@ -87,7 +87,7 @@ func certificates(t *testing.T) (ca *qnetdca.CA, files []image.File) {
 	dir := t.TempDir()
 	ca = qnetdca.New(t, dir)
 	for _, name := range []string{qnetdca.CertFile, qnetdca.ServerCertFile, qnetdca.ServerKeyFile} {
-		files = append(files, image.File{Path: "/qnetd/" + name, Data: must.Read(t, filepath.Join(dir, name))})
+		files = append(files, image.File{Path: "/qnetd/" + name, Data: must.ReadFile(t, filepath.Join(dir, name))})
 	}
 	return ca, files
 }

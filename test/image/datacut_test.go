@@ -45,8 +45,8 @@ exec chroot "$2" /bin/witnessd --config /etc/quorate/witnessd.yaml`
 func addNetworkInterface(t *testing.T, root string) {
 	dir := filepath.Join(root, "sys/class/net/eth0")
 	must.NoError(t, os.MkdirAll(filepath.Join(dir, "device"), 0o755))
-	must.Write(t, filepath.Join(dir, "addr_assign_type"), "0")
-	must.Write(t, filepath.Join(dir, "address"), guestMAC.String())
+	must.WriteFile(t, filepath.Join(dir, "addr_assign_type"), "0")
+	must.WriteFile(t, filepath.Join(dir, "address"), guestMAC.String())
 }
 
 // votes starts the witness on a disk and returns how long it took until it led.

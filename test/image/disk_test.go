@@ -45,7 +45,7 @@ func program(t *testing.T, version string, args ...string) []byte {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "program")
 	build(t, *arch, version, file, args...)
-	return must.Read(t, file)
+	return must.ReadFile(t, file)
 }
 
 func executable(path string, data []byte) image.File {
@@ -59,7 +59,7 @@ func programs(t *testing.T, arch, version string) []image.File {
 	if _, err := os.Stat(dir); err != nil {
 		build(t, arch, version, dir+"/", "../../cmd/witness-init", "../../cmd/witnessd")
 	}
-	return []image.File{executable("/init", must.Read(t, dir+"/witness-init")), executable("/bin/witnessd", must.Read(t, dir+"/witnessd"))}
+	return []image.File{executable("/init", must.ReadFile(t, dir+"/witness-init")), executable("/bin/witnessd", must.ReadFile(t, dir+"/witnessd"))}
 }
 
 // ctl returns a witnessctl for this machine, whatever the appliance is made for.
@@ -77,15 +77,15 @@ func overlay(t *testing.T, file string, changes ...string) string {
 	t.Helper()
 	file, err := filepath.Abs(file)
 	must.NoError(t, err)
-	source, dir := string(must.Read(t, file)), t.TempDir()
+	source, dir := string(must.ReadFile(t, file)), t.TempDir()
 	for change := range slices.Chunk(changes, 2) {
 		if !strings.Contains(source, change[0]) {
 			t.Fatalf("the place in %s that this test changes is not there: %s", file, change[0])
 		}
 		source = strings.Replace(source, change[0], change[1], 1)
 	}
-	instead := must.Write(t, dir+"/changed.go", source)
-	return must.Write(t, dir+"/overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, file, instead))
+	instead := must.WriteFile(t, dir+"/changed.go", source)
+	return must.WriteFile(t, dir+"/overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, file, instead))
 }
 
 // owned returns what an owner puts onto the boot partition to found a cluster, and
@@ -95,7 +95,7 @@ func owned(t *testing.T, name, address string) (files []image.File, client strin
 	dir := t.TempDir()
 	command(t, nil, ctl(t), "init", "--witness", name+"="+address+"=north", "--dir", dir)
 	for _, file := range []string{"witnessd.yaml", "identity/node.pem", "identity/node.key", "identity/ca.pem", "identity/ca.key", "identity/gossip.key"} {
-		files = append(files, image.File{Path: "/quorate/" + file, Data: must.Read(t, filepath.Join(dir, name, file))})
+		files = append(files, image.File{Path: "/quorate/" + file, Data: must.ReadFile(t, filepath.Join(dir, name, file))})
 	}
 	return files, filepath.Join(dir, "client")
 }
@@ -136,7 +136,7 @@ func flashWitness(t *testing.T, a *image.Appliance, more ...image.File) (disk, c
 // put copies a file onto the boot partition of a machine that is off.
 func put(t *testing.T, disk string, f image.File) {
 	t.Helper()
-	command(t, nil, "mcopy", "-o", "-i", disk+"@@1M", must.Write(t, filepath.Join(t.TempDir(), "file"), f.Data), "::"+f.Path)
+	command(t, nil, "mcopy", "-o", "-i", disk+"@@1M", must.WriteFile(t, filepath.Join(t.TempDir(), "file"), f.Data), "::"+f.Path)
 }
 
 // seedDisk is a CD for NoCloud with these files.
@@ -144,7 +144,7 @@ func seedDisk(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir, iso := t.TempDir(), filepath.Join(t.TempDir(), "seed.iso")
 	for name, text := range files {
-		must.Write(t, filepath.Join(dir, name), text)
+		must.WriteFile(t, filepath.Join(dir, name), text)
 	}
 	command(t, nil, "genisoimage", "-quiet", "-output", iso, "-volid", "cidata", "-joliet", "-rock", dir)
 	return iso
@@ -176,5 +176,5 @@ func (p publisher) update(a *image.Appliance) string { return p.sign(ukiOf(p.t, 
 func (p publisher) sign(system []byte) string {
 	raw, err := update.Sign(system, p.key)
 	must.NoError(p.t, err)
-	return must.Write(p.t, filepath.Join(p.t.TempDir(), "quorate.update"), raw)
+	return must.WriteFile(p.t, filepath.Join(p.t.TempDir(), "quorate.update"), raw)
 }

@@ -26,7 +26,7 @@ func TestKernelWithoutFirmware(t *testing.T) {
 		data := must.Get(f.Section(name).Data())(t)
 		data = data[:f.Section(name).VirtualSize] // the rest fills the last block
 		file = filepath.Join(dir, name)
-		must.Write(t, file, data)
+		must.WriteFile(t, file, data)
 		return string(data), file
 	}
 	_, kernel := part(".linux")

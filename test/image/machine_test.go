@@ -215,7 +215,7 @@ func (m *vm) firmware(disk string) []string {
 	t.Helper()
 	board, variables := boards[cmp.Or(m.board, *arch)], disk+".vars"
 	if _, err := os.Stat(variables); err != nil {
-		must.Write(t, variables, must.Read(t, board.vars))
+		must.WriteFile(t, variables, must.ReadFile(t, board.vars))
 	}
 	return []string{"-drive", "if=pflash,format=raw,readonly=on,file=" + board.code, "-drive", "if=pflash,format=raw,file=" + variables}
 }
@@ -298,7 +298,7 @@ func (m *vm) dial(ctx context.Context, network, address string) (net.Conn, error
 func identity(t *testing.T, dir string) *tls.Config {
 	t.Helper()
 	cert := must.Get(tls.LoadX509KeyPair(filepath.Join(dir, "admin.pem"), filepath.Join(dir, "admin.key")))(t)
-	ca := must.Read(t, filepath.Join(dir, "ca.pem"))
+	ca := must.ReadFile(t, filepath.Join(dir, "ca.pem"))
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	return &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: roots, MinVersion: tls.VersionTLS13}

@@ -45,7 +45,7 @@ func recordUpdate(t *testing.T) *recording {
 	if _, err := os.Stat(in("began")); err != nil {
 		f.record(t, in)
 	}
-	f.old, f.new, f.began = must.Read(t, in("old")), must.Read(t, in("new")), int(binary.LittleEndian.Uint64(must.Read(t, in("began"))))
+	f.old, f.new, f.began = must.ReadFile(t, in("old")), must.ReadFile(t, in("new")), int(binary.LittleEndian.Uint64(must.ReadFile(t, in("began"))))
 	var err error
 	f.writes, err = readWrites(in("log"))
 	must.NoError(t, err)
@@ -58,17 +58,17 @@ func (f *recording) record(t *testing.T, in func(string) string) {
 	pub := newPublisher(t)
 	must.NoError(t, errors.Join(os.RemoveAll(in("")), os.MkdirAll(in(""), 0o700)))
 	first, next := pub.version("v9.1.0"), pub.version("v9.2.0")
-	must.Write(t, in("old"), ukiOf(t, first))
-	must.Write(t, in("new"), ukiOf(t, next))
+	must.WriteFile(t, in("old"), ukiOf(t, first))
+	must.WriteFile(t, in("new"), ukiOf(t, next))
 	disk, client := flashWitness(t, first)
 	command(t, nil, "cp", "--sparse=always", disk, f.base)
-	must.Write(t, in("log"), "")
+	must.WriteFile(t, in("log"), "")
 
 	m := &vm{t: t, address: slirp, log: in("log")}
 	m.start(disk, nil)
 	m.says("this witness is now the Raft leader")
 	command(t, nil, "cp", disk+".vars", f.base+".vars")
-	head := must.Read(t, in("log"))
+	head := must.ReadFile(t, in("log"))
 	command(t, nil, "cp", "-r", client, in("client"))
 	command(t, nil, "cp", pub.update(next), in("update"))
 	if out, err := m.operator(t, client)("appliance", "upgrade", "--image", in("update"), "--timeout", "5m"); err != nil {
@@ -76,7 +76,7 @@ func (f *recording) record(t *testing.T, in func(string) string) {
 	}
 	m.says("to 9.2.0. It keeps the new version")
 	m.cut()
-	must.Write(t, in("began"), head[16:24]) // the number of writes in the log
+	must.WriteFile(t, in("began"), head[16:24]) // the number of writes in the log
 }
 
 // TestPowerCut cuts the power during an update: at every write, and then as often as

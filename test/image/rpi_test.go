@@ -42,12 +42,12 @@ func (p *pi) start(try bool) *vm {
 	dir := t.TempDir()
 	from := fmt.Sprintf("%s@@%dM", p.card, map[int]int{2: 68, 3: 196}[part])
 	command(t, nil, "mcopy", "-i", from, "::kernel8.img", "::initramfs8", "::bcm2710-rpi-3-b.dtb", "::cmdline.txt", dir)
-	packed := must.Read(t, filepath.Join(dir, "kernel8.img"))
+	packed := must.ReadFile(t, filepath.Join(dir, "kernel8.img"))
 	z := must.Get(gzip.NewReader(bytes.NewReader(packed)))(t)
 	kernel, err := io.ReadAll(z)
 	must.NoError(t, err)
-	must.Write(t, filepath.Join(dir, "kernel"), kernel)
-	line := must.Read(t, filepath.Join(dir, "cmdline.txt"))
+	must.WriteFile(t, filepath.Join(dir, "kernel"), kernel)
+	line := must.ReadFile(t, filepath.Join(dir, "cmdline.txt"))
 	m := &vm{t: t, address: slirp}
 	// QEMU 7.2 resets the machine as soon as its watchdog is armed, and has no graphics
 	// processor: the drivers of both stay away.

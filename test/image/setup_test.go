@@ -81,7 +81,7 @@ func unpack(t *testing.T, raw, dir string) {
 	for _, f := range z.File {
 		data, err := fs.ReadFile(z, f.Name)
 		must.NoError(t, err)
-		must.Write(t, filepath.Join(dir, filepath.Base(f.Name)), data)
+		must.WriteFile(t, filepath.Join(dir, filepath.Base(f.Name)), data)
 	}
 }
 

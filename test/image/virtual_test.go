@@ -28,7 +28,7 @@ func TestVirtualMachines(t *testing.T) {
 		must.NoError(t, a.Convert(raw, format, raw+"."+format))
 		return raw + "." + format
 	}
-	file := func(name, text string) string { return must.Write(t, filepath.Join(dir, name), text) }
+	file := func(name, text string) string { return must.WriteFile(t, filepath.Join(dir, name), text) }
 	invite := func(name, site string) string {
 		token := r.invite(name)
 		return "#cloud-config\nquorate:\n  site: " + site + "\n  join: " + token + "\n"

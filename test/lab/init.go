@@ -25,7 +25,7 @@ func identity(t testing.TB, dir, name string) *Identity {
 	t.Helper()
 	id := &Identity{Dir: dir, CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, name+".pem"), Key: filepath.Join(dir, name+".key")}
 	id.config = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{must.Get(tls.LoadX509KeyPair(id.Cert, id.Key))(t)}}
-	id.config.RootCAs.AppendCertsFromPEM(must.Read(t, id.CA))
+	id.config.RootCAs.AppendCertsFromPEM(must.ReadFile(t, id.CA))
 	return id
 }
 

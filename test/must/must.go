@@ -16,16 +16,16 @@ func NoError(t testing.TB, err error) {
 	}
 }
 
-// Read returns what a file holds.
-func Read(t testing.TB, name string) []byte {
+// ReadFile returns what a file holds.
+func ReadFile(t testing.TB, name string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(name)
 	NoError(t, err)
 	return data
 }
 
-// Write writes a file that only its owner can read, and returns its name.
-func Write[T ~string | ~[]byte](t testing.TB, name string, data T) string {
+// WriteFile writes a file that only its owner can read, and returns its name.
+func WriteFile[T ~string | ~[]byte](t testing.TB, name string, data T) string {
 	t.Helper()
 	NoError(t, os.WriteFile(name, []byte(data), 0o600))
 	return name

@@ -31,8 +31,8 @@ func (c *Cluster) Certify(t testing.TB, ca *qnetdca.CA) {
 	first := c.Nodes[0]
 	first.run(t, tool+" -r -n "+clusterName)
 	etc := filepath.Join(first.dir, "etc-corosync")
-	request := must.Get(pki.ParseCSR(must.Read(t, filepath.Join(etc, "qdevice/net/nssdb/qdevice-net-node.crq"))))(t)
-	must.Write(t, filepath.Join(etc, "cluster.crt"), ca.Sign(t, clusterName, request.PublicKey))
+	request := must.Get(pki.ParseCSR(must.ReadFile(t, filepath.Join(etc, "qdevice/net/nssdb/qdevice-net-node.crq"))))(t)
+	must.WriteFile(t, filepath.Join(etc, "cluster.crt"), ca.Sign(t, clusterName, request.PublicKey))
 	first.run(t, tool+" -M -c /etc/corosync/cluster.crt")
 	for _, n := range c.Nodes[1:] {
 		n.run(t, fmt.Sprintf("cp %s/etc-corosync/%s /etc/corosync/%[2]s && %s -m -c /etc/corosync/%[2]s", first.dir, shared, tool))

@@ -111,7 +111,7 @@ corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.
 	serverConfig := must.Get(pki.ServerConfigFromFiles(in("qnetd/server.crt"), in("qnetd/server.key")))(t)
 	must.NoError(t, pki.RequireClientCerts(serverConfig, in("qnetd/ca.crt")))
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(must.Read(t, in("ca.crt")))
+	roots.AppendCertsFromPEM(must.ReadFile(t, in("ca.crt")))
 	pair := must.Get(tls.LoadX509KeyPair(in("hacluster.crt"), in("hacluster.key")))(t)
 
 	clientEnd, serverEnd := net.Pipe()

@@ -113,7 +113,7 @@ func testMadeUp(t *testing.T, real, forger ed25519.PrivateKey, mine, public stri
 	keys := filepath.Join(t.TempDir(), "keys.json")
 	own := real.Public().(ed25519.PublicKey)
 	text := fmt.Sprintf(`{"keys":[{"witness":"w1","id":%q,"public":%q}]}`, audit.KeyID(own), base64.StdEncoding.EncodeToString(own))
-	must.Write(t, keys, text)
+	must.WriteFile(t, keys, text)
 	for _, by := range []ed25519.PrivateKey{real, forger} {
 		var file bytes.Buffer
 		must.Get(backup.Write(&file, &backup.Content{State: state(t, by)}, backup.Manifest{Witness: "w1"}, []string{public}, signer(by)))(t)

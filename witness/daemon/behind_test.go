@@ -95,7 +95,7 @@ func TestOldEventsAreNoNews(t *testing.T) {
 			return err == nil
 		})
 		stop()
-		return string(must.Read(t, f.Name()))
+		return string(must.ReadFile(t, f.Name()))
 	}
 	life("of last week")
 	log := life("of today")

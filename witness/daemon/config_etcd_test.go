@@ -32,8 +32,8 @@ etcd: {listen: 10.0.0.1:2379, advertise: 'http://a', tls: {cert: no.pem, client_
 func pemPair(t *testing.T, dir, name string) {
 	t.Helper()
 	self := must.Get(pki.NewIssuer(pkix.Name{CommonName: name}, nil, time.Hour, time.Now()))(t)
-	must.Write(t, filepath.Join(dir, "cert.pem"), self.PEM())
-	must.Write(t, filepath.Join(dir, "key.pem"), must.Get(self.KeyPEM())(t))
+	must.WriteFile(t, filepath.Join(dir, "cert.pem"), self.PEM())
+	must.WriteFile(t, filepath.Join(dir, "key.pem"), must.Get(self.KeyPEM())(t))
 }
 
 // A renewed certificate is used without a restart; half of one is not.
@@ -54,15 +54,15 @@ func TestCertificateIsRenewed(t *testing.T) {
 	if name() != "first" {
 		t.Fatal(name())
 	}
-	old := must.Read(t, filepath.Join(dir, "key.pem"))
+	old := must.ReadFile(t, filepath.Join(dir, "key.pem"))
 	pemPair(t, dir, "second")
-	fresh := must.Read(t, filepath.Join(dir, "key.pem"))
-	must.Write(t, filepath.Join(dir, "key.pem"), old)
+	fresh := must.ReadFile(t, filepath.Join(dir, "key.pem"))
+	must.WriteFile(t, filepath.Join(dir, "key.pem"), old)
 	stamp(time.Minute)
 	if name() != "first" {
 		t.Error("a certificate without its key is in use")
 	}
-	must.Write(t, filepath.Join(dir, "key.pem"), fresh)
+	must.WriteFile(t, filepath.Join(dir, "key.pem"), fresh)
 	stamp(2 * time.Minute)
 	if name() != "second" {
 		t.Error("the renewed certificate is not in use")

@@ -15,7 +15,7 @@ func load(t *testing.T, text string) (*Config, error) {
 
 func loadIn(t *testing.T, dir, text string) (*Config, error) {
 	t.Helper()
-	return LoadConfig(must.Write(t, filepath.Join(dir, "witnessd.yaml"), text))
+	return LoadConfig(must.WriteFile(t, filepath.Join(dir, "witnessd.yaml"), text))
 }
 
 func TestConfigDefaults(t *testing.T) {
@@ -46,7 +46,7 @@ func TestConfigUnknownKeys(t *testing.T) {
 }
 
 func TestInstallPageExample(t *testing.T) {
-	raw := must.Read(t, "../../docs/getting-started/install.md")
+	raw := must.ReadFile(t, "../../docs/getting-started/install.md")
 	_, rest, _ := strings.Cut(string(raw), "```yaml\n")
 	example, _, ok := strings.Cut(rest, "```")
 	if !ok {
@@ -113,5 +113,5 @@ func TestTrustPublic(t *testing.T) {
 // TestRestoreNeedsNoCertificates: a machine that lost everything has none; its authority comes with the backup.
 func TestRestoreNeedsNoCertificates(t *testing.T) {
 	text := "name: w1\ndata_dir: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\nqnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
-	must.Get(readConfig(must.Write(t, filepath.Join(t.TempDir(), "witnessd.yaml"), text), &Config{restoring: true}))(t)
+	must.Get(readConfig(must.WriteFile(t, filepath.Join(t.TempDir(), "witnessd.yaml"), text), &Config{restoring: true}))(t)
 }

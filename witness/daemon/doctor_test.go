@@ -41,7 +41,7 @@ func TestDoctor(t *testing.T) {
 	write := func(http, other string) {
 		t.Helper()
 		text := "name: w1\ndata_dir: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nplaintext_ports: [peer, http]\n"
-		must.Write(t, config, text)
+		must.WriteFile(t, config, text)
 	}
 	want := func(when, ids string) {
 		t.Helper()
@@ -62,6 +62,6 @@ func TestDoctor(t *testing.T) {
 	must.NoError(t, os.Chmod(data, 0o755))
 	want("others may read the keys", "data-dir-permissions")
 	must.NoError(t, os.Chmod(data, 0o700))
-	must.Write(t, filepath.Join(data, "raft", "stable.db"), "no database")
+	must.WriteFile(t, filepath.Join(data, "raft", "stable.db"), "no database")
 	want("a damaged log", "raft-log")
 }

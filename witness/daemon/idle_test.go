@@ -19,7 +19,7 @@ func TestIdleWritesNothing(t *testing.T) {
 	c := startTrio(t)
 	written := func() (n int64) {
 		t.Helper()
-		_, after, _ := strings.Cut(string(must.Read(t, "/proc/self/io")), "\nwrite_bytes: ")
+		_, after, _ := strings.Cut(string(must.ReadFile(t, "/proc/self/io")), "\nwrite_bytes: ")
 		must.Get(fmt.Sscan(after, &n))(t)
 		return n
 	}

@@ -38,13 +38,13 @@ func TestMetricsPageAndMixin(t *testing.T) {
 	t.Parallel()
 	rows := exported(t)
 	const page, head = "../../docs/reference/metrics.md", "| Metric | Labels | Meaning |\n|---|---|---|\n"
-	before, _, _ := strings.Cut(string(must.Read(t, page)), head)
+	before, _, _ := strings.Cut(string(must.ReadFile(t, page)), head)
 	golden.Equal(t, page, before+head+strings.Join(slices.Sorted(maps.Values(rows)), ""))
 
 	files := slices.Concat(must.Get(filepath.Glob("../../witness/alert/mixin/*.yaml"))(t), must.Get(filepath.Glob("../../witness/alert/mixin/*/*.*"))(t))
 	must.Equal(t, len(files) > 5, true, "this test looks in the wrong place")
 	for _, file := range files {
-		text := string(must.Read(t, file))
+		text := string(must.ReadFile(t, file))
 		for _, name := range regexp.MustCompile(`quorate_\w+`).FindAllString(text, -1) {
 			if rows[strings.TrimSuffix(name, "_bucket")] == "" {
 				t.Errorf("%s asks for %s, which no witness exports", file, name)

@@ -22,12 +22,12 @@ func TestRestoreAndRecover(t *testing.T) {
 	node := func(name, more string) (string, *Config) {
 		path := filepath.Join(dir, name+".yaml")
 		text := fmt.Sprintf("name: %s\ndata_dir: %s\nplaintext_ports: [peer, http, etcd]\npeer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\ntiming: {heartbeat: 300ms}\n%s\n", name, name, more)
-		return path, must.Get(LoadConfig(must.Write(t, path, text)))(t)
+		return path, must.Get(LoadConfig(must.WriteFile(t, path, text)))(t)
 	}
 	private, public, err := backup.GenerateKey("test")
 	must.NoError(t, err)
 	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "backup")
-	must.Write(t, key, private)
+	must.WriteFile(t, key, private)
 	_, cfg := node("w1", "peers: {w1: \"127.0.0.1:1\"}")
 	s, stop := serve(t, cfg, quietly)
 	waitFor(t, "a leader with a data key", func() bool { return s.node.IsLeader() && s.node.State().DataKeyVersion() == 1 })
@@ -57,7 +57,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	stop()
 
 	foreign := filepath.Join(dir, "keys.json")
-	must.Write(t, foreign, `{"keys":[{"witness":"w1","id":"00","public":""}]}`)
+	must.WriteFile(t, foreign, `{"keys":[{"witness":"w1","id":"00","public":""}]}`)
 	path, fresh := node("n1", "peers: {n1: \"127.0.0.1:1\"}")
 	if _, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--keys", foreign); err == nil || !strings.Contains(err.Error(), "modified or forged") {
 		t.Errorf("a backup that no known witness signed: %v", err)

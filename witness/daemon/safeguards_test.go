@@ -27,17 +27,17 @@ import (
 // checksums. That is what a snapshot of a state in faulty memory looks like.
 func corruptSnapshot(t *testing.T, dataDir string) {
 	dir := must.Get(filepath.Glob(filepath.Join(dataDir, "snapshots", "*")))(t)[0]
-	_, body, _ := bytes.Cut(must.Read(t, filepath.Join(dir, "state.bin")), []byte("\n"))
+	_, body, _ := bytes.Cut(must.ReadFile(t, filepath.Join(dir, "state.bin")), []byte("\n"))
 	s := must.Get(witness.Unmarshal(body))(t)
 	s.Incarnation++
 	content := fmt.Appendf(nil, "{\"format\":1,\"index\":%d,\"hash\":%q}\n%s", s.Index, s.Hash(), must.Get(s.Marshal())(t))
 	checksum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	must.Get(checksum.Write(content))(t)
 	var meta map[string]any
-	must.NoError(t, json.Unmarshal(must.Read(t, filepath.Join(dir, "meta.json")), &meta))
+	must.NoError(t, json.Unmarshal(must.ReadFile(t, filepath.Join(dir, "meta.json")), &meta))
 	meta["CRC"], meta["Size"] = checksum.Sum(nil), len(content)
-	must.Write(t, filepath.Join(dir, "state.bin"), string(content))
-	must.Write(t, filepath.Join(dir, "meta.json"), string(must.Get(json.Marshal(meta))(t)))
+	must.WriteFile(t, filepath.Join(dir, "state.bin"), string(content))
+	must.WriteFile(t, filepath.Join(dir, "meta.json"), string(must.Get(json.Marshal(meta))(t)))
 }
 
 // waitForCondition waits until w1 reports a condition, from which the leader makes the alert.
@@ -102,7 +102,7 @@ func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 	}
 
 	file := filepath.Join(t.TempDir(), "witnessd.yaml")
-	must.Write(t, file, fmt.Sprintf("name: w3\ndata_dir: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nplaintext_ports: [peer, http, etcd]\n"+
+	must.WriteFile(t, file, fmt.Sprintf("name: w3\ndata_dir: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nplaintext_ports: [peer, http, etcd]\n"+
 		"http: {listen: '127.0.0.1:8080'}\n",
 		cfg.DataDir, cfg.Peer.Listen))
 	out, err := run(t, "", "confirm-move", "--config", file, "--by", "anna", "-o", "json")

@@ -23,12 +23,12 @@ func TestHardware(t *testing.T) {
 	root := t.TempDir()
 	led := filepath.Join(root, "sys/class/leds/ACT")
 	must.NoError(t, os.MkdirAll(led, 0o755))
-	lamp := func(attribute string) string { return string(must.Read(t, filepath.Join(led, attribute))) }
+	lamp := func(attribute string) string { return string(must.ReadFile(t, filepath.Join(led, attribute))) }
 	cfg := inClear(t, "w1", nil)
 	cfg.Hardware = supervise.Config{WatchdogTimeout: 15 * time.Second, LED: hw.AutoLED, Root: hw.Root(root)}
 	for _, want := range []hw.ShutdownKind{hw.ShutdownOrderly, hw.ShutdownKilled} {
 		for name, text := range map[string]string{"trigger": "none [mmc0] timer", "brightness": "0", "delay_on": "0", "delay_off": "0"} {
-			must.Write(t, filepath.Join(led, name), text)
+			must.WriteFile(t, filepath.Join(led, name), text)
 		}
 		s, stop := serve(t, cfg, quietly)
 		waitFor(t, "the lamp shows a leader", func() bool { return lamp("trigger") == "timer" && lamp("delay_on") == "1900" })
@@ -45,7 +45,7 @@ func TestHardware(t *testing.T) {
 		if got := lamp("trigger"); got != "mmc0" {
 			t.Errorf("the lamp is left with %s", got)
 		}
-		must.Write(t, filepath.Join(cfg.DataDir, "running"), "") // as after a crash
+		must.WriteFile(t, filepath.Join(cfg.DataDir, "running"), "") // as after a crash
 	}
 }
 

@@ -46,7 +46,7 @@ func TestUnitGivesTheGeneration(t *testing.T) {
 }
 
 func TestDoctorsChecksAreDocumented(t *testing.T) {
-	page := must.Read(t, "../../docs/reference/health.md")
+	page := must.ReadFile(t, "../../docs/reference/health.md")
 	for _, want := range []string{documentation(MachineChecks), documentation(WitnessChecks)} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("docs/reference/health.md lacks this table:\n%s", want)

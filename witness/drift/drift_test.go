@@ -22,7 +22,7 @@ func commands(steps []api.Remedy) string {
 
 func TestCompare(t *testing.T) {
 	now := time.Date(2026, 12, 17, 0, 0, 0, 0, time.UTC)
-	page := must.Read(t, "../../docs/reference/health.md")
+	page := must.ReadFile(t, "../../docs/reference/health.md")
 	trio := func(change func(h []ReceivedReport)) []ReceivedReport {
 		out := make([]ReceivedReport, 3)
 		for i := range out {

@@ -176,7 +176,7 @@ func TestEtcdctlWithPassword(t *testing.T) {
 func TestEtcdctlWithCertificate(t *testing.T) {
 	p, dir := newAuthority(t), t.TempDir()
 	s := start(t, guarded(), withTLS(p.server(tls.RequireAndVerifyClientCert)))
-	write := func(name string, data []byte) string { return must.Write(t, filepath.Join(dir, name), data) }
+	write := func(name string, data []byte) string { return must.WriteFile(t, filepath.Join(dir, name), data) }
 	as := func(name string) *etcdctl {
 		cert := p.issue(name)
 		return newEtcdctl(t, "--endpoints", "https://"+s.addr, "--cacert", write("ca.pem", p.PEM()),
@@ -209,7 +209,7 @@ func TestEtcdctlAndTheQuota(t *testing.T) {
 func TestCurl(t *testing.T) {
 	plain := start(t)
 	secure, authority := secure(t)
-	ca := must.Write(t, filepath.Join(t.TempDir(), "ca.pem"), authority.PEM())
+	ca := must.WriteFile(t, filepath.Join(t.TempDir(), "ca.pem"), authority.PEM())
 	for _, c := range []struct{ url, args, want string }{
 		{"http://" + plain.addr, "--http1.1", "1.1"},
 		{"http://" + plain.addr, "--http2-prior-knowledge", "2"},

@@ -245,7 +245,7 @@ func (w *sharedWorld) recentEvents() (text string) {
 
 func loadConfig(t *testing.T, file string) *witness.Config {
 	t.Helper()
-	cfg, errs := manifest.Load(file, must.Read(t, file), nil)
+	cfg, errs := manifest.Load(file, must.ReadFile(t, file), nil)
 	if cfg == nil {
 		t.Fatal(errs)
 	}

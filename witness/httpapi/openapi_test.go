@@ -46,7 +46,7 @@ func TestWords(t *testing.T) {
 			Of []string
 		}
 	}
-	must.NoError(t, yaml.Unmarshal(must.Read(t, "description.yaml"), &notes))
+	must.NoError(t, yaml.Unmarshal(must.ReadFile(t, "description.yaml"), &notes))
 	described := fields(t)
 	for _, w := range notes.Words {
 		folder, pattern, ok := strings.Cut(w.Go, " ")
@@ -55,7 +55,7 @@ func TestWords(t *testing.T) {
 		}
 		var consts []string
 		for _, file := range must.Get(filepath.Glob("../../" + folder + "/*.go"))(t) {
-			for _, c := range constant.FindAllStringSubmatch(string(must.Read(t, file)), -1) {
+			for _, c := range constant.FindAllStringSubmatch(string(must.ReadFile(t, file)), -1) {
 				if slices.ContainsFunc(c[1:3], regexp.MustCompile(pattern).MatchString) {
 					consts = append(consts, c[3])
 				}

@@ -313,7 +313,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 
 // docs/reference/http-api.md names every path and every code with its status.
 func TestDocumentation(t *testing.T) {
-	text := string(must.Read(t, "../../docs/reference/http-api.md"))
+	text := string(must.ReadFile(t, "../../docs/reference/http-api.md"))
 	for route := range newDemo(t).described() {
 		if entry := route[0] + " " + route[1]; !strings.Contains(text, "`"+entry+"`") && !strings.Contains(text, "`"+entry+"?") {
 			t.Errorf("docs/reference/http-api.md does not list %s", entry)

@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-func read(t testing.TB, name string) []byte { return must.Read(t, filepath.Join("testdata", name)) }
+func read(t testing.TB, name string) []byte { return must.ReadFile(t, filepath.Join("testdata", name)) }
 
 func demo(t *testing.T) *witness.Config {
 	t.Helper()

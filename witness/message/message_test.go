@@ -91,7 +91,7 @@ func literal(e ast.Expr) string { return strings.Trim(types.ExprString(e), `"`) 
 func callsOfNew(t *testing.T) (calls []*ast.CallExpr) {
 	must.NoError(t, filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
 		isSource := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go")
-		if !isSource || !bytes.Contains(must.Read(t, path), []byte("message.New(")) {
+		if !isSource || !bytes.Contains(must.ReadFile(t, path), []byte("message.New(")) {
 			return err
 		}
 		for node := range ast.Preorder(must.Get(parser.ParseFile(token.NewFileSet(), path, nil, 0))(t)) {

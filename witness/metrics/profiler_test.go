@@ -17,8 +17,8 @@ import (
 
 func TestProfiler(t *testing.T) {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	ServeProfiler(t.Context(), filepath.Join(dir, "missing"), log)  // it returns, and that is all
-	socket := must.Write(t, filepath.Join(dir, profilerSocket), "") // as after a crash
+	ServeProfiler(t.Context(), filepath.Join(dir, "missing"), log)      // it returns, and that is all
+	socket := must.WriteFile(t, filepath.Join(dir, profilerSocket), "") // as after a crash
 	must.Run(t, func(ctx context.Context) error { ServeProfiler(ctx, dir, log); return nil })
 	lab.WaitFor(t, 30*time.Second, "a socket for its owner alone", func() bool {
 		info, err := os.Stat(socket)

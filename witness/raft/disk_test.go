@@ -106,7 +106,7 @@ func TestOpenRefuses(t *testing.T) {
 		return func(o *Options) {
 			dir := t.TempDir()
 			must.NoError(t, os.CopyFS(dir, os.DirFS(good.DataDir)))
-			raw := must.Read(t, filepath.Join(dir, file))
+			raw := must.ReadFile(t, filepath.Join(dir, file))
 			must.NoError(t, os.WriteFile(filepath.Join(dir, file), f(raw), 0o600))
 			o.DataDir = dir
 		}

@@ -29,7 +29,7 @@ var (
 var trio = []member.WitnessInfo{{Name: "w1", Alive: true, Voter: true, Site: "north"}, {Name: "w2", Alive: true, Voter: true, Site: "south"}, {Name: "w3", Alive: true, Voter: true, Site: "cloud"}}
 
 func shop(t *testing.T) *memlog.Log {
-	cfg, faults := manifest.Load("shop.yaml", must.Read(t, "testdata/shop.yaml"), nil)
+	cfg, faults := manifest.Load("shop.yaml", must.ReadFile(t, "testdata/shop.yaml"), nil)
 	must.Equal(t, len(faults), 0, faults)
 	l := memlog.NewBootstrapped(t)
 	l.Must(witness.Configure{Config: *cfg})
@@ -70,7 +70,7 @@ func draw(t *testing.T, s *witness.State, w topology.MapOptions) (topology.Map, 
 	svg := m.Drawing.SVG()
 	must.NoError(t, xml.Unmarshal([]byte(svg), new(struct{})))
 	if *pictures != "" {
-		must.Write(t, filepath.Join(*pictures, fmt.Sprint(t.Name(), len(s.Config.Clusters), strings.Join(w.Clusters, ""), w.Site, ".svg")), svg)
+		must.WriteFile(t, filepath.Join(*pictures, fmt.Sprint(t.Name(), len(s.Config.Clusters), strings.Join(w.Clusters, ""), w.Site, ".svg")), svg)
 	}
 	return m, svg
 }
@@ -89,9 +89,9 @@ func TestPicture(t *testing.T) {
 		"fencing site north[orders queue]; fencing site south[orders]; fencing device bmc3[queue]")
 	must.Equal(t, m.SinglePoints[2].Text, "all members of queue depend on feed north-b. If it fails, no member is left to take over, which also affects shop. Move one member to another feed")
 	if *update {
-		must.Write(t, "../../docs/images/map.svg", svg)
+		must.WriteFile(t, "../../docs/images/map.svg", svg)
 	}
-	must.Equal(t, svg == string(must.Read(t, "../../docs/images/map.svg")), true, "docs/images/map.svg is out of date: look at what -update writes")
+	must.Equal(t, svg == string(must.ReadFile(t, "../../docs/images/map.svg")), true, "docs/images/map.svg is out of date: look at what -update writes")
 }
 
 func TestReaderOfOneCluster(t *testing.T) {

@@ -19,8 +19,8 @@ const (
 // writeShop writes the files of a Patroni cluster of two members, each with an extra part.
 func writeShop(t *testing.T, extra1, extra2 string) {
 	const member = "scope: shop\nname: s%[1]d\npostgresql: {connect_address: '10.4.%[1]d.21:5432'}\n%[2]s\n"
-	must.Write(t, "s1.yml", fmt.Sprintf(member, 1, extra1))
-	must.Write(t, "s2.yml", fmt.Sprintf(member, 2, extra2))
+	must.WriteFile(t, "s1.yml", fmt.Sprintf(member, 1, extra1))
+	must.WriteFile(t, "s2.yml", fmt.Sprintf(member, 2, extra2))
 }
 
 func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
@@ -59,7 +59,7 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 			spec := w.mem.State().Config.Cluster("shop")
 			must.Equal(t, spec.FastFailover, cluster.FastFailoverOn, "fast")
 			must.Equal(t, spec.OnUnconfirmedFencing, "", "on_unconfirmed_fencing")
-			script := string(must.Read(t, "shop.py"))
+			script := string(must.ReadFile(t, "shop.py"))
 			must.Equal(t, strings.Contains(script, `\"enable_sync\":true`), c.enablesSync, "the script enables synchronous_mode")
 		})
 	}
@@ -69,7 +69,7 @@ func TestAdoptWithoutCAChangesNothing(t *testing.T) {
 	w := newWalker(t)
 	t.Chdir(t.TempDir())
 	writeShop(t, "", "")
-	must.Write(t, "corosync.conf", corosyncConf)
+	must.WriteFile(t, "corosync.conf", corosyncConf)
 	before := w.mem.State().Index
 	for _, command := range []string{
 		adoptShop + "--site-failover sync" + shopBMCs,
@@ -132,7 +132,7 @@ func TestPromptSiteFailoverHasNoDefault(t *testing.T) {
 
 func TestAdoptPatroniResolvesHostNames(t *testing.T) {
 	w := newAdoptWalker(t)
-	must.Write(t, "s1.yml", "scope: shop\nname: s1\npostgresql: {connect_address: 'localhost:5432'}\n")
+	must.WriteFile(t, "s1.yml", "scope: shop\nname: s1\npostgresql: {connect_address: 'localhost:5432'}\n")
 	must.Contain(t, w.command("cluster adopt s1.yml --dry-run"), "Add --host-address localhost=IP")
 	must.Contain(t, w.command("cluster adopt s1.yml --dry-run --host-address localhost=10.4.1.21"), "- 10.4.1.21")
 	out := w.command("cluster adopt s1.yml --dry-run --host-address localhost=db1,db2=10.4.2.21")

@@ -28,7 +28,7 @@ func newAdoptWalker(t *testing.T) *walker {
 
 func TestAdoptRecordsSites(t *testing.T) {
 	w := newAdoptWalker(t)
-	must.Write(t, "corosync.conf", corosyncConf)
+	must.WriteFile(t, "corosync.conf", corosyncConf)
 	siteOf := func(name string) string {
 		return (&adopt.Cluster{Config: *w.mem.State().Config}).Host(name).Site
 	}

@@ -86,7 +86,7 @@ func TestAdoptCorosync(t *testing.T) {
 		}
 	})
 	t.Chdir(t.TempDir())
-	must.Write(t, "corosync.conf", corosyncConf)
+	must.WriteFile(t, "corosync.conf", corosyncConf)
 	before := w.mem.State().Index
 	dry := w.command("cluster adopt --corosync corosync.conf --dry-run")
 	for _, want := range []string{"kind: corosync", "#     device {", "#         host: witness"} {

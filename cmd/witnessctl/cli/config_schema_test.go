@@ -16,7 +16,7 @@ func TestConfigSchemaPrintsThePublishedSchema(t *testing.T) {
 	}
 	for _, format := range schema.Formats {
 		_, out := printed(format)
-		must.Equal(t, out, string(must.Read(t, "../../../docs/reference/schema/"+format+".schema.json")), format)
+		must.Equal(t, out, string(must.ReadFile(t, "../../../docs/reference/schema/"+format+".schema.json")), format)
 	}
 	_, out := printed()
 	must.Contain(t, out, `"title": "Quorate cluster configuration"`)

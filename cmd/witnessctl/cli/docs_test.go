@@ -34,7 +34,7 @@ func TestConfigurationsInPagesAreValid(t *testing.T) {
 			if !isComplete || block.Example != "" {
 				continue
 			}
-			if err := validateExample(t, must.Write(t, filepath.Join(t.TempDir(), "quorate.yaml"), block.Content)); err != nil {
+			if err := validateExample(t, must.WriteFile(t, filepath.Join(t.TempDir(), "quorate.yaml"), block.Content)); err != nil {
 				t.Errorf("%s:%d: %v", page.Path, block.Line, err)
 			}
 		}

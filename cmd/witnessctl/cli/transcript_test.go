@@ -37,7 +37,7 @@ func TestTranscripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			golden.Equal(t, file, replay(t, string(must.Read(t, file))))
+			golden.Equal(t, file, replay(t, string(must.ReadFile(t, file))))
 		})
 	}
 }

@@ -18,7 +18,7 @@ func TestExampleFilesAreValid(t *testing.T) {
 		return err
 	})
 	docs.CheckExamples(t, "appliance", func(file string) error {
-		_, err := settings.Parse(must.Read(t, file))
+		_, err := settings.Parse(must.ReadFile(t, file))
 		return err
 	})
 }

@@ -13,7 +13,7 @@ import (
 func golden(t testing.TB) map[string][]byte {
 	t.Helper()
 	out := map[string][]byte{}
-	for line := range strings.Lines(string(must.Read(t, "testdata/golden.txt"))) {
+	for line := range strings.Lines(string(must.ReadFile(t, "testdata/golden.txt"))) {
 		line = strings.TrimSpace(line)
 		if line == "" || line[0] == '#' {
 			continue

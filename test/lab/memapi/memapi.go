@@ -176,7 +176,7 @@ func (b *Backend) RunOnChange(work func()) (stop func()) {
 // BootstrapFromFile begins the log with the configuration in a file.
 func (b *Backend) BootstrapFromFile(t testing.TB, file string) {
 	t.Helper()
-	cfg, faults := manifest.Load(file, must.Read(t, file), nil)
+	cfg, faults := manifest.Load(file, must.ReadFile(t, file), nil)
 	if cfg == nil {
 		t.Fatal(faults)
 	}

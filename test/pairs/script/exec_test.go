@@ -52,7 +52,7 @@ func TestCommandsAndHooks(t *testing.T) {
 		says(t, a, g.exec("codes", "a", "--wrong", "true"), 125, "unknown flag")
 		c = g.exec("codes", "a", "sh", "-c", "exit 9")
 		c.User, c.Argv[0] = "daemon", filepath.Join(g.Lab.DataDir(), "witness-agent")
-		must.NoError(t, os.WriteFile(c.Argv[0], must.Read(t, g.agent), 0o755))
+		must.NoError(t, os.WriteFile(c.Argv[0], must.ReadFile(t, g.agent), 0o755))
 		says(t, a, c, 9, "cannot create a PID namespace")
 	})
 	t.Run("one at a time", func(t *testing.T) {

@@ -68,13 +68,13 @@ func (g *guest) initramfs() []byte {
 	for from, to := range map[string]string{g.dir + "/debian/early": "/", examples: "/files" + shipped} {
 		must.NoError(g.t, fs.WalkDir(os.DirFS(from), ".", func(path string, d fs.DirEntry, err error) error {
 			if err == nil && !d.IsDir() {
-				add(filepath.Join(to, path), must.Read(g.t, filepath.Join(from, path)))
+				add(filepath.Join(to, path), must.ReadFile(g.t, filepath.Join(from, path)))
 			}
 			return err
 		}))
 	}
-	add("/init", must.Read(g.t, "init.sh"))
-	add("/files/usr/sbin/witness-agent", must.Read(g.t, agent(g.t)))
+	add("/init", must.ReadFile(g.t, "init.sh"))
+	add("/files/usr/sbin/witness-agent", must.ReadFile(g.t, agent(g.t)))
 	for path, text := range g.files {
 		add("/files"+path, []byte(text))
 	}
@@ -83,7 +83,7 @@ func (g *guest) initramfs() []byte {
 
 // powerOn starts it, and does not wait. Linux shares the processors among sessions, so each machine gets one.
 func (g *guest) powerOn() {
-	must.Write(g.t, g.dir+"/initramfs", g.initramfs())
+	must.WriteFile(g.t, g.dir+"/initramfs", g.initramfs())
 	g.qemu = g.MustStart(g.t, lab.Command{Name: "console", Dir: g.dir, Argv: append(strings.Fields(fmt.Sprintf(`setsid -w qemu-system-x86_64
 		-nodefaults -display none -serial stdio -no-reboot -m 320 -kernel debian/vmlinux -initrd initramfs -device i6300esb
 		-drive if=virtio,format=raw,readonly=on,file=debian/disk

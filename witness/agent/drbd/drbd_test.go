@@ -32,7 +32,7 @@ func TestFencePeer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began, h := time.Now(), Handler{Resource: "r0", MarkerDir: t.TempDir(), OtherAloneHolder: c.ask}
-				write := func() { must.Write(t, h.MarkerDir+"/r0.alone", c.mark) }
+				write := func() { must.WriteFile(t, h.MarkerDir+"/r0.alone", c.mark) }
 				if c.marked == 0 {
 					write()
 				} else {
@@ -55,7 +55,7 @@ func TestFencePeer(t *testing.T) {
 func TestUnfencePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := Handler{Resource: "r0", MarkerDir: t.TempDir(), HeldEpoch: func() (uint64, error) { return 7, nil }}
-		must.Write(t, h.MarkerDir+"/r0.alone", "7")
+		must.WriteFile(t, h.MarkerDir+"/r0.alone", "7")
 		must.NoError(t, errors.Join(h.UnfencePeer(), h.UnfencePeer()))
 		if got, why := h.FencePeer(t.Context()); got != ExitRefused {
 			t.Errorf("the next loss of the peer does not wait for the witnesses: %s", why)

@@ -127,13 +127,13 @@ func TestTLS(t *testing.T) {
 	w, dir := newFixture(t), t.TempDir()
 	own, clients := must.Get(pki.NewIssuer(pkix.Name{CommonName: "cluster"}, nil, time.Hour, time.Now()))(t), x509.NewCertPool()
 	clients.AddCert(own.Cert)
-	cert := must.Write(t, filepath.Join(dir, "cluster.crt"), own.PEM())
-	key := must.Write(t, filepath.Join(dir, "cluster.key"), must.Get(own.KeyPEM())(t))
+	cert := must.WriteFile(t, filepath.Join(dir, "cluster.crt"), own.PEM())
+	key := must.WriteFile(t, filepath.Join(dir, "cluster.key"), must.Get(own.KeyPEM())(t))
 	server := httptest.NewUnstartedServer(w.server.Config.Handler)
 	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it is meant to turn clients away
 	server.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients}
 	server.StartTLS()
-	serverCert := must.Write(t, filepath.Join(dir, "witness.crt"), pki.EncodeCert(server.Certificate().Raw))
+	serverCert := must.WriteFile(t, filepath.Join(dir, "witness.crt"), pki.EncodeCert(server.Certificate().Raw))
 	t.Cleanup(server.Close)
 	base := "action=list\ntimeout=2\nurl=" + server.URL
 	if code, out, errs := call(t, base+"\nca_file="+serverCert+"\ncert_file="+cert+"\nkey_file="+key); code != exitOK || out == "" {

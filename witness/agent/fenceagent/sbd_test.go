@@ -53,7 +53,7 @@ func nodeWith(t *testing.T, changes map[string]string) localNode {
 		if target, isLink := strings.CutPrefix(content, "->"); isLink {
 			must.NoError(t, os.Symlink(target, path))
 		} else {
-			must.Write(t, path, content)
+			must.WriteFile(t, path, content)
 		}
 	}
 	run := func(_ context.Context, argv ...string) (string, error) { return files[argv[0]], nil }

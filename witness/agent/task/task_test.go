@@ -37,7 +37,7 @@ type machine struct {
 
 func newMachine(t *testing.T) *machine {
 	m := &machine{T: t, log: memapi.NewThreeWitnesses(7400), dir: t.TempDir()}
-	m.log.BootstrapFromFile(t, must.Write(t, m.dir+"/quorate.yaml", `hosts: [{name: n1, addresses: [10.0.0.1]}, {name: n2, addresses: [10.0.0.2]}, {name: n3, addresses: [10.0.0.3]}, {name: n4, addresses: [10.0.0.4]}]
+	m.log.BootstrapFromFile(t, must.WriteFile(t, m.dir+"/quorate.yaml", `hosts: [{name: n1, addresses: [10.0.0.1]}, {name: n2, addresses: [10.0.0.2]}, {name: n3, addresses: [10.0.0.3]}, {name: n4, addresses: [10.0.0.4]}]
 clusters:
 - {name: web, kind: corosync, members: [{name: a, host: n1, node_id: 1}, {name: b, host: n2, node_id: 2}]}
 - {name: other, kind: corosync, members: [{name: a, host: n3, node_id: 1}, {name: b, host: n4, node_id: 2}]}`))
@@ -103,7 +103,7 @@ func TestCommands(t *testing.T) {
 	m.start(`echo hunter2 >&2; test ! -e fail && test "$QUORATE_STEP $QUORATE_CLUSTER $QUORATE_MEMBER ${QUORATE_KEY#*-}" = "s web a $QUORATE_EXECUTION-s"`)
 	m.ends(m.hook("job", time.Hour), recovery.Done, "job ran on n1")
 	m.ends(m.hook("reboot", time.Hour), recovery.Failed, "has no command reboot. It has only job")
-	must.Write(t, m.dir+"/fail", "")
+	must.WriteFile(t, m.dir+"/fail", "")
 	m.ends(m.hook("job", time.Hour), recovery.Failed, "exit code 1")
 }
 
@@ -113,7 +113,7 @@ func TestCommandWithoutEffect(t *testing.T) {
 	m.confirm = map[string][]string{"job": {"/bin/sh", "-c", "echo hunter2 >&2; test -e " + m.dir + "/$QUORATE_KEY"}}
 	m.start(`test -e ignore || touch $QUORATE_KEY`)
 	m.ends(m.hook("job", time.Hour), recovery.Done, "its effect is confirmed")
-	must.Write(t, m.dir+"/ignore", "")
+	must.WriteFile(t, m.dir+"/ignore", "")
 	m.ends(m.hook("job", time.Hour), recovery.Failed, "the check of its effect failed with exit code 1")
 }
 
@@ -143,7 +143,7 @@ func TestNeverTwice(t *testing.T) {
 			stop, id := m.start(script), m.hook("job", time.Hour)
 			m.waitBegun()
 			m.log.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.HasQuorum = false })
-			if must.Write(t, m.dir+"/go", ""); want[0] == recovery.Done {
+			if must.WriteFile(t, m.dir+"/go", ""); want[0] == recovery.Done {
 				m.waitKilled()
 			}
 			stop()

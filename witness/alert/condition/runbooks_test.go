@@ -32,9 +32,9 @@ func TestRunbooks(t *testing.T) {
 	}
 	const file = "../../../docs/troubleshooting/runbooks.md"
 	if *update {
-		must.Write(t, file, page.String())
+		must.WriteFile(t, file, page.String())
 	}
-	if string(must.Read(t, file)) != page.String() {
+	if string(must.ReadFile(t, file)) != page.String() {
 		t.Error("docs/troubleshooting/runbooks.md is out of date. Run go test ./witness/alert/condition -update")
 	}
 }

@@ -105,9 +105,9 @@ func TestWording(t *testing.T) {
 		}
 	}
 	if *update {
-		must.Write(t, "testdata/messages.txt", got.Bytes())
+		must.WriteFile(t, "testdata/messages.txt", got.Bytes())
 	}
-	must.Equal(t, got.String(), string(must.Read(t, "testdata/messages.txt")), "-update writes it anew")
+	must.Equal(t, got.String(), string(must.ReadFile(t, "testdata/messages.txt")), "-update writes it anew")
 }
 
 // hostile returns a message that is as long as can be, of names that try to be markup.

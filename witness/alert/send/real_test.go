@@ -76,7 +76,7 @@ func newManager(t *testing.T) *manager {
 		m.pages = append(m.pages, body.Status+" "+body.CommonLabels["alertname"])
 	}))
 	t.Cleanup(pager.Close)
-	config := must.Write(t, dir+"/config", `
+	config := must.WriteFile(t, dir+"/config", `
 route: {receiver: pager, group_by: ["..."], group_wait: 0s, group_interval: 1s}
 inhibit_rules: [{source_matchers: [alertname=Storm], target_matchers: [witness_cluster=prod]}]
 receivers: [{name: pager, webhook_configs: [{url: "`+pager.URL+`"}]}]`)
@@ -178,7 +178,7 @@ func TestMailServer(t *testing.T) {
 	lender := httptest.NewTLSServer(nil) // of a certificate
 	lender.Close()
 	key := must.Get(x509.MarshalPKCS8PrivateKey(lender.TLS.Certificates[0].PrivateKey))(t)
-	file := must.Write(t, dir+"/pem", append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: lender.Certificate().Raw}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...))
+	file := must.WriteFile(t, dir+"/pem", append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: lender.Certificate().Raw}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...))
 	serve(t, fmt.Sprint("127.0.0.1:", implicit), "/usr/bin/python3", "testdata/smtpd.py", file, dir+"/mails", fmt.Sprint(starttls), fmt.Sprint(implicit))
 	for mechanism, url := range map[string]string{
 		"PLAIN": fmt.Sprint("smtp://127.0.0.1:", starttls),
@@ -195,7 +195,7 @@ func TestMailServer(t *testing.T) {
 			"rejected the recipient gone@a.org: 550 no such user", "gone@b.org: 550")
 		must.NoError(t, must.Get(open(alert.DriverEmail, with("to", "gone@a.org, o@a.org").Settings, loopback))(t)[0].send(t.Context(), hostile("ü")))
 	}
-	mails := string(must.Read(t, dir+"/mails"))
+	mails := string(must.ReadFile(t, dir+"/mails"))
 	must.Equal(t, strings.Count(mails, "[127.0.0.1] ['o@a.org'] None <"), 2, mails)
 	must.Contain(t, mails, "[critical] a cluster is down: <!channel>", "üü", "Runbook: https://w1:7443/v1/runbooks/cluster-down")
 }

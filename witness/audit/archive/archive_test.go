@@ -244,7 +244,7 @@ func TestTornLine(t *testing.T) {
 			a := open(t, dir)
 			h.archive(a, 30)
 			must.NoError(t, a.Close())
-			must.Write(t, a.path(1), cut(must.Read(t, a.path(1))))
+			must.WriteFile(t, a.path(1), cut(must.ReadFile(t, a.path(1))))
 			b := open(t, dir)
 			h.archive(b, 5)
 			h.proven(b, 1)
@@ -372,7 +372,7 @@ func FuzzVerify(f *testing.F) {
 // FuzzReplay: whatever is in a file, what is good of it stays good.
 func FuzzReplay(f *testing.F) {
 	_, a := fuzzSeed(f)
-	good := must.Read(f, a.path(1))
+	good := must.ReadFile(f, a.path(1))
 	f.Add(good)
 	f.Add(good[:len(good)-7])
 	f.Fuzz(func(t *testing.T, raw []byte) {

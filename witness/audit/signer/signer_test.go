@@ -93,7 +93,7 @@ func TestRotation(t *testing.T) {
 		_, stop2 := c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()
-		old := must.Read(t, filepath.Join(dir, keyFile))
+		old := must.ReadFile(t, filepath.Join(dir, keyFile))
 		must.NoError(t, os.Remove(filepath.Join(dir, keyFile)))
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
@@ -101,7 +101,7 @@ func TestRotation(t *testing.T) {
 		if g := c.State().Signer("w2"); len(g.Keys) != 2 || g.Keys[0].UntilIndex == 0 || g.ActiveKey() == nil {
 			t.Fatalf("%+v", g)
 		}
-		must.Write(t, filepath.Join(dir, keyFile), old)
+		must.WriteFile(t, filepath.Join(dir, keyFile), old)
 		_, stop2 = c.start("w2", dir)
 		time.Sleep(time.Minute)
 		stop2()

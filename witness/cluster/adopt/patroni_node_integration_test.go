@@ -35,8 +35,8 @@ func newScriptHost(t *testing.T, choice SiteFailover, extra string) *scriptHost 
 	h := &scriptHost{t: t, dir: t.TempDir()}
 	found := must.Get(ParsePatroniFiles([]Source{{"pg1.yml", []byte(memberConfig)}}))(t)
 	found.SetSiteFailover(choice)
-	must.Write(t, h.path("demo.py"), string(must.Get(found.PatroniScript(&PatroniStore{Addresses: []string{"10.0.1.11"}}))(t)))
-	must.Write(t, h.path("config.yml"), memberConfig+strings.ReplaceAll(extra, "PIPE", h.path("pipe")))
+	must.WriteFile(t, h.path("demo.py"), string(must.Get(found.PatroniScript(&PatroniStore{Addresses: []string{"10.0.1.11"}}))(t)))
+	must.WriteFile(t, h.path("config.yml"), memberConfig+strings.ReplaceAll(extra, "PIPE", h.path("pipe")))
 	must.NoError(t, syscall.Mkfifo(h.path("pipe"), 0o600))
 	return h
 }
@@ -67,7 +67,7 @@ func TestPatroniScriptKeepsAndPublishesTheWatchdog(t *testing.T) {
 		if out, err := h.run(); err != nil || !strings.Contains(out, "timeout 15 s") {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		texts[i] = string(must.Read(t, h.path("config.yml")))
+		texts[i] = string(must.ReadFile(t, h.path("config.yml")))
 	}
 	must.Equal(t, texts[1], texts[0], "the file after a second run")
 	var config struct {
@@ -100,17 +100,17 @@ func TestPatroniScriptDoesNotRequireAnUnusableWatchdog(t *testing.T) {
 	} {
 		t.Run(want, func(t *testing.T) {
 			h := newScriptHost(t, FailoverWatchdog, extra)
-			before := string(must.Read(t, h.path("config.yml")))
+			before := string(must.ReadFile(t, h.path("config.yml")))
 			if out, err := h.run(); err == nil || !strings.Contains(out, want) {
 				t.Errorf("the watchdog is the only evidence: %v\n%s", err, out)
 			}
-			must.Equal(t, string(must.Read(t, h.path("config.yml"))), before, "the file after a refusal")
+			must.Equal(t, string(must.ReadFile(t, h.path("config.yml"))), before, "the file after a refusal")
 
 			h = newScriptHost(t, FailoverSync, extra)
 			if out, err := h.run(); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "-s synchronous_mode=true") {
 				t.Errorf("with synchronous replication: %v\n%s", err, out)
 			}
-			text := string(must.Read(t, h.path("config.yml")))
+			text := string(must.ReadFile(t, h.path("config.yml")))
 			if strings.Contains(text, "required") || strings.Contains(text, "quorate_watchdog") || !strings.Contains(text, "etcd3:") {
 				t.Errorf("the file is\n%s", text)
 			}
@@ -126,7 +126,7 @@ func TestPatroniScriptRespectsWhatIsTurnedOff(t *testing.T) {
 	if !strings.Contains(out, "failsafe_mode is turned off") || !strings.HasSuffix(out, "--quiet -s postgresql.use_pg_rewind=true") {
 		t.Error(out)
 	}
-	if text := string(must.Read(t, h.path("config.yml"))); strings.Contains(text, "required") {
+	if text := string(must.ReadFile(t, h.path("config.yml"))); strings.Contains(text, "required") {
 		t.Errorf("the file is\n%s", text)
 	}
 }
@@ -135,13 +135,13 @@ func TestPatroniScriptRespectsWhatIsTurnedOff(t *testing.T) {
 // link which file is overwritten.
 func TestPatroniScriptFollowsNoLink(t *testing.T) {
 	h := newScriptHost(t, FailoverSync, "")
-	must.Write(t, h.path("victim"), "mine")
+	must.WriteFile(t, h.path("victim"), "mine")
 	must.NoError(t, os.Symlink(h.path("victim"), h.path("ca.pem.new")))
 	if out, err := h.python("-c", "import demo, os; demo.write('ca.pem', 'new', 0o600, os.getuid())"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	must.Equal(t, string(must.Read(t, h.path("victim"))), "mine", "the file behind the link")
-	must.Equal(t, string(must.Read(t, h.path("ca.pem"))), "new", "the written file")
+	must.Equal(t, string(must.ReadFile(t, h.path("victim"))), "mine", "the file behind the link")
+	must.Equal(t, string(must.ReadFile(t, h.path("ca.pem"))), "new", "the written file")
 }
 
 // Patroni merges the files of a directory, so a DCS section in any of them would stay in use.
@@ -150,8 +150,8 @@ func TestPatroniScriptEditsADirectory(t *testing.T) {
 	h.readPipe()
 	must.NoError(t, os.Mkdir(h.path("conf.d"), 0o755))
 	must.NoError(t, os.Symlink(h.path("config.yml"), h.path("conf.d/10-member.yml")))
-	must.Write(t, h.path("conf.d/20-dcs.yaml"), "---\nconsul: {host: c1}\ntags: {nosync: true}\n...\n")
-	must.Write(t, h.path("conf.d/30-watchdog.yml"), "watchdog: {mode: off, driver: testing, device: "+h.path("pipe")+"}\n")
+	must.WriteFile(t, h.path("conf.d/20-dcs.yaml"), "---\nconsul: {host: c1}\ntags: {nosync: true}\n...\n")
+	must.WriteFile(t, h.path("conf.d/30-watchdog.yml"), "watchdog: {mode: off, driver: testing, device: "+h.path("pipe")+"}\n")
 	if out, err := h.python("demo.py", "--no-restart", "--user", "root", "conf.d"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -168,7 +168,7 @@ print([key for key in ("consul", "etcd", "etcd3") if c.get(key)], c["watchdog"][
 func TestPatroniScriptReportsAllUnsupportedSettings(t *testing.T) {
 	h := newScriptHost(t, FailoverSync,
 		"namespace: /db\ncitus: {group: 0, database: c}\nconsul: {register_service: true}\nkubernetes: {}\n")
-	before := string(must.Read(t, h.path("config.yml")))
+	before := string(must.ReadFile(t, h.path("config.yml")))
 	out, err := h.run()
 	if err == nil {
 		t.Error("the script succeeded")
@@ -176,5 +176,5 @@ func TestPatroniScriptReportsAllUnsupportedSettings(t *testing.T) {
 	for _, want := range []string{"nothing was changed", "--namespace /db", "Citus", "Consul service", "Kubernetes"} {
 		must.Contain(t, out, want)
 	}
-	must.Equal(t, string(must.Read(t, h.path("config.yml"))), before, "the file after a refusal")
+	must.Equal(t, string(must.ReadFile(t, h.path("config.yml"))), before, "the file after a refusal")
 }

@@ -181,7 +181,7 @@ func TestInEveryState(t *testing.T) {
 	}
 	for _, file := range must.Get(filepath.Glob("../../testdata/*.txt"))(t) {
 		sc := scenario.New(t)
-		for _, input := range inputs.FindAllString(string(must.Read(t, file)), -1) {
+		for _, input := range inputs.FindAllString(string(must.ReadFile(t, file)), -1) {
 			sc.Run(input)
 			v := sc.View()
 			before := sum(v)

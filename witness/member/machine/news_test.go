@@ -25,7 +25,7 @@ func TestVersionNews(t *testing.T) {
 	steps := []string{update.StepInstalled, update.StepConfirmed, update.StepRolledBack, update.StepLost, update.StepRefused, update.StepFound}
 	for i, step := range steps {
 		raw := must.Get(yaml.Marshal(update.Event{Step: step, Version: "2", Before: "1", By: "anna"}))(t)
-		must.Write(t, filepath.Join(v.Dir, string(rune('a'+i))+".yaml"), raw)
+		must.WriteFile(t, filepath.Join(v.Dir, string(rune('a'+i))+".yaml"), raw)
 	}
 	left := func() int { return len(must.Get(os.ReadDir(v.Dir))(t)) }
 	if v.tell(t.Context()) || left() != len(steps) {

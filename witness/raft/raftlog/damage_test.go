@@ -37,7 +37,7 @@ func segments(t *testing.T, dir string) []string {
 
 func edit(t *testing.T, path string, f func([]byte) []byte) {
 	t.Helper()
-	must.Write(t, path, f(must.Read(t, path)))
+	must.WriteFile(t, path, f(must.ReadFile(t, path)))
 }
 
 // end returns where the zeros at the end of a segment begin.
@@ -68,7 +68,7 @@ func TestNoDamageGoesUnnoticed(t *testing.T) {
 	}
 	refused, kept := 0, 0
 	for _, file := range files {
-		raw := must.Read(t, file)
+		raw := must.ReadFile(t, file)
 		for at := 0; at < end(raw); at += max(end(raw)/12, 1) + 13 {
 			for kind, f := range kinds {
 				bad := copyLog(t, dir)
@@ -113,8 +113,8 @@ func TestTornWriteIsForgotten(t *testing.T) {
 	defer s.Close()
 	torn := copyLog(t, dir)
 	add(t, s, 301, 310, c, 10)
-	raw := must.Read(t, segments(t, dir)[0])
-	before := must.Read(t, segments(t, torn)[0])
+	raw := must.ReadFile(t, segments(t, dir)[0])
+	before := must.ReadFile(t, segments(t, torn)[0])
 	from, to := end(before)/512*512, end(raw)
 	for _, tear := range []func(b []byte){
 		func(b []byte) { copy(b[from:], raw[from:from+4096]) },                         // its beginning got there
@@ -219,7 +219,7 @@ func TestCrashBeforeTheNextSegment(t *testing.T) {
 func TestTornLastWriteOfASegment(t *testing.T) {
 	c := entries(1, 20<<10)
 	dir, last := crashAtRotation(t, c)
-	raw := must.Read(t, segments(t, dir)[0])
+	raw := must.ReadFile(t, segments(t, dir)[0])
 	commit := (end(raw)+7)/8*8 - 8 // the frame that closes the write: type 3, checksum
 	for name, tear := range map[string]func([]byte){
 		"no commit":    func(b []byte) { clear(b[commit : commit+8]) },

@@ -348,7 +348,7 @@ func TestPowerLossAfterAKill(t *testing.T) {
 	before := copyLog(t, dir)
 	add(t, s, 101, 150, c, 10)
 	mustClose(t, s)
-	whole := must.Read(t, segments(t, dir)[0])
+	whole := must.ReadFile(t, segments(t, dir)[0])
 	// The same log, synced up to 100, with the rest written but not synced.
 	path := segments(t, dir)[0]
 	must.NoError(t, os.RemoveAll(filepath.Join(dir, folder)))

@@ -93,7 +93,7 @@ func TestPage(t *testing.T) {
 		line := html.UnescapeString(regexp.MustCompile(`(?s)<pre>(.*?)</pre>`).FindStringSubmatch(string(page))[1])
 		for text, want := range map[string]string{string(file): "Verified Successfully", strings.ReplaceAll(string(file), `"lost_transactions":2`, `"lost_transactions":0`): "Failure"} {
 			sh := exec.Command("sh", "-c", "F="+name+"; "+line)
-			sh.Dir = filepath.Dir(must.Write(t, filepath.Join(t.TempDir(), name), text))
+			sh.Dir = filepath.Dir(must.WriteFile(t, filepath.Join(t.TempDir(), name), text))
 			out, _ := sh.CombinedOutput()
 			must.Contain(t, string(out), want)
 		}
@@ -105,11 +105,11 @@ func TestOldPagesVerify(t *testing.T) {
 	r := newRig(t)
 	for name, w := range map[string]report.Options{"execution": {Execution: r.id}, "year": {Year: 2027}} {
 		if _, page := r.issue(t, w); *update {
-			must.Write(t, fmt.Sprintf("testdata/%d-%s.html", report.FormatVersion, name), page)
+			must.WriteFile(t, fmt.Sprintf("testdata/%d-%s.html", report.FormatVersion, name), page)
 		}
 		for format := range report.FormatVersion {
 			file := fmt.Sprintf("testdata/%d-%s.html", format+1, name)
-			must.Equal(t, must.Get(report.Verify(must.Read(t, file), r.trusted))(t).Error, "", file)
+			must.Equal(t, must.Get(report.Verify(must.ReadFile(t, file), r.trusted))(t).Error, "", file)
 		}
 	}
 }

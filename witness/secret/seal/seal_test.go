@@ -241,7 +241,7 @@ func TestKeyFile(t *testing.T) {
 		t.Errorf("the second start has another key: %v", err)
 	}
 	for name, text := range map[string]string{"empty": "", "short": "AAAA", "no base64": "?"} {
-		must.Write(t, filepath.Join(dir, keyFile), text)
+		must.WriteFile(t, filepath.Join(dir, keyFile), text)
 		if _, err := loadPair(dir); err == nil {
 			t.Errorf("%s: a broken key file was taken", name)
 		}

@@ -40,7 +40,7 @@ func TestAnotherWitnessFindsItAfterARestart(t *testing.T) {
 		time.Sleep(26 * time.Hour)
 		stop()
 		_, stop = start(t, log.Witness("w2"), dir, &trip)
-		must.Write(t, filepath.Join(dir, "w1"), must.Read(t, filepath.Join(dir, "w2"))[:40]) // damaged
+		must.WriteFile(t, filepath.Join(dir, "w1"), must.ReadFile(t, filepath.Join(dir, "w2"))[:40]) // damaged
 		leader, _ := start(t, log, dir, &calm)
 
 		trip.Store(int64(40 * time.Millisecond))
