@@ -16,8 +16,8 @@ func openCorosync(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
 	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.QnetdConfig})
 	r := &rig{w, newPager(t, w, 2)}
-	c := pacemaker.NewCluster(t, l, pacemaker.Settings{Nodes: 2, Addresses: lab.Map(w.Hosts(), (*lab.Host).IP), Timeout: 4 * time.Second})
-	c.Declare(t, w, "")
+	c := pacemaker.NewCluster(t, l, pacemaker.Settings{Nodes: 2, QdeviceAddresses: lab.Map(w.Hosts(), (*lab.Host).IP), QdeviceTimeout: 4 * time.Second})
+	c.ApplyConfig(t, w, "")
 	c.Start(t, c.Nodes...)
 	return r, []fault{
 		{name: "a node loses its power", kind: alert.Failover, bring: func() func() {
@@ -30,7 +30,7 @@ func openCorosync(t *testing.T) (*rig, []fault) {
 			}
 		}},
 		{name: "the ring is split", kind: alert.Failover, bring: func() func() {
-			c.Cut(t, c.Nodes[0])
+			c.Partition(t, c.Nodes[0])
 			return func() { c.Heal(t) }
 		}},
 		{name: "the nodes lose the quorum device, and an Alertmanager dies before the end", kind: alert.Unprotected, known: "qnetd-disconnected", bring: func() func() {

@@ -53,7 +53,7 @@ func TestBadWAN(t *testing.T) {
 	}
 	must.Equal(t, nodes[0].WaitService(t, "n"), service)
 	for _, n := range nodes {
-		must.Equal(t, n.Unquorate(t, start), 0, "as the time without quorum on", n.Name)
+		must.Equal(t, n.TimeWithoutQuorum(t, start), 0, "as the time without quorum on", n.Name)
 	}
 	must.Equal(t, len(primary.Watchdog.Resets()), 0, "resets by the watchdog")
 	clients.waitCommitOn(t, primary)
@@ -138,11 +138,11 @@ func (d *deployment) addPacemaker(t *testing.T) []*pacemaker.Node {
 	agents := filepath.Join(d.lab.DataDir(), "agents")
 	d.store.Client.Run(t, "install", "-D", "-t", agents, lab.Build(t, "cmd/fence_witness"))
 	c := pacemaker.NewCluster(t, d.lab, pacemaker.Settings{
-		Nodes:     2,
-		After:     len(d.cluster.Members),
-		Addresses: lab.Map(d.store.Hosts(), (*lab.Host).IP),
-		Agents:    agents,
-		Token:     3 * time.Second, // corosync's default
+		Nodes:            2,
+		NodeOffset:       len(d.cluster.Members),
+		QdeviceAddresses: lab.Map(d.store.Hosts(), (*lab.Host).IP),
+		FenceAgentDir:    agents,
+		TokenTimeout:     3 * time.Second, // corosync's default
 	})
 	members := ""
 	for i, n := range c.Nodes {

@@ -14,7 +14,7 @@ func stock(t *testing.T, s Settings) (*Cluster, *lab.Host) {
 	t.Helper()
 	l := lab.Open(t)
 	q := StartQnetd(t, l)
-	s.Addresses = []string{q.IP()}
+	s.QdeviceAddresses = []string{q.IP()}
 	c := NewCluster(t, l, s)
 	c.Start(t, c.Nodes...)
 	return c, q
@@ -24,7 +24,7 @@ func stock(t *testing.T, s Settings) (*Cluster, *lab.Host) {
 // wins a ring cut, and when the winner then loses its quorum device, both sides
 // are quorate for a while. A laboratory that does not show that shows nothing.
 func TestStockQnetd(t *testing.T) {
-	c, q := stock(t, Settings{Nodes: 2, Timeout: short})
+	c, q := stock(t, Settings{Nodes: 2, QdeviceTimeout: short})
 	_, winner, loser := c.cutRing(t)
 	settled, unnoticed := c.worst(t)
 	if settled > 0 {

@@ -55,7 +55,7 @@ func measureSplits(t *testing.T, algorithm string, peer bool) map[string]float64
 		devices = w.Hosts()
 	}
 	out := map[string]float64{}
-	cut := c.Cut(t, c.Nodes[0])
+	cut := c.Partition(t, c.Nodes[0])
 	s := c.waitSplit(t, cut, c.side(1), c.side(2))
 	out["ring-cut"] = s.won.Seconds()
 	winner, loser := s.winners[0], s.losers[0]
@@ -101,7 +101,7 @@ func (c *Cluster) settled(t *testing.T, since time.Time) float64 {
 	longest := time.Duration(0)
 	for _, o := range c.Overlaps(t) {
 		if o.From.After(since) {
-			longest = max(longest, o.Length())
+			longest = max(longest, o.Duration())
 		}
 	}
 	return longest.Seconds()

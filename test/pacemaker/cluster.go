@@ -47,9 +47,9 @@ func NewCluster(t testing.TB, l *lab.Lab, s Settings) *Cluster {
 	s.Algorithm, s.TLS = cmp.Or(s.Algorithm, ffsplit), cmp.Or(s.TLS, "off")
 	c := &Cluster{Settings: s, lab: l}
 	for i := 1; i <= s.Nodes; i++ {
-		name := fmt.Sprint("n", s.After+i)
+		name := fmt.Sprint("n", s.NodeOffset+i)
 		c.Nodes = append(c.Nodes, &Node{
-			Name: name, ID: i, Host: l.AddHost(t, name, 20+s.After+i), agents: s.Agents,
+			Name: name, ID: i, Host: l.AddHost(t, name, 20+s.NodeOffset+i), agents: s.FenceAgentDir,
 			dir: filepath.Join(l.DataDir(), name), logs: filepath.Join(l.LogDir(), name),
 		})
 	}
@@ -76,8 +76,8 @@ func (c *Cluster) hosts(node int) string {
 	for _, n := range c.Nodes {
 		b.WriteString(n.Host.IP() + " " + n.Name + "\n")
 	}
-	for i := range c.Settings.Addresses {
-		b.WriteString(c.Settings.Addresses[(node+i)%len(c.Settings.Addresses)] + " " + deviceName + "\n")
+	for i := range c.Settings.QdeviceAddresses {
+		b.WriteString(c.Settings.QdeviceAddresses[(node+i)%len(c.Settings.QdeviceAddresses)] + " " + deviceName + "\n")
 	}
 	return b.String()
 }
@@ -121,28 +121,28 @@ func (n *Node) StartCorosync(t testing.TB) {
 	lab.WaitValue(t, bound, "corosync of "+n.Name, n.Quorum)
 }
 
-// StartDevice starts corosync-qdevice.
-func (n *Node) StartDevice(t testing.TB) {
+// StartQdevice starts corosync-qdevice.
+func (n *Node) StartQdevice(t testing.TB) {
 	n.qdevice = n.Host.MustStart(t, lab.Command{Name: "qdevice", Argv: []string{"corosync-qdevice", "-f", "-d"}})
 }
 
 //go:embed quorumprobe.py
 var quorumProbe string
 
-// Quorum is what corosync-quorumtool tells of a node.
-type Quorum struct {
-	Quorate       bool
-	Expected      int
-	Total, Needed int
-	Members       []int
-	Device        string // A,V,NMW and its like, of the node itself
+// QuorumStatus is what corosync-quorumtool tells of a node.
+type QuorumStatus struct {
+	Quorate                 bool
+	ExpectedVotes           int
+	TotalVotes, NeededVotes int
+	Members                 []int
+	QdeviceFlags            string // A,V,NMW and its like, of the node itself
 }
 
 // Quorum asks a node how it is.
-func (n *Node) Quorum(ctx context.Context) (Quorum, error) {
+func (n *Node) Quorum(ctx context.Context) (QuorumStatus, error) {
 	out, err := n.Host.TryRun(ctx, "corosync-quorumtool", "-s", "-i")
 	if err != nil && !strings.Contains(out, "Quorate:") { // its exit code also says that the node is not quorate
-		return Quorum{}, err
+		return QuorumStatus{}, err
 	}
 	return parseQuorum(out, n.ID)
 }
@@ -154,23 +154,23 @@ func (c *Cluster) Start(t testing.TB, nodes ...*Node) {
 	for _, n := range nodes {
 		n.StartCorosync(t)
 	}
-	c.waitAll(t, "one membership", func(q Quorum) bool { return len(q.Members) == len(c.Nodes) })
+	c.waitAll(t, "one membership", func(q QuorumStatus) bool { return len(q.Members) == len(c.Nodes) })
 	for _, n := range nodes {
-		n.StartDevice(t)
+		n.StartQdevice(t)
 	}
-	c.WaitWhole(t)
+	c.WaitHealthy(t)
 }
 
-// WaitWhole waits until all nodes are in one membership, with every vote.
-func (c *Cluster) WaitWhole(t testing.TB) {
+// WaitHealthy waits until all nodes are in one membership, with every vote.
+func (c *Cluster) WaitHealthy(t testing.TB) {
 	t.Helper()
-	c.waitAll(t, "all votes", func(q Quorum) bool {
-		return q.Quorate && len(q.Members) == len(c.Nodes) && q.Total == q.Expected && q.Device == "A,V,NMW"
+	c.waitAll(t, "all votes", func(q QuorumStatus) bool {
+		return q.Quorate && len(q.Members) == len(c.Nodes) && q.TotalVotes == q.ExpectedVotes && q.QdeviceFlags == "A,V,NMW"
 	})
 }
 
 // waitAll waits until every node is as wanted.
-func (c *Cluster) waitAll(t testing.TB, what string, want func(Quorum) bool) {
+func (c *Cluster) waitAll(t testing.TB, what string, want func(QuorumStatus) bool) {
 	t.Helper()
 	lab.Wait(t, bound, what, func(ctx context.Context) error {
 		for _, n := range c.Nodes {
@@ -182,8 +182,8 @@ func (c *Cluster) waitAll(t testing.TB, what string, want func(Quorum) bool) {
 	})
 }
 
-// Cut splits the cluster's own network into two sides, and returns when it began; the quorum device stays in reach of all.
-func (c *Cluster) Cut(t testing.TB, side ...*Node) time.Time {
+// Partition splits the cluster's own network into two sides, and returns when it began; the quorum device stays in reach of all.
+func (c *Cluster) Partition(t testing.TB, side ...*Node) time.Time {
 	t.Helper()
 	began, host := time.Now(), func(n *Node) *lab.Host { return n.Host }
 	c.lab.Partition(t, lab.Map(side, host), lab.Map(c.Others(side...), host))
@@ -196,7 +196,7 @@ func (c *Cluster) Heal(t testing.TB) {
 	for _, n := range c.Nodes {
 		c.lab.Heal(t, n.Host)
 	}
-	c.WaitWhole(t)
+	c.WaitHealthy(t)
 }
 
 // Others are the nodes that are not on this side.

@@ -24,25 +24,25 @@ const (
 type Settings struct {
 	// Nodes is how many nodes the cluster has, 2 to 5.
 	Nodes int
-	// After is how many nodes other clusters of the laboratory have: names and addresses go on from there.
-	After int
+	// NodeOffset is how many nodes other clusters of the laboratory have: names and addresses go on from there.
+	NodeOffset int
 	// Algorithm is ffsplit (the default), lms or 2nodelms.
 	Algorithm string
-	// Addresses are those of the quorum device, by which every node finds it.
-	Addresses []string
+	// QdeviceAddresses are those of the quorum device, by which every node finds it.
+	QdeviceAddresses []string
 	// TLS is off (the default), on or required.
 	TLS string
-	// Timeout is quorum.device.timeout, from which corosync derives all the
+	// QdeviceTimeout is quorum.device.timeout, from which corosync derives all the
 	// times of the device. Zero leaves the default of 10 s.
-	Timeout time.Duration
-	// Token is corosync's token timeout. Zero means 1 s.
-	Token time.Duration
+	QdeviceTimeout time.Duration
+	// TokenTimeout is corosync's token timeout. Zero means 1 s.
+	TokenTimeout time.Duration
 	// Heuristics makes a node's vote depend on the file healthFile.
 	Heuristics bool
-	// Check is a command that is the heuristic instead, with the times that docs/guides/pacemaker.md has.
-	Check string
-	// Agents is a folder of fence agents laid over the nodes' /usr/sbin, or "".
-	Agents string
+	// HeuristicsCommand is a command that is the heuristic instead, with the times that docs/guides/pacemaker.md has.
+	HeuristicsCommand string
+	// FenceAgentDir is a folder of fence agents laid over the nodes' /usr/sbin, or "".
+	FenceAgentDir string
 	// Adopted selects corosync's default token and the timeouts that `cluster adopt` sets.
 	Adopted bool
 }
@@ -55,21 +55,21 @@ const healthFile = "/run/healthy"
 
 func (s Settings) corosync(nodes []*Node) string {
 	if s.Adopted {
-		s.Token = 3 * time.Second
-		s.Timeout = adopt.DeviceTimeout
+		s.TokenTimeout = 3 * time.Second
+		s.QdeviceTimeout = adopt.DeviceTimeout
 	}
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("totem {\n  version: 2\n  cluster_name: %s\n  transport: knet", clusterName)
 	// Without the coefficient the token is the same for any number of nodes.
 	add("  crypto_cipher: none\n  crypto_hash: none\n  token: %d\n  token_coefficient: 0\n}",
-		cmp.Or(s.Token, time.Second).Milliseconds())
+		cmp.Or(s.TokenTimeout, time.Second).Milliseconds())
 	add("nodelist {")
 	for _, n := range nodes {
 		add("  node {\n    ring0_addr: %s\n    name: %s\n    nodeid: %d\n  }", n.Host.IP(), n.Name, n.ID)
 	}
 	add("}\nquorum {\n  provider: corosync_votequorum")
-	if len(s.Addresses) == 0 { // as pcs and crmsh set two nodes up
+	if len(s.QdeviceAddresses) == 0 { // as pcs and crmsh set two nodes up
 		add("  two_node: 1\n}")
 		b.WriteString(rest())
 		return b.String()
@@ -78,8 +78,8 @@ func (s Settings) corosync(nodes []*Node) string {
 	if s.Algorithm != lms { // which counts the nodes itself
 		add("    votes: 1")
 	}
-	if s.Timeout > 0 {
-		add("    timeout: %d", s.Timeout.Milliseconds())
+	if s.QdeviceTimeout > 0 {
+		add("    timeout: %d", s.QdeviceTimeout.Milliseconds())
 	}
 	if s.Adopted {
 		add("    sync_timeout: %d", adopt.SyncTimeout.Milliseconds())
@@ -88,8 +88,8 @@ func (s Settings) corosync(nodes []*Node) string {
 		add("    heuristics {\n      mode: on\n      interval: 2000\n      timeout: 1000\n      sync_timeout: 3000")
 		add("      exec_flag: /usr/bin/test -e %s\n    }", healthFile)
 	}
-	if s.Check != "" {
-		add("    heuristics {\n      mode: on\n      interval: 5000\n      exec_takeover: %s\n    }", s.Check)
+	if s.HeuristicsCommand != "" {
+		add("    heuristics {\n      mode: on\n      interval: 5000\n      exec_takeover: %s\n    }", s.HeuristicsCommand)
 	}
 	add("    net {\n      host: %s\n      algorithm: %s\n      tls: %s\n      tie_breaker: lowest\n    }\n  }\n}",
 		deviceName, s.Algorithm, s.TLS)

@@ -33,19 +33,19 @@ func device(t *testing.T, v variant) (*Cluster, *lab.WitnessCluster) {
 	var authority *qnetdca.CA
 	serve := lab.QnetdConfig
 	if v.TLS == "required" {
-		authority, serve = NewAuthority(t)
+		authority, serve = NewCA(t)
 	}
 	w := l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + serve})
 	if v.fences {
-		v.Agents = filepath.Join(l.DataDir(), "agents")
-		w.Client.Run(t, "install", "-D", "-t", v.Agents, lab.Build(t, "cmd/fence_witness"))
+		v.FenceAgentDir = filepath.Join(l.DataDir(), "agents")
+		w.Client.Run(t, "install", "-D", "-t", v.FenceAgentDir, lab.Build(t, "cmd/fence_witness"))
 	}
 	if !v.proxy {
-		v.Addresses = lab.Map(w.Hosts(), (*lab.Host).IP)
+		v.QdeviceAddresses = lab.Map(w.Hosts(), (*lab.Host).IP)
 	}
 	c := NewCluster(t, l, v.Settings)
 	if authority != nil {
-		c.Certify(t, authority)
+		c.InstallCerts(t, authority)
 	}
 	for _, n := range c.Nodes {
 		if v.fences {
@@ -57,7 +57,7 @@ func device(t *testing.T, v variant) (*Cluster, *lab.WitnessCluster) {
 			}})
 		}
 	}
-	c.Declare(t, w, v.policy)
+	c.ApplyConfig(t, w, v.policy)
 	if !v.idle {
 		c.Start(t, c.Nodes...)
 	}
@@ -68,7 +68,7 @@ func device(t *testing.T, v variant) (*Cluster, *lab.WitnessCluster) {
 func (c *Cluster) neverTwoSides(t *testing.T) {
 	t.Helper()
 	for _, o := range c.Overlaps(t) {
-		if o.Settled {
+		if o.Disjoint {
 			t.Errorf("two quorate sides: %s", o)
 		}
 	}
@@ -91,9 +91,9 @@ func (c *Cluster) neverBesideTheLost(t *testing.T, since time.Time) {
 func TestRingCut(t *testing.T) {
 	t.Parallel()
 	for name, v := range map[string]variant{
-		"ffsplit":     {Settings: Settings{Nodes: 2, Timeout: short}},
-		"ffsplit-tls": {Settings: Settings{Nodes: 2, Timeout: short, TLS: "required"}},
-		"lms":         {Settings: Settings{Nodes: 2, Timeout: short, Algorithm: lms}, policy: "  wait_for_all: \"no\""},
+		"ffsplit":     {Settings: Settings{Nodes: 2, QdeviceTimeout: short}},
+		"ffsplit-tls": {Settings: Settings{Nodes: 2, QdeviceTimeout: short, TLS: "required"}},
+		"lms":         {Settings: Settings{Nodes: 2, QdeviceTimeout: short, Algorithm: lms}, policy: "  wait_for_all: \"no\""},
 	} {
 		t.Run(name, func(t *testing.T) { ringCut(t, v) })
 	}
@@ -121,7 +121,7 @@ func ringCut(t *testing.T, v variant) {
 // witnesses at one moment. Stock software has two quorate sides here, too.
 func TestWinnerIsIsolatedAtOnce(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
+	c, _ := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}})
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	n1.WaitEcho(t)
 	cut := time.Now()
@@ -153,7 +153,7 @@ func (c *Cluster) proveDevices(t *testing.T, w *lab.WitnessCluster) {
 func TestStickyVote(t *testing.T) {
 	t.Parallel()
 	c, w := device(t, variant{
-		Settings: Settings{Nodes: 2, Timeout: short, Algorithm: lms},
+		Settings: Settings{Nodes: 2, QdeviceTimeout: short, Algorithm: lms},
 		policy:   "  fencing: on-request", fences: true,
 	})
 	c.proveDevices(t, w)

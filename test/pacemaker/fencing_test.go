@@ -107,7 +107,7 @@ func TestFencingAfterAnOutage(t *testing.T) {
 		return cmp.Or(err, lab.ErrorUnless(strings.Count(out, "fail-count=1000000") >= len(c.Nodes), out))
 	})
 	w.Start(t, w.Nodes...)
-	c.WaitWhole(t)
+	c.WaitHealthy(t)
 	cut, _, loser := c.cutRing(t)
 	loser.BMC.WaitOff(t, 2*bound, cut)
 	t.Logf("the loser was off %s after the cut", ms(time.Since(cut)))
@@ -129,7 +129,7 @@ func loserLives(err error) bool { return !strings.Contains(err.Error(), "signal:
 func TestHeuristicsMoveTheVote(t *testing.T) {
 	t.Parallel()
 	c, w := device(t, variant{
-		Settings: Settings{Nodes: 2, Timeout: short, Heuristics: true}, policy: "  fencing: proactive", fences: true,
+		Settings: Settings{Nodes: 2, QdeviceTimeout: short, Heuristics: true}, policy: "  fencing: proactive", fences: true,
 	})
 	// The first loser must live through it, so its BMC lets nobody in.
 	for _, n := range c.Nodes {

@@ -47,7 +47,7 @@ const corosyncLog = "corosync/corosync.log"
 // vote: one side wins, and never two. It runs alone: here votes are cast while the ring breaks, and corosync counts such a
 // vote until the NACK is repeated, which takes as long as the machine is slow (docs/dev/testing.md).
 func TestLeaderDiesDuringRingCut(t *testing.T) {
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
+	c, w := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}})
 	seed := uint64(time.Now().UnixNano())
 	random := rand.New(rand.NewPCG(seed, 0))
 	n := rounds(t, len(moments))
@@ -61,7 +61,7 @@ func TestLeaderDiesDuringRingCut(t *testing.T) {
 		for _, n := range c.Nodes {
 			lab.WriteFile(t, n.logs, corosyncLog, "")
 		}
-		cut := c.Cut(t, c.Nodes[0])
+		cut := c.Partition(t, c.Nodes[0])
 		if delay > 0 {
 			time.Sleep(delay)
 		} else {
@@ -86,7 +86,7 @@ func TestLeaderDiesDuringRingCut(t *testing.T) {
 func (c *Cluster) neverInquorate(t *testing.T, since time.Time, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		if lost := n.Unquorate(t, since); lost > 0 {
+		if lost := n.TimeWithoutQuorum(t, since); lost > 0 {
 			t.Errorf("%s was without quorum for %s", n.Name, ms(lost))
 		}
 	}
@@ -96,7 +96,7 @@ func (c *Cluster) neverInquorate(t *testing.T, since time.Time, nodes ...*Node) 
 // its quorum, and the one that is cut off keeps no session.
 func TestWitnessesIsolatedInTurn(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
+	c, w := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}})
 	hold := 6 * time.Second
 	if os.Getenv("QUORATE_ROUNDS") != "" {
 		hold = time.Minute
@@ -113,7 +113,7 @@ func TestWitnessesIsolatedInTurn(t *testing.T) {
 		t.Logf("%s refused connections %s after it was cut off", x.Name, ms(time.Since(cut)))
 		time.Sleep(time.Until(cut.Add(hold)))
 		c.lab.Heal(t, x.Host)
-		c.WaitWhole(t)
+		c.WaitHealthy(t)
 		w.WaitLeader(t)
 	}
 	c.neverInquorate(t, since, c.Nodes...)
@@ -124,14 +124,14 @@ func TestWitnessesIsolatedInTurn(t *testing.T) {
 // other; the cluster keeps its quorum, in one piece and in a standing split.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
+	c, w := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}})
 	since := time.Now()
 	for _, x := range w.Nodes {
 		x.Kill()
 		w.Start(t, x)
 		x.Host.WaitPort(t, bound, x.Addr(lab.QnetdPort))
 	}
-	c.WaitWhole(t)
+	c.WaitHealthy(t)
 	c.neverInquorate(t, since, c.Nodes...)
 	c.neverTwoSides(t)
 }
@@ -141,7 +141,7 @@ func TestRollingRestart(t *testing.T) {
 // once, so that the survivor is without quorum until it is connected again.
 func TestWitnessOfALoneSurvivorDies(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
+	c, w := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}})
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	dead := time.Now()
 	n1.Host.KillAll(t)
@@ -177,7 +177,7 @@ func (n *Node) witness(t *testing.T, w *lab.WitnessCluster) *lab.Node {
 // falls silent.
 func TestProxyKeepsALoneSurvivor(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short, Addresses: []string{"127.0.0.1"}}, proxy: true})
+	c, w := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short, QdeviceAddresses: []string{"127.0.0.1"}}, proxy: true})
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	dead := time.Now()
 	n1.Host.KillAll(t)

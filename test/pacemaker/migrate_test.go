@@ -12,10 +12,10 @@ import (
 // quorum device while it runs, and loses it again, without losing quorum.
 func TestThereAndBack(t *testing.T) {
 	t.Parallel()
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}, idle: true})
+	c, w := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short}, idle: true})
 	with := c.Settings
 	without := with
-	without.Addresses = nil
+	without.QdeviceAddresses = nil
 	c.write(t, without)
 	for _, n := range c.Nodes {
 		n.StartCorosync(t)
@@ -26,7 +26,7 @@ func TestThereAndBack(t *testing.T) {
 	c.write(t, with)
 	c.Nodes[0].run(t, "corosync-cfgtool -R")
 	for _, n := range c.Nodes {
-		n.StartDevice(t)
+		n.StartQdevice(t)
 	}
 	c.waitVotes(t, 3, 3, "A,V,NMW")
 	w.Ctl(t, "qnetd", "status", "--verbose")
@@ -44,7 +44,7 @@ func TestThereAndBack(t *testing.T) {
 // waitVotes waits until every node counts so many votes; device is its flags.
 func (c *Cluster) waitVotes(t *testing.T, expected, total int, device string) {
 	t.Helper()
-	c.waitAll(t, fmt.Sprintf("%d of %d votes", total, expected), func(q Quorum) bool {
-		return q.Quorate && q.Expected == expected && q.Total == total && (device == "" || q.Device == device)
+	c.waitAll(t, fmt.Sprintf("%d of %d votes", total, expected), func(q QuorumStatus) bool {
+		return q.Quorate && q.ExpectedVotes == expected && q.TotalVotes == total && (device == "" || q.QdeviceFlags == device)
 	})
 }

@@ -20,8 +20,8 @@ const (
 	sampleGap = 500 * time.Millisecond
 )
 
-// Span is a time during which a node was seen in one state all the time.
-type Span struct {
+// QuorumSpan is a time during which a node was seen in one state all the time.
+type QuorumSpan struct {
 	Node     int
 	From, To time.Time
 	// Until is when the node was first seen in another state: it goes on as it was
@@ -33,26 +33,26 @@ type Span struct {
 
 // Overlap is a time during which two nodes were quorate apart from each other.
 type Overlap struct {
-	A, B     Span
+	A, B     QuorumSpan
 	From, To time.Time
-	// Settled says that neither node had the other in its membership. Otherwise
+	// Disjoint says that neither node had the other in its membership. Otherwise
 	// one of them had not yet noticed: corosync delivers nothing to it, but its
 	// resources run.
-	Settled bool
+	Disjoint bool
 }
 
-// Length is how long it lasted.
-func (o Overlap) Length() time.Duration { return o.To.Sub(o.From) }
+// Duration is how long it lasted.
+func (o Overlap) Duration() time.Duration { return o.To.Sub(o.From) }
 
 // String tells the overlap in one line.
 func (o Overlap) String() string {
 	return fmt.Sprintf("node %d in %v and node %d in %v both quorate for %s from %s (settled: %t)",
-		o.A.Node, o.A.Members, o.B.Node, o.B.Members, o.Length().Round(time.Millisecond), o.From.Format("15:04:05.000"), o.Settled)
+		o.A.Node, o.A.Members, o.B.Node, o.B.Members, o.Duration().Round(time.Millisecond), o.From.Format("15:04:05.000"), o.Disjoint)
 }
 
 // overlaps finds the times during which two nodes were quorate while at least
 // one of them did not have the other in its membership.
-func overlaps(spans []Span) []Overlap {
+func overlaps(spans []QuorumSpan) []Overlap {
 	var found []Overlap
 	for i, a := range spans {
 		for _, b := range spans[i+1:] {
@@ -63,8 +63,8 @@ func overlaps(spans []Span) []Overlap {
 			if aKnows && bKnows {
 				continue
 			}
-			o := Overlap{A: a, B: b, From: later(a.From, b.From), To: earlier(a.To, b.To), Settled: !aKnows && !bKnows}
-			if !o.Settled {
+			o := Overlap{A: a, B: b, From: later(a.From, b.From), To: earlier(a.To, b.To), Disjoint: !aKnows && !bKnows}
+			if !o.Disjoint {
 				o.To = earlier(later(a.To, a.Until), later(b.To, b.Until))
 			}
 			if o.From.Before(o.To) {
@@ -91,8 +91,8 @@ func earlier(a, b time.Time) time.Time {
 
 // spans reads the output of a quorum probe. A span reaches from the end of its
 // first sample to the beginning of its last: within it the state is certain.
-func spans(node int, text string) ([]Span, error) {
-	var out []Span
+func spans(node int, text string) ([]QuorumSpan, error) {
+	var out []QuorumSpan
 	for line := range strings.Lines(text) {
 		if !strings.HasSuffix(line, "\n") {
 			break // half written
@@ -106,7 +106,7 @@ func spans(node int, text string) ([]Span, error) {
 		if err1 != nil || err2 != nil {
 			return nil, fmt.Errorf("node %d: the probe wrote %q", node, line)
 		}
-		s := Span{Node: node, From: unix(after), To: unix(before), Quorate: fields[2] == "1"}
+		s := QuorumSpan{Node: node, From: unix(after), To: unix(before), Quorate: fields[2] == "1"}
 		if len(fields) > 3 {
 			for id := range strings.SplitSeq(fields[3], ",") {
 				n, err := strconv.Atoi(id)
@@ -133,7 +133,7 @@ func spans(node int, text string) ([]Span, error) {
 func unix(seconds float64) time.Time { return time.UnixMicro(int64(seconds * 1e6)) }
 
 // Spans returns what the probe of a node has seen so far.
-func (n *Node) Spans(t testing.TB) (out []Span) {
+func (n *Node) Spans(t testing.TB) (out []QuorumSpan) {
 	t.Helper()
 	for _, p := range n.probes {
 		seen := must.Get(spans(n.ID, lab.ReadFile(t, p.LogPath)))(t)
@@ -145,12 +145,12 @@ func (n *Node) Spans(t testing.TB) (out []Span) {
 // Overlaps returns when two nodes were quorate apart from each other, from the
 // beginning of the case.
 func (c *Cluster) Overlaps(t testing.TB) []Overlap {
-	return overlaps(slices.Concat(lab.Map(c.Nodes, func(n *Node) []Span { return n.Spans(t) })...))
+	return overlaps(slices.Concat(lab.Map(c.Nodes, func(n *Node) []QuorumSpan { return n.Spans(t) })...))
 }
 
 // FirstSeen returns since when, after the given moment, the node has been seen
 // in a state; the zero time if it was not.
-func (n *Node) FirstSeen(t testing.TB, since time.Time, want func(Span) bool) time.Time {
+func (n *Node) FirstSeen(t testing.TB, since time.Time, want func(QuorumSpan) bool) time.Time {
 	for _, s := range n.Spans(t) {
 		if want(s) && s.To.After(since) {
 			return later(s.From, since)
@@ -159,9 +159,9 @@ func (n *Node) FirstSeen(t testing.TB, since time.Time, want func(Span) bool) ti
 	return time.Time{}
 }
 
-// Unquorate returns how long in all the node was seen without quorum after the
+// TimeWithoutQuorum returns how long in all the node was seen without quorum after the
 // given moment, gaps between differing samples included.
-func (n *Node) Unquorate(t testing.TB, since time.Time) (sum time.Duration) {
+func (n *Node) TimeWithoutQuorum(t testing.TB, since time.Time) (sum time.Duration) {
 	for _, s := range n.Spans(t) {
 		if from := later(s.From, since); !s.Quorate && s.To.After(from) {
 			sum += s.To.Sub(from)

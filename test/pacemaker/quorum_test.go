@@ -11,25 +11,25 @@ import (
 // TestOverlaps: the probe must see two quorate sides, and nothing else.
 func TestOverlaps(t *testing.T) {
 	at := func(s float64) time.Time { return unix(1000 + s) }
-	span := func(node int, from, to float64, quorate bool, members ...int) Span {
-		return Span{Node: node, From: at(from), To: at(to), Quorate: quorate, Members: members}
+	span := func(node int, from, to float64, quorate bool, members ...int) QuorumSpan {
+		return QuorumSpan{Node: node, From: at(from), To: at(to), Quorate: quorate, Members: members}
 	}
 	for _, c := range []struct {
 		name    string
-		spans   []Span
+		spans   []QuorumSpan
 		length  time.Duration
 		settled bool
 	}{
-		{name: "together", spans: []Span{span(1, 0, 9, true, 1, 2), span(2, 0, 9, true, 1, 2)}},
-		{name: "one side", spans: []Span{span(1, 0, 9, true, 1), span(2, 0, 9, false, 2)}},
-		{name: "one after the other", spans: []Span{span(1, 0, 4, true, 1), span(2, 5, 9, true, 2)}},
-		{name: "two sides", spans: []Span{span(1, 0, 6, true, 1), span(2, 5, 9, true, 2)}, length: time.Second, settled: true},
-		{name: "one has not noticed", spans: []Span{span(1, 0, 9, true, 1, 2), span(2, 7, 9, true, 2)}, length: 2 * time.Second},
+		{name: "together", spans: []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 0, 9, true, 1, 2)}},
+		{name: "one side", spans: []QuorumSpan{span(1, 0, 9, true, 1), span(2, 0, 9, false, 2)}},
+		{name: "one after the other", spans: []QuorumSpan{span(1, 0, 4, true, 1), span(2, 5, 9, true, 2)}},
+		{name: "two sides", spans: []QuorumSpan{span(1, 0, 6, true, 1), span(2, 5, 9, true, 2)}, length: time.Second, settled: true},
+		{name: "one has not noticed", spans: []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 7, 9, true, 2)}, length: 2 * time.Second},
 		{
 			name: "corosync of one does not answer", length: 2 * time.Second,
-			spans: []Span{{Node: 1, From: at(0), To: at(3), Until: at(9), Quorate: true, Members: []int{1, 2}}, span(2, 7, 12, true, 2)},
+			spans: []QuorumSpan{{Node: 1, From: at(0), To: at(3), Until: at(9), Quorate: true, Members: []int{1, 2}}, span(2, 7, 12, true, 2)},
 		},
-		{name: "two nodes of one side", spans: []Span{span(1, 0, 9, true, 1, 2), span(2, 0, 9, true, 1, 2), span(3, 0, 9, false, 3)}},
+		{name: "two nodes of one side", spans: []QuorumSpan{span(1, 0, 9, true, 1, 2), span(2, 0, 9, true, 1, 2), span(3, 0, 9, false, 3)}},
 	} {
 		found := overlaps(c.spans)
 		if c.length == 0 {
@@ -38,7 +38,7 @@ func TestOverlaps(t *testing.T) {
 			}
 			continue
 		}
-		if len(found) != 1 || found[0].Length() != c.length || found[0].Settled != c.settled {
+		if len(found) != 1 || found[0].Duration() != c.length || found[0].Disjoint != c.settled {
 			t.Errorf("%s: %v", c.name, found)
 		}
 	}
@@ -52,12 +52,12 @@ func TestSpans(t *testing.T) {
 12.000 12.001 0 1
 12.020 12.0`)
 	must.NoError(t, err)
-	want := []Span{
+	want := []QuorumSpan{
 		{Node: 1, From: unix(10.001), To: unix(10.020), Until: unix(10.041), Quorate: true, Members: []int{1, 2}},
 		{Node: 1, From: unix(10.041), To: unix(10.060), Until: unix(12.001), Members: []int{1}},
 		{Node: 1, From: unix(12.001), To: unix(12.000), Members: []int{1}},
 	}
-	if !slices.EqualFunc(got, want, func(a, b Span) bool {
+	if !slices.EqualFunc(got, want, func(a, b QuorumSpan) bool {
 		return a.Node == b.Node && a.From.Equal(b.From) && a.To.Equal(b.To) && a.Until.Equal(b.Until) && a.Quorate == b.Quorate && slices.Equal(a.Members, b.Members)
 	}) {
 		t.Errorf("%v", got)
@@ -92,11 +92,11 @@ Membership information
          0          1            Qdevice
 `, 1)
 	must.NoError(t, err)
-	if !q.Quorate || q.Expected != 3 || q.Total != 2 || q.Needed != 2 || !slices.Equal(q.Members, []int{1}) || q.Device != "A,V,NMW" {
+	if !q.Quorate || q.ExpectedVotes != 3 || q.TotalVotes != 2 || q.NeededVotes != 2 || !slices.Equal(q.Members, []int{1}) || q.QdeviceFlags != "A,V,NMW" {
 		t.Errorf("%+v", q)
 	}
 	q, err = parseQuorum("Quorate: No\nQuorum: 2 Activity blocked\nTotal votes: 1\n", 1)
-	if err != nil || q.Quorate || q.Needed != 2 || q.Total != 1 {
+	if err != nil || q.Quorate || q.NeededVotes != 2 || q.TotalVotes != 1 {
 		t.Errorf("%+v, %v", q, err)
 	}
 	if _, err := parseQuorum("Cannot initialize QUORUM service\n", 1); err == nil {

@@ -12,8 +12,8 @@ import (
 )
 
 // parseQuorum reads the output of corosync-quorumtool -s -i on the given node.
-func parseQuorum(text string, node int) (Quorum, error) {
-	var q Quorum
+func parseQuorum(text string, node int) (QuorumStatus, error) {
+	var q QuorumStatus
 	seen := false
 	list := false
 	for line := range strings.Lines(text) {
@@ -24,11 +24,11 @@ func parseQuorum(text string, node int) (Quorum, error) {
 		case "Quorate":
 			q.Quorate, seen = value == "Yes", true
 		case "Expected votes":
-			q.Expected, _ = strconv.Atoi(first)
+			q.ExpectedVotes, _ = strconv.Atoi(first)
 		case "Total votes":
-			q.Total, _ = strconv.Atoi(first)
+			q.TotalVotes, _ = strconv.Atoi(first)
 		case "Quorum":
-			q.Needed, _ = strconv.Atoi(first)
+			q.NeededVotes, _ = strconv.Atoi(first)
 		}
 		if strings.Contains(line, "Nodeid") {
 			list = true
@@ -44,7 +44,7 @@ func parseQuorum(text string, node int) (Quorum, error) {
 		}
 		q.Members = append(q.Members, id)
 		if id == node {
-			q.Device = fields[2]
+			q.QdeviceFlags = fields[2]
 		}
 	}
 	if !seen {

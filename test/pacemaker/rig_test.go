@@ -18,13 +18,13 @@ func (c *Cluster) side(ids ...int) []*Node {
 }
 
 // States that cases wait for.
-func quorate(s Span) bool   { return s.Quorate }
-func inquorate(s Span) bool { return !s.Quorate }
-func alone(s Span) bool     { return s.Quorate && len(s.Members) == 1 }
+func quorate(s QuorumSpan) bool   { return s.Quorate }
+func inquorate(s QuorumSpan) bool { return !s.Quorate }
+func alone(s QuorumSpan) bool     { return s.Quorate && len(s.Members) == 1 }
 
 // waitSeen waits until a node is seen in a state after the given moment, and
 // returns how long after it that was.
-func (n *Node) waitSeen(t *testing.T, what string, since time.Time, want func(Span) bool) time.Duration {
+func (n *Node) waitSeen(t *testing.T, what string, since time.Time, want func(QuorumSpan) bool) time.Duration {
 	t.Helper()
 	return lab.WaitValue(t, bound, n.Name+" "+what, func(context.Context) (time.Duration, error) {
 		at := n.FirstSeen(t, since, want)
@@ -33,8 +33,8 @@ func (n *Node) waitSeen(t *testing.T, what string, since time.Time, want func(Sp
 }
 
 // last is the state in which a node was last seen; it ends at the zero time if it never was.
-func (n *Node) last(t *testing.T) Span {
-	seen := append([]Span{{}}, n.Spans(t)...)
+func (n *Node) last(t *testing.T) QuorumSpan {
+	seen := append([]QuorumSpan{{}}, n.Spans(t)...)
 	return seen[len(seen)-1]
 }
 
@@ -60,9 +60,9 @@ func names(nodes []*Node) string {
 func (c *Cluster) waitSplit(t *testing.T, since time.Time, sides ...[]*Node) split {
 	t.Helper()
 	return lab.WaitValue(t, bound, "one side to win", func(context.Context) (split, error) {
-		last := lab.Map(c.Nodes, func(n *Node) Span { return n.last(t) })
+		last := lab.Map(c.Nodes, func(n *Node) QuorumSpan { return n.last(t) })
 		// all says whether all of the nodes are in a state now, and when the last of them came to it.
-		all := func(nodes []*Node, want func(Span) bool) (took time.Duration, are bool) {
+		all := func(nodes []*Node, want func(QuorumSpan) bool) (took time.Duration, are bool) {
 			for _, n := range nodes {
 				if s := last[n.ID-1]; !want(s) || !s.To.After(since) {
 					return 0, false
@@ -72,7 +72,7 @@ func (c *Cluster) waitSplit(t *testing.T, since time.Time, sides ...[]*Node) spl
 			return took, true
 		}
 		for _, side := range sides {
-			won, wins := all(side, func(s Span) bool { return s.Quorate && len(s.Members) == len(side) })
+			won, wins := all(side, func(s QuorumSpan) bool { return s.Quorate && len(s.Members) == len(side) })
 			if lost, loses := all(c.Others(side...), inquorate); wins && loses {
 				return split{side, c.Others(side...), won, lost}, nil
 			}
@@ -84,7 +84,7 @@ func (c *Cluster) waitSplit(t *testing.T, since time.Time, sides ...[]*Node) spl
 // cutRing parts the two nodes of a cluster, and waits until one of them has won.
 func (c *Cluster) cutRing(t *testing.T) (cut time.Time, winner, loser *Node) {
 	t.Helper()
-	cut = c.Cut(t, c.Nodes[0])
+	cut = c.Partition(t, c.Nodes[0])
 	s := c.waitSplit(t, cut, c.side(1), c.side(2))
 	t.Logf("ring cut: %s", s)
 	return cut, s.winners[0], s.losers[0]
@@ -95,10 +95,10 @@ func (c *Cluster) cutRing(t *testing.T) (cut time.Time, winner, loser *Node) {
 func (c *Cluster) worst(t *testing.T) (settled, unnoticed time.Duration) {
 	t.Helper()
 	for _, o := range c.Overlaps(t) {
-		if o.Settled {
-			settled = max(settled, o.Length())
+		if o.Disjoint {
+			settled = max(settled, o.Duration())
 		} else {
-			unnoticed = max(unnoticed, o.Length())
+			unnoticed = max(unnoticed, o.Duration())
 		}
 	}
 	return settled, unnoticed

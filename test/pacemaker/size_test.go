@@ -10,12 +10,12 @@ import (
 // TestFourNodes: of two halves one wins, and of three and one the three.
 func TestFourNodes(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 4, Timeout: short}})
+	c, _ := device(t, variant{Settings: Settings{Nodes: 4, QdeviceTimeout: short}})
 	for _, sides := range [][2][]*Node{
 		{c.side(1, 2), c.side(3, 4)},
 		{c.side(2, 3, 4), c.side(1)},
 	} {
-		cut := c.Cut(t, sides[0]...)
+		cut := c.Partition(t, sides[0]...)
 		s := c.waitSplit(t, cut, sides[0], sides[1])
 		t.Logf("%s from %s: %s", names(sides[0]), names(sides[1]), s)
 		if len(sides[0]) > len(sides[1]) && len(s.winners) != len(sides[0]) {
@@ -30,8 +30,8 @@ func TestFourNodes(t *testing.T) {
 // service when the witnesses see that all others are gone.
 func TestFiveNodes(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 5, Timeout: short, Algorithm: lms}, policy: "  wait_for_all: \"no\""})
-	cut := c.Cut(t, c.side(1, 2)...)
+	c, _ := device(t, variant{Settings: Settings{Nodes: 5, QdeviceTimeout: short, Algorithm: lms}, policy: "  wait_for_all: \"no\""})
+	cut := c.Partition(t, c.side(1, 2)...)
 	s := c.waitSplit(t, cut, c.side(1, 2), c.side(3, 4, 5))
 	t.Logf("two from three: %s", s)
 	if len(s.winners) != 3 {
@@ -50,7 +50,7 @@ func TestFiveNodes(t *testing.T) {
 // TestTwoNodeLMS: upstream's algorithm for two nodes decides a ring cut as well.
 func TestTwoNodeLMS(t *testing.T) {
 	t.Parallel()
-	c, _ := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short, Algorithm: twoNodes}})
+	c, _ := device(t, variant{Settings: Settings{Nodes: 2, QdeviceTimeout: short, Algorithm: twoNodes}})
 	c.cutRing(t)
 	c.Heal(t)
 	c.neverTwoSides(t)

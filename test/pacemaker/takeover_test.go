@@ -16,7 +16,7 @@ import (
 func TestNodeThatCannotTakeOver(t *testing.T) {
 	t.Parallel()
 	check := lab.Build(t, "cmd/witness-agent") + " can-take-over"
-	c, w := device(t, variant{Settings: Settings{Nodes: 2, Check: check}, policy: "  fencing: proactive", fences: true})
+	c, w := device(t, variant{Settings: Settings{Nodes: 2, HeuristicsCommand: check}, policy: "  fencing: proactive", fences: true})
 	c.StartPacemaker(t, w.URLs())
 	n1, n2 := c.Nodes[0], c.Nodes[1]
 	says := func(want string) {

@@ -10,18 +10,18 @@ import (
 	"github.com/quorate/quorate/test/qnetdca"
 )
 
-// NewAuthority creates an external CA for the quorum device. It also returns the configuration line with
+// NewCA creates an external CA for the quorum device. It also returns the configuration line with
 // which a witness uses the certificates of that CA.
-func NewAuthority(t testing.TB) (ca *qnetdca.CA, config string) {
+func NewCA(t testing.TB) (ca *qnetdca.CA, config string) {
 	t.Helper()
 	dir := t.TempDir()
 	return qnetdca.New(t, dir), fmt.Sprintf(`qnetd: {listen: "$IP:5403", tls: required, cert: %[1]s/%[2]s, key: %[1]s/%[3]s, client_ca: %[1]s/%[4]s}`,
 		dir, qnetdca.ServerCertFile, qnetdca.ServerKeyFile, qnetdca.CertFile)
 }
 
-// Certify gives the nodes a certificate of the cluster by Debian's own tools;
+// InstallCerts gives the nodes a certificate of the cluster by Debian's own tools;
 // only the signature comes from us.
-func (c *Cluster) Certify(t testing.TB, ca *qnetdca.CA) {
+func (c *Cluster) InstallCerts(t testing.TB, ca *qnetdca.CA) {
 	t.Helper()
 	const tool = "corosync-qdevice-net-certutil"
 	const shared = "qdevice/net/nssdb/qdevice-net-node.p12"

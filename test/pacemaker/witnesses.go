@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// Declare declares the nodes' hosts, with their BMCs if there are any, and the cluster; policy is more lines of the cluster.
-func (c *Cluster) Declare(t testing.TB, w *lab.WitnessCluster, policy string) {
+// ApplyConfig declares the nodes' hosts, with their BMCs if there are any, and the cluster; policy is more lines of the cluster.
+func (c *Cluster) ApplyConfig(t testing.TB, w *lab.WitnessCluster, policy string) {
 	t.Helper()
 	var hosts, devices, members string
 	for _, n := range c.Nodes {

@@ -59,10 +59,10 @@ func deploy(t *testing.T, withSBD bool) *deployment {
 	agents := filepath.Join(l.DataDir(), "agents")
 	w.Client.Run(t, "install", "-D", "-t", agents, lab.Build(t, "cmd/fence_witness"))
 	c := pacemaker.NewCluster(t, l, pacemaker.Settings{
-		Nodes:     2,
-		Addresses: lab.Map(w.Hosts(), (*lab.Host).IP),
-		Agents:    agents,
-		Adopted:   true,
+		Nodes:            2,
+		QdeviceAddresses: lab.Map(w.Hosts(), (*lab.Host).IP),
+		FenceAgentDir:    agents,
+		Adopted:          true,
 	})
 	for i, witness := range w.Hosts() {
 		d.wan.Place(t, fmt.Sprint("site", i+1), witness)
@@ -78,7 +78,7 @@ func deploy(t *testing.T, withSBD bool) *deployment {
 		argv := []string{"/usr/bin/python3", "-c", service}
 		d.services = append(d.services, n.Host.MustStart(t, lab.Command{Name: "service", Argv: argv}))
 	}
-	c.Declare(t, w, "")
+	c.ApplyConfig(t, w, "")
 	c.Start(t, c.Nodes...)
 	c.StartFromGuide(t, w.URLs(), withSBD)
 	c.Nodes[0].Run(t, configureService)

@@ -50,7 +50,7 @@ func open(t *testing.T, v variant) (*rig, *node) {
 	}
 	var hosts, devices, members string
 	for site, size := range v.sites {
-		for _, n := range pacemaker.NewCluster(t, l, pacemaker.Settings{Nodes: size, After: len(r.nodes), Agents: dir + "/sbin"}).Nodes {
+		for _, n := range pacemaker.NewCluster(t, l, pacemaker.Settings{Nodes: size, NodeOffset: len(r.nodes), FenceAgentDir: dir + "/sbin"}).Nodes {
 			r.nodes = append(r.nodes, &node{Node: n})
 			fence := ""
 			if !v.self {
