@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/witness/cluster/forecast"
 )
 
-// Full reports whether the tests run in full, as with `make integration RUN=pairs`, or as a sample.
-func Full() bool { return lab.IsFullRun() }
+// IsFullRun reports whether the tests run in full, as with `make integration RUN=pairs`, or as a sample.
+func IsFullRun() bool { return lab.IsFullRun() }
 
 // campaignTTL is the shortest ttl at which an election among the witnesses causes no failover.
 const campaignTTL = 5 * time.Second
@@ -38,14 +38,14 @@ type Variant struct {
 	Options func() Options
 }
 
-// Campaign injects random faults into pairs that run in parallel. A full run has 100 faults for each
+// RunCampaign injects random faults into pairs that run in parallel. A full run has 100 faults for each
 // variant and four pairs, half of them in each fencing mode. A sample has one pair and one fault for
 // each variant. docs/dev/testing.md describes the checks and the environment variables.
-func Campaign(t *testing.T, variants ...Variant) {
+func RunCampaign(t *testing.T, variants ...Variant) {
 	variants = selectByName(variants, func(v Variant) string { return v.Name })
 	modes := selectByName(slices.Sorted(maps.Keys(fencingModes)), func(s string) string { return s })
 	faults, count := len(variants), len(variants)
-	if Full() {
+	if IsFullRun() {
 		faults, count = 100*len(variants), 4
 	}
 	if repeatsWithNewerServer := os.Getenv("QUORATE_PEERS") != ""; repeatsWithNewerServer {
@@ -89,7 +89,7 @@ type campaign struct {
 func newCampaign(t testing.TB, o Options, fencing string, dice *rand.Rand) *campaign {
 	service, isDatabase := o.Service.(Database)
 	o.TTL = campaignTTL
-	o.Lease = fencingModes[fencing]
+	o.ClusterYAML = fencingModes[fencing]
 	o.SmallDisks = isDatabase
 	c := &campaign{Pair: Open(t, o), fencing: fencing, dice: dice}
 	faults := slices.DeleteFunc(slices.Clone(Faults), func(f Fault) bool {

@@ -12,9 +12,9 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Check heals the pair, and fails the test unless all promises were kept: one writer at a time, two copies that are the same,
+// CheckInvariants heals the pair, and fails the test unless all promises were kept: one writer at a time, two copies that are the same,
 // and no acknowledged row lost, or else the loss printed exactly. It returns what was lost since the last check.
-func (p *Pair) Check(t testing.TB) (loss Loss) {
+func (p *Pair) CheckInvariants(t testing.TB) (loss Loss) {
 	t.Helper()
 	var writes []Write
 	var has map[int64]bool
@@ -40,33 +40,33 @@ func (p *Pair) Check(t testing.TB) (loss Loss) {
 		case w.Acked:
 			loss.Acked, p.judged[w.Row] = append(loss.Acked, w.Row), true
 		default:
-			loss.Unsure, p.judged[w.Row] = append(loss.Unsure, w.Row), true
+			loss.Indeterminate, p.judged[w.Row] = append(loss.Indeterminate, w.Row), true
 		}
 	}
-	loss.Kept, p.kept = p.kept, nil
-	if p.Exact == nil && len(loss.Acked) > 0 {
+	loss.Diverged, p.kept = p.kept, nil
+	if p.CheckReportedLoss == nil && len(loss.Acked) > 0 {
 		t.Errorf("acknowledged rows are lost: %v", loss.Acked)
 	}
 	lab.Wait(t, lab.DefaultTimeout/4, "the loss to be printed exactly", func(ctx context.Context) error {
 		if err := p.readEvents(ctx); err != nil {
 			return err
 		}
-		loss.Printed = nil
+		loss.Reported = nil
 		for _, ev := range p.events[p.printed:] {
 			if ev.Kind == "data-lost" {
-				loss.Printed = append(loss.Printed, ev.Text)
+				loss.Reported = append(loss.Reported, ev.Text)
 			}
 		}
-		if p.Exact == nil || len(loss.Acked)+len(loss.Kept)+len(loss.Printed) == 0 {
+		if p.CheckReportedLoss == nil || len(loss.Acked)+len(loss.Diverged)+len(loss.Reported) == 0 {
 			return nil
 		}
-		if err := cmp.Or(lab.ErrorUnless(len(loss.Printed) > 0, "nothing is printed"), p.Exact(loss)); err != nil {
+		if err := cmp.Or(lab.ErrorUnless(len(loss.Reported) > 0, "nothing is printed"), p.CheckReportedLoss(loss)); err != nil {
 			return fmt.Errorf("%w: %+v", err, loss)
 		}
 		return nil
 	})
 	p.printed = len(p.events)
-	if found := Usurpers(writes, p.events); len(found) > 0 {
+	if found := NonPrimaryWrites(writes, p.events); len(found) > 0 {
 		t.Fatalf("two writers: %d writes were acknowledged by a member that did not have the last grant; the first: %+v", len(found), found[0])
 	}
 	return loss
@@ -108,9 +108,9 @@ func (p *Pair) readEvents(ctx context.Context) error {
 	return err
 }
 
-// Usurpers returns the acknowledged writes during all of which the last grant was to another member, or there was none. That is
+// NonPrimaryWrites returns the acknowledged writes during all of which the last grant was to another member, or there was none. That is
 // stricter than to look for two writes at one instant, and no delay can make it wrong: witnesses and client read one clock.
-func Usurpers(writes []Write, events []*api.Event) (found []Write) {
+func NonPrimaryWrites(writes []Write, events []*api.Event) (found []Write) {
 	grants := slices.DeleteFunc(slices.Clone(events), func(ev *api.Event) bool { return ev.Kind != "promoted" })
 	hosts := map[string]string{"a": "h1", "b": "h2"}
 	for _, w := range writes {

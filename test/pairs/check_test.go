@@ -23,7 +23,7 @@ func TestUsurpers(t *testing.T) {
 		{"b", 800, 900, false},
 	} {
 		w := Write{Member: c.member, Start: time.UnixMilli(c.start), End: time.UnixMilli(c.end), Acked: true}
-		if got := len(Usurpers([]Write{w}, grants)) > 0; got != c.usurps {
+		if got := len(NonPrimaryWrites([]Write{w}, grants)) > 0; got != c.usurps {
 			t.Errorf("%+v: got %t", c, got)
 		}
 	}

@@ -69,8 +69,8 @@ func (c *Client) Writes() []Write {
 	return slices.Clip(c.writes)
 }
 
-// AckedSince returns an error unless a write that began after an instant was acknowledged: by that member, or by any for "".
-func (c *Client) AckedSince(since time.Time, member string) error {
+// CheckAckedSince returns an error unless a write that began after an instant was acknowledged: by that member, or by any for "".
+func (c *Client) CheckAckedSince(since time.Time, member string) error {
 	for _, w := range slices.Backward(c.Writes()) {
 		if w.Acked && w.Start.After(since) && w.Member == cmp.Or(member, w.Member) {
 			return nil
@@ -79,8 +79,8 @@ func (c *Client) AckedSince(since time.Time, member string) error {
 	return errors.New(cmp.Or(member, "the pair") + " has acknowledged no write")
 }
 
-// Outage is the longest time without an acknowledgement that ended after an instant.
-func (c *Client) Outage(since time.Time) time.Duration {
+// LongestOutage is the longest time without an acknowledgement that ended after an instant.
+func (c *Client) LongestOutage(since time.Time) time.Duration {
 	var acks []probe.Ack
 	for _, w := range c.Writes() {
 		if w.Acked && w.End.Before(since) {

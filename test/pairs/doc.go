@@ -24,11 +24,11 @@ type Service interface {
 	PID(m *Member) int
 }
 
-// Forking is a service whose former primary keeps what its successor lacks, until a person rebuilds it.
-type Forking interface {
+// DivergingService is a service whose former primary keeps what its successor lacks, until a person rebuilds it.
+type DivergingService interface {
 	Service
-	// Forked says whether this reason for a member not to be ready asks for a rebuild.
-	Forked(why string) bool
+	// NeedsRebuild says whether this reason for a member not to be ready asks for a rebuild.
+	NeedsRebuild(why string) bool
 	// Rebuild does what the person would. Nothing runs in m's host before, and whatever runs there afterwards is killed.
 	Rebuild(t testing.TB, m, holder *Member)
 }
@@ -38,24 +38,24 @@ var ErrRefused = errors.New("refused")
 
 // Options are what a pair is made of.
 type Options struct {
-	Service Service
-	Port    int           // of the service, as it is declared
-	TTL     time.Duration // 4 s if zero
-	Lease   string        // more keys of the cluster, such as "max_lag: 5, grace_period: 1s"
-	Every   time.Duration // between two writes at one host; 50 ms if zero
+	Service       Service
+	Port          int           // of the service, as it is declared
+	TTL           time.Duration // 4 s if zero
+	ClusterYAML   string        // more keys of the cluster, such as "max_lag: 5, grace_period: 1s"
+	WriteInterval time.Duration // between two writes at one host; 50 ms if zero
 
-	// Exact says whether a loss was printed rightly. Without it the service promises that no acknowledged write is lost.
-	Exact func(Loss) error
-	// TrueTime leaves libfaketime out, and the jumps of the clock with it: for benchmarks.
-	TrueTime bool
+	// CheckReportedLoss says whether a loss was printed rightly. Without it the service promises that no acknowledged write is lost.
+	CheckReportedLoss func(Loss) error
+	// RealClock leaves libfaketime out, and the jumps of the clock with it: for benchmarks.
+	RealClock bool
 	// SmallDisks puts each member's directory on a file system of its own, which can be filled.
 	SmallDisks bool
 }
 
 // Loss is what was lost since the last check, as the client knows it and as the witnesses tell it.
 type Loss struct {
-	Acked   []int64  // rows that were acknowledged, and are gone
-	Unsure  []int64  // rows that were neither acknowledged nor refused, and are not there
-	Kept    []int64  // rows that a forked copy had before its rebuild, and the holder had not
-	Printed []string // the texts of the events data-lost
+	Acked         []int64  // rows that were acknowledged, and are gone
+	Indeterminate []int64  // rows that were neither acknowledged nor refused, and are not there
+	Diverged      []int64  // rows that a forked copy had before its rebuild, and the holder had not
+	Reported      []string // the texts of the events data-lost
 }

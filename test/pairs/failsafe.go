@@ -48,23 +48,23 @@ type failsafeRun struct {
 	epoch    uint64
 }
 
-// Failsafe tests failsafe mode with a synchronous service. No write may fail while the witnesses are
+// RunFailsafe tests failsafe mode with a synchronous service. No write may fail while the witnesses are
 // stopped, while they return, or while both members are cut off from them. The first outage lasts
 // five minutes in a full run. At the end, a primary that alone is cut off must be replaced.
-func Failsafe(t testing.TB, o Options) {
+func RunFailsafe(t testing.TB, o Options) {
 	failures := &failureLog{Service: o.Service, errors: map[string][]error{}}
 	o.Service = failures
 	o.TTL = 10 * time.Second // The default of the product.
-	o.Lease = "self_fencing: software"
+	o.ClusterYAML = "self_fencing: software"
 	r := &failsafeRun{Pair: Open(t, o), failures: failures}
 	r.primary = r.Heal(t)
 	r.awaitFailsafe(t)
-	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "a replica receives each write", "cluster", "show", Lease)
+	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "a replica receives each write", "cluster", "show", LeaseName)
 	r.epoch = must.Get(r.View(t.Context()))(t).Epoch
 	failures.take(r.primary)
 
 	outage := 3 * r.TTL
-	if Full() {
+	if IsFullRun() {
 		outage = 5 * time.Minute
 	}
 	r.Witnesses.Kill()
@@ -87,7 +87,7 @@ func Failsafe(t testing.TB, o Options) {
 
 	// The witnesses keep their quorum, so the lease expires.
 	r.Lab.Partition(t, []*lab.Host{r.primary.Host, standby.Host}, r.Witnesses.Hosts())
-	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "there is no primary with a valid lease", "cluster", "show", Lease)
+	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "there is no primary with a valid lease", "cluster", "show", LeaseName)
 	lab.Sleep(t, 2*r.TTL)
 	for _, h := range append(r.Witnesses.Hosts(), r.primary.Host, standby.Host) {
 		r.Lab.Heal(t, h)
@@ -97,14 +97,14 @@ func Failsafe(t testing.TB, o Options) {
 	r.Lab.Partition(t, []*lab.Host{r.primary.Host}, r.Witnesses.Hosts())
 	cut := time.Now()
 	lab.Wait(t, lab.DefaultTimeout, "the standby to take over", func(context.Context) error {
-		return r.Client.AckedSince(cut, standby.Name)
+		return r.Client.CheckAckedSince(cut, standby.Name)
 	})
-	r.Check(t)
+	r.CheckInvariants(t)
 }
 
 func (r *failsafeRun) awaitFailsafe(t testing.TB) {
 	t.Helper()
-	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "failsafe    available", "cluster", "show", Lease)
+	r.Witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "failsafe    available", "cluster", "show", LeaseName)
 }
 
 // checkWrites requires that the primary accepts writes, and that none has failed.
@@ -112,7 +112,7 @@ func (r *failsafeRun) checkWrites(t testing.TB, when string) {
 	t.Helper()
 	since := time.Now()
 	err := lab.Poll(t.Context(), r.TTL, "a write", func(context.Context) error {
-		return r.Client.AckedSince(since, r.primary.Name)
+		return r.Client.CheckAckedSince(since, r.primary.Name)
 	})
 	if failed := r.failures.take(r.primary); len(failed) > 0 {
 		t.Fatalf("%s: %d writes failed; the first at %v", when, len(failed), failed[0])
@@ -127,7 +127,7 @@ func (r *failsafeRun) checkWrites(t testing.TB, when string) {
 func (r *failsafeRun) checkUndisturbed(t testing.TB, when string) {
 	t.Helper()
 	r.awaitFailsafe(t)
-	WaitReady(t, r.Witnesses, Lease, r.primary.Peer.Name)
+	WaitReady(t, r.Witnesses, LeaseName, r.primary.Peer.Name)
 	lab.Sleep(t, r.TTL) // A failover that the outage has started would show by now.
 	r.checkWrites(t, when)
 	view := must.Get(r.View(t.Context()))(t)

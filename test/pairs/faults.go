@@ -76,11 +76,11 @@ var Faults = []Fault{
 	{Name: "switchover", Effect: LosesServer, PrimaryOnly: true, Planned: true, Inject: switchOver},
 }
 
-func crash(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.PowerLoss(t, m) }
+func crash(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.CutPower(t, m) }
 
 // losePower lets the BMC report "Off" one time in three.
 func losePower(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
-	p.PowerLoss(t, m)
+	p.CutPower(t, m)
 	if dice.IntN(3) == 0 {
 		m.BMC.SetPower(t, "Off")
 	}
@@ -89,7 +89,7 @@ func losePower(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
 func loseHostAndBMC(t testing.TB, p *Pair, m *Member, _ *rand.Rand) {
 	p.Lab.Isolate(t, m.BMC.Host)
 	p.repairs = append(p.repairs, func() { p.Lab.Heal(t, m.BMC.Host) })
-	p.PowerLoss(t, m)
+	p.CutPower(t, m)
 }
 
 func loseSite(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
@@ -103,7 +103,7 @@ func loseSite(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
 func lagAndCrash(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
 	cutPeer(t, p, m, dice)
 	lab.Sleep(t, time.Duration(dice.Int64N(int64(p.TTL/10))))
-	p.PowerLoss(t, m)
+	p.CutPower(t, m)
 }
 
 func loseLeader(t testing.TB, p *Pair, _ *Member, dice *rand.Rand) {
@@ -116,13 +116,13 @@ func loseLeader(t testing.TB, p *Pair, _ *Member, dice *rand.Rand) {
 
 func loseLeaderAndHost(t testing.TB, p *Pair, m *Member, dice *rand.Rand) {
 	loseLeader(t, p, m, dice)
-	p.PowerLoss(t, m)
+	p.CutPower(t, m)
 }
 
 func pauseCluster(t testing.TB, p *Pair, _ *Member) {
 	p.setMaintenance(t, "pause")
 	p.repairs = append(p.repairs, func() {
-		out, err := p.Witnesses.TryCtl(t.Context(), "cluster", "resume", Lease, "--timeout", "0s", "--by", "anna", "--reason", "down")
+		out, err := p.Witnesses.TryCtl(t.Context(), "cluster", "resume", LeaseName, "--timeout", "0s", "--by", "anna", "--reason", "down")
 		if err != nil { // The primary's agent is down, and cannot confirm the change.
 			must.NoError(t, lab.CheckContains(out+err.Error(), "was changed, but the agents"))
 		}
@@ -189,9 +189,9 @@ func cutPeer(t testing.TB, p *Pair, m *Member, _ *rand.Rand) { p.Lab.Cut(t, m.Ho
 // jumpClock leaves the clock wrong during the faults that follow.
 func jumpClock(t testing.TB, _ *Pair, m *Member, dice *rand.Rand) {
 	jumps := []time.Duration{-48 * time.Hour, -time.Hour, -30 * time.Second, 30 * time.Second, time.Hour, 48 * time.Hour}
-	m.SetClock(t, jumps[dice.IntN(len(jumps))])
+	m.SetClockOffset(t, jumps[dice.IntN(len(jumps))])
 }
 
 func switchOver(t testing.TB, p *Pair, _ *Member, _ *rand.Rand) {
-	p.Witnesses.Ctl(t, "switchover", Lease, "--by", "anna", "--reason", "a drill")
+	p.Witnesses.Ctl(t, "switchover", LeaseName, "--by", "anna", "--reason", "a drill")
 }

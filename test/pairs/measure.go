@@ -18,8 +18,8 @@ import (
 type Endpoint struct {
 	Driver   string
 	Settings string // Settings are the keys that the endpoint and the check share, in YAML flow style.
-	// Marker reads the counter of a witness directly from a member.
-	Marker func(ctx context.Context, m *Member, witness string) (int64, error)
+	// ReadMarker reads the counter of a witness directly from a member.
+	ReadMarker func(ctx context.Context, m *Member, witness string) (int64, error)
 }
 
 // CompareMeasurements compares the RTO and RPO that the witnesses report with what the pair's own
@@ -28,7 +28,7 @@ func (p *Pair) CompareMeasurements(t testing.TB, e Endpoint) {
 	p.Witnesses.Apply(t, fmt.Sprintf(`
 endpoints: [{name: client, driver: %s, cluster: %s, settings: {interval: 100ms, %s}}]
 checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {%[3]s}}]
-`, e.Driver, Lease, e.Settings))
+`, e.Driver, LeaseName, e.Settings))
 	lab.Wait(t, lab.DefaultTimeout/4, "the check to pass", func(ctx context.Context) error {
 		var body struct{ Checks []api.CheckStatus }
 		err := p.Witnesses.Get(ctx, "/v1/checks", &body)
@@ -38,9 +38,9 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	p.Heal(t)
 	epoch := must.Get(p.View(t.Context()))(t).Epoch
 	began := time.Now()
-	p.Witnesses.Ctl(t, "switchover", Lease, "--by", "anna", "--reason", "a test")
+	p.Witnesses.Ctl(t, "switchover", LeaseName, "--by", "anna", "--reason", "a test")
 	measured := p.awaitMeasurement(t, epoch)
-	p.compareDurations(t, "RTO of the switchover", measured, measured.RecoveryTime.Std(), p.Client.Outage(began))
+	p.compareDurations(t, "RTO of the switchover", measured, measured.RecoveryTime.Std(), p.Client.LongestOutage(began))
 	if loss := measured.Loss; loss.Transactions != 0 || loss.Survived == 0 || loss.IsLowerBound {
 		t.Errorf("the switchover is reported with the loss %+v", loss)
 	}
@@ -50,8 +50,8 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	p.Lab.Cut(t, old.Host, old.Peer.Host)
 	lab.Wait(t, lab.DefaultTimeout/4, "the replica to miss 25 writes of each witness", func(ctx context.Context) error {
 		for _, w := range p.Witnesses.Nodes {
-			written, err := e.Marker(ctx, old, w.Name)
-			copied, copyErr := e.Marker(ctx, old.Peer, w.Name)
+			written, err := e.ReadMarker(ctx, old, w.Name)
+			copied, copyErr := e.ReadMarker(ctx, old.Peer, w.Name)
 			if err := cmp.Or(err, copyErr, lab.ErrorUnless(written >= copied+25, written-copied)); err != nil {
 				return err
 			}
@@ -61,11 +61,11 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	p.Lab.Isolate(t, old.Host)
 	written, copied := map[string]int64{}, map[string]int64{}
 	for _, w := range p.Witnesses.Nodes {
-		written[w.Name] = must.Get(e.Marker(t.Context(), old, w.Name))(t)
-		copied[w.Name] = must.Get(e.Marker(t.Context(), old.Peer, w.Name))(t)
+		written[w.Name] = must.Get(e.ReadMarker(t.Context(), old, w.Name))(t)
+		copied[w.Name] = must.Get(e.ReadMarker(t.Context(), old.Peer, w.Name))(t)
 	}
 	began = time.Now()
-	p.PowerLoss(t, old)
+	p.CutPower(t, old)
 	measured = p.awaitMeasurement(t, epoch)
 	loss, w := measured.Loss, measured.Witness
 	missing := written[w] - copied[w]
@@ -73,7 +73,7 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {
 	if loss.Survived != copied[w] || loss.Transactions > missing || loss.Transactions+loss.InDoubt < missing {
 		t.Errorf("the old primary had counted to %d and the new primary to %d", written[w], copied[w])
 	}
-	p.compareDurations(t, "RTO of the failover", measured, measured.RecoveryTime.Std(), p.Client.Outage(began))
+	p.compareDurations(t, "RTO of the failover", measured, measured.RecoveryTime.Std(), p.Client.LongestOutage(began))
 	p.compareDurations(t, "RPO of the failover", measured, loss.Time.Std(), p.lostSpan(t, old))
 }
 
@@ -102,7 +102,7 @@ func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 // compareDurations allows for the interval of both clients at both ends, and for scheduling delays.
 func (p *Pair) compareDurations(t testing.TB, what string, m *api.Measurement, reported, observed time.Duration) {
 	t.Helper()
-	tolerance := 2*(m.Resolution.Std()+p.Every) + p.TTL/8
+	tolerance := 2*(m.Resolution.Std()+p.WriteInterval) + p.TTL/8
 	t.Logf("%s: %.2f s reported, %.2f s observed", what, reported.Seconds(), observed.Seconds())
 	if (reported - observed).Abs() > tolerance {
 		t.Errorf("the %s differs by more than %s", what, tolerance)
@@ -129,9 +129,9 @@ func (p *Pair) lostSpan(t testing.TB, failed *Member) time.Duration {
 	return 0
 }
 
-// Certificate writes NAME.pem and NAME.key, a self-signed certificate for the DNS name NAME, and
+// WriteSelfSignedCert writes NAME.pem and NAME.key, a self-signed certificate for the DNS name NAME, and
 // returns the certificate.
-func Certificate(t testing.TB, dir, name string) string {
+func WriteSelfSignedCert(t testing.TB, dir, name string) string {
 	base := dir + "/" + name
 	lab.LocalHost(t).Run(t, "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN="+name,
 		"-addext", "subjectAltName=DNS:"+name, "-keyout", base+".key", "-out", base+".pem")

@@ -29,8 +29,8 @@ type Member struct {
 	uptime  int // seconds by which its CLOCK_BOOTTIME and CLOCK_MONOTONIC are ahead of this machine's
 }
 
-// Members makes the hosts h1 and h2, with nothing on them: for [Open], and for the other side of a benchmark.
-func Members(t testing.TB, l *lab.Lab) []*Member {
+// NewMembers makes the hosts h1 and h2, with nothing on them: for [Open], and for the other side of a benchmark.
+func NewMembers(t testing.TB, l *lab.Lab) []*Member {
 	t.Helper()
 	var both []*Member
 	for i, name := range []string{"a", "b"} {
@@ -65,7 +65,7 @@ func (m *Member) fakeTime(t testing.TB) {
 	if len(found) == 0 {
 		t.Fatal("libfaketime is missing: run test/install.sh")
 	}
-	m.SetClock(t, 0)
+	m.SetClockOffset(t, 0)
 	m.env = []string{
 		"LD_PRELOAD=" + found[0] + " libc.so.6", // whose malloc, unlike the jemalloc of Redis, asks no clock while libfaketime begins
 		"FAKETIME_TIMESTAMP_FILE=" + filepath.Join(m.Dir, "clock"),
@@ -73,8 +73,8 @@ func (m *Member) fakeTime(t testing.TB) {
 	}
 }
 
-// SetClock puts the wall clock of the host's servers off by so much, within a second or two. The agent's stays: it has no C library.
-func (m *Member) SetClock(t testing.TB, off time.Duration) {
+// SetClockOffset puts the wall clock of the host's servers off by so much, within a second or two. The agent's stays: it has no C library.
+func (m *Member) SetClockOffset(t testing.TB, off time.Duration) {
 	next := lab.WriteFile(t, m.Dir, "clock.next", fmt.Sprintf("%+d\n", int64(off.Seconds())))
 	must.NoError(t, os.Rename(next, filepath.Join(m.Dir, "clock")))
 }

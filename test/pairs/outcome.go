@@ -52,7 +52,7 @@ func (o *outcome) decidesForecast() bool {
 }
 
 // violations compares the observations with the forecast and with the rules for fencing.
-// [Pair.Check] is responsible for the other invariants, one writer and no loss in synchronous mode.
+// [Pair.CheckInvariants] is responsible for the other invariants, one writer and no loss in synchronous mode.
 func (o *outcome) violations() []string {
 	var found []string
 	report := func(format string, args ...any) { found = append(found, fmt.Sprintf(format, args...)) }

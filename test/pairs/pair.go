@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// Lease is the name of the pair's lease.
-const Lease = "pair"
+// LeaseName is the name of the pair's lease.
+const LeaseName = "pair"
 
 // Pair is a service on two hosts, with its witnesses and its client.
 type Pair struct {
@@ -42,9 +42,9 @@ func Open(t testing.TB, o Options) *Pair {
 // Prepare is [Open] up to the start of the agents, which is left to [Pair.Heal].
 func Prepare(t testing.TB, o Options) *Pair {
 	t.Helper()
-	o.TTL, o.Every = cmp.Or(o.TTL, 4*time.Second), cmp.Or(o.Every, 50*time.Millisecond)
+	o.TTL, o.WriteInterval = cmp.Or(o.TTL, 4*time.Second), cmp.Or(o.WriteInterval, 50*time.Millisecond)
 	l := lab.Open(t)
-	p := &Pair{Options: o, Lab: l, Witnesses: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig}), Members: Members(t, l), judged: map[int64]bool{}}
+	p := &Pair{Options: o, Lab: l, Witnesses: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig}), Members: NewMembers(t, l), judged: map[int64]bool{}}
 	hosts, devices := "", ""
 	for i, m := range p.Members {
 		m.BMC = l.AddBMC(t, i+1, m.Host)
@@ -53,11 +53,11 @@ func Prepare(t testing.TB, o Options) *Pair {
 		if o.SmallDisks {
 			lab.MountSmallDisk(t, m.Dir)
 		}
-		if !o.TrueTime {
+		if !o.RealClock {
 			m.fakeTime(t)
 		}
 		lab.WriteFile(t, m.Dir, "agent.yaml", fmt.Sprintf("witnesses: [%s]\nstate_dir: %s/agent\nreset: none\nleases:\n- name: %s\n  member: %s\n  %s\n",
-			p.Witnesses.URLs(), m.Dir, Lease, m.Name, o.Service.SetUp(t, m)))
+			p.Witnesses.URLs(), m.Dir, LeaseName, m.Name, o.Service.SetUp(t, m)))
 	}
 	// A campaign powers a host off more often than the witnesses would allow by default.
 	p.Witnesses.Apply(t, fmt.Sprintf(`sites: [{name: site1}, {name: site2}, {name: site3}]
@@ -65,8 +65,8 @@ hosts:
 %sdevices:
 %sclusters:
 - {name: %s, kind: lease, ttl: %s, fence_window: 1s, power_on: manual, members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[5]d}], %s}
-`, hosts, devices, Lease, o.TTL, o.Port, o.Lease))
-	p.Client = NewClient(t, o.Service, o.Every, p.Members)
+`, hosts, devices, LeaseName, o.TTL, o.Port, o.ClusterYAML))
+	p.Client = NewClient(t, o.Service, o.WriteInterval, p.Members)
 	return p
 }
 
@@ -75,16 +75,16 @@ type View struct {
 	lab.ClusterStatus
 	Release *api.Release
 	Members []struct {
-		Name          string
-		Unfit         string `json:"ineligible_reason"`
-		Fenced, Ready bool
+		Name             string
+		IneligibleReason string `json:"ineligible_reason"`
+		Fenced, Ready    bool
 	}
 }
 
 // View asks a quorum of the witnesses.
 func (p *Pair) View(ctx context.Context) (View, error) {
 	var body struct{ Cluster View }
-	err := p.Witnesses.Get(ctx, "/v1/clusters/"+Lease+"?consistent=true", &body)
+	err := p.Witnesses.Get(ctx, "/v1/clusters/"+LeaseName+"?consistent=true", &body)
 	return body.Cluster, err
 }
 
@@ -98,9 +98,9 @@ func (p *Pair) Member(name string) *Member {
 	return nil
 }
 
-// PowerLoss is silent: nobody sees the host's connections being closed. Its BMC says "On" until it is told otherwise, as in the
+// CutPower is silent: nobody sees the host's connections being closed. Its BMC says "On" until it is told otherwise, as in the
 // other laboratories. After m.BMC.SetPower(t, "Off") the proof takes 20 s more (docs/concepts/fencing.md).
-func (p *Pair) PowerLoss(t testing.TB, m *Member) {
+func (p *Pair) CutPower(t testing.TB, m *Member) {
 	t.Helper()
 	p.Lab.Isolate(t, m.Host)
 	m.Host.KillAll(t)
@@ -141,18 +141,18 @@ func (p *Pair) Heal(t testing.TB) *Member {
 		}
 		holder := p.Member(v.Primary)
 		for _, seen := range v.Members {
-			err = errors.Join(err, p.mend(ctx, t, p.Member(seen.Name), holder, seen.Fenced, seen.Unfit), lab.ErrorUnless(seen.Ready && holder != nil, v))
+			err = errors.Join(err, p.mend(ctx, t, p.Member(seen.Name), holder, seen.Fenced, seen.IneligibleReason), lab.ErrorUnless(seen.Ready && holder != nil, v))
 		}
 		if err != nil || whole.Epoch != v.Epoch {
 			whole, since = v, time.Now()
 		}
-		return holder, cmp.Or(err, p.Client.AckedSince(since, v.Primary))
+		return holder, cmp.Or(err, p.Client.CheckAckedSince(since, v.Primary))
 	})
 }
 
 // mend takes one step to bring a member back, and says which.
 func (p *Pair) mend(ctx context.Context, t testing.TB, m, holder *Member, fenced bool, why string) error {
-	forking, forks := p.Service.(Forking)
+	forking, forks := p.Service.(DivergingService)
 	power := m.BMC.Power(t)
 	_, notPoweredOff := m.BMC.OffSince(time.Now().Add(-p.TTL))
 	wasJustPoweredOff := power == "Off" && notPoweredOff == nil
@@ -171,7 +171,7 @@ func (p *Pair) mend(ctx context.Context, t testing.TB, m, holder *Member, fenced
 		}
 		m.reboot(t)
 	case m.Agent == nil || m.Agent.Exited():
-	case forks && holder == m.Peer && forking.Forked(why):
+	case forks && holder == m.Peer && forking.NeedsRebuild(why):
 		had, err := m.rows(ctx, p.Service)
 		has, herr := holder.rows(ctx, p.Service)
 		if err != nil || herr != nil || len(missing(had, has)) == 0 && time.Since(m.rebuilt) < 3*p.TTL { // or its last word before a rebuild

@@ -34,7 +34,7 @@ func (c *campaign) round(t testing.TB) outcome {
 	t.Logf("%s fault %s on %s; %s is primary; brief: %t", clock(), o.fault.Name, o.victim, o.primary, o.brief)
 
 	c.inject(t, &o, primary, victim)
-	loss := c.Check(t)
+	loss := c.CheckInvariants(t)
 	o.lost = len(loss.Acked)
 	o.poweredOff = c.powerOffs()
 	for _, event := range c.events {
@@ -45,7 +45,7 @@ func (c *campaign) round(t testing.TB) outcome {
 	}
 	t.Logf("%s   forecast: %s %v in %.1f s; outcome: new primary %q, outage %.1f s, %d acknowledged rows lost %q",
 		clock(), o.forecast.Outcome, o.forecast.Candidates, o.forecast.Seconds,
-		o.successor, c.Client.Outage(o.began).Seconds(), o.lost, loss.Printed)
+		o.successor, c.Client.LongestOutage(o.began).Seconds(), o.lost, loss.Reported)
 	for _, violation := range o.violations() {
 		t.Errorf("%s on %s: %s\nThe forecast was: %s", o.fault.Name, o.victim, violation, o.forecast.Summary)
 	}
@@ -67,7 +67,7 @@ func (c *campaign) administer(t testing.TB, task Task) {
 	t.Logf("%s task %s; %s is primary", clock(), task.Name, primary.Name)
 	task.Run(t, c.Pair, primary, c.dice)
 	lab.Sleep(t, checkInterval) // The agents must see the result of the task before the fault.
-	if loss := c.Check(t); len(loss.Acked) > 0 {
+	if loss := c.CheckInvariants(t); len(loss.Acked) > 0 {
 		t.Errorf("%s has lost acknowledged rows: %v", task.Name, loss.Acked)
 	}
 	for _, event := range c.events {
@@ -121,7 +121,7 @@ func (c *campaign) inject(t testing.TB, o *outcome, primary, victim *Member) {
 // awaitWrite reports whether a member acknowledges a write that starts after the given time.
 func (c *campaign) awaitWrite(t testing.TB, since time.Time, m *Member) bool {
 	return nil == lab.Poll(t.Context(), lab.DefaultTimeout/2, "a write", func(context.Context) error {
-		return c.Client.AckedSince(since, m.Name)
+		return c.Client.CheckAckedSince(since, m.Name)
 	})
 }
 
@@ -131,7 +131,7 @@ func (c *campaign) awaitWrite(t testing.TB, since time.Time, m *Member) bool {
 func (c *campaign) forecast(t testing.TB, f Fault) forecast.Scenario {
 	return lab.WaitValue(t, lab.DefaultTimeout/4, "a forecast", func(ctx context.Context) (forecast.Scenario, error) {
 		var body struct{ Forecast forecast.Forecast }
-		if err := c.Witnesses.Get(ctx, "/v1/clusters/"+Lease+"/overview?consistent=true", &body); err != nil {
+		if err := c.Witnesses.Get(ctx, "/v1/clusters/"+LeaseName+"/overview?consistent=true", &body); err != nil {
 			return forecast.Scenario{}, err
 		}
 		if f.Prepare == nil && body.Forecast.Outcome != forecast.Failover {

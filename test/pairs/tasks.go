@@ -60,7 +60,7 @@ func restartInMaintenance(t testing.TB, p *Pair, primary *Member, dice *rand.Ran
 
 func (p *Pair) setMaintenance(t testing.TB, verb string) {
 	t.Helper()
-	p.Witnesses.Ctl(t, "cluster", verb, Lease, "--by", "anna", "--reason", "maintenance")
+	p.Witnesses.Ctl(t, "cluster", verb, LeaseName, "--by", "anna", "--reason", "maintenance")
 }
 
 func (p *Pair) shutdown(t testing.TB, m *Member) {
@@ -78,8 +78,8 @@ func (p *Pair) awaitServer(t testing.TB, m *Member) {
 	})
 }
 
-// Pick returns the member or its peer, at random.
-func (m *Member) Pick(dice *rand.Rand) *Member {
+// PickSelfOrPeer returns the member or its peer, at random.
+func (m *Member) PickSelfOrPeer(dice *rand.Rand) *Member {
 	if dice.IntN(2) == 0 {
 		return m.Peer
 	}

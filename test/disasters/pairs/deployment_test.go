@@ -40,7 +40,7 @@ type servers struct {
 
 func newServers(t *testing.T) *servers {
 	l := lab.Open(t)
-	s := &servers{lab: l, wan: l.AddWAN(t, lab.GoodLink), members: pairs.Members(t, l)}
+	s := &servers{lab: l, wan: l.AddWAN(t, lab.GoodLink), members: pairs.NewMembers(t, l)}
 	for i, m := range s.members {
 		s.wan.Place(t, sites[i], m.Host)
 	}
@@ -214,7 +214,7 @@ func (d *deployment) waitForecast(t *testing.T, id string) forecast.Scenario {
 func (d *deployment) requireOnePrimary(t *testing.T, old *pairs.Member, since time.Time) {
 	t.Helper()
 	promoted := d.waitWrite(t, old.Peer, since)
-	if d.client.AckedSince(promoted, old.Name) == nil {
+	if d.client.CheckAckedSince(promoted, old.Name) == nil {
 		t.Errorf("%s acknowledged a write after %s had taken over", old.Name, old.Peer.Name)
 	}
 }

@@ -150,7 +150,7 @@ func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
 		killAgentAndGuard(t, old)
 		killedAt = time.Now()
 	})
-	must.NoError(t, d.client.AckedSince(killedAt, old.Name))
+	must.NoError(t, d.client.CheckAckedSince(killedAt, old.Name))
 	d.requireRelease(t, old, host.EvidenceSelfFenced)
 	d.requireOnePrimary(t, old, since)
 	if resets := d.watchdogs[old].Resets(); len(resets) == 0 || resets[0].After(d.waitWrite(t, old.Peer, since)) {

@@ -29,7 +29,7 @@ func hooks(t *testing.T) struct{ Promoted, Demoted string } {
 // the other must have let go. keepalived without the page's script shows that this can be seen to fail.
 func TestOneAddress(t *testing.T) {
 	t.Parallel()
-	if !pairs.Full() {
+	if !pairs.IsFullRun() {
 		t.Skip("part of `make integration RUN=pairs`")
 	}
 	const plain, tracked = "10.0.1.102", "10.0.1.103"

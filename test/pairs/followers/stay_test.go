@@ -82,7 +82,7 @@ func TestWhoStays(t *testing.T) {
 	changed := must.Get(strconv.ParseFloat(strings.TrimSpace(lab.ReadFile(t, r.b.dir, "primary")), 64))(t)
 	waitAll("those that follow to be at b", func(f follower, kind string, s seen) bool { return !strings.Contains(f.follows, kind) || s.firstB > 0 })
 	r.findStayers(t, followers)
-	if pairs.Full() {
+	if pairs.IsFullRun() {
 		lab.Sleep(t, time.Until(time.Unix(int64(changed)+75, 0)))
 	}
 

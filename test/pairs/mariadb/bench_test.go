@@ -63,15 +63,15 @@ func outage(t *testing.T, c *pairs.Client, fault func() (victim *pairs.Member)) 
 	lab.Sleep(t, rand.N(5*time.Second))
 	victim := fault()
 	began := time.Now()
-	lab.Wait(t, lab.DefaultTimeout, "writes", func(context.Context) error { return c.AckedSince(began, victim.Peer.Name) })
-	return c.Outage(began)
+	lab.Wait(t, lab.DefaultTimeout, "writes", func(context.Context) error { return c.CheckAckedSince(began, victim.Peer.Name) })
+	return c.LongestOutage(began)
 }
 
 func ours(t *testing.T, ttl time.Duration, lease string, off bool) time.Duration {
-	p := pairs.Open(t, pairs.Options{Service: &service{}, Port: 3306, TTL: ttl, Lease: lease, Every: every, TrueTime: true})
+	p := pairs.Open(t, pairs.Options{Service: &service{}, Port: 3306, TTL: ttl, ClusterYAML: lease, WriteInterval: every, RealClock: true})
 	return outage(t, p.Client, func() *pairs.Member {
 		holder := p.Heal(t)
-		if p.PowerLoss(t, holder); off {
+		if p.CutPower(t, holder); off {
 			holder.BMC.SetPower(t, "Off")
 		}
 		return holder
@@ -83,7 +83,7 @@ func ours(t *testing.T, ttl time.Duration, lease string, off bool) time.Duration
 func orchestrator(t *testing.T, program string, poll, netTimeout int) time.Duration {
 	l := lab.Open(t)
 	s := &service{options: fmt.Sprintf("init_rpl_role = MASTER\nrpl_semi_sync_slave_enabled = OFF\ninnodb_flush_log_at_trx_commit = 1\nslave_net_timeout = %d", netTimeout)}
-	both := pairs.Members(t, l)
+	both := pairs.NewMembers(t, l)
 	a, b := both[0], both[1]
 	for _, m := range both {
 		s.SetUp(t, m)

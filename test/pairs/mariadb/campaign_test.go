@@ -16,19 +16,19 @@ import (
 
 // beside lets a sample run with the other tests. A whole campaign needs the machine.
 func beside(t *testing.T) {
-	if !pairs.Full() {
+	if !pairs.IsFullRun() {
 		t.Parallel()
 	}
 }
 
 func TestCampaign(t *testing.T) {
 	beside(t)
-	pairs.Campaign(t,
+	pairs.RunCampaign(t,
 		pairs.Variant{Name: "synchronous", Options: func() pairs.Options {
 			return pairs.Options{Service: administered{&service{driver: "synchronous: true, synchronous_timeout: 2s"}}, Port: 3306}
 		}},
 		pairs.Variant{Name: "asynchronous", Options: func() pairs.Options {
-			return pairs.Options{Service: administered{&service{}}, Port: 3306, Exact: exact(t)}
+			return pairs.Options{Service: administered{&service{}}, Port: 3306, CheckReportedLoss: exact(t)}
 		}})
 }
 
@@ -43,7 +43,7 @@ func exact(t *testing.T) func(pairs.Loss) error {
 	return func(l pairs.Loss) error {
 		var named []int64
 		count := 0
-		for _, text := range l.Printed {
+		for _, text := range l.Reported {
 			m := lostRange.FindStringSubmatch(text + " ")
 			if m == nil {
 				return fmt.Errorf("no transactions in %q", text)
@@ -55,7 +55,7 @@ func exact(t *testing.T) func(pairs.Loss) error {
 		}
 		slices.Sort(named)
 		unnamed := slices.DeleteFunc(slices.Clone(l.Acked), func(row int64) bool { return slices.Contains(named, row) })
-		return lab.ErrorUnless(slices.Equal(named, slices.Sorted(slices.Values(l.Kept))) && (count-len(named))%gap == 0 && len(unnamed) == 0,
+		return lab.ErrorUnless(slices.Equal(named, slices.Sorted(slices.Values(l.Diverged))) && (count-len(named))%gap == 0 && len(unnamed) == 0,
 			fmt.Sprint(count, " GTIDs with the rows ", named))
 	}
 }

@@ -40,7 +40,7 @@ func two(t *testing.T, options, keys string) (a, b *node) {
 // twoServers sets up two servers, and starts neither.
 func twoServers(t *testing.T, options, keys string) (a, b *node) {
 	s := &service{options: options, driver: keys}
-	both := lab.Map(pairs.Members(t, lab.OpenLoopback(t)), func(m *pairs.Member) *node {
+	both := lab.Map(pairs.NewMembers(t, lab.OpenLoopback(t)), func(m *pairs.Member) *node {
 		var entry struct{ MariaDB mariadb.Config }
 		s.options = options + "\nreport_host = " + m.Host.IP() // on loopback all connections come from one address
 		must.NoError(t, yaml.Unmarshal([]byte(s.SetUp(t, m)), &entry))

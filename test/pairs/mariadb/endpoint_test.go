@@ -31,16 +31,16 @@ func prepareEndpoint(t *testing.T, s *service, primary *pairs.Member) func(conte
 
 func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
 	s := &service{}
-	p := pairs.Open(t, pairs.Options{Service: s, Port: 3306, TrueTime: true})
+	p := pairs.Open(t, pairs.Options{Service: s, Port: 3306, RealClock: true})
 	marker := prepareEndpoint(t, s, p.Heal(t))
-	p.CompareMeasurements(t, pairs.Endpoint{Driver: "mariadb", Settings: "password: change me", Marker: marker})
+	p.CompareMeasurements(t, pairs.Endpoint{Driver: "mariadb", Settings: "password: change me", ReadMarker: marker})
 }
 
 // TestEndpointLogin uses one server without an agent.
 func TestEndpointLogin(t *testing.T) {
 	t.Parallel()
-	m := pairs.Members(t, lab.OpenLoopback(t))[0]
-	ca, otherCA := pairs.Certificate(t, m.Dir, "db"), pairs.Certificate(t, m.Dir, "other")
+	m := pairs.NewMembers(t, lab.OpenLoopback(t))[0]
+	ca, otherCA := pairs.WriteSelfSignedCert(t, m.Dir, "db"), pairs.WriteSelfSignedCert(t, m.Dir, "other")
 	s := &service{options: fmt.Sprintf("ssl_cert = %s/db.pem\nssl_key = %[1]s/db.key", m.Dir)}
 	s.SetUp(t, m)
 	m.Host.MustStart(t, lab.Command{Argv: []string{"mariadbd", "--defaults-file=" + m.Dir + "/my.cnf"}})

@@ -10,5 +10,5 @@ import (
 
 func TestFailsafe(t *testing.T) {
 	t.Parallel()
-	pairs.Failsafe(t, pairs.Options{Service: &service{driver: "synchronous: true"}, Port: 3306, TrueTime: true})
+	pairs.RunFailsafe(t, pairs.Options{Service: &service{driver: "synchronous: true"}, Port: 3306, RealClock: true})
 }

@@ -18,7 +18,7 @@ import (
 func TestRunningPairMovesIn(t *testing.T) {
 	beside(t)
 	s := &service{driver: "synchronous: true"}
-	p := pairs.Prepare(t, pairs.Options{Service: s, Port: 3306, TTL: 10 * time.Second, TrueTime: true})
+	p := pairs.Prepare(t, pairs.Options{Service: s, Port: 3306, TTL: 10 * time.Second, RealClock: true})
 	a, b := p.Members[0], p.Members[1]
 	for _, m := range p.Members {
 		s.configure(t, m, "gtid_strict_mode = OFF\nsync_binlog = 0\nskip_slave_start = OFF\ninit_rpl_role = MASTER\nrpl_semi_sync_slave_enabled = OFF\n"+
@@ -33,9 +33,9 @@ func TestRunningPairMovesIn(t *testing.T) {
 	if holder := p.Heal(t); holder != a || session.PingContext(t.Context()) != nil {
 		t.Fatalf("a was demoted on the way; %s holds it", holder.Name)
 	}
-	p.Witnesses.Ctl(t, "switchover", pairs.Lease, "--by", "anna", "--reason", "a drill")
+	p.Witnesses.Ctl(t, "switchover", pairs.LeaseName, "--by", "anna", "--reason", "a drill")
 	moved := time.Now()
-	lab.Wait(t, lab.DefaultTimeout, "b to write", func(context.Context) error { return p.Client.AckedSince(moved, "b") })
+	lab.Wait(t, lab.DefaultTimeout, "b to write", func(context.Context) error { return p.Client.CheckAckedSince(moved, "b") })
 	p.Heal(t)
 	writes, rows := p.Client.Writes(), must.Get(s.Rows(t.Context(), b))(t)
 	for _, w := range writes {

@@ -16,7 +16,7 @@ import (
 
 // TestThePage sets a pair up as a newcomer would: Debian's files, unit and user under a real systemd, and the driver's defaults.
 func TestThePage(t *testing.T) {
-	if !pairs.Full() {
+	if !pairs.IsFullRun() {
 		t.Skip("two machines are too much for the sample: make integration RUN=pairs")
 	}
 	l := lab.Open(t)

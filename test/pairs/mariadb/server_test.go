@@ -123,7 +123,7 @@ func (s *service) PID(m *pairs.Member) int {
 	return pid
 }
 
-func (s *service) Forked(why string) bool { return strings.Contains(why, "rebuild it") }
+func (s *service) NeedsRebuild(why string) bool { return strings.Contains(why, "rebuild it") }
 
 // Rebuild is that of the page, without ssh. The old binary logs are kept aside.
 func (s *service) Rebuild(t testing.TB, m, holder *pairs.Member) {

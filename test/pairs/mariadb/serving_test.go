@@ -278,11 +278,11 @@ func TestUnfinishedPromotionCanBeRolledBack(t *testing.T) {
 func TestWarningsDoNotBlockFailover(t *testing.T) {
 	t.Parallel()
 	s := &service{driver: "synchronous: true", options: "gtid_strict_mode = OFF\nsync_binlog = 0"}
-	p := pairs.Open(t, pairs.Options{Service: s, Port: 3306, TTL: 10 * time.Second, TrueTime: true})
+	p := pairs.Open(t, pairs.Options{Service: s, Port: 3306, TTL: 10 * time.Second, RealClock: true})
 	first := p.Heal(t)
 	s.root(t, first, "CREATE TABLE a_memory_table_with_a_long_name (n INT) ENGINE = MEMORY")
 	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
-		return p.Witnesses.TryCtl(ctx, "cluster", "show", pairs.Lease)
+		return p.Witnesses.TryCtl(ctx, "cluster", "show", pairs.LeaseName)
 	}, "a_memory_table_with_a_long_name", "gtid_strict_mode", "sync_binlog")
 	if p.Heal(t) != first {
 		t.Fatal("a warning has moved the primary")
@@ -290,7 +290,7 @@ func TestWarningsDoNotBlockFailover(t *testing.T) {
 	crashed := time.Now()
 	first.Signal(t, syscall.SIGKILL, s.PID(first))
 	lab.Wait(t, lab.DefaultTimeout, "a failover", func(context.Context) error {
-		return p.Client.AckedSince(crashed, first.Peer.Name)
+		return p.Client.CheckAckedSince(crashed, first.Peer.Name)
 	})
 }
 

@@ -84,7 +84,7 @@ func runTool(t testing.TB, m *pairs.Member, tool string, args ...string) string 
 }
 
 func dump(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
-	m := primary.Pick(dice)
+	m := primary.PickSelfOrPeer(dice)
 	methods := []string{"--single-transaction --master-data=2", "--lock-all-tables --flush-logs"}
 	if m != primary {
 		methods = append(methods, "--single-transaction --dump-slave=2") // It stops the SQL thread meanwhile.
@@ -95,7 +95,7 @@ func dump(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
 }
 
 func backUp(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
-	m, target := primary.Pick(dice), p.Lab.DataDir()+"/backup"
+	m, target := primary.PickSelfOrPeer(dice), p.Lab.DataDir()+"/backup"
 	args := []string{
 		"mariadb-backup", "--defaults-file=" + m.Dir + "/my.cnf", "--backup", "--user=root", "--socket=" + m.Dir + "/s",
 		"--skip-ssl", "--target-dir=" + target,
@@ -109,7 +109,7 @@ func backUp(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand)
 
 // lockForSnapshot blocks all commits for a whole ttl, as a backup by a file system snapshot does.
 func (s administered) lockForSnapshot(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
-	s.root(t, primary.Pick(dice), fmt.Sprintf("FLUSH TABLES WITH READ LOCK; DO SLEEP(%f); UNLOCK TABLES", p.TTL.Seconds()))
+	s.root(t, primary.PickSelfOrPeer(dice), fmt.Sprintf("FLUSH TABLES WITH READ LOCK; DO SLEEP(%f); UNLOCK TABLES", p.TTL.Seconds()))
 }
 
 // importDump restores a table of 20,000 rows from the output of mariadb-dump.
@@ -139,7 +139,7 @@ func (s administered) changeSettings(t testing.TB, _ *pairs.Pair, primary *pairs
 	settings := fmt.Sprintf(`SET GLOBAL max_connections = %d, GLOBAL slow_query_log = %d, GLOBAL wait_timeout = %d,
 		GLOBAL sync_binlog = %d, GLOBAL gtid_strict_mode = %d`,
 		50+dice.IntN(200), dice.IntN(2), 60+dice.IntN(600), dice.IntN(2), dice.IntN(2))
-	m := primary.Pick(dice)
+	m := primary.PickSelfOrPeer(dice)
 	t.Log("on", m.Name, strings.Fields(settings))
 	s.root(t, m, settings)
 }
@@ -151,7 +151,7 @@ func optimize(t testing.TB, _ *pairs.Pair, primary *pairs.Member, _ *rand.Rand) 
 
 // purgeLogs starts a new binary log, and deletes all that are older than the previous one.
 func (s administered) purgeLogs(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
-	m := primary.Pick(dice)
+	m := primary.PickSelfOrPeer(dice)
 	current := strings.Fields(runTool(t, m, "mariadb", "--skip-column-names", "--execute=SHOW MASTER STATUS"))[0]
 	s.root(t, m, "FLUSH BINARY LOGS; PURGE BINARY LOGS TO '"+current+"'")
 }

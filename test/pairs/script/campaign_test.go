@@ -20,7 +20,7 @@ import (
 
 // TestCampaign has a service that knows nothing of its peer: only the lease keeps two of it from writing to one disk.
 func TestCampaign(t *testing.T) {
-	pairs.Campaign(t, pairs.Variant{Name: "script", Options: func() pairs.Options {
+	pairs.RunCampaign(t, pairs.Variant{Name: "script", Options: func() pairs.Options {
 		return pairs.Options{Service: head{}, Port: 7000}
 	}})
 }

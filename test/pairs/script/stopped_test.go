@@ -98,7 +98,7 @@ var uncovered = way{"run-stop-agent-kill-guard", func(v victim) { v.signal(sysca
 func TestStoppedAgent(t *testing.T) {
 	t.Parallel()
 	runs := len(ways)
-	if pairs.Full() {
+	if pairs.IsFullRun() {
 		runs = 200
 	}
 	var names []string

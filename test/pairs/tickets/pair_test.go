@@ -44,7 +44,7 @@ func TestPair(t *testing.T) {
 // TestResourceAgent: ocf-tester of ClusterLabs passes, with a real agent behind it.
 func TestResourceAgent(t *testing.T) {
 	t.Parallel()
-	if !pairs.Full() {
+	if !pairs.IsFullRun() {
 		t.Skip("part of `make integration RUN=pairs`")
 	}
 	r, n := open(t, variant{sites: []int{1}, self: true})
@@ -61,7 +61,7 @@ func TestResourceAgent(t *testing.T) {
 // TestPairCases are the other rows of the page's table, with `make integration RUN=pairs`.
 func TestPairCases(t *testing.T) {
 	t.Parallel()
-	if !pairs.Full() {
+	if !pairs.IsFullRun() {
 		t.Skip("the whole table is part of `make integration RUN=pairs`")
 	}
 	cutOff := func(prepare string) func(*testing.T, *rig, *node, *node) {

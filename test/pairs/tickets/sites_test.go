@@ -31,7 +31,7 @@ func TestSites(t *testing.T) {
 	moveTo(south)
 	north[1].waitTicket(t, "false")
 	south.waitTicket(t, "true")
-	if !pairs.Full() {
+	if !pairs.IsFullRun() {
 		return
 	}
 

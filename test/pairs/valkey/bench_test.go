@@ -52,16 +52,16 @@ func outage(t *testing.T, c *pairs.Client, primary *pairs.Member, loop time.Dura
 	lab.Sleep(t, rand.N(loop))
 	began := time.Now()
 	lose()
-	lab.Wait(t, 4*lab.DefaultTimeout, "writes at the other host", func(context.Context) error { return c.AckedSince(began, primary.Peer.Name) })
-	return c.Outage(began)
+	lab.Wait(t, 4*lab.DefaultTimeout, "writes at the other host", func(context.Context) error { return c.CheckAckedSince(began, primary.Peer.Name) })
+	return c.LongestOutage(began)
 }
 
 func ours(ttl int, lease string, foundOff bool) func(*testing.T) time.Duration {
 	return func(t *testing.T) time.Duration {
-		p := pairs.Open(t, pairs.Options{Service: &service{}, Port: port, TTL: time.Duration(ttl) * time.Second, Lease: lease, Every: every, TrueTime: true})
+		p := pairs.Open(t, pairs.Options{Service: &service{}, Port: port, TTL: time.Duration(ttl) * time.Second, ClusterYAML: lease, WriteInterval: every, RealClock: true})
 		holder := p.Heal(t)
 		return outage(t, p.Client, holder, p.TTL/3, func() {
-			if p.PowerLoss(t, holder); foundOff {
+			if p.CutPower(t, holder); foundOff {
 				holder.BMC.SetPower(t, "Off")
 			}
 		})
@@ -71,7 +71,7 @@ func ours(ttl int, lease string, foundOff bool) func(*testing.T) time.Duration {
 func sentinel(downAfter int) func(*testing.T) time.Duration {
 	return func(t *testing.T) time.Duration {
 		l := lab.Open(t)
-		both := pairs.Members(t, l)
+		both := pairs.NewMembers(t, l)
 		a, b := both[0], both[1]
 		a.Host.Run(t, configure(t, a.Dir, a.Host.IP(), "")...)
 		b.Host.Run(t, configure(t, b.Dir, b.Host.IP(), fmt.Sprint("replicaof ", a.Host.IP(), " ", port))...)

@@ -35,15 +35,15 @@ func readMarker(ctx context.Context, m *pairs.Member, name string) (int64, error
 
 func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
 	s := &service{settings: "appendonly yes\n" + endpointUser(t)}
-	p := pairs.Open(t, pairs.Options{Service: s, Port: port, TrueTime: true})
-	p.CompareMeasurements(t, pairs.Endpoint{Driver: "redis", Settings: `password: change-me, tls: "off"`, Marker: readMarker})
+	p := pairs.Open(t, pairs.Options{Service: s, Port: port, RealClock: true})
+	p.CompareMeasurements(t, pairs.Endpoint{Driver: "redis", Settings: `password: change-me, tls: "off"`, ReadMarker: readMarker})
 }
 
 // TestEndpointLogin uses one server without an agent.
 func TestEndpointLogin(t *testing.T) {
 	t.Parallel()
-	m := pairs.Members(t, lab.OpenLoopback(t))[0]
-	ca, otherCA := pairs.Certificate(t, m.Dir, "db"), pairs.Certificate(t, m.Dir, "other")
+	m := pairs.NewMembers(t, lab.OpenLoopback(t))[0]
+	ca, otherCA := pairs.WriteSelfSignedCert(t, m.Dir, "db"), pairs.WriteSelfSignedCert(t, m.Dir, "other")
 	m.Host.MustStart(t, lab.Command{Argv: configure(t, m.Dir, m.Host.IP(), endpointUser(t)+fmt.Sprintf(
 		"daemonize no\ntls-port 6380\ntls-auth-clients no\ntls-cert-file %s/db.pem\ntls-key-file %[1]s/db.key", m.Dir))})
 	lab.WaitValue(t, lab.DefaultTimeout, "the server to start", func(ctx context.Context) (any, error) { return ask(ctx, m.Dir, "PING") })

@@ -10,5 +10,5 @@ import (
 
 func TestFailsafe(t *testing.T) {
 	t.Parallel()
-	pairs.Failsafe(t, pairs.Options{Service: &service{settings: "appendonly yes", synchronous: true}, Port: port, TrueTime: true})
+	pairs.RunFailsafe(t, pairs.Options{Service: &service{settings: "appendonly yes", synchronous: true}, Port: port, RealClock: true})
 }

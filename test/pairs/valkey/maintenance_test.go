@@ -26,9 +26,9 @@ func TestRestartDuringMaintenance(t *testing.T) {
 		"snapshot":         {settings: "save 3600 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := pairs.Open(t, pairs.Options{Service: s, Port: port, TTL: 10 * time.Second, TrueTime: true})
+			p := pairs.Open(t, pairs.Options{Service: s, Port: port, TTL: 10 * time.Second, RealClock: true})
 			primary := p.Heal(t)
-			must.Get(p.Witnesses.TryCtl(t.Context(), "cluster", "pause", pairs.Lease, "--reason", "upgrade"))(t)
+			must.Get(p.Witnesses.TryCtl(t.Context(), "cluster", "pause", pairs.LeaseName, "--reason", "upgrade"))(t)
 			time.Sleep(p.TTL / 2) // The agents learn of it with their next report.
 			for _, m := range []*pairs.Member{primary.Peer, primary} {
 				pid := s.PID(m)
@@ -41,13 +41,13 @@ func TestRestartDuringMaintenance(t *testing.T) {
 				m.Host.Run(t, append(configure(t, m.Dir, m.Host.IP(), s.settings), parked...)...)
 				started := time.Now()
 				lab.Wait(t, lab.DefaultTimeout, "a write on "+primary.Name, func(context.Context) error {
-					return p.Client.AckedSince(started, primary.Name)
+					return p.Client.CheckAckedSince(started, primary.Name)
 				})
 				must.Equal(t, p.Heal(t).Name, primary.Name, "as the primary")
 			}
-			must.Get(p.Witnesses.TryCtl(t.Context(), "cluster", "resume", pairs.Lease, "--reason", "upgraded"))(t)
-			if loss := p.Check(t); len(loss.Printed) > 0 {
-				t.Errorf("no write was lost, but the witnesses report %q", loss.Printed)
+			must.Get(p.Witnesses.TryCtl(t.Context(), "cluster", "resume", pairs.LeaseName, "--reason", "upgraded"))(t)
+			if loss := p.CheckInvariants(t); len(loss.Reported) > 0 {
+				t.Errorf("no write was lost, but the witnesses report %q", loss.Reported)
 			}
 		})
 	}
@@ -57,23 +57,23 @@ func TestRestartDuringMaintenance(t *testing.T) {
 // replica, which the primary has on its disk if it syncs every write.
 func TestBothHostsLosePower(t *testing.T) {
 	s := &service{settings: "appendonly yes\nappendfsync always", synchronous: true}
-	p := pairs.Open(t, pairs.Options{Service: s, Port: port, Lease: "fencing: self, self_fencing: software"})
+	p := pairs.Open(t, pairs.Options{Service: s, Port: port, ClusterYAML: "fencing: self, self_fencing: software"})
 	primary := p.Heal(t)
-	p.Witnesses.Ctl(t, "cluster", "pause", pairs.Lease, "--reason", "the replica must not take over")
-	p.PowerLoss(t, primary)
+	p.Witnesses.Ctl(t, "cluster", "pause", pairs.LeaseName, "--reason", "the replica must not take over")
+	p.CutPower(t, primary)
 	lab.Wait(t, lab.DefaultTimeout, "the lease to end", func(ctx context.Context) error {
 		view, err := p.View(ctx)
 		return cmp.Or(err, lab.ErrorUnless(view.Primary == "", view))
 	})
-	p.PowerLoss(t, primary.Peer)
+	p.CutPower(t, primary.Peer)
 	lab.Wait(t, lab.DefaultTimeout, "the session of the replica to end", func(ctx context.Context) error {
-		_, err := p.Witnesses.TryCtl(ctx, "cluster", "resume", pairs.Lease, "--timeout", "0s", "--reason", "both are down")
+		_, err := p.Witnesses.TryCtl(ctx, "cluster", "resume", pairs.LeaseName, "--timeout", "0s", "--reason", "both are down")
 		view, _ := p.View(ctx)
 		return cmp.Or(err, lab.ErrorUnless(len(view.Members) > 0 && !view.Members[0].Ready && !view.Members[1].Ready, view))
 	})
 	must.Equal(t, p.Heal(t).Name, primary.Name, "as the primary")
-	if loss := p.Check(t); len(loss.Printed) > 0 {
-		t.Errorf("no write was lost, but the witnesses report %q", loss.Printed)
+	if loss := p.CheckInvariants(t); len(loss.Reported) > 0 {
+		t.Errorf("no write was lost, but the witnesses report %q", loss.Reported)
 	}
 }
 

@@ -144,11 +144,11 @@ var printed = regexp.MustCompile(`after offset (\d+) of replication ID (\w+): (e
 // its rows just those after the named byte are lost.
 func (s *service) exact(t testing.TB, loss pairs.Loss) error {
 	gone := map[int64]bool{}
-	for _, row := range append(loss.Unsure, loss.Acked...) {
+	for _, row := range append(loss.Indeterminate, loss.Acked...) {
 		gone[row] = true
 	}
 	told := map[int64]bool{}
-	for _, text := range loss.Printed {
+	for _, text := range loss.Reported {
 		said := printed.FindStringSubmatch(text)
 		if said == nil {
 			return errors.New("it names no byte")

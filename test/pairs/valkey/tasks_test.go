@@ -75,7 +75,7 @@ func cli(t testing.TB, m *pairs.Member, args ...string) string {
 // inBackground starts a job of the server, and waits until INFO reports its end.
 func inBackground(command string, finished ...string) func(testing.TB, *pairs.Pair, *pairs.Member, *rand.Rand) {
 	return func(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
-		m := primary.Pick(dice)
+		m := primary.PickSelfOrPeer(dice)
 		await := func(texts ...string) {
 			lab.WaitText(t, lab.DefaultTimeout, func(context.Context) (string, error) { return cli(t, m, "INFO"), nil }, texts...)
 		}
@@ -87,7 +87,7 @@ func inBackground(command string, finished ...string) func(testing.TB, *pairs.Pa
 
 // backUp fetches a snapshot from the other host. The server counts that client as a replica.
 func backUp(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
-	m, file := primary.Pick(dice), p.Lab.DataDir()+"/backup.rdb"
+	m, file := primary.PickSelfOrPeer(dice), p.Lab.DataDir()+"/backup.rdb"
 	m.Peer.Host.Run(t, product()+"-cli", "-h", m.Host.IP(), "--rdb", file)
 	m.Peer.Host.Run(t, product()+"-check-rdb", file)
 }
@@ -130,7 +130,7 @@ func changePassword(t testing.TB, p *pairs.Pair, _ *pairs.Member, dice *rand.Ran
 func changeSettings(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
 	settings := strings.Fields(fmt.Sprintf("CONFIG SET maxclients %d timeout %d maxmemory %dmb repl-backlog-size %dmb hz %d",
 		100+dice.IntN(900), 60*dice.IntN(3), 100+dice.IntN(100), 1+dice.IntN(4), 10+dice.IntN(10)))
-	m := primary.Pick(dice)
+	m := primary.PickSelfOrPeer(dice)
 	t.Log("on", m.Name, settings)
 	cli(t, m, settings...)
 	cli(t, m, "CONFIG", "REWRITE")
@@ -140,7 +140,7 @@ func changeSettings(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *ra
 func runSlowScript(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
 	const script = `local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end
 		local start = now() while now() - start < 3 do end`
-	cli(t, primary.Pick(dice), "EVAL_RO", script, "0")
+	cli(t, primary.PickSelfOrPeer(dice), "EVAL_RO", script, "0")
 }
 
 // killClients also ends the connections of the agents and of the replica.
