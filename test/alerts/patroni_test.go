@@ -15,11 +15,11 @@ func openPatroni(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
 	w := &patroni.Witnesses{WitnessCluster: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.EtcdConfig + `dns: {listen: "$IP:53"}` + "\nfencing: {check_interval: 2s}"})}
 	r, bmcs := &rig{w.WitnessCluster, newPager(t, w.WitnessCluster, 1)}, map[string]*lab.BMC{}
-	db := patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
+	db := patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, LoopWait: 2})
 	for i, m := range db.Members {
 		bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	w.Declare(t, db, bmcs, patroni.Policy{Fast: "off", Cluster: "fence_window: 1s"})
+	w.ApplyConfig(t, db, bmcs, patroni.Policy{FastFailover: "off", ClusterYAML: "fence_window: 1s"})
 	db.Bootstrap(t)
 	db.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
 

@@ -35,7 +35,7 @@ type clients struct {
 // startClients returns when the primary has acknowledged a commit of every client.
 func (d *deployment) startClients(t *testing.T, interval time.Duration) *clients {
 	t.Helper()
-	c := &clients{d: d, local: &probe.Writers{Targets: d.cluster.Targets(), Interval: interval}}
+	c := &clients{d: d, local: &probe.Writers{Targets: d.cluster.ProbeTargets(), Interval: interval}}
 	c.stops = append(c.stops, must.Run(t, c.local.Run))
 	for _, from := range append([]*lab.Host{d.store.Client}, d.apps...) {
 		client := newClient(from, interval, d.cluster.IPs()...)

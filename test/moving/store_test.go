@@ -75,7 +75,7 @@ func newMove(t *testing.T) *move {
 	for i, member := range m.cluster.Members {
 		bmcs[member.Name] = l.AddBMC(t, i+1, member.Host)
 	}
-	m.witnesses.Declare(t, m.cluster, bmcs, patroni.Policy{Fast: "on"})
+	m.witnesses.ApplyConfig(t, m.cluster, bmcs, patroni.Policy{FastFailover: "on"})
 
 	m.writes = &probe.Writes{Find: probe.Static(m.cluster.IPs()), Dial: m.etcd.Client.DialContext, Port: "5432", Interval: 20 * time.Millisecond}
 	m.stop = must.Run(t, m.writes.Run)
@@ -88,7 +88,7 @@ func newMove(t *testing.T) *move {
 func (m *move) point(endpoints []string) {
 	m.t.Helper()
 	for i, member := range m.cluster.Members {
-		m.cluster.Point(m.t, member, endpoints)
+		m.cluster.SetEndpoints(m.t, member, endpoints)
 		lab.Wait(m.t, lab.DefaultTimeout, member.Name+" with the other store", func(ctx context.Context) error {
 			_, out, err := m.cluster.Get(ctx, member, "/cluster", nil)
 			return cmp.Or(err, lab.ErrorUnless(strings.Count(out, `"name"`) == i+1, out), lab.CheckContains(out, `"role": "leader"`, `"pause": true`))

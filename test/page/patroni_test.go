@@ -43,11 +43,11 @@ func TestPatroni(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
 	o := &office{w: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
-	o.db = patroni.NewCluster(t, l, o.w.Client, patroni.Settings{Endpoints: o.w.Addrs(lab.EtcdPort), Loop: 2})
+	o.db = patroni.NewCluster(t, l, o.w.Client, patroni.Settings{Endpoints: o.w.Addrs(lab.EtcdPort), LoopWait: 2})
 	for i, m := range o.db.Members {
 		o.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	o.w.Declare(t, o.db, o.bmcs, patroni.Policy{Fast: "off", Cluster: "tier: gold", More: practised})
+	o.w.ApplyConfig(t, o.db, o.bmcs, patroni.Policy{FastFailover: "off", ClusterYAML: "tier: gold", ExtraYAML: practised})
 	o.db.Bootstrap(t)
 	o.db.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
 	o.w.AddPrincipal(t, "anna", "admin")

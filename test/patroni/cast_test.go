@@ -108,7 +108,7 @@ func (c *cast) reset(t *testing.T) {
 	c.put(t, "config", c.config)
 	for _, m := range c.cluster.Members {
 		c.lab.Heal(t, m.Host)
-		c.cluster.Tag(t, m, "{}")
+		c.cluster.SetTags(t, m, "{}")
 	}
 	if m := c.forked; m != nil && !slices.Contains(c.away, m) {
 		m.Host.KillAll(t)
@@ -165,7 +165,7 @@ func (c *cast) stage(t *testing.T, settings string, members map[string]string, s
 			}
 		}
 		text := must.Get(json.Marshal(tags[role]))(t)
-		c.cluster.Tag(t, c.roles[role], string(text))
+		c.cluster.SetTags(t, c.roles[role], string(text))
 	}
 	c.put(t, "config", config)
 	for role, words := range members {

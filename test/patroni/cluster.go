@@ -41,10 +41,10 @@ type Settings struct {
 	Scope string
 	// Size is how many members it has, if not three.
 	Size int
-	// Loop is Patroni's loop_wait in seconds, if not that of the benchmarks.
-	Loop int
-	// After is how many hosts other clusters of the laboratory have: names and addresses go on from there.
-	After int
+	// LoopWait is Patroni's loop_wait in seconds, if not that of the benchmarks.
+	LoopWait int
+	// HostOffset is how many hosts other clusters of the laboratory have: names and addresses go on from there.
+	HostOffset int
 	// Synchronous is Patroni's synchronous_mode: "true", "quorum", or "" for asynchronous replication.
 	Synchronous string
 	// Watchdog gives each host an emulated watchdog, which Patroni requires.
@@ -100,7 +100,7 @@ func (m *Member) dsn() string {
 func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster {
 	t.Helper()
 	c := &Cluster{client: client, settings: s}
-	for i := s.After + 1; i <= s.After+cmp.Or(s.Size, 3); i++ {
+	for i := s.HostOffset + 1; i <= s.HostOffset+cmp.Or(s.Size, 3); i++ {
 		host := l.AddHost(t, fmt.Sprint("db", i), 20+i)
 		m := &Member{Name: fmt.Sprint("pg", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: lab.PostgresBinDir(t), tags: plainTags}
 		host.Run(t, "install", "-d", "-o", postgresUser, "-g", postgresUser, m.dir, m.SocketDir())
@@ -117,8 +117,8 @@ func (m *Member) configure(t testing.TB, s Settings) {
 	m.config = lab.WriteFile(t, m.dir, "patroni.yml", m.yaml(s))
 }
 
-// Tag gives a running member other tags (YAML), as its operator does: patroni.yml, then SIGHUP.
-func (c *Cluster) Tag(t testing.TB, m *Member, tags string) {
+// SetTags gives a running member other tags (YAML), as its operator does: patroni.yml, then SIGHUP.
+func (c *Cluster) SetTags(t testing.TB, m *Member, tags string) {
 	if m.tags != tags {
 		m.tags = tags
 		m.configure(t, c.settings)
@@ -138,9 +138,9 @@ func (c *Cluster) Start(t testing.TB, members ...*Member) {
 	}
 }
 
-// Point gives a member's Patroni another store and starts it anew, as its
+// SetEndpoints gives a member's Patroni another store and starts it anew, as its
 // supervisor does.
-func (c *Cluster) Point(t testing.TB, m *Member, endpoints []string) {
+func (c *Cluster) SetEndpoints(t testing.TB, m *Member, endpoints []string) {
 	t.Helper()
 	s := c.settings
 	s.Endpoints = endpoints
@@ -287,8 +287,8 @@ func (c *Cluster) Replica(not *Member) *Member {
 	return c.Members[slices.IndexFunc(c.Members, func(m *Member) bool { return m != not })]
 }
 
-// Targets are the members for the probe of two writers.
-func (c *Cluster) Targets() []probe.Target {
+// ProbeTargets are the members for the probe of two writers.
+func (c *Cluster) ProbeTargets() []probe.Target {
 	return lab.Map(c.Members, func(m *Member) probe.Target {
 		return probe.Target{Name: m.Name, SocketDir: m.SocketDir(), Port: postgresPort}
 	})

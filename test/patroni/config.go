@@ -94,6 +94,6 @@ func (m *Member) yaml(s Settings) string {
 		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
 		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", strconv.FormatBool(s.Failsafe),
-		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(cmp.Or(s.Loop, loopSeconds)), "RETRY", strconv.Itoa(retrySeconds),
+		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(cmp.Or(s.LoopWait, loopSeconds)), "RETRY", strconv.Itoa(retrySeconds),
 	).Replace(configTemplate)
 }

@@ -63,7 +63,7 @@ func TestCutsFromTheWitnesses(t *testing.T) {
 			}
 			c.put(t, "config", c.config)
 			for _, m := range c.cluster.Members {
-				c.cluster.Tag(t, m, "{}")
+				c.cluster.SetTags(t, m, "{}")
 			}
 			if kept == nil {
 				offs++

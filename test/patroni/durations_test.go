@@ -191,7 +191,7 @@ func TestDurationsAreTrue(t *testing.T) {
 		}
 		t.Run(f.name, func(t *testing.T) {
 			if f.fast = cmp.Or(f.fast, "on"); f.fast != fast {
-				s.witnesses.Declare(t, s.cluster, s.bmcs, Policy{Fast: f.fast})
+				s.witnesses.ApplyConfig(t, s.cluster, s.bmcs, Policy{FastFailover: f.fast})
 				fast = f.fast
 			}
 			s.compareDurations(t, f)

@@ -75,7 +75,7 @@ func (s *stack) observe(t *testing.T) *observers {
 		writes: &probe.Writes{
 			Find: s.finder, Dial: s.client.DialContext, Port: postgresPort, Interval: interval, Log: log,
 		},
-		writers: &probe.Writers{Targets: s.cluster.Targets(), Interval: interval},
+		writers: &probe.Writers{Targets: s.cluster.ProbeTargets(), Interval: interval},
 		keys:    &KeyWatch{Nodes: lab.Map(s.endpoints, func(node string) *clientv3.Client { return etcdclient.New(t, s.client, node) })},
 		group:   &sync.WaitGroup{},
 	}

@@ -32,7 +32,7 @@ func TestRollingUpgrade(t *testing.T) {
 	defer running.Wait()
 	defer cancel()
 	for node := uint32(1); node <= 2; node++ {
-		d := qdevice.New(QuorumCluster, node, []uint32{1, 2}, s.witnesses.Addrs(lab.QnetdPort)...)
+		d := qdevice.New(CorosyncClusterName, node, []uint32{1, 2}, s.witnesses.Addrs(lab.QnetdPort)...)
 		d.Dial, d.Pause = s.client.DialTCP, func() time.Duration { return 100 * time.Millisecond }
 		devices = append(devices, d)
 		running.Go(func() { _ = d.Run(ctx) })

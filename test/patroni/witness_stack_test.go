@@ -43,7 +43,7 @@ func witnessStack(t *testing.T, v variant) *stack {
 	for i, m := range s.cluster.Members {
 		s.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	w.Declare(t, s.cluster, s.bmcs, Policy{Fast: cmp.Or(v.fast, "off"), Quorum: v.quorum})
+	w.ApplyConfig(t, s.cluster, s.bmcs, Policy{FastFailover: cmp.Or(v.fast, "off"), WithCorosync: v.quorum})
 	s.cluster.Bootstrap(t)
 	s.finder = probe.DNS{Name: primaryName, Servers: w.Addrs(53), Dial: s.client.DialContext}
 	s.waitProtected(t)

@@ -47,18 +47,18 @@ func (w *Witnesses) WaitView(t testing.TB, what string, want func(ClusterView) b
 
 // Policy is what the cases vary of the cluster-wide configuration.
 type Policy struct {
-	Fast string // off, observe, on
-	// Quorum declares a corosync cluster of two nodes besides, named [QuorumCluster].
-	Quorum bool
-	// Cluster is one more line of the database cluster, and More are further sections of the manifest.
-	Cluster, More string
+	FastFailover string // off, observe, on
+	// WithCorosync declares a corosync cluster of two nodes besides, named [CorosyncClusterName].
+	WithCorosync bool
+	// ClusterYAML is one more line of the database cluster, and More are further sections of the manifest.
+	ClusterYAML, ExtraYAML string
 }
 
-// QuorumCluster is the name of the corosync cluster that a policy may declare.
-const QuorumCluster = "web"
+// CorosyncClusterName is the name of the corosync cluster that a policy may declare.
+const CorosyncClusterName = "web"
 
-// Declare declares the sites, the hosts with their BMCs, the cluster and the zone.
-func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, p Policy) {
+// ApplyConfig declares the sites, the hosts with their BMCs, the cluster and the zone.
+func (w *Witnesses) ApplyConfig(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, p Policy) {
 	t.Helper()
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
@@ -68,7 +68,7 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 		add("- {name: %s, site: site%d, addresses: [%s], fence: [{level: 1, device: bmc-%s}]}",
 			m.Host.Name(), i+1, m.Host.IP(), m.Host.Name())
 	}
-	if p.Quorum {
+	if p.WithCorosync {
 		add("- {name: web1, addresses: [10.77.9.1]}")
 		add("- {name: web2, addresses: [10.77.9.2]}")
 	}
@@ -83,16 +83,16 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	add("  scope: %s", scope)
 	add("  zone: %s", zone)
 	add("  fencing: required")
-	add("  fast_failover: %q", p.Fast)
+	add("  fast_failover: %q", p.FastFailover)
 	add("  on_unconfirmed_fencing: block")
 	add("  power_on: manual") // These tests inspect the fenced host and bring it back themselves.
-	add("  %s", p.Cluster)
+	add("  %s", p.ClusterYAML)
 	add("  members:")
 	for _, m := range c.Members {
 		add("  - {name: %s, host: %s}", m.Name, m.Host.Name())
 	}
-	if p.Quorum {
-		add("- {name: %s, kind: corosync, members: [{name: n1, host: web1, node_id: 1}, {name: n2, host: web2, node_id: 2}]}", QuorumCluster)
+	if p.WithCorosync {
+		add("- {name: %s, kind: corosync, members: [{name: n1, host: web1, node_id: 1}, {name: n2, host: web2, node_id: 2}]}", CorosyncClusterName)
 	}
 	add("zones:")
 	add("- name: %s", zone)
@@ -101,5 +101,5 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	for i, n := range w.Nodes {
 		add("  - {name: ns%d.%s, address: %s}", i+1, zone, n.Host.IP())
 	}
-	w.Apply(t, b.String()+p.More)
+	w.Apply(t, b.String()+p.ExtraYAML)
 }

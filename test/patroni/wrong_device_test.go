@@ -21,7 +21,7 @@ func TestWrongBMCMakesNoSecondPrimary(t *testing.T) {
 	spare.SetPower(t, "Off")
 	wrong := maps.Clone(s.bmcs)
 	wrong[old.Name] = spare
-	s.witnesses.Declare(t, s.cluster, wrong, Policy{Fast: "off"})
+	s.witnesses.ApplyConfig(t, s.cluster, wrong, Policy{FastFailover: "off"})
 	s.witnesses.WaitCtlOutput(t, bound, "bmc-"+old.Host.Name()+" seems to control another machine", "status")
 
 	o := s.observe(t)
@@ -34,7 +34,7 @@ func TestWrongBMCMakesNoSecondPrimary(t *testing.T) {
 		t.Fatalf("the leader key went to %q while %s runs", event.Leader, old.Name)
 	}
 	mended := time.Now()
-	s.witnesses.Declare(t, s.cluster, s.bmcs, Policy{Fast: "off"})
+	s.witnesses.ApplyConfig(t, s.cluster, s.bmcs, Policy{FastFailover: "off"})
 	o.waitWrite(t, mended, "writes on another host", elsewhere(old))
 	o.stop()
 	o.assertOneWriter(t)

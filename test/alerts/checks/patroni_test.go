@@ -18,7 +18,7 @@ func TestPatroni(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
 	w, bmcs := patroni.NewWitnesses(t, l, nil), map[string]*lab.BMC{}
-	db := patroni.NewCluster(t, l, w.Client, patroni.Settings{Endpoints: w.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
+	db := patroni.NewCluster(t, l, w.Client, patroni.Settings{Endpoints: w.Addrs(lab.EtcdPort), Size: 2, LoopWait: 2})
 	for i, m := range db.Members {
 		bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
@@ -42,7 +42,7 @@ stub-zone:
 `, h.IP(), least, w.Nodes[0].Host.IP()))}})
 		resolvers = append(resolvers, h.IP())
 	}
-	w.Declare(t, db, bmcs, patroni.Policy{Fast: "off"})
+	w.ApplyConfig(t, db, bmcs, patroni.Policy{FastFailover: "off"})
 	db.Bootstrap(t)
 	db.Exec(t, lab.ReadExample(t, "monitoring/check.sql"))
 	w.Apply(t, fmt.Sprintf(`checks:

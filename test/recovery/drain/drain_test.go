@@ -155,7 +155,7 @@ func TestDrains(t *testing.T) {
 // byPlans leaves it all to the witnesses: moves there and back, and then a power loss.
 func (r *rig) byPlans(t *testing.T, holder, other *patroni.Member) {
 	declare := func(databases string) {
-		r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off", More: fmt.Sprintf(`endpoints:
+		r.ApplyConfig(t, r.cluster, r.bmcs, patroni.Policy{FastFailover: "off", ExtraYAML: fmt.Sprintf(`endpoints:
 - {name: pool, driver: pgbouncer, cluster: demo, settings: {address: %q, password: hush, database: %q}}
 - {name: proxy, driver: haproxy, cluster: demo, settings: {address: %q, backend: slow}}`, r.at(poolPort), databases, r.at(9999))})
 	}

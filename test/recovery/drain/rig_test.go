@@ -113,7 +113,7 @@ func newRig(t *testing.T) *rig {
 	for i, m := range r.cluster.Members {
 		r.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off"})
+	r.ApplyConfig(t, r.cluster, r.bmcs, patroni.Policy{FastFailover: "off"})
 	r.cluster.Bootstrap(t)
 	r.cluster.Exec(t, "CREATE TABLE t (n serial)")
 

@@ -47,11 +47,11 @@ func TestDrills(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
 	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), bmcs: map[string]*lab.BMC{}}
-	r.db = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
+	r.db = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, LoopWait: 2})
 	for i, m := range r.db.Members {
 		r.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
-	r.Declare(t, r.db, r.bmcs, patroni.Policy{Fast: "off", Cluster: "tier: gold", More: declared})
+	r.ApplyConfig(t, r.db, r.bmcs, patroni.Policy{FastFailover: "off", ClusterYAML: "tier: gold", ExtraYAML: declared})
 	r.db.Bootstrap(t)
 	r.db.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
 	cases := []struct {

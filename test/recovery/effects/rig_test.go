@@ -34,14 +34,14 @@ func newRig(t *testing.T) *rig {
 	const dns = `dns: {listen: "$IP:53", transfer: {allow: [10.77.0.0/24], notify: [{address: "` + appIP + `:53"}]}}`
 	r := &rig{app: l.AddHost(t, "app", 70), bmcs: map[string]*lab.BMC{}}
 	r.Witnesses = &patroni.Witnesses{WitnessCluster: l.StartWitnesses(t, lab.WitnessOptions{Config: lab.SeparateSitesConfig + lab.EtcdConfig + dns})}
-	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
+	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, LoopWait: 2})
 	r.primary = r.cluster.Members[0]
 	r.standby = r.cluster.Members[1]
 	for i, m := range r.cluster.Members {
 		r.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	r.wrapPgCtl(t, r.standby)
-	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off", Cluster: "primary_dns_policy: {ttl: 3, degraded_ttl: 1}"})
+	r.ApplyConfig(t, r.cluster, r.bmcs, patroni.Policy{FastFailover: "off", ClusterYAML: "primary_dns_policy: {ttl: 3, degraded_ttl: 1}"})
 	r.cluster.Bootstrap(t)
 	r.cluster.Exec(t, lab.ReadExample(t, "measuring/postgres.sql"))
 	r.Apply(t, "endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres, timeout: 1s}}]")

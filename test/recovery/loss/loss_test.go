@@ -50,7 +50,7 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 		p.bmcs[m.Name] = l.AddBMC(t, i+1, m.Host)
 	}
 	endpoint := strings.Replace(lab.DocCodeBlock(t, "guides/measuring.md", "### 2. Add the endpoint", "yaml"), ", password: change me", "", 1) // these servers ask for none
-	p.Declare(t, p.cluster, p.bmcs, patroni.Policy{Fast: "off", Cluster: "fence_limit: 50", More: endpoint})
+	p.ApplyConfig(t, p.cluster, p.bmcs, patroni.Policy{FastFailover: "off", ClusterYAML: "fence_limit: 50", ExtraYAML: endpoint})
 	p.cluster.Bootstrap(t)
 	p.cluster.Exec(t, lab.ReadExample(t, "measuring/postgres.sql")+ledger)
 

@@ -65,7 +65,7 @@ func newRig(t *testing.T) *rig {
 	r.spare = l.AddBMC(t, 9, spare)
 	m.host(spare, sites[2], r.spare)
 	for i, d := range []database{{name: "shop", port: "6432"}, {name: "billing", port: "5432"}} {
-		d.Cluster = patroni.NewCluster(t, l, w.Client, patroni.Settings{Endpoints: w.Addrs(lab.EtcdPort), Scope: d.name, Size: 2, After: 2 + 2*i, Loop: 2})
+		d.Cluster = patroni.NewCluster(t, l, w.Client, patroni.Settings{Endpoints: w.Addrs(lab.EtcdPort), Scope: d.name, Size: 2, HostOffset: 2 + 2*i, LoopWait: 2})
 		members := []string{"{name: pg9, host: spare}"}[:i]
 		for j, member := range d.Members {
 			m.host(member.Host, sites[j], l.AddBMC(t, 3+2*i+j, member.Host))
