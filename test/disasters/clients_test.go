@@ -26,16 +26,16 @@ const (
 type clients struct {
 	d *deployment
 	// remote has one client outside of all sites, and then one at the site of each member.
-	remote []*probe.Writes
+	remote []*probe.WriteProbe
 	// local writes to every member over its socket, so no network failure hides a second primary.
-	local *probe.Writers
+	local *probe.SplitBrainProbe
 	stops []func()
 }
 
 // startClients returns when the primary has acknowledged a commit of every client.
 func (d *deployment) startClients(t *testing.T, interval time.Duration) *clients {
 	t.Helper()
-	c := &clients{d: d, local: &probe.Writers{Targets: d.cluster.ProbeTargets(), Interval: interval}}
+	c := &clients{d: d, local: &probe.SplitBrainProbe{Targets: d.cluster.ProbeTargets(), Interval: interval}}
 	c.stops = append(c.stops, must.Run(t, c.local.Run))
 	for _, from := range append([]*lab.Host{d.store.Client}, d.apps...) {
 		client := newClient(from, interval, d.cluster.IPs()...)
@@ -43,14 +43,14 @@ func (d *deployment) startClients(t *testing.T, interval time.Duration) *clients
 		c.stops = append(c.stops, must.Run(t, client.Run))
 	}
 	lab.WaitFor(t, lab.DefaultTimeout, "a commit of every client", func() bool {
-		isWaiting := func(w *probe.Writes) bool { return len(w.Acked()) == 0 }
+		isWaiting := func(w *probe.WriteProbe) bool { return len(w.Acked()) == 0 }
 		return !slices.ContainsFunc(c.remote, isWaiting) && len(c.local.Accepted()) > 0
 	})
 	return c
 }
 
-func newClient(from *lab.Host, interval time.Duration, addresses ...string) *probe.Writes {
-	return &probe.Writes{Find: probe.Static(addresses), Dial: from.DialContext, Port: postgresPort, Interval: interval}
+func newClient(from *lab.Host, interval time.Duration, addresses ...string) *probe.WriteProbe {
+	return &probe.WriteProbe{Finder: probe.StaticFinder(addresses), Dial: from.DialContext, Port: postgresPort, Interval: interval}
 }
 
 // waitSuccessor returns the first commit that another member acknowledges to a client outside of all
@@ -58,7 +58,7 @@ func newClient(from *lab.Host, interval time.Duration, addresses ...string) *pro
 // count as part of the outage.
 func (d *deployment) waitSuccessor(t *testing.T, old *patroni.Member) (first probe.Ack) {
 	t.Helper()
-	var candidates []*probe.Writes
+	var candidates []*probe.WriteProbe
 	for _, m := range d.cluster.Members {
 		if m != old {
 			client := newClient(d.store.Client, writeEvery, m.Host.IP())
@@ -67,7 +67,7 @@ func (d *deployment) waitSuccessor(t *testing.T, old *patroni.Member) (first pro
 		}
 	}
 	lab.WaitFor(t, lab.DefaultTimeout, "a commit on the successor of "+old.Name, func() bool {
-		i := slices.IndexFunc(candidates, func(w *probe.Writes) bool { return len(w.Acked()) > 0 })
+		i := slices.IndexFunc(candidates, func(w *probe.WriteProbe) bool { return len(w.Acked()) > 0 })
 		if i >= 0 {
 			first = candidates[i].Acked()[0]
 		}
@@ -89,7 +89,7 @@ func (c *clients) stopAndVerify(t *testing.T) (lost int) {
 	for _, client := range c.remote {
 		client.Dial = c.d.store.Client.DialContext // The client's own site may be lost.
 		lost += len(lab.WaitValue(t, lab.DefaultTimeout, "the rows of a client", func(ctx context.Context) ([]int64, error) {
-			return client.Lost(ctx)
+			return client.LostRows(ctx)
 		}))
 	}
 	if c.d.synchronous != "" && lost > 0 {

@@ -22,7 +22,7 @@ type move struct {
 	etcd      *lab.WitnessCluster
 	witnesses *patroni.Witnesses
 	cluster   *patroni.Cluster
-	writes    *probe.Writes
+	writes    *probe.WriteProbe
 	stop      func() // ends the writes
 }
 
@@ -48,18 +48,18 @@ func TestMoveThereAndBack(t *testing.T) {
 	m.cluster.Patronictl(t, "resume", "--wait")
 	m.quiet("back on etcd", before)
 
-	moved := probe.Longest(probe.Outages(m.writes.Acked(), 0))
+	moved := probe.LongestOutage(probe.Outages(m.writes.Acked(), 0))
 	at := time.Now()
 	m.cluster.Patronictl(t, "switchover", "--leader", "pg1", "--candidate", "pg2", "--force")
 	m.cluster.WaitHealthy(t)
 	after := slices.DeleteFunc(m.writes.Acked(), func(a probe.Ack) bool { return !a.At.After(at) })
-	switched := probe.Longest(probe.Outages(after, 0))
+	switched := probe.LongestOutage(probe.Outages(after, 0))
 	t.Logf("longest pause of writes: %s while moving there and back, %s in a planned switchover", moved, switched)
 	if moved.Duration() > switched.Duration() {
 		t.Error("the move cost more than a planned switchover")
 	}
 	m.stop()
-	lost, err := m.writes.Lost(t.Context())
+	lost, err := m.writes.LostRows(t.Context())
 	if err != nil || len(lost) > 0 {
 		t.Errorf("%d acknowledged rows are lost (%v)", len(lost), err)
 	}
@@ -77,7 +77,7 @@ func newMove(t *testing.T) *move {
 	}
 	m.witnesses.ApplyConfig(t, m.cluster, bmcs, patroni.Policy{FastFailover: "on"})
 
-	m.writes = &probe.Writes{Find: probe.Static(m.cluster.IPs()), Dial: m.etcd.Client.DialContext, Port: "5432", Interval: 20 * time.Millisecond}
+	m.writes = &probe.WriteProbe{Finder: probe.StaticFinder(m.cluster.IPs()), Dial: m.etcd.Client.DialContext, Port: "5432", Interval: 20 * time.Millisecond}
 	m.stop = must.Run(t, m.writes.Run)
 	lab.WaitFor(t, lab.DefaultTimeout, "the first write", func() bool { return len(m.writes.Acked()) > 0 })
 	return m

@@ -90,5 +90,5 @@ func (c *Client) LongestOutage(since time.Time) time.Duration {
 			acks = append(acks, probe.Ack{ID: w.Row, Node: w.Member, At: w.End})
 		}
 	}
-	return probe.Longest(probe.Outages(acks, 0)).Duration()
+	return probe.LongestOutage(probe.Outages(acks, 0)).Duration()
 }

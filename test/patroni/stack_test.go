@@ -44,7 +44,7 @@ func etcdStack(t *testing.T) *stack {
 	s := &stack{lab: etcd.Lab, client: etcd.Client, endpoints: etcd.Addrs(lab.EtcdPort)}
 	s.cluster = NewCluster(t, s.lab, s.client, Settings{Endpoints: s.endpoints})
 	s.cluster.Bootstrap(t)
-	s.finder = probe.Static(s.cluster.IPs())
+	s.finder = probe.StaticFinder(s.cluster.IPs())
 	return s
 }
 
@@ -57,10 +57,10 @@ func (s *stack) leader(t *testing.T) *Member {
 
 // observers are the probes that run beside a case.
 type observers struct {
-	writes  *probe.Writes
-	writers *probe.Writers
+	writes  *probe.WriteProbe
+	writers *probe.SplitBrainProbe
 	keys    *KeyWatch
-	names   *probe.Names // nil over etcd
+	names   *probe.DNSProbe // nil over etcd
 
 	cancel context.CancelFunc
 	group  *sync.WaitGroup
@@ -72,10 +72,10 @@ func (s *stack) observe(t *testing.T) *observers {
 	t.Helper()
 	log := must.Get(os.OpenFile(filepath.Join(s.lab.LogDir(), "probe.jsonl"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644))(t)
 	o := &observers{
-		writes: &probe.Writes{
-			Find: s.finder, Dial: s.client.DialContext, Port: postgresPort, Interval: interval, Log: log,
+		writes: &probe.WriteProbe{
+			Finder: s.finder, Dial: s.client.DialContext, Port: postgresPort, Interval: interval, Log: log,
 		},
-		writers: &probe.Writers{Targets: s.cluster.ProbeTargets(), Interval: interval},
+		writers: &probe.SplitBrainProbe{Targets: s.cluster.ProbeTargets(), Interval: interval},
 		keys:    &KeyWatch{Nodes: lab.Map(s.endpoints, func(node string) *clientv3.Client { return etcdclient.New(t, s.client, node) })},
 		group:   &sync.WaitGroup{},
 	}
@@ -85,7 +85,7 @@ func (s *stack) observe(t *testing.T) *observers {
 	o.run(ctx, o.writers.Run)
 	o.run(ctx, o.keys.Run)
 	if s.witnesses != nil {
-		o.names = &probe.Names{
+		o.names = &probe.DNSProbe{
 			Name: primaryName, Servers: s.witnesses.Addrs(53), Dial: s.client.DialContext, Interval: interval,
 		}
 		o.run(ctx, o.names.Run)
@@ -140,7 +140,7 @@ func (o *observers) outageAt(at time.Time) probe.Outage {
 			break
 		}
 	}
-	return probe.Longest(probe.Outages(after, 0))
+	return probe.LongestOutage(probe.Outages(after, 0))
 }
 
 // assertOneWriter fails the test for every proof that two hosts accepted writes.
@@ -156,7 +156,7 @@ func (o *observers) assertOneWriter(t *testing.T) {
 // lost counts the acknowledged rows that the present primary does not have.
 func (o *observers) lost(t *testing.T) int {
 	t.Helper()
-	lost := must.Get(o.writes.Lost(t.Context()))(t)
+	lost := must.Get(o.writes.LostRows(t.Context()))(t)
 	return len(lost)
 }
 

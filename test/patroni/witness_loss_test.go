@@ -43,14 +43,14 @@ func (o *observers) assertNoOutage(t *testing.T, from time.Time) {
 		t.Errorf("write outage of %s, in which %s", outage, attempts)
 	}
 	accepted := o.writers.Accepted()
-	accepted = slices.DeleteFunc(accepted, func(a probe.Accept) bool { return a.End.Before(from) })
+	accepted = slices.DeleteFunc(accepted, func(a probe.AcceptedWrite) bool { return a.End.Before(from) })
 	for i := range accepted {
 		if a, b := &accepted[0], &accepted[i]; a.Host != b.Host || a.Timeline != b.Timeline {
 			t.Errorf("%s wrote on timeline %d and then %s on timeline %d: there was a demotion", a.Host, a.Timeline, b.Host, b.Timeline)
 			break
 		}
 	}
-	t.Logf("%d writes, longest gap %s", len(acked), probe.Longest(probe.Outages(acked, 0)).Duration())
+	t.Logf("%d writes, longest gap %s", len(acked), probe.LongestOutage(probe.Outages(acked, 0)).Duration())
 }
 
 func TestOneWitnessIsolated(t *testing.T) {
@@ -74,7 +74,7 @@ func (s *stack) isolateWitness(t *testing.T, alone *lab.Node) {
 		return cmp.Or(err, lab.ErrorUnless(status.ReadOnly && status.Age > 0, status))
 	})
 	lab.Wait(t, bound, "etcd clients to be refused", func(ctx context.Context) error { return refusesEtcd(ctx, alone) })
-	names := probe.DNS{Name: primaryName, Servers: []string{alone.Host.IP() + ":53"}, Dial: alone.Host.DialContext}
+	names := probe.DNSFinder{Name: primaryName, Servers: []string{alone.Host.IP() + ":53"}, Dial: alone.Host.DialContext}
 	addresses, err := names.Find(t.Context())
 	if err != nil || !slices.Equal(addresses, []string{primary.Host.IP()}) {
 		t.Errorf("the isolated witness answers %v (%v), want its last good answer %s", addresses, err, primary.Host.IP())

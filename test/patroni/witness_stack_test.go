@@ -45,7 +45,7 @@ func witnessStack(t *testing.T, v variant) *stack {
 	}
 	w.ApplyConfig(t, s.cluster, s.bmcs, Policy{FastFailover: cmp.Or(v.fast, "off"), WithCorosync: v.quorum})
 	s.cluster.Bootstrap(t)
-	s.finder = probe.DNS{Name: primaryName, Servers: w.Addrs(53), Dial: s.client.DialContext}
+	s.finder = probe.DNSFinder{Name: primaryName, Servers: w.Addrs(53), Dial: s.client.DialContext}
 	s.waitProtected(t)
 	if v.fast == "on" {
 		s.proveDevices(t)

@@ -12,13 +12,13 @@ import (
 type span struct {
 	host           string
 	opened, closed time.Time
-	writes         []Accept
+	writes         []AcceptedWrite
 }
 
 // Conflicts returns one sentence per proof that two hosts accepted writes at the
 // same time, or that a host accepted a write on a timeline that another host
 // had already left behind or was writing to as well. No proof is an empty list.
-func Conflicts(accepted []Accept) []string {
+func Conflicts(accepted []AcceptedWrite) []string {
 	spans := spansOf(accepted)
 	var found []string
 	for i, a := range spans {
@@ -35,7 +35,7 @@ func Conflicts(accepted []Accept) []string {
 	return append(found, stale(accepted)...)
 }
 
-func spansOf(accepted []Accept) []span {
+func spansOf(accepted []AcceptedWrite) []span {
 	type key struct {
 		host string
 		run  int
@@ -43,7 +43,7 @@ func spansOf(accepted []Accept) []span {
 	index := map[key]int{}
 	var spans []span
 	for _, a := range accepted {
-		k := key{a.Host, a.Run}
+		k := key{a.Host, a.Series}
 		i, known := index[k]
 		if !known {
 			i = len(spans)
@@ -82,15 +82,15 @@ func overlap(a, b span) (time.Time, bool) {
 
 // stale finds, per host and timeline, the first write that began after another
 // host's write on the same or a later timeline had ended.
-func stale(accepted []Accept) []string {
+func stale(accepted []AcceptedWrite) []string {
 	byEnd, byStart := slices.Clone(accepted), slices.Clone(accepted)
-	slices.SortFunc(byEnd, func(a, b Accept) int { return a.End.Compare(b.End) })
-	slices.SortFunc(byStart, func(a, b Accept) int { return a.Start.Compare(b.Start) })
+	slices.SortFunc(byEnd, func(a, b AcceptedWrite) int { return a.End.Compare(b.End) })
+	slices.SortFunc(byStart, func(a, b AcceptedWrite) int { return a.Start.Compare(b.Start) })
 	type key struct {
 		host     string
 		timeline int64
 	}
-	highest := map[string]Accept{} // by host, of the writes that had ended
+	highest := map[string]AcceptedWrite{} // by host, of the writes that had ended
 	reported := map[key]bool{}
 	var found []string
 	next := 0

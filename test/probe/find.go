@@ -14,8 +14,8 @@ import (
 // dnsTimeout bounds one question to one server. A witness that is dead must not make an outage look longer than it is.
 const dnsTimeout = 150 * time.Millisecond
 
-// Dial opens a connection; a lab's host gives one that starts inside that host.
-type Dial func(ctx context.Context, network, address string) (net.Conn, error)
+// DialFunc opens a connection; a lab's host gives one that starts inside that host.
+type DialFunc func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Finder tells where the primary may be.
 type Finder interface {
@@ -24,29 +24,29 @@ type Finder interface {
 	Find(ctx context.Context) ([]string, error)
 }
 
-// Static is a Finder that knows all the hosts and not which one is the primary.
-type Static []string
+// StaticFinder is a Finder that knows all the hosts and not which one is the primary.
+type StaticFinder []string
 
-var _ Finder = Static(nil)
+var _ Finder = StaticFinder(nil)
 
 // Find returns all hosts.
-func (s Static) Find(context.Context) ([]string, error) { return s, nil }
+func (s StaticFinder) Find(context.Context) ([]string, error) { return s, nil }
 
-// DNS is a Finder that asks authoritative servers for a name's addresses, each
+// DNSFinder is a Finder that asks authoritative servers for a name's addresses, each
 // time anew.
-type DNS struct {
+type DNSFinder struct {
 	// Name is the fully qualified name of the primary.
 	Name string
 	// Servers are the servers' addresses with port, asked in random order until
 	// one of them answers.
 	Servers []string
-	Dial    Dial
+	Dial    DialFunc
 }
 
-var _ Finder = DNS{}
+var _ Finder = DNSFinder{}
 
 // Find returns the addresses of the first answer that has any.
-func (d DNS) Find(ctx context.Context) ([]string, error) {
+func (d DNSFinder) Find(ctx context.Context) ([]string, error) {
 	var errs []error
 	for _, i := range rand.Perm(len(d.Servers)) {
 		addresses, err := ask(ctx, d.Dial, d.Servers[i], d.Name)
@@ -63,7 +63,7 @@ func (d DNS) Find(ctx context.Context) ([]string, error) {
 
 // ask sends one question for A records over UDP. NXDOMAIN and no data are an
 // empty answer, any other response code is an error.
-func ask(ctx context.Context, dial Dial, server, name string) ([]string, error) {
+func ask(ctx context.Context, dial DialFunc, server, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	conn, err := dial(ctx, "udp", server)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Change is a new answer of one DNS server.
-type Change struct {
+// DNSChange is a new answer of one DNS server.
+type DNSChange struct {
 	Server string
 	At     time.Time
 	// Answer is the addresses, sorted and joined by commas; empty for none, and
@@ -17,19 +17,19 @@ type Change struct {
 	Answer string
 }
 
-// Names polls servers for the addresses of a name.
-type Names struct {
+// DNSProbe polls servers for the addresses of a name.
+type DNSProbe struct {
 	Name     string
 	Servers  []string
-	Dial     Dial
+	Dial     DialFunc
 	Interval time.Duration
 
 	mu      sync.Mutex
-	changes []Change
+	changes []DNSChange
 }
 
 // Run polls every server until the context is cancelled, which is not an error.
-func (n *Names) Run(ctx context.Context) error {
+func (n *DNSProbe) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	for _, server := range n.Servers {
 		group.Go(func() { n.watch(ctx, server) })
@@ -39,7 +39,7 @@ func (n *Names) Run(ctx context.Context) error {
 }
 
 // Changes returns what was seen so far.
-func (n *Names) Changes() []Change {
+func (n *DNSProbe) Changes() []DNSChange {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.changes)
@@ -47,7 +47,7 @@ func (n *Names) Changes() []Change {
 
 // FirstAnswer returns when each server first gave this answer, not before the
 // given instant. Servers that did not are missing.
-func (n *Names) FirstAnswer(answer string, since time.Time) map[string]time.Time {
+func (n *DNSProbe) FirstAnswer(answer string, since time.Time) map[string]time.Time {
 	first := map[string]time.Time{}
 	for _, c := range n.Changes() {
 		if _, seen := first[c.Server]; !seen && c.Answer == answer && !c.At.Before(since) {
@@ -57,7 +57,7 @@ func (n *Names) FirstAnswer(answer string, since time.Time) map[string]time.Time
 	return first
 }
 
-func (n *Names) watch(ctx context.Context, server string) {
+func (n *DNSProbe) watch(ctx context.Context, server string) {
 	tick := time.NewTicker(n.Interval)
 	defer tick.Stop()
 	last := "none yet"
@@ -71,7 +71,7 @@ func (n *Names) watch(ctx context.Context, server string) {
 		if answer != last && ctx.Err() == nil {
 			last = answer
 			n.mu.Lock()
-			n.changes = append(n.changes, Change{Server: server, At: time.Now(), Answer: answer})
+			n.changes = append(n.changes, DNSChange{Server: server, At: time.Now(), Answer: answer})
 			n.mu.Unlock()
 		}
 		select {

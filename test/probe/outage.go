@@ -34,8 +34,8 @@ func Outages(acked []Ack, longer time.Duration) []Outage {
 	return outages
 }
 
-// Longest returns the longest of the outages; none is the zero Outage.
-func Longest(outages []Outage) Outage {
+// LongestOutage returns the longest of the outages; none is the zero Outage.
+func LongestOutage(outages []Outage) Outage {
 	var longest Outage
 	for _, o := range outages {
 		if o.Duration() > longest.Duration() {

@@ -29,7 +29,7 @@ func TestOutages(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	if d := Longest(got).Duration(); d != 3*time.Second {
+	if d := LongestOutage(got).Duration(); d != 3*time.Second {
 		t.Errorf("longest outage is %s, want 3s", d)
 	}
 }
@@ -43,10 +43,10 @@ func TestMissing(t *testing.T) {
 }
 
 // series is n writes of a host, one each 20 ms, each taking 4 ms.
-func series(host string, run int, timeline int64, from, n int) []Accept {
-	var s []Accept
+func series(host string, run int, timeline int64, from, n int) []AcceptedWrite {
+	var s []AcceptedWrite
 	for i := range n {
-		s = append(s, Accept{host, at(from + 20*i), at(from + 20*i + 4), run, timeline})
+		s = append(s, AcceptedWrite{host, at(from + 20*i), at(from + 20*i + 4), run, timeline})
 	}
 	return s
 }
@@ -54,23 +54,23 @@ func series(host string, run int, timeline int64, from, n int) []Accept {
 func TestConflicts(t *testing.T) {
 	for _, c := range []struct {
 		name     string
-		accepted [][]Accept
+		accepted [][]AcceptedWrite
 		want     string // part of the only conflict; empty for none
 	}{
-		{"one after the other", [][]Accept{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5)}, ""},
-		{"back and forth", [][]Accept{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5), series("a", 2, 3, 400, 5)}, ""},
-		{"the boundary write may be either's", [][]Accept{series("a", 1, 1, 0, 2), series("b", 1, 2, 22, 2)}, ""},
-		{"overlap", [][]Accept{series("a", 1, 1, 0, 10), series("b", 1, 2, 100, 10)}, "both accepted writes"},
-		{"one write inside", [][]Accept{series("a", 1, 3, 0, 10), series("b", 1, 2, 106, 1)}, "both accepted writes"},
-		{"old timeline afterwards", [][]Accept{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5), series("a", 2, 1, 400, 5)}, "a accepted a write on timeline 1"},
-		{"same timeline", [][]Accept{series("a", 1, 1, 0, 5), series("b", 1, 1, 200, 5)}, "b accepted a write on timeline 1"},
+		{"one after the other", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5)}, ""},
+		{"back and forth", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5), series("a", 2, 3, 400, 5)}, ""},
+		{"the boundary write may be either's", [][]AcceptedWrite{series("a", 1, 1, 0, 2), series("b", 1, 2, 22, 2)}, ""},
+		{"overlap", [][]AcceptedWrite{series("a", 1, 1, 0, 10), series("b", 1, 2, 100, 10)}, "both accepted writes"},
+		{"one write inside", [][]AcceptedWrite{series("a", 1, 3, 0, 10), series("b", 1, 2, 106, 1)}, "both accepted writes"},
+		{"old timeline afterwards", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 2, 200, 5), series("a", 2, 1, 400, 5)}, "a accepted a write on timeline 1"},
+		{"same timeline", [][]AcceptedWrite{series("a", 1, 1, 0, 5), series("b", 1, 1, 200, 5)}, "b accepted a write on timeline 1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var all []Accept
+			var all []AcceptedWrite
 			for _, s := range c.accepted {
 				all = append(all, s...)
 			}
-			slices.SortFunc(all, func(a, b Accept) int { return a.End.Compare(b.End) })
+			slices.SortFunc(all, func(a, b AcceptedWrite) int { return a.End.Compare(b.End) })
 			got := Conflicts(all)
 			if c.want == "" {
 				if len(got) > 0 {

@@ -19,30 +19,30 @@ type Target struct {
 	Port      string
 }
 
-// Accept is one write that a host accepted. It was committed at some instant
+// AcceptedWrite is one write that a host accepted. It was committed at some instant
 // between Start and End.
-type Accept struct {
+type AcceptedWrite struct {
 	Host       string
 	Start, End time.Time
-	// Run numbers the host's uninterrupted series of accepted writes.
-	Run int
+	// Series numbers the host's uninterrupted series of accepted writes.
+	Series int
 	// Timeline is PostgreSQL's timeline that the write went to.
 	Timeline int64
 }
 
-// Writers is the probe for two writers at once.
-type Writers struct {
+// SplitBrainProbe is the probe for two writers at once.
+type SplitBrainProbe struct {
 	Targets []Target
 	// Interval is the time between two attempts on one host, e.g. 20 ms.
 	Interval time.Duration
 
 	mu       sync.Mutex
-	accepted []Accept
+	accepted []AcceptedWrite
 }
 
 // Run tries to write on every host, each in a goroutine of its own, until the
 // context is cancelled, which is not an error.
-func (w *Writers) Run(ctx context.Context) error {
+func (w *SplitBrainProbe) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	for _, target := range w.Targets {
 		group.Go(func() { w.watch(ctx, target) })
@@ -52,15 +52,15 @@ func (w *Writers) Run(ctx context.Context) error {
 }
 
 // Accepted returns the writes accepted so far in the order of their end.
-func (w *Writers) Accepted() []Accept {
+func (w *SplitBrainProbe) Accepted() []AcceptedWrite {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	accepted := slices.Clone(w.accepted)
-	slices.SortFunc(accepted, func(a, b Accept) int { return a.End.Compare(b.End) })
+	slices.SortFunc(accepted, func(a, b AcceptedWrite) int { return a.End.Compare(b.End) })
 	return accepted
 }
 
-func (w *Writers) watch(ctx context.Context, target Target) {
+func (w *SplitBrainProbe) watch(ctx context.Context, target Target) {
 	var conn *pgx.Conn
 	drop := func() {
 		if conn != nil {
@@ -78,7 +78,7 @@ func (w *Writers) watch(ctx context.Context, target Target) {
 			if !accepting {
 				run, accepting = run+1, true
 			}
-			accept.Run = run
+			accept.Series = run
 			w.mu.Lock()
 			w.accepted = append(w.accepted, accept)
 			w.mu.Unlock()
@@ -98,22 +98,22 @@ func (w *Writers) watch(ctx context.Context, target Target) {
 // attempt writes one row, connecting first if need be. Unless the host has just
 // accepted a write it is asked first whether it is in recovery, so that its log
 // is not filled with refused writes.
-func attempt(ctx context.Context, conn **pgx.Conn, target Target, accepting bool) (Accept, error) {
+func attempt(ctx context.Context, conn **pgx.Conn, target Target, accepting bool) (AcceptedWrite, error) {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 	if *conn == nil {
 		c, err := connectNode(ctx, nil, target.SocketDir, target.Port)
 		if err != nil {
-			return Accept{}, err
+			return AcceptedWrite{}, err
 		}
 		*conn = c
 	}
 	if !accepting {
 		if err := checkPrimary(ctx, *conn); err != nil {
-			return Accept{}, err
+			return AcceptedWrite{}, err
 		}
 	}
-	accept := Accept{Host: target.Name, Start: time.Now()}
+	accept := AcceptedWrite{Host: target.Name, Start: time.Now()}
 	err := (*conn).QueryRow(ctx, `INSERT INTO probe_writers (host) VALUES ($1)
 		RETURNING ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::bigint`,
 		target.Name).Scan(&accept.Timeline)

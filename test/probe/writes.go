@@ -25,12 +25,12 @@ const Schema = `
 CREATE TABLE IF NOT EXISTS probe_writes  (run bigint, id bigint, at timestamptz DEFAULT clock_timestamp(), PRIMARY KEY (run, id));
 CREATE TABLE IF NOT EXISTS probe_writers (host text, at timestamptz DEFAULT clock_timestamp());`
 
-// Writes is the write probe.
-type Writes struct {
-	// Find locates the primary at each new connection.
-	Find Finder
+// WriteProbe is the write probe.
+type WriteProbe struct {
+	// Finder locates the primary at each new connection.
+	Finder Finder
 	// Dial opens the connections to PostgreSQL.
-	Dial Dial
+	Dial DialFunc
 	// Port is PostgreSQL's TCP port.
 	Port string
 	// Interval is the time between two writes, e.g. 20 ms.
@@ -56,7 +56,7 @@ type Ack struct {
 }
 
 // Run writes until the context is cancelled, which is not an error.
-func (w *Writes) Run(ctx context.Context) error {
+func (w *WriteProbe) Run(ctx context.Context) error {
 	w.run = time.Now().UnixNano()
 	tick := time.NewTicker(w.Interval)
 	defer tick.Stop()
@@ -82,7 +82,7 @@ func (w *Writes) Run(ctx context.Context) error {
 
 // write inserts one row, connecting first if need be. A row whose
 // acknowledgement did not arrive may exist; its number is not used again.
-func (w *Writes) write(ctx context.Context, id int64) error {
+func (w *WriteProbe) write(ctx context.Context, id int64) error {
 	if w.conn == nil {
 		conn, node, err := w.connect(ctx)
 		if err != nil {
@@ -108,8 +108,8 @@ func (w *Writes) write(ctx context.Context, id int64) error {
 }
 
 // connect returns a connection to the first found host that is not in recovery.
-func (w *Writes) connect(ctx context.Context) (*pgx.Conn, string, error) {
-	nodes, err := w.Find.Find(ctx)
+func (w *WriteProbe) connect(ctx context.Context) (*pgx.Conn, string, error) {
+	nodes, err := w.Finder.Find(ctx)
 	if err != nil {
 		return nil, "", err
 	}
@@ -127,7 +127,7 @@ func (w *Writes) connect(ctx context.Context) (*pgx.Conn, string, error) {
 // errRecovery is a host that runs and is not the primary.
 var errRecovery = errors.New("in recovery")
 
-func connectPrimary(ctx context.Context, dial Dial, node, port string) (*pgx.Conn, error) {
+func connectPrimary(ctx context.Context, dial DialFunc, node, port string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := connectNode(ctx, dial, node, port)
@@ -142,7 +142,7 @@ func connectPrimary(ctx context.Context, dial Dial, node, port string) (*pgx.Con
 
 // connectNode connects to a host's PostgreSQL whatever its role. A node that is
 // a path is the directory of a Unix socket.
-func connectNode(ctx context.Context, dial Dial, node, port string) (*pgx.Conn, error) {
+func connectNode(ctx context.Context, dial DialFunc, node, port string) (*pgx.Conn, error) {
 	config, err := pgx.ParseConfig("host=" + node + " port=" + port +
 		" user=postgres dbname=postgres sslmode=disable application_name=probe statement_timeout=1000")
 	if err != nil {
@@ -174,7 +174,7 @@ func closeNow(conn *pgx.Conn) error {
 	return conn.PgConn().Conn().Close()
 }
 
-func (w *Writes) drop() {
+func (w *WriteProbe) drop() {
 	if w.conn != nil {
 		_ = closeNow(w.conn) // the reason for dropping it was reported
 		w.conn = nil
@@ -182,14 +182,14 @@ func (w *Writes) drop() {
 }
 
 // logError writes each error once until it changes.
-func (w *Writes) logError(err error) {
+func (w *WriteProbe) logError(err error) {
 	if text := err.Error(); text != w.last {
 		w.last = text
 		w.line(map[string]any{"at": time.Now(), "event": "error", "node": w.node, "error": text})
 	}
 }
 
-func (w *Writes) line(v any) {
+func (w *WriteProbe) line(v any) {
 	if w.Log == nil {
 		return
 	}
@@ -200,7 +200,7 @@ func (w *Writes) line(v any) {
 }
 
 // Acked returns the rows acknowledged so far, oldest first.
-func (w *Writes) Acked() []Ack {
+func (w *WriteProbe) Acked() []Ack {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.acked)
@@ -208,15 +208,15 @@ func (w *Writes) Acked() []Ack {
 
 // FailedBetween says whether an attempt failed in a span of time: it helps to tell a
 // cluster that refuses from one that is slow.
-func (w *Writes) FailedBetween(from, to time.Time) bool {
+func (w *WriteProbe) FailedBetween(from, to time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.ContainsFunc(w.failed, func(at time.Time) bool { return !at.Before(from) && !at.After(to) })
 }
 
-// Lost asks the present primary for the rows of this run and returns the numbers
+// LostRows asks the present primary for the rows of this run and returns the numbers
 // of the acknowledged ones that it does not have. To be called after Run.
-func (w *Writes) Lost(ctx context.Context) ([]int64, error) {
+func (w *WriteProbe) LostRows(ctx context.Context) ([]int64, error) {
 	conn, _, err := w.connect(ctx)
 	if err != nil {
 		return nil, err

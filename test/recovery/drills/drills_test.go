@@ -180,7 +180,7 @@ func (r *rig) abortAtTheAbsent(t *testing.T) {
 
 // witnessLoss takes each witness away in turn, so the leader too, while a client writes.
 func (r *rig) witnessLoss(t *testing.T) {
-	writes := &probe.Writes{Find: probe.Static{lab.WaitValue(t, lab.DefaultTimeout, "a holder", r.db.Leader).Host.IP()}, Port: "5432", Dial: r.Client.DialContext, Interval: 50 * time.Millisecond}
+	writes := &probe.WriteProbe{Finder: probe.StaticFinder{lab.WaitValue(t, lab.DefaultTimeout, "a holder", r.db.Leader).Host.IP()}, Port: "5432", Dial: r.Client.DialContext, Interval: 50 * time.Millisecond}
 	stop := must.Run(t, writes.Run)
 	for _, n := range r.Nodes {
 		leader, id := r.WaitLeader(t), r.begin(t, "lose")
@@ -195,7 +195,7 @@ func (r *rig) witnessLoss(t *testing.T) {
 		gap = max(gap, acked[i].At.Sub(acked[i-1].At))
 	}
 	t.Logf("%d writes, at most %s apart", len(acked), gap)
-	must.Equal(t, len(acked) > 0 && len(lab.WaitValue(t, lab.DefaultTimeout, "the rows", writes.Lost)) == 0, true)
+	must.Equal(t, len(acked) > 0 && len(lab.WaitValue(t, lab.DefaultTimeout, "the rows", writes.LostRows)) == 0, true)
 }
 
 // secondLoss kills another witness: the one that is away for an hour comes back, or nobody could write the result.

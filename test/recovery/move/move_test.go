@@ -55,9 +55,9 @@ func (r *rig) round(t *testing.T, step string) {
 	epochs, starts := r.settled(t), len(r.lines("starts"))
 	acked, stops := map[string]func() []probe.Ack{}, make([]func(), 1)
 	acked[web], stops[0] = r.client(t)
-	var writers []*probe.Writes
+	var writers []*probe.WriteProbe
 	for _, d := range r.databases {
-		w := &probe.Writes{Find: probe.Static{r.front.IP()}, Port: d.port, Dial: r.anna.Client.DialContext, Interval: every}
+		w := &probe.WriteProbe{Finder: probe.StaticFinder{r.front.IP()}, Port: d.port, Dial: r.anna.Client.DialContext, Interval: every}
 		writers, acked[d.name], stops = append(writers, w), w.Acked, append(stops, must.Run(t, w.Run))
 	}
 	served := func() { // so no drain is open
@@ -113,7 +113,7 @@ func (r *rig) round(t *testing.T, step string) {
 	t.Logf("execution %d is %s after %s. %s %s", id, e.State, e.Ended.Sub(e.Started).Round(100*time.Millisecond), e.Reason, e.NextStep)
 
 	for i, w := range writers {
-		if lost := lab.WaitValue(t, lab.DefaultTimeout, "the rows", w.Lost); len(lost) > 0 {
+		if lost := lab.WaitValue(t, lab.DefaultTimeout, "the rows", w.LostRows); len(lost) > 0 {
 			t.Errorf("%s has lost the acknowledged rows %v", r.databases[i].name, lost)
 		}
 	}

@@ -91,7 +91,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 	measured := func(s *api.ExecutionStep) bool { return s.Outcome.Measurement != nil }
 	e := execution(t, w, id, "the recovery time", func(e *api.Execution) bool { return ended(e) || slices.ContainsFunc(e.Steps, measured) })
 	stop()
-	t.Log(w.Ctl(t, "execution", "show", fmt.Sprint(id)), "the client saw ", probe.Longest(probe.Outages(acked(), 0)))
+	t.Log(w.Ctl(t, "execution", "show", fmt.Sprint(id)), "the client saw ", probe.LongestOutage(probe.Outages(acked(), 0)))
 	if _, err := n1.BMC.OffSince(since); err != nil || !slices.ContainsFunc(e.Steps, measured) || e.Targets[0].From != "n1" {
 		t.Fatalf("the failover from %q: %v", e.Targets[0].From, err)
 	}
