@@ -75,7 +75,7 @@ func TestCluster(t *testing.T) {
 	r.votes(machines...)
 	r.writes(machines, "with all")
 	for i, d := range nodes {
-		if c := d.Cast(); c.Vote != qnetd.ACK {
+		if c := d.CurrentVote(); c.Vote != qnetd.ACK {
 			t.Errorf("corosync's node %d has lost its vote: %+v", i+1, c)
 		}
 	}

@@ -149,7 +149,7 @@ func (r *rack) nodes(ca *qnetdca.CA, machines []*vm) []*qdevice.Device {
 		}
 	})
 	until(r.t, 2*time.Minute, "the votes of corosync", func(context.Context) error {
-		if a, b := out[0].Cast(), out[1].Cast(); a.Vote != qnetd.ACK || b.Vote != qnetd.ACK {
+		if a, b := out[0].CurrentVote(), out[1].CurrentVote(); a.Vote != qnetd.ACK || b.Vote != qnetd.ACK {
 			return fmt.Errorf("%+v, %+v", a, b)
 		}
 		return nil

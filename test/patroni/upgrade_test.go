@@ -33,14 +33,14 @@ func TestRollingUpgrade(t *testing.T) {
 	defer cancel()
 	for node := uint32(1); node <= 2; node++ {
 		d := qdevice.New(CorosyncClusterName, node, []uint32{1, 2}, s.witnesses.Addrs(lab.QnetdPort)...)
-		d.Dial, d.Pause = s.client.DialTCP, func() time.Duration { return 100 * time.Millisecond }
+		d.Dial, d.ReconnectDelay = s.client.DialTCP, func() time.Duration { return 100 * time.Millisecond }
 		devices = append(devices, d)
 		running.Go(func() { _ = d.Run(ctx) })
 	}
 	voted := func(context.Context) error {
 		for _, d := range devices {
-			if cast := d.Cast(); cast.Vote != wire.ACK {
-				return fmt.Errorf("node %d casts %v: %s", d.NodeID, cast.Vote, cast.Why)
+			if cast := d.CurrentVote(); cast.Vote != wire.ACK {
+				return fmt.Errorf("node %d casts %v: %s", d.NodeID, cast.Vote, cast.Reason)
 			}
 		}
 		return nil

@@ -31,12 +31,12 @@ func TestAbuse(t *testing.T) {
 	raiseFileLimit(t)
 	tr := newTrio(t, 1)
 	config := identity(t, tr.ca, tr.dir, "c1")
-	casts := make(chan Cast, 1000)
+	casts := make(chan CastVote, 1000)
 	var nodes []*Device
 	for id := uint32(1); id <= 2; id++ {
 		d := New("c1", id, []uint32{1, 2}, tr.Addrs(lab.QnetdPort)...)
 		d.TLS = config
-		d.OnCast = func(c Cast) { casts <- c }
+		d.OnVote = func(c CastVote) { casts <- c }
 		nodes = append(nodes, d)
 	}
 	tr.waitServing()
@@ -79,15 +79,15 @@ func TestAbuse(t *testing.T) {
 	during := target.MemoryMiB(t, "VmRSS")
 
 	// A cluster that is split meanwhile gets its decision.
-	nodes[1].Member(wire.RingID{NodeID: 2, Seq: 13}, 2)
-	nodes[0].Member(wire.RingID{NodeID: 1, Seq: 13}, 1)
+	nodes[1].SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
+	nodes[0].SetMembership(wire.RingID{NodeID: 1, Seq: 13}, 1)
 	lab.WaitFor(t, bound, "node 1 alone has the vote", casting(nodes, wire.ACK, wire.NACK))
-	nodes[1].Member(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
-	nodes[0].Member(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
+	nodes[1].SetMembership(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
+	nodes[0].SetMembership(wire.RingID{NodeID: 1, Seq: 17}, 1, 2)
 	lab.WaitFor(t, bound, "both nodes have the vote", voting)
 	for i, d := range nodes {
-		if d.Sessions() != 1 {
-			t.Errorf("node %d has had %d sessions", i+1, d.Sessions())
+		if d.SessionCount() != 1 {
+			t.Errorf("node %d has had %d sessions", i+1, d.SessionCount())
 		}
 	}
 	t.Logf("memory of the witness: %.1f MiB before, %.1f MiB with %d connections that say nothing (%d refused)", before, during, len(held), refused)

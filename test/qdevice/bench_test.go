@@ -85,7 +85,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 	defer cancel()
 	votes := func(some [][2]*Device, one, two wire.Vote) func() bool {
 		return func() bool {
-			return !slices.ContainsFunc(some, func(c [2]*Device) bool { return c[0].Cast().Vote != one || c[1].Cast().Vote != two })
+			return !slices.ContainsFunc(some, func(c [2]*Device) bool { return c[0].CurrentVote().Vote != one || c[1].CurrentVote().Vote != two })
 		}
 	}
 	within := func(done func() bool) bool {
@@ -94,8 +94,8 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 	failed := func(what string) *sample {
 		without := map[string]int{}
 		for _, d := range all {
-			if c := d.Cast(); c.Vote != wire.ACK {
-				without[digits.ReplaceAllString(fmt.Sprintf("%v, %s", c.Vote, c.Why), "N")]++
+			if c := d.CurrentVote(); c.Vote != wire.ACK {
+				without[digits.ReplaceAllString(fmt.Sprintf("%v, %s", c.Vote, c.Reason), "N")]++
 			}
 		}
 		t.Logf("%s: not within %v; without an ACK are %v", what, lab.DefaultTimeout, without)
@@ -112,7 +112,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 				}
 			})
 		}
-		if !within(func() bool { return !slices.ContainsFunc(some, func(d *Device) bool { return d.Sessions() == 0 }) }) {
+		if !within(func() bool { return !slices.ContainsFunc(some, func(d *Device) bool { return d.SessionCount() == 0 }) }) {
 			return failed("the next devices connect")
 		}
 	}
@@ -124,8 +124,8 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 	for i := range runs {
 		some, seq, start := clusters[:benchSplit], uint64(100+10*i), time.Now()
 		for _, c := range some {
-			c[1].Member(wire.RingID{NodeID: 2, Seq: seq}, 2)
-			c[0].Member(wire.RingID{NodeID: 1, Seq: seq}, 1)
+			c[1].SetMembership(wire.RingID{NodeID: 2, Seq: seq}, 2)
+			c[0].SetMembership(wire.RingID{NodeID: 1, Seq: seq}, 1)
 		}
 		if !within(votes(some, wire.ACK, wire.NACK)) {
 			return failed("all have their decision")
@@ -133,7 +133,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 		var last time.Time
 		for _, c := range some {
 			for _, d := range c {
-				if at := d.Cast().At; at.After(last) {
+				if at := d.CurrentVote().At; at.After(last) {
 					last = at
 				}
 			}
@@ -141,8 +141,8 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 		out.splits = append(out.splits, last.Sub(start).Seconds())
 		t.Logf("split %d: %v", i+1, last.Sub(start).Round(time.Millisecond))
 		for _, c := range some {
-			c[1].Member(wire.RingID{NodeID: 1, Seq: seq + 5}, 1, 2)
-			c[0].Member(wire.RingID{NodeID: 1, Seq: seq + 5}, 1, 2)
+			c[1].SetMembership(wire.RingID{NodeID: 1, Seq: seq + 5}, 1, 2)
+			c[0].SetMembership(wire.RingID{NodeID: 1, Seq: seq + 5}, 1, 2)
 		}
 		if !within(votes(clusters, wire.ACK, wire.ACK)) {
 			return failed("every node has the vote again")
@@ -150,7 +150,7 @@ func load(t *testing.T, servers []string, identities []*tls.Config, runs int, me
 	}
 	sessions := 0
 	for _, d := range all {
-		sessions += d.Sessions()
+		sessions += d.SessionCount()
 	}
 	out.memory = memory()
 	t.Logf("%d sessions for %d devices; %.1f MiB", sessions, len(all), out.memory)

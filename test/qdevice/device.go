@@ -29,27 +29,27 @@ type Device struct {
 
 	// Dial connects; nil is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Pause is the time before the next attempt; nil is corosync's, a random
+	// ReconnectDelay is the time before the next attempt; nil is corosync's, a random
 	// time up to 4.5 s.
-	Pause func() time.Duration
-	// OnCast is told of each change of what the node casts, from Run's goroutine.
-	OnCast func(Cast)
+	ReconnectDelay func() time.Duration
+	// OnVote is told of each change of what the node casts, from Run's goroutine.
+	OnVote func(CastVote)
 
 	mu      sync.Mutex
 	view    view
 	changed chan struct{} // closed and replaced at a change of view
 
-	cast     Cast
+	cast     CastVote
 	lastRing wire.RingID // the last one sent
 	sessions int
 }
 
-// Cast is what the device tells corosync.
-type Cast struct {
-	At   time.Time
-	Vote wire.Vote   // ACK, NACK, or 0: nothing is cast
-	Ring wire.RingID // of the vote
-	Why  string
+// CastVote is what the device tells corosync.
+type CastVote struct {
+	At     time.Time
+	Vote   wire.Vote   // ACK, NACK, or 0: nothing is cast
+	Ring   wire.RingID // of the vote
+	Reason string
 }
 
 // view is what corosync tells the device.
@@ -71,13 +71,13 @@ func New(cluster string, node uint32, nodes []uint32, servers ...string) *Device
 	}
 }
 
-// Member is a new membership: corosync on this node now sees these nodes.
-func (d *Device) Member(ring wire.RingID, members ...uint32) {
+// SetMembership is a new membership: corosync on this node now sees these nodes.
+func (d *Device) SetMembership(ring wire.RingID, members ...uint32) {
 	d.change(func(v *view) { v.ring, v.members = ring, members })
 }
 
-// Heuristics is a new result of the regular heuristics.
-func (d *Device) Heuristics(h wire.Heuristics) {
+// SetHeuristics is a new result of the regular heuristics.
+func (d *Device) SetHeuristics(h wire.Heuristics) {
 	d.change(func(v *view) { v.heuristics = h })
 }
 
@@ -95,15 +95,15 @@ func (d *Device) look() (view, <-chan struct{}) {
 	return d.view, d.changed
 }
 
-// Cast is what is cast at the moment.
-func (d *Device) Cast() Cast {
+// CurrentVote is what is cast at the moment.
+func (d *Device) CurrentVote() CastVote {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.cast
 }
 
-// Sessions is how many sessions the device has had.
-func (d *Device) Sessions() int {
+// SessionCount is how many sessions the device has had.
+func (d *Device) SessionCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.sessions
@@ -113,12 +113,12 @@ func (d *Device) setCast(vote wire.Vote, ring wire.RingID, why string) {
 	d.mu.Lock()
 	same := d.cast.Vote == vote && d.cast.Ring == ring
 	if !same {
-		d.cast = Cast{At: time.Now(), Vote: vote, Ring: ring, Why: why}
+		d.cast = CastVote{At: time.Now(), Vote: vote, Ring: ring, Reason: why}
 	}
 	cast := d.cast
 	d.mu.Unlock()
-	if !same && d.OnCast != nil {
-		d.OnCast(cast)
+	if !same && d.OnVote != nil {
+		d.OnVote(cast)
 	}
 }
 
@@ -137,8 +137,8 @@ func (d *Device) Run(ctx context.Context) error {
 			return err
 		}
 		pause := time.Duration(rand.Int64N(int64(4500 * time.Millisecond)))
-		if d.Pause != nil {
-			pause = d.Pause()
+		if d.ReconnectDelay != nil {
+			pause = d.ReconnectDelay()
 		}
 		select {
 		case <-ctx.Done():

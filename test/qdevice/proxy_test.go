@@ -36,20 +36,20 @@ func TestProxyStops(t *testing.T) {
 			one, two := New("c1", 1, []uint32{1, 2}, listen), New("c1", 2, []uint32{1, 2}, tr.Addrs(lab.QnetdPort)...)
 			two.TLS = config
 			one.Heartbeat, two.Heartbeat = 4*time.Second, 4*time.Second
-			casts := make(chan Cast, 1000)
-			one.OnCast = func(c Cast) { casts <- c }
+			casts := make(chan CastVote, 1000)
+			one.OnVote = func(c CastVote) { casts <- c }
 			running(t, one, two)
 			lab.WaitFor(t, bound, "both nodes have the vote", casting([]*Device{one, two}, wire.ACK, wire.ACK))
-			two.Member(wire.RingID{NodeID: 2, Seq: 13}, 2)
-			one.Member(wire.RingID{NodeID: 1, Seq: 13}, 1)
+			two.SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
+			one.SetMembership(wire.RingID{NodeID: 1, Seq: 13}, 1)
 			lab.WaitFor(t, bound, "node 1 alone has the vote", casting([]*Device{one, two}, wire.ACK, wire.NACK))
 			for len(casts) > 0 {
 				<-casts
 			}
 			agent.Signal(signal)
 			start := time.Now()
-			lab.WaitFor(t, bound, "node 2 has the vote", func() bool { return two.Cast().Vote == wire.ACK })
-			given := two.Cast().At
+			lab.WaitFor(t, bound, "node 2 has the vote", func() bool { return two.CurrentVote().Vote == wire.ACK })
+			given := two.CurrentVote().At
 			select {
 			case c := <-casts:
 				if c.Vote != wire.NACK || c.At.After(given) {
@@ -63,8 +63,8 @@ func TestProxyStops(t *testing.T) {
 				return
 			}
 			agent.Signal(syscall.SIGCONT)
-			lab.WaitFor(t, bound, "node 1 is connected again", func() bool { return one.Sessions() == 2 && one.Cast().Vote == wire.NACK })
-			if got := two.Cast().Vote; got != wire.ACK {
+			lab.WaitFor(t, bound, "node 1 is connected again", func() bool { return one.SessionCount() == 2 && one.CurrentVote().Vote == wire.NACK })
+			if got := two.CurrentVote().Vote; got != wire.ACK {
 				t.Errorf("node 2, which has the vote, casts %v", got)
 			}
 		})
@@ -80,11 +80,11 @@ func TestProxy(t *testing.T) {
 	identity(t, tr.ca, tr.dir, "c1")
 	agent, listen := startAgent(t, tr, "20s")
 	survivor := New("c1", 2, []uint32{1, 2}, listen)
-	survivor.Member(wire.RingID{NodeID: 2, Seq: 13}, 2)
-	casts := make(chan Cast, 1000)
-	survivor.OnCast = func(c Cast) { casts <- c }
+	survivor.SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
+	casts := make(chan CastVote, 1000)
+	survivor.OnVote = func(c CastVote) { casts <- c }
 	running(t, survivor)
-	lab.WaitFor(t, bound, "the survivor has the vote", func() bool { return survivor.Cast().Vote == wire.ACK })
+	lab.WaitFor(t, bound, "the survivor has the vote", func() bool { return survivor.CurrentVote().Vote == wire.ACK })
 	for len(casts) > 0 {
 		<-casts
 	}
@@ -114,16 +114,16 @@ func TestProxy(t *testing.T) {
 		tr.waitServing()
 		for len(casts) > 0 {
 			c := <-casts
-			t.Errorf("round %d: the survivor cast %v: %s", round, c.Vote, c.Why)
+			t.Errorf("round %d: the survivor cast %v: %s", round, c.Vote, c.Reason)
 		}
-		if survivor.Sessions() != 1 {
-			t.Fatalf("round %d: qdevice has noticed: %d sessions", round, survivor.Sessions())
+		if survivor.SessionCount() != 1 {
+			t.Fatalf("round %d: qdevice has noticed: %d sessions", round, survivor.SessionCount())
 		}
 	}
 
 	// With no witness left the proxy is not one.
 	tr.Kill()
-	lab.WaitFor(t, bound, "the vote ends with the lease", func() bool { return survivor.Cast().Vote == wire.NACK })
+	lab.WaitFor(t, bound, "the vote ends with the lease", func() bool { return survivor.CurrentVote().Vote == wire.NACK })
 	tr.Start(t, tr.Nodes...)
-	lab.WaitFor(t, bound, "the survivor has the vote again", func() bool { return survivor.Cast().Vote == wire.ACK })
+	lab.WaitFor(t, bound, "the survivor has the vote again", func() bool { return survivor.CurrentVote().Vote == wire.ACK })
 }

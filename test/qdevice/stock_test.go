@@ -55,11 +55,11 @@ func split(t *testing.T, address string, config *tls.Config) {
 	nodes[0].TLS, nodes[1].TLS = config, config
 	running(t, nodes...)
 	lab.WaitFor(t, bound, "both nodes have the vote", casting(nodes, wire.ACK, wire.ACK))
-	nodes[1].Member(wire.RingID{NodeID: 2, Seq: 13}, 2)
-	nodes[0].Member(wire.RingID{NodeID: 1, Seq: 13}, 1)
+	nodes[1].SetMembership(wire.RingID{NodeID: 2, Seq: 13}, 2)
+	nodes[0].SetMembership(wire.RingID{NodeID: 1, Seq: 13}, 1)
 	lab.WaitFor(t, bound, "node 1 alone has the vote", casting(nodes, wire.ACK, wire.NACK))
-	nodes[0].Heuristics(wire.HeuristicsFail)
-	nodes[1].Heuristics(wire.HeuristicsPass)
+	nodes[0].SetHeuristics(wire.HeuristicsFail)
+	nodes[1].SetHeuristics(wire.HeuristicsPass)
 	lab.WaitFor(t, bound, "the vote follows the heuristics", casting(nodes, wire.NACK, wire.ACK))
 }
 
@@ -83,8 +83,8 @@ func TestStockTLS(t *testing.T) {
 	defer cancel()
 	d := New("othercluster", 1, []uint32{1, 2}, address)
 	d.TLS = config
-	if _, err := d.once(ctx, 1); err == nil || d.Sessions() != 0 {
-		t.Errorf("with the certificate of another cluster: %v, %d sessions", err, d.Sessions())
+	if _, err := d.once(ctx, 1); err == nil || d.SessionCount() != 0 {
+		t.Errorf("with the certificate of another cluster: %v, %d sessions", err, d.SessionCount())
 	}
 }
 

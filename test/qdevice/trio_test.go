@@ -94,7 +94,7 @@ func running(t *testing.T, devices ...*Device) {
 // casting is the condition that devices cast these votes.
 func casting(devices []*Device, votes ...wire.Vote) func() bool {
 	return func() bool {
-		return slices.EqualFunc(devices, votes, func(d *Device, v wire.Vote) bool { return d.Cast().Vote == v })
+		return slices.EqualFunc(devices, votes, func(d *Device, v wire.Vote) bool { return d.CurrentVote().Vote == v })
 	}
 }
 

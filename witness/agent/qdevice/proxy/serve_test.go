@@ -145,7 +145,7 @@ func setUp(t *testing.T, vote wire.Vote) *node {
 	ctx := t.Context()
 	var work sync.WaitGroup
 	n.device = qdevice.New("lab", 1, []uint32{1, 2}, "proxy")
-	n.device.Pause = func() time.Duration { return time.Second }
+	n.device.ReconnectDelay = func() time.Duration { return time.Second }
 	n.device.Dial = func(context.Context, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		work.Go(func() { p.Serve(ctx, far) })
@@ -186,8 +186,8 @@ func TestWitnessDies(t *testing.T) {
 				n := setUp(t, wire.ACK)
 				time.Sleep(20 * time.Second)
 				for range 20 { // each time the witness that has the session, at another moment
-					if got := n.device.Cast(); got.Vote != wire.ACK || n.device.Sessions() != 1 {
-						t.Fatalf("%+v, %d sessions", got, n.device.Sessions())
+					if got := n.device.CurrentVote(); got.Vote != wire.ACK || n.device.SessionCount() != 1 {
+						t.Fatalf("%+v, %d sessions", got, n.device.SessionCount())
 					}
 					lost := n.at()
 					if lost < 0 {
@@ -213,15 +213,15 @@ func TestAllWitnessesDie(t *testing.T) {
 				}
 				time.Sleep(DefaultLease + time.Millisecond) // counted from a request before
 				synctest.Wait()
-				if got := n.device.Cast(); got.Vote != wire.NACK {
+				if got := n.device.CurrentVote(); got.Vote != wire.NACK {
 					t.Errorf("beyond the lease: %+v", got)
 				}
 				for _, w := range n.witnesses {
 					w.set(works)
 				}
 				time.Sleep(10 * time.Second)
-				if got := n.device.Cast(); got.Vote != wire.ACK || n.device.Sessions() != 2 {
-					t.Errorf("with the witnesses back: %+v, %d sessions", got, n.device.Sessions())
+				if got := n.device.CurrentVote(); got.Vote != wire.ACK || n.device.SessionCount() != 2 {
+					t.Errorf("with the witnesses back: %+v, %d sessions", got, n.device.SessionCount())
 				}
 			})
 		})
@@ -245,8 +245,8 @@ func TestNACKReachesTheNode(t *testing.T) {
 		n.witnesses[lost].set(refuses)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if got := n.device.Cast(); got.Vote != wire.NACK || n.device.Sessions() != 1 {
-			t.Errorf("%+v, %d sessions", got, n.device.Sessions())
+		if got := n.device.CurrentVote(); got.Vote != wire.NACK || n.device.SessionCount() != 1 {
+			t.Errorf("%+v, %d sessions", got, n.device.SessionCount())
 		}
 		told := 0
 		for _, w := range n.witnesses {
