@@ -5,7 +5,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
-	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/cluster/timeline"
 	"github.com/quorate/quorate/witness/health"
 )
 
@@ -61,8 +61,8 @@ type RoleCheckResponse struct {
 // TransitionBody is one failover, switchover or interruption.
 type TransitionBody struct {
 	api.Meta
-	Cluster    string                  `json:"cluster"`
-	Transition report.TransitionDetail `json:"run"`
+	Cluster    string                    `json:"cluster"`
+	Transition timeline.TransitionDetail `json:"run"`
 }
 
 // ClusterView is a cluster as the API shows it.

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/cluster/timeline"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -37,7 +37,7 @@ func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (admin
 	}
 	for _, run := range slices.Backward(runs) {
 		if run.ID == in.ID {
-			story, sees := report.NewTransitionDetail(&s.Registry, in.Cluster, run), a.sees(ctx, s)
+			story, sees := timeline.NewTransitionDetail(&s.Registry, in.Cluster, run), a.sees(ctx, s)
 			story.Events = slices.DeleteFunc(story.Events, func(ev *api.Event) bool { return ev.Cluster != in.Cluster && !sees(ev.Cluster, ev.Host) })
 			return adminapi.TransitionBody{Cluster: in.Cluster, Transition: story}, nil
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/cluster/timeline"
 	"github.com/quorate/quorate/witness/doctor"
 )
 
@@ -71,12 +71,12 @@ func (a *app) history(c *cobra.Command) action {
 	}
 }
 
-func writeStory(w io.Writer, name string, run *report.TransitionDetail) {
+func writeStory(w io.Writer, name string, run *timeline.TransitionDetail) {
 	seen := map[string]bool{}
 	for i := range run.Phases {
 		run.Phases[i].Text = withoutRepeatedError(run.Phases[i].Text, seen)
 	}
-	_ = report.Write(w, run.Transition, name) // w is a buffer
+	_ = timeline.Write(w, run.Transition, name) // w is a buffer
 	shown := map[string]api.Finding{}
 	for _, p := range run.Phases {
 		changed := slices.DeleteFunc(slices.Clone(p.Findings), func(f api.Finding) bool { return shown[f.Rule] == f })
@@ -170,8 +170,8 @@ func writeHistory(w io.Writer, h *api.ClusterHistory) {
 		if len(r.Phases) > 0 {
 			began = when(r.Phases[0].Time)
 		}
-		unseen = unseen || r.State == cluster.TransitionCompleted && report.FormatOutage(r) == "-"
-		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, report.FormatOutage(r), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
+		unseen = unseen || r.State == cluster.TransitionCompleted && timeline.FormatOutage(r) == "-"
+		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, timeline.FormatOutage(r), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
 	}
 	t.write(w)
 	if unseen {

@@ -7,11 +7,11 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/cluster/timeline"
 )
 
 func TestHistoryPrintsARepeatedErrorOnce(t *testing.T) {
-	story := &report.TransitionDetail{Transition: &api.Transition{}}
+	story := &timeline.TransitionDetail{Transition: &api.Transition{}}
 	rules := []api.Finding{{Rule: "fence.device", Text: "db1 has a fence device"}}
 	for i := range 3 {
 		cause := fmt.Sprintf(" is unconfirmed: Error %d. Check the BMC.", i/2)

@@ -1,4 +1,4 @@
-package report_test
+package timeline_test
 
 import (
 	"errors"
@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/cluster/timeline"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/message"
 )
@@ -52,7 +52,7 @@ func TestTimeline(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b strings.Builder
-			must.NoError(t, report.Write(&b, apiconv.Transition(tc.run), tc.cluster))
+			must.NoError(t, timeline.Write(&b, apiconv.Transition(tc.run), tc.cluster))
 			golden.Equal(t, "testdata/"+name+".txt", b.String())
 		})
 	}
@@ -65,7 +65,7 @@ var errBroken = errors.New("broken pipe")
 func (broken) Write([]byte) (int, error) { return 0, errBroken }
 
 func TestTimelineReturnsTheErrorOfTheWriter(t *testing.T) {
-	if err := report.Write(broken{}, apiconv.Transition(failover()), ""); !errors.Is(err, errBroken) {
+	if err := timeline.Write(broken{}, apiconv.Transition(failover()), ""); !errors.Is(err, errBroken) {
 		t.Errorf("got %v", err)
 	}
 }

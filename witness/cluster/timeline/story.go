@@ -1,4 +1,4 @@
-package report
+package timeline
 
 import (
 	"github.com/quorate/quorate/witness/api"
