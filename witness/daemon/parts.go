@@ -29,7 +29,7 @@ import (
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/host/fence"
 	"github.com/quorate/quorate/witness/host/probe"
-	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/member/enroll"
 	"github.com/quorate/quorate/witness/metrics"
 	"github.com/quorate/quorate/witness/recovery/calendar"
 	"github.com/quorate/quorate/witness/recovery/drill/away"
@@ -51,7 +51,7 @@ type parts struct {
 	rejected *rejected.Tracker
 	gate     *authn.Authenticator
 	secrets  *seal.KeyManager
-	certs    *enrol.CertManager
+	certs    *enroll.CertManager
 	trail    *trail.Trail
 	backups  *backup.Scheduler
 	drift    *drift.Detector
@@ -112,7 +112,7 @@ func (p *parts) openTrust() (err error) {
 	if p.secrets, err = seal.Open(cfg.DataDir, node, p.log); err != nil {
 		return err
 	}
-	p.certs = &enrol.CertManager{Node: node, Sealer: p.secrets, Membership: candidates{node}, Identity: cfg.identity, ServerURLs: node.servers, OnJoinRejected: p.rejected.RecordJoin, Log: p.log}
+	p.certs = &enroll.CertManager{Node: node, Sealer: p.secrets, Membership: candidates{node}, Identity: cfg.identity, ServerURLs: node.servers, OnJoinRejected: p.rejected.RecordJoin, Log: p.log}
 	setProxy(cfg.Proxy)
 	oidc, err := cfg.Access.provider()
 	if err != nil {

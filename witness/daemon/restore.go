@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/backup"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
-	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/member/enroll"
 	"github.com/quorate/quorate/witness/raft"
 	"github.com/quorate/quorate/witness/secret/seal"
 )
@@ -121,7 +121,7 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 		}
 	}
 	open := func(place, text string) (string, error) { return seal.OpenText(keys, place, text) }
-	return enrol.WriteRestoredIdentity(ca, open, pki.NodeFiles(folder), cfg.Name, addresses, time.Now())
+	return enroll.WriteRestoredIdentity(ca, open, pki.NodeFiles(folder), cfg.Name, addresses, time.Now())
 }
 
 // Recover turns a stopped witness into a cluster of one. The list lost must name every other witness.

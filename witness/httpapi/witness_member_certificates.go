@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/member"
-	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/member/enroll"
 )
 
 // CertIssuer signs certificates of witnesses and of clients. All methods return a
@@ -19,7 +19,7 @@ type CertIssuer interface {
 	// Invite lets one new witness in, once, and returns the token for it.
 	Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (token string, err error)
 	// Join uses an invitation.
-	Join(ctx context.Context, order enrol.JoinRequest, from string) (enrol.JoinResponse, error)
+	Join(ctx context.Context, order enroll.JoinRequest, from string) (enroll.JoinResponse, error)
 	// Issue signs the certificate of a client, or of a corosync cluster. Without a life
 	// it is good for as long as is usual.
 	Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error)
@@ -42,10 +42,10 @@ func (a *API) invite(ctx context.Context, in *body[api.InviteRequest]) (api.Invi
 	return api.InviteResponse{Token: token, TTL: ttl.Seconds()}, err
 }
 
-func (a *API) join(ctx context.Context, in *body[enrol.JoinRequest]) (enrol.JoinResponse, error) {
+func (a *API) join(ctx context.Context, in *body[enroll.JoinRequest]) (enroll.JoinResponse, error) {
 	// A refusal is final, so it must not come from a state that is out of date.
 	if _, err := a.read(ctx, true); err != nil {
-		return enrol.JoinResponse{}, err
+		return enroll.JoinResponse{}, err
 	}
 	from := callerOf(ctx).address
 	if host, _, err := net.SplitHostPort(from); err == nil {

@@ -23,7 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
-	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/member/enroll"
 )
 
 // joined is what `witnessctl join` has made.
@@ -122,7 +122,7 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	got, err := askToJoin(ctx, token, enrol.JoinRequest{
+	got, err := askToJoin(ctx, token, enroll.JoinRequest{
 		Secret: token.SecretText(), Name: w.Name, Address: w.Address, Peer: net.JoinHostPort(w.Address, peerPort), CSR: string(request),
 	})
 	if err != nil {
@@ -161,7 +161,7 @@ func (w *newWitness) newKey() (crypto.Signer, error) {
 }
 
 // askToJoin asks the witnesses that a token names, one after the other.
-func askToJoin(ctx context.Context, token *pki.JoinToken, order enrol.JoinRequest) (*enrol.JoinResponse, error) {
+func askToJoin(ctx context.Context, token *pki.JoinToken, order enroll.JoinRequest) (*enroll.JoinResponse, error) {
 	raw, err := json.Marshal(order)
 	if err != nil {
 		return nil, err
@@ -202,7 +202,7 @@ func askToJoin(ctx context.Context, token *pki.JoinToken, order enrol.JoinReques
 	return nil, &exitError{code, errors.New("cannot join, because no witness accepted the request:\n  " + errors.Join(failures...).Error())}
 }
 
-func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enrol.JoinResponse, error) {
+func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enroll.JoinResponse, error) {
 	witness, err := client.New([]string{server}, client.Identity{}, client.Options{TLS: pinned})
 	if err != nil {
 		return nil, err
@@ -218,6 +218,6 @@ func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byt
 		return nil, err
 	}
 	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))
-	out := new(enrol.JoinResponse)
+	out := new(enroll.JoinResponse)
 	return out, cmp.Or(err, decode(raw, out))
 }

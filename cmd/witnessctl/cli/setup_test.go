@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/member/enroll"
 )
 
 func TestInit(t *testing.T) {
@@ -60,7 +60,7 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 	key := must.Get(pki.NewKey())(t)
 	cert := must.Get(ca.SignWitness("w1", []string{"127.0.0.1"}, key.Public(), time.Hour, now))(t)
 	first := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var order enrol.JoinRequest
+		var order enroll.JoinRequest
 		if err := json.NewDecoder(r.Body).Decode(&order); err != nil {
 			t.Error(err)
 		}
@@ -74,7 +74,7 @@ func TestJoinEndsWithTheConfiguration(t *testing.T) {
 			t.Error(err)
 			return
 		}
-		_ = json.NewEncoder(w).Encode(enrol.JoinResponse{Cluster: "quorate", Cert: string(pki.EncodeCert(got.Raw)), CA: string(ca.PEM())})
+		_ = json.NewEncoder(w).Encode(enroll.JoinResponse{Cluster: "quorate", Cert: string(pki.EncodeCert(got.Raw)), CA: string(ca.PEM())})
 	}))
 	first.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw, ca.Cert.Raw}, PrivateKey: key}}}
 	first.StartTLS()

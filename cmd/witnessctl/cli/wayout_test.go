@@ -25,7 +25,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
-	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/member/enroll"
 )
 
 // step is a command as it is printed: behind the prompt of the machine that it is for.
@@ -257,10 +257,10 @@ func (signer) OpenText(_, text string) (string, error) {
 }
 
 // issuer lets nobody join.
-type issuer struct{ *enrol.CertManager }
+type issuer struct{ *enroll.CertManager }
 
-func (issuer) Join(context.Context, enrol.JoinRequest, string) (enrol.JoinResponse, error) {
-	return enrol.JoinResponse{}, entry.ErrNoQuorum
+func (issuer) Join(context.Context, enroll.JoinRequest, string) (enroll.JoinResponse, error) {
+	return enroll.JoinResponse{}, entry.ErrNoQuorum
 }
 
 // newWalker has witnesses that compare themselves, and sign.
@@ -271,7 +271,7 @@ func newWalker(t *testing.T) *walker {
 	}
 	w.trio = newTrio(t, func(tr *trio, o *httpapi.Options) {
 		o.Drift = &w.reports
-		o.CertIssuer = issuer{&enrol.CertManager{Node: tr.mem, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
+		o.CertIssuer = issuer{&enroll.CertManager{Node: tr.mem, Sealer: signer{}, Log: slog.New(slog.DiscardHandler)}}
 	})
 	return w
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/backup"
-	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/member/enroll"
 	"github.com/quorate/quorate/witness/secret/seal"
 )
 
@@ -184,7 +184,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 		}
 		if ca := s.CA(); ca != nil {
 			open := func(place, text string) (string, error) { return seal.OpenText(content.DataKeys, place, text) }
-			if _, err := enrol.DecryptCA(ca, open); err != nil {
+			if _, err := enroll.DecryptCA(ca, open); err != nil {
 				return err
 			}
 		}

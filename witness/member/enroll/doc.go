@@ -1,4 +1,4 @@
-// Package enrol looks after the certificates of a running witness: it takes
+// Package enroll looks after the certificates of a running witness: it takes
 // the authority of the cluster into the replicated state, renews the witness's
 // own certificate before it ends, signs those of new witnesses and of clients,
 // and takes in whoever has used an invitation.
@@ -8,4 +8,4 @@
 // user's own authority reports and warns, and signs nothing.
 //
 // What is in a certificate is for package pki. Start at [Keeper.Run], and for a new witness at [Keeper.Join].
-package enrol
+package enroll
