@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/host/fence"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member/machine"
+	"github.com/quorate/quorate/witness/member/appliance"
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
@@ -44,7 +44,7 @@ func (p *parts) httpAPI(places *connlimit.Limiter) http.Handler {
 		SignedReport: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
 	}
 	if supervise.OnAppliance() {
-		o.Updater, o.Appliance = machine.NewUpdater(p.cfg.DataDir), machine.InitClient{Socket: settings.WitnessSocket}
+		o.Updater, o.Appliance = appliance.NewUpdater(p.cfg.DataDir), appliance.InitClient{Socket: settings.WitnessSocket}
 	}
 	return httpapi.New(o)
 }

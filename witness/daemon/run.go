@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host/probe"
 	"github.com/quorate/quorate/witness/leader"
-	"github.com/quorate/quorate/witness/member/machine"
+	"github.com/quorate/quorate/witness/member/appliance"
 	"github.com/quorate/quorate/witness/metrics"
 	"github.com/quorate/quorate/witness/pool/check"
 )
@@ -113,7 +113,7 @@ func (p *parts) workers() []worker {
 		// The witness itself.
 		p.drift.Run,
 		p.leaver.Run,
-		(&machine.EventReporter{Node: node, Dir: filepath.Join(cfg.DataDir, "versions"), Log: log}).Run,
+		(&appliance.EventReporter{Node: node, Dir: filepath.Join(cfg.DataDir, "versions"), Log: log}).Run,
 		func(ctx context.Context) error { return p.machine.Run(ctx, node.lamp, healthy) },
 		func(ctx context.Context) error { return supervise.NotifySystemd(ctx, healthy, log) },
 		func(ctx context.Context) error { metrics.ServeProfiler(ctx, cfg.DataDir, log); return nil },
@@ -123,7 +123,7 @@ func (p *parts) workers() []worker {
 	}
 	if supervise.OnAppliance() {
 		all = append(all, func(ctx context.Context) error {
-			return machine.WaitVersionConfirmed(ctx, node.EndVersionTrial, settings.WitnessSocket, machine.ConfirmPollInterval)
+			return appliance.WaitVersionConfirmed(ctx, node.EndVersionTrial, settings.WitnessSocket, appliance.ConfirmPollInterval)
 		})
 	}
 	return all

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/image/setup"
-	"github.com/quorate/quorate/witness/member/machine"
+	"github.com/quorate/quorate/witness/member/appliance"
 )
 
 // setupCommand serves the set-up page of an appliance. Its first process is small and
@@ -33,7 +33,7 @@ The init process of the appliance starts this command. It works only on an appli
 			if err != nil {
 				return err
 			}
-			return (&setup.Server{Machine: machine.InitClient{Socket: settings.SetupSocket}, Bootstrap: foundHere, RestoreDir: settings.RestoreDir}).Serve(c.Context(), l)
+			return (&setup.Server{Machine: appliance.InitClient{Socket: settings.SetupSocket}, Bootstrap: foundHere, RestoreDir: settings.RestoreDir}).Serve(c.Context(), l)
 		},
 	}
 	c.Flags().StringVar(&listen, "listen", ":443", "address to listen on")

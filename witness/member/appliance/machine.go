@@ -1,8 +1,8 @@
-// Package machine is how a witness that is an appliance speaks to the first process of its machine: it hands over
+// Package appliance is how a witness that is an appliance speaks to the first process of its machine: it hands over
 // settings and updates, learns when a version is kept, and gets news of both into the log.
 //
 // It changes nothing itself, and could not: the first process checks and decides. Start at [InitClient].
-package machine
+package appliance
 
 import (
 	"context"
