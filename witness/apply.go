@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -90,8 +90,8 @@ func (tx *applier) SecretsResealed() { tx.secrets().DropUnusedDataKeys() }
 // WitnessMoved lets `ns` follow a witness, and returns in how many zones. That is a new
 // version of the configuration, so that a change that was planned before does not undo it.
 func (tx *applier) WitnessMoved(from, now string) (zones int) {
-	f := member.FormerAddress{Peer: from, CurrentPeer: now}
-	to, err := netip.ParseAddr(member.CanonicalHost(f.CurrentPeer))
+	f := membership.FormerAddress{Peer: from, CurrentPeer: now}
+	to, err := netip.ParseAddr(membership.CanonicalHost(f.CurrentPeer))
 	if err != nil || f.MatchesHost(f.CurrentPeer) {
 		return 0
 	}

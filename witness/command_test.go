@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func putOf(size int) cluster.Txn {
@@ -22,8 +22,8 @@ func corpus() []entry.Command {
 	return []entry.Command{
 		entry.Noop{},
 		entry.Noop{Leaderless: 5},
-		member.ReachabilityChange{Unreachable: "w2", Since: 5, Alive: 2, Voters: 3},
-		member.ReachabilityChange{QuorumGap: &entry.QuorumGap{From: 5, To: 9}},
+		membership.ReachabilityChange{Unreachable: "w2", Since: 5, Alive: 2, Voters: 3},
+		membership.ReachabilityChange{QuorumGap: &entry.QuorumGap{From: 5, To: 9}},
 		cluster.WriteObservation{Witness: "w1", Cluster: "demo", Epoch: 3, Member: "pg1", Started: true, After: 5, Before: 9},
 		entry.Bootstrap{},
 		putOf(0), putOf(256),

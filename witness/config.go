@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -32,8 +32,8 @@ type Config struct {
 
 	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of external records
 
-	Witnesses []member.WitnessSpec `json:"witnesses,omitempty" yaml:"witnesses,omitempty"`
-	Backup    BackupSpec           `json:"backup,omitzero" yaml:"backup,omitempty"`
+	Witnesses []membership.WitnessSpec `json:"witnesses,omitempty" yaml:"witnesses,omitempty"`
+	Backup    BackupSpec               `json:"backup,omitzero" yaml:"backup,omitempty"`
 
 	Collectors []audit.Collector `json:"collectors,omitempty" yaml:"collectors,omitempty"` // that are sent every event
 
@@ -243,7 +243,7 @@ func (c *Config) Validate(drivers map[string]bool) []host.ValidationError {
 	v.CheckDevices(c.Devices)
 	v.CheckHosts(c.Hosts)
 	v.CheckOutlets(c.Hosts)
-	member.ValidateWitnesses(v, c.Witnesses)
+	membership.ValidateWitnesses(v, c.Witnesses)
 	validateBackup(v, &c.Backup)
 	zone.Validate(v, c.Zones)
 	cluster.Validate(v, c.Clusters, AllKinds)
@@ -282,7 +282,7 @@ func (c *Config) FencingRisks() map[string][]host.Risk {
 // Warnings returns the risks as places in the document.
 func (c *Config) Warnings() []host.ValidationError {
 	risks := c.FencingRisks()
-	out := append(host.InsecureDeviceWarnings(c.Devices), member.PlacementWarnings(c.Witnesses)...)
+	out := append(host.InsecureDeviceWarnings(c.Devices), membership.PlacementWarnings(c.Witnesses)...)
 	for i := range c.Hosts {
 		for _, r := range risks[c.Hosts[i].Name] {
 			out = append(out, host.ValidationError{Path: fmt.Sprintf("hosts[%d].fence", i), Msg: r.Text})

@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -105,7 +105,7 @@ func (v View) Health(name string) health.Health { return v.Clusters().Health(nam
 
 // WitnessHealth says how protected the witnesses themselves are.
 func (v View) WitnessHealth() health.Health {
-	return member.View{State: &v.State.Roster, Presence: v.Presence}.WitnessHealth()
+	return membership.View{State: &v.State.Roster, Presence: v.Presence}.WitnessHealth()
 }
 
 // PreviewConfigure says why a configuration would be refused if it were applied now, or nil. That

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -57,7 +57,7 @@ var subjects = []subject{
 		restore:   func(a *applier, c *Restore) { a.trail().Restore(c.LostWitnesses) },
 	},
 	{
-		commands: within((*applier).members, member.Commands),
+		commands: within((*applier).members, membership.Commands),
 		restore:  func(a *applier, c *Restore) { a.members().Restore(c.LostWitnesses, c.Node, c.PublicKey) },
 	},
 	{commands: within((*applier).access, access.Commands)},
@@ -136,13 +136,13 @@ func (tx *applier) clusters() cluster.Tx {
 	return cluster.Tx{Tx: tx.hosts(), State: &tx.State.Registry}
 }
 
-func (tx *applier) plans() recovery.Tx { return recovery.Tx{Tx: tx.clusters(), State: &tx.State.State} }
-func (tx *applier) pools() pool.Tx     { return pool.Tx{Tx: tx.hosts(), State: &tx.State.Table} }
-func (tx *applier) zones() zone.Tx     { return zone.Tx{Tx: tx.hosts(), State: &tx.State.Zones} }
-func (tx *applier) access() access.Tx  { return access.Tx{Tx: tx.hosts(), State: &tx.State.Directory} }
-func (tx *applier) members() member.Tx { return member.Tx{Tx: &tx.Tx, State: &tx.State.Roster} }
-func (tx *applier) secrets() secret.Tx { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
-func (tx *applier) trail() audit.Tx    { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
+func (tx *applier) plans() recovery.Tx     { return recovery.Tx{Tx: tx.clusters(), State: &tx.State.State} }
+func (tx *applier) pools() pool.Tx         { return pool.Tx{Tx: tx.hosts(), State: &tx.State.Table} }
+func (tx *applier) zones() zone.Tx         { return zone.Tx{Tx: tx.hosts(), State: &tx.State.Zones} }
+func (tx *applier) access() access.Tx      { return access.Tx{Tx: tx.hosts(), State: &tx.State.Directory} }
+func (tx *applier) members() membership.Tx { return membership.Tx{Tx: &tx.Tx, State: &tx.State.Roster} }
+func (tx *applier) secrets() secret.Tx     { return secret.Tx{Tx: &tx.Tx, State: &tx.State.Keyring} }
+func (tx *applier) trail() audit.Tx        { return audit.Tx{Tx: &tx.Tx, State: &tx.State.Trail} }
 
 func (tx *applier) drills() drill.Tx { return drill.Tx{Tx: tx.plans(), State: &tx.State.Drills} }
 

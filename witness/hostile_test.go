@@ -22,7 +22,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
@@ -162,15 +162,15 @@ func orders() []entry.Entry {
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "x", Principal: "anna", OnBehalfOf: "bob"}},
 		cluster.Approve{Request: 7, By: "eve", Reason: "x", Principal: "oidc:eve", Accounts: "a2"},
 		access.ActivityReport{Witness: "w1", BootID: 1, Seq: 1, Logins: []access.LoginRecord{{Principal: "bot", Token: "t1"}}, Denials: []access.DenialRecord{{Kind: access.DenialLogin, Count: 3}}},
-		member.NodeKey{Node: "w1", PublicKey: "key"},
+		membership.NodeKey{Node: "w1", PublicKey: "key"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}, By: "w1"},
-		member.CA{Cert: "PEM", Key: entry.SealedPrefix + "1:a"},
-		member.Invite{Hash: hash, TTL: time.Hour, By: "anna"},
-		member.Enroll{Hash: hash, Name: "w2", Peer: "w2:1", KeyFingerprint: "k"},
-		member.CompleteEnrollment{Name: "w2"},
-		member.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 9},
-		member.RecordChange{Op: member.OpAdd, Name: "w2"},
-		member.RecordChange{Op: member.OpRemove, Name: "w2"},
+		membership.CA{Cert: "PEM", Key: entry.SealedPrefix + "1:a"},
+		membership.Invite{Hash: hash, TTL: time.Hour, By: "anna"},
+		membership.Enroll{Hash: hash, Name: "w2", Peer: "w2:1", KeyFingerprint: "k"},
+		membership.CompleteEnrollment{Name: "w2"},
+		membership.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 9},
+		membership.RecordChange{Op: membership.OpAdd, Name: "w2"},
+		membership.RecordChange{Op: membership.OpRemove, Name: "w2"},
 		audit.SetSigningKey{Node: "w1", PublicKey: public},
 		pool.OverrideRequest{Pool: "web", Target: "a", State: entry.OverrideDown, By: "anna", Reason: "x"},
 		host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalCheck, Pool: "web", Target: "b", Down: true}}},
@@ -180,8 +180,8 @@ func orders() []entry.Entry {
 		cluster.PrepareCluster{Cluster: "pg", State: entry.OverridePrepare, Duration: time.Second, By: "anna", Reason: "x"},
 		audit.RecordForwardProgress{Collector: "siem", Seq: 9, Stage: audit.ForwardStalled, Reason: "x"},
 		access.CloseClusterAccess{Cluster: "pg", By: "anna"},
-		member.ApplianceSettingsChange{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
-		member.ApplianceUpdate{Node: "w1", Step: member.VersionRolledBack, Version: "2", PreviousVersion: "1", By: "anna", KeyID: "k", Reason: "x"},
+		membership.ApplianceSettingsChange{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
+		membership.ApplianceUpdate{Node: "w1", Step: membership.VersionRolledBack, Version: "2", PreviousVersion: "1", By: "anna", KeyID: "k", Reason: "x"},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", IdempotencyKey: "k", KeyPerPrincipal: true}, ArrivedAt: entry.Time(30 * time.Second)},
 		lease.MemberUpdate{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.MemberReport{Position: copied}},
 		lease.MemberUpdate{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.MemberReport{Ready: true, Position: copied, SelfFencing: api.SelfFencingWatchdog, SelfFencingTimeout: 2}},

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/secret"
 )
 
@@ -99,7 +99,7 @@ func (g *nonsense) command() entry.Command {
 		}}}
 	case 18:
 		return pick[entry.Command](g,
-			member.NodeKey{Node: pick(g, "w1", "w2", ""), PublicKey: pick(g, "p1", "p2")},
+			membership.NodeKey{Node: pick(g, "w1", "w2", ""), PublicKey: pick(g, "p1", "p2")},
 			secret.DataKey{Version: uint64(g.rng.IntN(4)), Wrapped: []secret.WrappedKey{{Node: pick(g, "w1", "w2"), Key: "b"}}},
 			secret.AddWrappedKey{Version: uint64(g.rng.IntN(4)), Node: pick(g, "w1", "w2"), PublicKey: pick(g, "p1", "p2"), Key: "b"},
 			secret.Reseal{BaseVersion: g.s.ConfigVersion, Settings: []secret.ResealedItem{{Device: "dh1", Setting: "password", Value: fmt.Sprintf("sealed:v%d:x", g.rng.IntN(4))}}})

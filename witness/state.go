@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -30,7 +30,7 @@ type State struct {
 	pool.Table
 	zone.Zones
 	access.Directory
-	member.Roster
+	membership.Roster
 	secret.Keyring
 	audit.Trail
 	recovery.State
@@ -115,7 +115,7 @@ func (s *State) SealedValues() (texts []string) {
 
 // CertificateStatus says whether the owner of a certificate has come since it was signed, or why
 // they cannot. Logins are known by principal and to the hour, not by certificate.
-func (s *State) CertificateStatus(c *member.Certificate, members []string) string {
+func (s *State) CertificateStatus(c *membership.Certificate, members []string) string {
 	came := false
 	switch c.Kind {
 	case "witness":

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -27,44 +27,44 @@ import (
 // snapshot is the stored form of a State. Its fields keep their order, and
 // lists are sorted by key, so equal states have equal bytes.
 type snapshot struct {
-	Format          int                       `json:"format"`
-	Index           uint64                    `json:"index"`
-	Term            uint64                    `json:"term"`
-	Now             entry.Time                `json:"now"`
-	Wall            int64                     `json:"wall"`
-	ClusterID       uint64                    `json:"cluster_id"`
-	Level           int                       `json:"level,omitempty"`
-	Digest          uint64                    `json:"digest"`
-	EventSeq        uint64                    `json:"event_seq"`
-	ConfigVersion   uint64                    `json:"config_version"`
-	DNSIndex        uint64                    `json:"dns_index"`
-	DNSWall         int64                     `json:"dns_wall,omitempty"`
-	Config          *Config                   `json:"config"`
-	Clusters        []*cluster.Cluster        `json:"clusters,omitempty"`
-	Hosts           []*host.HostState         `json:"hosts,omitempty"`
-	Actions         []*cluster.Action         `json:"actions,omitempty"`
-	Requests        []*cluster.Request        `json:"requests,omitempty"`
-	Events          []*entry.Event            `json:"events,omitempty"`
-	GrantedAt       []cluster.LeaseGrantedAt  `json:"granted_at,omitempty"`
-	Remaining       []cluster.RemainingTTL    `json:"remaining,omitempty"`
-	Retired         []*cluster.RemovedCluster `json:"retired,omitempty"`
-	NodeKeys        []member.NodeKey          `json:"node_keys,omitempty"`
-	DataKeys        []secret.DataKey          `json:"data_keys,omitempty"`
-	Former          []member.FormerAddress    `json:"former,omitempty"`
-	Removed         []member.RemovedWitness   `json:"removed,omitempty"`
-	Incarnation     int                       `json:"incarnation,omitempty"`
-	Signers         []*audit.Signer           `json:"signers,omitempty"`
-	Pools           []*pool.Pool              `json:"pools,omitempty"`
-	ZoneKeys        []zone.ZoneKey            `json:"zone_keys,omitempty"`
-	Written         []zone.DynamicRecords     `json:"written,omitempty"`
-	ExternalRecords []*zone.ExternalRecord    `json:"external_records,omitempty"`
-	Head            string                    `json:"head,omitempty"`
-	Base            string                    `json:"base,omitempty"`
-	Forwards        []*audit.ForwardProgress  `json:"forwards,omitempty"`
-	CA              *member.CA                `json:"authority,omitempty"`
-	Invites         []*member.Invitation      `json:"invites,omitempty"`
-	Certs           []*member.Certificate     `json:"certificates,omitempty"`
-	KV              *kv.Store                 `json:"kv"`
+	Format          int                         `json:"format"`
+	Index           uint64                      `json:"index"`
+	Term            uint64                      `json:"term"`
+	Now             entry.Time                  `json:"now"`
+	Wall            int64                       `json:"wall"`
+	ClusterID       uint64                      `json:"cluster_id"`
+	Level           int                         `json:"level,omitempty"`
+	Digest          uint64                      `json:"digest"`
+	EventSeq        uint64                      `json:"event_seq"`
+	ConfigVersion   uint64                      `json:"config_version"`
+	DNSIndex        uint64                      `json:"dns_index"`
+	DNSWall         int64                       `json:"dns_wall,omitempty"`
+	Config          *Config                     `json:"config"`
+	Clusters        []*cluster.Cluster          `json:"clusters,omitempty"`
+	Hosts           []*host.HostState           `json:"hosts,omitempty"`
+	Actions         []*cluster.Action           `json:"actions,omitempty"`
+	Requests        []*cluster.Request          `json:"requests,omitempty"`
+	Events          []*entry.Event              `json:"events,omitempty"`
+	GrantedAt       []cluster.LeaseGrantedAt    `json:"granted_at,omitempty"`
+	Remaining       []cluster.RemainingTTL      `json:"remaining,omitempty"`
+	Retired         []*cluster.RemovedCluster   `json:"retired,omitempty"`
+	NodeKeys        []membership.NodeKey        `json:"node_keys,omitempty"`
+	DataKeys        []secret.DataKey            `json:"data_keys,omitempty"`
+	Former          []membership.FormerAddress  `json:"former,omitempty"`
+	Removed         []membership.RemovedWitness `json:"removed,omitempty"`
+	Incarnation     int                         `json:"incarnation,omitempty"`
+	Signers         []*audit.Signer             `json:"signers,omitempty"`
+	Pools           []*pool.Pool                `json:"pools,omitempty"`
+	ZoneKeys        []zone.ZoneKey              `json:"zone_keys,omitempty"`
+	Written         []zone.DynamicRecords       `json:"written,omitempty"`
+	ExternalRecords []*zone.ExternalRecord      `json:"external_records,omitempty"`
+	Head            string                      `json:"head,omitempty"`
+	Base            string                      `json:"base,omitempty"`
+	Forwards        []*audit.ForwardProgress    `json:"forwards,omitempty"`
+	CA              *membership.CA              `json:"authority,omitempty"`
+	Invites         []*membership.Invitation    `json:"invites,omitempty"`
+	Certs           []*membership.Certificate   `json:"certificates,omitempty"`
+	KV              *kv.Store                   `json:"kv"`
 
 	Principals    []*access.Principal     `json:"principals,omitempty"`
 	BreakGlass    []access.BreakGlassCode `json:"break_glass,omitempty"`
@@ -73,10 +73,10 @@ type snapshot struct {
 	Leaderless    time.Duration           `json:"leaderless,omitempty"`
 	RateLimits    []entry.TokenBucket     `json:"budgets,omitempty"`
 	zone.Serials
-	UnreachableWitnesses []member.UnreachableWitness `json:"silent_witnesses,omitempty"`
-	Majority             entry.Time                  `json:"majority,omitempty"`
-	Blackout             *entry.Blackout             `json:"blackout,omitempty"`
-	RiskyChange          *member.RiskyChange         `json:"risky_change,omitempty"`
+	UnreachableWitnesses []membership.UnreachableWitness `json:"silent_witnesses,omitempty"`
+	Majority             entry.Time                      `json:"majority,omitempty"`
+	Blackout             *entry.Blackout                 `json:"blackout,omitempty"`
+	RiskyChange          *membership.RiskyChange         `json:"risky_change,omitempty"`
 	configChanges
 	Executions []*recovery.Execution `json:"executions,omitempty"`
 	Followed   map[string]uint64     `json:"followed,omitempty"`

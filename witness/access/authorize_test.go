@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func TestAuthorize(t *testing.T) {
@@ -101,7 +101,7 @@ func TestAuthorizeStrangers(t *testing.T) {
 		return access.AddToken{Principal: "anna", Token: access.Token{ID: id, Hash: strings.Repeat("a", 64), CreatedBy: "root", Roles: roles}}
 	}
 	l.Must(token("narrow", access.Grant{Role: "viewer", Cluster: "crm"}))
-	l.Must(member.RecordChange{Op: member.OpRemove, Name: "w5"})
+	l.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w5"})
 	crm, pay := access.Target{Cluster: "crm"}, access.Target{Cluster: "pay"}
 	for name, tc := range map[string]struct {
 		who    access.Caller

@@ -4,11 +4,11 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // WitnessInfo is one witness as another one sees it.
-type WitnessInfo = member.WitnessInfo
+type WitnessInfo = membership.WitnessInfo
 
 // HardwareBody is the machine under the witness that answers.
 type HardwareBody struct {
@@ -31,9 +31,9 @@ type SettingsTrialBody struct {
 // WitnessesBody has the witnesses, and what a change of them leads to.
 type WitnessesBody struct {
 	api.Meta
-	Leader    string                   `json:"leader,omitempty"`
-	Witnesses []WitnessInfo            `json:"witnesses"`
-	Verdict   *member.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
+	Leader    string                       `json:"leader,omitempty"`
+	Witnesses []WitnessInfo                `json:"witnesses"`
+	Verdict   *membership.ChangeEvaluation `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
 
 	PendingWitnesses []api.PendingWitness `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
 }
@@ -41,9 +41,9 @@ type WitnessesBody struct {
 // PlacementCheckBody says how well the witnesses are placed.
 type PlacementCheckBody struct {
 	api.Meta
-	Quorum     member.QuorumStatus           `json:"quorum"`
+	Quorum     membership.QuorumStatus       `json:"quorum"`
 	RoundTrips map[string]map[string]float64 `json:"round_trips" doc:"the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness"`
-	Risks      []member.PlacementRisk        `json:"risks"`
+	Risks      []membership.PlacementRisk    `json:"risks"`
 }
 
 // DriftBody is what is different between the witnesses.

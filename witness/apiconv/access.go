@@ -3,7 +3,7 @@ package apiconv
 import (
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // Grant converts a stored value to [api.Grant].
@@ -32,7 +32,7 @@ func Caller(in access.Caller) api.Caller {
 }
 
 // Certificate converts a stored value to [api.Certificate].
-func Certificate(in *member.Certificate) *api.Certificate {
+func Certificate(in *membership.Certificate) *api.Certificate {
 	if in == nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func Certificate(in *member.Certificate) *api.Certificate {
 }
 
 // PendingWitness converts a stored value to [api.PendingWitness].
-func PendingWitness(in member.PendingWitness) api.PendingWitness {
+func PendingWitness(in membership.PendingWitness) api.PendingWitness {
 	return api.PendingWitness{
 		Name:       in.Name,
 		Credential: in.Credential,
@@ -61,7 +61,7 @@ func PendingWitness(in member.PendingWitness) api.PendingWitness {
 }
 
 // FormerAddress converts a stored value to [api.FormerAddress].
-func FormerAddress(in member.FormerAddress) api.FormerAddress {
+func FormerAddress(in membership.FormerAddress) api.FormerAddress {
 	return api.FormerAddress{
 		Witness:     in.Witness,
 		Peer:        in.Peer,

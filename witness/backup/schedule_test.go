@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func TestSchedule(t *testing.T) {
@@ -44,14 +44,14 @@ func TestSchedule(t *testing.T) {
 			t.Errorf("nothing changes: %d were written, %+v", made, st)
 		}
 		for range 6 {
-			apply(member.RecordChange{Op: member.OpDemote, Name: "x"}) // anything with an event
+			apply(membership.RecordChange{Op: membership.OpDemote, Name: "x"}) // anything with an event
 			wait(time.Hour + time.Minute)
 		}
 		if st := s.Status(); made != 7 || st.Copies != 3 {
 			t.Errorf("%d were written, %+v", made, st)
 		}
 		broken.Store(true)
-		apply(member.RecordChange{Op: member.OpDemote, Name: "x"})
+		apply(membership.RecordChange{Op: membership.OpDemote, Name: "x"})
 		wait(2 * time.Hour)
 		if st := s.Status(); st.LastError != "no key" || st.Overdue {
 			t.Errorf("after an hour of failures: %+v", st)

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/host/fence"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member/appliance"
+	"github.com/quorate/quorate/witness/membership/appliance"
 	"github.com/quorate/quorate/witness/zone/view"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/etcdapi"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/raft"
 )
 
@@ -142,7 +142,7 @@ func (c candidates) Peers() map[string]string {
 
 // AddWitness takes a witness in that has used an invitation.
 func (c candidates) AddWitness(ctx context.Context, name, peer string) error {
-	_, err := c.ChangeMembership(ctx, member.Change{Op: member.OpAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "the witness used an invitation"})
+	_, err := c.ChangeMembership(ctx, membership.Change{Op: membership.OpAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "the witness used an invitation"})
 	return err
 }
 

@@ -29,7 +29,7 @@ import (
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/host/fence"
 	"github.com/quorate/quorate/witness/host/probe"
-	"github.com/quorate/quorate/witness/member/enroll"
+	"github.com/quorate/quorate/witness/membership/enroll"
 	"github.com/quorate/quorate/witness/metrics"
 	"github.com/quorate/quorate/witness/recovery/calendar"
 	"github.com/quorate/quorate/witness/recovery/drill/away"

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/backup"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
-	"github.com/quorate/quorate/witness/member/enroll"
+	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/membership/enroll"
 	"github.com/quorate/quorate/witness/raft"
 	"github.com/quorate/quorate/witness/secret/seal"
 )
@@ -87,7 +87,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 
 // sameAuthority refuses an identity with which the witness would put another authority in the
 // place of that of the backup, or not believe it. Who names files under `tls:` means to go by those.
-func sameAuthority(cfg *Config, ca *member.CA) error {
+func sameAuthority(cfg *Config, ca *membership.CA) error {
 	if ca == nil || cfg.identity == nil {
 		return nil
 	}

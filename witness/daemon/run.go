@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host/probe"
 	"github.com/quorate/quorate/witness/leader"
-	"github.com/quorate/quorate/witness/member/appliance"
+	"github.com/quorate/quorate/witness/membership/appliance"
 	"github.com/quorate/quorate/witness/metrics"
 	"github.com/quorate/quorate/witness/pool/check"
 )

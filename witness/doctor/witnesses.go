@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // WitnessResponses is what the witnesses have answered.
@@ -67,7 +67,7 @@ func checkMember(_ context.Context, c *WitnessResponses) []api.Condition {
 				steps = append(steps, api.Remedy{Text: "if it is a new witness that was never added, add it:", Command: "witnessctl witness add " + name + " " + m.Peer})
 			}
 		}
-		steps = health.AdaptForAppliances(steps, member.ApplianceNames(c.Status[server].Witnesses))
+		steps = health.AdaptForAppliances(steps, membership.ApplianceNames(c.Status[server].Witnesses))
 		out = append(out, api.Condition{Severe: true, Text: name + " is running, but does not belong to the witness cluster of the other witnesses", NextSteps: steps})
 	}
 	return out
@@ -100,7 +100,7 @@ func checkConditions(_ context.Context, c *WitnessResponses) []api.Condition {
 func (c *WitnessResponses) former(server string) (api.FormerAddress, bool) {
 	if u, err := url.Parse(server); err == nil && c.Preferred != nil {
 		for _, f := range slices.Backward(c.Preferred.FormerAddresses) {
-			if member.CanonicalHost(f.Peer) == member.CanonicalHost(u.Hostname()) {
+			if membership.CanonicalHost(f.Peer) == membership.CanonicalHost(u.Hostname()) {
 				return f, true
 			}
 		}
@@ -111,7 +111,7 @@ func (c *WitnessResponses) former(server string) (api.FormerAddress, bool) {
 func checkFormer(_ context.Context, c *WitnessResponses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if f, ok := c.former(server); ok {
-			former := member.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
+			former := membership.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
 			out = append(out, one(false, "run `witnessctl status` on each client, which updates its client.yaml. "+
 				"Correct the address manually wherever it is set with --server or QUORATE_SERVER", "this client still connects to %s", former)...)
 		}

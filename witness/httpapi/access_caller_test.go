@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // doorman knows whoever the header Who names, and remembers who was refused.
@@ -91,7 +91,7 @@ func TestStrangersBodyIsNotRead(t *testing.T) {
 // Lists leave out what their reader may not see.
 func TestListsAreCut(t *testing.T) {
 	d, _ := guarded(t)
-	d.apply(member.Certificate{Serial: "1", Kind: "principal", Name: "fencer", NotAfter: 1, WarningDays: -1})
+	d.apply(membership.Certificate{Serial: "1", Kind: "principal", Name: "fencer", NotAfter: 1, WarningDays: -1})
 	for _, path := range []string{"/v1/status", "/v1/clusters", "/v1/fences", "/v1/fences/history", "/v1/events", "/v1/qnetd"} {
 		_, raw := d.call("GET", path, "", "Who", "half")
 		for _, secret := range []string{"demo", "db1", "pg1", "fencer"} {

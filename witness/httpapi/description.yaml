@@ -292,7 +292,7 @@ words:
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
   - {go: witness/api ^Role(Primary|Replica|Absent), of: [MemberView.role]}
   - {go: witness/manifest ^(Added|Removed|Changed)$, of: [Change.op]}
-  - {go: witness/member ^Has, of: [Entrant.credential]}
+  - {go: witness/membership ^Has, of: [Entrant.credential]}
   - {go: hw ^Ending$, of: [HardwareBody.last_shutdown]}
   - {go: hw ^SecureBoot$, of: [HardwareBody.secure_boot]}
   - {go: hw ^Trial, of: [Trial.state]}

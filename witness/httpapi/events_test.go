@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // open asks for a stream over a real connection, which ends with the test at the latest.
@@ -170,7 +170,7 @@ func TestGapsAreEvents(t *testing.T) {
 	}
 	stop()
 	for range 2001 {
-		d.apply(member.RecordChange{Op: member.OpAdd, Name: "w2"})
+		d.apply(membership.RecordChange{Op: membership.OpAdd, Name: "w2"})
 	}
 	has(t, d.expect(200, "GET", ofOrder, ""), `"kind":"gap"`)
 	next, stop = follow(t, url+"/v1/events/stream", "Last-Event-ID", fmt.Sprint(last))

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -44,9 +44,9 @@ func (l *ledger) Propose(ctx context.Context, c entry.Command) (witness.Result, 
 	return l.Backend.Propose(ctx, c)
 }
 
-func (l *ledger) ChangeMembership(ctx context.Context, _ member.Change) (member.ChangeEvaluation, error) {
+func (l *ledger) ChangeMembership(ctx context.Context, _ membership.Change) (membership.ChangeEvaluation, error) {
 	l.note(ctx)
-	return member.ChangeEvaluation{}, nil
+	return membership.ChangeEvaluation{}, nil
 }
 func (l *ledger) TransferLeadership(context.Context, string) error { return nil }
 
@@ -59,7 +59,7 @@ func (l *ledger) Rotate(ctx context.Context, _ string) (uint64, error) {
 	return 1, nil
 }
 
-func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ member.Inviter) (string, error) {
+func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ membership.Inviter) (string, error) {
 	l.note(ctx)
 	return "token", nil
 }

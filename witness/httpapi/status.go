@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.StatusBody, error) {
@@ -28,9 +28,9 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (admin
 	}
 	v := a.view(s)
 	out.WitnessHealth = v.WitnessHealth()
-	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, member.ApplianceNames(n.Witnesses))
+	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, membership.ApplianceNames(n.Witnesses))
 	if sees("", "") {
-		out.FormerAddresses = apiconv.Slice(s.FormerAddresses(member.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
+		out.FormerAddresses = apiconv.Slice(s.FormerAddresses(membership.PeerAddresses(n.Witnesses)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
 			out.Machine = new(a.opts.Hardware()).Summary()
 		}

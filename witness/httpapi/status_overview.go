@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
@@ -32,7 +32,7 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 	n, sees, all := a.b.NodeInfo(), a.sees(ctx, s), a.survey(ctx, in.Consistent)
 	v := a.view(all.state)
 	out := adminapi.Overview{Meta: a.meta(v.State), WitnessHealth: v.WitnessHealth(), StatusCounts: map[string]int{}, Leader: n.Leader, Witnesses: list(n.Witnesses), RoundTrips: []api.RoundTrip{}}
-	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, member.ApplianceNames(n.Witnesses))
+	out.WitnessHealth.NextSteps = health.AdaptForAppliances(out.WitnessHealth.NextSteps, membership.ApplianceNames(n.Witnesses))
 	healths, conditions := all.healths, all.conditions
 	if sees("", "") {
 		out.RoundTrips = trips(n.Witnesses)

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // hardware is all that is known of the machine; the status has it in one line.
@@ -93,7 +93,7 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 	if in.DryRun {
 		return plan, nil
 	}
-	news := member.ApplianceSettingsChange{Node: n.Name, Step: hw.TrialPending, Change: plan.Change, By: c.By}
+	news := membership.ApplianceSettingsChange{Node: n.Name, Step: hw.TrialPending, Change: plan.Change, By: c.By}
 	if plan.Risky {
 		news.RiskDuration = time.Duration(plan.Timeout)*time.Second + time.Minute // and for the way back
 	}

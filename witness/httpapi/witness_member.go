@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // Membership changes which witnesses there are. All methods return a
@@ -18,10 +18,10 @@ import (
 type Membership interface {
 	// EvaluateMembershipChange says what a change would lead to, and which rule forbids it;
 	// nothing is changed.
-	EvaluateMembershipChange(ctx context.Context, c member.Change) (member.ChangeEvaluation, error)
+	EvaluateMembershipChange(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error)
 	// ChangeMembership makes a change, or names the rule that forbids it. After a
 	// no-quorum error it may be repeated, and goes on where it stopped.
-	ChangeMembership(ctx context.Context, c member.Change) (member.ChangeEvaluation, error)
+	ChangeMembership(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error)
 	// TransferLeadership makes the named witness the leader, or any other if
 	// name is empty.
 	TransferLeadership(ctx context.Context, name string) error
@@ -66,7 +66,7 @@ func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (
 }
 
 func (a *API) addMember(ctx context.Context, in *addMemberInput) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: member.OpAdd, Name: in.Body.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: membership.OpAdd, Name: in.Body.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.WitnessesBody, error) {
@@ -75,23 +75,23 @@ func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.Witne
 		Reason:   in.Reason,
 		Override: in.Override,
 		DryRun:   in.DryRun,
-	}, member.Change{Op: member.OpRemove, Name: in.Name})
+	}, membership.Change{Op: membership.OpRemove, Name: in.Name})
 }
 
 func (a *API) replaceMember(ctx context.Context, in *namedInput[api.AddWitnessRequest]) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: member.OpReplace, Name: in.Name, Replacement: in.Body.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: membership.OpReplace, Name: in.Name, Replacement: in.Body.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) updateMember(ctx context.Context, in *namedInput[api.WitnessAddressRequest]) (adminapi.WitnessesBody, error) {
-	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: member.OpUpdate, Name: in.Name, Peer: in.Body.Peer})
+	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: membership.OpUpdate, Name: in.Name, Peer: in.Body.Peer})
 }
 
 func (a *API) setVote(ctx context.Context, in *namedInput[api.WitnessVoteRequest]) (adminapi.WitnessesBody, error) {
-	op := member.OpDemote
+	op := membership.OpDemote
 	if in.Body.Vote {
-		op = member.OpPromote
+		op = membership.OpPromote
 	}
-	return a.changeMember(ctx, in.Body.MembershipRequest, member.Change{Op: op, Name: in.Name})
+	return a.changeMember(ctx, in.Body.MembershipRequest, membership.Change{Op: op, Name: in.Name})
 }
 
 func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.WitnessesBody, error) {
@@ -100,14 +100,14 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.Witness
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
 		return adminapi.WitnessesBody{}, err
 	}
-	led := member.RecordChange{Op: member.OpTransferLeadership, Name: cmp.Or(in.Body.To, a.b.NodeInfo().Leader, "unknown"), By: sign(ctx, "", "").by}
+	led := membership.RecordChange{Op: membership.OpTransferLeadership, Name: cmp.Or(in.Body.To, a.b.NodeInfo().Leader, "unknown"), By: sign(ctx, "", "").by}
 	if _, err := a.propose(ctx, led); err != nil {
 		a.log.Warn("cannot record who transferred the Raft leadership", "by", led.By, "err", err)
 	}
 	return a.changed(ctx, nil), nil
 }
 
-func (a *API) members(v *member.ChangeEvaluation) adminapi.WitnessesBody {
+func (a *API) members(v *membership.ChangeEvaluation) adminapi.WitnessesBody {
 	n := a.b.NodeInfo()
 	return adminapi.WitnessesBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Witnesses: list(n.Witnesses), Verdict: v}
 }
@@ -120,7 +120,7 @@ func (a *API) memberNames() []string {
 	return out
 }
 
-func (a *API) changeMember(ctx context.Context, o api.MembershipRequest, c member.Change) (adminapi.WitnessesBody, error) {
+func (a *API) changeMember(ctx context.Context, o api.MembershipRequest, c membership.Change) (adminapi.WitnessesBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
@@ -136,7 +136,7 @@ func (a *API) changeMember(ctx context.Context, o api.MembershipRequest, c membe
 }
 
 // changed is members after a change, which the leader has made: this witness may not have heard of it yet.
-func (a *API) changed(ctx context.Context, v *member.ChangeEvaluation) adminapi.WitnessesBody {
+func (a *API) changed(ctx context.Context, v *membership.ChangeEvaluation) adminapi.WitnessesBody {
 	if _, err := a.read(ctx, true); err != nil {
 		a.log.Debug("the list of witnesses in the response may be outdated", "err", err) // it is done all the same
 	}

@@ -9,15 +9,15 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
-	"github.com/quorate/quorate/witness/member"
-	"github.com/quorate/quorate/witness/member/enroll"
+	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/membership/enroll"
 )
 
 // CertIssuer signs certificates of witnesses and of clients. All methods return a
 // *witness.Error.
 type CertIssuer interface {
 	// Invite lets one new witness in, once, and returns the token for it.
-	Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (token string, err error)
+	Invite(ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter) (token string, err error)
 	// Join uses an invitation.
 	Join(ctx context.Context, order enroll.JoinRequest, from string) (enroll.JoinResponse, error)
 	// Issue signs the certificate of a client, or of a corosync cluster. Without a life
@@ -37,7 +37,7 @@ func span(seconds float64, otherwise time.Duration) time.Duration {
 func (a *API) invite(ctx context.Context, in *body[api.InviteRequest]) (api.InviteResponse, error) {
 	ttl := span(in.Body.TTL, defaultInvite)
 	sig := sign(ctx, in.Body.By, "")
-	by := member.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
+	by := membership.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
 	token, err := a.opts.CertIssuer.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
 	return api.InviteResponse{Token: token, TTL: ttl.Seconds()}, err
 }

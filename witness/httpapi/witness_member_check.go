@@ -7,22 +7,22 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (adminapi.PlacementCheckBody, error) {
 	n := a.b.NodeInfo()
-	out := adminapi.PlacementCheckBody{RoundTrips: map[string]map[string]float64{}, Risks: list(member.VoterPlacementRisks(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout))}
-	var seats []member.Witness
+	out := adminapi.PlacementCheckBody{RoundTrips: map[string]map[string]float64{}, Risks: list(membership.VoterPlacementRisks(n.Witnesses, s.Config.Witnesses, n.HeartbeatTimeout))}
+	var seats []membership.Witness
 	for _, m := range n.Witnesses {
-		seats = append(seats, member.Witness{Name: m.Name, Voter: m.Voter, Alive: m.IsHealthy()})
+		seats = append(seats, membership.Witness{Name: m.Name, Voter: m.Voter, Alive: m.IsHealthy()})
 		row := map[string]float64{}
 		for to, d := range m.RoundTrips {
 			row[to] = d.Round(10 * time.Microsecond).Seconds()
 		}
 		out.RoundTrips[m.Name] = row
 	}
-	out.Quorum = member.QuorumOf(seats)
+	out.Quorum = membership.QuorumOf(seats)
 	return out, nil
 }
 

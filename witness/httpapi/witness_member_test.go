@@ -12,23 +12,23 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // fakeMembership notes what it is asked for; a witness called "full" is refused.
 type fakeMembership struct{ asked []string }
 
-func (m *fakeMembership) ChangeMembership(_ context.Context, c member.Change) (member.ChangeEvaluation, error) {
+func (m *fakeMembership) ChangeMembership(_ context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
 	m.asked = append(m.asked, strings.TrimSpace(c.Op+" "+c.Name+" "+c.Replacement+" "+c.Peer+" "+c.By+strings.Join(c.Override, "+")))
 	if c.Name == "full" {
-		return member.ChangeEvaluation{}, &entry.Error{Code: entry.CodeConflict, Msg: "another change is under way"}
+		return membership.ChangeEvaluation{}, &entry.Error{Code: entry.CodeConflict, Msg: "another change is under way"}
 	}
-	return member.ChangeEvaluation{}, nil
+	return membership.ChangeEvaluation{}, nil
 }
 
-func (m *fakeMembership) EvaluateMembershipChange(_ context.Context, c member.Change) (member.ChangeEvaluation, error) {
+func (m *fakeMembership) EvaluateMembershipChange(_ context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
 	m.asked = append(m.asked, "judge "+c.Op)
-	return member.ChangeEvaluation{Rule: "witness.spare"}, nil
+	return membership.ChangeEvaluation{Rule: "witness.spare"}, nil
 }
 
 func (m *fakeMembership) TransferLeadership(_ context.Context, name string) error {

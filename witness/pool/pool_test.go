@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/pool"
 )
 
@@ -79,7 +79,7 @@ func TestProbeResultsGoWithTheirWitness(t *testing.T) {
 			t.Errorf("%d results, want %d; up: %t", len(c.Results), want, c.Up)
 		}
 	}
-	p.Must(member.RecordChange{Op: member.OpRemove, Name: "w3", By: "anna"})
+	p.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w3", By: "anna"})
 	p.RunLeaderUntilIdle()
 	results(2)
 	p.Must(p.RestoreCommand("w9"))

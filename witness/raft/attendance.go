@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 const (
@@ -72,7 +72,7 @@ func (n *Node) longElection() time.Duration { return max(5*time.Second, 5*n.opts
 // reportAttendance proposes what is new among the witnesses: of each kind one, the others a second later.
 func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 	s, now, members := n.State(), time.Now(), n.Witnesses()
-	news := member.ReachabilityChange{}
+	news := membership.ReachabilityChange{}
 	for _, m := range members {
 		if m.Voter {
 			news.Voters++

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // corruptions change the state of an idle witness as faulty memory or a bug would.
@@ -78,7 +78,7 @@ func TestDivergedLeaderStopsAndIsReplaced(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		requireOutOfService(t, restarted)
 
-		must.Get(l.leader().ChangeMembership(t.Context(), member.Change{Op: member.OpRemove, Name: wrong.name}))(t)
+		must.Get(l.leader().ChangeMembership(t.Context(), membership.Change{Op: membership.OpRemove, Name: wrong.name}))(t)
 		l.stop(wrong.name)
 		l.start("d")
 		must.NoError(t, l.leader().AddWitness(t.Context(), "d", "d"))

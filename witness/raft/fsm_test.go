@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // FuzzReadSnapshot: any bytes give a state or an error, and a state that is given
@@ -45,7 +45,7 @@ func FuzzReadSnapshot(f *testing.F) {
 
 // someState is that of a cluster with a lease, and so many keys on it.
 func someState(keys int) *witness.State {
-	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel}, cluster.LeaseGrant{ID: 1, TTL: 9}, member.NodeKey{Node: "a", PublicKey: "b"}}
+	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel}, cluster.LeaseGrant{ID: 1, TTL: 9}, membership.NodeKey{Node: "a", PublicKey: "b"}}
 	for i := range keys {
 		cmds = append(cmds, putCmd(fmt.Sprint("/k", i), strings.Repeat("v", 256), 1))
 	}

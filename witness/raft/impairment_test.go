@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // impairments returns what one witness knows of the others, and of itself.
@@ -44,7 +44,7 @@ func TestAliveIsNotAble(t *testing.T) {
 			}, health.ImpairedAddressMismatch,
 			func(l *lab, name string) {
 				for _, peer := range []string{"nowhere", "elsewhere"} {
-					_, err := l.leader().ChangeMembership(l.t.Context(), member.Change{Op: member.OpUpdate, Name: name, Peer: peer})
+					_, err := l.leader().ChangeMembership(l.t.Context(), membership.Change{Op: membership.OpUpdate, Name: name, Peer: peer})
 					if (err == nil) != (peer == "elsewhere") {
 						l.t.Errorf("update to %s: %v", peer, err)
 					}
@@ -72,7 +72,7 @@ func TestAliveIsNotAble(t *testing.T) {
 			}
 		}
 		other := slices.DeleteFunc(l.followers(), func(r *running) bool { return r.name == bad })[0].name
-		if v, err := lead.EvaluateMembershipChange(t.Context(), member.Change{Op: member.OpRemove, Name: other}); err != nil || v.Rule != "witness.quorum" {
+		if v, err := lead.EvaluateMembershipChange(t.Context(), membership.Change{Op: membership.OpRemove, Name: other}); err != nil || v.Rule != "witness.quorum" {
 			t.Errorf("removing the only other one that stores the log: %+v %v", v, err)
 		}
 

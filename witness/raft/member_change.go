@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // memberRequest asks the leader for a change of membership, for its verdict about
@@ -26,7 +26,7 @@ import (
 // the membership as it is, so a change that was interrupted can be repeated.
 type memberRequest struct {
 	Op          string             `json:"op"` // of the change, or one of the following
-	Change      member.Change      `json:"change"`
+	Change      membership.Change  `json:"change"`
 	Attribution *entry.Attribution `json:"who,omitempty"`
 }
 
@@ -42,14 +42,14 @@ const catchUpTime = 20 * time.Second
 // it has the log. If it does not catch up in time it stays without a vote, the
 // error says so, and the call may be repeated.
 func (n *Node) AddWitness(ctx context.Context, name, addr string) error {
-	_, err := n.ChangeMembership(ctx, member.Change{Op: member.OpAdd, Name: name, Peer: addr})
+	_, err := n.ChangeMembership(ctx, membership.Change{Op: membership.OpAdd, Name: name, Peer: addr})
 	return err
 }
 
 // EvaluateMembershipChange returns what a change would lead to, from the leader, which asks
 // every witness whether it is there. Nothing is changed.
-func (n *Node) EvaluateMembershipChange(ctx context.Context, c member.Change) (member.ChangeEvaluation, error) {
-	var v member.ChangeEvaluation
+func (n *Node) EvaluateMembershipChange(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
+	var v membership.ChangeEvaluation
 	req := memberRequest{Op: opJudge, Change: c}
 	err := n.askMember(ctx, req, &v)
 	return v, err
@@ -58,8 +58,8 @@ func (n *Node) EvaluateMembershipChange(ctx context.Context, c member.Change) (m
 // ChangeMembership changes the membership, one step at a time, unless a rule forbids
 // it: the error then names the rule. After a no-quorum error it may be repeated,
 // and goes on where it stopped.
-func (n *Node) ChangeMembership(ctx context.Context, c member.Change) (member.ChangeEvaluation, error) {
-	var v member.ChangeEvaluation
+func (n *Node) ChangeMembership(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
+	var v membership.ChangeEvaluation
 	// A leader is not made to remove itself (thesis 4.2.2). The verdict comes first, so
 	// that a change that will be refused costs no election.
 	if lead, _ := n.Leader(); leaves(&c) && c.Name == lead {
@@ -79,13 +79,13 @@ func (n *Node) ChangeMembership(ctx context.Context, c member.Change) (member.Ch
 }
 
 // leaves says whether a change takes the vote of the witness that it names.
-func leaves(c *member.Change) bool {
-	return c.Op == member.OpRemove || c.Op == member.OpDemote || c.Op == member.OpReplace
+func leaves(c *membership.Change) bool {
+	return c.Op == membership.OpRemove || c.Op == membership.OpDemote || c.Op == membership.OpReplace
 }
 
 // askMember has the leader carry req out; v, if not nil, gets its verdict. It may take
 // much longer than other requests, since a new member copies the log meanwhile.
-func (n *Node) askMember(ctx context.Context, req memberRequest, v *member.ChangeEvaluation) error {
+func (n *Node) askMember(ctx context.Context, req memberRequest, v *membership.ChangeEvaluation) error {
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
 	req.Attribution = entry.AttributionFromContext(ctx)
@@ -123,10 +123,10 @@ func (n *Node) answerMember(ctx context.Context, _ string, raw []byte) ([]byte, 
 	return json.Marshal(v)
 }
 
-func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest) (member.ChangeEvaluation, error) {
+func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest) (membership.ChangeEvaluation, error) {
 	r, c := n.rt(), req.Change
 	if req.Op == opTransfer {
-		return member.ChangeEvaluation{}, n.transfer(ctx, r, c.Name)
+		return membership.ChangeEvaluation{}, n.transfer(ctx, r, c.Name)
 	}
 	// Judged here and now, by who answers the leader: the caller's view may be old.
 	v, err := n.State().EvaluateMembershipChange(n.probeMembers(ctx), n.opts.Name, c)
@@ -140,13 +140,13 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 		return v, n.stepAside(ctx, l, r)
 	}
 	switch c.Op {
-	case member.OpAdd, member.OpPromote:
+	case membership.OpAdd, membership.OpPromote:
 		err = n.addAndPromote(ctx, l, r, c, &v)
-	case member.OpRemove, member.OpDemote:
+	case membership.OpRemove, membership.OpDemote:
 		err = n.removeOrDemote(ctx, l, r, c)
-	case member.OpReplace:
+	case membership.OpReplace:
 		err = n.replace(ctx, l, r, c)
-	case member.OpUpdate:
+	case membership.OpUpdate:
 		err = n.updateAddress(ctx, l, r, c, true)
 	}
 	return v, err
@@ -157,10 +157,10 @@ func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest
 // The order keeps a majority without the newcomer at every step. A dead witness goes
 // before the new one gets its vote: of four voters with one dead, three would be needed,
 // the untried one among them. A living one goes last.
-func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c member.Change) error {
+func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
 	in, out := c, c
-	in.Op, in.Name = member.OpAdd, c.Replacement
-	out.Op, out.Peer = member.OpRemove, ""
+	in.Op, in.Name = membership.OpAdd, c.Replacement
+	out.Op, out.Peer = membership.OpRemove, ""
 	if at, ok := n.addressOf(c.Name); ok && at == c.Peer { // the new one stands in its place
 		if err := n.removeOrDemote(ctx, l, r, out); err != nil {
 			return err
@@ -170,7 +170,7 @@ func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c membe
 		if err := n.addNonvoter(ctx, l, r, in); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(n.probeMembers(ctx), func(s member.Witness) bool { return s.Name == c.Name && !s.Alive }) {
+		if slices.ContainsFunc(n.probeMembers(ctx), func(s membership.Witness) bool { return s.Name == c.Name && !s.Alive }) {
 			if err := n.removeOrDemote(ctx, l, r, out); err != nil {
 				return err
 			}
@@ -201,13 +201,13 @@ func (n *Node) stepAside(ctx context.Context, l *leadership, r *raft.Raft) error
 }
 
 // probeMembers returns the membership with those alive that answer now.
-func (n *Node) probeMembers(ctx context.Context) []member.Witness {
+func (n *Node) probeMembers(ctx context.Context) []membership.Witness {
 	servers := n.servers()
-	out := make([]member.Witness, len(servers))
+	out := make([]membership.Witness, len(servers))
 	var wg panics.Group
 	for i, s := range servers {
 		name := string(s.ID)
-		out[i] = member.Witness{Name: name, Voter: s.Suffrage == raft.Voter, Alive: name == n.opts.Name, Peer: string(s.Address)}
+		out[i] = membership.Witness{Name: name, Voter: s.Suffrage == raft.Voter, Alive: name == n.opts.Name, Peer: string(s.Address)}
 		if !out[i].Alive {
 			wg.Go(func() {
 				_, err := n.hello(ctx, name)
@@ -229,9 +229,9 @@ func (n *Node) votes(name string) bool {
 }
 
 // record writes a change of membership into the log: who wanted it, and why.
-func (n *Node) record(ctx context.Context, l *leadership, op string, c member.Change) error {
-	cmd := member.RecordChange{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
-	if op == member.OpUpdate || op == member.OpRemove {
+func (n *Node) record(ctx context.Context, l *leadership, op string, c membership.Change) error {
+	cmd := membership.RecordChange{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
+	if op == membership.OpUpdate || op == membership.OpRemove {
 		cmd.FormerPeer, _ = n.addressOf(c.Name)
 	}
 	// The log has room for one rule.
@@ -243,7 +243,7 @@ func (n *Node) record(ctx context.Context, l *leadership, op string, c member.Ch
 
 // addAndPromote adds a witness without a vote, waits until it has the log, and gives it
 // a vote. That is judged anew, into v: another witness may have failed meanwhile.
-func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c member.Change, v *member.ChangeEvaluation) error {
+func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change, v *membership.ChangeEvaluation) error {
 	// A promotion names no address.
 	if at, ok := n.addressOf(c.Name); ok && c.Peer == "" {
 		c.Peer = at
@@ -263,10 +263,10 @@ func (n *Node) addAndPromote(ctx context.Context, l *leadership, r *raft.Raft, c
 //
 // A voter with an empty log would count towards the majority and could confirm nothing
 // until it has caught up (thesis 4.2.1).
-func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c member.Change) error {
+func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
 	id, addr := raft.ServerID(c.Name), raft.ServerAddress(c.Peer)
 	if at, ok := n.addressOf(c.Name); !ok || at != c.Peer {
-		if err := n.record(ctx, l, member.OpAdd, c); err != nil {
+		if err := n.record(ctx, l, membership.OpAdd, c); err != nil {
 			return err
 		}
 		// This changes no majority, so a wrong address or a dead newcomer does no harm.
@@ -301,24 +301,24 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c m
 
 // promote is the step that changes the majority. It counts from when the entry is
 // appended, not from its commit (thesis 4.1).
-func (n *Node) promote(ctx context.Context, l *leadership, r *raft.Raft, c member.Change) error {
+func (n *Node) promote(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
 	if n.votes(c.Name) {
 		return nil // its invitation was quicker
 	}
 	if err := memberError(n.await(ctx, r.AddVoter(raft.ServerID(c.Name), raft.ServerAddress(c.Peer), 0, 0))); err != nil {
 		return err
 	}
-	return n.record(ctx, l, member.OpPromote, c)
+	return n.record(ctx, l, membership.OpPromote, c)
 }
 
 // removeOrDemote removes a witness, or takes its vote only. Its name is retired first:
 // if the removal then fails, it can be repeated, and nobody else can have the name.
-func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, c member.Change) error {
+func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change) error {
 	return n.exclusively(ctx, func() error {
 		if err := n.record(ctx, l, c.Op, c); err != nil {
 			return err
 		}
-		if c.Op == member.OpDemote {
+		if c.Op == membership.OpDemote {
 			return memberError(n.await(ctx, r.DemoteVoter(raft.ServerID(c.Name), 0, 0)))
 		}
 		return memberError(n.await(ctx, r.RemoveServer(raft.ServerID(c.Name), 0, 0)))

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // TestReplaceADeadWitnessWhileLeasesRenew: 1,000 clients renew their leases while
@@ -60,7 +60,7 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		}
 		l.crash(dead)
 		time.Sleep(ttl * time.Second)
-		change := member.Change{Op: member.OpReplace, Name: dead, Replacement: "d", Peer: "d", By: "anna", Reason: "its disk died"}
+		change := membership.Change{Op: membership.OpReplace, Name: dead, Replacement: "d", Peer: "d", By: "anna", Reason: "its disk died"}
 		if _, err := l.leader().ChangeMembership(t.Context(), change); entry.ErrorCode(err) != entry.CodeNoQuorum {
 			t.Errorf("a witness that does not run was given a vote: %v", err)
 		}
@@ -98,7 +98,7 @@ func TestRemoveTheLeader(t *testing.T) {
 			if !askLeader {
 				asked = l.follower()
 			}
-			change := member.Change{Op: member.OpRemove, Name: gone, Override: []string{"witness.spare"}}
+			change := membership.Change{Op: membership.OpRemove, Name: gone, Override: []string{"witness.spare"}}
 			must.Get(asked.ChangeMembership(t.Context(), change))(t)
 			next := l.leader(gone)
 			put(t, next.Node, "/k", gone)
@@ -124,7 +124,7 @@ func TestReplaceAtTheSameAddress(t *testing.T) {
 		dead := l.follower().name
 		l.crash(dead)
 		l.startAt("d", dead)
-		change := member.Change{Op: member.OpReplace, Name: dead, Replacement: "d", Peer: dead}
+		change := membership.Change{Op: membership.OpReplace, Name: dead, Replacement: "d", Peer: dead}
 		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
 		l.settle()
 		if got := l.live["d"].Witnesses(); len(got) != 3 {
@@ -146,7 +146,7 @@ func TestRemovedWitnessIsCutOff(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		gone := l.follower()
 		put(t, gone.Node, "/k", "member") // through the leader
-		change := member.Change{Op: member.OpRemove, Name: gone.name, Override: []string{"witness.spare"}}
+		change := membership.Change{Op: membership.OpRemove, Name: gone.name, Override: []string{"witness.spare"}}
 		must.Get(l.leader().ChangeMembership(t.Context(), change))(t)
 		time.Sleep(2 * helloEvery)
 		for _, n := range l.live {
@@ -272,7 +272,7 @@ func TestLevelWaitsForATrial(t *testing.T) {
 // One of three is down, and a newcomer is lost at any moment of its coming, or after it.
 // The running two keep their leader, and confirm every write.
 func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
-	for _, op := range []string{member.OpAdd, member.OpReplace} {
+	for _, op := range []string{membership.OpAdd, membership.OpReplace} {
 		for lost := time.Duration(0); lost <= 600*time.Millisecond; lost += size(60*time.Millisecond, 20*time.Millisecond) {
 			t.Run(fmt.Sprint(op, " ", lost), func(t *testing.T) {
 				trio(t, func(t *testing.T, l *lab) {
@@ -281,8 +281,8 @@ func TestANewcomerNeverHurtsWhatRuns(t *testing.T) {
 					l.crash(down)
 					l.start("d")
 					term := lead.rt().CurrentTerm()
-					change := member.Change{Op: op, Name: "d", Peer: "d"}
-					if op == member.OpReplace {
+					change := membership.Change{Op: op, Name: "d", Peer: "d"}
+					if op == membership.OpReplace {
 						change.Name, change.Replacement = down, "d"
 					}
 					go func() { _, _ = lead.ChangeMembership(t.Context(), change) }()
@@ -316,6 +316,6 @@ func TestANewcomerVotesOnceNobodyDependsOnIt(t *testing.T) {
 
 // RemoveMember takes a witness out of the cluster.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
-	_, err := n.ChangeMembership(ctx, member.Change{Op: member.OpRemove, Name: name})
+	_, err := n.ChangeMembership(ctx, membership.Change{Op: membership.OpRemove, Name: name})
 	return err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // Witness is one witness of the cluster.
@@ -102,7 +102,7 @@ func (n *Node) addressOf(name string) (string, bool) {
 // TransferLeadership makes the named voter the leader, or any if name is empty.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	before, _ := n.Leader()
-	err := n.askMember(ctx, memberRequest{Op: opTransfer, Change: member.Change{Name: name}}, nil)
+	err := n.askMember(ctx, memberRequest{Op: opTransfer, Change: membership.Change{Name: name}}, nil)
 	// The leader that was asked may be gone before it can answer: then see who came.
 	for giveUp := time.Now().Add(leaderWait); err != nil && time.Now().Before(giveUp); {
 		now, _ := n.Leader()

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // A witness that is started at another address stays the same witness: key and disk prove it.
@@ -37,7 +37,7 @@ type relocation struct {
 
 // routable returns the address that a witness gives as its own; "" if that only says that it listens everywhere.
 func routable(addr string) string {
-	if host := member.CanonicalHost(addr); host == "" || net.ParseIP(host).IsUnspecified() {
+	if host := membership.CanonicalHost(addr); host == "" || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	return addr

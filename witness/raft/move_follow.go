@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // followMoves lets the membership follow the witnesses while this one leads, until ctx ends.
@@ -47,7 +47,7 @@ func (n *Node) followMove(ctx context.Context, l *leadership, name, known string
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
-	c := member.Change{Op: member.OpUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "the witness was started at this address"}
+	c := membership.Change{Op: membership.OpUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "the witness was started at this address"}
 	if moves {
 		return n.updateAddress(ctx, l, n.rt(), c, false)
 	}
@@ -85,7 +85,7 @@ func (n *Node) newAddress(name string) string {
 // updateAddress makes the others look for a witness at another address, if it answers there, and
 // no other process of it at the old one: a wrong address would cost its vote. One that answers
 // at both is moved only by order.
-func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c member.Change, ordered bool) error {
+func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c membership.Change, ordered bool) error {
 	from, _ := n.addressOf(c.Name)
 	// A leader that probes for itself knows its process by the run.
 	run := ""
@@ -119,7 +119,7 @@ func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c
 		}
 		// The record first: followMove mends a record without its change, but nothing
 		// would tell of a change without its record.
-		if err := n.record(ctx, l, member.OpUpdate, c); err != nil {
+		if err := n.record(ctx, l, membership.OpUpdate, c); err != nil {
 			return err
 		}
 		// Raft keeps the vote of a voter that is "added" without one.

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // movers is a lab whose nodes publish their address, on a network that takes some time.
@@ -96,7 +96,7 @@ func TestAMoveIsUndoneAtAnyMoment(t *testing.T) {
 func TestAMoveThatWasOnlyRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := movers(t, abc...)
-		must.Get(l.leader().Propose(t.Context(), member.RecordChange{Op: member.OpUpdate, Name: "c", FormerPeer: "c", Peer: "new"}))(t)
+		must.Get(l.leader().Propose(t.Context(), membership.RecordChange{Op: membership.OpUpdate, Name: "c", FormerPeer: "c", Peer: "new"}))(t)
 		l.arrives("c", "c")
 	})
 }
@@ -129,7 +129,7 @@ func TestAMoveIsRefused(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				mover := l.live[name]
 				if clone := l.live["copy"]; clone != nil {
-					if _, err := lead.ChangeMembership(t.Context(), member.Change{Op: member.OpUpdate, Name: name, Peer: "copy"}); err == nil {
+					if _, err := lead.ChangeMembership(t.Context(), membership.Change{Op: membership.OpUpdate, Name: name, Peer: "copy"}); err == nil {
 						t.Error("a person could give the vote to the copy")
 					}
 					if lead.peers.get(name).Seen.ProcessID != seen || len(impairments(lead)) > 0 {

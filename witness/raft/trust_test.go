@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // securedLab has witnesses with mutual TLS, whose authority and certificates are in the state.
@@ -27,7 +27,7 @@ func newSecuredLab(t *testing.T) *securedLab {
 		s.configs[name] = certified(t, s.ca, name)
 	}
 	s.lab = newLab(t, func(o *Options) { o.TLS = func() *tls.Config { return s.configs[o.Name] } }, abc...)
-	authority := member.CA{Cert: string(s.ca.PEM()), Key: entry.SealedPrefix + "1:key"}
+	authority := membership.CA{Cert: string(s.ca.PEM()), Key: entry.SealedPrefix + "1:key"}
 	must.Get(s.leader().Propose(t.Context(), authority))(t)
 	for _, name := range abc {
 		s.record(name)
@@ -37,7 +37,7 @@ func newSecuredLab(t *testing.T) *securedLab {
 
 func (s *securedLab) record(name string) {
 	key := pki.KeyFingerprint(s.configs[name].Certificates[0].Leaf)
-	certificate := member.Certificate{Serial: name, Kind: pki.KindWitness, Name: name, KeyFingerprint: key}
+	certificate := membership.Certificate{Serial: name, Kind: pki.KindWitness, Name: name, KeyFingerprint: key}
 	must.Get(s.leader().Propose(s.t.Context(), certificate))(s.t)
 }
 
@@ -48,7 +48,7 @@ func (s *securedLab) add(name string) {
 }
 
 func (s *securedLab) remove(name string) {
-	change := member.Change{Op: member.OpRemove, Name: name, Override: []string{"witness.spare"}}
+	change := membership.Change{Op: membership.OpRemove, Name: name, Override: []string{"witness.spare"}}
 	must.Get(s.leader().ChangeMembership(s.t.Context(), change))(s.t)
 }
 
@@ -119,7 +119,7 @@ func TestWitnessThatWasAwayAcceptsANewLeader(t *testing.T) {
 		s.stop("a")
 		s.record("e")
 		s.start("e")
-		change := member.Change{Op: member.OpAdd, Name: "e", Peer: "e", Override: []string{"witness.new-voter"}}
+		change := membership.Change{Op: membership.OpAdd, Name: "e", Peer: "e", Override: []string{"witness.new-voter"}}
 		must.Get(s.leader().ChangeMembership(t.Context(), change))(t)
 		must.NoError(t, s.leader().TransferLeadership(t.Context(), "e"))
 		s.start("a")

@@ -7,7 +7,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -37,7 +37,7 @@ func TestRedacted(t *testing.T) {
 // TestDataKeysAreBounded: a key that is made again and again while nothing is sealed anew does not fill the state.
 func TestDataKeysAreBounded(t *testing.T) {
 	l := memlog.NewEmpty(t)
-	l.Must(member.NodeKey{Node: "w1", PublicKey: "p"})
+	l.Must(membership.NodeKey{Node: "w1", PublicKey: "p"})
 	for range 100 {
 		if err := l.Do(secret.DataKey{Version: l.State().DataKeyVersion() + 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}}).Err; err != nil && err.Code != entry.CodeExhausted {
 			t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // grid is what is drawn, without any measure: a column for each site, a row for each cluster, and cards where they meet.
@@ -104,7 +104,7 @@ func (sc *scene) grid(single func(thing) bool) *grid {
 func (r *row) put(site string, k *card) { r.cards[site] = append(r.cards[site], k) }
 
 func (sc *scene) witnesses(r *row) {
-	for _, m := range slices.SortedFunc(slices.Values(sc.Witnesses), func(a, b member.WitnessInfo) int { return cmp.Compare(a.Name, b.Name) }) {
+	for _, m := range slices.SortedFunc(slices.Values(sc.Witnesses), func(a, b membership.WitnessInfo) int { return cmp.Compare(a.Name, b.Name) }) {
 		w := m.Spec(sc.Config.Witnesses)
 		k := &card{name: m.Name, away: !m.Alive, role: textutil.Either(m.Alive, textutil.Either(m.Voter, "", "non-voter"), "unreachable")}
 		k.lines = []line{{text: "witness", hangs: append(things("feed", w.PowerFeed), things("uplink", w.Uplink)...)}}

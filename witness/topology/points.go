@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // SinglePoint is one thing whose failure alone stops something.
@@ -93,7 +93,7 @@ func only(names []string) string {
 // ofWitnesses returns what `witnessctl witness check` finds fatal.
 func (sc *scene) ofWitnesses() []SinglePoint {
 	out := []SinglePoint{}
-	for _, r := range member.VoterPlacementRisks(sc.Witnesses, sc.Config.Witnesses, 0) {
+	for _, r := range membership.VoterPlacementRisks(sc.Witnesses, sc.Config.Witnesses, 0) {
 		if r.Fatal {
 			out = append(out, SinglePoint{r.Kind, r.Name, StopsDecisions, r.Text, []string{}})
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // Map is what a reader gets.
@@ -31,7 +31,7 @@ type MapOptions struct {
 	Clusters []string // only these, what they need, and what needs them; none = all
 	Site     string   // only clusters with a member there; "" = anywhere
 	// Witnesses are drawn, and judged with what is declared of them.
-	Witnesses []member.WitnessInfo
+	Witnesses []membership.WitnessInfo
 	// CanView says whether the reader may know of a cluster or a host; nil = of everything.
 	CanView func(cluster, host string) bool
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/topology"
 )
 
@@ -26,7 +26,7 @@ var (
 	pictures = flag.String("pictures", "", "a folder for the drawing of each test, to look at")
 )
 
-var trio = []member.WitnessInfo{{Name: "w1", Alive: true, Voter: true, Site: "north"}, {Name: "w2", Alive: true, Voter: true, Site: "south"}, {Name: "w3", Alive: true, Voter: true, Site: "cloud"}}
+var trio = []membership.WitnessInfo{{Name: "w1", Alive: true, Voter: true, Site: "north"}, {Name: "w2", Alive: true, Voter: true, Site: "south"}, {Name: "w3", Alive: true, Voter: true, Site: "cloud"}}
 
 func shop(t *testing.T) *memlog.Log {
 	cfg, faults := manifest.Load("shop.yaml", must.ReadFile(t, "testdata/shop.yaml"), nil)
@@ -129,7 +129,7 @@ func TestHostileNames(t *testing.T) {
 	l, long := shop(t), strings.Repeat("W", 62)
 	cfg := l.Config()
 	cfg.Sites = append(cfg.Sites, host.Site{Name: long})
-	cfg.Witnesses = []member.WitnessSpec{{Name: "w1", Hypervisor: hostile, PowerFeed: hostile}, {Name: "w2", Hypervisor: hostile, Uplink: strings.Repeat(hostile, 999)}}
+	cfg.Witnesses = []membership.WitnessSpec{{Name: "w1", Hypervisor: hostile, PowerFeed: hostile}, {Name: "w2", Hypervisor: hostile, Uplink: strings.Repeat(hostile, 999)}}
 	c := cluster.ClusterSpec{Name: long, Kind: "patroni", Fencing: "none", DependsOn: []string{"shop", "orders"}}
 	for i := range 8 {
 		name := fmt.Sprint(long, i)
@@ -138,7 +138,7 @@ func TestHostileNames(t *testing.T) {
 	}
 	cfg.Clusters = append(cfg.Clusters, c)
 	l.Must(witness.Configure{Config: cfg})
-	m, svg := draw(t, l.State(), topology.MapOptions{Witnesses: append(slices.Clone(trio), member.WitnessInfo{Name: hostile, Site: hostile})})
+	m, svg := draw(t, l.State(), topology.MapOptions{Witnesses: append(slices.Clone(trio), membership.WitnessInfo{Name: hostile, Site: hostile})})
 	must.Contain(t, svg, "&lt;script&gt;", "and 3 more", ">WWWWW…W0<title>"+long+"0</title>")
 	must.Equal(t, strings.Contains(svg, "<script") || strings.Contains(svg, "href"), false)
 	must.Contain(t, string(must.Get(json.Marshal(m))(t)), `"href":"#/clusters/shop"`)

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // Whoever asks for a power-off writes the reason. It must not be able to wipe the line
@@ -57,7 +57,7 @@ func TestHostileTextKeepsTheShape(t *testing.T) {
 		m, _ := json.Marshal(map[string]any{"role": said, "state": said, "tags": map[string]string{said: said}})
 		tr.mem.Put(tr.t, "members/"+said, string(m), 2)
 		tr.mem.Put(tr.t, "members/pg3", string(m), 3)
-		tr.apply(member.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, NotAfter: 1 << 33})
+		tr.apply(membership.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, NotAfter: 1 << 33})
 		tr.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "demo", To: "pg2", By: said, Reason: said}})
 		tr.work()
 		for _, command := range []string{"status", "status --watch --once", "events", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --id last", "cert list", "access review"} {

@@ -26,7 +26,7 @@ import (
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/kv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/zone"
 	"github.com/quorate/quorate/witness/zone/view"
 )
@@ -188,11 +188,11 @@ func (c cutOff) Barrier(context.Context) error { return entry.ErrNoQuorum }
 // members accepts any change but of w9.
 type members struct{}
 
-func (members) EvaluateMembershipChange(_ context.Context, c member.Change) (member.ChangeEvaluation, error) {
-	return witness.New().EvaluateMembershipChange([]member.Witness{{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: true}, {Name: "w3", Voter: true}}, "w1", c)
+func (members) EvaluateMembershipChange(_ context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
+	return witness.New().EvaluateMembershipChange([]membership.Witness{{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: true}, {Name: "w3", Voter: true}}, "w1", c)
 }
 
-func (m members) ChangeMembership(ctx context.Context, c member.Change) (member.ChangeEvaluation, error) {
+func (m members) ChangeMembership(ctx context.Context, c membership.Change) (membership.ChangeEvaluation, error) {
 	v, err := m.EvaluateMembershipChange(ctx, c)
 	if err == nil {
 		err = v.Err()

@@ -23,7 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
-	"github.com/quorate/quorate/witness/member/enroll"
+	"github.com/quorate/quorate/witness/membership/enroll"
 )
 
 // joined is what `witnessctl join` has made.

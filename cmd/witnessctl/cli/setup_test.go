@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/member/enroll"
+	"github.com/quorate/quorate/witness/membership/enroll"
 )
 
 func TestInit(t *testing.T) {

@@ -24,8 +24,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
-	"github.com/quorate/quorate/witness/member/enroll"
+	"github.com/quorate/quorate/witness/membership"
+	"github.com/quorate/quorate/witness/membership/enroll"
 )
 
 // step is a command as it is printed: behind the prompt of the machine that it is for.
@@ -282,7 +282,7 @@ func (w *walker) found() {
 	ca := must.Get(pki.NewCA("demo", 24*time.Hour, time.Now()))(w.t)
 	key := must.Get(ca.KeyPEM())(w.t)
 	sealed, _ := signer{}.SealText("", string(key))
-	w.apply(member.CA{Cert: string(ca.PEM()), Key: sealed, By: "anna"})
+	w.apply(membership.CA{Cert: string(ca.PEM()), Key: sealed, By: "anna"})
 }
 
 // warn does what a witness does all the time: it looks which certificates end.
@@ -334,7 +334,7 @@ func (w *walker) fails(what string) bool {
 	switch what {
 	case "anna's certificate ends":
 		w.found()
-		c := member.Certificate{Serial: "01", Kind: "principal", Name: "anna", NotBefore: time.Now().Add(-9000 * time.Hour).Unix(), NotAfter: time.Now().Add(-time.Hour).Unix(), WarningDays: -1}
+		c := membership.Certificate{Serial: "01", Kind: "principal", Name: "anna", NotBefore: time.Now().Add(-9000 * time.Hour).Unix(), NotAfter: time.Now().Add(-time.Hour).Unix(), WarningDays: -1}
 		w.apply(c)
 	case "a corosync cluster without its nodes":
 		cfg := *w.mem.State().Config
@@ -349,7 +349,7 @@ func (w *walker) fails(what string) bool {
 		w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) {
 			n.Witnesses = append(n.Witnesses, adminapi.WitnessInfo{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
 		})
-		w.apply(member.RecordChange{Op: member.OpRemove, Name: "w4", By: "anna", Reason: "it is old"})
+		w.apply(membership.RecordChange{Op: membership.OpRemove, Name: "w4", By: "anna", Reason: "it is old"})
 	case "w3 has no vote":
 		w.mem.UpdateNodeInfo(func(n *httpapi.NodeInfo) { n.Witnesses[2].Voter = false })
 	case "w3 is older":

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/backup"
-	"github.com/quorate/quorate/witness/member/enroll"
+	"github.com/quorate/quorate/witness/membership/enroll"
 	"github.com/quorate/quorate/witness/secret/seal"
 )
 

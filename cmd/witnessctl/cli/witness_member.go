@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func (a *app) memberCommand() command {
@@ -180,7 +180,7 @@ func (a *app) printVerdict(body *adminapi.WitnessesBody, dry bool) error {
 		t := &table{head: []string{"", "Voters", "Reachable", "Quorum", "Failures tolerated"}}
 		for _, row := range []struct {
 			name string
-			s    member.QuorumStatus
+			s    membership.QuorumStatus
 		}{{"before", v.Before}, {"after", v.After}} {
 			t.add(row.name, fmt.Sprint(row.s.Voters), fmt.Sprint(row.s.Alive), fmt.Sprint(row.s.Majority), fmt.Sprint(max(row.s.FailureTolerance, 0)))
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/image/setup"
-	"github.com/quorate/quorate/witness/member/appliance"
+	"github.com/quorate/quorate/witness/membership/appliance"
 )
 
 // setupCommand serves the set-up page of an appliance. Its first process is small and

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/kv"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // inputs are what a line of a scenario can begin with.
@@ -64,7 +64,7 @@ var inputs = map[string]func(*Scenario, input){
 	"begin":    inBegin,
 	"effect":   inEffect,
 	"risks":    inRisks,
-	"nodekey":  func(sc *Scenario, in input) { sc.apply(member.NodeKey{Node: in.at(0), PublicKey: in.at(1)}) },
+	"nodekey":  func(sc *Scenario, in input) { sc.apply(membership.NodeKey{Node: in.at(0), PublicKey: in.at(1)}) },
 	"datakey":  inDataKey,
 	"sealkey":  inSealKey,
 	"reseal":   inReseal,

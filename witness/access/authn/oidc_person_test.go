@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/access/authn"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 type claims = map[string]any
@@ -147,7 +147,7 @@ func TestOneAccountIsOnePerson(t *testing.T) {
 	check("a token that was issued with such a token", ann, r.bearer(r.issue(first, "third")), true)
 	check("a token that another account issued", bob, first, false)
 
-	r.as(ann, member.Certificate{Serial: "2a", Kind: "principal", Name: "carl", NotAfter: 9})
+	r.as(ann, membership.Certificate{Serial: "2a", Kind: "principal", Name: "carl", NotAfter: 9})
 	cert := certificate("carl", "quorate://lab/principal/carl")
 	cert.SerialNumber = big.NewInt(0x2a)
 	withCertificate := func(c *x509.Certificate) entry.Actor { return r.actor(from("10.0.0.1", "", c)) }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // LocalStatus is what only one witness knows of itself.
@@ -101,7 +101,7 @@ func ofReports(v witness.View, o *Observed) (out []alert.Condition) {
 		d := &o.Drift[i]
 		c := ofDifference(d)
 		_, heard := o.Reports[c.Witness] // The own report of a witness is more recent.
-		away := func(m member.WitnessInfo) bool { return m.Name == d.Witnesses[0] && !m.Alive }
+		away := func(m membership.WitnessInfo) bool { return m.Name == d.Witnesses[0] && !m.Alive }
 		if !heard && (d.ID != drift.IDUnreachable || s.WitnessRemovalIndex(d.Witnesses[0]) == 0 && !slices.ContainsFunc(o.Witnesses, away)) {
 			out = append(out, c)
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // hostIndex sorts the hosts of one configuration.
@@ -76,8 +76,8 @@ func silent(v witness.View, name string) bool {
 func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Condition) {
 	s := v.State
 	for _, site := range s.Config.Sites {
-		there := slices.DeleteFunc(slices.Clone(o.Witnesses), func(m member.WitnessInfo) bool { return m.EffectiveSite(s.Config.Witnesses) != site.Name })
-		if slices.ContainsFunc(there, func(m member.WitnessInfo) bool { return m.Alive }) || slices.ContainsFunc(hosts.bySite[site.Name], func(h string) bool { return !silent(v, h) }) {
+		there := slices.DeleteFunc(slices.Clone(o.Witnesses), func(m membership.WitnessInfo) bool { return m.EffectiveSite(s.Config.Witnesses) != site.Name })
+		if slices.ContainsFunc(there, func(m membership.WitnessInfo) bool { return m.Alive }) || slices.ContainsFunc(hosts.bySite[site.Name], func(h string) bool { return !silent(v, h) }) {
 			continue
 		}
 		var names, clusters, tiers []string

@@ -15,12 +15,12 @@ import (
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // Observed is what a witness knows beside its view.
 type Observed struct {
-	Witnesses        []member.WitnessInfo
+	Witnesses        []membership.WitnessInfo
 	HeartbeatTimeout time.Duration                // after which a silent leader counts as dead
 	SupportsAuth     bool                         // it would ask who calls, if anybody were declared
 	Drift            []drift.Difference           // of the last comparison
@@ -114,7 +114,7 @@ func (t *Evaluator) complete(out []alert.Condition, v witness.View, hosts *hostI
 	for _, source := range t.Sources {
 		out = append(out, source(v)...)
 	}
-	for i, appliances := first, member.ApplianceNames(o.Witnesses); i < len(out) && len(appliances) > 0; i++ {
+	for i, appliances := first, membership.ApplianceNames(o.Witnesses); i < len(out) && len(appliances) > 0; i++ {
 		if c := &out[i]; c.Cluster == "" && c.Host == "" { // a host may have the name of a witness
 			c.NextSteps = health.AdaptForAppliances(c.NextSteps, appliances)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -70,7 +70,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 	case n%2 == 0:
 		out = append(out, with(alert.NewCondition(alert.WitnessCount, "", "%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{Text: "add or remove one witness to get an odd number"}))
 	}
-	for _, r := range member.VoterPlacementRisks(o.Witnesses, s.Config.Witnesses, o.HeartbeatTimeout) {
+	for _, r := range membership.VoterPlacementRisks(o.Witnesses, s.Config.Witnesses, o.HeartbeatTimeout) {
 		if r.Fatal {
 			out = append(out, alert.NewCondition(alert.WitnessPlacement, r.Kind+"/"+r.Name, "%s", r.Text))
 		}
@@ -98,7 +98,7 @@ const remindFor = 24 * time.Hour
 // ofFormer names the addresses that a witness has left, and that others may still use. An address in a zone that is of no witness
 // may be right: a router in front of one, or a secondary.
 func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
-	for _, f := range s.FormerAddresses(member.PeerAddresses(o.Witnesses)) {
+	for _, f := range s.FormerAddresses(membership.PeerAddresses(o.Witnesses)) {
 		if len(s.Config.Clusters) > 0 && !f.Reverted && wall.Sub(time.UnixMilli(f.ChangedAt)) < remindFor {
 			out = append(out, with(alert.NewCondition(alert.StaleWitnessAddress, f.Peer, "clients may still be configured to use %s", f), api.Remedy{
 				Text: "remove the old witness address from `etcd3.hosts` in Patroni, the quorum device's `host` in corosync.conf, " +

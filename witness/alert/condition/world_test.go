@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // world has three witnesses at the sites s1 to s3, of which w3 leads, and Patroni clusters c0… whose members m1 to m3 stand there
@@ -98,7 +98,7 @@ func (w *world) View() witness.View {
 func (w *world) observe() Observed {
 	v, o := w.View(), Observed{Reports: w.said}
 	for _, name := range trio {
-		m := member.WitnessInfo{Name: name, Site: "s" + name[1:], Voter: true, Alive: slices.Contains(v.Alive, name)}
+		m := membership.WitnessInfo{Name: name, Site: "s" + name[1:], Voter: true, Alive: slices.Contains(v.Alive, name)}
 		if len(w.impaired) > 0 && w.impaired[0].Witness == name {
 			m.Impaired = &w.impaired[0]
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/secret"
 )
 
@@ -57,7 +57,7 @@ func TestANewDataKeyIsKept(t *testing.T) {
 			return SnapshotOnConfigChange(ctx, n, func(context.Context) error { snapshots++; return nil })
 		})
 		synctest.Wait()
-		n.Must(t, member.NodeKey{Node: "w1", PublicKey: "key"}, secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}})
+		n.Must(t, membership.NodeKey{Node: "w1", PublicKey: "key"}, secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}})
 		synctest.Wait()
 		stop()
 		must.Equal(t, snapshots, 2)

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // place puts h1 to h3 and w1 to w3 at the sites a to c, one letter each. A dash means no site.
@@ -20,7 +20,7 @@ func place(l *memlog.Log, hosts, witnesses string) *memlog.Log {
 	cfg.Witnesses = nil
 	for i, name := range []string{"w1", "w2", "w3"} {
 		cfg.Hosts[i].Site = strings.Trim(hosts[i:i+1], "-")
-		cfg.Witnesses = append(cfg.Witnesses, member.WitnessSpec{Name: name, Site: strings.Trim(witnesses[i:i+1], "-")})
+		cfg.Witnesses = append(cfg.Witnesses, membership.WitnessSpec{Name: name, Site: strings.Trim(witnesses[i:i+1], "-")})
 	}
 	l.Must(witness.Configure{Config: cfg, ConfirmedLosses: []string{cfg.Clusters[0].Name}})
 	return l

@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/topology"
@@ -88,7 +88,7 @@ func Build(s *witness.State, w Options) (*Report, error) {
 	}
 	for _, g := range s.Signers() { // who has a vote, and who is heard, is not in the state
 		if g.ActiveKey() != nil && s.WitnessRemovalIndex(g.Node) == 0 {
-			wish.Witnesses = append(wish.Witnesses, member.WitnessInfo{Name: g.Node, Alive: true, Voter: true})
+			wish.Witnesses = append(wish.Witnesses, membership.WitnessInfo{Name: g.Node, Alive: true, Voter: true})
 		}
 	}
 	m, err := topology.Analyze(s.Config).BuildMap(s, wish)

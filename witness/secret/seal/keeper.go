@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/secret"
 )
 
@@ -87,7 +87,7 @@ func (k *KeyManager) next(s *witness.State) (entry.Command, error) {
 	own := s.WitnessPublicKey(k.node.Name())
 	switch {
 	case own == "":
-		return member.NodeKey{Node: k.node.Name(), PublicKey: k.pair.text()}, nil
+		return membership.NodeKey{Node: k.node.Name(), PublicKey: k.pair.text()}, nil
 	case own != k.pair.text():
 		return nil, fmt.Errorf("witness %s cannot decrypt secrets. Its file secret.key does not match its published key. "+
 			"Restore the file, or join the witness under a new name with an empty data directory", k.node.Name())

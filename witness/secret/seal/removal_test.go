@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func TestRemovalReplacesTheDataKey(t *testing.T) {
@@ -17,7 +17,7 @@ func TestRemovalReplacesTheDataKey(t *testing.T) {
 		c.put(t, w1)
 		time.Sleep(time.Minute)
 		before := must.Get(w3.DeriveKey("gossip"))(t)
-		c.Must(t, member.RecordChange{Op: member.OpRemove, Name: "w3"})
+		c.Must(t, membership.RecordChange{Op: membership.OpRemove, Name: "w3"})
 		time.Sleep(time.Minute)
 		must.Equal(t, c.State().DataKeyVersion(), 2)
 		if _, err := w3.DeriveKey("gossip"); err == nil || reads(w3, "bmc1", "password", plainText) {

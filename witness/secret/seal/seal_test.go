@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -249,7 +249,7 @@ func TestKeyFile(t *testing.T) {
 	// A replaced key is a fault that is told, not another identity.
 	c := newCluster("w1")
 	k := c.keeper(t, "w1")
-	c.Must(t, member.NodeKey{Node: "w1", PublicKey: first.text()})
+	c.Must(t, membership.NodeKey{Node: "w1", PublicKey: first.text()})
 	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "does not match its published key") {
 		t.Errorf("a replaced key: %v", err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/secret"
 )
 
@@ -19,7 +19,7 @@ func TestZoneKeyThatCannotBeOpened(t *testing.T) {
 	st := memlog.New()
 	st.Must(t,
 		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel}, witness.Configure{Config: testConfig()},
-		member.NodeKey{Node: "w1", PublicKey: "one"}, member.NodeKey{Node: "w2", PublicKey: "two"},
+		membership.NodeKey{Node: "w1", PublicKey: "one"}, membership.NodeKey{Node: "w2", PublicKey: "two"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}},
 	)
 	tries := 0

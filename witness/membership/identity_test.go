@@ -1,4 +1,4 @@
-package member_test
+package membership_test
 
 import (
 	"strings"
@@ -8,7 +8,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // restarting returns a log whose witness comes back from a snapshot after each entry.
@@ -18,32 +18,32 @@ func restarting(t *testing.T) *memlog.Log {
 	return l
 }
 
-var ownAuthority = member.CA{Cert: "PEM", Key: "sealed:v1:a", GossipKey: "sealed:v1:b"}
+var ownAuthority = membership.CA{Cert: "PEM", Key: "sealed:v1:a", GossipKey: "sealed:v1:b"}
 
 // An invitation lets one witness in, once, and in time; whoever comes again is refused on the record.
 func TestInvitations(t *testing.T) {
 	l := restarting(t)
 	hash := strings.Repeat("a", 64)
-	invite := member.Invite{Hash: hash, TTL: time.Hour, By: "ann"}
+	invite := membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"}
 	l.ExpectRejectedAs(entry.CodeRefused, "", invite)
 	l.Must(ownAuthority)
 	l.AdvanceTo(entry.Time(time.Minute)).Must(invite)
 	l.ExpectRejectedAs(entry.CodeConflict, "", invite)
-	w2 := member.Enroll{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2", From: "10.0.2.11"}
+	w2 := membership.Enroll{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2", From: "10.0.2.11"}
 	l.AdvanceTo(entry.Time(2*time.Minute)).Must(w2, w2) // the answer may be lost
 	if got := l.State().PendingEnrollments(); len(got) != 1 || got[0] != w2 {
 		t.Errorf("awaited: %+v", got)
 	}
-	thief := member.Enroll{Hash: hash, Name: "w3", Peer: "10.0.66.6:7400", KeyFingerprint: "k3", From: "10.0.66.6"}
+	thief := membership.Enroll{Hash: hash, Name: "w3", Peer: "10.0.66.6:7400", KeyFingerprint: "k3", From: "10.0.66.6"}
 	l.AdvanceTo(entry.Time(3*time.Minute)).ExpectRejectedAs(entry.CodeRefused, "join.used", thief)
 	if len(l.LastEvents) != 1 || !strings.Contains(l.LastEvents[0].Text(), "10.0.66.6") {
 		t.Errorf("a used invitation: %+v", l.LastEvents)
 	}
-	l.AdvanceTo(entry.Time(4 * time.Minute)).Must(member.CompleteEnrollment{Name: "w2"})
+	l.AdvanceTo(entry.Time(4 * time.Minute)).Must(membership.CompleteEnrollment{Name: "w2"})
 	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
-	other := member.Invite{Hash: strings.Repeat("b", 64), Name: "w3", TTL: time.Minute, By: "ann"}
+	other := membership.Invite{Hash: strings.Repeat("b", 64), Name: "w3", TTL: time.Minute, By: "ann"}
 	l.AdvanceTo(entry.Time(5 * time.Minute)).Must(other)
 	thief.Hash, thief.Name = other.Hash, "w4"
 	l.ExpectRejectedAs(entry.CodeRefused, "join.name", thief)
@@ -56,11 +56,11 @@ func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
 	l.Must(ownAuthority, l.SetPrincipalCommand("root", access.KindUser, "admin"), l.SetPrincipalCommand("ann", access.KindUser, "admin"))
 	first, second := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	for _, hash := range []string{first, second} {
-		l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
+		l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
 	}
-	l.Must(member.Enroll{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2"})
+	l.Must(membership.Enroll{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", KeyFingerprint: "k2"})
 	l.Must(l.SetPrincipalCommand("ann", access.KindUser, "operator"))
-	l.ExpectRejectedAs(entry.CodeRefused, "join.revoked", member.Enroll{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", KeyFingerprint: "k3"})
+	l.ExpectRejectedAs(entry.CodeRefused, "join.revoked", membership.Enroll{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", KeyFingerprint: "k3"})
 }
 
 // Whoever used an invitation that was not for them can be turned away before the
@@ -69,13 +69,13 @@ func TestRemoveWhoIsAwaited(t *testing.T) {
 	l := restarting(t)
 	hash := strings.Repeat("a", 64)
 	l.Must(ownAuthority)
-	l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
-	thief := member.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6", From: "10.0.66.6"}
+	l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
+	thief := membership.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6", From: "10.0.66.6"}
 	l.AdvanceTo(entry.Time(time.Minute)).Must(thief)
-	if v, err := l.State().EvaluateMembershipChange(members("w1"), "w1", member.Change{Op: member.OpRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
+	if v, err := l.State().EvaluateMembershipChange(members("w1"), "w1", membership.Change{Op: membership.OpRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	l.AdvanceTo(entry.Time(2 * time.Minute)).Must(member.RecordChange{Op: member.OpRemove, Name: "w6", By: "ann"})
+	l.AdvanceTo(entry.Time(2 * time.Minute)).Must(membership.RecordChange{Op: membership.OpRemove, Name: "w6", By: "ann"})
 	if got := l.State().PendingEnrollments(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
@@ -84,7 +84,7 @@ func TestRemoveWhoIsAwaited(t *testing.T) {
 
 func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
 	l := restarting(t)
-	l.ExpectRejected(member.CA{Cert: "PEM", Key: "in clear"})
+	l.ExpectRejected(membership.CA{Cert: "PEM", Key: "in clear"})
 	l.Must(ownAuthority)
 	other := ownAuthority
 	other.Cert = "OTHER"
@@ -101,7 +101,7 @@ func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
 func TestCertificateWarnings(t *testing.T) {
 	const day = 24 * 3600
 	l := restarting(t)
-	c := member.Certificate{Serial: "1", Kind: "principal", Name: "patroni", NotBefore: 0, NotAfter: 365 * day, By: "ann"}
+	c := membership.Certificate{Serial: "1", Kind: "principal", Name: "patroni", NotBefore: 0, NotAfter: 365 * day, By: "ann"}
 	l.Must(c)
 	told := 0
 	for now := int64(0); now < 380*day; now += day / 2 {
@@ -116,17 +116,17 @@ func TestCertificateWarnings(t *testing.T) {
 	if told != 4 { // 30, 14, 7 days, and the end
 		t.Errorf("%d warnings", told)
 	}
-	l.Must(member.Certificate{Serial: "2", Kind: "principal", Name: "patroni", NotBefore: 300 * day, NotAfter: 665 * day, By: "ann"})
+	l.Must(membership.Certificate{Serial: "2", Kind: "principal", Name: "patroni", NotBefore: 300 * day, NotAfter: 665 * day, By: "ann"})
 	if due := l.State().CertificateWarningDays(&c, 364*day); due != 0 {
 		t.Errorf("a warning about a certificate that was renewed: %d", due)
 	}
-	short := member.Certificate{Serial: "3", Kind: "principal", Name: "job", NotBefore: 0, NotAfter: day}
+	short := membership.Certificate{Serial: "3", Kind: "principal", Name: "job", NotBefore: 0, NotAfter: day}
 	if l.State().CertificateWarningDays(&short, day/2) != 0 || l.State().CertificateWarningDays(&short, day*3/4) != 7 {
 		t.Error("a certificate for a day is warned about in its last third")
 	}
 	// Of a witness only the latest is kept.
-	l.Must(member.Certificate{Serial: "4", Kind: "witness", Name: "w1", NotAfter: day})
-	l.Must(member.Certificate{Serial: "5", Kind: "witness", Name: "w1", NotAfter: 2 * day})
+	l.Must(membership.Certificate{Serial: "4", Kind: "witness", Name: "w1", NotAfter: day})
+	l.Must(membership.Certificate{Serial: "5", Kind: "witness", Name: "w1", NotAfter: 2 * day})
 	if n := len(l.State().Certificates()); n != 3 {
 		t.Errorf("%d certificates are kept", n)
 	}
@@ -147,20 +147,20 @@ func TestEntrants(t *testing.T) {
 	}
 	hash, week := strings.Repeat("a", 64), 7*24*time.Hour
 	l.Must(ownAuthority)
-	l.Must(member.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 1e6})
-	l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
+	l.Must(membership.Certificate{Serial: "1", Kind: "witness", Name: "w1", NotAfter: 1e6})
+	l.Must(membership.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	want(0, ":invitation ")
 	want(time.Hour, "")
-	l.Must(member.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6"})
+	l.Must(membership.Enroll{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", KeyFingerprint: "k6"})
 	want(0, "w6:invitation ")
-	l.Must(member.Certificate{Serial: "6", Kind: "witness", Name: "w6", NotAfter: 1e6})
+	l.Must(membership.Certificate{Serial: "6", Kind: "witness", Name: "w6", NotAfter: 1e6})
 	want(0, "w6:certificate ")
-	l.AdvanceTo(entry.Time(week)).Do(member.Invite{}) // the invitation is forgotten
+	l.AdvanceTo(entry.Time(week)).Do(membership.Invite{}) // the invitation is forgotten
 	want(week, "w6:certificate ")
 	want(2*week, "")
-	if _, err := l.State().EvaluateMembershipChange(members("w1"), "w1", member.Change{Op: member.OpRemove, Name: "w6"}); err != nil {
+	if _, err := l.State().EvaluateMembershipChange(members("w1"), "w1", membership.Change{Op: membership.OpRemove, Name: "w6"}); err != nil {
 		t.Errorf("its certificate cannot be made void: %v", err)
 	}
-	l.Must(member.RecordChange{Op: member.OpRemove, Name: "w6"})
+	l.Must(membership.RecordChange{Op: membership.OpRemove, Name: "w6"})
 	want(week, "")
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // JoinRequest is what a new witness sends. Its private key stays with it.
@@ -36,7 +36,7 @@ type JoinResponse struct {
 }
 
 // Invite lets one new witness in, once, and returns the token for it. Name and address may be empty.
-func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (string, error) {
+func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter) (string, error) {
 	ca, _, err := k.authority()
 	if err != nil {
 		return "", err
@@ -53,7 +53,7 @@ func (k *CertManager) Invite(ctx context.Context, name, address string, ttl time
 	if err != nil {
 		return "", err
 	}
-	invite := member.Invite{
+	invite := membership.Invite{
 		Hash: token.SecretHash(), Name: name, TTL: ttl, Witness: k.Node.Name(),
 		By: by.By, Principal: by.Principal, Credential: by.Credential,
 	}
@@ -86,7 +86,7 @@ func (k *CertManager) join(ctx context.Context, j JoinRequest, from string) (*Jo
 		return nil, err
 	}
 	sum := sha256.Sum256(der)
-	cmd := member.Enroll{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, KeyFingerprint: hex.EncodeToString(sum[:]), From: from}
+	cmd := membership.Enroll{Hash: pki.HashSecret(j.Secret), Name: j.Name, Peer: j.Peer, KeyFingerprint: hex.EncodeToString(sum[:]), From: from}
 	before := k.Node.State()
 	if err := before.CheckEnrollment(cmd); err != nil {
 		return nil, err
@@ -127,11 +127,11 @@ func (k *CertManager) join(ctx context.Context, j JoinRequest, from string) (*Jo
 // free refuses the address of another member, also of one that is down: it may come back.
 func (k *CertManager) free(name, address string) error {
 	for memberName, peer := range k.Membership.Peers() {
-		if memberName != name && address != "" && member.CanonicalHost(peer) == member.CanonicalHost(address) {
+		if memberName != name && address != "" && membership.CanonicalHost(peer) == membership.CanonicalHost(address) {
 			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
 				"%s is already the address of witness %s. "+
 					"Use another address, or first remove that witness with `witnessctl witness remove %[2]s`. "+
-					"If you already have an invitation, you can use it for the next attempt", member.CanonicalHost(peer), memberName)}
+					"If you already have an invitation, you can use it for the next attempt", membership.CanonicalHost(peer), memberName)}
 		}
 	}
 	return nil
@@ -203,7 +203,7 @@ func (k *CertManager) recordFirst(ctx context.Context, file []byte, ca *pki.CA) 
 	certs, _ := pki.ParseCerts(file) // a key alone is fine
 	for _, cert := range certs {
 		c := record(cert, "witnessctl init")
-		listed := func(o *member.Certificate) bool {
+		listed := func(o *membership.Certificate) bool {
 			return o.Serial == c.Serial || c.Kind == pki.KindWitness && o.Kind == c.Kind && o.Name == c.Name
 		}
 		if cert.IsCA || c.Name == "" || cert.CheckSignatureFrom(ca.Cert) != nil || slices.ContainsFunc(k.Node.State().Certificates(), listed) {

@@ -1,4 +1,4 @@
-package member_test
+package membership_test
 
 import (
 	"crypto/ed25519"
@@ -13,60 +13,60 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/zone"
 )
 
 // members reads "a b! c- d?": ! = the voter is dead, - = no vote, ? = neither.
-func members(text string) []member.Witness {
-	var out []member.Witness
+func members(text string) []membership.Witness {
+	var out []membership.Witness
 	for _, f := range strings.Fields(text) {
 		name := strings.TrimRight(f, "!-?")
-		out = append(out, member.Witness{Name: name, Peer: name, Alive: !strings.ContainsAny(f, "!?"), Voter: !strings.ContainsAny(f, "-?")})
+		out = append(out, membership.Witness{Name: name, Peer: name, Alive: !strings.ContainsAny(f, "!?"), Voter: !strings.ContainsAny(f, "-?")})
 	}
 	return out
 }
 
 func TestJudgeMember(t *testing.T) {
 	l := memlog.NewEmpty(t)
-	l.Must(member.RecordChange{Op: "remove", Name: "old"})
+	l.Must(membership.RecordChange{Op: "remove", Name: "old"})
 	for _, c := range []struct {
 		name, members string
-		change        member.Change
+		change        membership.Change
 		rule          string
 		code          entry.Code
 		spare         int // after it
 		steps         int
 	}{
-		{"a dead one of three goes", "a b c!", member.Change{Op: "remove", Name: "c"}, "", "", 0, 1},
-		{"a living one of three stays", "a b c", member.Change{Op: "remove", Name: "c"}, "witness.spare", "", 0, 1},
-		{"unless somebody says so", "a b c", member.Change{Op: "remove", Name: "c", Override: []string{"witness.spare"}}, "", "", 0, 1},
-		{"the last living majority", "a b c!", member.Change{Op: "remove", Name: "b"}, "witness.quorum", "", -1, 1},
-		{"nobody overrides that", "a b c!", member.Change{Op: "remove", Name: "b", Override: []string{"witness.quorum"}}, "witness.quorum", "", -1, 1},
-		{"the last voter", "a", member.Change{Op: "remove", Name: "a"}, "witness.quorum", "", -1, 1},
-		{"the last voter among copies", "a b-", member.Change{Op: "demote", Name: "a"}, "witness.quorum", "", -1, 1},
-		{"one of two", "a b", member.Change{Op: "remove", Name: "b"}, "", "", 0, 1},
-		{"the leader hands over first", "a b", member.Change{Op: "remove", Name: "a"}, "", "", 0, 2},
-		{"one of five", "a b c d e", member.Change{Op: "remove", Name: "e"}, "", "", 1, 1},
-		{"a copy", "a b c d?", member.Change{Op: "remove", Name: "d"}, "", "", 1, 1},
-		{"a fourth", "a b c", member.Change{Op: "add", Name: "d", Peer: "d"}, "", "", 1, 2},
-		{"a sixth", "a b c d e", member.Change{Op: "add", Name: "f", Peer: "f"}, "witness.count", "", 2, 2},
-		{"a copy is promoted", "a b c d-", member.Change{Op: "promote", Name: "d"}, "", "", 1, 1},
-		{"not if all would depend on it", "a b c! d-", member.Change{Op: "promote", Name: "d"}, "witness.new-voter", "", 0, 1},
-		{"unless that is wanted", "a b c! d-", member.Change{Op: "promote", Name: "d", Override: []string{"witness.new-voter"}}, "", "", 0, 1},
-		{"a fourth only copies while one is down", "a b c!", member.Change{Op: "add", Name: "d", Peer: "d"}, "", "", 0, 1},
-		{"a second", "a", member.Change{Op: "add", Name: "b", Peer: "b"}, "", "", 0, 2},
-		{"the name of a removed one", "a b", member.Change{Op: "add", Name: "old", Peer: "d"}, "witness.name", "", 1, 2},
-		{"a voter again", "a b", member.Change{Op: "add", Name: "b", Peer: "b"}, "", entry.CodeConflict, 0, 0},
-		{"an address in use", "a b", member.Change{Op: "add", Name: "c", Peer: "b"}, "", entry.CodeConflict, 0, 0},
-		{"nobody", "a b", member.Change{Op: "remove", Name: "x"}, "", entry.CodeNotFound, 0, 0},
-		{"replace a dead one", "a b c!", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "", "", 1, 3},
-		{"replace half done", "a b c! d", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "", "", 1, 1},
-		{"replace done", "a b d", member.Change{Op: "replace", Name: "old", Replacement: "d", Peer: "d"}, "", "", 1, 0},
-		{"replace at the same address", "a b c!", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "c"}, "", "", 1, 3},
-		{"replace under the old name", "a b c!", member.Change{Op: "replace", Name: "c", Replacement: "c", Peer: "d"}, "", entry.CodeInvalid, 0, 0},
-		{"replace two of five", "a b c d! e!", member.Change{Op: "replace", Name: "e", Replacement: "f", Peer: "f"}, "", "", 1, 3},
-		{"replace without a majority", "a b! c!", member.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "witness.quorum", "", 0, 3},
+		{"a dead one of three goes", "a b c!", membership.Change{Op: "remove", Name: "c"}, "", "", 0, 1},
+		{"a living one of three stays", "a b c", membership.Change{Op: "remove", Name: "c"}, "witness.spare", "", 0, 1},
+		{"unless somebody says so", "a b c", membership.Change{Op: "remove", Name: "c", Override: []string{"witness.spare"}}, "", "", 0, 1},
+		{"the last living majority", "a b c!", membership.Change{Op: "remove", Name: "b"}, "witness.quorum", "", -1, 1},
+		{"nobody overrides that", "a b c!", membership.Change{Op: "remove", Name: "b", Override: []string{"witness.quorum"}}, "witness.quorum", "", -1, 1},
+		{"the last voter", "a", membership.Change{Op: "remove", Name: "a"}, "witness.quorum", "", -1, 1},
+		{"the last voter among copies", "a b-", membership.Change{Op: "demote", Name: "a"}, "witness.quorum", "", -1, 1},
+		{"one of two", "a b", membership.Change{Op: "remove", Name: "b"}, "", "", 0, 1},
+		{"the leader hands over first", "a b", membership.Change{Op: "remove", Name: "a"}, "", "", 0, 2},
+		{"one of five", "a b c d e", membership.Change{Op: "remove", Name: "e"}, "", "", 1, 1},
+		{"a copy", "a b c d?", membership.Change{Op: "remove", Name: "d"}, "", "", 1, 1},
+		{"a fourth", "a b c", membership.Change{Op: "add", Name: "d", Peer: "d"}, "", "", 1, 2},
+		{"a sixth", "a b c d e", membership.Change{Op: "add", Name: "f", Peer: "f"}, "witness.count", "", 2, 2},
+		{"a copy is promoted", "a b c d-", membership.Change{Op: "promote", Name: "d"}, "", "", 1, 1},
+		{"not if all would depend on it", "a b c! d-", membership.Change{Op: "promote", Name: "d"}, "witness.new-voter", "", 0, 1},
+		{"unless that is wanted", "a b c! d-", membership.Change{Op: "promote", Name: "d", Override: []string{"witness.new-voter"}}, "", "", 0, 1},
+		{"a fourth only copies while one is down", "a b c!", membership.Change{Op: "add", Name: "d", Peer: "d"}, "", "", 0, 1},
+		{"a second", "a", membership.Change{Op: "add", Name: "b", Peer: "b"}, "", "", 0, 2},
+		{"the name of a removed one", "a b", membership.Change{Op: "add", Name: "old", Peer: "d"}, "witness.name", "", 1, 2},
+		{"a voter again", "a b", membership.Change{Op: "add", Name: "b", Peer: "b"}, "", entry.CodeConflict, 0, 0},
+		{"an address in use", "a b", membership.Change{Op: "add", Name: "c", Peer: "b"}, "", entry.CodeConflict, 0, 0},
+		{"nobody", "a b", membership.Change{Op: "remove", Name: "x"}, "", entry.CodeNotFound, 0, 0},
+		{"replace a dead one", "a b c!", membership.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "", "", 1, 3},
+		{"replace half done", "a b c! d", membership.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "", "", 1, 1},
+		{"replace done", "a b d", membership.Change{Op: "replace", Name: "old", Replacement: "d", Peer: "d"}, "", "", 1, 0},
+		{"replace at the same address", "a b c!", membership.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "c"}, "", "", 1, 3},
+		{"replace under the old name", "a b c!", membership.Change{Op: "replace", Name: "c", Replacement: "c", Peer: "d"}, "", entry.CodeInvalid, 0, 0},
+		{"replace two of five", "a b c d! e!", membership.Change{Op: "replace", Name: "e", Replacement: "f", Peer: "f"}, "", "", 1, 3},
+		{"replace without a majority", "a b! c!", membership.Change{Op: "replace", Name: "c", Replacement: "d", Peer: "d"}, "witness.quorum", "", 0, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v, err := l.State().EvaluateMembershipChange(members(c.members), "a", c.change)
@@ -89,17 +89,17 @@ func TestJudgeMember(t *testing.T) {
 // TestRemovedNames: a name stays removed, also for a witness that was restored.
 func TestRemovedNames(t *testing.T) {
 	l := memlog.NewEmpty(t)
-	l.DoAtIndex(7, member.RecordChange{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
+	l.DoAtIndex(7, membership.RecordChange{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
 	if len(l.LastEvents) != 1 || !strings.Contains(l.LastEvents[0].Text(), "by anna (reason: its disk died)") {
 		t.Errorf("events %+v", l.LastEvents)
 	}
 	l.Restart()
-	l.ExpectRejectedAs(entry.CodeRefused, "witness.name", member.RecordChange{Op: "add", Name: "c", Peer: "x:1"})
-	l.Do(member.NodeKey{Node: "c", PublicKey: "key"}) // it still runs
+	l.ExpectRejectedAs(entry.CodeRefused, "witness.name", membership.RecordChange{Op: "add", Name: "c", Peer: "x:1"})
+	l.Do(membership.NodeKey{Node: "c", PublicKey: "key"}) // it still runs
 	if s := l.State(); s.WitnessRemovalIndex("c") != 7 || s.WitnessPublicKey("c") != "" {
 		t.Errorf("it was removed at %d, and has the key %q", s.WitnessRemovalIndex("c"), s.WitnessPublicKey("c"))
 	}
-	l.Must(member.RecordChange{Op: "add", Name: "d", Peer: "x:1"})
+	l.Must(membership.RecordChange{Op: "add", Name: "d", Peer: "x:1"})
 }
 
 // A witness that was removed, perhaps since somebody had stolen it, has a
@@ -107,7 +107,7 @@ func TestRemovedNames(t *testing.T) {
 func TestRemovedStaysOutAfterARestore(t *testing.T) {
 	l := restarting(t)
 	for _, name := range []string{"w3", "w4"} {
-		l.Must(member.RecordChange{Op: member.OpRemove, Name: name, By: "ann"})
+		l.Must(membership.RecordChange{Op: membership.OpRemove, Name: name, By: "ann"})
 	}
 	l.Must(l.RestoreCommand("w4"))
 	if l.State().WitnessRemovalIndex("w3") == 0 || l.State().WitnessRemovalIndex("w4") != 0 {
@@ -121,12 +121,12 @@ func TestHundredsOfWitnessesOverTheYears(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
 	for i := range 500 {
 		name := fmt.Sprintf("w%d", i+1)
-		l.Must(member.NodeKey{Node: name, PublicKey: "key of " + name})
+		l.Must(membership.NodeKey{Node: name, PublicKey: "key of " + name})
 		public := make([]byte, ed25519.PublicKeySize)
 		binary.BigEndian.PutUint32(public, uint32(i))
 		l.Must(audit.SetSigningKey{Node: name, PublicKey: base64.StdEncoding.EncodeToString(public)})
 		l.Must(audit.SetSigningKey{Node: name, Retire: true, Reason: "replaced"})
-		l.Must(member.RecordChange{Op: member.OpRemove, Name: name})
+		l.Must(membership.RecordChange{Op: membership.OpRemove, Name: name})
 	}
 }
 
@@ -143,10 +143,10 @@ func TestNameServersFollowTheirWitness(t *testing.T) {
 		{"remove", "10.0.2.12:7400", "", "10.0.2.12", "fd00::2 false,10.0.2.12 false,"},
 	} {
 		before, hash := l.State(), l.State().Hash()
-		l.Must(member.RecordChange{Op: c.op, Name: "w2", FormerPeer: c.from, Peer: c.to})
+		l.Must(membership.RecordChange{Op: c.op, Name: "w2", FormerPeer: c.from, Peer: c.to})
 		ns, former := l.State().Config.Zones[0].NS, ""
 		for _, f := range l.State().FormerAddresses(nil) {
-			former += fmt.Sprintf("%s %t,", member.CanonicalHost(f.Peer), f.Reverted)
+			former += fmt.Sprintf("%s %t,", membership.CanonicalHost(f.Peer), f.Reverted)
 		}
 		if ns[0].Address != "10.0.1.11" || ns[1].Address != c.ns || former != c.former || l.State().MovedPeerAddress("w2") != c.to {
 			t.Errorf("%+v: %v, former %s", c, ns, former)
@@ -178,7 +178,7 @@ func TestOneRiskAtATime(t *testing.T) {
 		{8, 60, "w3", "tried", "b", true},
 		{69, 60, "w1", "tried", "c", true}, // w3 was never heard of again
 	} {
-		res := l.AdvanceTo(entry.Time(c.at * time.Second)).Do(member.ApplianceSettingsChange{Node: c.node, Step: c.step, Change: c.change, RiskDuration: c.risk * time.Second})
+		res := l.AdvanceTo(entry.Time(c.at * time.Second)).Do(membership.ApplianceSettingsChange{Node: c.node, Step: c.step, Change: c.change, RiskDuration: c.risk * time.Second})
 		if (res.Err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, res.Err)
 		}
@@ -188,14 +188,14 @@ func TestOneRiskAtATime(t *testing.T) {
 // TestMachineVersion words each step that a version of an appliance may take.
 func TestMachineVersion(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
-	c := member.ApplianceUpdate{Node: "w1", Version: "0.3.0", PreviousVersion: "0.2.0", By: "anna", KeyID: "00ff", Reason: "its signature is wrong"}
+	c := membership.ApplianceUpdate{Node: "w1", Version: "0.3.0", PreviousVersion: "0.2.0", By: "anna", KeyID: "00ff", Reason: "its signature is wrong"}
 	for step, want := range map[string]string{
-		member.VersionInstalled:  "info witness w1 installed version 0.3.0 and is starting it. The previous version was 0.2.0, and the image was signed with key 00ff",
-		member.VersionConfirmed:  "info witness w1 is healthy after its upgrade from version 0.2.0 to 0.3.0",
-		member.VersionRolledBack: "warn witness w1 automatically rolled back to version 0.2.0",
-		member.VersionLost:       "warn witness w1 still runs version 0.2.0. It lost power before version 0.3.0",
-		member.VersionRejected:   "warn witness w1 rejected an upgrade: its signature is wrong",
-		member.VersionFound:      "warn witness w1 changed from version 0.2.0 to 0.3.0. The new version was written directly to its disk",
+		membership.VersionInstalled:  "info witness w1 installed version 0.3.0 and is starting it. The previous version was 0.2.0, and the image was signed with key 00ff",
+		membership.VersionConfirmed:  "info witness w1 is healthy after its upgrade from version 0.2.0 to 0.3.0",
+		membership.VersionRolledBack: "warn witness w1 automatically rolled back to version 0.2.0",
+		membership.VersionLost:       "warn witness w1 still runs version 0.2.0. It lost power before version 0.3.0",
+		membership.VersionRejected:   "warn witness w1 rejected an upgrade: its signature is wrong",
+		membership.VersionFound:      "warn witness w1 changed from version 0.2.0 to 0.3.0. The new version was written directly to its disk",
 	} {
 		c.Step = step
 		if l.Must(c); len(l.LastEvents) != 1 {
@@ -206,6 +206,6 @@ func TestMachineVersion(t *testing.T) {
 			t.Errorf("%s: %s by %q\nwant %s", step, got, ev.By, want)
 		}
 	}
-	l.ExpectRejected(member.ApplianceUpdate{Node: "w1", Step: "flashed"})
-	l.ExpectRejected(member.ApplianceUpdate{Step: member.VersionConfirmed})
+	l.ExpectRejected(membership.ApplianceUpdate{Node: "w1", Step: "flashed"})
+	l.ExpectRejected(membership.ApplianceUpdate{Step: membership.VersionConfirmed})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/access/authn"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
@@ -28,7 +28,7 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 	issuedBefore := issue(pki.KindPrincipal, "ann")
 	ca, _, err := k.authority() // Every witness can do this.
 	must.NoError(t, err)
-	n.Must(t, member.RecordChange{Op: member.OpRemove, Name: "w2"})
+	n.Must(t, membership.RecordChange{Op: membership.OpRemove, Name: "w2"})
 
 	gate := authn.New(authn.Options{Node: n, Cluster: "quorate", Log: slog.New(slog.DiscardHandler)})
 	public, now := must.Get(pki.NewKey())(t).Public(), time.Now()
@@ -54,7 +54,7 @@ func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
 
 	// The old authority stays exposed after it has been replaced, and the new one is not.
 	next := must.Get(pki.NewCA("quorate", time.Hour, now))(t)
-	must.NoError(t, k.keep(t.Context(), member.CA{Cert: string(next.PEM()), Replace: true}, "key", ""))
+	must.NoError(t, k.keep(t.Context(), membership.CA{Cert: string(next.PEM()), Replace: true}, "key", ""))
 	must.NoError(t, pki.CheckRecorded(must.Get(next.SignPrincipal("ann", public, time.Hour, now))(t), n.State()))
 	if pki.CheckRecorded(must.Get(ca.SignPrincipal("ann", public, time.Hour, now))(t), n.State()) == nil {
 		t.Error("the old authority is no longer exposed")
@@ -65,11 +65,11 @@ func TestRemovalEndsTheInvitationsOfThatWitness(t *testing.T) {
 	k, n := first(t, pki.WitnessCertLifetime, 0)
 	must.NoError(t, k.importAuthority(t.Context()))
 	secret, _ := invited(t, k)
-	n.Must(t, member.RecordChange{Op: member.OpRemove, Name: "w2"})
+	n.Must(t, membership.RecordChange{Op: membership.OpRemove, Name: "w2"})
 	if n.State().Invitation(pki.HashSecret(secret)) == nil {
 		t.Fatal("the removal of another witness has ended the invitation")
 	}
-	n.Must(t, member.RecordChange{Op: member.OpRemove, Name: "w1"})
+	n.Must(t, membership.RecordChange{Op: membership.OpRemove, Name: "w1"})
 	if n.State().Invitation(pki.HashSecret(secret)) != nil {
 		t.Error("the removed witness can use its own invitation")
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // follow puts the new address of this witness into its certificate, in place of those that it
@@ -19,7 +19,7 @@ func (k *CertManager) follow(context.Context) error {
 	if k.Identity == nil || s.CA() == nil || peer == "" || peer != k.Membership.Peers()[name] {
 		return nil
 	}
-	leaf, host := k.Identity.Current().Leaf, member.CanonicalHost(peer)
+	leaf, host := k.Identity.Current().Leaf, membership.CanonicalHost(peer)
 	if leaf.VerifyHostname(host) == nil {
 		return nil
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // Sealer keeps secrets out of the log.
@@ -146,7 +146,7 @@ func (k *CertManager) importAuthority(ctx context.Context) error {
 				return nil // another witness gives us the data key first
 			}
 			// A backup was restored, and nobody is left who could open it.
-			return k.keep(ctx, member.CA{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
+			return k.keep(ctx, membership.CA{Cert: now.Cert, By: now.By}, keyPEM, k.gossipKey())
 		}
 		if err := k.recordFirst(ctx, raw, ca); err != nil {
 			return err
@@ -157,7 +157,7 @@ func (k *CertManager) importAuthority(ctx context.Context) error {
 	if s.CA() == nil && !k.Node.IsLeader() {
 		return nil // all witnesses of a fixed set have the key
 	}
-	return k.keep(ctx, member.CA{Cert: string(ca.PEM()), Replace: s.CA() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
+	return k.keep(ctx, membership.CA{Cert: string(ca.PEM()), Replace: s.CA() != nil, By: "witness " + k.Node.Name() + ", from " + path}, keyPEM, k.gossipKey())
 }
 
 func (k *CertManager) gossipKey() string {
@@ -182,7 +182,7 @@ func matching(raw []byte, authorities []*x509.Certificate) (*pki.CA, string, err
 	return nil, "", last
 }
 
-func (k *CertManager) keep(ctx context.Context, a member.CA, key, gossip string) error {
+func (k *CertManager) keep(ctx context.Context, a membership.CA, key, gossip string) error {
 	var err error
 	if a.Key, err = k.Sealer.SealText(placeKey, key); err != nil {
 		return err
@@ -206,10 +206,10 @@ func (k *CertManager) reseal(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return k.keep(ctx, member.CA{Cert: a.Cert, By: a.By}, key, gossip)
+	return k.keep(ctx, membership.CA{Cert: a.Cert, By: a.By}, key, gossip)
 }
 
-func (k *CertManager) secrets(a *member.CA) (key, gossip string, err error) {
+func (k *CertManager) secrets(a *membership.CA) (key, gossip string, err error) {
 	if key, err = k.Sealer.OpenText(placeKey, a.Key); err == nil && a.GossipKey != "" {
 		gossip, err = k.Sealer.OpenText(placeGossip, a.GossipKey)
 	}
@@ -265,9 +265,9 @@ func (k *CertManager) renew(context.Context) error {
 }
 
 // record is what the state keeps of a certificate.
-func record(c *x509.Certificate, by string) member.Certificate {
+func record(c *x509.Certificate, by string) membership.Certificate {
 	_, kind, name, _ := pki.PrincipalOf(c)
-	return member.Certificate{
+	return membership.Certificate{
 		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, NotBefore: c.NotBefore.Add(pki.Backdate).Unix(), NotAfter: c.NotAfter.Unix(),
 		KeyFingerprint: pki.KeyFingerprint(c), Issuer: c.Issuer.CommonName, By: by,
 	}
@@ -282,7 +282,7 @@ func (k *CertManager) report(ctx context.Context) error {
 	if c.Kind != pki.KindWitness || c.Name != k.Node.Name() {
 		return nil // it is good for clients only
 	}
-	if slices.ContainsFunc(k.Node.State().Certificates(), func(known *member.Certificate) bool { return known.Serial == c.Serial }) {
+	if slices.ContainsFunc(k.Node.State().Certificates(), func(known *membership.Certificate) bool { return known.Serial == c.Serial }) {
 		return nil
 	}
 	return k.propose(ctx, c)
@@ -296,7 +296,7 @@ func (k *CertManager) warn(ctx context.Context) error {
 	s, now := k.Node.State(), time.Now().Unix()
 	for _, c := range s.Certificates() {
 		due := s.CertificateWarningDays(c, now)
-		if c.Kind == pki.KindWitness && !k.Membership.IsVoter(c.Name) && due != member.WarningForgotten {
+		if c.Kind == pki.KindWitness && !k.Membership.IsVoter(c.Name) && due != membership.WarningForgotten {
 			due = 0 // it is no witness any more
 		}
 		if due != c.WarningDays && (due <= 0 || c.WarningDays == 0 || due < c.WarningDays) {
@@ -324,7 +324,7 @@ func (k *CertManager) takeIn(ctx context.Context) {
 	}
 }
 
-func (k *CertManager) add(ctx context.Context, w member.Enroll) error {
+func (k *CertManager) add(ctx context.Context, w membership.Enroll) error {
 	if !k.Membership.IsVoter(w.Name) {
 		w.Peer = cmp.Or(k.Membership.Peers()[w.Name], w.Peer) // it may have moved while it waits for its vote
 		// Asked first: a member that does not answer would count as a failed one.
@@ -335,5 +335,5 @@ func (k *CertManager) add(ctx context.Context, w member.Enroll) error {
 			return err
 		}
 	}
-	return k.propose(ctx, member.CompleteEnrollment{Name: w.Name})
+	return k.propose(ctx, membership.CompleteEnrollment{Name: w.Name})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 const (
@@ -55,11 +55,11 @@ func (v *EventReporter) tell(ctx context.Context) bool {
 			v.Log.Error("cannot read the report of an upgrade or settings change, so it will be missing from the audit log", "file", file, "err", err)
 		} else {
 			pctx, cancel := context.WithTimeout(ctx, versionsTime)
-			var news entry.Command = member.ApplianceUpdate{
+			var news entry.Command = membership.ApplianceUpdate{
 				Node: v.Node.Name(), Step: n.Step, Version: n.Version, PreviousVersion: n.Before, By: n.By, KeyID: n.Key, Reason: n.Reason,
 			}
 			if n.Change != "" {
-				news = member.ApplianceSettingsChange{Node: v.Node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
+				news = membership.ApplianceSettingsChange{Node: v.Node.Name(), Step: n.Step, Change: n.Change, By: n.By, Reason: n.Reason}
 			}
 			_, err = v.Node.Propose(pctx, news)
 			cancel()

@@ -1,4 +1,4 @@
-package member_test
+package membership_test
 
 import (
 	"os"
@@ -11,35 +11,35 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 func TestPlacement(t *testing.T) {
-	spec := func(name, site, uplink string, needs ...string) member.WitnessSpec {
-		return member.WitnessSpec{Name: name, Site: site, Uplink: uplink, DependsOn: needs}
+	spec := func(name, site, uplink string, needs ...string) membership.WitnessSpec {
+		return membership.WitnessSpec{Name: name, Site: site, Uplink: uplink, DependsOn: needs}
 	}
 	ms := time.Millisecond
 	for _, c := range []struct {
 		name     string
-		all      []member.WitnessSpec
-		trips    member.RoundTrips
+		all      []membership.WitnessSpec
+		trips    membership.RoundTrips
 		want     []string // kinds; ! = no majority is left
 		impaired string
 	}{
-		{"three sites", []member.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u2"), spec("c", "z", "u3")}, nil, nil, ""},
-		{"two of three at one site", []member.WitnessSpec{spec("a", "x", "u1"), spec("b", "x", "u2"), spec("c", "z", "u3")}, nil, []string{"site!"}, ""},
-		{"two of five at one site", []member.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site"}, ""},
-		{"one line for two sites", []member.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")}, nil, []string{"uplink!"}, ""},
-		{"the same name server", []member.WitnessSpec{spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q")}, nil, []string{"dns"}, ""},
-		{"far", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}, ""},
-		{"measured on one side only", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"b": {"a": 80 * ms}}, []string{"slow"}, ""},
-		{"near enough", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"a": {"b": 20 * ms}}, nil, ""},
-		{"the same room", []member.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, member.RoundTrips{"a": {"b": ms / 10}}, []string{"near"}, ""},
-		{"two of five at one site, and a third is impaired", []member.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site!"}, "c"},
+		{"three sites", []membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u2"), spec("c", "z", "u3")}, nil, nil, ""},
+		{"two of three at one site", []membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "x", "u2"), spec("c", "z", "u3")}, nil, []string{"site!"}, ""},
+		{"two of five at one site", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site"}, ""},
+		{"one line for two sites", []membership.WitnessSpec{spec("a", "x", "u1"), spec("b", "y", "u1"), spec("c", "z", "u3")}, nil, []string{"uplink!"}, ""},
+		{"the same name server", []membership.WitnessSpec{spec("a", "x", "", "dns:ns1"), spec("b", "y", "", "dns:ns1", "ntp:p"), spec("c", "z", "", "ntp:q")}, nil, []string{"dns"}, ""},
+		{"far", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"a": {"b": 90 * ms}, "b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"measured on one side only", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"b": {"a": 80 * ms}}, []string{"slow"}, ""},
+		{"near enough", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"a": {"b": 20 * ms}}, nil, ""},
+		{"the same room", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "y", "")}, membership.RoundTrips{"a": {"b": ms / 10}}, []string{"near"}, ""},
+		{"two of five at one site, and a third is impaired", []membership.WitnessSpec{spec("a", "x", ""), spec("b", "x", ""), spec("c", "z", ""), spec("d", "d", ""), spec("e", "e", "")}, nil, []string{"site!"}, "c"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, r := range member.PlacementRisks(c.all, c.trips, 300*ms, strings.Fields(c.impaired)...) {
+			for _, r := range membership.PlacementRisks(c.all, c.trips, 300*ms, strings.Fields(c.impaired)...) {
 				kind := r.Kind
 				if r.Fatal {
 					kind += "!"
@@ -57,7 +57,7 @@ func TestPlacement(t *testing.T) {
 }
 
 func TestPlacementOfAConfiguration(t *testing.T) {
-	cfg := witness.Config{Sites: []host.Site{{Name: "x"}}, Witnesses: []member.WitnessSpec{{Name: "a", Site: "x"}, {Name: "b", Site: "x", DependsOn: []string{"coffee"}}}}
+	cfg := witness.Config{Sites: []host.Site{{Name: "x"}}, Witnesses: []membership.WitnessSpec{{Name: "a", Site: "x"}, {Name: "b", Site: "x", DependsOn: []string{"coffee"}}}}
 	if w := cfg.Warnings(); len(w) != 1 || w[0].Path != "witnesses[1]" {
 		t.Errorf("warnings %+v", w)
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 )
 
 // DecryptCA returns the authority of a state, with its key; open opens a
 // sealed text.
-func DecryptCA(a *member.CA, open func(place, text string) (string, error)) (*pki.CA, error) {
+func DecryptCA(a *membership.CA, open func(place, text string) (string, error)) (*pki.CA, error) {
 	keyPEM, err := open(placeKey, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("cannot decrypt the CA key in the backup. Cause: %w", err)
@@ -23,7 +23,7 @@ func DecryptCA(a *member.CA, open func(place, text string) (string, error)) (*pk
 // with the authority that the backup holds: those who had a certificate of the
 // lost witnesses, people and programs, are believed by the new ones and believe
 // them.
-func WriteRestoredIdentity(a *member.CA, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
+func WriteRestoredIdentity(a *membership.CA, open func(place, text string) (string, error), files pki.Files, name string, addresses []string, now time.Time) error {
 	ca, err := DecryptCA(a, open)
 	if err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/secret"
 )
 
@@ -66,7 +66,7 @@ func first(t *testing.T, life, ago time.Duration) (*CertManager, *single) {
 	n := &single{Node: memlog.New(), there: map[string]bool{}}
 	n.Must(t,
 		entry.Bootstrap{ClusterID: 1, Level: entry.MaxFeatureLevel},
-		member.NodeKey{Node: "w1", PublicKey: "p"},
+		membership.NodeKey{Node: "w1", PublicKey: "p"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "b"}}},
 	)
 	ca := must.Get(pki.NewCA("quorate", pki.CALifetime, time.Now().Add(-ago)))(t)
@@ -126,13 +126,13 @@ func TestRenewal(t *testing.T) {
 
 // invited returns the secret of a new invitation, and a request for a certificate.
 func invited(t *testing.T, k *CertManager) (secret, request string) {
-	token := must.Get(pki.ParseJoinToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}))(t)))(t)
+	token := must.Get(pki.ParseJoinToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, membership.Inviter{By: "ann"}))(t)))(t)
 	return token.SecretText(), string(must.Get(pki.NewCSR(must.Get(pki.NewKey())(t)))(t))
 }
 
 func TestJoin(t *testing.T) {
 	k, n := first(t, pki.WitnessCertLifetime, 0)
-	if _, err := k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}); entry.ErrorCode(err) != entry.CodeNotFound {
+	if _, err := k.Invite(t.Context(), "", "", time.Hour, membership.Inviter{By: "ann"}); entry.ErrorCode(err) != entry.CodeNotFound {
 		t.Errorf("an invitation without an authority: %v", err)
 	}
 	must.NoError(t, k.importAuthority(t.Context()))
