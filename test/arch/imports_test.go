@@ -61,7 +61,7 @@ var tools = []string{
 var uses = map[string][]string{
 	"witness":                      nil,
 	"witness/host/fence":           {"fencing"},
-	"witness/sim":                  {"witness/leader", "witness/raft/lease", "witness/cluster/corosync/expiry", "witness/agent/core", "witness/agent/driver"},
+	"witness/sim":                  {"witness/leader", "witness/raft/lessor", "witness/cluster/corosync/expiry", "witness/agent/core", "witness/agent/driver"},
 	"witness/zone":                 {"dnsfailover"},
 	"witness/alert/condition":      {"witness/drift"},
 	"witness/drift":                {"image/update", "hw"},

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/raft/lease"
+	"github.com/quorate/quorate/witness/raft/lessor"
 )
 
 // mark commits what is left of leases that nobody renews.
@@ -31,13 +31,13 @@ type unmarker struct {
 }
 
 type unmarking struct {
-	backs []lease.CheckpointReset
+	backs []lessor.CheckpointReset
 	done  chan struct{}
 	err   error
 }
 
 // unmark takes the mark of a lease back. It returns nil when that is committed.
-func (n *Node) unmark(ctx context.Context, l *leadership, back lease.CheckpointReset) error {
+func (n *Node) unmark(ctx context.Context, l *leadership, back lessor.CheckpointReset) error {
 	u := &l.unmarker
 	u.mu.Lock()
 	if u.next == nil {

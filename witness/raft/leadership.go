@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/raft/lease"
+	"github.com/quorate/quorate/witness/raft/lessor"
 )
 
 // leadership is one term in which this node leads. All that only a leader has,
@@ -25,7 +25,7 @@ type leadership struct {
 
 	began time.Time // when it took office
 
-	lease *lease.Lessor // deadlines; never taken over from another leadership
+	lease *lessor.Lessor // deadlines; never taken over from another leadership
 
 	unmarker unmarker
 
@@ -136,7 +136,7 @@ func (n *Node) followLeadership(ctx context.Context, r *raft.Raft) {
 func (n *Node) beginLeadership(parent context.Context, r *raft.Raft) (end func()) {
 	ctx, cancel := context.WithCancel(parent)
 	l := &leadership{term: r.CurrentTerm(), ctx: ctx, ready: make(chan struct{}), work: make(chan func())}
-	l.lease = lease.New(n.opts.ElectionTimeout)
+	l.lease = lessor.New(n.opts.ElectionTimeout)
 	for range workers {
 		n.background.start(l.serveWork) // refused in a shutdown, when nobody needs them
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/raft/lease"
+	"github.com/quorate/quorate/witness/raft/lessor"
 )
 
 // keepLeases ends leases whose deadline has passed, until the leadership ends.
 // The loop watches itself: if it was not run for some ticks, neither were the
 // renewals, so every lease gets its full time again, as after an election.
 func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
-	tick := time.NewTicker(lease.TickInterval)
+	tick := time.NewTicker(lessor.TickInterval)
 	defer tick.Stop()
 	var work panics.Jobs
 	defer work.Wait()
@@ -79,7 +79,7 @@ func (g *gapWatch) paused(now time.Time) time.Duration {
 }
 
 // longestGap is the longest time between two ticks that is not a pause.
-func (n *Node) longestGap() time.Duration { return max(3*lease.TickInterval, n.opts.HeartbeatTimeout) }
+func (n *Node) longestGap() time.Duration { return max(3*lessor.TickInterval, n.opts.HeartbeatTimeout) }
 
 // keepContact has leadership proven often enough for [Node.ContactAge].
 func (n *Node) keepContact(l *leadership) {

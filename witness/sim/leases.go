@@ -5,13 +5,13 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/raft/lease"
+	"github.com/quorate/quorate/witness/raft/lessor"
 )
 
 // leases is what witness/raft does around the lessor of a leader: it gives it the time, proves
 // leadership and commits. It is woken at the next deadline instead of at each tick.
 type leases struct {
-	lessor *lease.Lessor
+	lessor *lessor.Lessor
 	due    time.Duration // of the next look
 }
 
@@ -31,7 +31,7 @@ func (n *node) armLeases() {
 	if n.w.opt.Bugs.InheritDeadlines {
 		since = since.Add(-ttl*2/3 - electionTimeout)
 	}
-	n.leases = leases{lessor: lease.New(electionTimeout), due: n.w.now}
+	n.leases = leases{lessor: lessor.New(electionTimeout), due: n.w.now}
 	n.lessor.Promote(since, n.st)
 	n.keepLeases()
 }
@@ -50,7 +50,7 @@ func (n *node) keepLeases() {
 		w.report.LeaseCheckpoints++
 		n.propose(cluster.LeaseCheckpoint{Remaining: rests, Term: n.term}, func(witness.Result) { deadlines.FinishCheckpoints(rests) })
 	}
-	due := w.now + max(deadlines.NextWait(now, ttl), lease.TickInterval)
+	due := w.now + max(deadlines.NextWait(now, ttl), lessor.TickInterval)
 	if n.due > w.now && n.due <= due {
 		return // a look comes in time
 	}
@@ -96,10 +96,10 @@ func (n *node) renew(id int64, reply func(ttl int64)) {
 		}
 		switch got := deadlines.Renew(n.leaseClock(), n.st, id); {
 		case got.Wait != nil:
-			n.w.after(lease.TickInterval, &n.actor, again)
+			n.w.after(lessor.TickInterval, &n.actor, again)
 		case got.CheckpointReset != nil && !n.w.opt.Bugs.RenewDespiteCheckpoint:
 			n.propose(cluster.LeaseCheckpoint{Term: n.term, Remaining: []cluster.RemainingTTL{got.CheckpointReset.RemainingTTL}}, func(witness.Result) {
-				deadlines.FinishCheckpointResets([]lease.CheckpointReset{*got.CheckpointReset})
+				deadlines.FinishCheckpointResets([]lessor.CheckpointReset{*got.CheckpointReset})
 				again()
 			})
 		case got.CheckpointReset == nil && got.TTL == 0:

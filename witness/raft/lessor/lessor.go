@@ -1,9 +1,9 @@
-// Package lease keeps the deadlines of leases for one leadership: when a lease is due to end, what a
+// Package lessor keeps the deadlines of leases for one leadership: when a lease is due to end, what a
 // renewal may be answered, and when to write down how long a lease has left.
 //
 // It reads no clock, proves no leadership and proposes nothing: package raft does, and so does the
 // simulator. Start at [Lessor.Promote], [Lessor.Renew] and [Lessor.StartExpiry].
-package lease
+package lessor
 
 import (
 	"math"
