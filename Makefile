@@ -30,7 +30,7 @@ build: ## build static binaries in bin/
 test: ## run all tests that need neither root nor a network
 	GOGC=400 $(GO) test -vet=off -p $$((2 * $$(nproc))) $(QUICK) $(PKGS)
 
-race: ## run the tests with the race detector (PKGS=./witness/raft selects packages)
+race: ## run the tests with the race detector (PKGS=./witness/consensus selects packages)
 	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
 
 check: lint ## run the linters, and check the architecture rules and the links in the documentation
@@ -58,7 +58,7 @@ vulncheck: ## check the dependencies for known vulnerabilities (requires access 
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(PKGS)
 
 raft-long: ## run the complete Raft fault injection tests, of which `make test` runs a subset
-	CGO_ENABLED=0 $(GO) test ./witness/raft -args -long
+	CGO_ENABLED=0 $(GO) test ./witness/consensus -args -long
 
 STEPS ?= 1e8
 sim: ## run the simulator for STEPS steps (default 1e8). SCENARIO=name selects a scenario, and SEED=n replays one run
@@ -77,7 +77,7 @@ nightly: ## run the long fuzz, random input, PDU, Raft, race and simulator tests
 	$(MAKE) fuzz FUZZTIME=10m
 	$(GO) test ./witness -run TestHostileEntries -timeout 3h -args -hostile 1000000
 	$(GO) test ./fencing/pdu -run TestSchedules -timeout 6h -args -schedules 1000000
-	$(GO) test ./witness/raft -args -long
+	$(GO) test ./witness/consensus -args -long
 	$(MAKE) race sim sim-mutations
 
 demo: ## show a site failover on this host, with three witnesses, a simulated database and simulated BMCs

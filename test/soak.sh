@@ -15,7 +15,7 @@ for i in $(seq 1 "$rounds"); do
   go test -count=1 -timeout 2h -run TestSchedules -v ./fencing -args -schedules 100000 -first-seed "$((i * 1000003))"
   go test -count=1 -timeout 6h -run TestSchedules -v ./fencing/pdu -args -schedules 1000000 -first-seed "$((i * 1000003))"
   go test -count=1 -parallel 16 -run TestSlips -v ./witness/host/fence -args -slips 200 -first-seed "$((i * 1000003))"
-  go test -count=1 ./witness/raft -args -long
+  go test -count=1 ./witness/consensus -args -long
   go test -count=1 ./witness/etcdapi ./fencing/...
   QUORATE_ROUNDS=$fault_rounds go test -tags integration -count=1 -timeout 6h -run 'TestLinearizable|TestLeases|TestLocks' -v ./test/etcd
   QUORATE_ROUNDS=50 go test -tags integration -count=1 -timeout 2h -run 'TestLeaderDiesDuringRingCut|TestWitnessesIsolatedInTurn' -v ./test/pacemaker

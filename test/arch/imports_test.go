@@ -61,7 +61,7 @@ var tools = []string{
 var uses = map[string][]string{
 	"witness":                      nil,
 	"witness/host/fence":           {"fencing"},
-	"witness/sim":                  {"witness/leader", "witness/raft/lessor", "witness/cluster/corosync/expiry", "witness/agent/core", "witness/agent/driver"},
+	"witness/sim":                  {"witness/leader", "witness/consensus/lessor", "witness/cluster/corosync/expiry", "witness/agent/core", "witness/agent/driver"},
 	"witness/zone":                 {"dnsfailover"},
 	"witness/alert/condition":      {"witness/drift"},
 	"witness/drift":                {"image/update", "hw"},
@@ -182,8 +182,8 @@ func refuses(dir, path string) string {
 		return "the top-level folders are fixed"
 	case !ours && pure && strings.Contains(strings.Split(path, "/")[0], "."):
 		return dir + " is pure: the standard library only"
-	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(dir, "witness/raft") && rule != "test":
-		return "only witness/raft knows the Raft library"
+	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(dir, "witness/consensus") && rule != "test":
+		return "only witness/consensus knows the Raft library"
 	case ours && within(own, "witness/httpapi") && !slices.Contains(httpapiImporters, dir):
 		return "only the daemon imports the HTTP handlers; use the types in witness/api or witness/adminapi"
 	case !ours, dependsOn(dir, own):

@@ -32,7 +32,7 @@ var retiredTerms = map[string]string{
 
 // allowedTerms lists the exceptions as "file: term", each with the reason.
 var allowedTerms = map[string]string{
-	"witness/raft/rollback_settle.go: nobody": "it is stored as a Raft vote, and is never shown",
+	"witness/consensus/rollback_settle.go: nobody": "it is stored as a Raft vote, and is never shown",
 }
 
 var word = regexp.MustCompile(`[a-z]+`)

@@ -216,7 +216,7 @@ func (v *victim) endedBy(t *testing.T, want string) {
 // as soon as the injector wants it.
 func withInjector(t *testing.T) *image.Appliance {
 	t.Helper()
-	const file, place = "../../witness/raft/store.go", "func (l *watchedLog) StoreLogs(es []*raft.Log) error {\n"
+	const file, place = "../../witness/consensus/store.go", "func (l *watchedLog) StoreLogs(es []*raft.Log) error {\n"
 	change := overlay(t, file, "import (", "import blocking \"os\"\nimport (", place, place+`if _, err := blocking.Stat("/run/blocked"); err == nil { select {} };`)
 	a := appliance(t, "v9.1.0")
 	a.Programs = append(a.Programs, executable("/bin/witness-init", a.Programs[0].Data))

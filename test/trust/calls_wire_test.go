@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/raft"
+	"github.com/quorate/quorate/witness/consensus"
 )
 
 func (r *callsRig) dial(port string) net.Conn {
@@ -134,7 +134,7 @@ func (r *callsRig) dnsDoor() door {
 func (r *callsRig) peerDoor() door {
 	const greeting = `{"v":1,"cluster":"lab","from":"w9","disk":"1"}`
 	d := door{}
-	for _, method := range append(raft.RPCMethods(), "Raft", "any other") {
+	for _, method := range append(consensus.RPCMethods(), "Raft", "any other") {
 		d[method] = func(who string) bool {
 			conn := tls.Client(r.dial("7400"), r.shows(who))
 			defer conn.Close()

@@ -6,13 +6,13 @@ import (
 	"log/slog"
 	"maps"
 
+	"github.com/quorate/quorate/witness/consensus"
 	"github.com/quorate/quorate/witness/doctor"
-	"github.com/quorate/quorate/witness/raft"
 )
 
 // DescribeMachine returns the files, ports and peers that `witnessd doctor` checks.
 func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
-	peers, _ := raft.KnownPeers(c.DataDir) // the file has only the first witnesses, where they were then
+	peers, _ := consensus.KnownPeers(c.DataDir) // the file has only the first witnesses, where they were then
 	if len(peers) == 0 {
 		peers = maps.Clone(c.Peers)
 	}

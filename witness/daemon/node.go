@@ -16,17 +16,17 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/hw/supervise"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/consensus"
 	"github.com/quorate/quorate/witness/doctor"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/etcdapi"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/membership"
-	"github.com/quorate/quorate/witness/raft"
 )
 
 // backend is the node as the workers see it, with what other rooms ask about its members in their own words.
 type backend struct {
-	*raft.Node
+	*consensus.Node
 	cfg *Config
 }
 
@@ -37,14 +37,14 @@ func (b *backend) Changed() <-chan struct{} { return b.SignificantChange() }
 const metaAppliance = "appliance"
 
 // RaftOptions returns the identity of the witness and the location of its Raft log.
-func (c *Config) RaftOptions() raft.Options {
-	return raft.Options{
+func (c *Config) RaftOptions() consensus.Options {
+	return consensus.Options{
 		Name: c.Name, Cluster: c.Cluster, DataDir: c.DataDir, Listen: c.Peer.Listen, Advertise: c.Peer.Advertise, Peers: c.Peers,
 		MachineIdentity: cmp.Or(c.Hardware.Root, "/").Identity,
 	}
 }
 
-func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logger, reg prometheus.Registerer) (n *raft.Node, err error) {
+func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logger, reg prometheus.Registerer) (n *consensus.Node, err error) {
 	o := cfg.RaftOptions()
 	if o.GossipKey, err = cfg.gossipKey(); err != nil {
 		return nil, err
@@ -57,10 +57,10 @@ func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logg
 	o.VMGeneration, o.IgnoreVMGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreVMGenerationID
 	o.OnConnRejected, o.Log, o.Registerer = refused, log, reg
 	o.Meta = map[string]string{
-		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, raft.MetaVersion: cfg.version,
-		metaAppliance: strconv.FormatBool(supervise.OnAppliance()), raft.MetaGossip: cfg.Peer.Gossip,
+		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, consensus.MetaVersion: cfg.version,
+		metaAppliance: strconv.FormatBool(supervise.OnAppliance()), consensus.MetaGossip: cfg.Peer.Gossip,
 	}
-	return raft.Open(o)
+	return consensus.Open(o)
 }
 
 // generation returns how the node asks for the generation ID of its machine. What it finds

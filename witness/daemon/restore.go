@@ -17,10 +17,10 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/consensus"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/membership/enroll"
-	"github.com/quorate/quorate/witness/raft"
 	"github.com/quorate/quorate/witness/secret/seal"
 )
 
@@ -68,7 +68,7 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if res.Err != nil {
 		return res.Err
 	}
-	if err := raft.Restore(cfg.RaftOptions(), s); err != nil {
+	if err := consensus.Restore(cfg.RaftOptions(), s); err != nil {
 		return err
 	}
 	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.DataKeys); err != nil {
@@ -127,7 +127,7 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 // Recover turns a stopped witness into a cluster of one. The list lost must name every other witness.
 // It records by as the operator, and writes the result and the next steps to w.
 func Recover(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
-	s, err := raft.Recover(ctx, cfg.RaftOptions(), lost, func(s *witness.State) (entry.Entry, error) {
+	s, err := consensus.Recover(ctx, cfg.RaftOptions(), lost, func(s *witness.State) (entry.Entry, error) {
 		index, err := s.RestoreIndex(now, 0)
 		from := "the state of " + cfg.Name + " after the loss of " + strings.Join(lost, " and ")
 		return rebirth(s, index, now, witness.Restore{Source: from, By: by, LostWitnesses: lost}), err

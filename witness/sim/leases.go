@@ -5,10 +5,10 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/raft/lessor"
+	"github.com/quorate/quorate/witness/consensus/lessor"
 )
 
-// leases is what witness/raft does around the lessor of a leader: it gives it the time, proves
+// leases is what witness/consensus does around the lessor of a leader: it gives it the time, proves
 // leadership and commits. It is woken at the next deadline instead of at each tick.
 type leases struct {
 	lessor *lessor.Lessor

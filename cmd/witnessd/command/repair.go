@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/witness/consensus"
 	"github.com/quorate/quorate/witness/daemon"
-	"github.com/quorate/quorate/witness/raft"
 )
 
 // repairResult is what a repair command prints with -o json.
@@ -65,7 +65,7 @@ they refuse the original and every other copy.`,
 		if account, err := user.Current(); err == nil {
 			operator = cmp.Or(operator, account.Username)
 		}
-		err := raft.ConfirmMove(cfg.RaftOptions(), operator, *force)
+		err := consensus.ConfirmMove(cfg.RaftOptions(), operator, *force)
 		return "The move of " + cfg.Name + " to this machine is confirmed. The witness votes again after the other " +
 			"witnesses have recorded the move. Run `witnessctl status` to see whether it is voting.", err
 	})
@@ -85,7 +85,7 @@ Each witness then waits for all the others. The entry is skipped only if none of
 ever applied it, so their states stay identical and no client has seen its result.`,
 		Example: "  witnessd skip-entry --index 18234 --term 7\n  witnessd skip-entry --cancel",
 	}
-	var request raft.SkipRequest
+	var request consensus.SkipRequest
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
@@ -95,12 +95,12 @@ ever applied it, so their states stay identical and no client has seen its resul
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {
-			return cfg.Name + " now has no pending request to skip an entry.", raft.CancelSkip(cfg.DataDir)
+			return cfg.Name + " now has no pending request to skip an entry.", consensus.CancelSkip(cfg.DataDir)
 		}
 		if request.Index == 0 || request.Term == 0 {
 			return "", errors.New("nothing was changed. Set --index and --term to the values in the crash message")
 		}
-		if crashed, err := raft.HasCrashed(cfg.DataDir); err != nil {
+		if crashed, err := consensus.HasCrashed(cfg.DataDir); err != nil {
 			return "", err
 		} else if !crashed && !*force {
 			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry. If other witnesses "+
@@ -109,6 +109,6 @@ ever applied it, so their states stay identical and no client has seen its resul
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
 			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)
-		return message, raft.RequestSkip(cfg.DataDir, request)
+		return message, consensus.RequestSkip(cfg.DataDir, request)
 	})
 }

@@ -1,0 +1,312 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+)
+
+// A copy of a data directory contains the vote of its witness. If the copy and the original both
+// voted, two majorities could exist at once. Three mechanisms prevent that:
+//
+//  1. The boot record stores identifiers of the machine. A witness that starts with different ones
+//     halts until an operator confirms the move.
+//  2. A confirmation creates a new binding. Peers store the highest binding of each witness, and
+//     refuse all others. The moved witness is treated as rolled back, so it votes only after so
+//     many peers have stored its binding that the original cannot be part of any majority.
+//  3. If the identifiers are equal, peers still tell processes apart by their start counts, and
+//     disconnect the older process. A witness that is displaced twice in this way halts.
+
+const (
+	confirmationFile = "confirm-move.json"
+	// directoryKey names the path of the data directory among the identifiers. It distinguishes
+	// copies on one machine.
+	directoryKey = "data directory"
+	// displacementWindow is how long a displacement is remembered. A single one is also caused by
+	// a memory snapshot that is restored, which must not need an operator.
+	displacementWindow = time.Hour
+)
+
+var errSuperseded = errors.New("this witness has stopped voting, because an operator confirmed a copy of it " +
+	"on another machine. Shut this machine down")
+
+// machineIdentity maps the name of an identifier to its values.
+type machineIdentity map[string][]string
+
+// changes lists the identifiers that show a different machine. An identifier that only one side
+// has is ignored: a network interface can appear late, and permissions can change.
+func (m machineIdentity) changes(current machineIdentity) []string {
+	var changed []string
+	recorded, common := 0, 0
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		values, known := current[name]
+		if name != directoryKey {
+			recorded++
+			if known {
+				common++
+			}
+		}
+		if known && !slices.ContainsFunc(m[name], func(v string) bool { return slices.Contains(values, v) }) {
+			changed = append(changed, name)
+		}
+	}
+	if recorded > 0 && common == 0 {
+		changed = append(changed, "all recorded machine identifiers")
+	}
+	return changed
+}
+
+func (o *Options) machineIdentity() (machineIdentity, error) {
+	if o.MachineIdentity == nil {
+		return nil, nil
+	}
+	dir, err := filepath.Abs(o.DataDir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	identity := machineIdentity{directoryKey: {dir}}
+	maps.Copy(identity, o.MachineIdentity())
+	return identity, err
+}
+
+// binding names the copy of a witness that may vote. It is zero until the first confirmed move.
+type binding struct {
+	Count uint64 `json:"count"`
+	ID    string `json:"id"` // distinguishes two copies that were confirmed with the same count
+}
+
+// supersedes reports whether a peer that has stored b must refuse a process with the other binding.
+func (b binding) supersedes(other binding) bool { return b != other && b.Count >= other.Count }
+
+// machineRecord is the part of the boot record that binds the vote to a machine.
+type machineRecord struct {
+	Machine machineIdentity `json:"machine,omitempty"`
+	Binding binding         `json:"binding,omitzero"`
+	// SupersededBy is the count of a binding that peers prefer to this one, or 0.
+	SupersededBy uint64 `json:"superseded_by,omitempty"`
+	// DisplacedAt is when peers last preferred another process of this witness to the running one.
+	DisplacedAt time.Time `json:"displaced,omitzero"`
+	// Duplicated is set when that has happened twice within displacementWindow.
+	Duplicated bool `json:"duplicated,omitempty"`
+}
+
+// needsConfirmation returns the reason why the witness must not vote on this machine, if any.
+func (r *machineRecord) needsConfirmation(current machineIdentity) (why string, needed bool) {
+	switch changed := r.Machine.changes(current); {
+	case r.SupersededBy > 0:
+		return "does not vote, because an operator has confirmed a copy of it on another machine", true
+	case r.Duplicated:
+		return "does not vote, because two copies of this witness are running at the same time", true
+	case len(changed) > 0:
+		return "does not vote, because it was moved or copied (changed: " + strings.Join(changed, ", ") + ")", true
+	}
+	return "", false
+}
+
+// confirmation is what [ConfirmMove] leaves for the witness. It is valid for one machine and one
+// binding, so it cannot be used twice or be copied along.
+type confirmation struct {
+	Machine machineIdentity `json:"machine"`
+	Binding binding         `json:"binding"`
+	By      string          `json:"by"`
+}
+
+// ConfirmMove declares that the witness in the data directory is the one that may vote. A halted
+// witness notices that by itself. Without force, it fails if the witness needs no confirmation.
+func ConfirmMove(o Options, by string, force bool) error {
+	record, err := readExistingBootRecord(o.DataDir)
+	if err != nil {
+		return err
+	}
+	current, err := o.machineIdentity()
+	if err != nil {
+		return err
+	}
+	if _, needed := record.needsConfirmation(current); !needed && !force {
+		return errors.New("nothing was changed, because this witness has not moved. " +
+			"A copy of this witness on an identical machine cannot be detected as a move. " +
+			"To stop such a copy from voting, repeat the command on this machine with --force and restart this witness")
+	}
+	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
+}
+
+// checkMachine halts the witness if it needs a confirmation that it does not have. Otherwise it
+// records the current machine and returns true.
+func (n *Node) checkMachine() (mayVote bool, err error) {
+	if n.opts.DataDir == "" {
+		return true, nil
+	}
+	current, err := n.opts.machineIdentity()
+	if err != nil {
+		return false, fmt.Errorf("cannot read the identifiers of this machine, which show whether the witness was moved or copied: %w", err)
+	}
+	var given confirmation
+	path := filepath.Join(n.opts.DataDir, confirmationFile)
+	found, err := readJSON(path, &given)
+	if err != nil {
+		return false, fmt.Errorf("cannot read the file that confirms the move of this witness. "+
+			"Run `witnessd confirm-move` again. Cause: %w", err)
+	}
+	last := n.stores.end().Index
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m := n.guard.record
+	confirmed := found && given.Binding == m.Binding && len(given.Machine.changes(current)) == 0
+	why, needed := m.needsConfirmation(current)
+	switch {
+	case confirmed:
+		next := binding{Count: max(m.Binding.Count, m.SupersededBy) + 1, ID: randomHex()}
+		m.machineRecord = machineRecord{Machine: current, Binding: next}
+		// The original may have voted and stored entries after the copy was made.
+		n.guard.settled = false
+		m.note(&rollback{FoundIndex: last, Moved: true, Evidence: "confirmed by " + textutil.OrUnnamedUser(given.By)})
+	case needed:
+		n.halt(health.ImpairedMovedOrCopied, why)
+		return false, nil
+	case m.Machine == nil:
+		m.Machine = current
+	default:
+		maps.Copy(m.Machine, current)
+	}
+	return true, errors.Join(m.save(), atomicfile.Remove(path))
+}
+
+// awaitMachineConfirmation returns when the witness may vote on this machine.
+func (n *Node) awaitMachineConfirmation(ctx context.Context) error {
+	for n.haltReason() != nil {
+		if !retry.Sleep(ctx, askAgain) {
+			return ctx.Err()
+		}
+		if n.guard.isDiverged() {
+			continue
+		}
+		mayVote, err := n.checkMachine()
+		if err != nil {
+			return err
+		}
+		if mayVote {
+			n.setOutage(nil, true)
+		}
+	}
+	return nil
+}
+
+// checkBindings compares the bindings of both sides of a handshake with what the other side knows.
+func (n *Node) checkBindings(g *handshake) error {
+	if g.Seen != nil && g.Seen.DiskID == n.id.DiskID {
+		if err := n.checkOwnBinding(g.Seen.Binding); err != nil {
+			return err
+		}
+	}
+	raised, err := n.peers.bind(g.From, g.DiskID, g.Binding)
+	if raised {
+		n.disconnectReplaced(g.From)
+	}
+	return err
+}
+
+// checkOwnBinding stops this process if a peer prefers another copy. The next process halts.
+func (n *Node) checkOwnBinding(preferred binding) error {
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m := n.guard.record
+	if !preferred.supersedes(m.Binding) {
+		return nil
+	}
+	m.SupersededBy = max(m.SupersededBy, preferred.Count)
+	why, _ := m.needsConfirmation(nil)
+	n.halt(health.ImpairedMovedOrCopied, why)
+	n.guard.end(errSuperseded)
+	return errors.Join(errSuperseded, m.save())
+}
+
+// disconnectReplaced closes the connections of all earlier processes and copies of a witness.
+func (n *Node) disconnectReplaced(name string) {
+	latest := n.peers.get(name).Seen
+	n.transport.cutPeers(func(peer *peerCredentials) bool {
+		isOlder := peer.starts <= latest.StartCount && peer.run != latest.ProcessID
+		return peer.name == name && (isOlder || latest.Binding.supersedes(peer.binding))
+	})
+}
+
+// noteDisplacement records that peers prefer another process to this running one. Two copies that
+// are restarted by their supervisors would otherwise displace each other forever.
+func (n *Node) noteDisplacement() {
+	now := n.opts.wall()
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	if n.guard.displaced {
+		return // Each peer reports the same displacement.
+	}
+	n.guard.displaced = true
+	m := n.guard.record
+	m.Duplicated = now.Sub(m.DisplacedAt).Abs() < displacementWindow
+	m.DisplacedAt = now // noteRollback saves the record.
+}
+
+// bind stores the binding of a peer if it is higher than the known one, and refuses a lower one.
+func (b *peerTable) bind(name, disk string, claimed binding) (raised bool, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.known[name]
+	if p == nil || p.DiskID != disk || p.Seen.Binding == claimed {
+		return false, nil // meet handles unknown peers and other disks.
+	}
+	previous := p.Seen.Binding
+	if previous.supersedes(claimed) {
+		return false, fmt.Errorf("this copy of witness %q cannot vote, because an operator has confirmed a different copy. "+
+			"Shut this copy down", name)
+	}
+	p.Seen.Binding = claimed
+	if err := b.save(); err != nil {
+		p.Seen.Binding = previous // The peer must not vote until its binding would survive a restart.
+		return false, err
+	}
+	return true, nil
+}
+
+// processes returns the latest known process of each peer.
+func (b *peerTable) processes() map[string]lastSeen {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	out := map[string]lastSeen{}
+	for name, p := range b.known {
+		if p.DiskID != "" {
+			out[name] = lastSeen{DiskID: p.DiskID, StartCount: p.Seen.StartCount, ProcessID: p.Seen.ProcessID, Binding: p.Seen.Binding}
+		}
+	}
+	return out
+}
+
+// learnProcesses adopts what another witness knows about newer processes of third witnesses. This
+// finds two copies that are each connected to a different peer.
+func (n *Node) learnProcesses(reported map[string]lastSeen) {
+	for name, seen := range reported {
+		// An error means that the report is older than what is known, or will be repeated.
+		replaced, _ := n.peers.bind(name, seen.DiskID, seen.Binding)
+		n.peers.amend(name, func(p *peerInfo) {
+			sameCopy := p.DiskID == seen.DiskID && p.Seen.Binding == seen.Binding
+			// Two copies that were each started once have the same count. All peers pick the same one.
+			isLater := cmp.Or(cmp.Compare(seen.StartCount, p.Seen.StartCount), cmp.Compare(seen.ProcessID, p.Seen.ProcessID)) > 0
+			if sameCopy && isLater {
+				p.Seen.StartCount = seen.StartCount
+				p.Seen.ProcessID = seen.ProcessID
+				replaced = true
+			}
+		})
+		if replaced {
+			n.disconnectReplaced(name)
+		}
+	}
+}

@@ -1,0 +1,168 @@
+package consensus
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// Leaders that change every half TTL must not postpone the end of a lease for
+// ever. A change costs what was not marked yet: 3/8 of the TTL at the first one,
+// 1/8 later, and each time the election and its margin.
+func TestFlappingLeadersDoNotKeepALease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 20
+		for i := range 8 {
+			l := newLab(t, nil, abc...)
+			id := int64(i + 1)
+			grant(t, l.leader().Node, id, ttl)
+			l.put("/held", "v")
+			granted := time.Now()
+			time.Sleep(time.Duration(i) * ttl * time.Second / 16) // the first change comes at another phase
+			changes := 0
+			for ; time.Since(granted) < 3*ttl*time.Second; changes++ {
+				if !l.leader().hasLease(id) {
+					break
+				}
+				old := l.leader()
+				l.depose(old)
+				l.heal()
+				for end := time.Now().Add(ttl * time.Second / 2); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+					if !l.leader().hasLease(id) {
+						break
+					}
+				}
+			}
+			lived := time.Since(granted)
+			most := time.Duration(ttl)*time.Second*13/8 + time.Duration(changes)*4*300*time.Millisecond + time.Second
+			t.Logf("first change after %d/16 of the TTL: lived %s, %d changes", i, lived, changes)
+			if lived < ttl*time.Second || lived > most {
+				t.Errorf("lease of %d s lived %s with %d changes of leader, want %ds to %s", ttl, lived, changes, ttl, most)
+			}
+			l.stopAll()
+		}
+	})
+}
+
+// A client that renews late, so that marks are written, and leaders that change
+// at the worst moments: its lease may never end within a TTL of an answer.
+func TestLateRenewalsOutliveLeaderChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		seed := rand.Uint64()
+		rnd := rand.New(rand.NewPCG(seed, 0))
+		t.Logf("seed %d of the fault times (Raft has its own randomness)", seed)
+		l := newLab(t, nil, abc...)
+		const ttl = 4 * time.Second
+		grant(t, l.leader().Node, 1, 4)
+		acked := time.Now()
+		renewed, marks := 0, 0.0
+		for round := range 150 {
+			if !l.leader().hasLease(1) {
+				if lived := time.Since(acked); lived < ttl {
+					t.Fatalf("round %d: the lease ended %s after an answer", round, lived)
+				}
+				grant(t, l.leader().Node, 1, 4) // the client was too late
+				acked = time.Now()
+			}
+			time.Sleep(time.Until(acked.Add(ttl*2/5 + time.Duration(rnd.Int64N(int64(ttl/2))))))
+			old := l.leader()
+			marks += counter(t, old.Node, "lease_checkpoints_total", "")
+			if rnd.IntN(2) == 0 { // before the renewal, or right behind it
+				l.depose(old)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			got, err := l.live[abc[rnd.IntN(3)]].KeepAlive(ctx, 1)
+			cancel()
+			if err == nil && got == 0 && time.Since(acked) < ttl {
+				t.Fatalf("round %d: the lease was gone %s after an answer", round, time.Since(acked))
+			}
+			if err == nil && got > 0 {
+				acked, renewed = time.Now(), renewed+1
+			}
+			if l.leader() == old {
+				l.depose(old)
+			}
+			// Nobody renews now. The leader counts from the log.
+			for time.Since(acked) < ttl-50*time.Millisecond && rnd.IntN(3) == 0 {
+				time.Sleep(time.Until(acked.Add(ttl - 50*time.Millisecond)))
+				for name, n := range l.live {
+					if !n.hasLease(1) && name != old.name {
+						t.Fatalf("round %d: %s lost the lease %s after an answer", round, name, time.Since(acked))
+					}
+				}
+			}
+			l.heal()
+		}
+		if renewed < 50 || marks < 50 {
+			t.Errorf("%d renewals and %v marks: this test shows nothing", renewed, marks)
+		}
+	})
+}
+
+// While all renew as clients do, nothing is written.
+func TestPunctualRenewalsWriteNothing(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		lead := l.leader()
+		ttls := []int64{2, 5, 20, 60}
+		for i, ttl := range ttls {
+			grant(t, lead.Node, int64(i+1), ttl)
+		}
+		watched := size(time.Minute, 5*time.Minute)
+		end := time.Now().Add(time.Minute + watched)
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for i, ttl := range ttls {
+			clients.Go(func() {
+				for time.Now().Before(end) {
+					time.Sleep(time.Duration(ttl) * time.Second / 3)
+					if _, err := l.live["b"].KeepAlive(t.Context(), int64(i+1)); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		time.Sleep(time.Minute) // all are in step
+		before := lead.State().Index
+		time.Sleep(watched - time.Second)
+		if now := lead.State().Index; now != before {
+			t.Errorf("%d entries were written while all leases were renewed in time", now-before)
+		}
+	})
+}
+
+// A late renewal pays with one entry, and 500 at once share a few.
+func TestLateRenewalsShareEntries(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		lead := l.leader()
+		const leases = 500
+		for i := range leases {
+			grant(t, lead.Node, int64(i+1), 20)
+		}
+		time.Sleep(15 * time.Second)
+		before := lead.State().Index
+		var clients sync.WaitGroup
+		disk := l.disks[lead.name].log
+		disk.stall() // the first entry is under way until all have asked
+		for i := range leases {
+			clients.Go(func() {
+				if _, err := l.live["a"].KeepAlive(t.Context(), int64(i+1)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		time.Sleep(100 * time.Millisecond) // in the bubble: all of them wait
+		disk.thaw()
+		clients.Wait()
+		if got := lead.State().Index - before; got < 1 || got > 5 {
+			t.Errorf("%d entries for %d late renewals", got, leases)
+		}
+		for i := range leases {
+			if rest, ok := lead.State().RemainingTTL(int64(i + 1)); ok {
+				t.Fatalf("lease %d was renewed and the log says that it has %s left", i+1, rest)
+			}
+		}
+	})
+}

@@ -1,0 +1,86 @@
+package consensus
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/membership"
+)
+
+// FuzzReadSnapshot: any bytes give a state or an error, and a state that is given
+// goes on: the entries after it can be applied.
+func FuzzReadSnapshot(f *testing.F) {
+	s := someState(1)
+	var whole bytes.Buffer
+	must.NoError(f, (snapshot{s}).write(&whole))
+	f.Add(whole.Bytes(), false)
+	_, body, _ := bytes.Cut(whole.Bytes(), []byte("\n"))
+	f.Add(body, true)
+	f.Fuzz(func(t *testing.T, raw []byte, seal bool) {
+		if seal { // with a header that is right, as only a witness writes it
+			s, err := witness.Unmarshal(raw)
+			if err != nil {
+				return
+			}
+			head := must.Get(json.Marshal(snapshotHeader{Format: snapshotFormat, Index: s.Index, Hash: s.Hash()}))(t)
+			raw = append(append(head, '\n'), raw...)
+		}
+		s, err := readSnapshot(bytes.NewReader(raw))
+		if err != nil {
+			return
+		}
+		for _, cmd := range []entry.Command{entry.Noop{}, putCmd("/k", "w", 0), cluster.LeaseRevoke{ID: 1}, witness.Configure{}} {
+			s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Cmd: cmd})
+		}
+	})
+}
+
+// someState is that of a cluster with a lease, and so many keys on it.
+func someState(keys int) *witness.State {
+	cmds := []entry.Command{entry.Bootstrap{ClusterID: 7, Level: entry.MaxFeatureLevel}, cluster.LeaseGrant{ID: 1, TTL: 9}, membership.NodeKey{Node: "a", PublicKey: "b"}}
+	for i := range keys {
+		cmds = append(cmds, putCmd(fmt.Sprint("/k", i), strings.Repeat("v", 256), 1))
+	}
+	s := witness.New()
+	for _, cmd := range cmds {
+		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: cmd})
+	}
+	return s
+}
+
+// A snapshot is a header and the bytes of the state, and costs one encoding of it. That is
+// counted in allocations, which a busy machine does not change.
+func TestSnapshotEncodesOnce(t *testing.T) {
+	s := someState(1000)
+	var got strings.Builder
+	must.NoError(t, snapshot{s}.write(&got))
+	if want := fmt.Sprintf("{\"format\":1,\"index\":1003,\"hash\":%q}\n%s", s.Hash(), must.Get(s.Marshal())(t)); got.String() != want {
+		t.Errorf("the stored form has changed: %.200s", got.String())
+	}
+	once := testing.AllocsPerRun(3, func() { _, _ = s.Marshal() })
+	if all := testing.AllocsPerRun(3, func() { _ = snapshot{s}.write(io.Discard) }); all > once*5/4 {
+		t.Errorf("%v allocations for a snapshot, %v for encoding its state", all, once)
+	}
+}
+
+func BenchmarkSnapshot(b *testing.B) {
+	s := someState(10_000)
+	for name, f := range map[string]func(){
+		"encode": func() { _, _ = s.Marshal() },
+		"write":  func() { _ = snapshot{s}.write(io.Discard) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				f()
+			}
+		})
+	}
+}

@@ -1,0 +1,124 @@
+package consensus
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/membership"
+)
+
+// impairments returns what one witness knows of the others, and of itself.
+func impairments(n *running) map[string]string {
+	out := map[string]string{}
+	for _, m := range n.Witnesses() {
+		if m.Impaired != nil {
+			out[m.Name] = m.Impaired.Cause
+		}
+	}
+	return out
+}
+
+// A witness that answers and stores nothing is known to all that can be asked within ten
+// seconds, and with one more failure nothing is decided, as they say. While all is well
+// nobody is slandered, whoever restarts.
+func TestAliveIsNotAble(t *testing.T) {
+	type scenario struct {
+		happens func(l *lab, name string)
+		cause   string
+		mend    func(l *lab, name string)
+	}
+	each(t, map[string]scenario{
+		"its disk is full": {
+			func(l *lab, name string) { l.disks[name].log.full.Store(true) }, health.ImpairedDiskFull,
+			func(l *lab, name string) { l.disks[name].log.full.Store(false) },
+		},
+		"it has another address, and does not know which": {
+			func(l *lab, name string) {
+				l.crash(name)
+				l.tune = func(o *Options) { o.Advertise = "0.0.0.0:7400" }
+				l.startAt(name, "elsewhere")
+				l.tune = nil
+			}, health.ImpairedAddressMismatch,
+			func(l *lab, name string) {
+				for _, peer := range []string{"nowhere", "elsewhere"} {
+					_, err := l.leader().ChangeMembership(l.t.Context(), membership.Change{Op: membership.OpUpdate, Name: name, Peer: peer})
+					if (err == nil) != (peer == "elsewhere") {
+						l.t.Errorf("update to %s: %v", peer, err)
+					}
+				}
+			},
+		},
+	}, func(t *testing.T, c scenario) {
+		l := newLab(t, nil, abc...)
+		l.upgraded()
+		for range size(15, 60) {
+			time.Sleep(time.Second)
+			for _, r := range l.live {
+				if got := impairments(r); len(got) > 0 {
+					t.Fatalf("%s says %v while all is well", r.name, got)
+				}
+			}
+		}
+		lead, bad := l.leader(), l.follower().name
+		c.happens(l, bad)
+		put(t, lead.Node, "/after", "x")
+		time.Sleep(10 * time.Second)
+		for who, r := range l.live {
+			if got := impairments(r); who != bad && (len(got) != 1 || got[bad] != c.cause) {
+				t.Errorf("%s says %v of %s, want %s", who, got, bad, c.cause)
+			}
+		}
+		other := slices.DeleteFunc(l.followers(), func(r *running) bool { return r.name == bad })[0].name
+		if v, err := lead.EvaluateMembershipChange(t.Context(), membership.Change{Op: membership.OpRemove, Name: other}); err != nil || v.Rule != "witness.quorum" {
+			t.Errorf("removing the only other one that stores the log: %+v %v", v, err)
+		}
+
+		l.crash(other)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := lead.Propose(ctx, putCmd("/without", "x", 0)); err == nil {
+			t.Error("something was decided without a majority that stores it")
+		}
+		l.start(other)
+		c.mend(l, bad)
+		l.put("/mended", "x")
+		l.settle()
+		time.Sleep(10 * time.Second)
+		if got := impairments(l.leader()); len(got) > 0 {
+			t.Errorf("still %v", got)
+		}
+	})
+}
+
+func TestWipedWitnessIsNamed(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		time.Sleep(10 * time.Second)
+		l.crash("c")
+		l.putBack("c", image{newStallStore(), t.TempDir()})
+		l.start("c")
+		time.Sleep(10 * time.Second)
+		if got := impairments(l.live["a"]); got["c"] != health.ImpairedWiped {
+			t.Error(got)
+		}
+	})
+}
+
+// A leader whose disk is full does not lead for long.
+func TestFullLeaderYields(t *testing.T) {
+	trio(t, func(t *testing.T, l *lab) {
+		time.Sleep(10 * time.Second)
+		full := l.leader().name
+		l.disks[full].log.full.Store(true)
+		for range 20 {
+			l.put("/k", "v")
+			time.Sleep(time.Second)
+		}
+		if l.leader().name == full {
+			t.Error("it leads all the same")
+		}
+		l.disks[full].log.full.Store(false)
+	})
+}

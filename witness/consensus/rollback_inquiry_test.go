@@ -1,0 +1,115 @@
+package consensus
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/test/must"
+)
+
+// Who went back takes part again when the others have between them whatever was confirmed.
+func TestWhenAWitnessHasAskedEnough(t *testing.T) {
+	three := map[string]string{"a": "", "b": "", "c": ""}
+	five := map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}
+	sound, back := peerReport{}, peerReport{RolledBack: true}
+	present := peerReport{HadQuorum: true}
+	for name, c := range map[string]struct {
+		voters  map[string]string
+		answers map[string]peerReport
+		missing string // part of what is said; "" = enough; blind = it goes on, and warns
+	}{
+		"nobody answers":                       {three, nil, "is waiting for b and c"},
+		"one of two":                           {three, map[string]peerReport{"b": sound}, "is waiting for c"},
+		"one of two, there all the time":       {three, map[string]peerReport{"b": present}, "is waiting for c"},
+		"both":                                 {three, map[string]peerReport{"b": sound, "c": sound}, ""},
+		"one went back, too":                   {three, map[string]peerReport{"b": back, "c": sound}, "blind"},
+		"one went back, one was there":         {three, map[string]peerReport{"b": back, "c": present}, ""},
+		"all went back":                        {three, map[string]peerReport{"b": back, "c": back}, "blind"},
+		"two of two voters":                    {map[string]string{"a": "", "b": ""}, map[string]peerReport{"b": sound}, ""},
+		"two of four":                          {five, map[string]peerReport{"b": sound, "c": sound}, "is waiting for d and e"},
+		"three of four":                        {five, map[string]peerReport{"b": sound, "c": sound, "d": sound}, ""},
+		"three of four, one of them went back": {five, map[string]peerReport{"b": sound, "c": sound, "d": back}, "is waiting for e"},
+	} {
+		for n, a := range c.answers {
+			a.Voters = c.voters
+			c.answers[n] = a
+		}
+		q := inquiry{self: "a", own: peerReport{Voters: c.voters}, answers: c.answers}
+		got := q.open()
+		if got == "" && q.blind() {
+			got = "blind"
+		}
+		if (got == "") != (c.missing == "") || !strings.Contains(got, c.missing) {
+			t.Errorf("%s: %q, want %q", name, got, c.missing)
+		}
+	}
+
+	// The own membership is as old as the disk: that of the longest log counts.
+	q := inquiry{self: "a", own: peerReport{Voters: three, Last: position{1, 9}}, answers: map[string]peerReport{
+		"b": {Last: position{2, 5}, Voters: map[string]string{"a": "", "b": "", "d": ""}},
+		"c": {Last: position{1, 8}, Voters: three},
+	}}
+	if got := q.open(); !strings.Contains(got, "is waiting for d") {
+		t.Errorf("a member that came later: %q", got)
+	}
+}
+
+// unstarted opens a witness that does not run.
+func unstarted(t *testing.T, log raft.LogStore) *Node {
+	n := must.Get(Open(Options{Name: "a", Cluster: "lab", DataDir: t.TempDir(), Listen: "127.0.0.1:0", Join: true, LogStore: log, Log: testLog(t, "a")}))(t)
+	t.Cleanup(func() { _ = n.Close() })
+	return n
+}
+
+// It asks again before it has caught up, and the one with the longest log is silent now.
+func TestSettleTwice(t *testing.T) {
+	n := unstarted(t, nil)
+	five := map[string]string{"a": "", "b": "", "c": "", "d": "", "e": ""}
+	for _, index := range []uint64{9, 7} {
+		n.noteRollback(20, 0, "a test")
+		a := peerReport{Term: 2, Last: position{2, index}, Voters: five}
+		must.NoError(t, n.resolveRollback(&inquiry{self: "a", answers: map[string]peerReport{"b": a, "c": a, "d": a}}))
+	}
+	if m := n.guard.record; m.VoteFloor.Index != 9 || n.stores.gate.floor != m.VoteFloor {
+		t.Errorf("the floor has sunk: %v, %v", m.VoteFloor, n.stores.gate.floor)
+	}
+	if u := n.guard.record.UnreportedRollbacks; len(u) != 1 || u[0].FirstLostIndex != 10 {
+		t.Errorf("the first loss is forgotten before it was told: %v", u)
+	}
+}
+
+type unreadableLog struct {
+	raft.LogStore
+}
+
+func (unreadableLog) GetLog(uint64, *raft.Log) error { return errors.New("read error") }
+
+func TestUnreadableLogIsNoShortOne(t *testing.T) {
+	n := unstarted(t, unreadableLog{raft.NewInmemStore()})
+	must.NoError(t, n.stores.log.StoreLog(&raft.Log{Index: 5, Term: 1}))
+	if n.compare("b", &lastSeen{Index: 5}); n.rollbackPending() {
+		t.Error("it believes that it went back")
+	}
+	if raw, err := n.answerRecall(t.Context(), "b", nil); err == nil {
+		t.Errorf("it tells another one %s", raw)
+	}
+}
+
+// Of five witnesses two may be put back. The first has asked and not caught up: the second must not take its short log for all that it had.
+func TestFloorIsPassedOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, floor := newLab(t, nil, "a").leader(), position{Term: 9, Index: 900}
+		n.guard.mu.Lock()
+		n.guard.record.VoteFloor = floor
+		n.guard.mu.Unlock()
+		var got peerReport
+		if raw, err := n.answerRecall(t.Context(), "b", nil); err != nil || json.Unmarshal(raw, &got) != nil || got.Last != floor {
+			t.Errorf("%s, %v", raw, err)
+		}
+	})
+}

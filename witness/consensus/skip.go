@@ -1,0 +1,352 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+)
+
+// An entry that makes the state machine panic stops every witness, again at each restart. An
+// operator can have it replaced by [entry.Skipped].
+//
+// That is safe only if no witness has ever applied the entry. Then no client was told its result or
+// that of any later entry, and no action was started because of them, so skipping it is the same as
+// refusing its proposal. A witness therefore replaces an entry only after every other witness has
+// stopped, has the same request, and has shown that it never applied the entry.
+
+const (
+	skipRequestFile = "skip-entry.json"
+	methodSkip      = "node.skip"
+)
+
+var errSkipRequested = errors.New("this witness is stopping, because an operator asked to skip a Raft log entry. Start it again")
+
+// SkipRequest asks to skip the Raft log entry with this index and term.
+type SkipRequest struct {
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	// LostWitnesses names witnesses that are lost for good. The operator vouches for them.
+	LostWitnesses []string `json:"without,omitempty"`
+}
+
+func (r *SkipRequest) position() position { return position{Term: r.Term, Index: r.Index} }
+
+// crashRecord is the part of the boot record that shows which entries were never applied.
+type crashRecord struct {
+	// Version is the version of the program at the last start. Entries after VersionFrom reached
+	// this witness under that version, so no other version can have applied them here.
+	Version     string `json:"version,omitempty"`
+	VersionFrom uint64 `json:"version_from,omitempty"`
+	// Crashed is the entry at which the state machine panicked, until it has got past that entry.
+	Crashed *crash `json:"crashed,omitempty"`
+	// Skipped lists the entries that all witnesses have agreed to replace.
+	Skipped []position `json:"skipped,omitempty"`
+}
+
+type crash struct {
+	Entry        position `json:"entry"`
+	Version      string   `json:"version"`
+	NeverApplied bool     `json:"never_applied"`
+}
+
+// checkNeverApplied returns an error if this witness may have applied the entry.
+func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
+	provenByCrash := r.Crashed != nil && r.Crashed.Entry == at && r.Crashed.NeverApplied
+	switch {
+	case applied >= at.Index:
+		return fmt.Errorf("Raft log entry %d cannot be skipped, because this witness has already applied it", at.Index)
+	case at.Index <= r.VersionFrom && !provenByCrash:
+		return fmt.Errorf("Raft log entry %d cannot be skipped. Another version of Quorate may have applied it on this witness. "+
+			"Start the previous Quorate version instead", at.Index)
+	}
+	return nil
+}
+
+// RequestSkip leaves a request for the witness in the data directory, which may be running.
+func RequestSkip(dataDir string, request SkipRequest) error {
+	record, err := readExistingBootRecord(dataDir)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(record.Skipped, request.position()) {
+		return nil
+	}
+	if c := record.Crashed; c != nil && c.Entry != request.position() {
+		return fmt.Errorf("nothing was changed, because this witness crashed at a different entry. "+
+			"To skip the Raft log entry that caused the crash, use --index %d --term %d",
+			c.Entry.Index, c.Entry.Term)
+	}
+	if err := record.checkNeverApplied(request.position(), record.CommitIndex); err != nil {
+		return err
+	}
+	return writeRequest(dataDir, skipRequestFile, request)
+}
+
+// HasCrashed reports whether the witness in the data directory has crashed at a Raft log entry and
+// has not got past it.
+func HasCrashed(dataDir string) (bool, error) {
+	record, err := readExistingBootRecord(dataDir)
+	if err != nil {
+		return false, err
+	}
+	return record.Crashed != nil, nil
+}
+
+// CancelSkip withdraws a request that the witnesses have not agreed on yet.
+func CancelSkip(dataDir string) error {
+	return atomicfile.Remove(filepath.Join(dataDir, skipRequestFile))
+}
+
+// skipRequest returns the operator's request, or nil.
+func (n *Node) skipRequest() (*SkipRequest, error) {
+	if n.opts.DataDir == "" {
+		return nil, nil
+	}
+	request := new(SkipRequest)
+	found, err := readJSON(filepath.Join(n.opts.DataDir, skipRequestFile), request)
+	if err != nil || !found {
+		return nil, err
+	}
+	return request, nil
+}
+
+// crashAt records that the state machine has panicked at an entry, and stops the process.
+func (n *Node) crashAt(l *raft.Log, cause any) {
+	at := position{Term: l.Term, Index: l.Index}
+	n.guard.mu.Lock()
+	m := n.guard.record
+	unsafe := m.checkNeverApplied(at, n.stores.log.confirmed.Load())
+	m.Crashed = &crash{Entry: at, Version: m.Version, NeverApplied: unsafe == nil}
+	err := m.save()
+	n.guard.mu.Unlock()
+	if err != nil {
+		n.opts.Log.Error("cannot record the Raft log entry at which this witness crashed", "err", err)
+	}
+	next := fmt.Sprintf("If every witness stops at this entry, run this on each of them: "+
+		"witnessd skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
+		"If only this witness stops, upgrade or replace it", l.Index, l.Term)
+	if unsafe != nil {
+		next = "Do not try to skip the entry. " + unsafe.Error()
+	}
+	message := fmt.Sprintf("this witness stops because it cannot apply Raft log entry %d (term %d, command %s): %v\n%s. "+
+		"See docs/guides/replace-witness.md", l.Index, l.Term, skippedCommand(l).Kind, cause, next)
+	n.opts.Log.Error(message)
+	n.opts.crash(message)
+}
+
+// forgetCrash drops the record of a crash before a state that includes its entry is published.
+func (n *Node) forgetCrash(applied uint64) {
+	if at := n.crashedAt.Load(); at == 0 || applied < at {
+		return
+	}
+	n.crashedAt.Store(0)
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	n.guard.record.Crashed = nil
+	n.guard.record.CommitIndex = applied
+	if err := n.guard.record.save(); err != nil {
+		n.opts.Log.Error("cannot clear the record of an earlier crash. The Raft log entry that caused the crash has now been applied", "err", err)
+	}
+}
+
+// skipStatus is what a witness reports about an entry that is to be skipped.
+type skipStatus struct {
+	Agreed  bool `json:"agreed,omitempty"`  // it has seen that all witnesses are ready
+	Applied bool `json:"applied,omitempty"` // it has applied the original entry
+	Ready   bool `json:"ready,omitempty"`   // it has the request, and has not started Raft
+	Crashed bool `json:"crashed,omitempty"` // it has crashed at the entry
+
+	Version string `json:"version"` // that crashed, or else that runs
+}
+
+func (n *Node) skipStatusOf(at position) skipStatus {
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m := n.guard.record
+	status := skipStatus{Agreed: slices.Contains(m.Skipped, at), Ready: n.guard.skipping == at, Version: m.Version}
+	status.Applied = !status.Agreed && n.stores.log.confirmed.Load() >= at.Index
+	if c := m.Crashed; c != nil && c.Entry == at {
+		status.Crashed = true
+		status.Version = c.Version
+	}
+	return status
+}
+
+func (n *Node) answerSkip(_ context.Context, _ string, req []byte) ([]byte, error) {
+	var at position
+	if err := json.Unmarshal(req, &at); err != nil {
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed position of a Raft log entry"}
+	}
+	return json.Marshal(n.skipStatusOf(at))
+}
+
+// judgeSkip returns the witnesses that are not ready to skip an entry. It returns an error if the
+// entry must not be skipped. A witness that has not answered has the zero status.
+func judgeSkip(statuses map[string]skipStatus) (missing []string, err error) {
+	crashedVersions := map[string]bool{}
+	for _, status := range statuses {
+		if status.Agreed {
+			return nil, nil
+		}
+		if status.Crashed {
+			crashedVersions[status.Version] = true
+		}
+	}
+	names := slices.Sorted(maps.Keys(statuses))
+	for _, name := range names {
+		if statuses[name].Applied {
+			return nil, fmt.Errorf("witness %s has already applied the entry, so it cannot be skipped. Upgrade or replace the witnesses that crash", name)
+		}
+		if !statuses[name].Ready {
+			missing = append(missing, name)
+		}
+	}
+	if len(missing) > 0 {
+		return missing, nil
+	}
+	for _, name := range names {
+		// The state machine is deterministic, so a version that crashes at the entry cannot have
+		// applied it anywhere. Another version may have, just before a power cut.
+		if !crashedVersions[statuses[name].Version] {
+			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
+				"Skipping is safe only if the Quorate version on %[1]s crashes at this entry, and no witness has reported such a crash", name)
+		}
+	}
+	return nil, nil
+}
+
+// awaitSkipAgreement processes the operator's request, if there is one, before Raft starts.
+func (n *Node) awaitSkipAgreement(ctx context.Context) error {
+	defer n.setSkipping(position{})
+	for {
+		request, err := n.skipRequest()
+		if err != nil {
+			return fmt.Errorf("cannot read the request to skip a Raft log entry. Run `witnessd skip-entry` again. Cause: %w", err)
+		}
+		if request == nil {
+			n.resume()
+			return nil
+		}
+		missing, refusal := n.pollSkip(ctx, request)
+		switch {
+		case refusal != nil:
+			n.opts.Log.Error("the request from `witnessd skip-entry` was rejected, so the Raft log entry was not skipped", "index", request.Index, "err", refusal)
+			n.setSkipping(position{})
+			err = CancelSkip(n.opts.DataDir)
+		case len(missing) == 0:
+			err = n.agreeToSkip(request.position())
+		default:
+			n.suspend(health.ImpairedSkippingEntry, fmt.Sprintf("is waiting to skip Raft log entry %d (term %d), because %s must also agree to skip it",
+				request.Index, request.Term, strings.Join(missing, " and ")))
+			if !retry.Sleep(ctx, askAgain) {
+				err = ctx.Err()
+			}
+		}
+		if err = cmp.Or(err, n.guard.failure()); err != nil {
+			return err
+		}
+	}
+}
+
+func (n *Node) setSkipping(at position) {
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	n.guard.skipping = at
+}
+
+// pollSkip asks all witnesses once, including those without a vote.
+func (n *Node) pollSkip(ctx context.Context, request *SkipRequest) (missing []string, refusal error) {
+	at := request.position()
+	if n.skipStatusOf(at).Agreed {
+		return nil, nil
+	}
+	n.guard.mu.Lock()
+	err := n.guard.record.checkNeverApplied(at, n.stores.log.confirmed.Load())
+	n.guard.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	n.setSkipping(at)
+	question, _ := json.Marshal(at) // Two numbers always encode.
+	statuses := map[string]skipStatus{n.opts.Name: n.skipStatusOf(at)}
+	for _, server := range n.servers() {
+		name := string(server.ID)
+		if name == n.opts.Name {
+			continue
+		}
+		var status skipStatus
+		call, cancel := context.WithTimeout(ctx, helloEvery)
+		raw, err := n.links.ask(call, name, methodSkip, question)
+		cancel()
+		// A witness that answers is not lost, whatever the operator has said.
+		answered := err == nil && json.Unmarshal(raw, &status) == nil
+		if answered || !slices.Contains(request.LostWitnesses, name) {
+			statuses[name] = status
+		}
+	}
+	return judgeSkip(statuses)
+}
+
+func (n *Node) agreeToSkip(at position) error {
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	m := n.guard.record
+	if !slices.Contains(m.Skipped, at) {
+		m.Skipped = append(m.Skipped, at)
+	}
+	if err := m.save(); err != nil {
+		return err
+	}
+	n.stores.log.skip(m.Skipped)
+	n.opts.Log.Warn("all witnesses have agreed to skip a Raft log entry", "index", at.Index, "term", at.Term)
+	return CancelSkip(n.opts.DataDir)
+}
+
+// skip sets the entries that GetLog replaces.
+func (l *watchedLog) skip(entries []position) { l.skipped.Store(new(slices.Clone(entries))) }
+
+// replaceIfSkipped is applied to every entry that is read. Raft also replicates the result, so a
+// witness that does not have the entry yet receives the replacement. The original stays on the disk.
+func (l *watchedLog) replaceIfSkipped(out *raft.Log) error {
+	skipped := l.skipped.Load()
+	if skipped == nil || out.Type != raft.LogCommand || !slices.Contains(*skipped, position{out.Term, out.Index}) {
+		return nil
+	}
+	command := skippedCommand(out)
+	if command.Kind == command.CommandName() {
+		return nil // This witness has received the replacement.
+	}
+	var err error
+	out.Data, err = witness.EncodeCommand(command, readEnvelope(out).Stamp)
+	return err
+}
+
+// envelopeHead is the part of an entry that every version reads in the same way.
+type envelopeHead struct {
+	Kind  string      `json:"k"`
+	Stamp entry.Stamp `json:"s"`
+}
+
+func readEnvelope(l *raft.Log) (head envelopeHead) {
+	_ = json.Unmarshal(l.Data, &head) // The entry may be malformed.
+	return head
+}
+
+func skippedCommand(l *raft.Log) entry.Skipped {
+	return entry.Skipped{Kind: fmt.Sprintf("%.60s", readEnvelope(l).Kind), SHA256: fmt.Sprintf("%x", sha256.Sum256(l.Data))}
+}

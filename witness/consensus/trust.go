@@ -1,0 +1,141 @@
+package consensus
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness"
+)
+
+const (
+	trustFile = "trust.json"
+	// trustPause is the shortest time between two updates of the trust list.
+	trustPause = 100 * time.Millisecond
+)
+
+// trustList says who may use the peer port once a witness has been removed. A removed witness still
+// has the key of the certificate authority, and could sign a certificate with any name.
+//
+// The list follows from the state. It is also kept in a file, because the state is empty after a
+// restart, and it is passed on in hellos, because a witness that was away must accept a leader that
+// has joined in the meantime.
+type trustList struct {
+	Index      uint64            `json:"index"` // of the state that the list was made from
+	Removed    []string          `json:"removed,omitempty"`
+	ExposedCAs []string          `json:"exposed,omitempty"` // authorities whose key a removed witness has, in PEM
+	Keys       map[string]string `json:"keys,omitempty"`    // fingerprints of public keys, by witness
+}
+
+func trustListOf(s *witness.State) *trustList {
+	list := &trustList{Index: s.Index, Removed: s.RemovedWitnessNames(), ExposedCAs: s.ExposedCAs()}
+	if len(list.ExposedCAs) == 0 {
+		return list
+	}
+	list.Keys = map[string]string{}
+	for _, c := range s.Certificates() {
+		if c.Kind == pki.KindWitness {
+			list.Keys[c.Name] = c.KeyFingerprint
+		}
+	}
+	return list
+}
+
+func (l *trustList) sameContent(other *trustList) bool {
+	return slices.Equal(l.Removed, other.Removed) && slices.Equal(l.ExposedCAs, other.ExposedCAs) && maps.Equal(l.Keys, other.Keys)
+}
+
+type trustStore struct {
+	mu   sync.Mutex
+	list *trustList // replaced, never modified
+}
+
+func (t *trustStore) load(dataDir string) error {
+	t.list = new(trustList)
+	if dataDir == "" {
+		return nil
+	}
+	path := filepath.Join(dataDir, trustFile)
+	if _, err := readJSON(path, t.list); err != nil {
+		return fmt.Errorf("%s is damaged. Delete it, and the witness rebuilds it from the Raft log. Cause: %w", path, err)
+	}
+	return nil
+}
+
+func (t *trustStore) current() *trustList {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.list
+}
+
+// adoptTrustList replaces the trust list by a newer one, or by an authoritative one of any age.
+func (n *Node) adoptTrustList(next *trustList, authoritative bool) {
+	n.trust.mu.Lock()
+	defer n.trust.mu.Unlock()
+	previous := n.trust.list
+	if next.Index <= previous.Index && !authoritative {
+		return
+	}
+	n.trust.list = next
+	if next.sameContent(previous) || n.opts.DataDir == "" {
+		return
+	}
+	if err := writeJSON(filepath.Join(n.opts.DataDir, trustFile), next); err != nil {
+		n.opts.Log.Warn("cannot save the list of removed witnesses. After a restart, this witness may temporarily accept their connections", "err", err)
+	}
+}
+
+// checkTrusted refuses a removed witness, and a certificate that a removed witness could have
+// signed. The certificate is nil if the peer port has no TLS.
+func (n *Node) checkTrusted(name string, cert *x509.Certificate) error {
+	list := n.trust.current()
+	// A name is retired one entry before Raft removes it, and its vote may be needed for that entry.
+	isRetired := n.State().WitnessRemovalIndex(name) != 0 || slices.Contains(list.Removed, name)
+	if isRetired && !n.isMember(name) {
+		return fmt.Errorf("witness %q was removed from this witness cluster. To add it again, use an empty data directory and a new name", name)
+	}
+	if cert == nil || list.Keys[name] == pki.KeyFingerprint(cert) || !pki.SignedByAny(cert, list.ExposedCAs) {
+		return nil
+	}
+	return fmt.Errorf("the certificate of witness %q was rejected: %w", name, pki.ErrNotRecorded)
+}
+
+// enforceTrust keeps the trust list current, and closes the connections that it no longer allows.
+func (n *Node) enforceTrust(ctx context.Context) {
+	var checked *trustList
+	for {
+		news := n.SignificantChange()
+		if own := trustListOf(n.State()); !own.sameContent(n.trust.current()) {
+			n.adoptTrustList(own, !n.IsStale())
+		}
+		list := n.trust.current()
+		// The last step of a removal is a change of Raft's configuration, which is no news.
+		isRemoving := slices.ContainsFunc(list.Removed, n.isMember)
+		if list != checked {
+			n.transport.cutPeers(func(peer *peerCredentials) bool {
+				return peer.name != "" && n.checkTrusted(peer.name, peer.cert) != nil
+			})
+		}
+		wait := helloEvery
+		if checked = list; isRemoving {
+			checked = nil
+			wait = 0
+		}
+		if !retry.Sleep(ctx, trustPause) {
+			return
+		}
+		select {
+		case <-news:
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
