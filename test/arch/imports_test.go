@@ -65,7 +65,7 @@ var uses = map[string][]string{
 	"witness/zone":                 {"dnsfailover"},
 	"witness/alert/condition":      {"witness/drift"},
 	"witness/drift":                {"image/update", "hw"},
-	"witness/httpapi":              {"witness/adminapi", "witness/page", "witness/alert/condition", "witness/manifest", "witness/membership/enroll", "witness/cluster/forecast", "witness/cluster/timeline", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
+	"witness/httpapi":              {"witness/adminapi", "witness/webui", "witness/alert/condition", "witness/manifest", "witness/membership/enroll", "witness/cluster/forecast", "witness/cluster/timeline", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
 	"witness/doctor":               {"witness/drift", "witness/adminapi", "hw"},
 	"witness/adminapi":             {"witness/manifest", "witness/cluster/forecast", "witness/cluster/timeline", "witness/topology", "witness/drift", "hw"},
 	"witness/metrics":              {"witness/backup", "witness/cluster/forecast", "witness/cluster/timeline", "witness/drift", "hw"},

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/quorate/quorate/witness/page"
+	"github.com/quorate/quorate/witness/webui"
 )
 
 // servePage gives the page to everybody: it has nothing in it that a release does not have. It is no part of the API's description.
@@ -15,13 +15,13 @@ func (a *API) servePage() {
 }
 
 func (a *API) pageFile(w http.ResponseWriter, r *http.Request) {
-	f, ok := page.Files()[r.URL.Path]
+	f, ok := webui.Files()[r.URL.Path]
 	if !ok {
 		a.notFound(w, r)
 		return
 	}
 	h := w.Header()
-	h.Set("Content-Security-Policy", page.ContentSecurityPolicy)
+	h.Set("Content-Security-Policy", webui.ContentSecurityPolicy)
 	if r.TLS != nil { // in clear a browser ignores it, and logs an error
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	}

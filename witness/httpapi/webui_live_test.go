@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/access/authn"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/page"
+	"github.com/quorate/quorate/witness/webui"
 )
 
 // live opens the stream of some reads. next returns the body of the next answer to one of them, and its status.
@@ -75,15 +75,15 @@ func TestThePageIsServedUnderItsPolicy(t *testing.T) {
 	d := newDemo(t)
 	res, body := d.call("GET", "/", "")
 	must.Contain(t, body, "<title>Quorate</title>")
-	must.Equal(t, res.Header.Get("Content-Security-Policy"), page.ContentSecurityPolicy)
+	must.Equal(t, res.Header.Get("Content-Security-Policy"), webui.ContentSecurityPolicy)
 	d.expect(http.StatusNotModified, "GET", "/", "", "If-None-Match", res.Header.Get("ETag"))
 	d.expect(http.StatusNotFound, "GET", "/page/none.js", "")
 
 	size := 0
-	for path := range page.Files() {
+	for path := range webui.Files() {
 		size += len(d.expect(http.StatusOK, "GET", path, "", "Accept-Encoding", "gzip"))
 	}
-	if t.Logf("%d files, %d bytes as they are sent", len(page.Files()), size); size > 60_000 {
+	if t.Logf("%d files, %d bytes as they are sent", len(webui.Files()), size); size > 60_000 {
 		t.Error("that is more than the 60,000 that the page may take")
 	}
 }

@@ -1,6 +1,6 @@
-// Package page is what a browser gets from a witness: the files in assets/, as they stand there. They are a client of the HTTP API
+// Package webui is what a browser gets from a witness: the files in assets/, as they stand there. They are a client of the HTTP API
 // like any other, and know nothing that it does not tell. Start reading at assets/app.js; docs/dev/web-ui.md describes the design.
-package page
+package webui
 
 import (
 	"bytes"

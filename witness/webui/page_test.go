@@ -1,4 +1,4 @@
-package page_test
+package webui_test
 
 import (
 	"path"
@@ -7,12 +7,12 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/page"
+	"github.com/quorate/quorate/witness/webui"
 )
 
 // A browser would find an import only when it has the file that names it: one round trip for each level.
 func TestThePageNamesEveryModuleAndEveryImportIsThere(t *testing.T) {
-	files := page.Files()
+	files := webui.Files()
 	for url, f := range files {
 		if !strings.HasSuffix(url, ".js") {
 			continue
