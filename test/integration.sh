@@ -61,7 +61,7 @@ dns) found=$(packages test/dns dnsfailover) ;;
 pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent cmd/fence_witness) ;;
 neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
 api) found=./test/api && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
-pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/guard) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/selffence) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 alerts) found=$(packages test/alerts witness/alert) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 stacks) found=./test/stacks && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;

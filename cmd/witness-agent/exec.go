@@ -14,8 +14,8 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness/agent"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
 // The exit codes of exec, which has to leave the low ones to its command: as those of timeout(1), and EX_TEMPFAIL.
@@ -131,7 +131,7 @@ func closeStdout() {
 
 func keepCommand() *cobra.Command {
 	return &cobra.Command{Use: "keep", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(1), RunE: func(_ *cobra.Command, argv []string) error {
-		code, err := guard.Supervise(argv)
+		code, err := selffence.Supervise(argv)
 		return &exitError{code, err}
 	}}
 }

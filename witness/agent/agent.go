@@ -13,15 +13,15 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/core"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
 // Agent is the leases of one configuration, with their guard.
 type Agent struct {
 	config  *Config
-	guard   *guard.Process
+	guard   *selffence.Process
 	lock    *os.File // open as long as the process lives
 	holders []*holder
 	socket  *failsafeSocket
@@ -39,7 +39,7 @@ func Open(ctx context.Context, c *Config, witnesses *leaseclient.Client, command
 	if err != nil {
 		return nil, err
 	}
-	if a.guard, err = guard.Start(command, locked, c.raw); err != nil {
+	if a.guard, err = selffence.Start(command, locked, c.raw); err != nil {
 		return nil, err
 	}
 	log.Info("self-fencing is active", "method", a.guard.Guard, "within", time.Duration(a.guard.Within)*time.Second, "reset", c.Guard.Reset)
@@ -72,7 +72,7 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 	defer a.socket.serve(a.holders)()
 	go func() {
 		<-a.guard.Exited()
-		leave(guard.ErrExited)
+		leave(selffence.ErrExited)
 	}()
 	faults := make([]error, len(a.holders))
 	var all sync.WaitGroup
@@ -80,13 +80,13 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 		all.Go(func() { faults[i] = h.run(ctx) })
 	}
 	all.Wait()
-	if errors.Is(context.Cause(ctx), guard.ErrExited) {
+	if errors.Is(context.Cause(ctx), selffence.ErrExited) {
 		if errors.Join(faults...) != nil {
-			faults = append(faults, guard.ResetHost(a.config.Guard))
+			faults = append(faults, selffence.ResetHost(a.config.Guard))
 		}
 		faults = append(faults, fmt.Errorf("the agent stopped, because %w. "+
 			"Without that process, the agent cannot safely run a primary, so it stepped down from its leases. "+
-			"Start the agent again", guard.ErrExited))
+			"Start the agent again", selffence.ErrExited))
 	}
 	wait, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
 	defer cancel()
@@ -117,7 +117,7 @@ func (a *Agent) CheckHealth(ctx context.Context) error {
 
 // ServeSelfFencing is the life of the guard's process.
 func ServeSelfFencing(log *slog.Logger) error {
-	return guard.Serve(func(raw []byte) (guard.Config, guard.StopFunc, error) {
+	return selffence.Serve(func(raw []byte) (selffence.Config, selffence.StopFunc, error) {
 		c, err := ParseConfig(raw)
 		leases := map[string]*Lease{}
 		for _, l := range c.Leases {

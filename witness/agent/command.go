@@ -14,27 +14,27 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
 // command is the driver and the guard of an [Exec].
 type command struct {
 	Exec
 	log           *slog.Logger
-	alarm         *guard.Alarm
+	alarm         *selffence.Alarm
 	store         *execStore
 	end           context.CancelCauseFunc
 	ended         func() error
 	strike        atomic.Int64
-	kept          atomic.Pointer[guard.SupervisedCommand]
+	kept          atomic.Pointer[selffence.SupervisedCommand]
 	lost, demoted atomic.Bool
 	mu            sync.Mutex // for over and the alarm
 	over          uint64     // the last term that was disarmed
 }
 
 // Send sets the kernel's timer.
-func (c *command) Send(_ context.Context, o guard.Request) error {
+func (c *command) Send(_ context.Context, o selffence.Request) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
@@ -67,7 +67,7 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	passed := make(chan os.Signal, 4)
 	signal.Notify(passed, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
 	c.store.update(func(r *execRecord) { r.MayRun = true })
-	k, err := guard.StartSupervised(func() *exec.Cmd {
+	k, err := selffence.StartSupervised(func() *exec.Cmd {
 		cmd := c.NewSupervisor()
 		cmd.Env = append(os.Environ(), hook.Scope{Member: c.Member, Holder: h}.Env()...)
 		return cmd
@@ -104,7 +104,7 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	return nil
 }
 
-func (c *command) running() *guard.SupervisedCommand {
+func (c *command) running() *selffence.SupervisedCommand {
 	k := c.kept.Load()
 	if k == nil {
 		return nil
@@ -128,14 +128,14 @@ func (c *command) Start(context.Context) error                           { retur
 func (c *command) Follow(context.Context, driver.Holder) (string, error) { return "", nil }
 
 func (c *command) Demote(ctx context.Context) error {
-	return c.down(ctx, func(k *guard.SupervisedCommand) { k.Signal(syscall.SIGTERM) })
+	return c.down(ctx, func(k *selffence.SupervisedCommand) { k.Signal(syscall.SIGTERM) })
 }
 
 func (c *command) Stop(ctx context.Context) error {
-	return c.down(ctx, (*guard.SupervisedCommand).Kill)
+	return c.down(ctx, (*selffence.SupervisedCommand).Kill)
 }
 
-func (c *command) down(ctx context.Context, how func(*guard.SupervisedCommand)) error {
+func (c *command) down(ctx context.Context, how func(*selffence.SupervisedCommand)) error {
 	c.demoted.Store(true)
 	k := c.running()
 	if k == nil {

@@ -15,14 +15,14 @@ import (
 	"github.com/quorate/quorate/internal/settings"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
 // Config is agent.yaml. docs/reference/configuration.md describes it.
 type Config struct {
 	Client   leaseclient.Config `yaml:",inline"`
-	Guard    guard.Config       `yaml:",inline"`
+	Guard    selffence.Config   `yaml:",inline"`
 	StateDir string             `yaml:"state_dir"`
 	Leases   []*Lease           `yaml:"leases"`
 	Tasks    []yaml.Node        `yaml:"tasks"` // of another room: see [Decode]

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/core"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/selffence"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
 )
@@ -38,7 +38,7 @@ const (
 type Exec struct {
 	Lease, Member   string
 	AcquireTimeout  time.Duration    // for the lease; 0 = not for one that somebody else holds
-	NewSupervisor   func() *exec.Cmd // calls [guard.Supervise] with the command
+	NewSupervisor   func() *exec.Cmd // calls [selffence.Supervise] with the command
 	UsePIDNamespace bool             // of its own, where that is allowed
 
 	Client    leaseclient.Config // of the client that is passed to Run
@@ -54,7 +54,7 @@ type Exec struct {
 func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slog.Logger) (int, error) {
 	ctx, end := context.WithCancelCause(outer)
 	defer end(nil)
-	alarm, err := guard.NewAlarm(syscall.SIGKILL)
+	alarm, err := selffence.NewAlarm(syscall.SIGKILL)
 	if err != nil {
 		return 0, err
 	}
@@ -66,8 +66,8 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	if err != nil {
 		return 0, err
 	}
-	limit := guard.Now() + cmp.Or(e.AcquireTimeout, execPatience)
-	waiting, cancel := context.WithTimeout(ctx, limit-guard.Now())
+	limit := selffence.Now() + cmp.Or(e.AcquireTimeout, execPatience)
+	waiting, cancel := context.WithTimeout(ctx, limit-selffence.Now())
 	defer cancel()
 	if err := store.releaseAbandoned(waiting, witnesses, from); err != nil {
 		return 0, err
@@ -82,13 +82,13 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 		}
 		switch {
 		case a.HoldsLease || c.kept.Load() != nil:
-		case e.AcquireTimeout == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
+		case e.AcquireTimeout == 0 && (taken || a.Holder != ""), selffence.Now() >= limit:
 			end(fmt.Errorf("%w: %s", ErrLeaseNotAcquired, why))
 		case leaseclient.RefusalRule(err) == "" && client.IsFinal(err), client.AllErrorsMatch(err, client.IsAuthError):
 			end(err)
 		}
 	}
-	h.open(guard.Guarantee{Guard: api.SelfFencingSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
+	h.open(selffence.Guarantee{Guard: api.SelfFencingSoftware, Within: execWithin}, core.Config{ReleaseTimeout: execLinger})
 	if err := h.run(ctx); err != nil {
 		return 0, err
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/atomicfile"
 	"github.com/quorate/quorate/witness/agent/core"
-	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
 const (
@@ -150,7 +150,7 @@ func (h *holder) openFailsafe(socket *failsafeSocket, store *disk) error {
 	}
 	h.failsafe = link
 	h.core.FailsafePort = socket.port()
-	h.core.RestorePromises(guard.Now(), file.Promises, file.BootID != link.boot)
+	h.core.RestorePromises(selffence.Now(), file.Promises, file.BootID != link.boot)
 	return nil
 }
 
@@ -167,7 +167,7 @@ func (l *failsafeLink) save(p core.Promises) error {
 
 // savePromises returns an error while the standby cannot take part in failsafe mode.
 func (h *holder) savePromises() error {
-	err := h.core.SavePromises(guard.Now(), h.failsafe.save)
+	err := h.core.SavePromises(selffence.Now(), h.failsafe.save)
 	if err != nil {
 		err = fmt.Errorf("the agent cannot write %s: %w", h.failsafe.path, rootCause(err))
 	}
@@ -204,7 +204,7 @@ func (h *holder) sendRequests(requests []core.FailsafeRequest) {
 }
 
 func (h *holder) receive(d datagram) {
-	if reply := h.core.HandleFailsafeMessage(guard.Now(), d.FailsafeMessage, h.failsafe.save); reply != nil {
+	if reply := h.core.HandleFailsafeMessage(selffence.Now(), d.FailsafeMessage, h.failsafe.save); reply != nil {
 		h.failsafe.socket.send(*reply, d.from)
 	}
 }

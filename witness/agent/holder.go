@@ -12,9 +12,9 @@ import (
 
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/selffence"
 	"github.com/quorate/quorate/witness/api"
 )
 
@@ -23,7 +23,7 @@ type holder struct {
 	*Lease
 	witnesses *leaseclient.Client
 	guard     interface {
-		Send(context.Context, guard.Request) error
+		Send(context.Context, selffence.Request) error
 	}
 	stopLimit time.Duration
 	log       *slog.Logger
@@ -42,18 +42,18 @@ type holder struct {
 }
 
 // open completes s with what `run` and `exec` have in common, and creates the core.
-func (h *holder) open(p guard.Guarantee, s core.Config) {
+func (h *holder) open(p selffence.Guarantee, s core.Config) {
 	s.Lease, s.Member, s.JobTimeout = h.Name, h.Member, h.Timeout
 	s.BusyTimeout = h.BusyTimeout
 	s.SelfFencing, s.SelfFencingTimeout = p.Guard, p.Within
 	s.NewSession = rand.Text
-	h.core, h.said = core.New(guard.Now(), s), map[string]string{}
+	h.core, h.said = core.New(selffence.Now(), s), map[string]string{}
 	h.events, h.ended = make(chan func(time.Duration)), make(chan struct{})
 }
 
 // unreleased returns the release that no witness has answered when run has returned, if there is one.
 func (h *holder) unreleased() []pendingRelease {
-	call := h.core.PendingRelease(guard.Now())
+	call := h.core.PendingRelease(selffence.Now())
 	if call == nil {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (h *holder) run(ctx context.Context) error {
 	defer func() { cancel() }()
 	for {
 		unsavedPromises := h.savePromises()
-		now := guard.Now()
+		now := selffence.Now()
 		step := h.core.Next(now)
 		h.openUntil.Store(int64(h.core.WritableUntil()))
 		unsaved := h.save()
@@ -107,13 +107,13 @@ func (h *holder) run(ctx context.Context) error {
 		h.sendRequests(step.FailsafeRequests)
 		select {
 		case event := <-h.events:
-			event(guard.Now())
+			event(selffence.Now())
 		case d := <-h.failsafe.inbox:
 			h.receive(d)
 		case <-leave:
 			leave = nil
-			h.core.StartShutdown(guard.Now())
-		case <-time.After(step.WakeAt - guard.Now()):
+			h.core.StartShutdown(selffence.Now())
+		case <-time.After(step.WakeAt - selffence.Now()):
 		}
 	}
 }
@@ -145,10 +145,10 @@ func (h *holder) scope(of driver.Holder) hook.Scope {
 }
 
 func (h *holder) arm(a *core.ArmRequest) error {
-	ctx, cancel := context.WithTimeout(context.Background(), a.Deadline-guard.Now())
+	ctx, cancel := context.WithTimeout(context.Background(), a.Deadline-selffence.Now())
 	defer cancel()
 	scope := h.scope(driver.Holder{Lease: h.Name, Member: h.Member, Epoch: a.Epoch})
-	o := guard.Request{Lease: h.Name, Term: a.Term, Strike: a.Deadline}
+	o := selffence.Request{Lease: h.Name, Term: a.Term, Strike: a.Deadline}
 	if a.FirstInTerm {
 		o.Scope = &scope
 	}

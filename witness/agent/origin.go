@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/agent/selffence"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/epoch"
 )
@@ -52,7 +52,7 @@ func digest(parts ...string) string {
 func (o origin) addTo(call api.ReleaseRequest) api.ReleaseRequest {
 	call.MachineID = o.machine
 	call.BootID = o.boot
-	call.Uptime = api.Duration(guard.Now().Truncate(time.Millisecond))
+	call.Uptime = api.Duration(selffence.Now().Truncate(time.Millisecond))
 	call.Addresses = localAddresses()
 	return call
 }

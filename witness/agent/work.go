@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/agent/selffence"
 	"github.com/quorate/quorate/witness/client"
 )
 
@@ -80,15 +80,15 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 	}
 	h.token.Store(&holder)
 	scope := h.scope(holder)
-	if err := h.guard.Send(ctx, guard.Request{Lease: h.Name, Term: j.Term, Scope: new(scope)}); err != nil {
+	if err := h.guard.Send(ctx, selffence.Request{Lease: h.Name, Term: j.Term, Scope: new(scope)}); err != nil {
 		return fmt.Errorf("cannot register the promotion with self-fencing: %w", err)
 	}
 	scope.Watch = func(ctx context.Context, group int) error {
 		ctx, cancel := context.WithTimeout(ctx, h.stopLimit)
 		defer cancel()
-		return h.guard.Send(ctx, guard.Request{Lease: h.Name, Term: j.Term, Group: &group})
+		return h.guard.Send(ctx, selffence.Request{Lease: h.Name, Term: j.Term, Group: &group})
 	}
-	ctx, cancel := guard.WithBootDeadline(hook.WithScope(ctx, scope), func() time.Duration { return time.Duration(h.openUntil.Load()) })
+	ctx, cancel := selffence.WithBootDeadline(hook.WithScope(ctx, scope), func() time.Duration { return time.Duration(h.openUntil.Load()) })
 	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return err
@@ -126,5 +126,5 @@ func (h *holder) down(parent, inTime context.Context, j *core.Job) (killed bool,
 func (h *holder) disarm(j *core.Job) {
 	ctx, cancel := context.WithTimeout(context.Background(), h.stopLimit)
 	defer cancel()
-	_ = h.guard.Send(ctx, guard.Request{Lease: h.Name, Term: j.Term, Disarm: true})
+	_ = h.guard.Send(ctx, selffence.Request{Lease: h.Name, Term: j.Term, Disarm: true})
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/pairproto"
+	"github.com/quorate/quorate/witness/agent/selffence"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
 )
@@ -82,7 +82,7 @@ func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan)
 		Key:       p.addSecret(clusterFile(r, ".key"), r.Credential.Key),
 		Watchdog:  planWatchdog(r, p),
 	}
-	if guard.InContainer() {
+	if selffence.InContainer() {
 		config.Reset = "none"
 		p.Warnf("This host is a container, so the agent cannot reboot it. On other hosts, the agent forces a " +
 			"reboot (sysrq) as a last resort when it cannot stop the database server.")

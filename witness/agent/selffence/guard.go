@@ -1,6 +1,6 @@
-// Package guard ends a service whose agent cannot: it is stopped, starved or dead. The guard is a process of its own that knows
+// Package selffence ends a service whose agent cannot: it is stopped, starved or dead. The guard is a process of its own that knows
 // nothing but deadlines. [Start] is the agent's side, [Serve] the guard's. docs/dev/lease-agent.md says what it covers, and what not.
-package guard
+package selffence
 
 import (
 	"context"
