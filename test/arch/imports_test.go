@@ -90,7 +90,7 @@ var uses = map[string][]string{
 	"witness/daemon":        {"witness", "fencing", "dnsfailover", "hw", "image"},
 	"examples":              {"witness/api", "witness/client"},
 
-	"witness/alert/check": {"dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
+	"witness/alert/check": {"dnsfailover/parent", "witness/pool/healthcheck", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
 
 	"witness/recovery/report": {"witness/topology"},
 

@@ -21,7 +21,7 @@ import (
 	"github.com/quorate/quorate/witness/leader"
 	"github.com/quorate/quorate/witness/membership/appliance"
 	"github.com/quorate/quorate/witness/metrics"
-	"github.com/quorate/quorate/witness/pool/check"
+	"github.com/quorate/quorate/witness/pool/healthcheck"
 )
 
 // Options is what Run needs.
@@ -90,7 +90,7 @@ func (p *parts) workers() []worker {
 		reporter.Run,
 		(&probe.WriteProber{Node: node, Log: log, Timing: cfg.Probe, Dial: dialHosts}).Run,
 		(&probe.FailoverProber{Node: node, Log: log, Dial: dialHosts}).Run,
-		(&check.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
+		(&healthcheck.Checker{Node: node, Log: log, Dial: dialHosts}).Run,
 
 		// Telling people.
 		p.reports.Run,

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
-	target "github.com/quorate/quorate/witness/pool/check"
+	"github.com/quorate/quorate/witness/pool/healthcheck"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/mariadb"
 	"github.com/quorate/quorate/witness/recovery/postgres"
@@ -106,7 +106,7 @@ func (c *Checker) tcp(s *settings) probe {
 	s.hostPort(address)
 	return func(ctx context.Context, r *alert.CheckResult) error {
 		r.Text = address + " accepts connections"
-		return target.ProbeTCP(ctx, c.Dial, address)
+		return healthcheck.ProbeTCP(ctx, c.Dial, address)
 	}
 }
 
@@ -190,7 +190,7 @@ func (c *Checker) http(s *settings) probe {
 			}
 			return conn, err
 		}
-		got, err := target.ProbeHTTP(dial, config, req, int(status), text)
+		got, err := healthcheck.ProbeHTTP(dial, config, req, int(status), text)
 		r.Text = fmt.Sprintf("%s returned HTTP status %d", req.URL.Host, got)
 		if err != nil {
 			r.Refused = got == http.StatusUnauthorized || got == http.StatusForbidden

@@ -1,8 +1,8 @@
-// Package check runs the health checks of DNS pools from one witness: TCP, HTTP and HTTPS.
+// Package healthcheck runs the health checks of DNS pools from one witness: TCP, HTTP and HTTPS.
 //
 // It only says what it sees. Whether a target is served is for the majority of the witnesses, in the door of
 // this room, and nothing here ever leads to fencing: that is package probe. Start at [Checker].
-package check
+package healthcheck
 
 import (
 	"context"
