@@ -72,7 +72,7 @@ var uses = map[string][]string{
 	"witness/audit/trail":          {"hw"},
 	"witness/access/rejected":      {"witness/drift"},
 	"witness/membership/appliance": {"image/settings", "image/update", "hw"},
-	"witness/host/drivers":         {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/send", "witness/alert/check"},
+	"witness/host/drivers":         {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/notify", "witness/alert/check"},
 	"internal":                     nil,
 	"fencing":                      nil,
 	"dnsfailover":                  {"internal/connlimit", "dnsfailover"},
@@ -96,7 +96,7 @@ var uses = map[string][]string{
 
 	"docs/reference/schema": nil,
 
-	"witness/alert/send": {"witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
+	"witness/alert/notify": {"witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
 }
 
 // httpapiImporters lists the only packages that may import the HTTP handlers outside test files.

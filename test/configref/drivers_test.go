@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/check"
-	"github.com/quorate/quorate/witness/alert/send"
+	"github.com/quorate/quorate/witness/alert/notify"
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/manifest"
 	"github.com/quorate/quorate/witness/recovery"
@@ -57,14 +57,14 @@ func providerNames() []string {
 }
 
 func openReceiver(driver string, settings map[string]string) (any, error) {
-	// send.ValidateReceiver skips the settings that name a file. All receivers read those through webhook.Client.
+	// notify.ValidateReceiver skips the settings that name a file. All receivers read those through webhook.Client.
 	files := maps.Clone(settings)
 	for name := range options.WithoutFiles(settings) {
 		delete(files, name)
 	}
 	errs := options.Errors{Driver: driver}
 	new(webhook.Client).Configure(&errs, nil, files, options.Fields{})
-	return nil, errors.Join(errs.Err(), send.ValidateReceiver(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
+	return nil, errors.Join(errs.Err(), notify.ValidateReceiver(&alert.Receiver{Driver: driver, Settings: settings}, manifest.SecretMask))
 }
 
 func openCheck(driver string, settings map[string]string) (any, error) {

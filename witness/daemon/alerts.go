@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/alert/baseline/learner"
 	"github.com/quorate/quorate/witness/alert/check"
 	"github.com/quorate/quorate/witness/alert/condition"
-	"github.com/quorate/quorate/witness/alert/send"
+	"github.com/quorate/quorate/witness/alert/notify"
 	"github.com/quorate/quorate/witness/alert/watch"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/metrics"
@@ -28,11 +28,11 @@ func (p *parts) openAlerts() error {
 	p.table.Sources = append(p.table.Sources, condition.AlertingConditions)
 	p.openChecks()
 	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
-	p.courier = &send.Notifier{
+	p.courier = &notify.Notifier{
 		Node: p.node, ReplicatedOutbox: p.watcher.ReplicatedOutbox(), LocalOutbox: p.watcher.LocalOutbox(), WitnessCluster: p.cfg.Cluster, APIURL: p.cfg.HTTP.Advertise,
-		Dial: dialProviders(p.cfg.Fencing.AllowLocal), DecryptSettings: p.secrets.DecryptSettings, Metrics: send.NewMetrics(p.reg), Log: p.log,
+		Dial: dialProviders(p.cfg.Fencing.AllowLocal), DecryptSettings: p.secrets.DecryptSettings, Metrics: notify.NewMetrics(p.reg), Log: p.log,
 	}
-	p.node.Handle(send.RPCMethod, p.courier.HandleRPC)
+	p.node.Handle(notify.RPCMethod, p.courier.HandleRPC)
 	p.table.Sources = append(p.table.Sources, p.courier.Conditions)
 	return nil
 }

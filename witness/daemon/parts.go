@@ -20,7 +20,7 @@ import (
 	"github.com/quorate/quorate/witness/alert/baseline/learner"
 	"github.com/quorate/quorate/witness/alert/check"
 	"github.com/quorate/quorate/witness/alert/condition"
-	"github.com/quorate/quorate/witness/alert/send"
+	"github.com/quorate/quorate/witness/alert/notify"
 	"github.com/quorate/quorate/witness/alert/watch"
 	"github.com/quorate/quorate/witness/audit/trail"
 	"github.com/quorate/quorate/witness/backup"
@@ -68,7 +68,7 @@ type parts struct {
 	reports  *condition.Collector
 	table    *condition.Evaluator
 	watcher  *watch.Watcher
-	courier  *send.Notifier
+	courier  *notify.Notifier
 
 	fronts
 }

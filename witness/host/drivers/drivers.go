@@ -22,7 +22,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/check"
-	"github.com/quorate/quorate/witness/alert/send"
+	"github.com/quorate/quorate/witness/alert/notify"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/host/fence"
@@ -75,7 +75,7 @@ func ManifestChecks(device func(host.Device) error) manifest.Checks {
 				}
 			}
 			for i, r := range cfg.Receivers {
-				out = append(out, faults("receivers", "receiver", i, r.Name, send.ValidateReceiver(&r, manifest.SecretMask))...)
+				out = append(out, faults("receivers", "receiver", i, r.Name, notify.ValidateReceiver(&r, manifest.SecretMask))...)
 			}
 			for i, c := range cfg.Checks {
 				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)

@@ -1,4 +1,4 @@
-package send
+package notify
 
 import (
 	"bytes"

@@ -1,6 +1,6 @@
 //go:build integration
 
-package send
+package notify
 
 import (
 	"bytes"
