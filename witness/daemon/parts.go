@@ -32,7 +32,7 @@ import (
 	"github.com/quorate/quorate/witness/membership/enroll"
 	"github.com/quorate/quorate/witness/metrics"
 	"github.com/quorate/quorate/witness/recovery/calendar"
-	"github.com/quorate/quorate/witness/recovery/drill/away"
+	"github.com/quorate/quorate/witness/recovery/drill/outage"
 	"github.com/quorate/quorate/witness/recovery/report"
 	"github.com/quorate/quorate/witness/recovery/runner"
 	"github.com/quorate/quorate/witness/secret/seal"
@@ -60,7 +60,7 @@ type parts struct {
 	checker  *fence.Checker
 	zoneKeys *dnssec.KeyManager
 	zones    *view.Source
-	leaver   *away.OutageSimulator
+	leaver   *outage.OutageSimulator
 	notary   *report.ReportSigner
 	plans    *runner.Runner
 	checks   *check.Checker
@@ -170,9 +170,9 @@ func (p *parts) openPlans() error {
 	for _, secondary := range p.cfg.DNS.Transfer.Notify {
 		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
 	}
-	p.leaver = &away.OutageSimulator{Node: p.node, Isolate: p.node.SimulateOutage, Aborts: p.plans, Log: p.log}
+	p.leaver = &outage.OutageSimulator{Node: p.node, Isolate: p.node.SimulateOutage, Aborts: p.plans, Log: p.log}
 	p.notary = &report.ReportSigner{Node: p.node, Version: p.cfg.version, Sign: p.trail.Signer.Sign}
-	p.node.Handle(away.RPCMethod, p.leaver.HandleRPC)
+	p.node.Handle(outage.RPCMethod, p.leaver.HandleRPC)
 	p.node.Handle(report.RPCMethod, p.notary.HandleRPC)
 	return nil
 }

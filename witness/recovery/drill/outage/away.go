@@ -1,8 +1,8 @@
-// Package away lets a witness stop taking part for a drill. It comes back by its own timer, and before that as soon as the drill
+// Package outage lets a witness stop taking part for a drill. It comes back by its own timer, and before that as soon as the drill
 // is aborted, at whichever witness and with or without a leader, or the others cannot do without it.
 //
 // Nothing of it is on a disk: a witness that is started again takes part.
-package away
+package outage
 
 import (
 	"context"
