@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/fakepatroni"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/lab/etcdclient"
 	"github.com/quorate/quorate/test/must"
@@ -51,7 +51,7 @@ func (h *held) handOver(ctx context.Context, to int) error {
 
 func (h *held) lead(ctx context.Context, i int) error {
 	for j, role := range map[int]string{i: "primary", 1 - i: "replica"} {
-		if _, err := h.keys.Put(ctx, h.key("members/"+heldMembers[j]), crowd.MemberJSON(h.addresses[j], 8008, role, 1), clientv3.WithLease(h.leases[j])); err != nil {
+		if _, err := h.keys.Put(ctx, h.key("members/"+heldMembers[j]), fakepatroni.MemberJSON(h.addresses[j], 8008, role, 1), clientv3.WithLease(h.leases[j])); err != nil {
 			return err
 		}
 	}

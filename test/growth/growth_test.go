@@ -19,7 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/fakepatroni"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 )
@@ -88,15 +88,15 @@ func working(c *trio, n int) figures {
 	defer all.Wait()
 	defer cancel()
 	defer fail()
-	must.NoError(c.t, crowd.ServeProbes(ctx, "", 8008))
-	must.NoError(c.t, crowd.ServeProbes(site, "", 8009))
+	must.NoError(c.t, fakepatroni.ServeProbes(ctx, "", 8008))
+	must.NoError(c.t, fakepatroni.ServeProbes(site, "", 8009))
 	var took times
 	start := max(loopWait, time.Duration(n)*5*time.Millisecond)
-	var members []*crowd.Member
+	var members []*fakepatroni.Member
 	for i := range 2 * n {
 		life, k := ctx, i/2
-		m := &crowd.Member{
-			Cluster: crowd.ClusterName(k), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: crowd.MemberAddress(k, i%2), Port: 8008,
+		m := &fakepatroni.Member{
+			Cluster: fakepatroni.ClusterName(k), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: fakepatroni.MemberAddress(k, i%2), Port: 8008,
 			Servers: slices.Concat(c.servers[i%3:], c.servers[:i%3]), TTL: ttl, LoopWait: loopWait,
 		}
 		if m.Primary && k%10 < 3 {
@@ -147,8 +147,8 @@ var decision = regexp.MustCompile(`event=planned-fence-off \S+ cluster=(\S+)`)
 
 // silence ends a site, and returns how many seconds after the TTL the last of its clusters was decided: the witnesses
 // have ordered the power-off; with etcd, the other member leads.
-func (c *trio) silence(members []*crowd.Member, fail func()) float64 {
-	open := map[string]*crowd.Member{}
+func (c *trio) silence(members []*fakepatroni.Member, fail func()) float64 {
+	open := map[string]*fakepatroni.Member{}
 	for pair := range slices.Chunk(members, 2) {
 		if pair[0].Port != pair[1].Port && pair[0].PrimarySince.Load() != 0 {
 			open[pair[1].Cluster] = pair[1]
@@ -164,7 +164,7 @@ func (c *trio) silence(members []*crowd.Member, fail func()) float64 {
 				delete(open, string(m[1]))
 			}
 			read = max(0, len(log)-1000)
-			maps.DeleteFunc(open, func(_ string, m *crowd.Member) bool { return m.PrimarySince.Load() != 0 })
+			maps.DeleteFunc(open, func(_ string, m *fakepatroni.Member) bool { return m.PrimarySince.Load() != 0 })
 			return len(open) == 0
 		})
 	})
@@ -174,13 +174,13 @@ func (c *trio) silence(members []*crowd.Member, fail func()) float64 {
 // resting gives clusters their keys and leases but no turns, and lets a hundred of them change their holder.
 func resting(c *trio, n int) figures {
 	ctx := c.t.Context()
-	must.NoError(c.t, crowd.ServeProbes(ctx, "", 8008))
+	must.NoError(c.t, fakepatroni.ServeProbes(ctx, "", 8008))
 	cli := must.Get(clientv3.New(clientv3.Config{Endpoints: c.servers[:1]}))(c.t)
 	defer cli.Close()
 	leases := make([][2]clientv3.LeaseID, n)
-	key := func(i int, rest string) string { return "/service/" + crowd.ClusterName(i) + "/" + rest }
+	key := func(i int, rest string) string { return "/service/" + fakepatroni.ClusterName(i) + "/" + rest }
 	member := func(i, j int, role string) clientv3.Op {
-		return clientv3.OpPut(key(i, "members/"+"ab"[j:][:1]), crowd.MemberJSON(crowd.MemberAddress(i, j), 8008, role, 1), clientv3.WithLease(leases[i][j]))
+		return clientv3.OpPut(key(i, "members/"+"ab"[j:][:1]), fakepatroni.MemberJSON(fakepatroni.MemberAddress(i, j), 8008, role, 1), clientv3.WithLease(leases[i][j]))
 	}
 	lead := func(i, j int) clientv3.Op {
 		return clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key(i, "leader")), "=", 0)},
@@ -218,7 +218,7 @@ func resting(c *trio, n int) figures {
 			began := time.Now()
 			must.NoError(c.t, do(lead(i, 1), member(i, 1, "primary")))
 			for c.ours && time.Since(began) < loopWait {
-				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+crowd.ClusterName(i)+"."+crowd.Zone, dns.TypeA), c.Nodes[1+i%2].Addr(5353)); err == nil && strings.Contains(fmt.Sprint(r.Answer), crowd.MemberAddress(i, 1)) {
+				if r, err := dns.Exchange(new(dns.Msg).SetQuestion("primary."+fakepatroni.ClusterName(i)+"."+fakepatroni.Zone, dns.TypeA), c.Nodes[1+i%2].Addr(5353)); err == nil && strings.Contains(fmt.Sprint(r.Answer), fakepatroni.MemberAddress(i, 1)) {
 					break
 				}
 				time.Sleep(2 * time.Millisecond)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/fakepatroni"
 	"github.com/quorate/quorate/test/lab"
 )
 
@@ -35,7 +35,7 @@ func newTrio(t *testing.T, ours bool, clusters int) *trio {
 }
 
 func (c *trio) declare(clusters int) {
-	raw, _ := json.Marshal(crowd.Config(clusters, c.Nodes[0].Host.IP()))
+	raw, _ := json.Marshal(fakepatroni.Config(clusters, c.Nodes[0].Host.IP()))
 	began := time.Now()
 	c.Apply(c.t, string(raw))
 	c.t.Logf("apply of %d clusters: %.1f s", clusters, time.Since(began).Seconds())

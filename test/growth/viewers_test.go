@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/fakepatroni"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 )
@@ -35,13 +35,13 @@ func TestViewers(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
-	must.NoError(t, crowd.ServeProbes(ctx, "", 8008))
+	must.NoError(t, fakepatroni.ServeProbes(ctx, "", 8008))
 	var ends []context.CancelFunc
 	for i := range 2 * clusters {
 		life, end := context.WithCancel(ctx)
 		ends = append(ends, end)
-		m := &crowd.Member{
-			Cluster: crowd.ClusterName(i / 2), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: crowd.MemberAddress(i/2, i%2), Port: 8008,
+		m := &fakepatroni.Member{
+			Cluster: fakepatroni.ClusterName(i / 2), Name: "ab"[i%2:][:1], Primary: i%2 == 0, Address: fakepatroni.MemberAddress(i/2, i%2), Port: 8008,
 			Servers: c.Addrs(lab.EtcdPort), TTL: ttl, LoopWait: loopWait,
 		}
 		all.Go(func() {
@@ -102,7 +102,7 @@ func TestViewers(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			for i := 0; i < clusters; i += 100 {
-				if key := [2]int{i, who}; seen[key].IsZero() && bytes.Contains(line, fmt.Appendf(nil, format, crowd.ClusterName(i))) {
+				if key := [2]int{i, who}; seen[key].IsZero() && bytes.Contains(line, fmt.Appendf(nil, format, fakepatroni.ClusterName(i))) {
 					seen[key] = time.Now()
 				}
 			}

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/fakepatroni"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/ports"
@@ -60,7 +60,7 @@ witnesses: [{name: w1, uplink: $REGION, hypervisor: $REGION}, {name: w2, uplink:
 plans: [{name: $A, clusters: [$DB], steps: [{id: ask, kind: approve, message: $GATE, approvers: [approver]}]}]
 drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	member := func(member, address string, primary bool) (stop func()) {
-		return work(t, w, &crowd.Member{Cluster: name, Name: member, Address: address, Primary: primary, TTL: 10 * time.Second})
+		return work(t, w, &fakepatroni.Member{Cluster: name, Name: member, Address: address, Primary: primary, TTL: 10 * time.Second})
 	}
 	kill := member(long("a"), a, true)
 	b := browse(t, w.Client, profile{})
@@ -119,10 +119,10 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 }
 
 // work plays a member of Patroni, until the test ends or it is stopped.
-func work(t *testing.T, w *lab.WitnessCluster, m *crowd.Member) (stop func()) {
+func work(t *testing.T, w *lab.WitnessCluster, m *fakepatroni.Member) (stop func()) {
 	m.Port, m.Servers, m.LoopWait = ports.Port(t), w.Addrs(lab.EtcdPort), time.Second
 	return must.Run(t, func(ctx context.Context) error {
-		err := crowd.ServeProbes(ctx, m.Address, m.Port)
+		err := fakepatroni.ServeProbes(ctx, m.Address, m.Port)
 		m.Run(ctx)
 		return err
 	})

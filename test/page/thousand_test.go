@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/fakepatroni"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 )
@@ -33,9 +33,9 @@ func TestThousandClusters(t *testing.T) {
 		loads = 1
 	}
 	w := lab.OpenLoopback(t).StartWitnesses(t, lab.WitnessOptions{Config: lab.EtcdConfig + `dns: {listen: "$IP:5353"}`})
-	w.Apply(t, string(must.Get(json.Marshal(crowd.Config(clusters, w.Nodes[0].Host.IP())))(t)))
+	w.Apply(t, string(must.Get(json.Marshal(fakepatroni.Config(clusters, w.Nodes[0].Host.IP())))(t)))
 	for i, name := range []string{"a", "b"} {
-		work(t, w, &crowd.Member{Cluster: crowd.ClusterName(777), Name: name, Primary: i == 0, Address: crowd.MemberAddress(777, i), TTL: time.Hour})
+		work(t, w, &fakepatroni.Member{Cluster: fakepatroni.ClusterName(777), Name: name, Primary: i == 0, Address: fakepatroni.MemberAddress(777, i), TTL: time.Hour})
 	}
 	b := browse(t, w.Client, profile{})
 	page := w.Others(w.WaitLeader(t))[0].URL()

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing/simulated"
-	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/fakepatroni"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
@@ -49,7 +49,7 @@ func TestNeighboursCostNoFailover(t *testing.T) {
 
 // pair is a database whose first member leads.
 type pair struct {
-	members [2]*crowd.Member
+	members [2]*fakepatroni.Member
 	kill    [2]context.CancelFunc
 	off     [2]atomic.Bool
 	doomed  atomic.Bool
@@ -116,11 +116,11 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: bad.name, Addresses: []string{fmt.Sprintf("127.89.0.%d", i+1)}})
 		cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: bad.name, Kind: patroni.Name, Fencing: cluster.FencingNone, Members: []cluster.MemberSpec{{Name: "a", Host: bad.name}}})
 	}
-	lives := map[*crowd.Member]context.Context{}
+	lives := map[*fakepatroni.Member]context.Context{}
 	for i := range n {
 		p, spec := new(pair), cluster.ClusterSpec{Name: fmt.Sprint("db", i), Kind: patroni.Name, Fencing: cluster.FencingRequired}
 		for j := range 2 {
-			m := &crowd.Member{
+			m := &fakepatroni.Member{
 				Cluster: spec.Name, Name: fmt.Sprint(spec.Name, "-", j), Address: fmt.Sprintf("127.90.%d.%d", j, i+1), Port: 8008, Primary: j == 0,
 				Servers: slices.Concat(r.etcd[(i+j)%3:], r.etcd[:(i+j)%3]), TLS: r.certified(spec.Name).tls, TTL: ttl, LoopWait: time.Second,
 			}
@@ -155,7 +155,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 	for j := range 2 {
 		for _, p := range pairs {
 			m := p.members[j]
-			must.NoError(r.t, crowd.ServeProbes(lives[m], m.Address, m.Port))
+			must.NoError(r.t, fakepatroni.ServeProbes(lives[m], m.Address, m.Port))
 			work.Go(func() { m.Run(lives[m]) })
 			time.Sleep(time.Second / time.Duration(n)) // their turns are spread
 		}

@@ -1,6 +1,6 @@
-// Package crowd plays more Patroni members than a machine could run: each makes Patroni's own JSON calls, from an address
+// Package fakepatroni plays more Patroni members than a machine could run: each makes Patroni's own JSON calls, from an address
 // of its own on loopback, over one connection for calls and one for its watch.
-package crowd
+package fakepatroni
 
 import (
 	"bufio"
