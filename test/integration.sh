@@ -91,7 +91,7 @@ parts() {
 		case $1$package in
 		sid./test/patroni) rank=1 ;;
 		sid./test/pacemaker) rank=2 ;;
-		*/test/moving | */test/stacks) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
+		*/test/onboarding | */test/stacks) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
 		*/test/image | */test/trust | */test/api) rank=4 ;;
 		*/test/patroni | */test/fencing | here./test/pairs/mariadb | here./test/pairs/valkey) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;

@@ -1,3 +1,0 @@
-// Package moving is the first day: from nothing to protected clusters, and from
-// other software to the witnesses, by the commands that the pages of docs have.
-package moving
