@@ -64,7 +64,7 @@ api) found=./test/api && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
 pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/selffence) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 alerts) found=$(packages test/alerts witness/alert) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
-stacks) found=./test/stacks && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
+stacks) found=./test/patronistack && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
 page) found=./test/page && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
 disasters)
 	found=$(packages test/disasters)
@@ -91,7 +91,7 @@ parts() {
 		case $1$package in
 		sid./test/patroni) rank=1 ;;
 		sid./test/pacemaker) rank=2 ;;
-		*/test/onboarding | */test/stacks) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
+		*/test/onboarding | */test/patronistack) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
 		*/test/image | */test/trust | */test/api) rank=4 ;;
 		*/test/patroni | */test/fencing | here./test/pairs/mariadb | here./test/pairs/valkey) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;

@@ -1,6 +1,6 @@
 //go:build integration
 
-package stacks
+package patronistack
 
 import (
 	"cmp"

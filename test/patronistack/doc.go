@@ -1,4 +1,4 @@
-// Package stacks tests Quorate with the programs that usually surround Patroni: systemd, etcd,
+// Package patronistack tests Quorate with the programs that usually surround Patroni: systemd, etcd,
 // HAProxy, PgBouncer and vip-manager. Its layouts are modelled on Autobase, Pigsty and Percona's
 // guide. See docs/dev/testing.md.
-package stacks
+package patronistack
