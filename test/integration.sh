@@ -59,7 +59,7 @@ etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
 pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent cmd/fence_witness) ;;
-neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
+neighbours) found=./test/security TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
 api) found=./test/api && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
 pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/selffence) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
@@ -92,7 +92,7 @@ parts() {
 		sid./test/patroni) rank=1 ;;
 		sid./test/pacemaker) rank=2 ;;
 		*/test/onboarding | */test/patronistack) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
-		*/test/image | */test/trust | */test/api) rank=4 ;;
+		*/test/image | */test/security | */test/api) rank=4 ;;
 		*/test/patroni | */test/fencing | here./test/pairs/mariadb | here./test/pairs/valkey) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;
 		*) rank=7 ;;

@@ -1,6 +1,6 @@
 //go:build integration
 
-package trust
+package security
 
 import (
 	"errors"

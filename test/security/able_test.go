@@ -1,6 +1,6 @@
 //go:build integration && linux
 
-package trust
+package security
 
 import (
 	"cmp"

@@ -1,3 +1,0 @@
-// Package trust runs real witnesses and asks whether what they prove, and whom
-// they believe, holds (build tag integration).
-package trust
