@@ -99,8 +99,8 @@ bench-dns: ## compare the DNS server with NSD, Knot and gdnsd on one CPU core (r
 
 bench-growth: ## compare Quorate with etcd for 100 to 10,000 clusters (takes 15 minutes, requires root)
 	test/install.sh
-	$(GO) vet -tags integration ./test/growth ./cmd/witnessd # fetches what they need, while there is a network
-	unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/growth -args -growth'
+	$(GO) vet -tags integration ./test/scale ./cmd/witnessd # fetches what they need, while there is a network
+	unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/scale -args -growth'
 
 soak: ## run the long soak tests (requires root)
 	test/soak.sh

@@ -23,7 +23,7 @@ const stopwatch = `window.times = Promise.all([
 	}).observe(document, {subtree: true, childList: true})),
 ])`
 
-// TestThousandClusters has members in one of them: test/growth has viewers beside 2,000, which with a browser are too much for a
+// TestThousandClusters has members in one of them: test/scale has viewers beside 2,000, which with a browser are too much for a
 // busy machine. Times are printed, not asserted.
 func TestThousandClusters(t *testing.T) {
 	const clusters = 1000
