@@ -65,7 +65,7 @@ pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver wi
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 alerts) found=$(packages test/alerts witness/alert) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 stacks) found=./test/patronistack && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
-page) found=./test/page && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
+page) found=./test/webui && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
 disasters)
 	found=$(packages test/disasters)
 	export QUORATE_FULL="${QUORATE_FULL:-1}" QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}"

@@ -77,7 +77,7 @@ var outOfReach = []string{
 	"put-update", "install-update", "get-appliance", "set-appliance", "confirm-appliance", "join", "move-leader", "enforce-access",
 	"run-drill", "skip-drill", "get-report", "add-note", // something is always wrong here, so there is no drill: see test/recovery/drills
 	"get-alert", "acknowledge-alert", "test-receiver", // no receiver is declared, so there is no alert
-	"sign-in", "to-provider", "from-provider", // it knows no token to send, and there is no identity provider: see test/page
+	"sign-in", "to-provider", "from-provider", // it knows no token to send, and there is no identity provider: see test/webui
 	"get-run",    // no holder is ever replaced here
 	"report-sbd", // no corosync node is connected here: see test/disasters/pacemaker
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/access/authn"
 )
 
-// The flow runs against a real provider in test/page. Here are the answers that no honest one gives.
+// The flow runs against a real provider in test/webui. Here are the answers that no honest one gives.
 func TestProviderFlow(t *testing.T) {
 	is := newIssuer(t)
 	p := newPair(t, authn.Options{OIDC: is.provider()})

@@ -1,6 +1,6 @@
 //go:build integration
 
-package page
+package webui
 
 import (
 	"fmt"
