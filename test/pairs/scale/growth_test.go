@@ -1,6 +1,6 @@
 //go:build integration
 
-package growth
+package scale
 
 import (
 	"context"

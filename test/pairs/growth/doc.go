@@ -1,2 +1,0 @@
-// Package growth measures what many leases cost the witnesses.
-package growth

@@ -1,0 +1,2 @@
+// Package scale measures what many leases cost the witnesses.
+package scale
