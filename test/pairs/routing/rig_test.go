@@ -1,6 +1,6 @@
 //go:build integration
 
-package followers
+package routing
 
 import (
 	"context"
