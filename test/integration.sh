@@ -51,7 +51,7 @@ packages() {
 }
 
 everything=$(packages test witness fencing dnsfailover cmd hw image internal)
-versioned=$(packages test/patroni test/recovery/traps test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent dnsfailover cmd/fence_witness)
+versioned=$(packages test/patroni test/recovery/postgresdriver test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent dnsfailover cmd/fence_witness)
 others=$(echo "$everything" | grep -vxF "$versioned")
 case $suite in
 all | sample) found=$everything ;;
@@ -124,7 +124,7 @@ else
 			parts sid '.*' ./test/pairs/valkey
 			parts trixie '.*' ./test/pairs/mariadb
 		fi
-		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' './test/recovery/traps ./test/recovery/drain'; done
+		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' './test/recovery/postgresdriver ./test/recovery/drain'; done
 		# Patroni 4 runs everything but the hour on a bad WAN.
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != disasters ] || parts sid 'Test(Bench|WANCuts|Failsafe|Returning|Quorum).*' ./test/disasters
 	)

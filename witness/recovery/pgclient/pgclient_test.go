@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// The tests with real servers are in test/recovery/traps. These servers do not know the password.
+// The tests with real servers are in test/recovery/postgresdriver. These servers do not know the password.
 func TestPasswordIsNotRevealedToAnImpostor(t *testing.T) {
 	t.Setenv("PGREQUIREAUTH", "none,password,md5") // The variables of libpq must have no effect.
 	t.Setenv("PGSSLMODE", "verify-full")

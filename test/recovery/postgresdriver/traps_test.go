@@ -1,6 +1,6 @@
 //go:build integration
 
-package traps
+package postgresdriver
 
 import (
 	"context"
