@@ -1,6 +1,6 @@
 //go:build integration
 
-package move
+package siteswitchover
 
 import (
 	"bufio"

@@ -1,6 +1,6 @@
 //go:build integration
 
-package move
+package siteswitchover
 
 import (
 	"context"
@@ -36,7 +36,7 @@ type pair struct {
 func newPair(t *testing.T, w *lab.WitnessCluster) *pair {
 	p := &pair{w: w, dir: filepath.Join(w.Lab.DataDir(), "web")}
 	w.Client.Run(t, "install", "-D", "-t", p.dir+"/sbin", lab.Build(t, "cmd/fence_witness"))
-	w.Client.Run(t, "install", "-D", "-t", p.dir+"/ocf/lab", lab.ModuleRoot(t)+"/test/recovery/move/testdata/Web")
+	w.Client.Run(t, "install", "-D", "-t", p.dir+"/ocf/lab", lab.ModuleRoot(t)+"/test/recovery/siteswitchover/testdata/Web")
 	p.Cluster = pacemaker.NewCluster(t, w.Lab, pacemaker.Settings{Nodes: 2, QdeviceAddresses: lab.Map(w.Hosts(), (*lab.Host).IP), FenceAgentDir: p.dir + "/sbin"})
 	for _, n := range p.Nodes {
 		n.BMC = w.Lab.AddBMC(t, n.ID, n.Host)
