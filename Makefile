@@ -9,11 +9,11 @@ ARCH       ?= $(shell $(GO) env GOARCH)
 FUZZTIME   ?= 10s
 VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 EPOCH      ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
-# With the time of its commit, by which versions compare.
-DATED      := $(or $(shell image/version.sh $(VERSION)),$(VERSION))
-LDFLAGS    := -s -w -X main.version=$(DATED)
+# DATED_VERSION is VERSION followed by the commit time, which determines the order of versions.
+DATED_VERSION := $(or $(shell image/version.sh $(VERSION)),$(VERSION))
+LDFLAGS    := -s -w -X main.version=$(DATED_VERSION)
 
-QUICK      := -gcflags='all=-l -dwarf=false'
+FAST_COMPILE := -gcflags='all=-l -dwarf=false'
 
 .PHONY: help build test race lint fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
@@ -28,7 +28,7 @@ build: ## build static binaries in bin/
 # Many tests wait, so more packages run at once than there are CPU cores. With the default GOGC, the
 # simulations spend up to 40% of their time on garbage collection.
 test: ## run all tests that need neither root nor a network
-	GOGC=400 $(GO) test -vet=off -p $$((2 * $$(nproc))) $(QUICK) $(PKGS)
+	GOGC=400 $(GO) test -vet=off -p $$((2 * $$(nproc))) $(FAST_COMPILE) $(PKGS)
 
 race: ## run the tests with the race detector (PKGS=./witness/consensus selects packages)
 	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
@@ -40,13 +40,13 @@ docs: ## build the documentation site in out/site, and check its spelling and se
 	test/docs/site.sh
 
 cross: ## compile the released programs for 32-bit ARM, where some system types are narrower
-	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build $(QUICK) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness
+	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build $(FAST_COMPILE) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness
 
 # The linter is not in go.mod, so that its dependencies do not reach programs that import the client.
 GOLANGCI_VERSION := v2.12.2
 GOLANGCI         ?= out/tools/$(GOLANGCI_VERSION)/golangci-lint
 out/tools/%/golangci-lint:
-	CGO_ENABLED=0 GOBIN=$(abspath $(@D)) $(GO) install $(QUICK) -ldflags=-s github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$*
+	CGO_ENABLED=0 GOBIN=$(abspath $(@D)) $(GO) install $(FAST_COMPILE) -ldflags=-s github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$*
 
 lint: $(GOLANGCI) ## run golangci-lint (GOLANGCI=path uses an installed copy)
 	CGO_ENABLED=0 $(GOLANGCI) run $(PKGS)
@@ -88,7 +88,7 @@ run: ## start the demo environment, keep it running, and print commands to try
 	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
 	$(BIN)/witness-demo --stay
 
-integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|stacks|pairs|recovery|alerts|page|peers|sample|all
+integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|dns|security|api|tenants|onboarding|patronistack|pairs|recovery|alerts|webui|peers|sample|all
 	test/integration.sh $(RUN)
 
 bench: ## run the benchmarks against comparable software, or against the commit AGAINST=rev. SHORT=1 shortens them. Writes out/bench.jsonl (requires root)
@@ -99,7 +99,7 @@ bench-dns: ## compare the DNS server with NSD, Knot and gdnsd on one CPU core (r
 
 bench-growth: ## compare Quorate with etcd for 100 to 10,000 clusters (takes 15 minutes, requires root)
 	test/install.sh
-	$(GO) vet -tags integration ./test/scale ./cmd/witnessd # fetches what they need, while there is a network
+	$(GO) vet -tags integration ./test/scale ./cmd/witnessd # This downloads the modules, because the next command has no network.
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/scale -args -growth'
 
 soak: ## run the long soak tests (requires root)
@@ -112,7 +112,7 @@ image: ## build a reproducible appliance disk image for ARCH=amd64|arm64 or BOAR
 	@mkdir -p out/bin-$(ARCH)
 	$(if $(BOARD),GO=$(GO) image/$(BOARD).sh out/$(BOARD),image/debian.sh $(ARCH) out/debian-$(ARCH))
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd
-	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-compression-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
+	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED_VERSION) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-compression-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
 
 image-test: ## test the appliance's clustering, upgrades and watchdog in QEMU (requires root, but not KVM)
 	test/install.sh

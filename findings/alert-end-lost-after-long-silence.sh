@@ -1,18 +1,21 @@
 #!/usr/bin/env bash
-# Alertmanager never tells the end of an alert that has paged, if a silence lasts more than twice repeat_interval, even
-# though the client sends that end again and again until well after the silence.
+# Alertmanager never reports that an alert has resolved if a silence lasts more than twice repeat_interval.
+# This happens even though the client keeps sending the resolved alert until well after the silence.
 #
-# prometheus-alertmanager 0.25.0 (Debian 12; 0.33.1 does the same), with repeat_interval 5s; the alert pages, is silenced, and ends:
+# The test uses prometheus-alertmanager 0.25.0 (Debian 12) with repeat_interval 5s. Version 0.33.1 behaves the same.
+# The alert pages, is silenced, and then resolves:
 #
 #   the silence lasts     the pager gets
 #   4 s                   firing, resolved
 #   14 s                  firing
 #
-# Its log of notifications keeps an entry for twice repeat_interval (8 hours by default), and an end is only told to whom
-# that log knows. So a weekend's silence leaves the pager's incident open. Nor can a client see that an end was silenced:
-# GET /api/v2/alerts shows no alert that has ended, so it has to match the silences itself.
+# The notification log keeps an entry for twice repeat_interval (8 hours by default), and only the receivers in that
+# log are notified of the resolution. A silence over a weekend therefore leaves the incident open at the pager.
+# A client cannot see that the resolution was silenced, because GET /api/v2/alerts omits resolved alerts. The client
+# has to match the silences itself.
 #
-# Run it on Debian 12, with curl and python3. It installs nothing: the package is unpacked in a temporary folder. Loopback only.
+# Run this script on Debian 12, with curl and python3. It unpacks the package in a temporary directory, installs
+# nothing, and uses only loopback.
 set -euo pipefail
 t=$(mktemp -d) pids=()
 trap 'kill "${pids[@]}" 2>/dev/null; wait; rm -rf "$t"' EXIT

@@ -1,17 +1,20 @@
 #!/usr/bin/env bash
-# A pair of Alertmanagers pages a second time for an alert that has ended, if group_interval is shorter than
-# --cluster.peer-timeout (15 s by default). Neither the start nor the log says a word about that.
+# A pair of Alertmanagers pages a second time for a resolved alert if group_interval is shorter than
+# --cluster.peer-timeout (15 s by default). Alertmanager gives no warning, either at startup or in its log.
 #
-# prometheus-alertmanager 0.25.0 (Debian 12); one alert is posted to both, and its end 17 s later:
+# The test uses prometheus-alertmanager 0.25.0 (Debian 12). One alert is posted to both instances, and is resolved
+# 17 s later:
 #
 #   group_interval     the pager gets
 #   10 s               firing, resolved, firing, resolved
 #   20 s               firing, resolved
 #
-# The second instance takes the alerts of a group, waits for its turn, and only then looks at what the first has sent. By then the
-# first has told the end, so what the second holds looks like news. Keep group_interval above peer-timeout times (instances - 1).
+# The second instance collects the alerts of a group, waits for its turn, and only then checks what the first instance
+# has sent. By then, the first instance has reported the resolution, so the collected alert appears to be new.
+# Keep group_interval above peer-timeout times (instances - 1).
 #
-# Run it on Debian 12, with curl and python3; it takes 80 s. It installs nothing: the package is unpacked in a temporary folder. Loopback only.
+# Run this script on Debian 12, with curl and python3. It takes 80 s. It unpacks the package in a temporary directory,
+# installs nothing, and uses only loopback.
 set -euo pipefail
 t=$(mktemp -d) pids=()
 trap 'kill "${pids[@]}" 2>/dev/null; wait; rm -rf "$t"' EXIT
@@ -36,7 +39,7 @@ for i in 1 2; do
 	pids+=($!)
 	sleep 1
 done
-sleep 15 # a new pair settles
+sleep 15 # A new pair of instances needs time to settle.
 post() {
 	for i in 1 2; do
 		curl -fsS -H 'Content-Type: application/json' http://127.0.0.1:1970$i/api/v2/alerts \

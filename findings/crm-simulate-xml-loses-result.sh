@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Asked what happens if a node fails, crm_simulate of Pacemaker 3 leaves the answer out of its XML, and says "OK".
+# When crm_simulate of Pacemaker 3 simulates a node failure, it omits the result from its XML output and reports "OK".
 #
-# Pacemaker 3.0.0-2 (Debian 13); 3.0.3 does the same, 2.1.5 has the answer. Two nodes and one resource, with --simulate:
+# The test uses Pacemaker 3.0.0-2 (Debian 13). Version 3.0.3 behaves the same, and 2.1.5 includes the result.
+# With two nodes, one resource and --simulate, the output is:
 #
 #   --output-as=xml                    <cluster_status>, <actions>, <transition>, <revised_cluster_status>, status OK
 #   --output-as=xml --node-fail=n2     <cluster_status>, the modification, status OK: no actions, no transition, no outcome
@@ -10,7 +11,8 @@
 # A program that looks for actions concludes that the failure changes nothing. Write the outcome with --save-output, and
 # read that file with a second crm_simulate.
 #
-# Run it as root, with debootstrap: it makes a bare Debian 13 in a temporary folder. No cluster runs.
+# Run this script as root, with debootstrap. It creates a minimal Debian 13 in a temporary directory, and starts no
+# cluster.
 set -euo pipefail
 t=$(mktemp -d)
 trap 'rm -rf --one-file-system "$t"' EXIT
@@ -29,7 +31,8 @@ cat >"$t/cib.xml" <<-'END'
 	<node_state id="2" uname="n2" in_ccm="true" crmd="online" join="member" expected="member"/></status></cib>
 END
 
-tells() { # whether the outcome is expected, then options
+# The first argument is whether the output should include the outcome. The others are options for crm_simulate.
+tells() {
 	local want=$1 got=no out
 	shift
 	out=$(chroot "$t" crm_simulate --xml-file=/cib.xml --simulate "$@")

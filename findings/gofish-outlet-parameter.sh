@@ -1,21 +1,23 @@
 #!/usr/bin/env bash
-# gofish v0.25.0 cannot switch an outlet of a Redfish PDU, v0.20.0 can: the parameter of the action is misnamed since.
+# gofish v0.25.0 cannot switch an outlet of a Redfish PDU, because it misnames the parameter of the action.
+# Version v0.20.0 works.
 #
-# github.com/stmcginnis/gofish. DMTF's schema Outlet.v1_4_4 (DSP8010) calls the parameter of Outlet.PowerControl
-# "PowerState". An outlet that takes exactly that:
+# The library is github.com/stmcginnis/gofish. DMTF's schema Outlet.v1_4_4 (DSP8010) calls the parameter of
+# Outlet.PowerControl "PowerState". With an outlet that accepts only that name, the results are:
 #
 #   v0.20.0   sends {"PowerState":"Off"}         204, the outlet is off
 #   v0.25.0   sends {"OutletPowerState":"Off"}   400, PowerControl returns the error and the outlet stays on
 #
-# The later name is that of the Go type. Whoever follows the newest version needs a request of their own for outlets.
+# The wrong name is the name of the Go type. Users of the newest version must build their own request for outlets.
 #
-# Needs Go 1.24 or later and ca-certificates. Works in a temporary folder and on loopback.
+# This script requires Go 1.24 or later and ca-certificates. It uses a temporary directory and loopback.
 set -euo pipefail
 t=$(mktemp -d)
 trap 'chmod -R u+w "$t"; rm -rf "$t"' EXIT
 cd "$t"
 
-try() { # version, package with the schemas, what it should print
+# The arguments are the gofish version, the package that contains the schemas, and the expected output.
+try() {
 	mkdir "$1" && cd "$1"
 	cat >main.go <<-END
 		package main

@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# KILL of one session has MariaDB acknowledge the commits of others, which no replica has confirmed.
+# Killing one session makes MariaDB acknowledge the commits of other sessions, although no replica has confirmed them.
 #
-# MariaDB 10.11.14 (Debian 12) and 11.8.9 (Debian 13), semi-synchronous with AFTER_SYNC and a timeout of an hour, and no replica.
-# Six clients commit, and wait. Whichever session is shown as "Waiting for semi-sync ACK from slave" is ended with KILL CONNECTION.
-# Those clients lose their connection. The others are told OK, without a warning, and Rpl_semi_sync_master_status stays ON.
+# The test uses MariaDB 10.11.14 (Debian 12) and 11.8.9 (Debian 13), with semi-synchronous replication, AFTER_SYNC, a
+# timeout of one hour, and no replica. Six clients commit and wait. Each session that is shown as "Waiting for
+# semi-sync ACK from slave" is killed with KILL CONNECTION, and its client loses the connection. The other clients
+# receive OK without a warning, and Rpl_semi_sync_master_status stays ON.
 #
-# The leader of a group commit waits for the whole group. So a failover tool that kills the sessions of a cut-off primary, as is
-# usual before read_only, makes it acknowledge writes that its successor will never have.
+# The leader of a group commit waits on behalf of the whole group. Failover tools usually kill the sessions of an
+# isolated primary before they set read_only. The primary then acknowledges writes that its successor will never have.
 #
-# Run it with mariadb-server and mariadb-client of Debian 12 or 13 installed. A temporary folder, and no network.
+# Run this script with mariadb-server and mariadb-client of Debian 12 or 13 installed. It uses a temporary directory
+# and no network.
 set -euo pipefail
 export PATH=$PATH:/usr/sbin
 t=$(mktemp -d) pid=

@@ -1,17 +1,20 @@
 #!/usr/bin/env bash
-# MariaDB takes acknowledged commits back after a power loss, with the settings that everybody calls durable.
+# MariaDB rolls back acknowledged commits after a power loss, even with settings that are widely considered durable.
 #
-# MariaDB 10.11.14 (Debian 12) and 11.8.9 (Debian 13), sync_binlog=1, and init_rpl_role=SLAVE, by which a former primary of
-# semi-synchronous replication can rejoin. Rows 1, 2 and 3 are committed, each is acknowledged, and the server loses its power:
+# The test uses MariaDB 10.11.14 (Debian 12) and 11.8.9 (Debian 13), with sync_binlog=1 and init_rpl_role=SLAVE. The
+# latter allows a former primary of semi-synchronous replication to rejoin. Rows 1, 2 and 3 are committed and
+# acknowledged, and then the server loses power:
 #
 #   innodb_flush_log_at_trx_commit    rows afterwards
 #   1, the default                    1,2
 #   3                                 1,2,3
 #
-# With 1 InnoDB syncs only the prepare, and counts on the binary log to finish the commit. This recovery instead cuts from the
-# binary log all that is only prepared. If no replica has the row, as when the primary was alone, it is gone.
+# With the value 1, InnoDB syncs only the prepare phase, and relies on the binary log to finish the commit. This kind
+# of recovery instead truncates the transactions that are only prepared from the binary log. The row is lost if no
+# replica has it, for example when the primary was running without replicas.
 #
-# Run it with mariadb-server and mariadb-client of Debian 12 or 13 installed. A temporary folder, and no network.
+# Run this script with mariadb-server and mariadb-client of Debian 12 or 13 installed. It uses a temporary directory
+# and no network.
 set -euo pipefail
 export PATH=$PATH:/usr/sbin
 t=$(mktemp -d) pid=
@@ -25,7 +28,8 @@ start() {
 }
 mariadb-install-db --no-defaults --user="$(id -un)" --datadir="$t/data" --auth-root-authentication-method=normal >/dev/null
 
-rows() { # prints what is left with one value of the setting
+# Prints the rows that survive a crash. The argument is the value of innodb_flush_log_at_trx_commit.
+rows() {
 	start --init-rpl-role=SLAVE --innodb-flush-log-at-trx-commit="$1"
 	sql "CREATE DATABASE d$1; USE d$1; CREATE TABLE t (n INT); INSERT INTO t VALUES (1); INSERT INTO t VALUES (2); INSERT INTO t VALUES (3)"
 	kill -9 $pid && { wait $pid || true; } 2>/dev/null
@@ -36,7 +40,8 @@ rows() { # prints what is left with one value of the setting
 }
 rows 3
 [ "$left" = 1,2,3 ] || { echo "this has changed" >&2 && exit 1; }
-for _ in 1 2 3; do # InnoDB syncs once a second anyway, and may have come between
+# InnoDB also syncs once per second, and may do so just before the crash, so the test has three attempts.
+for _ in 1 2 3; do
 	rows 1
 	[ "$left" = 1,2,3 ] || exit 0
 	start && sql 'DROP DATABASE d1; SHUTDOWN' && wait $pid && pid=

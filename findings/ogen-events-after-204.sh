@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# A client of server-sent events by ogen v1.25.0 goes on reconnecting after a 204, which tells it to stop.
+# A client for server-sent events that ogen v1.25.0 generates keeps reconnecting after a 204, which tells it to stop.
 #
-# github.com/ogen-go/ogen. The HTML standard, 9.2.1: "a client can be told to stop reconnecting using the HTTP 204 No Content
-# response code". The generated client knows that, and makes sse.ErrNoReconnect of a 204; but its loop, reconnectSSE, takes that
-# for any other failure. A server that sends one event, ends, and answers 204 from then on:
+# The generator is github.com/ogen-go/ogen. Section 9.2.1 of the HTML standard says: "a client can be told to stop
+# reconnecting using the HTTP 204 No Content response code". The generated client converts a 204 to sse.ErrNoReconnect,
+# but its loop, reconnectSSE, treats that error like any other failure. The test server sends one event, closes the
+# stream, and responds with 204 from then on:
 #
 #   expected                    2 requests
 #   with WithSSEMaxRetries(5)   6 requests; by default there is no limit
 #
-# Whoever follows a stream that has an end sets WithSSEMaxRetries(1), or stops at its last event.
+# To read a finite stream, set WithSSEMaxRetries(1), or stop at the last event.
 #
-# Needs Go 1.26 or later and ca-certificates. Works in a temporary folder and on loopback.
+# This script requires Go 1.26 or later and ca-certificates. It uses a temporary directory and loopback.
 set -euo pipefail
 t=$(mktemp -d)
 trap 'rm -rf "$t"' EXIT

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # If pyOpenSSL is installed, failsafe_mode does not keep a primary running when an etcd with TLS stops responding.
 #
-# Patroni 3.0.2-1, python3-etcd 0.4.5-4, python3-openssl 23.0.0-1, PostgreSQL 15 and three nodes of etcd 3.4 (Debian 12), with
+# The test uses Patroni 3.0.2-1, python3-etcd 0.4.5-4, python3-openssl 23.0.0-1, PostgreSQL 15
+# and three nodes of etcd 3.4 (Debian 12), with
 # failsafe_mode: true. All packets to and from etcd's client port are dropped. Within three loops, the primary has done this:
 #
 #   with pyOpenSSL      demotes itself
@@ -9,7 +10,7 @@
 #
 # python-etcd makes urllib3 use pyOpenSSL whenever it can be imported. Patroni then fails to interrupt its watch, and keeps treating
 # its cached keys as current. In its second loop it tries to update the leader key, cannot load the list of etcd members, and does not
-# recognise that error as a DCS outage: "failed to update leader lock".
+# recognize that error as a DCS outage: "failed to update leader lock".
 #
 # Run it on Debian 12 as root. It installs nothing: packages are unpacked in a temporary directory. It uses loopback only,
 # in a network namespace of its own. It needs nft and openssl.
@@ -49,7 +50,8 @@ await() {
 	echo "timed out: $1" >&2
 	exit 1
 }
-check() { # number of the case, its name, the expected result
+# The arguments are the number of the case, its name, and the expected result.
+check() {
 	local log=pg$1.log result="keeps running"
 	cat >"pg$1.yml" <<-END
 		scope: shop

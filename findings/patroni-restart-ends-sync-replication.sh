@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # A restart of Patroni on the primary silently ends synchronous replication, while the /sync key still names the standby.
 #
-# Patroni 3.0.2-1, PostgreSQL 15 and etcd 3.4 (Debian 12), with synchronous_mode: true. Patroni is restarted on the primary while
-# the cluster is paused, as in an upgrade, so PostgreSQL keeps running. Five loops after the cluster is resumed:
+# The test uses Patroni 3.0.2-1, PostgreSQL 15 and etcd 3.4 (Debian 12), with synchronous_mode: true. Patroni is
+# restarted on the primary while the cluster is paused, as in an upgrade, so PostgreSQL keeps running. The state is
+# read again five loops after the cluster is resumed:
 #
 #   before the restart   synchronous_standby_names=pg2   pg2 is sync    /sync names pg2
 #   after the restart    synchronous_standby_names=      pg2 is async   /sync names pg2
@@ -69,7 +70,8 @@ await() {
 	exit 1
 }
 failed=0
-expect() { # the moment, and the expected state
+# The arguments are a label for the current step, and the expected state.
+expect() {
 	local state
 	state="names=$(query 'show synchronous_standby_names') standby=$(query 'select sync_state from pg_stat_replication') key=$(key sync | grep -o pg2)"
 	printf '%-22s %s\n' "$1" "$state"

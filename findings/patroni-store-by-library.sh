@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
-# Two Patroni hosts with the same configuration file can use different stores, and each can have a primary of its own.
+# Two Patroni hosts with the same configuration file can use different DCSs, and each can then have its own primary.
 #
-# Patroni 3.0.2-1 (Debian 12). The file names two stores, as it does in the middle of a move from Consul to etcd:
+# The test uses Patroni 3.0.2-1 (Debian 12). The file names two DCSs, as during a migration from Consul to etcd:
 #
 #   consul: {host: 127.0.0.1:18500}
 #   etcd3: {hosts: 127.0.0.1:12379}
 #
-#   a host with python3-etcd and python3-consul     asks 127.0.0.1:18500, Consul
-#   a host with python3-etcd alone                  asks 127.0.0.1:12379, etcd
+#   a host with python3-etcd and python3-consul     connects to 127.0.0.1:18500 (Consul)
+#   a host with python3-etcd alone                  connects to 127.0.0.1:12379 (etcd)
 #
-# Patroni takes the first store by the alphabet whose library it can load. One that it can't load is passed over with a
-# line that only the log level DEBUG shows. Debian's package is content with any one of the libraries, so hosts that were
-# installed at different times differ. Name one store only, and compare on all hosts what `patronictl list` asks.
+# Patroni uses the first DCS in alphabetical order whose library it can load. It skips the others with a message that
+# appears only at the log level DEBUG. Debian's package requires only one of the libraries, so hosts that were installed
+# at different times can differ. Configure only one DCS, and check on every host which DCS `patronictl list` queries.
 #
-# Run it on Debian 12. It installs nothing: packages are unpacked in a temporary folder. Loopback only, and nobody answers.
+# Run this script on Debian 12. It unpacks the packages in a temporary directory and installs nothing. It connects only
+# to loopback ports on which no server listens.
 set -euo pipefail
 t=$(mktemp -d)
 trap 'rm -rf "$t"' EXIT
@@ -35,9 +36,10 @@ cat >"$t/patroni.yml" <<-'END'
 END
 
 failed=0
-asks() { # who, and the address that it is expected to ask
+# The arguments are a description of the host, and the address that Patroni is expected to connect to.
+asks() {
 	local said
-	# -S -s: no packages but the unpacked ones.
+	# The options -S and -s make Python use only the unpacked packages.
 	said=$(LOGLEVEL=DEBUG PATH=$t/root/usr/bin:/usr/bin:$PATH PYTHONPATH=$t/root/usr/lib/python3/dist-packages \
 		LD_LIBRARY_PATH=$t/root/usr/lib/x86_64-linux-gnu:$t/root/lib/x86_64-linux-gnu \
 		timeout 10 python3 -S -s "$t/root/usr/bin/patronictl" -c "$t/patroni.yml" list 2>&1 |

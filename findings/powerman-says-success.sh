@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
 # powerman reports a power-off that never happened as a success.
 #
-# powerman 2.3.27-2 with freeipmi's ipmipower 1.6.10-1 (Debian 12), as the comment in Debian's own
-# /etc/powerman/ipmipower.dev recommends it (--wait-until-off), and a BMC simulated by openipmi's ipmi_sim:
+# The test uses powerman 2.3.27-2 with freeipmi's ipmipower 1.6.10-1 (Debian 12), and a BMC that openipmi's ipmi_sim
+# simulates. ipmipower runs with --wait-until-off, as Debian's /etc/powerman/ipmipower.dev recommends:
 #
 #   the BMC                              powerman -0 node says               the machine
 #   switches it off                      Command completed successfully, 0   off
-#   takes the order, changes nothing     Command completed successfully, 0   on
+#   accepts the request, does nothing    Command completed successfully, 0   on
 #   refuses the password                 Command completed successfully, 0   on
 #
-# ipmipower itself reports both failures ("session timeout", "password invalid", exit code 1); the device file
-# waits for the next prompt only and drops them. Whoever fences with powerman has to ask `powerman -q` afterwards.
-# Its exit code is 0 as well when it answers "unknown", so its text has to be read.
+# ipmipower itself reports both failures ("session timeout" and "password invalid", with exit code 1). The device file
+# only waits for the next prompt, and ignores them. To fence with powerman, confirm the result with `powerman -q`.
+# That command also exits with 0 when it reports "unknown", so its output must be parsed.
 #
-# Run it on Debian 12. It installs nothing: packages are unpacked in a temporary folder. Loopback only.
+# Run this script on Debian 12. It unpacks the packages in a temporary directory, installs nothing, and uses only
+# loopback.
 set -euo pipefail
 t=$(mktemp -d)
 group() { [ -s "$t/$1.pid" ] && kill -- "-$(cat "$t/$1.pid")" 2>/dev/null || true; }
@@ -28,7 +29,8 @@ done
 root=$t/root
 export LD_LIBRARY_PATH=$root/usr/lib/x86_64-linux-gnu:$root/lib/x86_64-linux-gnu PATH=$root/usr/sbin:$root/usr/bin:$PATH
 
-# The machine: a file that says 1 while it runs. Where "deaf" is, orders change nothing.
+# The file "power" simulates the machine, and contains 1 while it is on. If the file "deaf" exists, power requests have
+# no effect.
 echo 1 >"$t/power"
 cat >"$t/chassis" <<-END
 	#!/bin/sh
@@ -56,17 +58,20 @@ cat >"$t/lan.conf" <<-END
 	user 2 true "fence" "right" admin 10 none md2 md5 straight
 END
 printf 'mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02\nmc_enable 0x20\n' >"$t/mc"
-background() { # name, command…
+# The first argument names the PID file and the log file. The others are the command to run.
+background() {
 	local name=$1
 	shift
 	setsid sh -c 'echo $$ >"$0"; exec timeout 300 "$@"' "$t/$name.pid" "$@" </dev/null >"$t/$name.log" 2>&1 &
 }
 background sim ipmi_sim -c "$t/lan.conf" -f "$t/mc" -s "$t/state" -n
 
-ipmipower() { # password, options…
+# Prints the command line of ipmipower. The arguments are the password and further options.
+ipmipower() {
 	echo "$root/usr/sbin/ipmipower --config-file=/dev/null -D LAN_2_0 -I 3 -W opensesspriv -l ADMIN -h 127.0.0.1:19623 -u fence -p $*"
 }
-manager() { # password
+# The argument is the password that powerman sends to the BMC.
+manager() {
 	group powermand
 	cat >"$t/powerman.conf" <<-END
 		include "$root/etc/powerman/ipmipower.dev"
@@ -82,7 +87,8 @@ manager() { # password
 	cat "$t"/*.log && exit 1
 }
 failed=0
-try() { # what the BMC does, state of the machine that is expected
+# The arguments are a description of the BMC's behavior, and the expected power state of the machine.
+try() {
 	local said code=0
 	said=$(timeout 100 powerman -h 127.0.0.1:19999 -0 node 2>&1) || code=$?
 	printf '%-36s %s, %s; machine: %s\n' "$1" "$said" "$code" "$(cat "$t/power")"

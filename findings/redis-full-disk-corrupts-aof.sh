@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # After a full disk, Redis and Valkey report that all is well, but their append-only file is corrupt.
 #
-# Redis 7.0.15 (Debian 12), Redis 8.0.6 and Valkey 9.1.2 (Debian sid), with `appendonly yes`. The disk fills
-# up during a write, and space is freed a moment later. The server logs "AOF write error looks solved" and
-# accepts writes again. After a clean shutdown:
+# The test uses Redis 7.0.15 (Debian 12), and Redis 8.0.6 and Valkey 9.1.2 (Debian sid), with
+# `appendonly yes`. The disk fills up during a write, and space is freed a moment later. The server logs
+# "AOF write error looks solved" and accepts writes again. After a clean shutdown, the results are:
 #
 #   before the disk was full     after it had space again    next start
 #   nothing                      nothing                     works
@@ -33,7 +33,8 @@ stop() { cli SHUTDOWN >/dev/null 2>&1 || true; wait $pid || true; pid=; rm "$t/l
 rewrite() { cli BGREWRITEAOF >/dev/null; soon reports aof_rewrite_in_progress:0; }
 nothing() { :; }
 
-check() { # the step before the full disk, the step after it, and the expected result
+# The arguments are the step before the disk is full, the step afterward, and the expected result.
+check() {
 	rm -rf "$t"/data/*
 	start
 	$1

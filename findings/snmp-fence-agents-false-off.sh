@@ -1,22 +1,23 @@
 #!/usr/bin/env bash
-# SNMP fence agents report "off" about outlets that they never switched, and about devices that are something else.
+# SNMP fence agents report "off" for outlets that they never switched, and for devices of a different type.
 #
-# fence-agents 4.12.1-1 and snmpd 5.9.3+dfsg-2+deb12u1 (Debian 12). The device is an APC rack PDU with three outlets,
-# all on:
+# The test uses fence-agents 4.12.1-1 and snmpd 5.9.3+dfsg-2+deb12u1 (Debian 12). The device is an APC rack PDU with
+# three outlets, which are all on:
 #
 #   fence_apc_snmp -d 2c -n 1,2 -o off          Success: Powered OFF, 0   only outlet 1 was written; 2 and 3 are on
 #   fence_apc_snmp -d 2c -n 1,2 -o status       Status: OFF, 2            outlet 2 is on
 #   fence_apc_snmp -d 2c -n 9 -o off            Success: Already OFF, 0   there is no outlet 9, nothing was written
 #   fence_apc_snmp -d 1 -n 9 -o off             an error, 1               the same over SNMP version 1
 #   fence_emerson, fence_ibmblade, fence_intelmodular, fence_ipdu, fence_ifmib, fence_tripplite_snmp -d 2c -n 9 -o off
-#                                               Success: Already OFF, 0   the PDU is none of theirs
+#                                               Success: Already OFF, 0   these agents do not support this PDU
 #
-# From version 2c on a missing value is an answer ("No Such Instance"), and these agents take every answer but "on" for
-# off. With several plugs, the first one's number is kept for all others. A host with two power supplies, or with a slip
-# in its outlet's number, is so reported as fenced while it runs. Ask for the status while the host is up: it must say ON
-# for each outlet alone.
+# Since SNMP version 2c, a missing value is a valid response ("No Such Instance"), and these agents treat every response
+# except "on" as off. With several plugs, they use the number of the first plug for all others. A host with two power
+# supplies, or with a mistyped outlet number, is therefore reported as fenced while it is running. To detect this,
+# query the status of each outlet separately while the host is up. Every outlet must report ON.
 #
-# Run it on Debian 12. It installs nothing: packages are unpacked in a temporary folder. Loopback only.
+# Run this script on Debian 12. It unpacks the packages in a temporary directory, installs nothing, and uses only
+# loopback.
 set -euo pipefail
 t=$(mktemp -d)
 trap '[ ! -s "$t/pid" ] || kill "$(cat "$t/pid")" 2>/dev/null || true; rm -rf "$t"' EXIT
@@ -31,7 +32,7 @@ done
 root=$t/root
 export LD_LIBRARY_PATH=$root/usr/lib/x86_64-linux-gnu:$root/lib/x86_64-linux-gnu PATH=$root/usr/sbin:$root/usr/bin:$PATH
 
-# The outlets: a file each, 1 on, 2 off, served by snmpd's "pass".
+# Each outlet is a file that contains 1 for on or 2 for off. snmpd serves the files through its "pass" directive.
 for outlet in 1 2 3; do echo 1 >"$t/$outlet"; done
 cat >"$t/pdu" <<-'END'
 	#!/bin/sh
@@ -57,7 +58,8 @@ for _ in $(seq 50); do
 done
 
 failed=0
-try() { # expected answer, exit code and outlets; agent and options
+# The first argument is the expected output, exit code and outlet states. The others are the agent and its options.
+try() {
 	local want=$1 agent=$2 said code=0
 	shift 2
 	said=$(PYTHONPATH=$root/usr/share/fence:$root/usr/lib/python3/dist-packages timeout 60 python3 "$root/usr/sbin/$agent" \

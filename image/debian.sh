@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Unpacks Debian's kernel and systemd's boot loader for an architecture into a
-# folder, without installing them: image/debian.sh ARCH DIR. Nothing is asked of
-# this machine's dpkg, so that amd64 builds for arm64. KERNEL and LOADER name other
-# packages, or versions: KERNEL=linux-image-6.1.0-48-amd64=6.1.172-1
+# Unpacks Debian's kernel and systemd's boot loader into a directory, without installing them.
+# Usage: image/debian.sh ARCH DIR
+#
+# The script does not use this machine's dpkg database, so an amd64 machine can build for arm64.
+# The variables KERNEL and LOADER select other packages or versions, for example
+# KERNEL=linux-image-6.1.0-48-amd64=6.1.172-1.
 set -euo pipefail
 arch=$1 dir=$2
-[ ! -e "$dir/packages" ] || exit 0 # a newer kernel: remove the folder
+[ ! -e "$dir/packages" ] || exit 0 # To get a newer kernel, remove the directory first.
 rm -rf "$dir"
 mkdir -p "$dir"/apt/{state/lists/partial,cache/archives/partial} "$dir/deb"
 root=$(cd "$dir" && pwd)
@@ -27,9 +29,10 @@ kernel=${KERNEL:-$(apt-cache depends "linux-image-$arch" | sed -n 's/^ *Depends:
 cd "$root/deb"
 apt-get download -qq "$kernel" "${LOADER:-systemd-boot-efi}"
 for deb in *.deb; do
-	# The name of the file has the version, and with it the bytes.
+	# The file name contains the version, which identifies the exact contents of the package.
 	echo "$(sha256sum "$deb")" >>"$root/packages.tmp"
-	dpkg-deb --fsys-tarfile "$deb" | tar -x -C "$root" --wildcards './boot/vmlinuz-*' './lib/modules/*' './usr/lib/systemd/boot/efi/*' './usr/share/doc/*/copyright' 2>/dev/null || true
+	dpkg-deb --fsys-tarfile "$deb" | tar -x -C "$root" --wildcards './boot/vmlinuz-*' './lib/modules/*' \
+		'./usr/lib/systemd/boot/efi/*' './usr/share/doc/*/copyright' 2>/dev/null || true
 done
 rm -rf "$root/apt" "$root/deb"
 ls "$root"/boot/vmlinuz-* "$root"/usr/lib/systemd/boot/efi/*.stub >/dev/null

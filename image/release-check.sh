@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the release of the present commit twice, each in a folder and with a
-# build cache of its own, and compares the bytes. ARCHES=amd64 is enough to know.
+# Checks that the release is reproducible. It builds the current commit twice, in separate
+# directories with separate build caches, and compares the bytes. ARCHES=amd64 is sufficient.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
@@ -10,5 +10,5 @@ for i in one two; do
 	(cd "$work/$i/src" && BUILD_CACHE=$work/$i/cache image/release.sh >/dev/null)
 done
 diff -r "$work/one/src/out/release" "$work/two/src/out/release"
-echo "the same bytes twice:"
+echo "both builds are identical:"
 cat "$work/one/src/out/release/SHA256SUMS"

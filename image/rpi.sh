@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Puts links to the kernel and the firmware of a Raspberry Pi into a folder:
-# image/rpi.sh DIR. image/rpi/go.mod says which versions, go.sum which bytes.
+# Creates links to the kernel and the firmware of the Raspberry Pi in a directory.
+# image/rpi/go.mod pins their versions, and image/rpi/go.sum pins their checksums.
+# Usage: image/rpi.sh DIR
 set -euo pipefail
 mkdir -p "$1"
 dir=$(cd "$1" && pwd)

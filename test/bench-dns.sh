@@ -1,8 +1,10 @@
 #!/bin/sh
-# Measures our DNS server beside Debian's NSD, Knot and gdnsd: the same zone and
-# questions, one core, in turn in each round. Prints one line per measurement and
-# appends it to out/bench.jsonl. Then measures how fast a failover is in the answers, beside gdnsd and PowerDNS.
-#   QUORATE_BENCH_RUNS=5     rounds
+# Compares Quorate's DNS server with Debian's NSD, Knot and gdnsd. In each round, the servers take
+# turns answering the same queries for the same zone on one CPU core. Each measurement is printed
+# as one line and appended to out/bench.jsonl. The script then compares how soon a failover appears
+# in the DNS responses of Quorate, gdnsd and PowerDNS.
+#
+# QUORATE_BENCH_RUNS sets the number of rounds. The default is 5.
 set -eu
 cd "$(dirname "$0")/.."
 

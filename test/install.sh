@@ -1,8 +1,10 @@
 #!/bin/sh
-# Installs the Debian packages that the integration tests run against; "peers" leaves
-# out what only the fencing, image, moving, API, alert and page laboratories need (test/root.sh).
-# QUORATE_PACKAGES names more of them, for benchmarks.
-# Idempotent: what is there already is neither upgraded nor touched, and no service is started.
+# Installs the Debian packages that the integration tests run against. The script is idempotent: it
+# does not upgrade or change installed packages, and it starts no service.
+#
+# The argument "peers", which test/root.sh passes, omits the packages that only the fencing, image,
+# onboarding, API, alert and web UI tests need. QUORATE_PACKAGES lists additional packages, such as
+# those for benchmarks.
 set -eu
 
 packages="
@@ -17,7 +19,8 @@ packages="
 	systemd systemd-container
 	${QUORATE_PACKAGES:-}
 "
-grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel" # Debian 12 has no Valkey
+# Debian 12 does not package Valkey.
+grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel"
 vip_manager=vip-manager2
 ! grep -q '^12\.' /etc/debian_version || vip_manager=vip-manager
 packages="$packages $vip_manager"
@@ -32,7 +35,7 @@ packages="$packages $vip_manager"
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
 	chromium fonts-dejavu-core
 "
-# Who has Node.js from elsewhere keeps it: Debian's packages would conflict with it.
+# A Node.js from another source is kept, because Debian's packages would conflict with it.
 [ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"
 
 # The vip-manager of Debian 12 supports only the etcd v2 API. The package of Debian 13 is unpacked alongside it, with
@@ -43,11 +46,12 @@ unpack_vip_manager2() (
 	trap 'rm -rf "$work"' EXIT
 	cd "$work"
 	mkdir -p lists/partial cache "$vip_manager2"
-	# shellcheck disable=SC2016 # apt expands the field
-	mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' 'Release: bookworm' | grep '/debian/$' | head -n 1)
+	# shellcheck disable=SC2016 # apt expands the field.
+	mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' 'Release: bookworm' |
+		grep '/debian/$' | head -n 1)
 	echo "deb $mirror trixie main" >sources.list
-	set -- -qq -o Dir::Etc::sourcelist="$work/sources.list" -o Dir::Etc::sourceparts=- -o Dir::State::lists="$work/lists" \
-		-o Dir::Cache="$work/cache" -o APT::Sandbox::User=root
+	set -- -qq -o Dir::Etc::sourcelist="$work/sources.list" -o Dir::Etc::sourceparts=- \
+		-o Dir::State::lists="$work/lists" -o Dir::Cache="$work/cache" -o APT::Sandbox::User=root
 	apt-get "$@" update
 	apt-get "$@" download vip-manager2
 	dpkg -x vip-manager2_*.deb "$vip_manager2"
@@ -69,50 +73,53 @@ if [ "$(id -u)" -ne 0 ]; then
 	exit 1
 fi
 
-# A policy of our own keeps the packages' services from starting; one that the
-# machine's owner has put there stays, whatever it says.
+# A temporary policy-rc.d prevents the packages from starting their services. If the machine already
+# has a policy, that policy is kept, even if it allows services to start.
 policy=/usr/sbin/policy-rc.d
-made=""
+created_policy=""
 running_before=$(mktemp)
 running_after=$(mktemp)
-finish() {
+clean_up() {
 	rm -f "$running_before" "$running_after"
-	if [ -n "$made" ]; then rm -f "$policy"; fi
+	if [ -n "$created_policy" ]; then rm -f "$policy"; fi
 }
-trap finish EXIT
+trap clean_up EXIT
 trap 'exit 1' HUP INT TERM
 
 if [ ! -e "$policy" ]; then
-	made=yes
+	created_policy=yes
 	printf '#!/bin/sh\nexit 101\n' >"$policy"
 	chmod 755 "$policy"
 fi
 
-# One line per running server of these packages.
-servers() {
-	for name in etcd postgres patroni named nsd knotd gdnsd unbound pdns_server snmpd snmptrapd ipmi_sim ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd haproxy prometheus prometheus-aler; do
+# list_server_pids prints the process ID of each running server that belongs to these packages.
+list_server_pids() {
+	for name in etcd postgres patroni named nsd knotd gdnsd unbound pdns_server snmpd snmptrapd ipmi_sim \
+		ipmievd corosync corosync-qdevic corosync-qnetd pacemakerd rsyslogd haproxy prometheus prometheus-aler; do
 		pgrep -x "$name" || true
 	done | sort
 }
-servers >"$running_before"
+list_server_pids >"$running_before"
 
 export DEBIAN_FRONTEND=noninteractive
-# shellcheck disable=SC2086 # the list is meant to be split
+# shellcheck disable=SC2086 # The list is meant to be split.
 install() { apt-get install -y -qq --no-install-recommends --no-upgrade $missing; }
 if ! install; then
 	apt-get update -qq
 	install
 fi
 
-# Under systemd the packages enable their units; the tests start their own
-# processes, so units that this installation enabled are disabled again.
+# Under systemd, the packages enable their units. The tests start their own processes, so the units
+# that this installation has enabled are disabled again.
 if [ -d /run/systemd/system ]; then
-	for unit in etcd patroni postgresql nsd knot gdnsd unbound pdns snmpd openipmi ipmitool ipmievd corosync corosync-qdevice corosync-qnetd pacemaker rsyslog haproxy; do
+	for unit in etcd patroni postgresql nsd knot gdnsd unbound pdns snmpd openipmi ipmitool \
+		ipmievd corosync corosync-qdevice corosync-qnetd pacemaker rsyslog haproxy; do
 		case " $missing " in
 		*" $unit"*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
 	done
-	for unit in vip-manager pgbouncer keepalived nscd mariadb redis-server redis-sentinel valkey-server valkey-sentinel prometheus prometheus-alertmanager; do
+	for unit in vip-manager pgbouncer keepalived nscd mariadb redis-server redis-sentinel \
+		valkey-server valkey-sentinel prometheus prometheus-alertmanager; do
 		case " $missing " in
 		*" $unit "*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
@@ -125,7 +132,7 @@ if [ -d /run/systemd/system ]; then
 	esac
 fi
 
-servers >"$running_after"
+list_server_pids >"$running_after"
 started=$(comm -13 "$running_before" "$running_after")
 if [ -n "$started" ]; then
 	echo "test/install.sh: the installation started servers; stopping these pids: $started" >&2

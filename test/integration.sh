@@ -1,29 +1,46 @@
 #!/bin/sh
-# Runs the integration tests against real peers; needs root. The argument picks
-# what to run: a suite by name, "lab" for the laboratory itself, or "all". PEERS=trixie
-# or PEERS=sid takes the peers of that Debian (test/root.sh), PEERS=here this machine's.
-# "sample" is what CI runs: every suite, but only a few tests of the slowest (test/sample.txt).
-# "peers" is the suites for which that matters, "others" the rest. Without PEERS, "all" and
-# "peers" run the newest peers in full and the older by a sample. TESTS is a pattern for names.
+# Runs the integration tests against real third-party software, such as Patroni, etcd and Pacemaker.
+# That software is called the "peers". The script requires root.
 #
-# A part is one package with the peers of one Debian. Most of the time all of them wait: for a program, a device, a lease
+# Usage: test/integration.sh [SUITE]
+#
+# SUITE is a name from `make help`, a directory in test/, or one of these:
+#   all     Run every suite. This is the default.
+#   sample  Run every suite, but only a few tests of the slowest packages (test/sample.txt). CI
+#           uses this selection.
+#   peers   Run the suites whose results depend on the version of the peers.
+#   others  Run the suites that "peers" omits.
+#   lab     Test the test environment itself.
+#
+# Environment variables:
+#   PEERS      "trixie" or "sid" uses the peers of that Debian release in a chroot (test/root.sh).
+#              "here" uses those of this machine. Without PEERS, the suites "all" and "peers" run
+#              every test with the newest peers, and a sample with the older ones.
+#   TESTS      This regular expression selects tests by name.
+#   AT_A_TIME  This is the number of parts that run in parallel.
+#
+# A part is one Go package with the peers of one Debian release. Parts spend most of their time
+# waiting for a program, a device or the expiry of a lease. By default, the number of parallel parts
+# is therefore one more than the number of CPU cores. The longest parts start first.
 # that ends. So AT_A_TIME of them run side by side, one more than there are processors, the longest first.
 set -eu
 cd "$(dirname "$0")/.."
 go=${GO:-go}
-export CGO_ENABLED=0 # as in a root folder, which has no C compiler: what was built is used again
+# The chroots have no C compiler. Turning cgo off here too lets them reuse the build cache.
+export CGO_ENABLED=0
 
-# Makes the root folder of a Debian, or waits for whoever is making it.
-prepare() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$1" >/dev/null; }
+# prepare_chroot creates the chroot of a Debian release, or waits for the process that is creating it.
+prepare_chroot() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$1" >/dev/null; }
 
-if [ "${1:-}" = --part ]; then # peers, package, pattern
+# The script runs each part by calling itself with the arguments --part PEERS PACKAGE PATTERN.
+if [ "${1:-}" = --part ]; then
 	peers=$2 package=$3 log=$(mktemp -p "$QUORATE_PROGRAMS") result=ok
-	prepare "$peers"
+	prepare_chroot "$peers"
 	set -- "$go" test -v -vet=off -tags integration -count=1 -timeout "${PART_TIMEOUT:-60m}" -run "^($4)\$" "$package"
 	[ "$peers" = here ] || set -- test/root.sh "$peers" -- "$@"
-	began=$(date +%s)
+	start_time=$(date +%s)
 	"$@" >"$log" 2>&1 || result=FAIL
-	printf '%5d s  %-4s  %-6s  %s\n' $(($(date +%s) - began)) $result "$peers" "$package" >>"$QUORATE_PROGRAMS/times"
+	printf '%5d s  %-4s  %-6s  %s\n' $(($(date +%s) - start_time)) $result "$peers" "$package" >>"$QUORATE_PROGRAMS/times"
 	sed -n "s|^ *--- SKIP: \([^ ]*\).*|  $peers $package \1|p" "$log" >>"$QUORATE_PROGRAMS/skipped"
 	case "$result ${GOFLAGS:-} " in
 	*" -v "*) output=$(cat "$log") ;;
@@ -37,61 +54,104 @@ fi
 
 suite=${1:-all}
 if [ "$(id -u)" -ne 0 ]; then
-	echo "test/integration.sh: the laboratory makes network namespaces and needs root" >&2
+	echo "test/integration.sh: root is required to create network namespaces" >&2
 	exit 1
 fi
 
-# Everything that has integration tests below the folders of a suite.
-packages() {
-	for folder in "$@"; do
-		if [ -d "$folder" ]; then
-			grep -rl --include='*_test.go' '^//go:build integration' "$folder" | xargs -r -n1 dirname
+# find_packages prints the Go packages with integration tests in or below the given directories.
+find_packages() {
+	for directory in "$@"; do
+		if [ -d "$directory" ]; then
+			grep -rl --include='*_test.go' '^//go:build integration' "$directory" | xargs -r -n1 dirname
 		fi
 	done | sort -u | sed 's#^#./#'
 }
 
-everything=$(packages test witness fencing dnsfailover cmd hw image internal)
-versioned=$(packages test/patroni test/recovery/postgresdriver test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent dnsfailover cmd/fence_witness)
+everything=$(find_packages test witness fencing dnsfailover cmd hw image internal)
+# The results of these packages depend on the version of the peers.
+versioned=$(find_packages test/patroni test/recovery/postgresdriver test/pairs/valkey test/etcd test/pacemaker \
+	test/qdevice test/dns witness/etcdapi witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent \
+	dnsfailover cmd/fence_witness)
 others=$(echo "$everything" | grep -vxF "$versioned")
+
+# enable_full_run selects the long form of the tests, unless QUORATE_FULL is set, and verbose output.
+enable_full_run() { export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v"; }
+
+# default_to_serial runs one part at a time, unless AT_A_TIME is set.
+default_to_serial() { export AT_A_TIME="${AT_A_TIME:-1}"; }
+
 case $suite in
 all | sample) found=$everything ;;
-etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
-fencing) found=$(packages test/fencing fencing) ;;
-dns) found=$(packages test/dns dnsfailover) ;;
-pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent cmd/fence_witness) ;;
-neighbours) found=./test/security TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
-api) found=./test/api && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
-pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/selffence) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
-recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
-alerts) found=$(packages test/alerts witness/alert) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
-stacks) found=./test/patronistack && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
-page) found=./test/webui && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
+etcd) found=$(find_packages test/etcd witness/kv witness/etcdapi) ;;
+fencing) found=$(find_packages test/fencing fencing) ;;
+dns) found=$(find_packages test/dns dnsfailover) ;;
+pacemaker)
+	found=$(find_packages test/pacemaker test/qdevice witness/cluster/corosync witness/agent/qdevice \
+		witness/agent/fenceagent cmd/fence_witness)
+	;;
+tenants)
+	found=./test/security
+	TESTS=${TESTS:-TestNeighbours.*}
+	export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v"
+	;;
+api)
+	found=./test/api
+	export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v"
+	;;
+pairs)
+	found=$(find_packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/selffence)
+	enable_full_run
+	default_to_serial
+	;;
+recovery)
+	found=$(find_packages test/recovery witness/recovery)
+	enable_full_run
+	default_to_serial
+	;;
+alerts)
+	found=$(find_packages test/alerts witness/alert)
+	enable_full_run
+	default_to_serial
+	;;
+patronistack)
+	found=./test/patronistack
+	enable_full_run
+	;;
+webui)
+	found=./test/webui
+	enable_full_run
+	;;
 disasters)
-	found=$(packages test/disasters)
-	export QUORATE_FULL="${QUORATE_FULL:-1}" QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}"
-	export GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME="${AT_A_TIME:-1}" PART_TIMEOUT="${PART_TIMEOUT:-4h}"
+	found=$(find_packages test/disasters)
+	enable_full_run
+	default_to_serial
+	export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}" PART_TIMEOUT="${PART_TIMEOUT:-4h}"
 	;;
 peers) found=$versioned ;;
 others) found=$others ;;
-*) found=$(packages "test/$suite") ;;
+*) found=$(find_packages "test/$suite") ;;
 esac
 
 # These tests use all CPU cores and check that no lease expires. Each is a part of its own, and runs after all other
 # parts, because their load would make it fail.
-alone='TestNeighboursCostNoFailover|TestManyLeases'
+exclusive_tests='TestNeighboursCostNoFailover|TestManyLeases'
 
-# Prints the parts for some peers, a pattern and some packages, each after its rank. Only the tests that need the real peers
-# are in them: `make test` has run the others of these packages.
-parts() {
+# list_parts PEERS PATTERN PACKAGES prints one line "RANK PEERS PACKAGE TESTS" for each part. Parts
+# with a lower rank start first. The parts contain only integration tests, because `make test` runs
+# the other tests of these packages.
+list_parts() {
 	for package in $3; do
-		names=$(grep -l '^//go:build integration' "$package"/*_test.go | xargs grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' |
+		names=$(grep -l '^//go:build integration' "$package"/*_test.go |
+			xargs grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' |
 			sed 's/^func //; /^TestMain$/d' | grep -xE "${TESTS:-$2}" || true)
-		for name in $(echo "$names" | grep -xE "$alone"); do echo "8 $1 $package $name"; done
-		names=$(echo "$names" | grep -vxE "$alone" | paste -sd '|')
+		for name in $(echo "$names" | grep -xE "$exclusive_tests"); do echo "8 $1 $package $name"; done
+		names=$(echo "$names" | grep -vxE "$exclusive_tests" | paste -sd '|')
 		case $1$package in
 		sid./test/patroni) rank=1 ;;
 		sid./test/pacemaker) rank=2 ;;
-		*/test/onboarding | */test/patronistack) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
+		# These start before the CPU-intensive packages, because the first test of the Patroni suite
+		# compares durations.
+		*/test/onboarding | */test/patronistack) rank=3 ;;
 		*/test/image | */test/security | */test/api) rank=4 ;;
 		*/test/patroni | */test/fencing | here./test/pairs/mariadb | here./test/pairs/valkey) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;
@@ -100,33 +160,45 @@ parts() {
 		[ -z "$names" ] || echo "$rank $1 $package $names"
 	done
 }
+
+# uses_default_peers succeeds if PEERS is not set and the script is not running in a chroot.
+uses_default_peers() { [ -z "${PEERS:-}${QUORATE_PEERS:-}" ]; }
+
 if [ "$suite" = sample ]; then
 	listed=$(grep -v '^#' test/sample.txt)
 	unlisted() { echo "$1" | grep -vxF "$(echo "$listed" | awk '{print $2}')"; }
 	list=$(
-		echo "$listed" | while read -r peers package tests; do parts "$peers" "$tests" "$package"; done
-		parts sid '.*' "$(unlisted "$versioned")"
-		parts here '.*' "$(unlisted "$others")"
+		echo "$listed" | while read -r peers package tests; do list_parts "$peers" "$tests" "$package"; done
+		list_parts sid '.*' "$(unlisted "$versioned")"
+		list_parts here '.*' "$(unlisted "$others")"
 	)
-elif [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
-	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates|TestPlannedMove|TestLoss'
+elif uses_default_peers && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
+	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*'
+	sample=$sample'|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates|TestPlannedMove|TestLoss'
 	list=$(
-		parts sid '.*' "$versioned"
-		parts trixie "$sample" "$versioned"
-		parts trixie '.*' ./test/pairs/mariadb # MariaDB 11.8
-		parts here "$sample|TestDurationsAreTrue" "$versioned"
-		[ "$suite" = peers ] || parts here '.*' "$others"
+		list_parts sid '.*' "$versioned"
+		list_parts trixie "$sample" "$versioned"
+		list_parts trixie '.*' ./test/pairs/mariadb # Debian 13 has MariaDB 11.8.
+		list_parts here "$sample|TestDurationsAreTrue" "$versioned"
+		[ "$suite" = peers ] || list_parts here '.*' "$others"
 	)
 else
 	list=$(
-		parts "${PEERS:-here}" '.*' "$found"
-		if [ "$suite${PEERS:-}${QUORATE_PEERS:-}" = pairs ]; then # Debian 12 has MariaDB 10.11 and Redis 7.0, but no Valkey.
-			parts sid '.*' ./test/pairs/valkey
-			parts trixie '.*' ./test/pairs/mariadb
+		list_parts "${PEERS:-here}" '.*' "$found"
+		if [ "$suite" = pairs ] && uses_default_peers; then
+			# Debian 12 has MariaDB 10.11 and Redis 7.0, but no Valkey.
+			list_parts sid '.*' ./test/pairs/valkey
+			list_parts trixie '.*' ./test/pairs/mariadb
 		fi
-		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' './test/recovery/postgresdriver ./test/recovery/drain'; done
-		# Patroni 4 runs everything but the hour on a bad WAN.
-		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != disasters ] || parts sid 'Test(Bench|WANCuts|Failsafe|Returning|Quorum).*' ./test/disasters
+		if [ "$suite" = recovery ] && uses_default_peers; then
+			for peers in trixie sid; do
+				list_parts $peers '.*' './test/recovery/postgresdriver ./test/recovery/drain'
+			done
+		fi
+		if [ "$suite" = disasters ] && uses_default_peers; then
+			# Patroni 4 runs all tests except the one-hour test on an unreliable WAN.
+			list_parts sid 'Test(Bench|WANCuts|Failsafe|Returning|Quorum).*' ./test/disasters
+		fi
 	)
 fi
 if [ -z "$list" ]; then
@@ -135,29 +207,33 @@ if [ -z "$list" ]; then
 fi
 list=$(echo "$list" | sort -s -n -k1,1 | cut -d' ' -f2-)
 
-began=$(date +%s)
-# Before anything runs: it ends the servers that were started meanwhile. In a root of test/root.sh all is there.
+start_time=$(date +%s)
+# test/install.sh must finish before any test starts, because it stops the servers that start while
+# it runs. A chroot of test/root.sh already has all packages.
 [ -n "${QUORATE_PEERS:-}" ] || test/install.sh
 mkdir -p out
-QUORATE_PROGRAMS=$(mktemp -d -p /tmp quorate-programs.XXXXXX) # root folders see /tmp
+QUORATE_PROGRAMS=$(mktemp -d -p /tmp quorate-programs.XXXXXX) # The chroots share /tmp.
 export QUORATE_PROGRAMS
 trap 'rm -rf "$QUORATE_PROGRAMS"' EXIT
-for peers in $(echo "$list" | cut -d' ' -f1 | sort -u); do prepare "$peers"; done &
+for peers in $(echo "$list" | cut -d' ' -f1 | sort -u); do prepare_chroot "$peers"; done &
 
-# Once for all parts, and before them: compilers would take the processors from laboratories that run.
-"$go" build -buildvcs=false -o "$QUORATE_PROGRAMS" ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness ./cmd/witness-demo ./test/cmd/...
-# shellcheck disable=SC2046 # the list is meant to be split
+# Everything is compiled once, before the first part, so that the compiler does not compete with
+# running tests for CPU time.
+"$go" build -buildvcs=false -o "$QUORATE_PROGRAMS" ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent \
+	./cmd/fence_witness ./cmd/witness-demo ./test/cmd/...
+# shellcheck disable=SC2046 # The list is meant to be split.
 "$go" list -export -test -tags integration $(echo "$list" | cut -d' ' -f2 | sort -u) >/dev/null
-printf '%5d s  to install and compile\n' $(($(date +%s) - began)) >"$QUORATE_PROGRAMS/times"
+printf '%5d s  to install and compile\n' $(($(date +%s) - start_time)) >"$QUORATE_PROGRAMS/times"
 
 failed=0
-echo "$list" | grep -vE " ($alone)\$" | xargs -r -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part || failed=1
-echo "$list" | grep -E " ($alone)\$" | xargs -r -L1 test/integration.sh --part || failed=1
+echo "$list" | grep -vE " ($exclusive_tests)\$" |
+	xargs -r -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part || failed=1
+echo "$list" | grep -E " ($exclusive_tests)\$" | xargs -r -L1 test/integration.sh --part || failed=1
 wait
 if [ -s "$QUORATE_PROGRAMS/skipped" ]; then
 	echo "== skipped tests"
 	sort "$QUORATE_PROGRAMS/skipped"
 fi
-echo "== $suite took $(($(date +%s) - began)) s"
+echo "== $suite took $(($(date +%s) - start_time)) s"
 sort -rn "$QUORATE_PROGRAMS/times"
 exit $failed

@@ -31,7 +31,7 @@ jobs:
           - integration RUN=api
           - integration RUN=pairs
           - integration RUN=recovery
-          - integration RUN=stacks
+          - integration RUN=patronistack
     steps:
       - uses: actions/checkout@v4
         with:

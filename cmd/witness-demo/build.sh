@@ -7,8 +7,10 @@ export CGO_ENABLED=0
 mkdir -p "$1"
 total=$("$go" list -deps ./cmd/witness-demo ./cmd/witnessctl | wc -l)
 built=0
-"$go" build -v -gcflags 'all=-l -dwarf=false' -ldflags '-s -w' -o "$1/" ./cmd/witness-demo ./cmd/witnessctl 2>&1 | while IFS= read -r line; do
-	if [[ $line == *[\ :]* ]]; then # no package: an error, or a module that is fetched
+"$go" build -v -gcflags 'all=-l -dwarf=false' -ldflags '-s -w' -o "$1/" \
+	./cmd/witness-demo ./cmd/witnessctl 2>&1 | while IFS= read -r line; do
+	# A line with a space or a colon is not a package name. It reports an error or a module download.
+	if [[ $line == *[\ :]* ]]; then
 		echo "$line" >&2
 		continue
 	fi

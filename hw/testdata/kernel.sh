@@ -1,6 +1,6 @@
 #!/bin/sh
-# Unpacks Debian's arm64 kernel into a folder, on a machine of any kind: apt gets a
-# configuration of its own, and nothing is installed.
+# Unpacks Debian's arm64 kernel into a directory, on a machine of any architecture. apt runs with a
+# private configuration, and nothing is installed.
 set -eu
 to=$1
 mkdir -p "$to/apt/state/lists/partial" "$to/apt/cache/archives/partial"

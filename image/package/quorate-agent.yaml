@@ -1,4 +1,4 @@
-# nfpm.yaml(5) of the package for cluster nodes; image/release.sh fills in the variables.
+# This is the nfpm configuration of the package for cluster nodes. image/release.sh fills in the variables.
 name: quorate-agent
 arch: ${ARCH}
 version: ${PACKAGE_VERSION}

@@ -1,6 +1,6 @@
-# Samples a node's quorum through libquorum, as Pacemaker does, and prints one
-# line for each sample: before, after (Unix seconds), quorate (0, 1), members.
-# Nothing is printed while corosync does not answer. Arguments: the interval in ms.
+# Samples a node's quorum through libquorum, as Pacemaker does. The argument is the interval in
+# milliseconds. Each sample is one line with the Unix times before and after the query, the quorate
+# flag (0 or 1), and the members. Nothing is printed while corosync does not respond.
 import ctypes
 import sys
 import time

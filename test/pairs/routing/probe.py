@@ -1,5 +1,8 @@
-"""Clients with libpq. Each argument is a DSN; for each, one client connects again and again, and one keeps its session for as
-long as that works. They print: time, number of the DSN's client, new or open, and the member that answered."""
+"""Runs PostgreSQL clients that use libpq. Each argument is a number, a space and a DSN.
+
+For each DSN, one client ("new") reconnects for every query, and one client ("open") keeps its
+session until it fails. Each successful query prints the time, the number of the DSN, the kind of
+client, and the member that responded."""
 import os, sys, threading, time
 import psycopg2
 
@@ -7,13 +10,13 @@ import psycopg2
 def client(number, dsn, kind):
     db = None
     while True:
-        began = time.time()
+        started = time.time()
         try:
             db = db or psycopg2.connect(dsn + " dbname=postgres connect_timeout=2 sslmode=disable gssencmode=disable")
             db.autocommit = True
             with db.cursor() as c:
                 c.execute("show cluster_name")
-                os.write(1, f"{began} {number} {kind} {c.fetchone()[0]}\n".encode())
+                os.write(1, f"{started} {number} {kind} {c.fetchone()[0]}\n".encode())
         except psycopg2.Error:
             db = None
         if kind == "new":

@@ -1,11 +1,11 @@
 #!/busybox sh
-# The first process of a guest. The kernel's command line sets name, address and n.
+# This is the init process of a guest. The kernel command line sets the variables name, address and n.
 set -eu
 for module in /*.ko; do /busybox insmod "$module"; done
 /busybox mount -t devtmpfs dev /dev
 /busybox mount -r -t ext4 /dev/vda /disk
 /busybox mount -t overlay -o lowerdir=/disk,upperdir=/files,workdir=/work root /root
-# The kernel's helpers, such as DRBD's, have the root of this process.
+# The new root is moved to /, because kernel helpers such as DRBD's use the root of this process.
 /busybox mount --move /dev /root/dev
 cd /root
 /busybox mount --move . /

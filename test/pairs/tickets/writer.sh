@@ -1,5 +1,6 @@
 #!/bin/sh
-# ocf:lab:writer. It goes on writing for five seconds of its stop, and for good if /run/stuck is there.
+# This is the resource agent ocf:lab:writer. The resource keeps writing for five seconds after it is
+# told to stop. If /run/stuck exists, it never stops.
 case $1 in
 meta-data) echo '<?xml version="1.0"?><resource-agent name="writer"><version>1.1</version><parameters/><actions/></resource-agent>' ;;
 start)

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Creates docs/images/report.png from the report that TestDrills has saved. Run `make integration RUN=recovery` first.
-# It needs Debian's chromium and poppler-utils, and leaves the PDF beside the report.
+# It requires Debian's chromium and poppler-utils, and leaves a PDF in the directory of the report.
 set -eu
 cd "$(dirname "$0")/../../.."
 report=$(find "$PWD/out/lab" -path '*TestDrills*' -name move.html)

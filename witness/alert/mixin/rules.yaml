@@ -1,14 +1,14 @@
 # Recording rules for Quorate. See docs/guides/monitoring.md.
 # Every witness exports the whole state, and a witness that is isolated exports an old state.
-# These rules choose whose metrics to use, and must return data while there is no leader.
+# These rules choose the witnesses whose metrics are used, and must return data while there is no leader.
 # Keep each expression on one line, because jsonnet 0.18 cannot read multi-line YAML strings.
 groups:
   - name: quorate-rules
     rules:
-      # 1 if any witness is in contact with a quorum, otherwise 0.
+      # The value is 1 if any witness is in contact with a quorum, and 0 otherwise.
       - record: job:quorate_witness_cluster_health:quorum
         expr: min by (job) (quorate_witness_cluster_health) < bool 7
-      # The witnesses whose metrics are used: the leader, or else those in contact with a quorum,
+      # This rule selects the witnesses whose metrics are used: the leader, or else those in contact with a quorum,
       # or else those with the newest state.
       - record: instance:quorate_raft_is_leader:source
         expr: group by (job, instance) (quorate_raft_is_leader == 1) or on (job) group by (job, instance) (quorate_witness_cluster_health < 7) or on (job) group by (job, instance) (quorate_raft_applied_index == on (job) group_left max by (job) (quorate_raft_applied_index))

@@ -7,14 +7,14 @@ umask 077
 conf=/etc/corosync/corosync.conf
 db=/etc/corosync/qdevice/net/nssdb
 fail() { echo "$(uname -n): $*. Nothing was changed." >&2; exit 1; }
-value() { corosync-cmapctl -g "$1" 2>/dev/null | sed 's/.* = //'; }
+cmap_value() { corosync-cmapctl -g "$1" 2>/dev/null | sed 's/.* = //'; }
 
 @SBD@
 check_sbd
 command -v corosync-qdevice-net-certutil >/dev/null || fail "install the package corosync-qdevice first"
-node=$(value runtime.votequorum.this_node_id)
+node=$(cmap_value runtime.votequorum.this_node_id)
 [ -n "$node" ] || fail "corosync is not running on this node"
-[ "$(value totem.cluster_name)" = '@NAME@' ] || fail "this is a node of $(value totem.cluster_name), not of @NAME@"
+[ "$(cmap_value totem.cluster_name)" = '@NAME@' ] || fail "this is a node of $(cmap_value totem.cluster_name), not of @NAME@"
 case $node in
 @HOSTS@
 *) fail "node $node is not in the corosync.conf that was adopted" ;;
@@ -35,19 +35,19 @@ base64 -d >"$work/cluster.p12" <<'END'
 @P12@
 END
 
-# The certificate, where corosync-qdevice looks for it.
+# Import the certificates into the NSS database that corosync-qdevice reads.
 if [ -e $db ] && [ ! -e $db.before-witnesses ]; then mv $db $db.before-witnesses; fi
 rm -rf $db
 mkdir -p $db
 {
 	corosync-qdevice-net-certutil -i -c "$work/ca.pem"
 	corosync-qdevice-net-certutil -m -c "$work/cluster.p12"
-	# pk12util names it as it likes.
-	given=$(certutil -L -d $db | sed -n 's/ *u,u,u *$//p')
-	certutil --rename -d $db -f $db/pwdfile.txt -n "$given" --new-n 'Cluster Cert'
-} >"$work/said" 2>&1 || { cat "$work/said" >&2; exit 1; }
+	# pk12util chooses its own nickname for the certificate, but corosync-qdevice expects "Cluster Cert".
+	nickname=$(certutil -L -d $db | sed -n 's/ *u,u,u *$//p')
+	certutil --rename -d $db -f $db/pwdfile.txt -n "$nickname" --new-n 'Cluster Cert'
+} >"$work/certutil.log" 2>&1 || { cat "$work/certutil.log" >&2; exit 1; }
 
-# One name for all witnesses; each node begins with another one.
+# One host name resolves to all witnesses. Each node lists a different witness first.
 grep -v '# quorate$' /etc/hosts >"$work/hosts" || true
 for address in $witnesses; do echo "$address @HOST@ # quorate"; done >>"$work/hosts"
 cat "$work/hosts" >/etc/hosts
@@ -56,22 +56,24 @@ cat "$work/corosync.conf" >$conf
 corosync-cfgtool -R >/dev/null
 set_up_sbd
 
-# A device beside a node with the old file (two_node: 1) could give both sides of a
-# split a quorum. So it starts when corosync says that all nodes have the new one.
-old='corosync-cmapctl | sed -n "s/^runtime\.members\.\([0-9]*\)\.config_version.* = \(.*\)/\1 \2/p" | grep -v " @VERSION@$" | cut -d" " -f1 | tr "\n" " "'
-start='systemctl enable --quiet corosync-qdevice; systemctl restart corosync-qdevice'
+# While any node still uses the old corosync.conf (two_node: 1), a quorum device could give both
+# sides of a network partition a quorum. The device therefore starts only after corosync reports
+# that all nodes have loaded the new file.
+list_outdated_nodes='corosync-cmapctl | sed -n "s/^runtime\.members\.\([0-9]*\)\.config_version.* = \(.*\)/\1 \2/p" | grep -v " @VERSION@$" | cut -d" " -f1 | tr "\n" " "'
+start_qdevice='systemctl enable --quiet corosync-qdevice; systemctl restart corosync-qdevice'
 for _ in 1 2 3 4 5; do
-	[ -n "$(eval "$old")" ] || break
+	[ -n "$(eval "$list_outdated_nodes")" ] || break
 	sleep 1
 done
-left=$(eval "$old")
-if [ -n "$left" ]; then
+remaining_nodes=$(eval "$list_outdated_nodes")
+if [ -n "$remaining_nodes" ]; then
 	systemctl stop quorate-qdevice 2>/dev/null || true
-	systemd-run --quiet --collect --unit quorate-qdevice sh -c "while [ -n \"\$($old)\" ]; do sleep 1; done; $start"
-	echo "$(uname -n) is ready. Its quorum device starts when this script has run on the remaining nodes: $left"
+	systemd-run --quiet --collect --unit quorate-qdevice \
+		sh -c "while [ -n \"\$($list_outdated_nodes)\" ]; do sleep 1; done; $start_qdevice"
+	echo "$(uname -n) is ready. Its quorum device starts when this script has run on the remaining nodes: $remaining_nodes"
 	exit 0
 fi
-sh -c "$start"
+sh -c "$start_qdevice"
 for _ in $(seq 60); do
 	corosync-quorumtool -s | grep -q '^ *0 *1 *Qdevice' && break
 	sleep 1

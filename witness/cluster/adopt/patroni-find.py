@@ -78,7 +78,7 @@ def running_programs(name):
             parents[pid] = int(re.search(r"(?m)^PPid:\s+(\d+)", status).group(1))
             found.append(Program(pid, args, env, os.readlink("/proc/%d/cwd" % pid), unit_of(pid), user))
         except (OSError, KeyError):
-            continue  # The process has exited, or its user is not one of this host.
+            continue  # The process has exited, or its user does not exist on this host.
     return [program for program in found if parents[program.pid] not in parents]
 
 
@@ -259,7 +259,7 @@ def config_errors(member):
         errors.append("Patroni registers a Consul service, which would disappear. Route the clients in another way, "
                       "and turn off consul.register_service")
     for path in member.files:
-        # A link of the database user must not make root edit a file of another user.
+        # A symbolic link that the database user owns must not make root edit another user's file.
         if os.lstat(path).st_uid not in (0, os.stat(path).st_uid):
             errors.append("the symbolic link %s and its target have different owners. Give both the same owner" % path)
     return errors
@@ -289,7 +289,8 @@ def restart_errors(unit):
     """Returns the ways in which a restart of Patroni's service would disconnect clients."""
     errors = []
     if systemctl_show("KillMode", unit) != "process":
-        errors.append("restarting %s would stop PostgreSQL. Set KillMode=process with `systemctl edit %s`" % (unit, unit))
+        errors.append("restarting %s would stop PostgreSQL. Set KillMode=process with `systemctl edit %s`"
+                      % (unit, unit))
     if "pg_ctl" in systemctl_show("ExecStop,ExecStopPost", unit):
         errors.append("restarting %s would stop PostgreSQL, because ExecStop or ExecStopPost runs pg_ctl. Remove that "
                       "command until the member has moved" % unit)

@@ -15,6 +15,8 @@ try:
 except ImportError:
     sys.exit("Nothing was changed: this Python has no PyYAML. Run the script with the Python that runs Patroni.")
 
+# H holds the input from `witnessctl cluster adopt`. It describes the cluster and the witnesses, and
+# contains the certificates of the members.
 H = json.loads(@HANDOUT@)
 
 # These are the errors of a server that is unreachable or sends an invalid response.
@@ -234,7 +236,7 @@ def without_sections(text, pattern):
 def render_config(member, watchdog):
     """Returns the new text of each configuration file. The files are edited as text to keep their
     comments, so the result is parsed again to make sure that only the intended sections differ."""
-    def untouched(config):
+    def unedited_settings(config):
         others = {k: v for k, v in config.items() if not re.fullmatch(DCS_SECTIONS + "|watchdog|tags", str(k))}
         return others, {k: v for k, v in (config.get("tags") or {}).items() if k != TAG}
 
@@ -250,7 +252,7 @@ def render_config(member, watchdog):
             files[path] = text if yaml.safe_load(text) else text + "{}\n"  # Patroni rejects an empty file.
         config = merge_files(files)
         has_only_witnesses = {name: config[name] for name in dcs_names(config)} == yaml.safe_load(section)
-        if has_only_witnesses and untouched(config) == untouched(merge_files(member.files)):
+        if has_only_witnesses and unedited_settings(config) == unedited_settings(merge_files(member.files)):
             return files
     stop("%s cannot be edited safely. Write its top-level keys in block style, without anchors in the sections "
          "for the DCS, watchdog and tags" % member.source)

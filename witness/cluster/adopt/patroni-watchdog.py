@@ -1,13 +1,14 @@
-# Verification of the watchdog. The witnesses trust the tag that this part decides on, so every
-# doubt counts as "unusable". The device is opened only when it is known that it can be stopped.
+# This part verifies the watchdog. The witnesses trust the tag that it sets, so a watchdog counts as
+# unusable whenever there is doubt. The device is opened only if it is known to be stoppable.
 
 TAG = "quorate_watchdog"
 SYS = "/sys"
 MIN_SAFETY_MARGIN = 5  # The witnesses ignore a watchdog with a smaller margin.
-LEGACY_DEVICE = os.makedev(10, 130)  # /dev/watchdog, a second name for watchdog0.
+LEGACY_DEVICE = os.makedev(10, 130)  # This is /dev/watchdog, an alias of watchdog0.
 WATCHDOG_DAEMONS = ("watchdog", "wd_keepalive", "sbd", "watchdog-mux", "bmc-watchdog")
 
-# From linux/watchdog.h. POWER, MIPS and SPARC encode the direction of an ioctl differently.
+# These constants are from linux/watchdog.h.
+# POWER, MIPS and SPARC encode the direction of an ioctl differently.
 IOC_READ = 0x40000000 if os.uname()[4].startswith(("ppc", "mips", "sparc")) else 0x80000000
 WDIOC_GETSUPPORT = IOC_READ | 0x285700
 WDIOC_GETTIMEOUT = IOC_READ | 0x45707
@@ -50,7 +51,8 @@ def require_stoppable(path, nowayout):
 
 
 def describe_ipmi_watchdog(path):
-    """The IPMI driver is older than the kernel's watchdog class and has only module parameters."""
+    """Describes the IPMI watchdog from its module parameters, because its driver is older than the
+    kernel's watchdog class."""
     parameters = os.path.join(SYS, "module/ipmi_watchdog/parameters")
     require_stoppable(path, read_attribute(parameters, "nowayout"))
     if read_attribute(parameters, "action") not in ("reset", "power_cycle", "power_off"):
@@ -99,7 +101,8 @@ def device_number(path):
 
 
 def require_unused(device):
-    """A watchdog can be opened only once. With another user, Patroni could not become primary."""
+    """Raises Unusable if the watchdog is in use. Only one process can open a watchdog, so Patroni
+    could not become primary."""
     for link in glob.glob("/proc/[0-9]*/fd/*"):
         try:
             is_device = os.readlink(link).startswith("/dev/")  # A stat of other files can hang on NFS.
@@ -114,7 +117,8 @@ def require_unused(device):
 
 
 def require_no_other_patroni(device, config_path, config):
-    """Patroni uses /dev/watchdog by default, so a second instance on this host would compete for it."""
+    """Raises Unusable if another Patroni on this host would compete for the device. Patroni uses
+    /dev/watchdog by default."""
     for path in glob.glob(os.path.join(os.path.dirname(config_path), "*.y*ml")):
         try:
             with open(path) as f:
@@ -251,7 +255,8 @@ def verify_watchdog(member, settings, needed):
     if driver == "testing":
         return Watchdog(section, verify_pipe(path, member.user), timeout)
     if driver != "default" or device_number(path) is None:
-        raise Unusable("%s with the driver %r is not a watchdog. Correct the section in %s" % (path, driver, member.path))
+        raise Unusable("%s with the driver %r is not a watchdog. Correct the section in %s"
+                       % (path, driver, member.path))
     device = describe_device(path, device_number(path))
     require_unused(device)
     require_no_other_patroni(device, member.path, member.config)

@@ -1,7 +1,8 @@
 """Calls Patroni's own etcd3 code against the server under test.
 
-Arguments: name, comma-separated hosts, retry_timeout, and perhaps user and password. Then one command a line on
-standard input, and one JSON line with the outcome on standard output for each.
+The arguments are the member name, the comma-separated hosts, retry_timeout, and optionally a user
+and a password. The script reads one command per line from standard input, and prints the result of
+each as one line of JSON.
 """
 import inspect
 import json
@@ -31,7 +32,7 @@ def cached_leader():
 
 
 def update():
-    if 'cluster' in inspect.signature(dcs.update_leader).parameters:  # since 3.3
+    if 'cluster' in inspect.signature(dcs.update_leader).parameters:  # Patroni 3.3 added this parameter.
         return dcs.update_leader(dcs.get_cluster(), 1)
     return dcs.update_leader(1)
 
@@ -39,7 +40,7 @@ def update():
 commands = {
     'leader': cached_leader,
     'take': dcs.take_leader,
-    'acquire': lambda: bool(dcs.attempt_to_acquire_leader()),  # 4.x has the whole answer
+    'acquire': lambda: bool(dcs.attempt_to_acquire_leader()),  # Patroni 4 returns the whole response.
     'update': update,
     'touch': lambda: dcs.touch_member({'state': 'running'}),
     'lease': lambda: dcs._lease,

@@ -1,42 +1,62 @@
-// Signing in. A client certificate needs no form: the browser has shown it by the time that this is drawn.
+// This module has the sign-in screen. A client certificate needs no form, because the browser has
+// already presented the certificate when this screen is rendered.
 import { useState } from './lib/hooks.js'
 import { field } from './action.js'
 import { Command, html, Title } from './parts.js'
 import { call, known, learn, query } from './witness.js'
 
-const failure = rule => rule == 'access.provider-down' ? 'This witness cannot reach the identity provider. Try another witness or another sign-in method.'
-  : rule == 'access.provider-state' ? 'The sign-in timed out or was started in another browser or on another witness. Try again.'
-  : 'Sign-in failed. The identity provider did not authenticate you, or you have no role in Quorate. An admin can find the reason in the audit log.'
+const describeSignInFailure = rule =>
+  rule == 'access.provider-down'
+    ? 'This witness cannot reach the identity provider. Try another witness or another sign-in method.'
+    : rule == 'access.provider-state'
+      ? 'The sign-in timed out or was started in another browser or on another witness. Try again.'
+      : 'Sign-in failed. The identity provider did not authenticate you, or you have no role in Quorate. An admin can find the reason in the audit log.'
 
 export function SignIn({ params }) {
-  const { auth_methods: ways } = known.session, [fault, setFault] = useState(params.has('failed') && failure(params.get('failed')))
+  const { auth_methods: methods } = known.session
+  const [error, setError] = useState(params.has('failed') && describeSignInFailure(params.get('failed')))
   function submit(event) {
     event.preventDefault()
-    call('POST', '/v1/session', Object.fromEntries(new FormData(event.target))).then(session => learn({ session }), err => setFault(err.message))
+    call('POST', '/v1/session', Object.fromEntries(new FormData(event.target))).then(
+      session => learn({ session }),
+      err => setError(err.message),
+    )
   }
   return html`
     <${Title} text="Sign in" />
-    <p class="fault" role="alert">${fault}</p>
-    ${ways.provider && html`<section>
+    <p class="fault" role="alert">${error}</p>
+    ${
+      methods.provider &&
+      html`<section>
       <h2>Single sign-on (SSO)</h2>
-      <a class="button primary" href=${query('/v1/session/provider', { to: !params.has('failed') && location.hash })}>Sign in with ${ways.provider}</a>
-    </section>`}
-    ${ways.token && html`<section><form onSubmit=${submit}>
+      <a class="button primary" href=${query('/v1/session/provider', { to: !params.has('failed') && location.hash })}>Sign in with ${methods.provider}</a>
+    </section>`
+    }
+    ${
+      methods.token &&
+      html`<section><form onSubmit=${submit}>
       <h2>Access token</h2>
       ${field('Token', { name: 'token', type: 'password', required: true, autocomplete: 'current-password' })}
-      <button class=${!ways.provider && 'primary'}>Sign in</button>
+      <button class=${!methods.provider && 'primary'}>Sign in</button>
       <p><small>An admin can create a token with:</small></p>
       <${Command}>witnessctl access token create NAME --ttl 12h<//>
-    </form></section>`}
-    ${ways.certificate && html`<section>
+    </form></section>`
+    }
+    ${
+      methods.certificate &&
+      html`<section>
       <h2>Client certificate</h2>
       <p>Your browser did not present a certificate that the witnesses accept. Import your certificate, and open this page in a new window.</p>
-    </section>`}
-    ${ways.break_glass && html`<section><details><summary>Emergency access (break-glass code)</summary><form onSubmit=${submit}>
+    </section>`
+    }
+    ${
+      methods.break_glass &&
+      html`<section><details><summary>Emergency access (break-glass code)</summary><form onSubmit=${submit}>
       <p>Each code works only once. Using it is recorded in the audit log and raises an alert.</p>
       ${field('Code', { name: 'code', type: 'password', required: true, autocomplete: 'off' })}
       ${field('Your name', { name: 'by', required: true, autocomplete: 'name' })}
       ${field('Reason', { name: 'reason', required: true })}
       <button>Use code</button>
-    </form></details></section>`}`
+    </form></details></section>`
+    }`
 }

@@ -1,101 +1,157 @@
-// All that the page has to do with its witness: who is signed in, one stream for what a screen reads, and calls.
+// This module handles all communication with the witness: the session of the signed-in user, the
+// event stream that delivers the data of a screen, and API requests.
 import { useLayoutEffect, useState } from './lib/hooks.js'
 
-// known is what every screen may look at. pulse is the witness's last word, with its clocks; heard is when that came.
-export const known = { session: null, pulse: null, heard: 0, lost: false, members: [], dialog: null, news: '', redraw() {} }
+// known is the state that all screens share:
+//   session  The response to GET /v1/session.
+//   pulse    The metadata of the latest stream message, including the clocks of the witness.
+//   heard    The browser's time, in milliseconds, at which that message arrived.
+//   lost     Whether the connection to the witness is lost.
+//   members  The witnesses of the witness cluster.
+//   dialog   The operation whose dialog is open (see action.js).
+//   news     The status message about the last operation.
+//   redraw   A function that renders the web UI again.
+export const known = {
+  session: null,
+  pulse: null,
+  heard: 0,
+  lost: false,
+  members: [],
+  dialog: null,
+  news: '',
+  redraw() {},
+}
 
-export function learn(news) {
-  Object.assign(known, news)
+// learn updates the shared state and renders the web UI again.
+export function learn(changes) {
+  Object.assign(known, changes)
   known.redraw()
 }
 
-// The policy keeps text from becoming markup. These characters could still turn a sentence around, or hide a part of it.
-const obeyed = /[\0-\x08\x0b-\x1f\x7f-\x9f\p{Bidi_Control}\p{Zl}\p{Zp}]/gu
-export const tame = text => text.replace(obeyed, '\ufffd')
-const parse = json => JSON.parse(json, (_, v) => typeof v == 'string' ? tame(v) : v)
+// The content security policy prevents text from becoming markup. Control characters could still
+// reverse the direction of a sentence or hide part of it.
+const controlCharacters = /[\0-\x08\x0b-\x1f\x7f-\x9f\p{Bidi_Control}\p{Zl}\p{Zp}]/gu
 
-// url escapes what is put into a path; query leaves out what is empty.
+// tame replaces each of those control characters with the Unicode replacement character.
+export const tame = text => text.replace(controlCharacters, '\ufffd')
+const parseAndSanitize = json => JSON.parse(json, (_, v) => (typeof v == 'string' ? tame(v) : v))
+
+// url is a template tag that escapes the values that are inserted into a path.
 export const url = (parts, ...names) => String.raw({ raw: parts }, ...names.map(encodeURIComponent))
+
+// query appends query parameters to a path, and omits the empty ones.
 export function query(path, params) {
   const text = new URLSearchParams(Object.entries(params).filter(([, value]) => value)).toString()
   return text ? `${path}?${text}` : path
 }
 
-// call returns the answer to a request, or throws what the witness says against it.
+// call sends an API request and returns the parsed response. If the request fails, it throws an
+// Error with the message from the witness.
 export async function call(method, path, body, headers) {
-  let res, answer
+  let res
+  let result
   try {
     res = await fetch(path, {
-      method, body: body && JSON.stringify(body), signal: AbortSignal.timeout(method == 'GET' ? 5000 : 60000),
-      headers: { ...body && { 'Content-Type': 'application/json' }, ...method != 'GET' && { 'Quorate-CSRF': known.session.csrf }, ...headers },
+      method,
+      body: body && JSON.stringify(body),
+      signal: AbortSignal.timeout(method == 'GET' ? 5000 : 60000),
+      headers: {
+        ...(body && { 'Content-Type': 'application/json' }),
+        ...(method != 'GET' && { 'Quorate-CSRF': known.session.csrf }),
+        ...headers,
+      },
     })
-    answer = parse(await res.text() || '{}')
+    result = parseAndSanitize((await res.text()) || '{}')
   } catch {
-    throw new Error(`The witness is not responding.${method == 'GET' ? '' : ' The request may still have succeeded. Check the result before you retry.'}`)
+    throw new Error(
+      `The witness is not responding.${method == 'GET' ? '' : ' The request may still have succeeded. Check the result before you retry.'}`,
+    )
   }
-  if (res.ok) return answer
+  if (res.ok) return result
   if (res.status == 401 || res.status == 403) askWho()
-  throw new Error(answer.message || answer.detail || `The witness returned HTTP status ${res.status}.`)
+  throw new Error(result.message || result.detail || `The witness returned HTTP status ${res.status}.`)
 }
 
+// askWho fetches the session of the current user, and updates the shared state.
 export async function askWho() {
   const res = await fetch('/v1/session', { signal: AbortSignal.timeout(5000) }).catch(() => null)
-  const text = res?.ok && await res.text().catch(() => '')
-  const streamed = signedIn()
-  learn(text ? { session: parse(text) } : { lost: true })
-  if (text && !(streamed && signedIn())) learn({ lost: false, pulse: null }) // only a stream that goes on says itself when it is back
+  const text = res?.ok && (await res.text().catch(() => ''))
+  const wasSignedIn = signedIn()
+  learn(text ? { session: parseAndSanitize(text) } : { lost: true })
+  // If the user stays signed in, the event stream continues, and clears the flag "lost" when it has
+  // reconnected. Otherwise the flag must be cleared here.
+  if (text && !(wasSignedIn && signedIn())) learn({ lost: false, pulse: null })
 }
 
 export const signedIn = () => known.session?.access_control_disabled || !!known.session?.name
 
-// may says whether the visitor has a permission for all of some clusters; without any, for everything.
+// may reports whether the user has a permission for all of the given clusters. If no cluster is
+// given, the user must have the permission globally.
 export function may(permission, ...clusters) {
-  const given = known.session?.permissions[permission] ?? []
-  return given.includes('*') || clusters.length > 0 && clusters.every(name => given.includes(name))
+  const permittedClusters = known.session?.permissions[permission] ?? []
+  return (
+    permittedClusters.includes('*') || (clusters.length > 0 && clusters.every(name => permittedClusters.includes(name)))
+  )
 }
 
-// can is may, and a witness that could do it now.
-export const can = (...what) => may(...what) && !known.lost && !known.pulse?.read_only
+// can reports whether the user has a permission (see may) and the witness can accept changes now.
+export const can = (...args) => may(...args) && !known.lost && !known.pulse?.read_only
 
-const silence = 6000 // ms without a word, after which the witness counts as lost; it speaks every second
+// The connection counts as lost after this many milliseconds without a message. The witness sends a
+// message every second.
+const streamTimeoutMs = 6000
 
-// useLive keeps the answers to some reads, by name: {status, body}, or nothing yet. A read without a path is left out.
-// A screen calls it once, for a browser opens only six connections to a host; so a tab that nobody sees gives its own back.
+// useLive keeps the responses to several GET requests up to date over one event stream. reads maps
+// names to paths, and entries without a path are skipped. The result maps each name to
+// {status, body}, or to undefined until the first response arrives.
+//
+// A browser opens only six connections to a host. A screen must therefore call useLive only once,
+// and a hidden tab closes its stream.
 export function useLive(reads) {
-  const [answers, setAnswers] = useState({})
-  const all = Object.entries({ ...reads, witnesses: '/v1/witnesses' }).filter(([, path]) => path)
-  const stream = '/v1/live?' + new URLSearchParams(all.map(([, path]) => ['read', path]))
+  const [responses, setResponses] = useState({})
+  const requests = Object.entries({ ...reads, witnesses: '/v1/witnesses' }).filter(([, path]) => path)
+  const streamURL = '/v1/live?' + new URLSearchParams(requests.map(([, path]) => ['read', path]))
   useLayoutEffect(() => {
-    let source, timer, over
-    const close = () => { source?.close(); clearTimeout(timer) }
-    const again = async () => {
+    let source
+    let timer
+    let isUnmounted
+    const close = () => {
+      source?.close()
+      clearTimeout(timer)
+    }
+    const reconnect = async () => {
       close()
       learn({ lost: true })
       await askWho()
-      if (!over) timer = setTimeout(open, 1000)
+      if (!isUnmounted) timer = setTimeout(open, 1000)
     }
     const open = () => {
       close()
       known.redraw()
       if (document.hidden) return
-      source = new EventSource(stream)
-      source.onerror = again
-      timer = setTimeout(again, silence)
+      source = new EventSource(streamURL)
+      source.onerror = reconnect
+      timer = setTimeout(reconnect, streamTimeoutMs)
       source.onmessage = ({ data }) => {
-        const { read, status, body, ...pulse } = parse(data), name = all.find(([, path]) => path == read)?.[0]
+        const { read, status, body, ...pulse } = parseAndSanitize(data)
+        const name = requests.find(([, path]) => path == read)?.[0]
         clearTimeout(timer)
-        timer = setTimeout(again, silence)
+        timer = setTimeout(reconnect, streamTimeoutMs)
         if (name == 'witnesses') known.members = body.witnesses ?? []
-        else if (name) setAnswers(old => ({ ...old, [name]: { status, body } }))
+        else if (name) setResponses(old => ({ ...old, [name]: { status, body } }))
         learn({ pulse, heard: Date.now(), lost: false })
       }
     }
     open()
     document.addEventListener('visibilitychange', open)
-    return () => { over = true; close(); document.removeEventListener('visibilitychange', open) }
-  }, [stream])
-  return answers
+    return () => {
+      isUnmounted = true
+      close()
+      document.removeEventListener('visibilitychange', open)
+    }
+  }, [streamURL])
+  return responses
 }
 
-// got returns the body of an answer that is no refusal.
-export const got = answer => answer?.status == 200 ? answer.body : undefined
+// got returns the body of a successful response from useLive, or undefined for any other response.
+export const got = response => (response?.status == 200 ? response.body : undefined)

@@ -1,4 +1,5 @@
-"""A storage head: while it is open, it appends each number that it is sent to a file that both hosts share."""
+"""Simulates a storage server. While it is open, it appends each number that it receives to a file
+that both hosts share."""
 import os, socket, sys
 
 disk, is_open = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND), False
@@ -13,4 +14,4 @@ while True:
                 os.write(disk, line)
             client.sendall(b"open\n" if is_open else b"closed\n")
         except OSError:
-            pass  # the client has given up
+            pass  # The client has disconnected.

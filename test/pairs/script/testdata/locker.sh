@@ -1,23 +1,27 @@
 #!/bin/sh
-# A service that "writes" for as long as a process of it has its member's file locked. The first argument is its folder.
-own=$1/$QUORATE_MEMBER.writes
-open() { exec 9>>"$own" && flock 9; }
+# Simulates a service for the script driver. The service counts as writing while one of its
+# processes holds a lock on the member's file.
+# Usage: locker.sh DIRECTORY ACTION
+lock_file=$1/$QUORATE_MEMBER.writes
+acquire_lock() { exec 9>>"$lock_file" && flock 9; }
 case $2 in
 start) ;;
-monitor) flock --shared --nonblock "$own" true || exit 8 ;;
+monitor) flock --shared --nonblock "$lock_file" true || exit 8 ;;
 promote)
-	open
+	acquire_lock
 	[ ! -e "$1/slow" ] || sleep infinity
 	setsid sleep infinity &
-	echo $! >"$own.pid"
+	echo $! >"$lock_file.pid"
 	;;
 demote | stop)
-	[ ! -e "$own.pid" ] || { kill -9 "$(cat "$own.pid")"; rm -f "$own.pid"; }
-	flock --shared "$own" true
+	[ ! -e "$lock_file.pid" ] || { kill -9 "$(cat "$lock_file.pid")"; rm -f "$lock_file.pid"; }
+	flock --shared "$lock_file" true
 	;;
-command) # for exec: it takes no notice of SIGTERM, and its writer leaves its session and its parent
+command)
+	# This action is for `witness-agent exec`. It ignores SIGTERM, and its writer detaches from both
+	# the session and the parent process.
 	trap '' TERM
-	(open && setsid sleep infinity &)
+	(acquire_lock && setsid sleep infinity &)
 	exec sleep infinity
 	;;
 *) exit 3 ;;

@@ -1,5 +1,6 @@
-// node provider.mjs ADDRESS CERT KEY REDIRECT_URI…: oidc-provider with its defaults, at https://ADDRESS. It leaves the form to
-// sign in to whoever runs it: here that is one link for each person.
+// Runs oidc-provider with its defaults at https://ADDRESS. The library leaves the sign-in form to
+// the application. Here, the form has one link for each user.
+// Usage: node provider.mjs ADDRESS CERT KEY REDIRECT_URI...
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:https'
 import Provider from 'oidc-provider'

@@ -1,4 +1,5 @@
-# promtool test rules testdata/tests.yaml. An expectation without exp_alerts says that nothing fires.
+# Run these tests with `promtool test rules testdata/tests.yaml`.
+# An expectation without exp_alerts means that no alert fires.
 rule_files: [../rules.yaml, ../alerts.yaml, ../conditions.yaml]
 evaluation_interval: 30s
 tests:

@@ -1,4 +1,5 @@
-# aiosmtpd with STARTTLS at one port and implicit TLS at another. It writes what Python reads in each mail to a file.
+# Runs aiosmtpd with STARTTLS on one port and implicit TLS on another. It parses each email, and
+# appends the result to a file.
 import email, email.policy, signal, ssl, sys
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult

@@ -1,4 +1,5 @@
-// A client by openapi-typescript and openapi-fetch. Arguments: the URL of a witness, a token, a host, and one whose power-off needs a second person.
+// This client uses openapi-typescript and openapi-fetch. The arguments are the URL of a witness, a
+// token, a host, and a host whose power-off requires approval from a second user.
 import createClient from "openapi-fetch";
 import type { components, paths } from "./api/schema.js";
 
@@ -22,7 +23,7 @@ const proof = done.action!.evidence!;
 console.log("order:", done.request.status, done.action!.outcome);
 console.log("proof:", proof.grade, proof.devices![0].readings!.at(-1)!.state, new Date(proof.finished) >= new Date(proof.started));
 
-// @ts-expect-error: the words are types
+// @ts-expect-error: The grade is a union of string literals, so an unknown value does not compile.
 if (proof.grade === "surely-off") throw new Error("no such grade");
 
 const stream = must(await c.GET("/v1/fences/{id}/events", { params: { path: { id: `${id}` } }, parseAs: "stream" }));

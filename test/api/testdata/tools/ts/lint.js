@@ -1,4 +1,4 @@
-// Prints what Redocly's strictest rules say of the descriptions that the arguments name.
+// Checks the OpenAPI descriptions in the arguments against Redocly's strictest rules, and prints the problems.
 import { createConfig, lint } from "@redocly/openapi-core";
 
 const config = await createConfig({ extends: ["recommended-strict"] });
