@@ -1,4 +1,5 @@
-// Command fence_witness is a fence agent for Pacemaker: see witness/agent/fenceagent.
+// Command fence_witness is a fence agent for Pacemaker. Package witness/agent/fenceagent implements
+// it.
 package main
 
 import (
@@ -14,7 +15,8 @@ import (
 var version = "dev"
 
 func main() {
-	// The fencer ends an agent by a signal; what was ordered goes on without us.
+	// Pacemaker's fencer stops an agent with a signal. A request that was already submitted
+	// continues on the witnesses.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := fenceagent.Run(ctx, version, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	stop()
