@@ -27,42 +27,44 @@ Example:
 
 `
 
-// disk makes the image of an appliance.
-func disk(args []string) error {
+// runDiskCommand implements `mkimage disk`, which builds the disk image of an appliance.
+func runDiskCommand(args []string) error {
 	f := flag.NewFlagSet("mkimage disk", flag.ExitOnError)
-	a := &image.Appliance{Created: image.BuildTime()}
-	f.StringVar(&a.Arch, "arch", "amd64", "architecture: amd64 or arm64")
-	f.StringVar(&a.Version, "version", "dev", "version of the image; the boot loader starts the newest version")
-	f.StringVar(&a.DebianDir, "debian", "", "directory created by image/debian.sh (default out/debian-ARCH)")
-	f.StringVar(&a.KernelArgs, "kernel-args", "", "additional arguments for the kernel command line")
-	f.IntVar(&a.CompressionLevel, "compression-level", maxZstdLevel, "zstd compression level, 1 to 22")
+	appliance := &image.Appliance{Created: image.BuildTime()}
+	f.StringVar(&appliance.Arch, "arch", "amd64", "architecture: amd64 or arm64")
+	f.StringVar(&appliance.Version, "version", "dev", "version of the image; the boot loader starts the newest version")
+	f.StringVar(&appliance.DebianDir, "debian", "", "directory created by image/debian.sh (default out/debian-ARCH)")
+	f.StringVar(&appliance.KernelArgs, "kernel-args", "", "additional arguments for the kernel command line")
+	f.IntVar(&appliance.CompressionLevel, "compression-level", maxZstdLevel, "zstd compression level, 1 to 22")
 	bin := f.String("bin", "", "directory with the static binaries for the architecture (default out/bin-ARCH)")
 	out := f.String("out", "", "output file (default out/quorate-ARCH.img)")
-	key := f.String("key", "", "private key file for signing updates. The appliance accepts only updates signed with this key. "+
-		"Without a key, it cannot be updated over the network")
-	owner := f.String("secure-boot", "", "key directory created by 'mkimage keys', used to sign the image for Secure Boot and to enroll the keys")
-	board := f.String("board", "", "board to build an SD card image for: rpi (Raspberry Pi). Run 'image/rpi.sh out/rpi' first")
+	key := f.String("key", "",
+		"private key file for signing updates. The appliance accepts only updates signed with this key. "+
+			"Without a key, it cannot be updated over the network")
+	secureBootDir := f.String("secure-boot", "",
+		"key directory created by 'mkimage keys', used to sign the image for Secure Boot and to enroll the keys")
+	board := f.String("board", "",
+		"board to build an SD card image for: rpi (Raspberry Pi). Run 'image/rpi.sh out/rpi' first")
 	boot := f.String("boot", "", "directory with files to copy to the boot partition, such as appliance.yaml")
-	format := f.String("format", "", "additional image formats for virtual machines, separated by commas: qcow2, ova, vhdx")
+	format := f.String("format", "",
+		"additional image formats for virtual machines, separated by commas: qcow2, ova, vhdx")
 	f.Usage = func() { fmt.Fprint(f.Output(), diskUsage); f.PrintDefaults() }
-	_ = f.Parse(args) // it exits
+	_ = f.Parse(args) // Parse exits on an error.
 	formats := strings.FieldsFunc(*format, func(r rune) bool { return r == ',' })
 	for _, format := range formats {
 		if *board != "" {
-			return errors.New("-board and -format cannot be combined. A virtual machine cannot boot the SD card image of a board")
+			return errors.New("-board and -format cannot be combined. " +
+				"A virtual machine cannot boot the SD card image of a board")
 		}
-		if err := a.CheckConvert(format); err != nil {
+		if err := appliance.CheckConvert(format); err != nil {
 			return err
 		}
 	}
-	a.DebianDir, *bin = cmp.Or(a.DebianDir, "out/debian-"+a.Arch), cmp.Or(*bin, "out/bin-"+a.Arch)
-	*out = cmp.Or(*out, "out/quorate-"+cmp.Or(*board, a.Arch)+".img")
-	for from, to := range map[string]string{"witness-init": "/init", "witnessd": "/bin/witnessd"} {
-		data, err := os.ReadFile(filepath.Join(*bin, from))
-		if err != nil {
-			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make image`. Cause: %w", err)
-		}
-		a.Programs = append(a.Programs, image.File{Path: to, Mode: 0o755, Data: data})
+	appliance.DebianDir = cmp.Or(appliance.DebianDir, "out/debian-"+appliance.Arch)
+	*bin = cmp.Or(*bin, "out/bin-"+appliance.Arch)
+	*out = cmp.Or(*out, "out/quorate-"+cmp.Or(*board, appliance.Arch)+".img")
+	if err := addPrograms(appliance, *bin); err != nil {
+		return err
 	}
 	var signer ed25519.PrivateKey
 	if *key != "" {
@@ -73,44 +75,74 @@ func disk(args []string) error {
 		if signer, err = update.ParseKey(text); err != nil {
 			return fmt.Errorf("cannot use %s as the key for signing updates: %w", *key, err)
 		}
-		a.Programs = append(a.Programs, image.File{Path: "/etc/update.pub", Mode: 0o644, Data: signer.Public().(ed25519.PublicKey)})
+		appliance.Programs = append(appliance.Programs, image.File{
+			Path: "/etc/update.pub",
+			Mode: 0o644,
+			Data: signer.Public().(ed25519.PublicKey),
+		})
 	}
-	if *owner != "" {
-		keys, err := secureboot.Load(*owner)
+	if *secureBootDir != "" {
+		keys, err := secureboot.Load(*secureBootDir)
 		if err != nil {
 			return err
 		}
-		a.SecureBoot = &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.EnrollVariables}
+		appliance.SecureBoot = &image.SecureBootKeys{Sign: keys.Sign, EnrollVariables: keys.EnrollVariables}
 	}
-	more, err := folder(*boot)
+	bootFiles, err := readDirFiles(*boot)
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(more, func(f image.File) bool { return strings.EqualFold(f.Path, "/appliance.yaml") }) {
-		more = append(more, image.File{Path: "/appliance.yaml", Data: settings.Template})
+	if !slices.ContainsFunc(bootFiles, func(f image.File) bool {
+		return strings.EqualFold(f.Path, "/appliance.yaml")
+	}) {
+		bootFiles = append(bootFiles, image.File{Path: "/appliance.yaml", Data: settings.Template})
 	}
 	if *board != "" {
-		return card(a, *board, *out, signer, more)
+		return buildSDCard(appliance, *board, *out, signer, bootFiles)
 	}
-	uki, err := a.UKI()
+	return buildUEFIImage(appliance, *out, signer, bootFiles, formats)
+}
+
+// addPrograms adds the init program and witnessd from binDir to the appliance.
+func addPrograms(appliance *image.Appliance, binDir string) error {
+	for from, to := range map[string]string{"witness-init": "/init", "witnessd": "/bin/witnessd"} {
+		data, err := os.ReadFile(filepath.Join(binDir, from))
+		if err != nil {
+			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make image`. Cause: %w",
+				err)
+		}
+		appliance.Programs = append(appliance.Programs, image.File{Path: to, Mode: 0o755, Data: data})
+	}
+	return nil
+}
+
+// buildUEFIImage writes the disk image to out. Next to it, it writes the EFI file, a signed update
+// if signer is set, and a copy of the image in each of the virtual machine formats.
+func buildUEFIImage(
+	appliance *image.Appliance, out string, signer ed25519.PrivateKey, bootFiles []image.File, formats []string,
+) error {
+	uki, err := appliance.UKI()
 	if err != nil {
 		return err
 	}
-	d, err := a.Disk(uki, more...)
+	diskImage, err := appliance.Disk(uki, bootFiles...)
 	if err != nil {
 		return err
 	}
-	efi := strings.TrimSuffix(*out, ".img") + ".efi"
-	if err := errors.Join(d.Write(*out), os.WriteFile(efi, uki, 0o644)); err != nil {
+	efi := strings.TrimSuffix(out, ".img") + ".efi"
+	if err := errors.Join(diskImage.Write(out), os.WriteFile(efi, uki, 0o644)); err != nil {
 		return err
 	}
-	if err := sign(*out, uki, signer); err != nil {
+	if err := writeSignedUpdate(out, uki, signer); err != nil {
 		return err
 	}
-	fmt.Printf("%s: %.1f MB, version %s\n%s: disk image to write to a disk or an SD card\n", efi, float64(len(uki))/1e6, update.NormalizeVersion(a.Version), *out)
+	megabytes := float64(len(uki)) / 1e6
+	version := update.NormalizeVersion(appliance.Version)
+	fmt.Printf("%s: %.1f MB, version %s\n%s: disk image to write to a disk or an SD card\n",
+		efi, megabytes, version, out)
 	for _, format := range formats {
-		file := strings.TrimSuffix(*out, ".img") + "." + format
-		if err := a.Convert(*out, format, file); err != nil {
+		file := strings.TrimSuffix(out, ".img") + "." + format
+		if err := appliance.Convert(out, format, file); err != nil {
 			return err
 		}
 		fmt.Printf("%s: image for a virtual machine with UEFI (see docs/guides/appliance.md)\n", file)
@@ -121,8 +153,9 @@ func disk(args []string) error {
 // maxZstdLevel is the highest compression level of zstd.
 const maxZstdLevel = 22
 
-// folder returns the files of a folder with their paths in it.
-func folder(dir string) ([]image.File, error) {
+// readDirFiles reads all regular files below dir, with paths that treat dir as the root. It returns
+// no files if dir is "".
+func readDirFiles(dir string) ([]image.File, error) {
 	var out []image.File
 	if dir == "" {
 		return nil, nil

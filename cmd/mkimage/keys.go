@@ -19,8 +19,8 @@ Example:
 
 `
 
-// keys makes the keys of Secure Boot.
-func keys(args []string) error {
+// runKeysCommand implements `mkimage keys`, which creates the keys for UEFI Secure Boot.
+func runKeysCommand(args []string) error {
 	f := flag.NewFlagSet("mkimage keys", flag.ExitOnError)
 	dir := f.String("dir", "secure-boot", "output directory for the keys")
 	owner := f.String("owner", "Quorate", "owner name that the firmware shows for the keys")
@@ -36,10 +36,11 @@ func keys(args []string) error {
 		return err
 	})
 	f.Usage = func() { fmt.Fprint(f.Output(), keysUsage); f.PrintDefaults() }
-	_ = f.Parse(args) // it exits
+	_ = f.Parse(args) // Parse exits on an error.
 	if err := secureboot.GenerateKeys(*dir, *owner, trust); err != nil {
 		return err
 	}
-	fmt.Printf("Created the Secure Boot keys in %s. Store PK.key and KEK.key offline, and keep db.key to sign new versions.\n", *dir)
+	fmt.Printf("Created the Secure Boot keys in %s. "+
+		"Store PK.key and KEK.key offline, and keep db.key to sign new versions.\n", *dir)
 	return nil
 }

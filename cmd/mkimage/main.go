@@ -1,9 +1,8 @@
-// Command mkimage packs the static binaries into an OCI image from scratch, or with
-// a kernel into the disk image of an appliance.
+// Command mkimage packs the static binaries into an OCI image without a base image, or together
+// with a kernel into the disk image of an appliance.
 package main
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -20,13 +19,14 @@ func main() {
 	}
 }
 
+// run executes the subcommand disk or keys. Without a subcommand, it builds the OCI image.
 func run() error {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "disk":
-			return disk(os.Args[2:])
+			return runDiskCommand(os.Args[2:])
 		case "keys":
-			return keys(os.Args[2:])
+			return runKeysCommand(os.Args[2:])
 		}
 	}
 	arch := flag.String("arch", "amd64", "architecture: amd64, arm64 or arm")
@@ -34,38 +34,43 @@ func run() error {
 	out := flag.String("out", "", "output file (default out/quorate-ARCH.oci.tar)")
 	version := flag.String("version", "dev", "tag of the image")
 	flag.Usage = func() {
-		fmt.Fprint(flag.CommandLine.Output(), "mkimage builds a minimal OCI image from the static binaries, without a shell or package manager.\n\n"+
-			"Example:\n  mkimage -arch arm64 -bin out/bin-arm64 -version v0.1.0\n"+
-			"  mkimage disk -help          # build an appliance image\n"+
-			"  mkimage keys -help          # create Secure Boot keys\n\n")
+		fmt.Fprint(flag.CommandLine.Output(),
+			"mkimage builds a minimal OCI image from the static binaries, without a shell or package manager.\n\n"+
+				"Example:\n  mkimage -arch arm64 -bin out/bin-arm64 -version v0.1.0\n"+
+				"  mkimage disk -help          # build an appliance image\n"+
+				"  mkimage keys -help          # create Secure Boot keys\n\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
 	if flag.NArg() > 0 {
-		return fmt.Errorf("unknown command %q. Use disk or keys, or no command to build an OCI image. Run `mkimage -help` for examples", flag.Arg(0))
+		return fmt.Errorf("unknown command %q. Use disk or keys, or no command to build an OCI image. "+
+			"Run `mkimage -help` for examples", flag.Arg(0))
 	}
-	*out = cmp.Or(*out, filepath.Join("out", "quorate-"+*arch+".oci.tar"))
-	o := &image.OCI{
+	if *out == "" {
+		*out = filepath.Join("out", "quorate-"+*arch+".oci.tar")
+	}
+	oci := &image.OCI{
 		Arch: *arch, Name: "quorate:" + *version, Created: image.BuildTime(),
 		Entrypoint: []string{"/bin/witnessd"}, Cmd: []string{"--config", "/etc/quorate/witnessd.yaml"},
 		Ports:   []string{"53/tcp", "53/udp", "2379/tcp", "7400/tcp", "8080/tcp"},
 		Volumes: []string{"/var/lib/quorate"},
 	}
 	if *arch == "arm" {
-		o.Variant = "v7"
+		oci.Variant = "v7"
 	}
 	for _, name := range []string{"witnessd", "witnessctl"} {
 		data, err := os.ReadFile(filepath.Join(*bin, name))
 		if err != nil {
-			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make oci`. Cause: %w", err)
+			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make oci`. Cause: %w",
+				err)
 		}
-		o.Files = append(o.Files, image.File{Path: "/bin/" + name, Mode: 0o755, Data: data})
+		oci.Files = append(oci.Files, image.File{Path: "/bin/" + name, Mode: 0o755, Data: data})
 	}
 	f, err := os.Create(*out)
 	if err != nil {
 		return err
 	}
-	n, err := o.WriteTo(f)
+	n, err := oci.WriteTo(f)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
