@@ -13,7 +13,9 @@ import (
 	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
-// adoptCommand is the part of `witnessctl cluster adopt` that runs on a database host.
+// adoptCommand returns the hidden command that runs one step of `witnessctl cluster adopt` on a
+// database host. It reads a JSON request from standard input and writes the JSON result to standard
+// output.
 func adoptCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "adopt STEP", Hidden: true, Args: cobra.ExactArgs(1),

@@ -12,7 +12,8 @@ import (
 
 func TestDocumentedCommandsExist(t *testing.T) { docs.CheckCommands(t, newRoot()) }
 
-// The checks are those of `witness-agent run --check`, except that the credential files are not opened.
+// The checks are those of `witness-agent run --check`, except that the credential files are not
+// opened.
 func TestExampleFilesAreValid(t *testing.T) {
 	docs.CheckExamples(t, "agent", func(file string) error {
 		raw := must.ReadFile(t, file)

@@ -16,13 +16,16 @@ import (
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 )
 
+// drbdCommand returns the command drbd with the handlers fence-peer and unfence-peer, which DRBD
+// calls.
 func drbdCommand() *cobra.Command {
 	var path, name string
 	handler := func() drbd.Handler {
 		return drbd.Handler{Resource: os.Getenv("DRBD_RESOURCE"), MarkerDir: drbd.DefaultMarkerDir}
 	}
 	fence := &cobra.Command{
-		Use: "fence-peer", Short: "Decide whether DRBD may write without its peer",
+		Use:   "fence-peer",
+		Short: "Decide whether DRBD may write without its peer",
 		Long: `DRBD calls this handler when a Primary loses its peer, and before it promotes a disconnected Secondary.
 On the lease holder, the handler waits until the witnesses have recorded that no other member may take over.
 The handler does not power off any host. It logs to syslog.
@@ -33,27 +36,31 @@ Exit codes:
   1  refused, and I/O stays frozen: this host has no lease, the wait timed out, or the usage is invalid
 
 The handler never exits with 5 (peer unreachable), because both nodes could then write.`,
-		Example: `  handlers { fence-peer "/usr/sbin/witness-agent drbd fence-peer --lease store"; }`, Args: cobra.NoArgs,
+		Example: `  handlers { fence-peer "/usr/sbin/witness-agent drbd fence-peer --lease store"; }`,
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			code, why := fencePeer(c.Context(), handler(), path, name)
-			if log, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_WARNING, "witness-agent"); err == nil { // the kernel drops what a handler prints
-				_ = errors.Join(log.Warning(escape.Line(fmt.Sprintf("the DRBD fence-peer handler exits with code %d: %s", code, why))), log.Close())
-			}
-			return &exitError{code: int(code), err: errors.New(why)}
+			code, reason := fencePeer(c.Context(), handler(), path, name)
+			logFencePeerResult(code, reason)
+			return &exitError{code: int(code), err: errors.New(reason)}
 		},
 	}
 	fence.Flags().StringVar(&path, "config", defaultConfig, "path of the agent's configuration file")
 	fence.Flags().StringVar(&name, "lease", "", "name of the lease (default: the name of the DRBD resource)")
 	unfence := &cobra.Command{
 		Use: "unfence-peer", Short: "Reset the fence-peer handler after a DRBD resync",
-		Long: "DRBD calls this handler after a resync. The agent then reports to the witnesses that the peer can take over.\n" +
-			"If DRBD loses its peer again, the fence-peer handler must first ask the witnesses before DRBD may write alone.\n\n" +
+		Long: "DRBD calls this handler after a resync. " +
+			"The agent then reports to the witnesses that the peer can take over.\n" +
+			"If DRBD loses its peer again, " +
+			"the fence-peer handler must first ask the witnesses before DRBD may write alone.\n\n" +
 			"Exit codes:\n  0  success\n  1  invalid usage",
 		Example: `  handlers { unfence-peer "/usr/sbin/witness-agent drbd unfence-peer"; }`, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return handler().UnfencePeer() },
 	}
 	c := &cobra.Command{
-		Use: "drbd", Short: "Run a DRBD 8.4 or 9 handler for a resource that a lease protects", Example: fence.Example, Args: cobra.NoArgs,
+		Use:     "drbd",
+		Short:   "Run a DRBD 8.4 or 9 handler for a resource that a lease protects",
+		Example: fence.Example,
+		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			return errors.New("specify a handler: fence-peer or unfence-peer")
 		},
@@ -62,22 +69,47 @@ The handler never exits with 5 (peer unreachable), because both nodes could then
 	return c
 }
 
-func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.ExitCode, string) {
+// logFencePeerResult writes the outcome of the handler to syslog, because the kernel discards the
+// output of a handler. It ignores failures.
+func logFencePeerResult(code drbd.ExitCode, reason string) {
+	log, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_WARNING, "witness-agent")
+	if err != nil {
+		return
+	}
+	_ = log.Warning(escape.Line(fmt.Sprintf("the DRBD fence-peer handler exits with code %d: %s", code, reason)))
+	_ = log.Close()
+}
+
+// fencePeer decides whether DRBD may write without its peer, and returns the exit code for DRBD
+// and an explanation. path is the agent's configuration file, and name is the lease, which defaults
+// to the name of the DRBD resource.
+//
+// The handler makes the decision. fencePeer supplies its two inputs: the epoch (the number of the
+// promotion) in which this host holds the lease, from the agent's state file, and any other member
+// that holds the lease and writes without a peer, from the witnesses.
+func fencePeer(ctx context.Context, handler drbd.Handler, path, name string) (drbd.ExitCode, string) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return drbd.ExitRefused, "DRBD is not allowed to write, because the agent's configuration cannot be read: " + err.Error()
+		return drbd.ExitRefused, "DRBD is not allowed to write, because the agent's configuration cannot be read: " +
+			err.Error()
 	}
-	config, _ := agent.ParseConfig(raw) // its faults are those of the next start, and no reason to stay frozen
-	name = cmp.Or(name, h.Resource)
+	// Errors in the configuration matter only for the agent's next start. They must not keep I/O
+	// frozen.
+	config, _ := agent.ParseConfig(raw)
+	name = cmp.Or(name, handler.Resource)
 	var member string
-	h.HeldEpoch = func() (uint64, error) {
+	handler.HeldEpoch = func() (uint64, error) {
 		s, _, err := agent.ReadLeaseState(config.StateDir, name)
-		if member = s.Member; !s.HoldsLease {
-			return 0, cmp.Or(err, fmt.Errorf("%w the lease %s", errNotHeld, name))
+		member = s.Member
+		if !s.HoldsLease {
+			if err != nil {
+				return 0, err
+			}
+			return 0, fmt.Errorf("%w the lease %s", errNotHeld, name)
 		}
 		return s.Epoch, nil
 	}
-	h.OtherAloneHolder = func(ctx context.Context) (string, error) {
+	handler.OtherAloneHolder = func(ctx context.Context) (string, error) {
 		witnesses, err := leaseclient.New(config.Client)
 		if err != nil || member == "" {
 			return "", err
@@ -88,5 +120,5 @@ func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.Exi
 		}
 		return alone, err
 	}
-	return h.FencePeer(ctx)
+	return handler.FencePeer(ctx)
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// TestFencePeerWithoutTheLease has the ways to be refused. DRBD would go on after 3, 4, 5 or 7.
+// TestFencePeerWithoutTheLease covers the cases in which the handler refuses. DRBD would resume
+// writing after the exit codes 3, 4, 5 and 7.
 func TestFencePeerWithoutTheLease(t *testing.T) {
 	t.Setenv("DRBD_RESOURCE", "store")
 	for _, c := range []struct {
-		says, args string // the witnesses; more for the command line
+		says, args string // says is the response of the witnesses, and args are additional arguments.
 		want       int
 	}{
 		{`{"cluster": {"primary": "b", "mode": "alone"}}`, "", 6},
@@ -28,13 +29,17 @@ func TestFencePeerWithoutTheLease(t *testing.T) {
 		{`{}`, "--wrong", 1},
 	} {
 		dir := t.TempDir()
-		witness := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, c.says) }))
+		witness := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, c.says)
+		}))
 		defer witness.Close()
 		must.WriteFile(t, dir+"/store.json", `{"member": "a", "epoch": 3, "holds": true, "boot": "an earlier one"}`)
-		config := must.WriteFile(t, dir+"/agent.yaml", fmt.Sprintf("{witnesses: [%q], state_dir: %q}", witness.URL, dir))
-		var said strings.Builder
-		if got := Run(t.Context(), strings.Fields("drbd fence-peer --config "+config+" "+c.args), io.Discard, &said); got != c.want {
-			t.Errorf("%+v: exit code %d: %s", c, got, &said)
+		config := must.WriteFile(t, dir+"/agent.yaml",
+			fmt.Sprintf("{witnesses: [%q], state_dir: %q}", witness.URL, dir))
+		var stderr strings.Builder
+		if got := Run(t.Context(), strings.Fields("drbd fence-peer --config "+config+" "+c.args), io.Discard,
+			&stderr); got != c.want {
+			t.Errorf("%+v: exit code %d: %s", c, got, &stderr)
 		}
 	}
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/quorate/quorate/witness/agent/selffence"
 )
 
-// The exit codes of exec, which has to leave the low ones to its command: as those of timeout(1), and EX_TEMPFAIL.
+// These are the exit codes of exec. The low codes are left to the command that it runs. The values
+// follow timeout(1), and 75 is EX_TEMPFAIL.
 const (
 	ExitLeaseNotAcquired = 75
 	ExitLeaseLost        = 124
@@ -26,12 +27,14 @@ const (
 	ExitNotFound         = 127
 )
 
+// execCommand returns the command exec, which runs a program only while this host holds a lease.
 func execCommand() *cobra.Command {
-	var e agent.Exec
+	var runner agent.Exec
 	var config leaseclient.Config
-	var plain, verbose bool
+	var noNamespace, verbose bool
 	c := &cobra.Command{
-		Use: "exec --lease NAME -- COMMAND [ARGUMENT...]", Short: "Run a command under a lease, so that it runs on only one host at a time",
+		Use:   "exec --lease NAME -- COMMAND [ARGUMENT...]",
+		Short: "Run a command under a lease, so that it runs on only one host at a time",
 		Long: `Acquires the lease and runs the command. The lease is released when the command and all of its child
 processes have exited. The command gets QUORATE_EPOCH and QUORATE_EPOCH_TOKEN in its environment.
 
@@ -48,19 +51,24 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
   125  the usage is invalid, or the witnesses refused the request
   126  the command cannot be executed
   127  the command was not found`,
-		Example: "  witness-agent exec --lease backup --member a --witness https://10.0.1.11:8080,https://10.0.2.11:8080 --ca ca.crt --token-file token -- /usr/local/bin/backup\n" +
+		Example: "  witness-agent exec --lease backup --member a --witness " +
+			"https://10.0.1.11:8080,https://10.0.2.11:8080 --ca ca.crt --token-file token -- /usr/local/bin/backup\n" +
 			"  QUORATE_SERVER=https://10.0.1.11:8080 witness-agent exec --lease mailer --wait -- mailer --foreground",
 		RunE: func(c *cobra.Command, argv []string) error {
 			if env := os.Getenv("QUORATE_SERVER"); len(config.Witnesses) == 0 && env != "" {
 				config.Witnesses = strings.Split(env, ",")
 			}
 			host, _ := os.Hostname()
-			e.Member, e.UsePIDNamespace = cmp.Or(e.Member, strings.Split(host, ".")[0]), !plain
-			config.CA, config.Cert, config.Key = cmp.Or(config.CA, os.Getenv("QUORATE_CA")), cmp.Or(config.Cert, os.Getenv("QUORATE_CERT")), cmp.Or(config.Key, os.Getenv("QUORATE_KEY"))
+			runner.Member = cmp.Or(runner.Member, strings.Split(host, ".")[0])
+			runner.UsePIDNamespace = !noNamespace
+			config.CA = cmp.Or(config.CA, os.Getenv("QUORATE_CA"))
+			config.Cert = cmp.Or(config.Cert, os.Getenv("QUORATE_CERT"))
+			config.Key = cmp.Or(config.Key, os.Getenv("QUORATE_KEY"))
 			config.Token = os.Getenv("QUORATE_TOKEN")
 			witnesses, err := leaseclient.New(config)
-			if e.Lease == "" || len(argv) == 0 {
-				err = errors.Join(err, errors.New("specify a lease and a command, as in `witness-agent exec --lease NAME -- COMMAND`"))
+			if runner.Lease == "" || len(argv) == 0 {
+				err = errors.Join(err,
+					errors.New("specify a lease and a command, as in `witness-agent exec --lease NAME -- COMMAND`"))
 			}
 			if err != nil {
 				return &exitError{ExitExecFailed, err}
@@ -68,20 +76,25 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			if _, err := exec.LookPath(argv[0]); errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
 				return &exitError{ExitNotFound, err}
 			}
-			e.NewSupervisor = func() *exec.Cmd {
-				cmd := self(c, append([]string{"keep"}, argv...)...)
-				cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+			runner.NewSupervisor = func() *exec.Cmd {
+				cmd := selfCommand(c, append([]string{"keep"}, argv...)...)
+				cmd.Stdin = os.Stdin
+				cmd.Stdout = os.Stdout
+				cmd.Stderr = os.Stderr
 				return cmd
 			}
-			e.Client = config
-			e.StateDir = cmp.Or(e.StateDir, os.Getenv("QUORATE_STATE_DIR"), defaultExecStateDir())
-			e.Releaser = self(c, "release")
-			e.OnStarted = closeStdout
+			runner.Client = config
+			runner.StateDir = cmp.Or(runner.StateDir, os.Getenv("QUORATE_STATE_DIR"))
+			if runner.StateDir == "" {
+				runner.StateDir = defaultExecStateDir()
+			}
+			runner.Releaser = selfCommand(c, "release")
+			runner.OnStarted = closeStdout
 			level := slog.LevelWarn
 			if verbose {
 				level = slog.LevelInfo
 			}
-			code, err := e.Run(c.Context(), witnesses, escape.NewLogger(c.ErrOrStderr(), level, false))
+			code, err := runner.Run(c.Context(), witnesses, escape.NewLogger(c.ErrOrStderr(), level, false))
 			switch {
 			case errors.Is(err, agent.ErrLeaseNotAcquired):
 				code = ExitLeaseNotAcquired
@@ -94,34 +107,48 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 		},
 	}
 	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &exitError{ExitExecFailed, err} })
-	f := c.Flags()
-	f.SetInterspersed(false)
-	f.StringVar(&e.Lease, "lease", "", "name of the lease")
-	f.StringVar(&e.Member, "member", "", "name under which this host is listed as a member of the cluster (default: the short host name)")
-	f.DurationVar(&e.AcquireTimeout, "wait", 0, "how long to wait while another member holds the lease, as in --wait=10m (without a value: no limit)")
-	f.Lookup("wait").NoOptDefVal = "876000h"
-	f.StringSliceVar(&config.Witnesses, "witness", nil, "URLs of the witnesses, separated by commas (environment: QUORATE_SERVER)")
-	f.StringVar(&config.CA, "ca", "", "PEM file with the CA certificate of the witnesses (environment: QUORATE_CA)")
-	f.StringVar(&config.Cert, "cert", "", "PEM file with the client certificate of this host (environment: QUORATE_CERT)")
-	f.StringVar(&config.Key, "key", "", "PEM file with the private key for --cert (environment: QUORATE_KEY)")
-	f.StringVar(&config.TokenFile, "token-file", "", "file with an access token to use instead of a certificate (or set QUORATE_TOKEN to the token)")
-	f.StringVar(&e.StateDir, "state-dir", "", "directory for the agent's state, which lets a restarted agent release the lease of its previous run "+
-		"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, otherwise ~/.local/state/witness-agent)")
-	f.BoolVar(&plain, "no-namespace", false, "run the command without its own PID and mount namespaces")
-	f.BoolVarP(&verbose, "verbose", "v", false, "log the responses of the witnesses")
+	flags := c.Flags()
+	flags.SetInterspersed(false)
+	flags.StringVar(&runner.Lease, "lease", "", "name of the lease")
+	flags.StringVar(&runner.Member, "member", "",
+		"name under which this host is listed as a member of the cluster (default: the short host name)")
+	flags.DurationVar(&runner.AcquireTimeout, "wait", 0,
+		"how long to wait while another member holds the lease, as in --wait=10m (without a value: no limit)")
+	flags.Lookup("wait").NoOptDefVal = "876000h"
+	flags.StringSliceVar(&config.Witnesses, "witness", nil,
+		"URLs of the witnesses, separated by commas (environment: QUORATE_SERVER)")
+	flags.StringVar(&config.CA, "ca", "", "PEM file with the CA certificate of the witnesses (environment: QUORATE_CA)")
+	flags.StringVar(&config.Cert, "cert", "",
+		"PEM file with the client certificate of this host (environment: QUORATE_CERT)")
+	flags.StringVar(&config.Key, "key", "", "PEM file with the private key for --cert (environment: QUORATE_KEY)")
+	flags.StringVar(&config.TokenFile, "token-file", "",
+		"file with an access token to use instead of a certificate (or set QUORATE_TOKEN to the token)")
+	flags.StringVar(&runner.StateDir, "state-dir", "",
+		"directory for the agent's state, which lets a restarted agent release the lease of its previous run "+
+			"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, "+
+			"otherwise ~/.local/state/witness-agent)")
+	flags.BoolVar(&noNamespace, "no-namespace", false, "run the command without its own PID and mount namespaces")
+	flags.BoolVarP(&verbose, "verbose", "v", false, "log the responses of the witnesses")
 	return c
 }
 
+// defaultExecStateDir returns the state directory of exec: a system directory for root, and the XDG
+// state directory for other users.
 func defaultExecStateDir() string {
 	if os.Geteuid() == 0 {
 		return "/var/lib/witness-agent/exec"
 	}
-	base := cmp.Or(os.Getenv("XDG_STATE_HOME"), filepath.Join(cmp.Or(os.Getenv("HOME"), "/"), ".local", "state"))
+	base := os.Getenv("XDG_STATE_HOME")
+	if base == "" {
+		home := cmp.Or(os.Getenv("HOME"), "/")
+		base = filepath.Join(home, ".local", "state")
+	}
 	return filepath.Join(base, "witness-agent")
 }
 
-// closeStdout leaves the standard output to the command alone. A caller that reads it, such as CTDB,
-// then sees its end as soon as the command is gone, which is before the lease is released.
+// closeStdout redirects the agent's standard output to /dev/null, so that only the command keeps it
+// open. A caller that reads the output, such as CTDB, then sees EOF as soon as the command has
+// exited, which is before the lease is released.
 func closeStdout() {
 	if null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0); err == nil {
 		_ = unix.Dup2(int(null.Fd()), unix.Stdout)
@@ -129,9 +156,17 @@ func closeStdout() {
 	}
 }
 
-func keepCommand() *cobra.Command {
-	return &cobra.Command{Use: "keep", Hidden: true, DisableFlagParsing: true, Args: cobra.MinimumNArgs(1), RunE: func(_ *cobra.Command, argv []string) error {
-		code, err := selffence.Supervise(argv)
-		return &exitError{code, err}
-	}}
+// superviseCommand returns the hidden command keep. The command exec starts it as a child process,
+// which runs and supervises the user's program.
+func superviseCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:                "keep",
+		Hidden:             true,
+		DisableFlagParsing: true,
+		Args:               cobra.MinimumNArgs(1),
+		RunE: func(_ *cobra.Command, argv []string) error {
+			code, err := selffence.Supervise(argv)
+			return &exitError{code, err}
+		},
+	}
 }

@@ -1,5 +1,5 @@
-// Command witness-agent runs on the nodes of a cluster, between what runs there
-// already and the witnesses.
+// Command witness-agent runs on the nodes of a cluster, and connects the services on a node to the
+// witnesses.
 package main
 
 import (
@@ -28,18 +28,21 @@ func main() {
 	os.Exit(code)
 }
 
-// The exit codes. They are stable: units depend on them.
+// These are the exit codes of the agent. They must not change, because systemd units depend on
+// them.
 const (
-	ExitOK          = 0
-	ExitError       = 1 // wrong usage, bad input, an address that is taken
-	ExitCheckFailed = 2 // can-take-over: this node could not; status: it does not hold the lease
+	ExitOK    = 0
+	ExitError = 1 // ExitError means invalid usage, invalid input, or an address that is in use.
+	// ExitCheckFailed means that this node cannot take over (can-take-over), or does not hold the
+	// lease (status).
+	ExitCheckFailed = 2
 )
 
 const exitHelp = `Exit codes:
   0  stopped by a signal
   1  could not start: invalid usage, invalid input, or the address is already in use`
 
-// exitError is an end with a code of its own. Without err nothing is printed.
+// exitError ends the program with a specific exit code. If err is nil, nothing is printed.
 type exitError struct {
 	code int
 	err  error
@@ -61,7 +64,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return e.code
 	} else if err != nil {
 		usererror.Print(stderr, "witness-agent", err)
-		if errors.Is(err, errStranded) || errors.Is(err, errNotHeld) {
+		if errors.Is(err, errCannotTakeOver) || errors.Is(err, errNotHeld) {
 			return ExitCheckFailed
 		}
 		return ExitError
@@ -73,20 +76,37 @@ func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "witness-agent",
 		Short: "Run services and commands under a Quorate lease on a cluster node",
-		Long: "witness-agent is the part of Quorate that runs on cluster nodes. It holds leases for services and commands.\n" +
+		Long: "witness-agent is the part of Quorate that runs on cluster nodes. " +
+			"It holds leases for services and commands.\n" +
 			"It is optional for Patroni and Pacemaker clusters.\n\n" + exitHelp,
-		Example:           "  witness-agent run\n  witness-agent exec --lease backup -- /usr/local/bin/backup\n  witness-agent qdevice-proxy --witness 10.0.1.11:5403 --ca ca.crt --cert hacluster.crt --key hacluster.key",
+		Example: "  witness-agent run\n  witness-agent exec --lease backup -- /usr/local/bin/backup\n" +
+			"  witness-agent qdevice-proxy --witness 10.0.1.11:5403 --ca ca.crt --cert hacluster.crt --key " +
+			"hacluster.key",
 		Version:           version,
 		SilenceUsage:      true,
 		SilenceErrors:     true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(runCommand(), execCommand(), statusCommand(), guardCommand(), keepCommand(), drbdCommand(), proxyCommand(), takeOverCommand())
-	root.AddCommand(agentCheckCommand(), ocfCommand(), releaseCommand(), adoptCommand())
+	root.AddCommand(
+		runCommand(),
+		execCommand(),
+		statusCommand(),
+		selfFencingCommand(),
+		superviseCommand(),
+		drbdCommand(),
+		proxyCommand(),
+		takeOverCommand(),
+		agentCheckCommand(),
+		ocfCommand(),
+		releaseCommand(),
+		adoptCommand(),
+	)
 	return root
 }
 
-func logger(c *cobra.Command, output string) (*slog.Logger, error) {
+// newLogger returns a logger for the command's standard error. output is the value of --output, and
+// must be text or json.
+func newLogger(c *cobra.Command, output string) (*slog.Logger, error) {
 	if output != "text" && output != "json" {
 		return nil, fmt.Errorf("--output must be text or json, not %q", output)
 	}

@@ -12,7 +12,7 @@ import (
 
 var manDir = flag.String("man", "", "write the manual pages to this folder")
 
-// TestManPages makes the manual pages; `make release` keeps them.
+// TestManPages generates the manual pages. `make release` runs it with -man to keep them.
 func TestManPages(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "")
 	t.Setenv("USER", "")

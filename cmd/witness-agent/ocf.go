@@ -16,9 +16,12 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver/pacemaker"
 )
 
+// ocfCommand returns the command ocf, which implements a Pacemaker resource that runs only while
+// this node holds a lease.
 func ocfCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ocf ACTION", Short: "Run an action of the Pacemaker resource agent ocf:quorate:lease",
+		Use:   "ocf ACTION",
+		Short: "Run an action of the Pacemaker resource agent ocf:quorate:lease",
 		Long: `Pacemaker calls this command through /usr/lib/ocf/resource.d/quorate/lease, and passes the parameters lease
 and state_dir in the environment.
 
@@ -35,10 +38,12 @@ Exit codes, as defined by OCF:
   3  the action is unknown
   6  the parameter lease is missing or invalid
   7  monitor: the resource is not running`,
-		Example: "  witness-agent ocf meta-data\n  OCF_RESKEY_lease=shop witness-agent ocf monitor", Args: cobra.ExactArgs(1),
+		Example: "  witness-agent ocf meta-data\n  OCF_RESKEY_lease=shop witness-agent ocf monitor",
+		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			name, dir := os.Getenv("OCF_RESKEY_lease"), cmp.Or(os.Getenv("OCF_RESKEY_state_dir"), "/var/lib/witness-agent")
-			r := pacemaker.Resource{Lease: name, CheckLeaseHeld: func() error {
+			name := os.Getenv("OCF_RESKEY_lease")
+			dir := cmp.Or(os.Getenv("OCF_RESKEY_state_dir"), "/var/lib/witness-agent")
+			resource := pacemaker.Resource{Lease: name, CheckLeaseHeld: func() error {
 				s, _, err := agent.ReadLeaseState(dir, name)
 				if errors.Is(err, os.ErrNotExist) {
 					return fmt.Errorf("witness-agent has no state file for the lease %s. "+
@@ -48,11 +53,13 @@ Exit codes, as defined by OCF:
 				}
 				return err
 			}}
-			// It ends before Pacemaker kills it, so that crm_mon shows the reason.
-			limit, _ := strconv.Atoi(os.Getenv("OCF_RESKEY_CRM_meta_timeout"))
-			ctx, cancel := context.WithTimeout(c.Context(), time.Duration(cmp.Or(limit, 180_000))*time.Millisecond*9/10)
+			// The action ends before Pacemaker's timeout kills it, so that crm_mon can show the
+			// reason.
+			timeoutMillis, _ := strconv.Atoi(os.Getenv("OCF_RESKEY_CRM_meta_timeout"))
+			timeout := time.Duration(cmp.Or(timeoutMillis, 180_000)) * time.Millisecond
+			ctx, cancel := context.WithTimeout(c.Context(), timeout*9/10)
 			defer cancel()
-			code, err := r.RunAction(ctx, args[0], c.OutOrStdout())
+			code, err := resource.RunAction(ctx, args[0], c.OutOrStdout())
 			if err != nil {
 				fmt.Fprintln(c.ErrOrStderr(), "ocf-exit-reason:"+escape.Line(err.Error()))
 			}

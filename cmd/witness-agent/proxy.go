@@ -22,13 +22,15 @@ import (
 type proxyOptions struct {
 	listen        string
 	witnesses     []string
-	lease         time.Duration
+	gracePeriod   time.Duration
 	ca, cert, key string
 	plaintext     bool
 	cluster       string
 	output        string
 }
 
+// proxyCommand returns the command qdevice-proxy, which keeps corosync-qdevice connected when a
+// witness fails.
 func proxyCommand() *cobra.Command {
 	o := &proxyOptions{}
 	c := &cobra.Command{
@@ -48,50 +50,59 @@ The common name of the certificate must be the cluster_name in corosync.conf. Ex
 NSS database of corosync-qdevice. The proxy reads the file again for every connection.
 
 ` + exitHelp,
-		Example: "  witness-agent qdevice-proxy --witness 10.0.1.11:5403,10.0.2.11:5403,10.0.3.11:5403 --ca ca.crt --cert hacluster.crt --key hacluster.key\n" +
+		Example: "  witness-agent qdevice-proxy --witness 10.0.1.11:5403,10.0.2.11:5403,10.0.3.11:5403 --ca ca.crt " +
+			"--cert hacluster.crt --key hacluster.key\n" +
 			"  witness-agent qdevice-proxy --witness 10.0.1.11:5403 --plaintext --cluster hacluster -o json",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return o.run(c) },
 	}
 	flags := c.Flags()
-	flags.StringVar(&o.listen, "listen", "127.0.0.1:5403", "loopback address and port to listen on for corosync-qdevice")
+	flags.StringVar(&o.listen, "listen", "127.0.0.1:5403",
+		"loopback address and port to listen on for corosync-qdevice")
 	flags.StringSliceVar(&o.witnesses, "witness", nil, "host:port of each witness, separated by commas")
-	flags.DurationVar(&o.lease, "grace-period", proxy.DefaultLease, "how long to keep corosync-qdevice connected while no witness is reachable")
+	flags.DurationVar(&o.gracePeriod, "grace-period", proxy.DefaultLease,
+		"how long to keep corosync-qdevice connected while no witness is reachable")
 	flags.StringVar(&o.ca, "ca", "", "PEM file with the CA certificate of the witnesses")
 	flags.StringVar(&o.cert, "cert", "", "PEM file with the certificate of the corosync cluster")
 	flags.StringVar(&o.key, "key", "", "PEM file with the private key for --cert")
-	flags.BoolVar(&o.plaintext, "plaintext", false, "connect to the witnesses unencrypted (any host on the network can then obtain the quorum device's vote)")
+	flags.BoolVar(&o.plaintext, "plaintext", false,
+		"connect to the witnesses unencrypted (any host on the network can then obtain the quorum device's vote)")
 	flags.StringVar(&o.cluster, "cluster", "", "cluster_name from corosync.conf (required with --plaintext)")
 	flags.StringVarP(&o.output, "output", "o", "text", "log format: text or json")
 	return c
 }
 
+// run serves the proxy until the command's context ends, and warns before its certificate expires.
 func (o *proxyOptions) run(c *cobra.Command) error {
-	log, err := logger(c, o.output)
+	log, err := newLogger(c, o.output)
 	if err != nil {
 		return err
 	}
-	p := &proxy.Proxy{Listen: o.listen, Witnesses: o.witnesses, Cluster: o.cluster, Lease: o.lease, Log: log}
-	if err = errors.Join(o.identify(p), p.Open()); err != nil {
+	p := &proxy.Proxy{Listen: o.listen, Witnesses: o.witnesses, Cluster: o.cluster, Lease: o.gracePeriod, Log: log}
+	if err = errors.Join(o.configureTLS(p), p.Open()); err != nil {
 		return err
 	}
-	log.Info("listening for corosync-qdevice", "listen", p.Addr(), "cluster", p.Cluster, "witnesses", p.Witnesses, "grace_period", p.Lease)
+	log.Info("listening for corosync-qdevice",
+		"listen", p.Addr(), "cluster", p.Cluster, "witnesses", p.Witnesses, "grace_period", p.Lease)
 	g, ctx := errgroup.WithContext(c.Context())
 	g.Go(func() error { return p.Run(ctx) })
 	g.Go(func() error { o.watchExpiry(ctx, log); return nil })
 	return g.Wait()
 }
 
-// identify makes the TLS of the proxy, and takes the cluster's name from it.
-func (o *proxyOptions) identify(p *proxy.Proxy) error {
-	named := o.ca != "" || o.cert != "" || o.key != ""
+// configureTLS validates the TLS flags, sets the proxy's TLS configuration, and takes the cluster
+// name from the common name of the certificate. The certificate is read again for each connection,
+// so that it can be replaced without a restart. With --plaintext, the proxy is left unchanged.
+func (o *proxyOptions) configureTLS(p *proxy.Proxy) error {
+	hasTLSFlag := o.ca != "" || o.cert != "" || o.key != ""
 	switch {
-	case o.plaintext && named:
+	case o.plaintext && hasTLSFlag:
 		return errors.New("--plaintext cannot be combined with --ca, --cert or --key")
 	case o.plaintext:
 		return nil
 	case o.ca == "" || o.cert == "" || o.key == "":
-		return errors.New("--ca, --cert and --key are required. See docs/guides/pacemaker.md for how to export these files on a node")
+		return errors.New("--ca, --cert and --key are required. " +
+			"See docs/guides/pacemaker.md for how to export these files on a node")
 	}
 	ca, caErr := readCert(o.ca)
 	pair, err := tls.LoadX509KeyPair(o.cert, o.key)
@@ -114,8 +125,8 @@ func (o *proxyOptions) identify(p *proxy.Proxy) error {
 	p.TLS = client.TLSConfig(pool, pair, func(s string) { p.Log.Warn(s) })
 	p.TLS.Certificates = nil
 	p.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		now, err := tls.LoadX509KeyPair(o.cert, o.key)
-		return &now, err
+		current, err := tls.LoadX509KeyPair(o.cert, o.key)
+		return &current, err
 	}
 	return nil
 }
@@ -130,7 +141,8 @@ func (o *proxyOptions) watchExpiry(ctx context.Context, log *slog.Logger) {
 		if cert, err := readCert(o.cert); err != nil {
 			log.Warn("cannot read the corosync cluster's certificate (--cert) to check when it expires", "err", err)
 		} else if time.Until(cert.NotAfter) < expiryWarning {
-			log.Warn("the corosync cluster's certificate has expired or expires soon, and must be replaced", "file", o.cert, "expires", cert.NotAfter)
+			log.Warn("the corosync cluster's certificate has expired or expires soon, and must be replaced",
+				"file", o.cert, "expires", cert.NotAfter)
 		}
 		select {
 		case <-ctx.Done():

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/test/qnetdca"
 )
 
-// files makes an authority and a certificate of a cluster, in the current folder.
-func files(t *testing.T, cluster string) {
+// writeCertFiles creates a CA and a certificate for a cluster in the current directory.
+func writeCertFiles(t *testing.T, cluster string) {
 	t.Helper()
 	cert, key := qnetdca.New(t, cluster+"-ca").KeyPair(t, cluster)
 	must.WriteFile(t, cluster+".crt", cert)
@@ -26,10 +26,13 @@ func files(t *testing.T, cluster string) {
 
 func TestRefusals(t *testing.T) {
 	t.Chdir(t.TempDir())
-	files(t, "one")
-	files(t, "two")
+	writeCertFiles(t, "one")
+	writeCertFiles(t, "two")
 	with := func(ca, cert, key string) []string {
-		return []string{"--witness", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--ca", filepath.Join(ca, qnetdca.CertFile), "--cert", cert, "--key", key}
+		return []string{
+			"--witness", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--ca", filepath.Join(ca, qnetdca.CertFile),
+			"--cert", cert, "--key", key,
+		}
 	}
 	for want, args := range map[string][]string{
 		"no witness":                     {"--plaintext", "--cluster", "x"},
@@ -39,11 +42,15 @@ func TestRefusals(t *testing.T) {
 		"does not match":                 with("one-ca", "one.crt", "two.key"),
 		"no such file":                   with("one-ca", "none.crt", "one.key"),
 		"but --cluster is \"other\"":     append(with("one-ca", "one.crt", "one.key"), "--cluster", "other"),
-		"loopback":                       {"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "0.0.0.0:0"},
-		"cluster name is missing":        {"--plaintext", "--witness", "a:1", "--listen", "127.0.0.1:0"},
-		"must be text or json":           {"-o", "yaml"},
-		"unknown flag":                   {"--hold"},
-		"--grace-period is 1h0m0s":       {"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "127.0.0.1:0", "--grace-period", "1h"},
+		"loopback": {
+			"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "0.0.0.0:0",
+		},
+		"cluster name is missing": {"--plaintext", "--witness", "a:1", "--listen", "127.0.0.1:0"},
+		"must be text or json":    {"-o", "yaml"},
+		"unknown flag":            {"--hold"},
+		"--grace-period is 1h0m0s": {
+			"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "127.0.0.1:0", "--grace-period", "1h",
+		},
 	} {
 		var out, errs bytes.Buffer
 		code := Run(context.Background(), append([]string{"qdevice-proxy"}, args...), &out, &errs)
@@ -53,30 +60,30 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// buffer is written by the program and read by the test.
-type buffer struct {
+// lockedBuffer is a buffer that the program can write while the test reads it.
+type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (b *buffer) Write(p []byte) (int, error) {
+func (b *lockedBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.Write(p)
 }
 
-func (b *buffer) String() string {
+func (b *lockedBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.b.String()
 }
 
-// TestServes: the program takes a client of its own cluster, and none of another,
-// and ends by its context. Whole sessions are in test/qdevice.
+// The proxy accepts a client of its own cluster, refuses one of another cluster, and exits when its
+// context ends. test/qdevice tests complete sessions.
 func TestServes(t *testing.T) {
 	t.Chdir(t.TempDir())
-	files(t, "one")
-	var out, errs buffer
+	writeCertFiles(t, "one")
+	var out, errs lockedBuffer
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan int, 1)
 	go func() {
@@ -99,12 +106,12 @@ func TestServes(t *testing.T) {
 	if started.Cluster != "one" {
 		t.Errorf("the cluster is %q", started.Cluster)
 	}
-	for cluster, taken := range map[string]bool{"one": true, "two": false} {
+	for cluster, wantAccepted := range map[string]bool{"one": true, "two": false} {
 		conn := must.Get(net.Dial("tcp", started.Listen))(t)
 		raw, _ := wire.Append(nil, wire.Preinit{Seq: 1, Cluster: cluster})
 		must.Get(conn.Write(raw))(t)
 		f, err := wire.NewReader(conn, wire.MaxMessage).Next()
-		if (err == nil && f.Type == wire.TypePreinitReply) != taken {
+		if (err == nil && f.Type == wire.TypePreinitReply) != wantAccepted {
 			t.Errorf("cluster %s: %v, %v", cluster, f.Type, err)
 		}
 		_ = conn.Close()
@@ -118,7 +125,9 @@ func TestServes(t *testing.T) {
 func TestHelp(t *testing.T) {
 	for _, args := range [][]string{{"--help"}, {"qdevice-proxy", "--help"}} {
 		var out, errs bytes.Buffer
-		if code := Run(context.Background(), args, &out, &errs); code != ExitOK || !strings.Contains(out.String(), "Examples:") || !strings.Contains(out.String(), "Exit codes:") {
+		code := Run(context.Background(), args, &out, &errs)
+		hasSections := strings.Contains(out.String(), "Examples:") && strings.Contains(out.String(), "Exit codes:")
+		if code != ExitOK || !hasSections {
 			t.Errorf("%v: %d\n%s%s", args, code, out.String(), errs.String())
 		}
 	}

@@ -18,6 +18,8 @@ import (
 
 const defaultConfig = "/etc/quorate/agent.yaml"
 
+// runCommand returns the command run, which is the agent's daemon. It manages the configured leases
+// and tasks until it receives a signal.
 func runCommand() *cobra.Command {
 	var path, output string
 	var check bool
@@ -38,7 +40,7 @@ Exit codes:
   1  the agent could not start, its self-fencing process exited, or a service could not be stopped`,
 		Example: "  witness-agent run\n  witness-agent run --config agent.yaml --check", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			log, err := logger(c, output)
+			log, err := newLogger(c, output)
 			if err != nil {
 				return err
 			}
@@ -46,28 +48,36 @@ Exit codes:
 			if err != nil {
 				return fmt.Errorf("cannot read the agent's configuration: %w", err)
 			}
-			config, faults := agent.ParseConfig(raw)
+			config, configErr := agent.ParseConfig(raw)
 			witnesses, err := leaseclient.New(config.Client)
-			tasks, more := parseTasks(raw)
-			if err := errors.Join(faults, more, err); err != nil {
+			tasks, tasksErr := parseTasks(raw)
+			if err := errors.Join(configErr, tasksErr, err); err != nil {
 				return fmt.Errorf("%s has errors:\n%w", path, err)
 			} else if check {
 				return nil
 			}
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a log that nobody reads is no reason to die
+			// A closed log pipe must not kill the agent.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 			endTasks, err := startTasks(c.Context(), config, tasks, log)
 			if err != nil {
 				return err
 			}
 			defer endTasks()
-			healthy, run := func(context.Context) error { return nil }, func(ctx context.Context) error { <-ctx.Done(); return nil }
-			if len(config.Leases) > 0 { // tasks need no guard
-				a, err := agent.Open(c.Context(), config, witnesses, self(c, "self-fencing", "-o", output), log)
+			// An agent with only tasks needs no self-fencing process. It is always healthy, and
+			// waits for a signal.
+			healthy := func(context.Context) error { return nil }
+			run := func(ctx context.Context) error {
+				<-ctx.Done()
+				return nil
+			}
+			if len(config.Leases) > 0 {
+				leaseAgent, err := agent.Open(c.Context(), config, witnesses,
+					selfCommand(c, "self-fencing", "-o", output), log)
 				if err != nil {
 					return err
 				}
-				healthy = a.CheckHealth
-				run = func(ctx context.Context) error { return a.Run(ctx, self(c, "release")) }
+				healthy = leaseAgent.CheckHealth
+				run = func(ctx context.Context) error { return leaseAgent.Run(ctx, selfCommand(c, "release")) }
 			}
 			alive, stop := context.WithCancel(context.WithoutCancel(c.Context()))
 			defer stop()
@@ -81,11 +91,14 @@ Exit codes:
 	return c
 }
 
-// self is this very program again, even if its file was replaced meanwhile.
-func self(c *cobra.Command, args ...string) *exec.Cmd {
+// selfCommand returns a command that runs this program again with the given arguments. It uses
+// /proc/self/exe, so it starts the same version even if the file has been replaced.
+func selfCommand(c *cobra.Command, args ...string) *exec.Cmd {
 	return &exec.Cmd{Path: "/proc/self/exe", Args: append([]string{os.Args[0]}, args...), Stderr: c.ErrOrStderr()}
 }
 
+// releaseCommand returns the hidden command release. The agent starts it as the background process
+// that releases a lease when the witnesses are reachable again.
 func releaseCommand() *cobra.Command {
 	return &cobra.Command{Use: "release", Hidden: true, RunE: func(c *cobra.Command, _ []string) error {
 		_ = os.WriteFile("/proc/self/comm", []byte("witness-release"), 0)
@@ -93,10 +106,12 @@ func releaseCommand() *cobra.Command {
 	}}
 }
 
-func guardCommand() *cobra.Command {
+// selfFencingCommand returns the hidden command self-fencing. The agent starts it as the separate
+// process that stops the services if the agent hangs or dies.
+func selfFencingCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{Use: "self-fencing", Hidden: true, RunE: func(c *cobra.Command, _ []string) error {
-		log, err := logger(c, output)
+		log, err := newLogger(c, output)
 		if err != nil {
 			return err
 		}

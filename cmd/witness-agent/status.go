@@ -14,13 +14,18 @@ import (
 	"github.com/quorate/quorate/witness/agent"
 )
 
+// errNotHeld is the start of a message that callers complete with the lease. It selects the exit
+// code ExitCheckFailed.
 var errNotHeld = errors.New("this host does not hold")
 
+// statusCommand returns the command status, which checks in the agent's state files whether this
+// host holds a lease.
 func statusCommand() *cobra.Command {
 	var path, dir, output string
 	var leases []string
 	c := &cobra.Command{
-		Use: "status", Short: "Check whether this host currently holds a lease",
+		Use:   "status",
+		Short: "Check whether this host currently holds a lease",
 		Long: `Reads the agent's state files and does not contact the witnesses. Use it in scripts, such as a keepalived
 track_script, a systemd ExecStartPre= line, or a cron job that must run only on the lease holder.
 
@@ -28,7 +33,9 @@ Exit codes:
   0  this host holds the lease (without --lease: all of its leases)
   1  unknown: the usage is invalid, or the state files cannot be read
   2  this host does not hold the lease, or the lease may have expired`,
-		Example: "  witness-agent status\n  witness-agent status --lease shop --state-dir /var/lib/witness-agent -o json", Args: cobra.NoArgs,
+		Example: "  witness-agent status\n" +
+			"  witness-agent status --lease shop --state-dir /var/lib/witness-agent -o json",
+		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if output != "text" && output != "json" {
 				return fmt.Errorf("--output must be text or json, not %q", output)
@@ -36,11 +43,14 @@ Exit codes:
 			if dir == "" {
 				raw, err := os.ReadFile(path)
 				if err != nil && (c.Flags().Changed("config") || !errors.Is(err, os.ErrNotExist)) {
-					return fmt.Errorf("cannot read the agent's configuration. To check the lease without that file, use --state-dir. Cause: %w", err)
+					return fmt.Errorf("cannot read the agent's configuration. "+
+						"To check the lease without that file, use --state-dir. Cause: %w", err)
 				}
-				config, _ := agent.ParseConfig(raw) // its faults are those of the next start
+				// Errors in the configuration matter only for the agent's next start.
+				config, _ := agent.ParseConfig(raw)
 				if dir = config.StateDir; dir == "" {
-					return fmt.Errorf("%s is not valid YAML. Fix the file, or specify the agent's state directory with --state-dir", path)
+					return fmt.Errorf("%s is not valid YAML. "+
+						"Fix the file, or specify the agent's state directory with --state-dir", path)
 				}
 			}
 			if len(leases) == 0 {
@@ -49,38 +59,49 @@ Exit codes:
 					leases = append(leases, strings.TrimSuffix(filepath.Base(file), ".json"))
 				}
 			}
-			return status(c, dir, leases, output)
+			return checkLeasesHeld(c, dir, leases, output)
 		},
 	}
-	c.Flags().StringVar(&path, "config", defaultConfig, "path of the agent's configuration file, from which state_dir is read")
+	c.Flags().StringVar(&path, "config", defaultConfig,
+		"path of the agent's configuration file, from which state_dir is read")
 	c.Flags().StringVar(&dir, "state-dir", "", "state directory of the agent (overrides --config)")
 	c.Flags().StringSliceVar(&leases, "lease", nil, "names of the leases to check (default: all)")
 	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text, or json with one line for each lease")
 	return c
 }
 
-func status(c *cobra.Command, dir string, leases []string, output string) error {
+// checkLeasesHeld prints the status of the leases from the state files in dir. It returns an error
+// that wraps errNotHeld if the list is empty, or if this host does not hold one of the leases.
+func checkLeasesHeld(c *cobra.Command, dir string, leases []string, output string) error {
 	if len(leases) == 0 {
 		return fmt.Errorf("%w any lease. The agent has written no state files to %s", errNotHeld, dir)
 	}
-	var lacks []string
+	var notHeld []string
 	for _, name := range leases {
-		s, left, err := agent.ReadLeaseState(dir, name)
+		state, left, err := agent.ReadLeaseState(dir, name)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("cannot read the state of the lease %s: %w", name, err)
 		}
-		if !s.HoldsLease {
-			lacks = append(lacks, name)
+		if !state.HoldsLease {
+			notHeld = append(notHeld, name)
 		}
 		if output == "json" {
 			_ = json.NewEncoder(escape.NewWriter(c.OutOrStdout(), escape.Quoted)).Encode(
-				map[string]any{"lease": name, "member": s.Member, "epoch": s.Epoch, "holds": s.HoldsLease, "seconds_left": left.Seconds()})
-		} else if s.HoldsLease {
-			fmt.Fprintln(c.OutOrStdout(), escape.Line(fmt.Sprintf("%s holds the lease %s in epoch %d for at least another %.1f s", s.Member, name, s.Epoch, left.Seconds())))
+				map[string]any{
+					"lease":        name,
+					"member":       state.Member,
+					"epoch":        state.Epoch,
+					"holds":        state.HoldsLease,
+					"seconds_left": left.Seconds(),
+				})
+		} else if state.HoldsLease {
+			line := fmt.Sprintf("%s holds the lease %s in epoch %d for at least another %.1f s",
+				state.Member, name, state.Epoch, left.Seconds())
+			fmt.Fprintln(c.OutOrStdout(), escape.Line(line))
 		}
 	}
-	if len(lacks) > 0 {
-		return fmt.Errorf("%w the lease %s", errNotHeld, strings.Join(lacks, ", "))
+	if len(notHeld) > 0 {
+		return fmt.Errorf("%w the lease %s", errNotHeld, strings.Join(notHeld, ", "))
 	}
 	return nil
 }

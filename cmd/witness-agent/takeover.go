@@ -13,13 +13,16 @@ import (
 	"github.com/quorate/quorate/witness/agent/qdevice/takeover"
 )
 
-var errStranded = errors.New("this node cannot take over")
+var errCannotTakeOver = errors.New("this node cannot take over")
 
+// takeOverCommand returns the command can-take-over. It fails with errCannotTakeOver if Pacemaker
+// would leave resources stranded, that is, not running, after the loss of all other nodes.
 func takeOverCommand() *cobra.Command {
 	var output string
 	var ignore []string
 	c := &cobra.Command{
-		Use: "can-take-over", Short: "Check whether Pacemaker could run all resources on this node alone",
+		Use:   "can-take-over",
+		Short: "Check whether Pacemaker could run all resources on this node alone",
 		Long: `Uses Pacemaker's scheduler to simulate the loss of all other nodes. It changes nothing.
 
 Use it as a corosync-qdevice heuristic in a two-node cluster. The quorum vote then avoids a node that is in
@@ -29,29 +32,35 @@ Exit codes:
   0  this node can take over
   1  unknown: Pacemaker does not respond on this node, or the usage is invalid
   2  this node cannot take over`,
-		Example: "  witness-agent can-take-over\n  witness-agent can-take-over --ignore backup-n1,backup-n2", Args: cobra.NoArgs,
+		Example: "  witness-agent can-take-over\n  witness-agent can-take-over --ignore backup-n1,backup-n2",
+		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
 				return fmt.Errorf("--output must be text or json, not %q", output)
 			}
 			node, stranded, err := takeover.Simulate(c.Context())
-			stranded = slices.DeleteFunc(stranded, func(id string) bool { return slices.Contains(ignore, strings.TrimSuffix(id, takeover.PromotedSuffix)) })
+			stranded = slices.DeleteFunc(stranded, func(id string) bool {
+				return slices.Contains(ignore, strings.TrimSuffix(id, takeover.PromotedSuffix))
+			})
 			switch {
 			case err != nil:
 				return err
 			case output == "json":
-				err = json.NewEncoder(escape.NewWriter(c.OutOrStdout(), escape.Quoted)).Encode(map[string]any{"node": node, "stranded": stranded})
+				encoder := json.NewEncoder(escape.NewWriter(c.OutOrStdout(), escape.Quoted))
+				err = encoder.Encode(map[string]any{"node": node, "stranded": stranded})
 			case len(stranded) == 0:
 				fmt.Fprintln(c.OutOrStdout(), escape.Line(node), "can run all resources that are currently running")
 			}
 			if len(stranded) > 0 {
 				return fmt.Errorf("%w. Pacemaker would not run %s on %s. "+
-					"Run `crm_mon -1 --include=bans` to check for standby, maintenance mode, bans and failures", errStranded, escape.Line(strings.Join(stranded, ", ")), escape.Line(node))
+					"Run `crm_mon -1 --include=bans` to check for standby, maintenance mode, bans and failures",
+					errCannotTakeOver, escape.Line(strings.Join(stranded, ", ")), escape.Line(node))
 			}
 			return err
 		},
 	}
 	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
-	c.Flags().StringSliceVar(&ignore, "ignore", nil, "resources that do not have to fail over, such as those pinned to the other node")
+	c.Flags().StringSliceVar(&ignore, "ignore", nil,
+		"resources that do not have to fail over, such as those pinned to the other node")
 	return c
 }

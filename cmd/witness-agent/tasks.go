@@ -14,30 +14,37 @@ import (
 	"github.com/quorate/quorate/witness/client"
 )
 
-// parseTasks reads the tasks of agent.yaml, with all their faults.
+// parseTasks returns the tasks in the contents of agent.yaml, and all errors in their
+// configuration.
 func parseTasks(raw []byte) ([]*task.Config, error) {
 	var file struct {
 		Tasks []*task.Config       `yaml:"tasks"`
 		Rest  map[string]yaml.Node `yaml:",inline"`
 	}
 	err := agent.DecodeStrict(raw, &file)
-	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") { // agent.ParseConfig has said so
+	// agent.ParseConfig already reports YAML syntax errors.
+	if err != nil && strings.HasPrefix(err.Error(), "yaml: ") {
 		return nil, nil
 	}
 	return file.Tasks, errors.Join(err, task.ValidateConfigs(file.Tasks))
 }
 
-// startTasks lets a worker listen for each task. end returns when all have ended what they were doing.
+// startTasks starts a worker for each task, which runs the steps of recovery plans on this host.
+// The returned function stops the workers and waits until they have exited.
 func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log *slog.Logger) (end func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	var all sync.WaitGroup
+	var workers sync.WaitGroup
 	end = func() {
 		cancel()
-		all.Wait()
+		workers.Wait()
 	}
 	for _, t := range tasks {
-		// Connections of its own: those that wait must not be in the way of a renewal.
-		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{HedgeDelay: task.HedgeDelay, KeepAlive: true})
+		// Each worker has its own connections, so that its waiting requests cannot delay a lease
+		// renewal.
+		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{
+			HedgeDelay: task.HedgeDelay,
+			KeepAlive:  true,
+		})
 		var w *task.Worker
 		if err == nil {
 			w, err = task.Open(t, c.StateDir, witnesses, log)
@@ -46,7 +53,7 @@ func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log 
 			end()
 			return nil, err
 		}
-		all.Go(func() { w.Run(ctx) })
+		workers.Go(func() { w.Run(ctx) })
 	}
 	return end, nil
 }
