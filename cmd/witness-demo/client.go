@@ -20,10 +20,11 @@ const (
 	writeTimeout  = 500 * time.Millisecond
 )
 
-// clients writes rows and remembers which commits were acknowledged.
+// clients simulates the applications of the demo. They write rows, and remember which commits were
+// acknowledged.
 type clients struct {
-	name    string   // of the primary in DNS
-	servers []string // DNS servers of the witnesses
+	name    string   // name is the DNS name of the primary.
+	servers []string // servers are the DNS servers of the witnesses.
 	nextRow atomic.Int64
 
 	mu    sync.Mutex
@@ -42,7 +43,7 @@ func (c *clients) runRemote(ctx context.Context) {
 	web := &http.Client{Timeout: writeTimeout, Transport: &http.Transport{}}
 	defer web.CloseIdleConnections()
 	for server := 0; ctx.Err() == nil; retry.Sleep(ctx, writeInterval) {
-		addr, err := lookup(ctx, c.servers[server%len(c.servers)], c.name)
+		addr, err := lookupAddress(ctx, c.servers[server%len(c.servers)], c.name)
 		if err != nil {
 			server++
 		}
@@ -51,7 +52,7 @@ func (c *clients) runRemote(ctx context.Context) {
 		}
 		commit := ack{row: c.nextRow.Add(1), sent: time.Now()}
 		if callDatabase(ctx, web, addr, "/commit", commit.row, &commit.member) == nil {
-			c.record(commit)
+			c.recordAck(commit)
 		}
 	}
 }
@@ -63,7 +64,7 @@ func (c *clients) runLocal(ctx context.Context, m *member) (tried int) {
 		commit := ack{row: c.nextRow.Add(1), member: m.name, sent: time.Now()}
 		attempt, cancel := context.WithTimeout(ctx, writeTimeout)
 		if m.storage.commit(attempt, commit.row) == nil {
-			c.record(commit)
+			c.recordAck(commit)
 		}
 		cancel()
 		tried++
@@ -71,15 +72,16 @@ func (c *clients) runLocal(ctx context.Context, m *member) (tried int) {
 	return tried
 }
 
-func (c *clients) record(commit ack) {
+// recordAck remembers an acknowledged commit with the current time.
+func (c *clients) recordAck(commit ack) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	commit.at = time.Now()
 	c.acked = append(c.acked, commit)
 }
 
-// acks returns the acknowledged commits in the order of their acknowledgement.
-func (c *clients) acks() []ack {
+// ackedCommits returns the acknowledged commits in the order of their acknowledgment.
+func (c *clients) ackedCommits() []ack {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.acked)
@@ -87,15 +89,17 @@ func (c *clients) acks() []ack {
 
 // checkWritesTo returns nil if the given member has acknowledged the latest commit.
 func (c *clients) checkWritesTo(member string) error {
-	if acks := c.acks(); len(acks) == 0 || acks[len(acks)-1].member != member {
+	if acks := c.ackedCommits(); len(acks) == 0 || acks[len(acks)-1].member != member {
 		return fmt.Errorf("%s has not acknowledged the latest commit", member)
 	}
 	return nil
 }
 
-// lookup asks one DNS server for the address of a name; "" when it has none.
-func lookup(ctx context.Context, server, name string) (string, error) {
-	res, _, err := (&dns.Client{Timeout: 500 * time.Millisecond}).ExchangeContext(ctx, new(dns.Msg).SetQuestion(name, dns.TypeA), server)
+// lookupAddress queries one DNS server for the IPv4 address of a name. It returns "" if the name
+// has no address.
+func lookupAddress(ctx context.Context, server, name string) (string, error) {
+	res, _, err := (&dns.Client{Timeout: 500 * time.Millisecond}).ExchangeContext(ctx,
+		new(dns.Msg).SetQuestion(name, dns.TypeA), server)
 	if err != nil {
 		return "", err
 	}

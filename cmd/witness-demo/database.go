@@ -20,10 +20,10 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 )
 
-// The settings of the simulated cluster, with Patroni's names.
+// These are the settings of the simulated cluster, with Patroni's names.
 const (
 	scopePrefix   = "/service/demo/"
-	ttl           = 20 // seconds
+	ttl           = 20 // ttl is in seconds.
 	loopWait      = 2 * time.Second
 	retryTimeout  = 3 * time.Second
 	slowPromotion = 2 * time.Second
@@ -31,23 +31,24 @@ const (
 	dbPort        = "5432"
 )
 
-// member plays the part of Patroni on one host. Unlike Patroni, it does not step down when it loses
-// the witnesses. That is the worst case, in which only synchronous replication prevents split-brain.
+// member simulates Patroni on one host. Unlike Patroni, it does not step down when it loses the
+// witnesses. That is the worst case, in which only synchronous replication prevents split-brain.
 type member struct {
 	name      string
-	addr      string   // loopback address of its host
-	peer      *member  // the other member of the pair; only its name and address are used
-	endpoints []string // etcd URLs of the witnesses, in the order in which they are tried
+	addr      string   // addr is the loopback address of the member's host.
+	peer      *member  // peer is the other member of the pair. Only its name and address are used.
+	endpoints []string // endpoints are the etcd URLs of the witnesses, in the order in which they are tried.
 	storage   storage
 
-	isCutOff   atomic.Bool   // its site has no network
-	isSlow     atomic.Bool   // it waits before it takes the leader key, so that a failover can be watched
-	lastPulled atomic.Int64  // when the standby last asked for rows, in Unix nanoseconds
-	wakeUp     chan struct{} // starts the next loop early
+	isCutOff   atomic.Bool   // isCutOff is true while the member's site has no network.
+	isSlow     atomic.Bool   // isSlow delays the next promotion, so that the user can watch the failover.
+	lastPulled atomic.Int64  // lastPulled is when the standby last requested rows, in Unix nanoseconds.
+	wakeUp     chan struct{} // wakeUp starts the next loop early.
 	lease      clientv3.LeaseID
 }
 
-// run runs everything on the host until ctx ends, which is a power-off.
+// run runs the database, replication and Patroni's loop until ctx ends, which simulates a
+// power-off. After a failed request, it switches to the next witness.
 func (m *member) run(ctx context.Context) error {
 	m.lease = 0 // A new process does not know the old lease.
 	stop, err := m.serve(ctx)
@@ -70,6 +71,7 @@ func (m *member) run(ctx context.Context) error {
 	return nil
 }
 
+// dial connects from the address of the member's host. It fails while the site is cut off.
 func (m *member) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	if m.isCutOff.Load() {
 		return nil, errors.New("the site has no network")
@@ -77,7 +79,8 @@ func (m *member) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(m.addr)}}).DialContext(ctx, network, addr)
 }
 
-// useWitness runs the loop with one witness until a request fails.
+// useWitness runs Patroni's loop against one witness until a request fails. A change of the leader
+// key or the failover key starts the next iteration early.
 func (m *member) useWitness(ctx context.Context, endpoint string) error {
 	dial := func(ctx context.Context, addr string) (net.Conn, error) { return m.dial(ctx, "tcp", addr) }
 	cli, err := clientv3.New(clientv3.Config{
@@ -97,7 +100,7 @@ func (m *member) useWitness(ctx context.Context, endpoint string) error {
 	for _, key := range []string{"leader", "failover"} {
 		watch.Go(func() {
 			for range cli.Watch(ctx, scopePrefix+key) {
-				m.wake()
+				m.wakeLoop()
 			}
 		})
 	}
@@ -111,7 +114,8 @@ func (m *member) useWitness(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-func (m *member) wake() {
+// wakeLoop starts the next iteration of Patroni's loop early. It never blocks.
+func (m *member) wakeLoop() {
 	select {
 	case m.wakeUp <- struct{}{}:
 	default:
@@ -120,9 +124,9 @@ func (m *member) wake() {
 
 // clusterKeys is what a member reads from the witnesses at the start of a loop.
 type clusterKeys struct {
-	byName map[string]*mvccpb.KeyValue
-	sync   syncKey
-	wanted string // the member that a switchover asks for
+	byName           map[string]*mvccpb.KeyValue
+	sync             syncKey
+	switchoverTarget string // switchoverTarget is the member that a pending switchover should promote.
 }
 
 // syncKey is the value of Patroni's /sync key.
@@ -131,6 +135,7 @@ type syncKey struct {
 	Standby string `json:"sync_standby"`
 }
 
+// loadKeys reads all etcd keys of the cluster, and decodes the /failover and /sync keys.
 func loadKeys(ctx context.Context, cli *clientv3.Client) (*clusterKeys, error) {
 	res, err := cli.Get(ctx, scopePrefix, clientv3.WithPrefix())
 	if err != nil {
@@ -146,10 +151,11 @@ func loadKeys(ctx context.Context, cli *clientv3.Client) (*clusterKeys, error) {
 	// A missing key leaves the zero value.
 	_ = json.Unmarshal([]byte(keys.value("failover")), &failover)
 	_ = json.Unmarshal([]byte(keys.value("sync")), &keys.sync)
-	keys.wanted = failover.Member
+	keys.switchoverTarget = failover.Member
 	return keys, nil
 }
 
+// value returns the value of a key, or "" if the key does not exist.
 func (k *clusterKeys) value(name string) string {
 	if kv := k.byName[name]; kv != nil {
 		return string(kv.Value)
@@ -157,8 +163,9 @@ func (k *clusterKeys) value(name string) string {
 	return ""
 }
 
-// swap runs an operation if a key has not changed since it was read.
-func (k *clusterKeys) swap(ctx context.Context, cli *clientv3.Client, name string, op clientv3.Op) bool {
+// compareAndSwap runs op if the named key has not changed since it was read, and reports whether op
+// was run.
+func (k *clusterKeys) compareAndSwap(ctx context.Context, cli *clientv3.Client, name string, op clientv3.Op) bool {
 	var revision int64
 	if kv := k.byName[name]; kv != nil {
 		revision = kv.ModRevision
@@ -168,64 +175,71 @@ func (k *clusterKeys) swap(ctx context.Context, cli *clientv3.Client, name strin
 	return err == nil && res.Succeeded
 }
 
-// runLoop is one turn of Patroni's loop. It returns an error if the witness does not respond.
+// runLoop runs one iteration of Patroni's loop. The member that holds the leader key acts as the
+// primary, unless a switchover names another member. Any other member is a standby, and takes a
+// free leader key only if /sync shows that it has all acknowledged commits. runLoop returns an
+// error if the witness does not respond.
 func (m *member) runLoop(ctx context.Context, cli *clientv3.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
-	if err := m.renew(ctx, cli); err != nil {
+	if err := m.renewLease(ctx, cli); err != nil {
 		return err
 	}
 	keys, err := loadKeys(ctx, cli)
 	if err != nil {
 		return err
 	}
-	isWanted := keys.wanted == "" || keys.wanted == m.name
+	isWanted := keys.switchoverTarget == "" || keys.switchoverTarget == m.name
 	leader := keys.value("leader")
 	if leader == m.name && isWanted {
-		m.lead(ctx, cli, keys)
-		return m.report(ctx, cli)
+		m.actAsLeader(ctx, cli, keys)
+		return m.reportStatus(ctx, cli)
 	}
 	m.storage.demote()
-	if err := m.report(ctx, cli); err != nil {
+	if err := m.reportStatus(ctx, cli); err != nil {
 		return err
 	}
 	hasAllCommits := keys.sync.Leader == "" || keys.sync.Leader == m.name || keys.sync.Standby == m.name
 	switch {
 	case leader == m.name:
-		keys.swap(ctx, cli, "leader", clientv3.OpDelete(scopePrefix+"leader"))
+		keys.compareAndSwap(ctx, cli, "leader", clientv3.OpDelete(scopePrefix+"leader"))
 	case keys.byName["initialize"] == nil: // An empty key announces a new database.
-		keys.swap(ctx, cli, "initialize", clientv3.OpPut(scopePrefix+"initialize", ""))
-		m.wake()
+		keys.compareAndSwap(ctx, cli, "initialize", clientv3.OpPut(scopePrefix+"initialize", ""))
+		m.wakeLoop()
 	case leader == "" && isWanted && hasAllCommits:
 		if m.isSlow.Swap(false) {
 			retry.Sleep(ctx, slowPromotion)
 		}
-		if keys.swap(ctx, cli, "leader", clientv3.OpPut(scopePrefix+"leader", m.name, clientv3.WithLease(m.lease))) {
-			m.wake()
+		if keys.compareAndSwap(ctx, cli, "leader",
+			clientv3.OpPut(scopePrefix+"leader", m.name, clientv3.WithLease(m.lease))) {
+			m.wakeLoop()
 		}
 	}
 	return nil
 }
 
-// lead does the work of the member that has the leader key.
+// actAsLeader does the work of the member that holds the leader key. It initializes the cluster,
+// promotes the database, and keeps the /sync key consistent with the synchronous standby.
 //
-// Commits must always wait for the standby that /sync names. So a standby is added to the database
-// before it is added to the key, and removed from the key before it is removed from the database.
-func (m *member) lead(ctx context.Context, cli *clientv3.Client, keys *clusterKeys) {
+// Commits must always wait for the standby that /sync names, or a failover to that standby could
+// lose them. A standby is therefore added to the database before it is added to the key, and
+// removed from the key before it is removed from the database.
+func (m *member) actAsLeader(ctx context.Context, cli *clientv3.Client, keys *clusterKeys) {
 	writeSync := func(standby string) bool {
 		value := map[string]any{"leader": m.name, "sync_standby": nil}
 		if standby != "" {
 			value["sync_standby"] = standby
 		}
 		raw, err := json.Marshal(value)
-		return err == nil && keys.swap(ctx, cli, "sync", clientv3.OpPut(scopePrefix+"sync", string(raw)))
+		return err == nil && keys.compareAndSwap(ctx, cli, "sync", clientv3.OpPut(scopePrefix+"sync", string(raw)))
 	}
 	if keys.value("config") == "" {
 		const settings = `{"ttl":%d,"loop_wait":%.0f,"retry_timeout":%.0f,"synchronous_mode":true}`
 		_, _ = cli.Put(ctx, scopePrefix+"initialize", "1") // This is the system identifier of the database.
-		_, _ = cli.Put(ctx, scopePrefix+"config", fmt.Sprintf(settings, ttl, loopWait.Seconds(), retryTimeout.Seconds()))
+		config := fmt.Sprintf(settings, ttl, loopWait.Seconds(), retryTimeout.Seconds())
+		_, _ = cli.Put(ctx, scopePrefix+"config", config)
 	}
-	if keys.wanted == m.name {
+	if keys.switchoverTarget == m.name {
 		_, _ = cli.Delete(ctx, scopePrefix+"failover") // The switchover is complete.
 	}
 	_, isPrimary, _ := m.storage.state()
@@ -248,7 +262,9 @@ func (m *member) lead(ctx context.Context, cli *clientv3.Client, keys *clusterKe
 	}
 }
 
-func (m *member) renew(ctx context.Context, cli *clientv3.Client) error {
+// renewLease renews the member's etcd lease, or obtains a new one. If the old lease has expired,
+// the member demotes its database first.
+func (m *member) renewLease(ctx context.Context, cli *clientv3.Client) error {
 	if m.lease != 0 {
 		// Only a lease that has really ended is replaced, because the leader key is attached to it.
 		if _, err := cli.KeepAliveOnce(ctx, m.lease); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
@@ -264,21 +280,22 @@ func (m *member) renew(ctx context.Context, cli *clientv3.Client) error {
 	return nil
 }
 
-func role(isPrimary bool) string {
+// roleName returns Patroni's name for the role.
+func roleName(isPrimary bool) string {
 	if isPrimary {
 		return "master"
 	}
 	return "replica"
 }
 
-// report writes the member key. The primary also writes its position.
-func (m *member) report(ctx context.Context, cli *clientv3.Client) error {
+// reportStatus writes the member key. The primary also writes its log position to the /status key.
+func (m *member) reportStatus(ctx context.Context, cli *clientv3.Client) error {
 	end, isPrimary, _ := m.storage.state()
 	if isPrimary {
 		_, _ = cli.Put(ctx, scopePrefix+"status", fmt.Sprintf(`{"optime":%d}`, end.Length))
 	}
 	doc, err := json.Marshal(map[string]any{
-		"role":          role(isPrimary),
+		"role":          roleName(isPrimary),
 		"state":         "running",
 		"version":       "3.0.2",
 		"timeline":      1,

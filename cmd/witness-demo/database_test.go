@@ -10,24 +10,24 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// leases answers each renewal with an error, and grants the lease 2.
-type leases struct {
+// fakeLeaseClient fails each renewal with err, and grants the lease 2.
+type fakeLeaseClient struct {
 	clientv3.Lease
 	err error
 }
 
-func (l leases) KeepAliveOnce(context.Context, clientv3.LeaseID) (*clientv3.LeaseKeepAliveResponse, error) {
+func (l fakeLeaseClient) KeepAliveOnce(context.Context, clientv3.LeaseID) (*clientv3.LeaseKeepAliveResponse, error) {
 	return nil, l.err
 }
 
-func (leases) Grant(context.Context, int64) (*clientv3.LeaseGrantResponse, error) {
+func (fakeLeaseClient) Grant(context.Context, int64) (*clientv3.LeaseGrantResponse, error) {
 	return &clientv3.LeaseGrantResponse{ID: 2}, nil
 }
 
 func TestAMemberKeepsItsLeaseUnlessItIsOver(t *testing.T) {
 	for err, want := range map[error]clientv3.LeaseID{rpctypes.ErrNoLeader: 1, rpctypes.ErrLeaseNotFound: 2} {
 		m := &member{lease: 1}
-		_ = m.renew(t.Context(), &clientv3.Client{Lease: leases{err: err}})
+		_ = m.renewLease(t.Context(), &clientv3.Client{Lease: fakeLeaseClient{err: err}})
 		must.Equal(t, m.lease, want, err)
 	}
 }

@@ -20,30 +20,34 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 )
 
-// Options of a demo.
+// Options configures a run of the demo.
 type Options struct {
 	Out         io.Writer
-	SkipFailure bool // do not kill anything; run until ctx ends
-	// BrowserWait is how long the play waits for somebody to open the page. If somebody does, all stays running after it.
-	BrowserWait  time.Duration
+	SkipFailure bool // SkipFailure skips the site failure, and keeps the demo running until its context ends.
+	// BrowserWait is how long the demo waits for the user to open the web UI. If the user opens it,
+	// the demo keeps running after the failover.
+	BrowserWait time.Duration
+	// StartWitness runs one witness until ctx ends.
 	StartWitness func(ctx context.Context, n WitnessConfig) error
 }
 
-// demo is one run of it.
+// demo is the state of one run of the demo.
 type demo struct {
 	opts    Options
 	nodes   []WitnessConfig
-	hosts   []*machine
+	hosts   []*simulatedHost
 	api     *witnessAPI
 	clients *clients
 
-	witnesses []*running
-	troubling sync.Mutex
-	url       string      // of its own server, which breaks things and leads to the page
-	opened    atomic.Bool // somebody has gone to the page by it
+	witnesses []*witnessInstance
+	// failureMu serializes the injection of failures.
+	failureMu sync.Mutex
+	// url is the address of the control server, which injects failures and redirects to the web UI.
+	url        string
+	isUIOpened atomic.Bool // isUIOpened is true once the user has followed that redirect.
 }
 
-// Run shows the demo. It returns nil only if the outcome is right.
+// Run runs the demo. It returns nil only if every step had the expected outcome.
 func Run(ctx context.Context, opts Options) error {
 	if err := usePlainTCP(); err != nil {
 		return err
@@ -60,10 +64,10 @@ func Run(ctx context.Context, opts Options) error {
 		return err
 	}
 	g, gctx := errgroup.WithContext(ctx)
-	err = d.scene(gctx, g)
+	err = d.runScenario(gctx, g)
 	cancel()
 	for _, h := range d.hosts {
-		h.cut()
+		h.powerOff()
 	}
 	err = errors.Join(err, g.Wait())
 	for _, w := range d.witnesses {
@@ -78,63 +82,68 @@ func Run(ctx context.Context, opts Options) error {
 // option with which a [blackhole] silences them.
 func usePlainTCP() error { return os.Setenv("GODEBUG", os.Getenv("GODEBUG")+",multipathtcp=0") }
 
-func (d *demo) say(format string, args ...any) { fmt.Fprintf(d.opts.Out, format+"\n", args...) }
+func (d *demo) printLine(format string, args ...any) { fmt.Fprintf(d.opts.Out, format+"\n", args...) }
 
-// scene sets everything up and runs the site failure.
-func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
+// runScenario starts the witnesses and the cluster, tests fencing, and then runs the site failure.
+func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 	d.api = &witnessAPI{}
 	d.clients = &clients{name: "primary.demo." + demoZone}
 	for i, n := range d.nodes {
 		// The witness at the site that fails comes last, so that requests do not wait for it.
 		d.api.servers = append(d.api.servers, d.nodes[(i+1)%len(d.nodes)].HTTPAddr)
 		d.clients.servers = append(d.clients.servers, n.DNSAddr)
-		w := &running{WitnessConfig: n}
+		w := &witnessInstance{WitnessConfig: n}
 		d.witnesses = append(d.witnesses, w)
-		d.wake(ctx, g, w)
+		d.startWitness(ctx, g, w)
 	}
-	if err := d.until(ctx, 30*time.Second, "the witnesses elect a leader", d.ready); err != nil {
+	if err := d.waitUntil(ctx, 30*time.Second, "the witnesses elect a leader", d.checkWitnessesReady); err != nil {
 		return err
 	}
-	if err := d.serve(ctx, g); err != nil {
+	if err := d.startControlServer(ctx, g); err != nil {
 		return err
 	}
-	d.say("Three witnesses are running at site1, site2 and site3. Web UI: %s/", d.url)
-	if err := d.boot(ctx, g); err != nil {
+	d.printLine("Three witnesses are running at site1, site2 and site3. Web UI: %s/", d.url)
+	if err := d.bootCluster(ctx, g); err != nil {
 		return err
 	}
 	if err := d.testFencing(ctx); err != nil {
 		return err
 	}
-	d.say("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs are tested.")
+	d.printLine("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs are tested.")
 	if d.opts.SkipFailure {
-		return d.stay(ctx)
+		return d.keepRunning(ctx)
 	}
 	if d.opts.BrowserWait > 0 {
-		d.say("Open the web UI to watch the failover. Otherwise it starts in %s.", d.opts.BrowserWait)
-		_ = d.until(ctx, d.opts.BrowserWait, "the web UI is opened", d.watched) // Opening it is optional.
+		d.printLine("Open the web UI to watch the failover. Otherwise it starts in %s.", d.opts.BrowserWait)
+		_ = d.waitUntil(ctx, d.opts.BrowserWait, "the web UI is opened", d.checkUIOpened) // Opening it is optional.
 	}
 	if err := d.failSite(ctx); err != nil {
 		return err
 	}
-	if d.opts.BrowserWait > 0 && d.opened.Load() {
-		return d.stay(ctx)
+	if d.opts.BrowserWait > 0 && d.isUIOpened.Load() {
+		return d.keepRunning(ctx)
 	}
-	d.say("\nUse `make run` to keep the demo running and cause failures yourself.")
+	d.printLine("\nUse `make run` to keep the demo running and cause failures yourself.")
 	return nil
 }
 
-// watched says whether somebody has opened the page.
-func (d *demo) watched(context.Context) error {
-	if !d.opened.Load() {
+// checkUIOpened returns an error until the user has opened the web UI.
+func (d *demo) checkUIOpened(context.Context) error {
+	if !d.isUIOpened.Load() {
 		return errors.New("the web UI has not been opened")
 	}
 	return nil
 }
 
-// boot configures the cluster, powers its hosts on and starts the client. pg1 becomes primary.
-func (d *demo) boot(ctx context.Context, g *errgroup.Group) error {
+// bootCluster configures the cluster, powers its hosts on and starts the client. pg1 becomes
+// primary.
+func (d *demo) bootCluster(ctx context.Context, g *errgroup.Group) error {
 	for i := range 2 {
-		m := &member{name: fmt.Sprintf("pg%d", i+1), addr: fmt.Sprintf("127.77.0.2%d", i+1), wakeUp: make(chan struct{}, 1)}
+		m := &member{
+			name:   fmt.Sprintf("pg%d", i+1),
+			addr:   fmt.Sprintf("127.77.0.2%d", i+1),
+			wakeUp: make(chan struct{}, 1),
+		}
 		for j := range d.nodes { // The witness at its own site comes first.
 			m.endpoints = append(m.endpoints, "http://"+d.nodes[(i+j)%len(d.nodes)].EtcdAddr)
 		}
@@ -148,8 +157,8 @@ func (d *demo) boot(ctx context.Context, g *errgroup.Group) error {
 	first, second := d.hosts[0], d.hosts[1]
 	first.member.peer = second.member
 	second.member.peer = first.member
-	err := d.until(ctx, 15*time.Second, "the configuration is applied", func(ctx context.Context) error {
-		return d.api.do(ctx, "PUT", "/v1/config?by=demo", config(d.hosts, d.nodes), nil)
+	err := d.waitUntil(ctx, 15*time.Second, "the configuration is applied", func(ctx context.Context) error {
+		return d.api.do(ctx, "PUT", "/v1/config?by=demo", clusterConfig(d.hosts, d.nodes), nil)
 	})
 	if err != nil {
 		return err
@@ -158,23 +167,23 @@ func (d *demo) boot(ctx context.Context, g *errgroup.Group) error {
 		d.clients.runRemote(ctx)
 		return nil
 	})
-	first.boot()
-	err = d.until(ctx, 30*time.Second, "a client writes to pg1", func(context.Context) error {
-		return errors.Join(first.fault(), d.clients.checkWritesTo(first.member.name))
+	first.powerOn()
+	err = d.waitUntil(ctx, 30*time.Second, "a client writes to pg1", func(context.Context) error {
+		return errors.Join(first.lastError(), d.clients.checkWritesTo(first.member.name))
 	})
 	if err != nil {
 		return err
 	}
-	second.boot()
+	second.powerOn()
 	return d.awaitPair(ctx, first)
 }
 
 // awaitPair waits until the client writes to the member on a host, and the witnesses know that the
 // other member is its synchronous standby.
-func (d *demo) awaitPair(ctx context.Context, primary *machine) error {
+func (d *demo) awaitPair(ctx context.Context, primary *simulatedHost) error {
 	name := primary.member.name
-	return d.until(ctx, 30*time.Second, name+" has a synchronous standby", func(ctx context.Context) error {
-		c, err := d.cluster(ctx)
+	return d.waitUntil(ctx, 30*time.Second, name+" has a synchronous standby", func(ctx context.Context) error {
+		c, err := d.getCluster(ctx)
 		if err != nil {
 			return err
 		}
@@ -182,17 +191,17 @@ func (d *demo) awaitPair(ctx context.Context, primary *machine) error {
 		if c.Primary != name || slices.ContainsFunc(c.Members, isNotReady) {
 			err = fmt.Errorf("the primary is %q, and the members are %+v", c.Primary, c.Members)
 		}
-		return errors.Join(err, d.hosts[0].fault(), d.hosts[1].fault(), d.clients.checkWritesTo(name))
+		return errors.Join(err, d.hosts[0].lastError(), d.hosts[1].lastError(), d.clients.checkWritesTo(name))
 	})
 }
 
 // testFencing takes the steps of `witnessctl cluster test-fencing`. Each host is power-cycled while
 // it is the standby, and then takes over. At the end pg1 is the primary again.
 func (d *demo) testFencing(ctx context.Context) error {
-	for _, pair := range [][2]*machine{{d.hosts[0], d.hosts[1]}, {d.hosts[1], d.hosts[0]}} {
+	for _, pair := range [][2]*simulatedHost{{d.hosts[0], d.hosts[1]}, {d.hosts[1], d.hosts[0]}} {
 		primary, standby := pair[0], pair[1]
 		reboot := api.FenceRequest{Op: "reboot", Host: standby.name, By: "demo", Reason: "fencing test"}
-		if err := d.request(ctx, "/v1/fences", reboot); err != nil {
+		if err := d.submitRequest(ctx, "/v1/fences", reboot); err != nil {
 			return err
 		}
 		if err := d.awaitPair(ctx, primary); err != nil {
@@ -200,8 +209,8 @@ func (d *demo) testFencing(ctx context.Context) error {
 		}
 		move := api.SwitchoverRequest{To: standby.member.name, By: "demo", Reason: "fencing test"}
 		// The standby may be out of /sync for a moment after its reboot.
-		err := d.until(ctx, 30*time.Second, "the switchover is done", func(ctx context.Context) error {
-			return d.request(ctx, "/v1/clusters/demo/switchover", move)
+		err := d.waitUntil(ctx, 30*time.Second, "the switchover is done", func(ctx context.Context) error {
+			return d.submitRequest(ctx, "/v1/clusters/demo/switchover", move)
 		})
 		if err != nil {
 			return err
@@ -213,13 +222,14 @@ func (d *demo) testFencing(ctx context.Context) error {
 	return nil
 }
 
-// request sends a request to the witnesses and waits for its result.
-func (d *demo) request(ctx context.Context, path string, order any) error {
+// submitRequest sends a request to the witnesses and waits until it has finished. It returns an
+// error unless the request succeeded.
+func (d *demo) submitRequest(ctx context.Context, path string, payload any) error {
 	var body adminapi.RequestStatusBody
-	if err := d.api.do(ctx, "POST", path, order, &body); err != nil {
+	if err := d.api.do(ctx, "POST", path, payload, &body); err != nil {
 		return err
 	}
-	err := d.until(ctx, 30*time.Second, "the request finishes", func(ctx context.Context) error {
+	err := d.waitUntil(ctx, 30*time.Second, "the request finishes", func(ctx context.Context) error {
 		err := d.api.do(ctx, "GET", fmt.Sprintf("/v1/requests/%d?consistent=true", body.Request.ID), nil, &body)
 		if err == nil && body.Request.IsOpen() {
 			return fmt.Errorf("the status of the request is %s", body.Request.Status)
@@ -232,7 +242,8 @@ func (d *demo) request(ctx context.Context, path string, order any) error {
 	return err
 }
 
-func (d *demo) ready(ctx context.Context) error {
+// checkWitnessesReady returns an error unless every witness reports that it is ready.
+func (d *demo) checkWitnessesReady(ctx context.Context) error {
 	for _, n := range d.nodes {
 		one := witnessAPI{servers: []string{n.HTTPAddr}}
 		if err := one.do(ctx, "GET", "/readyz", nil, nil); err != nil {
@@ -242,19 +253,23 @@ func (d *demo) ready(ctx context.Context) error {
 	return nil
 }
 
-// cluster returns what a quorum knows: a follower may not have heard yet of what the client has seen.
-func (d *demo) cluster(ctx context.Context) (*adminapi.ClusterView, error) {
+// getCluster returns the status of the cluster from a consistent read. A Raft follower might
+// otherwise lag behind what the client has already seen.
+func (d *demo) getCluster(ctx context.Context) (*adminapi.ClusterView, error) {
 	var doc adminapi.ClusterBody
 	return &doc.Cluster, d.api.do(ctx, "GET", "/v1/clusters/demo?consistent=true", nil, &doc)
 }
 
-// until waits for a condition.
-func (d *demo) until(ctx context.Context, limit time.Duration, what string, ok func(context.Context) error) error {
+// waitUntil calls check until it returns nil. After the time limit, it returns an error with the
+// description what and the last cause.
+func (d *demo) waitUntil(
+	ctx context.Context, limit time.Duration, what string, check func(context.Context) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var cause error
 	for {
-		err := ok(ctx)
+		err := check(ctx)
 		if err == nil {
 			return nil
 		}
@@ -269,9 +284,9 @@ func (d *demo) until(ctx context.Context, limit time.Duration, what string, ok f
 	}
 }
 
-// stay leaves everything running and lists commands to try.
-func (d *demo) stay(ctx context.Context) error {
-	d.say("\nThe demo keeps running until you press Ctrl-C. In another terminal:")
+// keepRunning prints commands to try, and blocks until ctx ends.
+func (d *demo) keepRunning(ctx context.Context) error {
+	d.printLine("\nThe demo keeps running until you press Ctrl-C. In another terminal:")
 	server := "http://" + d.nodes[1].HTTPAddr
 	host, port, _ := net.SplitHostPort(d.nodes[1].DNSAddr)
 	fmt.Fprintf(d.opts.Out, `
@@ -289,7 +304,7 @@ func (d *demo) stay(ctx context.Context) error {
   curl -s %s/v1/clusters/demo/role/primary
 
 `, "http://"+strings.Join(d.api.servers, ",http://"), demoZone, host, port, demoZone, server)
-	fmt.Fprintf(d.opts.Out, troubleHelp, d.url)
+	fmt.Fprintf(d.opts.Out, failureHelp, d.url)
 	<-ctx.Done()
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/daemon"
 )
 
-// demoHosts is held by the demo that runs: its hosts have fixed addresses and ports.
+// demoHosts lets only one demo run at a time, because its hosts have fixed addresses and ports.
 var demoHosts sync.Mutex
 
 // TestDemo runs the whole demo, which checks the evidence and the acknowledged commits itself.
@@ -46,38 +46,43 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// TestTroublesOfTheDemo breaks things in the demo that stays, by the commands that it
-// prints, and then does only what status says until all is well.
-func TestTroublesOfTheDemo(t *testing.T) {
+// TestRecoveryFromInjectedFailures injects failures into a running demo with the commands that the
+// demo prints. It then follows only the advice of `witnessctl status` until the cluster is
+// protected again.
+func TestRecoveryFromInjectedFailures(t *testing.T) {
 	t.Parallel()
 	demoHosts.Lock()
 	defer demoHosts.Unlock()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	// Each wait has its own limit, because all steps are slow under the race detector on a busy machine.
-	// The demo keeps running after the limit, so that a failure can report the status.
+	// Each wait has its own limit, because all steps are slow under the race detector on a busy
+	// machine. The demo keeps running after the limit, so that a failure can report the status.
 	const waitLimit = 3 * time.Minute
 	r, w := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
-		err := Run(ctx, Options{Out: w, SkipFailure: true, StartWitness: func(ctx context.Context, n WitnessConfig) error {
-			return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: slog.New(slog.DiscardHandler)})
-		}})
+		err := Run(ctx, Options{
+			Out:         w,
+			SkipFailure: true,
+			StartWitness: func(ctx context.Context, n WitnessConfig) error {
+				return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: slog.New(slog.DiscardHandler)})
+			},
+		})
 		_ = w.CloseWithError(io.EOF)
 		ended <- err
 	}()
-	orders, servers := map[string]string{}, ""
+	actionURLs, servers := map[string]string{}, ""
 	lines := bufio.NewScanner(r)
-	for lines.Scan() && orders["return"] == "" {
+	for lines.Scan() && actionURLs["return"] == "" {
 		if _, list, ok := strings.Cut(lines.Text(), "export QUORATE_SERVER="); ok {
 			servers = list
 		}
-		if _, order, ok := strings.Cut(lines.Text(), "curl -X POST "); ok {
-			url, _, _ := strings.Cut(order, " ")
-			orders[strings.Split(url, "/")[3]] = url
+		if _, curlArgs, ok := strings.Cut(lines.Text(), "curl -X POST "); ok {
+			url, _, _ := strings.Cut(curlArgs, " ")
+			actionURLs[strings.Split(url, "/")[3]] = url
 		}
 	}
-	if orders["return"] == "" {
+	if actionURLs["return"] == "" {
 		t.Fatalf("the demo did not start: %v", <-ended)
 	}
 	go func() { _, _ = io.Copy(io.Discard, r) }()
@@ -86,7 +91,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 		cli.Run(ctx, strings.Fields(args+" --server "+servers), strings.NewReader(""), &out, &out)
 		return out.String()
 	}
-	until := func(what string) {
+	awaitStatus := func(what string) {
 		t.Helper()
 		deadline := time.Now().Add(waitLimit)
 		var text string
@@ -97,20 +102,20 @@ func TestTroublesOfTheDemo(t *testing.T) {
 			time.Sleep(200 * time.Millisecond)
 		}
 	}
-	do := func(what string) {
+	postAction := func(what string) {
 		t.Helper()
-		res := must.Get(http.Post(orders[what], "", nil))(t)
+		res := must.Get(http.Post(actionURLs[what], "", nil))(t)
 		defer res.Body.Close()
 		if body := must.Get(io.ReadAll(res.Body))(t); res.StatusCode != http.StatusOK {
-			t.Fatalf("%s: %s: %s", orders[what], res.Status, body)
+			t.Fatalf("%s: %s: %s", actionURLs[what], res.Status, body)
 		}
 	}
-	until("protected: ")
-	do("lose")
-	until("w3$ systemctl restart witnessd")
-	do("return")
-	until("3 of 3 witnesses are up")
-	do("kill")
+	awaitStatus("protected: ")
+	postAction("lose")
+	awaitStatus("w3$ systemctl restart witnessd")
+	postAction("return")
+	awaitStatus("3 of 3 witnesses are up")
+	postAction("kill")
 	deadline := time.Now().Add(waitLimit)
 	for !strings.Contains(ctl("events"), "is being powered on automatically") {
 		if time.Now().After(deadline) {
@@ -118,7 +123,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
-	heal := func() {
+	repair := func() {
 		t.Helper()
 		for deadline := time.Now().Add(waitLimit); time.Now().Before(deadline); {
 			text := ctl("status")
@@ -132,13 +137,13 @@ func TestTroublesOfTheDemo(t *testing.T) {
 		}
 		t.Fatalf("the cluster did not become protected again:\n%s\n%s", ctl("status"), ctl("events"))
 	}
-	heal()
-	do("freeze")
-	until("$ witnessctl fence test ")
-	do("thaw")
-	do("cut")
-	do("restore")
-	heal()
+	repair()
+	postAction("freeze")
+	awaitStatus("$ witnessctl fence test ")
+	postAction("thaw")
+	postAction("cut")
+	postAction("restore")
+	repair()
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)

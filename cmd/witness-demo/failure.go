@@ -20,16 +20,16 @@ func (d *demo) failSite(ctx context.Context) error {
 		return err
 	}
 	retry.Sleep(ctx, 2*time.Second) // The clients write for a while, and the witnesses see both hosts.
-	if d.opened.Load() {
+	if d.isUIOpened.Load() {
 		next.member.isSlow.Store(true)
-		d.say("The promotion is slowed down by %s, so that you can follow it in the web UI.", slowPromotion)
+		d.printLine("The promotion is slowed down by %s, so that you can follow it in the web UI.", slowPromotion)
 	}
-	d.say("One client finds the primary through DNS. Another runs on the primary's host.\n")
+	d.printLine("One client finds the primary through DNS. Another runs on the primary's host.\n")
 
-	d.troubling.Lock()
+	d.failureMu.Lock()
 	cut := time.Now()
 	err := d.cutSite(0)
-	d.troubling.Unlock()
+	d.failureMu.Unlock()
 	if err != nil {
 		return err
 	}
@@ -38,25 +38,26 @@ func (d *demo) failSite(ctx context.Context) error {
 	defer stopLocal()
 	tried := make(chan int, 1)
 	go func() { tried <- d.clients.runLocal(local, old.member) }()
-	d.sayAt(0, "site1 is cut off, with pg1, its BMC and its witness. pg1 keeps running as primary.")
+	d.printAt(0, "site1 is cut off, with pg1, its BMC and its witness. pg1 keeps running as primary.")
 
 	run, err := d.awaitFailover(ctx, next.member.name)
 	if err != nil {
 		return err
 	}
-	after, err := d.cluster(ctx)
+	after, err := d.getCluster(ctx)
 	if err != nil {
 		return err
 	}
 	if after.LastRelease == nil || after.LastRelease.Evidence != api.EvidenceSyncReplication {
-		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), but it recorded: %+v", api.EvidenceSyncReplication, after.LastRelease)
+		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), "+
+			"but it recorded: %+v", api.EvidenceSyncReplication, after.LastRelease)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err
 	}
-	acks := d.clients.acks()
+	acks := d.clients.ackedCommits()
 	resumed := acks[slices.IndexFunc(acks, func(a ack) bool { return a.member == next.member.name && a.at.After(cut) })]
-	d.sayAt(resumed.at.Sub(cut), "DNS returns pg2, and the client writes again.")
+	d.printAt(resumed.at.Sub(cut), "DNS returns pg2, and the client writes again.")
 
 	retry.Sleep(ctx, time.Second) // The local client keeps trying while pg2 is primary too.
 	stopLocal()
@@ -64,9 +65,10 @@ func (d *demo) failSite(ctx context.Context) error {
 }
 
 // moveRaftLeader makes sure that the Raft leader is not at the site that fails. The demo stops that
-// witness, and a leader would hand over first, which it could not do in a real failure.
+// witness, and a leader would first hand over its leadership, which it could not do in a real
+// failure.
 func (d *demo) moveRaftLeader(ctx context.Context) error {
-	return d.until(ctx, 30*time.Second, "the Raft leader is not at site1", func(ctx context.Context) error {
+	return d.waitUntil(ctx, 30*time.Second, "the Raft leader is not at site1", func(ctx context.Context) error {
 		var members adminapi.WitnessesBody
 		if err := d.api.do(ctx, "GET", "/v1/witnesses?consistent=true", nil, &members); err != nil {
 			return err
@@ -79,11 +81,12 @@ func (d *demo) moveRaftLeader(ctx context.Context) error {
 	})
 }
 
-func (d *demo) sayAt(at time.Duration, text string) { d.say("%5.1f s  %s", at.Seconds(), text) }
+// printAt prints one line of the timeline.
+func (d *demo) printAt(at time.Duration, text string) { d.printLine("%5.1f s  %s", at.Seconds(), text) }
 
 // awaitFailover waits until a member acknowledges commits, and returns the record of its promotion.
 func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Transition, err error) {
-	err = d.until(ctx, time.Minute, member+" accepts writes", func(ctx context.Context) error {
+	err = d.waitUntil(ctx, time.Minute, member+" accepts writes", func(ctx context.Context) error {
 		if err := d.clients.checkWritesTo(member); err != nil {
 			return err
 		}
@@ -107,33 +110,41 @@ func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Trans
 func (d *demo) printTimeline(run *api.Transition, cut time.Time, evidence api.Evidence) error {
 	for _, step := range []struct{ phase, text string }{
 		{"decided", "The other two witnesses agree that pg1 is unreachable, and revoke its lease."},
-		{"released", fmt.Sprintf("The power-off is unconfirmed, but pg1 cannot commit without pg2. Evidence: %s.", evidence)},
+		{
+			"released",
+			fmt.Sprintf("The power-off is unconfirmed, but pg1 cannot commit without pg2. Evidence: %s.", evidence),
+		},
 		{"promoted", "pg2 is promoted."},
 	} {
 		phase := run.Phase(step.phase)
 		if phase == nil {
-			return fmt.Errorf("the demo FAILED. The witnesses did not record the failover phase %q. Recorded phases: %+v", step.phase, run.Phases)
+			return fmt.Errorf("the demo FAILED. The witnesses did not record the failover phase %q. "+
+				"Recorded phases: %+v", step.phase, run.Phases)
 		}
-		d.sayAt(phase.Time.Sub(cut), step.text)
+		d.printAt(phase.Time.Sub(cut), step.text)
 	}
 	return nil
 }
 
-// checkCommits compares what the clients were told with what the new primary has stored.
+// checkCommits returns an error if the new primary lacks an acknowledged commit (data loss), or if
+// the old primary acknowledged a commit that was sent after it was cut off (split-brain). Otherwise
+// it prints the outcome.
 func (d *demo) checkCommits(old, next *member, silentSince time.Time, tried int) error {
 	var rows []int64
 	stale := 0
-	for _, a := range d.clients.acks() {
+	for _, a := range d.clients.ackedCommits() {
 		rows = append(rows, a.row)
 		if a.member == old.name && a.sent.After(silentSince) {
 			stale++
 		}
 	}
 	if lost := next.storage.countMissing(rows); lost > 0 || stale > 0 {
-		return fmt.Errorf("the demo FAILED. %d acknowledged commits were lost, and %s acknowledged %d commits while it was cut off",
+		return fmt.Errorf("the demo FAILED. %d acknowledged commits were lost, "+
+			"and %s acknowledged %d commits while it was cut off",
 			lost, old.name, stale)
 	}
-	d.say("\nNo data loss: %s has all %d acknowledged commits.", next.name, len(rows))
-	d.say("No split-brain: %s acknowledged none of the %d commits that its local client tried after the cut.", old.name, tried)
+	d.printLine("\nNo data loss: %s has all %d acknowledged commits.", next.name, len(rows))
+	d.printLine("No split-brain: %s acknowledged none of the %d commits that its local client tried after the cut.",
+		old.name, tried)
 	return nil
 }

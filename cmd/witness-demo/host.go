@@ -8,9 +8,9 @@ import (
 	"github.com/quorate/quorate/fencing/simulated"
 )
 
-// machine is one simulated machine: a member on it, and a BMC that can really
-// switch it off and on.
-type machine struct {
+// simulatedHost is a database host, with the member that runs on it and a simulated BMC that starts
+// and stops the member.
+type simulatedHost struct {
 	name    string
 	member  *member
 	bmc     *simulated.BMC
@@ -18,18 +18,20 @@ type machine struct {
 	parent  context.Context
 
 	mu   sync.Mutex
-	stop context.CancelFunc // nil while it is off
+	stop context.CancelFunc // stop is nil while the host is off.
 	done chan struct{}
 	err  error
 }
 
-func newHost(ctx context.Context, name, bmcAddr string, m *member) (*machine, error) {
-	h := &machine{name: name, bmcAddr: bmcAddr, member: m, parent: ctx}
+// newHost creates a host whose BMC listens on bmcAddr. The member does not run until powerOn is
+// called.
+func newHost(ctx context.Context, name, bmcAddr string, m *member) (*simulatedHost, error) {
+	h := &simulatedHost{name: name, bmcAddr: bmcAddr, member: m, parent: ctx}
 	bmc, err := simulated.New(simulated.Config{
 		Listen:     bmcAddr + ":0",
 		Systems:    []simulated.System{{HostName: name}},
-		OnPowerOff: func(context.Context, string) error { h.cut(); return nil },
-		OnPowerOn:  func(context.Context, string) error { h.boot(); return nil },
+		OnPowerOff: func(context.Context, string) error { h.powerOff(); return nil },
+		OnPowerOn:  func(context.Context, string) error { h.powerOn(); return nil },
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the simulated BMC of %s: %w", name, err)
@@ -38,8 +40,8 @@ func newHost(ctx context.Context, name, bmcAddr string, m *member) (*machine, er
 	return h, nil
 }
 
-// boot starts everything that runs on the host.
-func (h *machine) boot() {
+// powerOn starts the member, unless it is already running or the demo has ended.
+func (h *simulatedHost) powerOn() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.stop != nil || h.parent.Err() != nil {
@@ -47,7 +49,8 @@ func (h *machine) boot() {
 	}
 	ctx, cancel := context.WithCancel(h.parent)
 	done := make(chan struct{})
-	h.stop, h.done = cancel, done
+	h.stop = cancel
+	h.done = done
 	go func() {
 		defer close(done)
 		if err := h.member.run(ctx); err != nil {
@@ -58,9 +61,8 @@ func (h *machine) boot() {
 	}()
 }
 
-// cut ends everything that runs on the host at once, and returns when nothing
-// runs any more.
-func (h *machine) cut() {
+// powerOff stops the member immediately and waits until it has exited.
+func (h *simulatedHost) powerOff() {
 	h.mu.Lock()
 	stop, done := h.stop, h.done
 	h.stop = nil
@@ -71,7 +73,8 @@ func (h *machine) cut() {
 	}
 }
 
-func (h *machine) fault() error {
+// lastError returns the error with which the member last failed, or nil.
+func (h *simulatedHost) lastError() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.err

@@ -20,13 +20,13 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := command().ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
+	if err := newRootCommand().ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		usererror.Print(os.Stderr, "witness-demo", err)
 		os.Exit(1)
 	}
 }
 
-func command() *cobra.Command {
+func newRootCommand() *cobra.Command {
 	var stay, verbose bool
 	var wait time.Duration
 	cmd := &cobra.Command{
@@ -57,12 +57,15 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&stay, "stay", false, "skip the site failure, keep everything running, and print commands to try")
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for you to open the web UI (default: 15s on a terminal, otherwise 0)")
+	cmd.Flags().BoolVar(&stay, "stay", false,
+		"skip the site failure, keep everything running, and print commands to try")
+	cmd.Flags().DurationVar(&wait, "wait", 0,
+		"how long to wait for you to open the web UI (default: 15s on a terminal, otherwise 0)")
 	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the logs of the witnesses")
 	return cmd
 }
 
+// demoConfig returns the daemon configuration for one witness of the demo.
 func demoConfig(n WitnessConfig) daemon.Config {
 	cfg := daemon.Config{
 		Name:           n.Name,

@@ -19,6 +19,8 @@ type blackhole struct {
 	sockets []int
 }
 
+// newBlackhole drops the packets of every socket in this process that uses one of the addresses. It
+// returns the blackhole even with an error, so that the caller can remove it.
 func newBlackhole(addresses []netip.Addr) (*blackhole, error) {
 	b := &blackhole{}
 	// The second pass catches connections that were accepted during the first.

@@ -18,7 +18,8 @@ var (
 	measurement = regexp.MustCompile(`-?\d+\.\d s\b|\b\d+ (acknowledged )?commits`)
 )
 
-// checkPicture compares the README and its picture with the output of a demo. With -update, it redraws the picture.
+// checkPicture compares the README and its picture with the output of a demo. With -update, it
+// redraws the picture.
 func checkPicture(t *testing.T, output string) {
 	t.Helper()
 	steps, outcomes := stepLine.FindAllStringSubmatch(output, -1), outcomeLine.FindAllStringSubmatch(output, -1)
@@ -57,6 +58,7 @@ var pictureSites = []struct {
 	{586, "site3: tiebreaker", "", "witness w3", "#1a7f37"},
 }
 
+// drawPicture returns the SVG picture for the matches of stepLine and outcomeLine.
 func drawPicture(steps, outcomes [][]string) string {
 	const timelineTop, lineHeight = 292, 30
 	var svg strings.Builder
@@ -96,7 +98,8 @@ func drawPicture(steps, outcomes [][]string) string {
 
 func TestPictureComparisonIgnoresOnlyMeasurements(t *testing.T) {
 	draw := func(output string) string {
-		picture := drawPicture(stepLine.FindAllStringSubmatch(output, -1), outcomeLine.FindAllStringSubmatch(output, -1))
+		picture := drawPicture(stepLine.FindAllStringSubmatch(output, -1),
+			outcomeLine.FindAllStringSubmatch(output, -1))
 		return measurement.ReplaceAllString(picture, "")
 	}
 	want := draw("  2.1 s  pg2 is promoted.\nNo data loss: pg2 has all 9 acknowledged commits.")

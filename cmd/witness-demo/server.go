@@ -16,19 +16,19 @@ import (
 // serve opens the member's two ports: Patroni's REST API, and the database, which speaks HTTP.
 func (m *member) serve(ctx context.Context) (stop func(), err error) {
 	mux := http.NewServeMux()
-	handle(mux, "POST /commit", func(ctx context.Context, row int64) (string, error) {
+	handleJSON(mux, "POST /commit", func(ctx context.Context, row int64) (string, error) {
 		return m.name, m.storage.commit(ctx, row)
 	})
-	handle(mux, "POST /replicate", func(ctx context.Context, standby position) (batch, error) {
+	handleJSON(mux, "POST /replicate", func(ctx context.Context, standby position) (batch, error) {
 		m.lastPulled.Store(time.Now().UnixNano())
 		if _, isPrimary, syncStandby := m.storage.state(); isPrimary && syncStandby == "" {
-			m.wake()
+			m.wakeLoop()
 		}
-		return m.storage.send(ctx, standby)
+		return m.storage.nextBatch(ctx, standby)
 	})
 	mux.HandleFunc("GET /", func(w http.ResponseWriter, _ *http.Request) {
 		end, isPrimary, _ := m.storage.state()
-		_, _ = fmt.Fprintf(w, `{"state":"running","role":%q,"xlog":{"location":%d}}`, role(isPrimary), end.Length)
+		_, _ = fmt.Fprintf(w, `{"state":"running","role":%q,"xlog":{"location":%d}}`, roleName(isPrimary), end.Length)
 	})
 	var servers []*http.Server
 	stop = func() {
@@ -65,12 +65,12 @@ func (m *member) replicate(ctx context.Context) {
 			retry.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
-		m.storage.receive(next)
+		m.storage.applyBatch(next)
 	}
 }
 
-// handle serves a function whose argument and result are JSON.
-func handle[In, Out any](mux *http.ServeMux, pattern string, f func(context.Context, In) (Out, error)) {
+// handleJSON registers f as an HTTP handler whose request and response bodies are JSON.
+func handleJSON[In, Out any](mux *http.ServeMux, pattern string, f func(context.Context, In) (Out, error)) {
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		var in In
 		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
@@ -86,7 +86,8 @@ func handle[In, Out any](mux *http.ServeMux, pattern string, f func(context.Cont
 	})
 }
 
-// callDatabase calls a function that handle serves.
+// callDatabase calls an endpoint that the member at addr has registered with handleJSON, and
+// decodes the response into out.
 func callDatabase(ctx context.Context, web *http.Client, addr, path string, in, out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {

@@ -9,19 +9,20 @@ import (
 
 var errReadOnly = errors.New("this member is read-only")
 
-// storage plays the part of PostgreSQL: a log of rows with synchronous replication. A row is a
-// number that is unique in the demo. The rows survive a power-off.
+// storage simulates PostgreSQL as a log of rows with synchronous replication. A row is a number
+// that is unique in the demo. The rows survive a power-off.
 type storage struct {
 	mu        sync.Mutex
 	rows      []int64
 	isPrimary bool
-	// syncStandby is PostgreSQL's synchronous_standby_names. If it is set, commits wait for confirmed.
+	// syncStandby is PostgreSQL's synchronous_standby_names. If it is set, a commit waits until the
+	// standby has confirmed its row.
 	syncStandby string
-	confirmed   int           // how many rows the standby has stored
-	changed     chan struct{} // closed and replaced at every change
+	confirmed   int           // confirmed is the number of rows that the standby has stored.
+	changed     chan struct{} // changed is closed and replaced at every change.
 }
 
-// update runs change under the lock and wakes all that wait.
+// update runs change under the lock and wakes all callers of waitFor.
 func (s *storage) update(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,8 +33,8 @@ func (s *storage) update(change func()) {
 	}
 }
 
-// await waits until isDone, which runs under the lock, returns true.
-func (s *storage) await(ctx context.Context, isDone func() bool) error {
+// waitFor waits until isDone, which runs under the lock, returns true.
+func (s *storage) waitFor(ctx context.Context, isDone func() bool) error {
 	for {
 		s.mu.Lock()
 		if s.changed == nil {
@@ -62,7 +63,7 @@ func (s *storage) commit(ctx context.Context, row int64) error {
 		}
 	})
 	var wasDemoted bool
-	err := s.await(ctx, func() bool {
+	err := s.waitFor(ctx, func() bool {
 		wasDemoted = position == 0 || !s.isPrimary
 		return wasDemoted || s.syncStandby == "" || s.confirmed >= position
 	})
@@ -85,6 +86,7 @@ type batch struct {
 	Rows []int64 `json:"rows"`
 }
 
+// state returns the end of the log, the role, and the name of the synchronous standby.
 func (s *storage) state() (end position, isPrimary bool, syncStandby string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,9 +96,10 @@ func (s *storage) state() (end position, isPrimary bool, syncStandby string) {
 	return end, s.isPrimary, s.syncStandby
 }
 
-// send takes a standby's position as its confirmation, and returns the next rows as soon as there
-// are any. A standby that has diverged gets all rows again, which has the effect of pg_rewind.
-func (s *storage) send(ctx context.Context, standby position) (next batch, err error) {
+// nextBatch treats a standby's position as its confirmation, and returns the next rows as soon as
+// there are any. A standby that has diverged gets all rows again, which has the effect of
+// pg_rewind.
+func (s *storage) nextBatch(ctx context.Context, standby position) (next batch, err error) {
 	s.update(func() {
 		isInRange := standby.Length > 0 && standby.Length <= len(s.rows)
 		if isInRange && s.rows[standby.Length-1] == standby.Last {
@@ -105,7 +108,7 @@ func (s *storage) send(ctx context.Context, standby position) (next batch, err e
 		s.confirmed = next.Keep
 	})
 	var isPrimary bool
-	err = s.await(ctx, func() bool {
+	err = s.waitFor(ctx, func() bool {
 		if isPrimary = s.isPrimary; isPrimary {
 			next.Rows = slices.Clone(s.rows[min(next.Keep, len(s.rows)):])
 		}
@@ -117,8 +120,8 @@ func (s *storage) send(ctx context.Context, standby position) (next batch, err e
 	return next, err
 }
 
-// receive applies a batch, unless this member has been promoted in the meantime.
-func (s *storage) receive(next batch) {
+// applyBatch applies a batch, unless this member has been promoted in the meantime.
+func (s *storage) applyBatch(next batch) {
 	s.update(func() {
 		if !s.isPrimary {
 			s.rows = append(s.rows[:next.Keep], next.Rows...)
@@ -141,7 +144,7 @@ func (s *storage) setSyncStandby(name string) { s.update(func() { s.syncStandby 
 // awaitStandby waits until the standby has every row that is stored now.
 func (s *storage) awaitStandby(ctx context.Context) error {
 	end, _, _ := s.state()
-	return s.await(ctx, func() bool { return s.confirmed >= end.Length })
+	return s.waitFor(ctx, func() bool { return s.confirmed >= end.Length })
 }
 
 // countMissing returns how many of the given rows are not stored here.

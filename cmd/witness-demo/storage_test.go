@@ -11,13 +11,13 @@ import (
 
 func TestCommitWaitsForTheSynchronousStandby(t *testing.T) {
 	var primary, standby storage
-	standby.receive(batch{Rows: []int64{99}}) // It has diverged, and must not confirm row 1 by its length.
+	standby.applyBatch(batch{Rows: []int64{99}}) // It has diverged, and must not confirm row 1 by its length.
 	primary.promote("pg2")
 	replicate := func(ctx context.Context) error {
 		end, _, _ := standby.state()
-		next, err := primary.send(ctx, end)
+		next, err := primary.nextBatch(ctx, end)
 		if err == nil {
-			standby.receive(next)
+			standby.applyBatch(next)
 		}
 		return err
 	}

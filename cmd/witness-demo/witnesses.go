@@ -18,23 +18,30 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// WitnessConfig is what one witness of the demo is told.
+// WitnessConfig holds the settings of one witness of the demo.
 type WitnessConfig struct {
 	Name, Site, DataDir                   string
 	Peers                                 map[string]string
-	PeerAddr, EtcdAddr, HTTPAddr, DNSAddr string // host:port to listen on
+	PeerAddr, EtcdAddr, HTTPAddr, DNSAddr string // Each address is the host:port to listen on.
 }
 
-// plan makes three nodes on loopback addresses of their own, with free ports.
+// planNodes returns the settings of three witnesses, each with its own loopback address. Their
+// ports stay reserved until ctx ends.
 func planNodes(ctx context.Context, dir string) ([]WitnessConfig, error) {
 	peers := map[string]string{}
 	var nodes []WitnessConfig
 	for i := 1; i <= 3; i++ {
-		n := WitnessConfig{Name: fmt.Sprintf("w%d", i), Site: fmt.Sprintf("site%d", i), DataDir: fmt.Sprintf("%s/w%d", dir, i), Peers: peers}
+		n := WitnessConfig{
+			Name:    fmt.Sprintf("w%d", i),
+			Site:    fmt.Sprintf("site%d", i),
+			DataDir: fmt.Sprintf("%s/w%d", dir, i),
+			Peers:   peers,
+		}
 		for _, addr := range []*string{&n.PeerAddr, &n.EtcdAddr, &n.HTTPAddr, &n.DNSAddr} {
 			port, held, err := ports.Reserve()
 			if err != nil {
-				return nil, fmt.Errorf("cannot reserve a port. The demo requires Linux and free TCP and UDP ports. Cause: %w", err)
+				return nil, fmt.Errorf("cannot reserve a port. The demo requires Linux and free TCP and UDP ports. "+
+					"Cause: %w", err)
 			}
 			context.AfterFunc(ctx, func() { _ = held.Close() })
 			*addr = fmt.Sprintf("127.77.0.1%d:%d", i, port)
@@ -48,6 +55,7 @@ func planNodes(ctx context.Context, dir string) ([]WitnessConfig, error) {
 // witnessAPI calls the HTTP API of the first witness that has a quorum.
 type witnessAPI struct{ servers []string }
 
+// do sends in as a JSON request and decodes the response into out. Both may be nil.
 func (a *witnessAPI) do(ctx context.Context, method, path string, in, out any) error {
 	var urls []string
 	for _, server := range a.servers {
@@ -70,20 +78,31 @@ func (a *witnessAPI) do(ctx context.Context, method, path string, in, out any) e
 	return json.Unmarshal(response, out)
 }
 
-// config declares the demo's hosts, BMCs, cluster and zone, with objectives and a drill.
-func config(hosts []*machine, nodes []WitnessConfig) witness.Config {
+// clusterConfig returns the configuration of the demo's hosts, BMCs, cluster and zone, with
+// recovery objectives and a drill.
+func clusterConfig(hosts []*simulatedHost, nodes []WitnessConfig) witness.Config {
 	cfg := witness.Config{
-		Zones:  []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
-		Tiers:  []witness.Tier{{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: new(entry.Duration(time.Second))}},
+		Zones: []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
+		Tiers: []witness.Tier{
+			{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: new(entry.Duration(time.Second))},
+		},
 		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.KindSwitchover, Cluster: "demo"}},
 	}
 	for i, n := range nodes {
 		ip, _, _ := net.SplitHostPort(n.DNSAddr)
 		cfg.Sites = append(cfg.Sites, host.Site{Name: n.Site})
-		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{Name: fmt.Sprintf("ns%d.%s", i+1, demoZone), Address: ip})
+		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{
+			Name:    fmt.Sprintf("ns%d.%s", i+1, demoZone),
+			Address: ip,
+		})
 	}
 	c := cluster.ClusterSpec{
-		Name: "demo", Kind: patroni.Name, Tier: "gold", Zone: demoZone, Fencing: cluster.FencingRequired, FastFailover: cluster.FastFailoverOn,
+		Name:         "demo",
+		Kind:         patroni.Name,
+		Tier:         "gold",
+		Zone:         demoZone,
+		Fencing:      cluster.FencingRequired,
+		FastFailover: cluster.FastFailoverOn,
 	}
 	for i, h := range hosts {
 		device := "bmc-" + h.name
@@ -91,7 +110,10 @@ func config(hosts []*machine, nodes []WitnessConfig) witness.Config {
 			"url": h.bmc.URL(), "user": "admin", "password": "password", "cert_sha256": h.bmc.Fingerprint(),
 		}})
 		cfg.Hosts = append(cfg.Hosts, host.Host{
-			Name: h.name, Site: nodes[i].Site, Addresses: []string{h.member.addr}, Fence: []host.FenceStep{{Level: 1, Device: device}},
+			Name:      h.name,
+			Site:      nodes[i].Site,
+			Addresses: []string{h.member.addr},
+			Fence:     []host.FenceStep{{Level: 1, Device: device}},
 		})
 		c.Members = append(c.Members, cluster.MemberSpec{Name: h.member.name, Host: h.name})
 	}

@@ -15,34 +15,36 @@ import (
 	"github.com/quorate/quorate/fencing/simulated"
 )
 
-// running is a witness that can be stopped, and started again with its data.
-type running struct {
+// witnessInstance is a witness that can be stopped, and started again with its data.
+type witnessInstance struct {
 	WitnessConfig
-	stop context.CancelFunc // nil while it is lost
+	stop context.CancelFunc // stop is nil while the witness is stopped.
 	done chan struct{}
 
-	cutOff *blackhole // set while its site has no network
+	cutOff *blackhole // cutOff is set while the witness's site has no network.
 }
 
-// wake starts a witness, unless it runs.
-func (d *demo) wake(ctx context.Context, g *errgroup.Group, w *running) {
+// startWitness starts a witness in the background, unless it is already running.
+func (d *demo) startWitness(ctx context.Context, g *errgroup.Group, w *witnessInstance) {
 	if w.stop != nil {
 		return
 	}
-	own, cancel := context.WithCancel(ctx)
+	witnessCtx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	w.stop, w.done = cancel, done
+	w.stop = cancel
+	w.done = done
 	g.Go(func() error {
 		defer close(done)
-		err := d.opts.StartWitness(own, w.WitnessConfig)
-		if own.Err() != nil {
+		err := d.opts.StartWitness(witnessCtx, w.WitnessConfig)
+		if witnessCtx.Err() != nil {
 			return nil
 		}
 		return err
 	})
 }
 
-func (w *running) lose() {
+// stopAndWait stops the witness and waits until it has exited.
+func (w *witnessInstance) stopAndWait() {
 	if w.stop != nil {
 		w.stop()
 		<-w.done
@@ -50,8 +52,10 @@ func (w *running) lose() {
 	}
 }
 
-// serve breaks things on demand, and undoes it: POST /kill/primary. And it leads to the page, and so knows that somebody looks.
-func (d *demo) serve(ctx context.Context, g *errgroup.Group) error {
+// startControlServer starts the HTTP server with which the user injects and ends failures, as in
+// POST /kill/primary. Its root path redirects to the web UI, which tells the demo that the user is
+// watching.
+func (d *demo) startControlServer(ctx context.Context, g *errgroup.Group) error {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.77.0.1:0")
 	if err != nil {
 		return err
@@ -59,19 +63,20 @@ func (d *demo) serve(ctx context.Context, g *errgroup.Group) error {
 	d.url = "http://" + l.Addr().String()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
-		d.opened.Store(true)
-		http.Redirect(w, r, "http://"+d.nodes[1].HTTPAddr+"/", http.StatusFound) // the help has the others lost
+		d.isUIOpened.Store(true)
+		// The suggested commands stop the other two witnesses, so w2 serves the web UI.
+		http.Redirect(w, r, "http://"+d.nodes[1].HTTPAddr+"/", http.StatusFound)
 	})
 	mux.HandleFunc("POST /{what}/{name}", func(w http.ResponseWriter, r *http.Request) {
-		d.troubling.Lock()
-		defer d.troubling.Unlock()
-		said, err := d.trouble(ctx, g, r.PathValue("what"), r.PathValue("name"))
+		d.failureMu.Lock()
+		defer d.failureMu.Unlock()
+		outcome, err := d.applyFailureAction(ctx, g, r.PathValue("what"), r.PathValue("name"))
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		d.say("%s", said)
-		fmt.Fprintln(w, said)
+		d.printLine("%s", outcome)
+		fmt.Fprintln(w, outcome)
 	})
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	g.Go(func() error {
@@ -84,10 +89,12 @@ func (d *demo) serve(ctx context.Context, g *errgroup.Group) error {
 	return nil
 }
 
-// trouble does one thing and says what it means. A site has a witness, a host and its BMC.
-func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string) (string, error) {
+// applyFailureAction injects or ends one failure, and returns a description of the effect. The
+// actions kill, freeze and thaw apply to a host or "primary", cut and restore to a site, and lose
+// and return to a witness. A site consists of a witness, a host and its BMC.
+func (d *demo) applyFailureAction(ctx context.Context, g *errgroup.Group, action, name string) (string, error) {
 	if name == "primary" {
-		c, err := d.cluster(ctx)
+		c, err := d.getCluster(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -96,33 +103,35 @@ func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string
 	for _, h := range d.hosts {
 		switch {
 		case name != h.name:
-		case what == "kill":
-			h.cut()
+		case action == "kill":
+			h.powerOff()
 			return h.name + " has crashed. Its BMC still reports On.", nil
-		case what == "freeze":
-			return "The BMC of " + h.name + " accepts connections but does not respond.", h.bmc.SetFaults(simulated.StallConnect)
-		case what == "thaw":
+		case action == "freeze":
+			return "The BMC of " + h.name + " accepts connections but does not respond.", h.bmc.SetFaults(
+				simulated.StallConnect,
+			)
+		case action == "thaw":
 			return "The BMC of " + h.name + " responds again.", h.bmc.SetFaults()
 		}
 	}
 	for i, w := range d.witnesses {
 		switch {
 		case w.cutOff != nil:
-			if what == "restore" && name == w.Site {
+			if action == "restore" && name == w.Site {
 				return w.Site + " is reachable again.", d.restoreSite(ctx, g, i)
 			}
-		case what == "cut" && name == w.Site:
+		case action == "cut" && name == w.Site:
 			return w.Site + " is cut off from the network.", d.cutSite(i)
-		case what == "lose" && name == w.Name:
-			w.lose()
+		case action == "lose" && name == w.Name:
+			w.stopAndWait()
 			return w.Name + " is stopped.", nil
-		case what == "return" && name == w.Name:
-			d.wake(ctx, g, w)
+		case action == "return" && name == w.Name:
+			d.startWitness(ctx, g, w)
 			return w.Name + " is running again.", nil
 		}
 	}
 	return "", fmt.Errorf("cannot %s %s. Check the spelling of the action and the name. "+
-		"If both are correct, the action is not possible in the current state", what, name)
+		"If both are correct, the action is not possible in the current state", action, name)
 }
 
 // cutSite silently drops all traffic of a site: its witness, and its host and BMC if it has them.
@@ -143,20 +152,21 @@ func (d *demo) cutSite(i int) (err error) {
 	return err
 }
 
+// restoreSite reconnects a site that cutSite has cut off, and restarts its witness.
 func (d *demo) restoreSite(ctx context.Context, g *errgroup.Group, i int) error {
 	w := d.witnesses[i]
 	err := w.cutOff.remove()
 	w.cutOff = nil
-	w.lose() // Its ports are free only when it has stopped completely.
-	d.wake(ctx, g, w)
+	w.stopAndWait() // Its ports are free only when it has stopped completely.
+	d.startWitness(ctx, g, w)
 	if i < len(d.hosts) {
 		d.hosts[i].member.isCutOff.Store(false)
 	}
 	return err
 }
 
-// troubleHelp lists the commands that cause failures, each with the command that ends the failure.
-const troubleHelp = `Cause a failure, and follow it with witnessctl status --watch:
+// failureHelp lists the commands that cause failures, each with the command that ends the failure.
+const failureHelp = `Cause a failure, and follow it with witnessctl status --watch:
 
   curl -X POST %[1]s/kill/primary    # crash the primary's host
   curl -X POST %[1]s/cut/site1       # cut a site off; undo with:
