@@ -1,6 +1,6 @@
 //go:build linux
 
-// Command witness-init is the first process of the appliance: see image/pid1.
+// Command witness-init is the init process of the appliance. Package image/pid1 implements it.
 package main
 
 import "github.com/quorate/quorate/image/pid1"
